@@ -73,7 +73,8 @@ def get(url: str, **parameters: object) -> object:
 
 def store(url: str) -> Observer:
     def observe(waiting: list[Canary]) -> Iterable[str]:
-        found = get(f"{url}/v1/listings", ids=",".join(canary.id for canary in waiting[:50]))
+        # An encoded comma would be part of an ID.
+        found = get(f"{url}/v1/listings?ids=" + ",".join(canary.id for canary in waiting[:50]))
         return [listing["ListingKey"] for listing in found if listing]
 
     return observe
