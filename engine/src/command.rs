@@ -7,6 +7,7 @@
 //!   kind 2, system:     an encoded `SystemCommand`
 //!   kind 3, split:      an encoded `SplitShard`
 //!   kind 4, operations: as kind 1, with marker retention u64 (LE, ms) before the `OpList`
+//!   kind 5, operations: as kind 4; rows that they write also get metadata keys
 //! ```
 
 use bincode::{Decode, Encode};
@@ -28,6 +29,7 @@ const KIND_OPS: u8 = 1;
 const KIND_SYSTEM: u8 = 2;
 const KIND_SPLIT: u8 = 3;
 const KIND_OPS_WITH_RETENTION: u8 = 4;
+const KIND_OPS_WITH_ROW_METADATA: u8 = 5;
 const RECREATE_BOTH_CLOCKS: u8 = 0;
 const RECREATE_QUEUE_TIME: u8 = 1;
 
@@ -39,6 +41,10 @@ pub const SUMMARY_BYTES_MAX: usize = u16::MAX as usize;
 
 /// Maximum size of a quarantined message's ID, in bytes.
 pub const MESSAGE_ID_BYTES_MAX: usize = 255;
+
+/// The operation that adds metadata keys to the next rows that lack them. In entries below format
+/// level 4, it is a sweep that collects nothing.
+pub const MIGRATE_ROWS: Op<'static> = Op::Sweep { collect_max: 0 };
 
 /// A decoded payload. Operations are decoded lazily during iteration.
 #[derive(Debug)]
@@ -146,6 +152,13 @@ pub fn ops_with_retention(stamp: Stamp, marker_retention_ms: u64, sections: &[&[
     encode_ops(KIND_OPS_WITH_RETENTION, stamp, &marker_retention_ms.to_le_bytes(), sections)
 }
 
+/// Like [`ops_with_retention`], but each written row also gets a metadata key.
+///
+/// Requires format level 4: a replica of an earlier release stops at such an entry.
+pub fn ops_with_row_metadata(stamp: Stamp, marker_retention_ms: u64, sections: &[&[u8]]) -> Bytes {
+    encode_ops(KIND_OPS_WITH_ROW_METADATA, stamp, &marker_retention_ms.to_le_bytes(), sections)
+}
+
 fn encode_ops(kind: u8, stamp: Stamp, extension: &[u8], sections: &[&[u8]]) -> Bytes {
     let bytes: usize = sections.iter().map(|section| section.len()).sum();
     let mut out = Vec::with_capacity(OPS_HEAD_BYTES + extension.len() + bytes);
@@ -185,7 +198,12 @@ pub(crate) fn is_split(payload: &[u8]) -> bool {
 
 /// Returns whether a payload proves that the cluster has reached format level 3.
 pub(crate) fn is_level_3(payload: &[u8]) -> bool {
-    payload.starts_with(&[VERSION, KIND_OPS_WITH_RETENTION])
+    payload.starts_with(&[VERSION, KIND_OPS_WITH_RETENTION]) || is_level_4(payload)
+}
+
+/// Returns whether a payload proves that the cluster has reached format level 4.
+pub(crate) fn is_level_4(payload: &[u8]) -> bool {
+    payload.starts_with(&[VERSION, KIND_OPS_WITH_ROW_METADATA])
 }
 
 /// Decodes a payload.
@@ -202,10 +220,10 @@ pub(crate) fn decode_with_retention(payload: &[u8]) -> Result<(Command<'_>, u64)
     }
     let mut marker_retention_ms = MARKER_RETENTION_MS;
     let command = match *kind {
-        KIND_OPS | KIND_OPS_WITH_RETENTION => {
+        KIND_OPS | KIND_OPS_WITH_RETENTION | KIND_OPS_WITH_ROW_METADATA => {
             let (head, mut ops) =
                 rest.split_first_chunk::<{ OPS_HEAD_BYTES - 2 }>().ok_or_else(truncated)?;
-            if *kind == KIND_OPS_WITH_RETENTION {
+            if *kind != KIND_OPS {
                 let (retention, rest) = ops.split_first_chunk::<8>().ok_or_else(truncated)?;
                 marker_retention_ms = u64::from_le_bytes(*retention);
                 ops = rest;
@@ -382,6 +400,8 @@ mod tests {
         ]
         .concat();
         assert_eq!(ops_with_retention(STAMP, 604_800_000, &[list.bytes()]), golden);
+        let level_4 = ops_with_row_metadata(STAMP, 604_800_000, &[list.bytes()]);
+        assert_eq!(level_4, [&[1, 5], &golden[2..]].concat());
         let Ok((Command::Ops { stamp, ops }, retention)) = decode_with_retention(&golden) else {
             panic!("not operations")
         };

@@ -50,8 +50,9 @@ pub use config::NodeConfig;
 pub use environment::{Environment, Simulated};
 pub use error::NodeError;
 pub use observer::RaftObserver;
+pub use platbook_engine::store::Compaction;
 pub use retention::default_log_bytes;
-pub use run::{run, run_in};
+pub use run::{run, run_in, run_with_compaction};
 
 #[deprecated(note = "use `platbook_server::Clock`")]
 #[doc(hidden)]

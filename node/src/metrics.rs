@@ -48,21 +48,7 @@ fn page(node: &Node) -> Page {
         node.replicas_lost() as f64,
     );
     put("platbook_node_shards_leaderless", "Shards without a known leader.", leaderless as f64);
-    put(
-        "platbook_node_read_only",
-        "1 while writes are refused because the disk is nearly full.",
-        f64::from(u8::from(node.is_read_only())),
-    );
-    put(
-        "platbook_node_damaged",
-        "1 if data loss was detected on disk and the node must be rebuilt.",
-        f64::from(u8::from(node.health().damage().is_some())),
-    );
-    put(
-        "platbook_node_disk_slow",
-        "1 while the node declines leadership because its log disk is slow.",
-        f64::from(u8::from(node.health().is_disk_slow())),
-    );
+    put_disk_health(node, &mut put);
     let scrub = node.scrub().progress();
     put("platbook_node_scrub_bytes_total", "Bytes verified by scrubbing.", scrub.bytes as f64);
     put("platbook_node_scrub_passes_total", "Completed scrub passes.", scrub.passes as f64);
@@ -90,6 +76,29 @@ fn page(node: &Node) -> Page {
         page.put_buckets(syncs, &[], disk.log.sync_durations());
     }
     page
+}
+
+fn put_disk_health(node: &Node, put: &mut impl FnMut(&str, &str, f64)) {
+    put(
+        "platbook_node_read_only",
+        "1 while writes are refused because the disk is nearly full.",
+        f64::from(u8::from(node.is_read_only())),
+    );
+    put(
+        "platbook_node_compactions_paused",
+        "1 while compactions are paused because their output might not fit on the disk.",
+        f64::from(u8::from(node.health().space().are_compactions_paused())),
+    );
+    put(
+        "platbook_node_damaged",
+        "1 if data loss was detected on disk and the node must be rebuilt.",
+        f64::from(u8::from(node.health().damage().is_some())),
+    );
+    put(
+        "platbook_node_disk_slow",
+        "1 while the node declines leadership because its log disk is slow.",
+        f64::from(u8::from(node.health().is_disk_slow())),
+    );
 }
 
 fn put_disk(disk: &Disk, put: &mut impl FnMut(&str, &str, f64)) {

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use platbook_engine::log::{Files, LogConfig, OsFiles, SharedLog, WriterKind};
-use platbook_engine::store::{Store, StoreConfig};
+use platbook_engine::store::{Compaction, Store, StoreConfig};
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::planted::Bug;
 use platbook_protocol::{NodeId, ReplicaId, ShardId};
@@ -43,6 +43,7 @@ const TASKS_TIMEOUT: Duration = Duration::from_secs(2);
 /// One running node.
 pub(crate) struct Node {
     config: NodeConfig,
+    compaction: Compaction,
     clock: Clock,
     log_files: Option<Arc<dyn Files>>,
     simulated: Option<Simulated>,
@@ -79,6 +80,7 @@ impl Node {
     pub(crate) fn open(
         environment: Environment,
         config: NodeConfig,
+        compaction: Compaction,
         security: Security,
     ) -> Result<Arc<Node>, NodeError> {
         let data = DataDir::open(&config.data)?;
@@ -115,6 +117,7 @@ impl Node {
             stopped_for: Mutex::default(),
             data,
             config,
+            compaction,
         });
         match identity {
             Some(identity) => {
@@ -163,7 +166,8 @@ impl Node {
             return Err(gone());
         }
         let space = health::disk_space(self.data.path()).filter(|_| !self.is_simulated());
-        let budget = DiskBudget::new(&self.config, self.memory.memtable_bytes, space);
+        let budget = DiskBudget::new(&self.config, self.memory.memtable_bytes, space)
+            .with_compaction(self.compaction);
         let config = LogConfig {
             identity: identity_hash(&identity),
             segment_bytes: match &self.simulated {
@@ -184,10 +188,11 @@ impl Node {
             block_cache_bytes: self.memory.block_cache_bytes as usize,
             memtable_bytes: budget.memtable_bytes as usize,
             node: self.config.id,
+            open_files_max: platbook_server::table_files(),
             simulated_flushes: self.simulated.as_ref().map(|simulated| simulated.flush_every),
             ..StoreConfig::at(self.data.db())
         };
-        let store = Store::open_with(config, budget.starts_paused)?;
+        let store = Store::open_with_compaction(config, self.compaction, budget.starts_paused)?;
         Ok(Disk { identity, log, store, budget })
     }
 

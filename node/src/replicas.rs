@@ -250,6 +250,7 @@ async fn start(
         node.config().rules(),
         node.clock().clone(),
         ShardClient::new(node.cluster_view().clone()),
+        node.health().clone(),
     ));
     node.spawn(fence(node.clone(), group.clone()));
     info!(shard = %shard.id, replica = %replica.id, pristine, "replica started");

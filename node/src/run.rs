@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use platbook_engine::store::Compaction;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
@@ -24,19 +25,30 @@ pub fn run_in(
     config: NodeConfig,
     stop: CancellationToken,
 ) -> BoxFuture<'static, Result<(), NodeError>> {
+    run_with_compaction(environment, config, Compaction::Leveled, stop)
+}
+
+/// Like [`run_in`], with the given compaction strategy.
+pub fn run_with_compaction(
+    environment: Environment,
+    config: NodeConfig,
+    compaction: Compaction,
+    stop: CancellationToken,
+) -> BoxFuture<'static, Result<(), NodeError>> {
     // Boxing compiles the future once here instead of in every program and test that awaits it.
-    Box::pin(live(environment, config, stop))
+    Box::pin(live(environment, config, compaction, stop))
 }
 
 async fn live(
     environment: Environment,
     config: NodeConfig,
+    compaction: Compaction,
     stop: CancellationToken,
 ) -> Result<(), NodeError> {
     config.check().map_err(NodeError::Config)?;
     let local_calls = environment.local_calls.clone();
     let security = config.security().open(environment.clock.clone())?;
-    let node = Node::open(environment, config, security.clone())?;
+    let node = Node::open(environment, config, compaction, security.clone())?;
     fencing::check_peers(&node).await?;
     let server = server::bind(node.config(), security).await?;
     let service = Service::new(node.clone(), node.request_bytes());

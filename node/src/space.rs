@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use platbook_engine::command::{self, Command};
+use platbook_engine::store::Compaction;
 use platbook_protocol::op::Op;
 use platbook_server::blocking::blocking;
 use tracing::{error, info, warn};
@@ -41,6 +42,8 @@ const COMPACTION_BYTES: u64 = GIB;
 /// Maximum bytes replicated into the reserve, so that entries that a leader accepted just before it
 /// became read-only can still commit.
 const GRACE_BYTES_MAX: u64 = 16 * MIB;
+/// The approximate size of the keys that one step of the row migration adds.
+const MIGRATION_STEP_BYTES: usize = 64 << 10;
 
 /// The storage sizes of a node, scaled down on a small disk.
 #[derive(Clone, Copy, Debug)]
@@ -50,6 +53,8 @@ pub(crate) struct DiskBudget {
     pub(crate) memtable_bytes: u64,
     /// Whether the store must open with compactions paused.
     pub(crate) starts_paused: bool,
+    /// An upper bound on the output of the running compactions, regardless of the store's size.
+    compaction_bytes_max: u64,
 }
 
 impl DiskBudget {
@@ -66,7 +71,25 @@ impl DiskBudget {
             memtable_bytes: memtable_bytes.min(total / 4),
             starts_paused: config.disk_free_percent_min > 0
                 && free < COMPACTION_BYTES + segment_bytes,
+            compaction_bytes_max: COMPACTION_BYTES,
         }
+    }
+
+    /// Adapts the budget to a compaction strategy. A universal compaction may rewrite the whole
+    /// store, so none starts before [`watch`] has checked the free space.
+    pub(crate) fn with_compaction(self, compaction: Compaction) -> DiskBudget {
+        match compaction == Compaction::Universal {
+            true => DiskBudget { starts_paused: true, compaction_bytes_max: u64::MAX, ..self },
+            false => self,
+        }
+    }
+
+    /// Returns whether the output of a compaction might not fit in `free` bytes.
+    ///
+    /// A running compaction cannot be paused. Its output must fit above the read-only threshold,
+    /// together with the writes and the flush that happen meanwhile.
+    fn must_pause(&self, free: u64, table_bytes: u64) -> bool {
+        free.saturating_sub(3 * self.reserve()) < self.compaction_bytes_max.min(table_bytes)
     }
 
     fn reserve(&self) -> u64 {
@@ -80,12 +103,17 @@ impl DiskBudget {
 pub(crate) struct Space {
     is_read_only: AtomicBool,
     is_exhausted: AtomicBool,
+    is_paused: AtomicBool,
     grace_bytes: AtomicU64,
 }
 
 impl Space {
     pub(crate) fn is_read_only(&self) -> bool {
         self.is_read_only.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn are_compactions_paused(&self) -> bool {
+        self.is_paused.load(Ordering::Relaxed)
     }
 
     /// Returns whether less than the reserve is free.
@@ -98,7 +126,7 @@ impl Space {
         if !self.is_exhausted() {
             return true;
         }
-        let bytes: usize = payloads.filter(|entry| !is_maintenance(entry)).map(<[u8]>::len).sum();
+        let bytes: usize = payloads.map(charged_bytes).sum();
         let spend = |left: u64| left.checked_sub(bytes as u64);
         self.grace_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend).is_ok()
     }
@@ -121,13 +149,17 @@ impl Space {
     }
 }
 
-/// Returns whether an entry is one that read-only leaders still propose.
-fn is_maintenance(payload: &[u8]) -> bool {
-    let Ok(Command::Ops { mut ops, .. }) = command::decode(payload) else { return true };
-    ops.all(|op| {
-        matches!(op, Ok(Op::Claim { .. } | Op::Acknowledge { .. } | Op::ForgetOffset { .. }))
-            || matches!(op, Ok(Op::Sweep { .. }))
-    })
+/// Returns the disk space that an entry takes from the reserve. Maintenance entries, which
+/// read-only leaders still propose, are free.
+fn charged_bytes(payload: &[u8]) -> usize {
+    let Ok(Command::Ops { ops, .. }) = command::decode(payload) else { return 0 };
+    let charge = |op| match op {
+        Ok(op) if op == command::MIGRATE_ROWS => MIGRATION_STEP_BYTES.max(payload.len()),
+        Ok(Op::Claim { .. } | Op::Acknowledge { .. } | Op::ForgetOffset { .. }) => 0,
+        Ok(Op::Sweep { .. }) => 0,
+        Ok(_) | Err(_) => payload.len(),
+    };
+    ops.map(charge).max().unwrap_or(0)
 }
 
 /// Returns the free bytes required to accept writes. The threshold is higher for a node that is
@@ -145,29 +177,29 @@ fn least_free(total: u64, percent: u8, is_read_only: bool) -> u64 {
 /// Updates the restrictions until the task is cancelled. A percentage of 0 disables them.
 pub(crate) async fn watch(node: Arc<Node>) {
     let percent = node.config().disk_free_percent_min;
-    if percent == 0 {
-        return;
-    }
-    let budget = node.disk().budget;
-    let mut is_paused = budget.starts_paused;
+    let (budget, space) = (node.disk().budget, node.health().space());
+    space.is_paused.store(budget.starts_paused, Ordering::Relaxed);
     let mut ticks = tokio::time::interval(INTERVAL);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    loop {
+    while percent > 0 || space.are_compactions_paused() {
         ticks.tick().await;
-        let Some((free, total @ 1..)) = disk_space(node.data().path()) else { continue };
-        node.health().space().update((free, total), percent, budget.reserve());
         let store = node.disk().store.clone();
-        // A running compaction cannot be paused. Its output must fit above the read-only threshold,
-        // together with the writes and the flush that happen meanwhile.
-        let spare = free.saturating_sub(3 * budget.reserve());
-        let must_pause = spare < COMPACTION_BYTES && spare < store.counters().file_bytes;
-        if must_pause != is_paused {
-            is_paused = must_pause;
-            info!(free, paused = is_paused, "adjusting compactions to the free disk space");
-            // The change takes effect even if RocksDB cannot write its options file.
-            if let Ok(Err(error)) = blocking(move || store.pause_compactions(must_pause)).await {
-                warn!(%error, "failed to record the compaction setting");
-            }
+        let disk = disk_space(node.data().path()).filter(|(_, total)| percent > 0 && *total > 0);
+        let (free, table_bytes) = (disk.map(|(free, _)| free), store.counters().file_bytes);
+        if let Some(disk) = disk {
+            space.update(disk, percent, budget.reserve());
+        }
+        let must_pause = free.is_some_and(|free| budget.must_pause(free, table_bytes));
+        if space.is_paused.swap(must_pause, Ordering::Relaxed) == must_pause {
+            continue;
+        }
+        match must_pause {
+            true => warn!(free, table_bytes, "pausing compactions: their output might not fit"),
+            false => info!(free, table_bytes, "enabling compactions"),
+        }
+        // The change takes effect even if RocksDB cannot write its options file.
+        if let Ok(Err(error)) = blocking(move || store.pause_compactions(must_pause)).await {
+            warn!(%error, "failed to record the compaction setting");
         }
     }
 }
@@ -200,6 +232,9 @@ mod tests {
         }
         let large = budget(100 * GIB);
         assert_eq!((large.log_bytes_max, large.reserve()), (10 * GIB, 128 * MIB));
+        let universal = large.with_compaction(Compaction::Universal);
+        assert!(universal.starts_paused && !universal.must_pause(60 * GIB, 30 * GIB));
+        assert!(universal.must_pause(30 * GIB, 60 * GIB) && !large.must_pause(30 * GIB, 60 * GIB));
     }
 
     #[test]

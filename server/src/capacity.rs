@@ -33,6 +33,12 @@ impl Capacity {
     }
 }
 
+/// Raises the open-file limit and returns how many table files a storage node may keep open: an
+/// eighth of the limit, but at least 512.
+pub fn table_files() -> u16 {
+    u16::try_from(raise_open_file_limit() / 8).unwrap_or(u16::MAX).max(512)
+}
+
 fn three_quarters(total: usize) -> usize {
     total - total.div_ceil(4)
 }

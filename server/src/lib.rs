@@ -51,7 +51,7 @@ pub mod trace;
 pub use access::audit::Messages;
 pub use access::caller::Caller;
 pub use access::permission::{Grant, Permission, RequiredAccess};
-pub use capacity::Capacity;
+pub use capacity::{Capacity, table_files};
 pub use clock::Clock;
 pub use connection::Peer;
 pub use drained_body::DrainedBody;

@@ -41,8 +41,12 @@ impl Level {
     pub const ORDERING_JOURNAL: Level = Level(3);
     /// Shard scans that report cursors and resume from them.
     pub const RESUMABLE_SCANS: Level = Level(3);
+    /// Row metadata under separate keys, so that a write does not read the previous body.
+    pub const ROW_METADATA: Level = Level(4);
+    /// Compression dictionaries that are retrained when the feed changes.
+    pub const RETRAINED_DICTIONARIES: Level = Level(4);
     /// The newest level that this release reads and writes.
-    pub const NEWEST: Level = Level(3);
+    pub const NEWEST: Level = Level(4);
 }
 
 impl fmt::Display for Level {

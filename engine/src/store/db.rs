@@ -1,5 +1,5 @@
-//! The RocksDB wrapper: options, owned snapshots and cursors, and file ingestion. No other module
-//! uses RocksDB directly.
+//! The RocksDB wrapper: options, owned snapshots and cursors, and file ingestion. Only this
+//! module and `compaction` use RocksDB directly.
 //!
 //! RocksDB's write-ahead log is disabled, because the Raft log replays writes lost in a crash.
 //! There is one column family, and writes are never reordered (no `unordered_write` or pipelining),
@@ -16,6 +16,7 @@ use rocksdb::{
     WriteBufferManager, WriteOptions,
 };
 
+use super::compaction::Compaction;
 use super::config::StoreConfig;
 use super::key::KeyRange;
 use crate::error::StoreError;
@@ -28,7 +29,7 @@ pub(super) const MEMTABLE_BYTES_MAX: usize = 64 << 20;
 const MEMTABLES: usize = 4;
 /// Rows are 3 to 10 KB, so smaller blocks would make the block index as large as the registers.
 const BLOCK_BYTES: usize = 16 << 10;
-const FILE_BYTES: u64 = 64 << 20;
+pub(super) const FILE_BYTES: u64 = 64 << 20;
 const BYTES_PER_SYNC: u64 = 1 << 20;
 const BULK_READAHEAD_BYTES: usize = 1 << 20;
 const BLOOM_BITS_PER_KEY: f64 = 10.0;
@@ -105,10 +106,12 @@ impl Db {
     pub(super) fn open(
         config: &StoreConfig,
         path: &Path,
+        compaction: Compaction,
         is_paused: bool,
     ) -> Result<Db, StoreError> {
         let cache = Cache::new_lru_cache(config.block_cache_bytes + config.memtable_bytes);
         let mut options = options(config, &cache);
+        compaction.configure(&mut options);
         if is_paused {
             options.set_disable_auto_compactions(true);
         }
@@ -437,7 +440,7 @@ fn flushed_at(memtable_bytes: usize, node: u64) -> usize {
     largest - largest / 24 * (node % 8 * 5 % 8) as usize
 }
 
-fn options(config: &StoreConfig, cache: &Cache) -> Options {
+pub(super) fn options(config: &StoreConfig, cache: &Cache) -> Options {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(cache);
     table.set_block_size(BLOCK_BYTES);

@@ -54,6 +54,8 @@ fn walk(bytes: &[u8], value: &[u8]) {
         }
         Key::Register(_) => register::RegisterRecord::decode(value).map(|_| ()),
         Key::Row(..) => row::RowRecord::decode(value).map(|_| ()),
+        Key::RowMetadata(..) => row::RowRecord::decode_metadata(value).map(|_| ()),
+        Key::Migration(_) => row::decode_migration(value).map(|_| ()),
         Key::Zip(_) => same(value, row::ZipTotals::decode(value), row::ZipTotals::encode),
         Key::Quarantine(_) => list::decode_quarantined(value).map(|_| ()),
         Key::Suspect(_) => list::SuspectRecord::decode(value).map(|_| ()),

@@ -34,6 +34,7 @@ const DUE: u8 = 5;
 const SWEPT: u8 = 6;
 const OFFSET: u8 = 7;
 const JOURNAL_START: u8 = 8;
+const MIGRATION: u8 = 9;
 const MAP: u8 = 16;
 const DICTIONARY: u8 = 17;
 const SETTING: u8 = 18;
@@ -45,6 +46,7 @@ const ZIP: u8 = 3;
 const QUARANTINE: u8 = 4;
 const SUSPECT: u8 = 5;
 const HELD: u8 = 6;
+const ROW_METADATA: u8 = 7;
 
 const DUE_MARKER: u8 = 1;
 const DUE_DEAD: u8 = 2;
@@ -69,6 +71,8 @@ pub(super) enum Key<'a> {
     Due(ShardId, Due<'a>),
     /// The cursor of the search for half-written listings.
     Swept(ShardId),
+    /// The cursor of the migration that adds metadata keys to existing rows.
+    Migration(ShardId),
     /// A consumer group's offset in the shard.
     Offset(ShardId, &'a str),
     /// The cluster's map (system shard).
@@ -83,6 +87,8 @@ pub(super) enum Key<'a> {
     Register(&'a str),
     /// A listing or tombstone in a ZIP.
     Row(Zip, &'a str),
+    /// A copy of a row without its frame. Many of these fit in one block.
+    RowMetadata(Zip, &'a str),
     /// Totals of a ZIP.
     Zip(Zip),
     /// A message that could not be applied.
@@ -134,6 +140,7 @@ impl Key<'_> {
             Key::Replica(shard) => shard_key(shard, REPLICA),
             Key::Due(shard, due) => due.encode(shard),
             Key::Swept(shard) => shard_key(shard, SWEPT),
+            Key::Migration(shard) => shard_key(shard, MIGRATION),
             Key::Offset(shard, name) => join(shard_key(shard, OFFSET), &[name.as_bytes()]),
             Key::Map(shard) => shard_key(shard, MAP),
             Key::Dictionary(shard, id) => join(shard_key(shard, DICTIONARY), &[&id.to_be_bytes()]),
@@ -142,6 +149,9 @@ impl Key<'_> {
             Key::Register(id) => slot_key(Slot::of_id(id), REGISTER, &[id.as_bytes()]),
             Key::Row(zip, id) => {
                 slot_key(Slot::of_zip(&zip), ROW, &[zip.as_bytes(), &[0], id.as_bytes()])
+            }
+            Key::RowMetadata(zip, id) => {
+                slot_key(Slot::of_zip(&zip), ROW_METADATA, &[zip.as_bytes(), &[0], id.as_bytes()])
             }
             Key::Zip(zip) => slot_key(Slot::of_zip(&zip), ZIP, &[zip.as_bytes()]),
             Key::Quarantine(message_id) => {
@@ -181,6 +191,7 @@ impl Key<'_> {
             Key::Replica(_) => "owner",
             Key::Due(..) => "time index",
             Key::Swept(_) => "sweep position",
+            Key::Migration(_) => "migration cursor",
             Key::Offset(..) => "offset of a group",
             Key::Map(_) => "map",
             Key::Dictionary(..) => "dictionary",
@@ -188,6 +199,7 @@ impl Key<'_> {
             Key::Group(..) => "group",
             Key::Register(_) => "register",
             Key::Row(..) => "row",
+            Key::RowMetadata(..) => "row metadata",
             Key::Zip(_) => "zip totals",
             Key::Quarantine(_) => "quarantined message",
             Key::Suspect(_) => "suspect",
@@ -209,6 +221,7 @@ impl Key<'_> {
             | Key::Membership(_)
             | Key::Due(..)
             | Key::Swept(_)
+            | Key::Migration(_)
             | Key::Offset(..)
             | Key::Map(_)
             | Key::Dictionary(..)
@@ -216,6 +229,7 @@ impl Key<'_> {
             | Key::Group(..)
             | Key::Register(_)
             | Key::Row(..)
+            | Key::RowMetadata(..)
             | Key::Zip(_)
             | Key::Quarantine(_)
             | Key::Suspect(_)
@@ -289,6 +303,7 @@ fn decode_shard_scope(mut reader: Reader<'_>) -> Result<Key<'_>, LayoutError> {
         REPLICA => Key::Replica(shard),
         DUE => Key::Due(shard, decode_due(&mut reader)?),
         SWEPT => Key::Swept(shard),
+        MIGRATION => Key::Migration(shard),
         OFFSET => Key::Offset(shard, text(reader.rest())?),
         MAP => Key::Map(shard),
         DICTIONARY => Key::Dictionary(shard, u32::from_be_bytes(reader.array()?)),
@@ -318,6 +333,7 @@ fn decode_slot_scope(kind: u8, rest: &[u8]) -> Result<Key<'_>, LayoutError> {
     match kind {
         REGISTER => Ok(Key::Register(text(rest)?)),
         ROW => split_row(rest).map(|(zip, id)| Key::Row(zip, id)),
+        ROW_METADATA => split_row(rest).map(|(zip, id)| Key::RowMetadata(zip, id)),
         ZIP => Ok(Key::Zip(read_zip(rest)?)),
         QUARANTINE => Ok(Key::Quarantine(text(rest)?)),
         SUSPECT => Ok(Key::Suspect(text(rest)?)),
@@ -374,6 +390,8 @@ mod tests {
             (Key::Register("A1"), b"\x01\xaf\x62\x01A1"),
             (Key::Row(ZIP_A, "A1"), b"\x01\xa7\x07\x0294110\0A1"),
             (Key::Row(Zip::Unknown, "A1"), b"\x01\x6c\x59\x02unknown\0A1"),
+            (Key::RowMetadata(ZIP_A, "A1"), b"\x01\xa7\x07\x0794110\0A1"),
+            (Key::Migration(SHARD), b"\0\0\0\x01\x02\x09"),
             (Key::Zip(ZIP_A), b"\x01\xa7\x07\x0394110"),
             (Key::Quarantine("m-1"), b"\x01\x1d\xc7\x04m-1"),
             (Key::Suspect("A1"), b"\x01\xaf\x62\x05A1"),

@@ -12,10 +12,11 @@
 //!    `journal`: the export of ordering state for backups.
 //! 5. `stream`, `snapshot`, `install`: snapshot transfer between replicas.
 //! 6. `split`, `salvage`: shard splits, and recovery from quorum loss.
-//! 7. `db`: the RocksDB wrapper.
+//! 7. `db`, `compaction`, `prefetch`: the RocksDB wrapper and its tuning.
 
 mod apply;
 mod changes;
+mod compaction;
 mod config;
 mod consumer_groups;
 mod db;
@@ -29,6 +30,7 @@ mod layout;
 mod lists;
 mod node;
 mod phase;
+mod prefetch;
 mod salvage;
 mod scan;
 mod scrub;
@@ -45,6 +47,7 @@ use platbook_protocol::op::OpOutcome;
 use platbook_protocol::{Revision, Seq, TimeMs};
 
 pub use apply::{QUARANTINE_BYTES_MAX, QUARANTINE_COUNT_MAX};
+pub use compaction::Compaction;
 pub use config::StoreConfig;
 pub use db::{DatabaseError, MayWait};
 pub use inspect::{InspectedId, InspectedKey, Inspection, KeyTotals};

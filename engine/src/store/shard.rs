@@ -16,9 +16,10 @@ use super::db::{Batch, Db, MayWait, Snapshot};
 use super::key::{self, Key};
 use super::layout::LayoutError;
 use super::node::Shared;
+use super::prefetch::Prefetcher;
 use super::value::map;
 use super::value::register::RegisterRecord;
-use super::value::row::{RowRecord, TotalsByZip, ZipTotals};
+use super::value::row::{RowRecord, TotalsByZip, ZipTotals, decode_migration};
 use super::value::state::{Membership, State, decode_replica, encode_replica};
 use super::{Applied, AppliedState, Entry, Position};
 use crate::error::StoreError;
@@ -41,6 +42,7 @@ pub(super) struct Inner {
     shown: RwLock<VisibleState>,
     /// A cache of stored ZIP totals for the write path.
     pub(super) totals: Mutex<TotalsByZip>,
+    prefetcher: Prefetcher,
     /// Publishes the last applied change to waiting consumers.
     newest: watch::Sender<Seq>,
 }
@@ -84,7 +86,8 @@ impl Inner {
         let newest = watch::Sender::new(shown.state.seq);
         let (shown, writing) = (RwLock::new(shown), Mutex::new(Lifecycle::Alive));
         let totals = Mutex::default();
-        Ok(Inner { shared, shard, given, replica, writing, shown, totals, newest })
+        let prefetcher = Prefetcher::new(!shared.is_simulated());
+        Ok(Inner { shared, shard, given, replica, writing, shown, totals, prefetcher, newest })
     }
 
     pub(super) fn db(&self) -> &Db {
@@ -249,7 +252,10 @@ impl ShardStore {
             for entries in entries.chunk_by(|a, b| !a.is_split() && !b.is_split()) {
                 applied.extend(match entries {
                     [entry] if entry.is_split() => vec![self.inner.split(entry)?],
-                    entries => self.inner.apply(entries, MayWait::Yes)?,
+                    entries => {
+                        let apply = || self.inner.apply(entries, MayWait::Yes);
+                        self.inner.prefetcher.run(self.inner.db(), entries, apply)?
+                    }
                 });
             }
             Ok(applied)
@@ -318,6 +324,12 @@ impl ShardStore {
         read(self.inner.db(), &Key::Setting(self.inner.shard, name), map::decode_opaque)
     }
 
+    /// Returns whether [`MIGRATE_ROWS`](crate::command::MIGRATE_ROWS) has visited every row.
+    pub fn is_migrated(&self) -> Result<bool, StoreError> {
+        let next = read(self.inner.db(), &Key::Migration(self.inner.shard), decode_migration)?;
+        Ok(next.is_some_and(|next| next.is_empty()))
+    }
+
     /// Returns the approximate size of the shard on disk.
     pub fn file_bytes(&self) -> u64 {
         self.inner.db().file_bytes(&key::ranges_of(self.inner.shard, self.inner.slots()))
@@ -346,6 +358,10 @@ impl Lookup<'_> {
 
     /// As [`ShardStore::row`].
     pub fn row(&self, zip: Zip, id: &str, with_body: bool) -> Result<Option<RowView>, StoreError> {
+        let state = |value: &[u8]| Ok(RowRecord::decode_metadata(value)?.0.row);
+        if !with_body && let Some(row) = self.get(&Key::RowMetadata(zip, id), state)? {
+            return Ok(Some(RowView { row, summary: Vec::new(), frame: Vec::new() }));
+        }
         self.get(&Key::Row(zip, id), |value| {
             let (record, frame) = RowRecord::decode(value)?;
             let (summary, frame) = match with_body {

@@ -71,6 +71,9 @@ impl Inner {
         if self.db().get(&Key::JournalStart(self.shard).encode(), |_| ())?.is_some() {
             batch.put(&Key::JournalStart(command.child).encode(), &journal::encode_start(0));
         }
+        if let Some(cursor) = self.db().get(&Key::Migration(self.shard).encode(), <[u8]>::to_vec)? {
+            batch.put(&Key::Migration(command.child).encode(), &cursor);
+        }
         self.move_time_index(&command, &mut batch)?;
         self.copy_offsets(command.child, born, &mut batch)?;
         self.db().write(batch)?;

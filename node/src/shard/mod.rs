@@ -35,6 +35,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::warn;
 
+use crate::health::Health;
 use crate::raft::RaftGroup;
 
 /// The settings that a leader records in every batch along with the time.
@@ -70,6 +71,7 @@ impl Shard {
         rules: Rules,
         clock: Clock,
         client: ShardClient,
+        health: Health,
     ) -> Shard {
         let (proposals, proposed) = mpsc::channel(proposer::QUEUE_MAX);
         let stop = CancellationToken::new();
@@ -81,7 +83,7 @@ impl Shard {
             Shard { group: group.clone(), proposals, resolved, lag, abandoned, stop, tasks };
         shard.spawn(proposer::run(group.clone(), rules, clock.clone(), client.clone(), proposed));
         shard.spawn(sweeper::abandoned::run(shard.clone(), clock.clone(), client.clone()));
-        shard.spawn(sweeper::run(shard.clone(), clock, client));
+        shard.spawn(sweeper::run(shard.clone(), clock, client, health));
         shard
     }
 

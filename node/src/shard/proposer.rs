@@ -100,7 +100,9 @@ pub(super) async fn run(
 
 /// Encodes an entry that every replica of a cluster at `level` can apply.
 fn payload(level: Level, stamp: Stamp, sections: &[&[u8]]) -> Bytes {
-    if level >= Level::MARKER_RETENTION {
+    if level >= Level::ROW_METADATA {
+        command::ops_with_row_metadata(stamp, CATCH_UP_RETENTION_MS, sections)
+    } else if level >= Level::MARKER_RETENTION {
         command::ops_with_retention(stamp, CATCH_UP_RETENTION_MS, sections)
     } else {
         command::ops(stamp, sections)
@@ -191,5 +193,7 @@ mod tests {
         }
         let week = command::ops_with_retention(stamp, 604_800_000, &[]);
         assert_eq!(payload(Level(3), stamp, &[]), week);
+        let with_metadata = command::ops_with_row_metadata(stamp, 604_800_000, &[]);
+        assert_eq!(payload(Level(4), stamp, &[]), with_metadata);
     }
 }

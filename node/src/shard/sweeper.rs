@@ -1,11 +1,13 @@
-//! Background maintenance on a shard's leader: collects expired tombstones and registers, and
-//! checks consumer groups. A second task completes [`abandoned`] writes.
+//! Background maintenance on a shard's leader: collects expired tombstones and registers,
+//! migrates rows and checks consumer groups. A second task completes [`abandoned`] writes.
 
 pub(super) mod abandoned;
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use platbook_engine::command::MIGRATE_ROWS;
+use platbook_protocol::level::Level;
 use platbook_protocol::op::{Op, OpList, OpOutcome};
 use platbook_protocol::rpc::RpcError;
 use platbook_server::Clock;
@@ -14,15 +16,17 @@ use tracing::debug;
 
 use super::client::ShardClient;
 use super::{Shard, consumers};
+use crate::health::Health;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum keys collected per log entry.
 const COLLECT_MAX: u32 = 512;
 const COLLECT_ROUNDS_MAX: u32 = 64;
+const MIGRATE_ROUNDS_MAX: u32 = 32;
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs until the shard stops.
-pub(super) async fn run(shard: Shard, clock: Clock, client: ShardClient) {
+pub(super) async fn run(shard: Shard, clock: Clock, client: ShardClient, health: Health) {
     let mut ticks = tokio::time::interval(INTERVAL);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut known = consumers::CheckState::default();
@@ -33,6 +37,11 @@ pub(super) async fn run(shard: Shard, clock: Clock, client: ShardClient) {
         }
         if let Err(error) = collect(&shard).await {
             debug!(shard = %shard.id(), %error, "sweep failed");
+        }
+        if client.level() >= Level::ROW_METADATA
+            && let Err(error) = migrate(&shard, &health).await
+        {
+            debug!(shard = %shard.id(), %error, "row migration failed");
         }
         if let Err(error) = consumers::look(&shard, &clock, &client, &mut known).await {
             debug!(shard = %shard.id(), %error, "failed to check consumer groups");
@@ -45,6 +54,20 @@ async fn collect(shard: &Shard) -> Result<(), RpcError> {
         match propose_one(shard, &Op::Sweep { collect_max: COLLECT_MAX }).await? {
             OpOutcome::Swept { more: true, .. } => {}
             _ => break,
+        }
+    }
+    Ok(())
+}
+
+/// Continues adding metadata keys to old rows, unless the disk is nearly full.
+async fn migrate(shard: &Shard, health: &Health) -> Result<(), RpcError> {
+    for _ in 0..MIGRATE_ROUNDS_MAX {
+        // An unreadable cursor is reported when the step is applied.
+        if health.space().is_read_only() || shard.store().is_migrated().unwrap_or(false) {
+            break;
+        }
+        if let OpOutcome::Swept { more: false, .. } = propose_one(shard, &MIGRATE_ROWS).await? {
+            break;
         }
     }
     Ok(())

@@ -7,7 +7,7 @@ use anyhow::Context;
 use platbook_ingest::feed;
 use platbook_ingest::{IngestConfig, SendConfig, ServeConfig};
 use platbook_listing::mapping;
-use platbook_node::{Environment, NodeConfig, NodeError};
+use platbook_node::{Compaction, Environment, NodeConfig, NodeError, run_with_compaction};
 use platbook_protocol::listing::Zone;
 use platbook_router::config::{Audit, Ordering};
 use platbook_router::{Config as RouterConfig, LocalNode, RouterError, Server};
@@ -75,6 +75,9 @@ async fn bind_router(
 pub(crate) struct NodeArgs {
     #[command(flatten)]
     node: NodeConfig,
+    /// Compaction strategy; it can be changed at any restart
+    #[arg(long, env = "PLATBOOK_COMPACTION", value_enum, default_value_t = Strategy::Leveled)]
+    compaction: Strategy,
     /// Also run a router in this process, at this address; it calls the local node directly, which
     /// lowers latency for the shards that the node leads
     #[arg(long, env = "PLATBOOK_NODE_ROUTER", value_name = "ADDR")]
@@ -90,13 +93,28 @@ pub(crate) struct NodeArgs {
     audit: Audit,
 }
 
+/// The values of `--compaction`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Strategy {
+    /// Needs the least disk space
+    Leveled,
+    /// Writes less than half as much on a large node, but needs three times the data size on disk
+    Universal,
+}
+
 /// Runs `platbook node`.
 pub(crate) fn run_node(args: NodeArgs, file: &File) -> anyhow::Result<()> {
-    let NodeArgs { node, router, ordering, time_zone, audit } = args;
+    let NodeArgs { node, compaction, router, ordering, time_zone, audit } = args;
+    let compaction = match compaction {
+        Strategy::Leveled => Compaction::Leveled,
+        Strategy::Universal => Compaction::Universal,
+    };
     let stop_wait = node.stop_wait();
     let Some(listen) = router else {
         return shutdown::serve_on(stop_wait, |stop| async {
-            platbook_node::run(node, stop).await.context("node")
+            run_with_compaction(Environment::default(), node, compaction, stop)
+                .await
+                .context("node")
         });
     };
     let others = node.peers.iter().filter(|peer| peer.id != node.node());
@@ -113,13 +131,14 @@ pub(crate) fn run_node(args: NodeArgs, file: &File) -> anyhow::Result<()> {
         fields: mapping().keys().clone(),
         limits: file.table("router.limits")?,
     };
-    shutdown::serve_on(stop_wait, |stop| node_with_router(node, config, stop))
+    shutdown::serve_on(stop_wait, |stop| node_with_router(node, compaction, config, stop))
 }
 
 /// Runs a node and a router until `stop` is cancelled or either exits. The router drains first,
 /// because its in-flight requests need the node.
 async fn node_with_router(
     node: NodeConfig,
+    compaction: Compaction,
     config: RouterConfig,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
@@ -130,7 +149,7 @@ async fn node_with_router(
     let router = bind_router(Some(neighbour), config).await;
     let mut router = router.context("router")?.serve(stop.child_token());
     let node_stop = CancellationToken::new();
-    let mut node = platbook_node::run_in(environment, node, node_stop.clone());
+    let mut node = run_with_compaction(environment, node, compaction, node_stop.clone());
     let ended = tokio::select! {
         ended = &mut node => {
             stop.cancel();

@@ -260,8 +260,8 @@ fn plan_reports_the_default_log_window_and_sizes_a_longer_one() {
         (number("nodes"), log_gb, number("log_window_seconds"))
     };
     assert_eq!(plan(&["--rate", "0"]), (3, 200, 86_400));
-    assert_eq!(plan(&["--rate", "16667"]), (5, 200, 3_636));
-    assert_eq!(plan(&["--rate", "16667", "--log-hours", "6"]), (7, 848, 21_600));
+    assert_eq!(plan(&["--rate", "16667"]), (6, 200, 11_428));
+    assert_eq!(plan(&["--rate", "16667", "--log-hours", "24"]), (9, 1_008, 86_400));
 }
 
 fn adjustable_clock(dir: &Path) -> Clocks {
@@ -350,11 +350,22 @@ async fn the_remaining_retention_of_a_stalled_group_runs_out() {
 /// `stored/format-3.sh` describes and creates the sample.
 #[tokio::test]
 async fn a_stored_format_3_log_replays_with_its_marker_retention() {
-    const NODE: &str = "127.0.0.93:6101";
-    const ROUTER: &str = "127.0.0.93:6110";
+    assert_eq!(replay_sample(3).await, [3, 0], "two listings and a marker, without metadata");
+}
+
+/// `stored/format-4.sh` describes and creates the sample.
+#[tokio::test]
+async fn a_stored_format_4_node_opens_with_its_row_metadata() {
+    assert_eq!(replay_sample(4).await, [3, 3], "two listings and a marker, with metadata");
+}
+
+/// Checks the history of a sample, and returns its numbers of rows and of metadata keys.
+async fn replay_sample(format: u32) -> [usize; 2] {
+    let (address, router) =
+        (&format!("127.0.0.9{format}:6101"), &format!("127.0.0.9{format}:6110"));
     let dir = tempfile::tempdir().expect("a directory");
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored/format-3.tar.gz");
-    let unpacked = Command::new("tar").args(["-xzf", archive, "-C"]).arg(dir.path()).status();
+    let archive = format!("{}/tests/stored/format-{format}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+    let unpacked = Command::new("tar").args(["-xzf", &archive, "-C"]).arg(dir.path()).status();
     assert!(unpacked.expect("tar runs").success());
     // Run at the time of the sample, or new sweeps would collect its marker.
     let history = dir.path().join("history.ndjson");
@@ -373,13 +384,13 @@ async fn a_stored_format_3_log_replays_with_its_marker_retention() {
         Process::start(program).expect("the process starts")
     };
     let data = dir.path().join("node").display().to_string();
-    let node = ["node", "--id", "1", "--listen", NODE, "--data", &data];
+    let node = ["node", "--id", "1", "--listen", address, "--data", &data];
     let mut node = start(&[&node[..], &["--log-retention-hours", "0"]].concat());
-    let _router = start(&["router", "--listen", ROUTER, "--nodes", NODE]);
+    let _router = start(&["router", "--listen", router, "--nodes", address]);
 
     let replayed = wait::until("the history is served", TIMEOUT, async || {
         let path = "/v1/changes?live=false&mode=history&from=beginning";
-        let response = http::get(ROUTER, path, &[]).await.map_err(|e| e.to_string())?;
+        let response = http::get(router, path, &[]).await.map_err(|e| e.to_string())?;
         if response.status == 200 { Ok(response.text()) } else { Err(response.text()) }
     });
     let replayed = replayed.await.expect("the sample opens");
@@ -388,8 +399,10 @@ async fn a_stored_format_3_log_replays_with_its_marker_retention() {
     assert_eq!(changes, expected.lines().collect::<Vec<_>>());
 
     node.terminate(TIMEOUT).await.expect("the node stops");
-    let list = ["debug", "keys", "--data", &data, "--list", "--kind", "row", "-o", "ndjson"];
-    let rows = Command::new(BINARY).args(list).output().expect("debug runs");
-    let count = String::from_utf8_lossy(&rows.stdout).lines().count();
-    assert_eq!(count, 3, "two listings and a marker: {rows:?}");
+    ["row", "metadata"].map(|kind| {
+        let list = ["debug", "keys", "--data", &data, "--list", "--kind", kind, "-o", "ndjson"];
+        let keys = Command::new(BINARY).args(list).output().expect("debug runs");
+        assert!(keys.status.success(), "{keys:?}");
+        String::from_utf8_lossy(&keys.stdout).lines().count()
+    })
 }

@@ -8,6 +8,7 @@ mod consumer_group;
 mod deliver;
 mod journal;
 mod list;
+mod migrate;
 mod overlay;
 mod register;
 mod row;
@@ -59,6 +60,7 @@ pub(super) struct Outcome {
 struct Scope {
     stamp: Stamp,
     marker_retention_ms: u64,
+    is_level_4: bool,
     ordinal: u32,
     changes: Vec<Change>,
 }
@@ -101,8 +103,13 @@ impl<'a> ApplyBatch<'a> {
                     .map_err(|e| self.bad_entry(index, e))?;
                 match command {
                     Command::Ops { stamp, ops } => {
-                        let mut scope =
-                            Scope { stamp, marker_retention_ms, ordinal: 0, changes: Vec::new() };
+                        let mut scope = Scope {
+                            stamp,
+                            marker_retention_ms,
+                            is_level_4: command::is_level_4(payload),
+                            ordinal: 0,
+                            changes: Vec::new(),
+                        };
                         let mut outcomes = Vec::new();
                         for op in ops {
                             let ordinal = scope.ordinal;
@@ -162,6 +169,9 @@ impl<'a> ApplyBatch<'a> {
                 self.erase(scope, row::RowKey { zip, id }, revision, moved_to)
             }
             Op::Settle { id, revision } => self.settle(&scope.stamp, id, revision),
+            Op::Sweep { .. } if scope.is_level_4 && op == command::MIGRATE_ROWS => {
+                self.migrate_rows()
+            }
             Op::Sweep { collect_max } => {
                 self.sweep(&scope.stamp, scope.marker_retention_ms, collect_max)
             }

@@ -46,6 +46,16 @@ pub(super) struct KnownRow {
     pub(super) seq: Seq,
     pub(super) summary: Vec<u8>,
     pub(super) frame_bytes: u64,
+    pub(super) moved_to: Option<Zip>,
+    /// Whether the row has a metadata key.
+    pub(super) has_metadata: bool,
+}
+
+impl KnownRow {
+    fn new(record: &RowRecord<'_>, frame_bytes: u64, has_metadata: bool) -> KnownRow {
+        let RowRecord { row, seq, moved_to, summary } = *record;
+        KnownRow { row, seq, summary: summary.to_vec(), frame_bytes, moved_to, has_metadata }
+    }
 }
 
 impl<'a> Overlay<'a> {
@@ -69,17 +79,20 @@ impl<'a> Overlay<'a> {
         found.transpose().map_err(|source| key.corrupt(source))
     }
 
+    /// Looks up a row, without reading its frame if it has a metadata key.
     pub(super) fn row(&self, zip: Zip, id: &str) -> Result<Option<KnownRow>, StoreError> {
+        let metadata = self.get(&Key::RowMetadata(zip, id), |value| {
+            let (record, frame_bytes) = RowRecord::decode_metadata(value)?;
+            Ok(KnownRow::new(&record, frame_bytes, true))
+        })?;
+        if metadata.is_some() {
+            return Ok(metadata);
+        }
         let key = Key::Row(zip, id);
         let bytes = key.encode();
         let read = |value: &[u8], pending: &[u8]| {
             let (record, frame) = RowRecord::decode(value)?;
-            Ok(KnownRow {
-                row: record.row,
-                seq: record.seq,
-                summary: record.summary.to_vec(),
-                frame_bytes: (frame.len() + pending.len()) as u64,
-            })
+            Ok(KnownRow::new(&record, (frame.len() + pending.len()) as u64, false))
         };
         let found = match self.pending.get(&bytes) {
             Some(Pending::PutRow { head, frame }) => Some(read(head, frame)),

@@ -68,6 +68,8 @@ impl<'a> ApplyBatch<'a> {
         let Some(row) = effect.put else { return Ok(()) };
         let RowKey { zip, id } = place;
         let was = known.as_ref().map(|known| known.row);
+        // A new leader may briefly use an earlier level, which must not leave stale metadata.
+        let has_metadata = scope.is_level_4 || known.as_ref().is_some_and(|row| row.has_metadata);
         let frame_before = known.as_ref().filter(|k| k.row.is_live()).map(|k| k.frame_bytes);
         let (summary, frame, moved_to) = match content {
             Content::Listing(body) => (body.summary, body.frame, None),
@@ -89,6 +91,10 @@ impl<'a> ApplyBatch<'a> {
         self.index_marker(place, was, row);
         let record = RowRecord { row, seq, moved_to, summary };
         self.overlay.put_row(zip, id, &record, frame);
+        if has_metadata {
+            let metadata = record.encode_metadata(frame.len() as u64);
+            self.overlay.put(&Key::RowMetadata(zip, id), metadata);
+        }
         Ok(())
     }
 

@@ -87,6 +87,9 @@ impl ApplyBatch<'_> {
                     return Ok(false);
                 }
                 self.overlay.delete(&Key::Row(zip, id));
+                if known.has_metadata {
+                    self.overlay.delete(&Key::RowMetadata(zip, id));
+                }
                 // Consumers behind this change can no longer catch up from rows.
                 self.state.markers_behind = self.state.markers_behind.max(known.seq);
             }
@@ -132,6 +135,6 @@ impl ApplyBatch<'_> {
 }
 
 /// Returns the smallest key that sorts after this one.
-fn behind(key: &[u8]) -> Vec<u8> {
+pub(super) fn behind(key: &[u8]) -> Vec<u8> {
     [key, &[0]].concat()
 }

@@ -6,7 +6,8 @@
 //! list its IDs, under temporary keys, to be resolved one by one.
 //!
 //! The first scan also rebuilds the time index and drops row tombstones, which only served the
-//! writers and consumers of the old cluster.
+//! writers and consumers of the old cluster. It also drops row metadata, which the new cluster's
+//! migration recreates.
 
 use platbook_protocol::frame::FrameHead;
 use platbook_protocol::map::ShardMap;
@@ -104,6 +105,8 @@ impl Repair<'_> {
             } else {
                 batch.delete(bytes);
             }
+        } else if let Key::RowMetadata(..) = key {
+            batch.delete(bytes);
         } else if let Key::Quarantine(id) = key {
             self.states[at].quarantine_count += 1;
             self.states[at].quarantine_bytes += (id.len() + value.len()) as u64;

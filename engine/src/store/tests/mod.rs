@@ -5,6 +5,7 @@ mod backup;
 mod feed;
 mod groups;
 mod lists;
+mod metadata;
 mod model;
 mod non_blocking;
 mod recovery;

@@ -31,11 +31,17 @@ pub(super) fn random_entries(seed: u64, count: usize) -> Vec<EntryBody> {
             for _ in 0..rng.random_range(0..6) {
                 push_random(&mut rng, clock, &mut list);
             }
-            // Leaders learn of an upgrade at different times, so a log can mix both kinds.
-            let retention = [None, None, Some(0), Some(7 * DAY)][(clock % 4) as usize];
-            EntryBody::Command(match retention {
-                None => command::ops(stamp(clock), &[list.bytes()]),
-                Some(ms) => command::ops_with_retention(stamp(clock), ms, &[list.bytes()]),
+            // Leaders learn of an upgrade at different times, so a log can mix all kinds.
+            let (stamp, retention) = (stamp(clock), [0, 7 * DAY][(clock % 2) as usize]);
+            EntryBody::Command(match clock / 2 % 4 {
+                0 | 1 => command::ops(stamp, &[list.bytes()]),
+                2 => command::ops_with_retention(stamp, retention, &[list.bytes()]),
+                _ => {
+                    if clock.is_multiple_of(5) {
+                        list.push(&command::MIGRATE_ROWS);
+                    }
+                    command::ops_with_row_metadata(stamp, retention, &[list.bytes()])
+                }
             })
         })
         .collect()
@@ -102,6 +108,7 @@ struct Model {
 impl Model {
     fn apply(&mut self, stamp: &Stamp, op: Op<'_>) -> OpOutcome {
         match op {
+            Op::Sweep { collect_max: 0 } => OpOutcome::Swept { collected: 0, more: false },
             Op::Admit { id, admission, body } => self.admit(stamp, id, admission, body),
             Op::Deliver { id, admission, body } => self.deliver(stamp, id, admission, body),
             Op::Write { id, zip, revision, digest, body } => {
@@ -284,6 +291,8 @@ impl Model {
                 let stored = shard.row(zip, id, true).unwrap();
                 let stored = stored.map(|view| (view.row, view.frame));
                 assert_eq!(stored.as_ref(), row, "seed {seed} id {id} zip {zip}");
+                let metadata = shard.row(zip, id, false).unwrap().map(|view| view.row);
+                assert_eq!(metadata, row.map(|(row, _)| *row), "seed {seed} id {id} zip {zip}");
             }
         }
         for zip in ZIPS {

@@ -46,6 +46,26 @@ impl<'a> RowRecord<'a> {
         }
     }
 
+    /// Encodes the row's metadata: the head, followed by the frame length as a u32 if it is live.
+    pub(in crate::store) fn encode_metadata(&self, frame_bytes: u64) -> Vec<u8> {
+        let mut value = self.encode_head();
+        if self.row.is_live() {
+            value.extend_from_slice(&(frame_bytes as u32).to_le_bytes());
+        }
+        value
+    }
+
+    /// Decodes a row's metadata and returns it with the frame length.
+    pub(in crate::store) fn decode_metadata(
+        bytes: &'a [u8],
+    ) -> Result<(RowRecord<'a>, u64), LayoutError> {
+        let (record, rest) = RowRecord::decode(bytes)?;
+        let mut reader = Reader::new(rest);
+        let frame_bytes = if record.row.is_live() { reader.u32()? } else { 0 };
+        reader.end()?;
+        Ok((record, frame_bytes.into()))
+    }
+
     /// Decodes a row and returns the remaining bytes as its frame.
     pub(in crate::store) fn decode(
         bytes: &'a [u8],
@@ -70,6 +90,15 @@ impl<'a> RowRecord<'a> {
             found => Err(LayoutError::Tag { found }),
         }
     }
+}
+
+/// Encodes `[version][next key]`. An empty key means that the migration is complete.
+pub(in crate::store) fn encode_migration(next: &[u8]) -> Vec<u8> {
+    Writer::versioned(VERSION).bytes(next).done()
+}
+
+pub(in crate::store) fn decode_migration(bytes: &[u8]) -> Result<Vec<u8>, LayoutError> {
+    Ok(Reader::versioned(bytes, VERSION)?.rest().to_vec())
 }
 
 /// Totals of one ZIP.
@@ -133,6 +162,10 @@ mod tests {
         golden.extend_from_slice(&[0xdd; 16]);
         golden.extend_from_slice(b"\x03\0sum");
         assert_eq!(live.encode_head(), golden);
+        let metadata = [&golden[..], b"\x05\0\0\0"].concat();
+        assert_eq!(live.encode_metadata(5), metadata);
+        assert_eq!(RowRecord::decode_metadata(&metadata), Ok((live, 5)));
+        assert!(RowRecord::decode_metadata(&golden).is_err());
         golden.extend_from_slice(b"frame");
         assert_eq!(RowRecord::decode(&golden), Ok((live, &b"frame"[..])));
 
@@ -144,6 +177,8 @@ mod tests {
         };
         let golden = b"\x01\x02\x02\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0\x0594110";
         assert_eq!(marker.encode_head(), golden);
+        assert_eq!(marker.encode_metadata(0), golden);
+        assert_eq!(encode_migration(b"key"), b"\x01key");
         assert_eq!(RowRecord::decode(golden), Ok((marker, &[][..])));
         assert_eq!(RowRecord::decode(b"\x01\x03").err(), Some(LayoutError::Truncated));
     }
