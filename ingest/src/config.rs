@@ -160,7 +160,7 @@ pub struct IngestConfig {
     /// Object store endpoint for messages that point to S3; defaults to AWS_ENDPOINT_URL, then AWS
     #[arg(long, env = "AWS_ENDPOINT_URL_S3")]
     pub s3_endpoint_url: Option<String>,
-    /// Number of concurrent long polls
+    /// Minimum number of concurrent long polls; up to 256 run while the queue has a backlog
     #[arg(long, env = "PLATBOOK_INGEST_CONSUMERS", default_value_t = IngestConfig::CONSUMERS)]
     pub consumers: usize,
     /// Message attribute that holds the provider's sequence number, if there is one

@@ -3,10 +3,10 @@
 //! Only failed entries are retried. If a delete is abandoned, the message is redelivered and has no
 //! further effect.
 
-use std::sync::Arc;
+use std::mem::take;
 use std::time::Duration;
 
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tracing::warn;
@@ -17,7 +17,9 @@ use super::message::Settled;
 use crate::queue::BATCH_ENTRIES_MAX;
 
 /// Maximum number of concurrent delete calls.
-const CALLS_MAX: usize = 16;
+const CALLS_MAX: usize = 256;
+/// Beyond this many calls, only full batches are sent, because SQS charges per request.
+const PARTIAL_CALLS_MAX: usize = 16;
 /// Attempts for one batch, including the retries of its failed entries.
 const ATTEMPTS_MAX: u32 = 8;
 /// Initial backoff for failed entries, which doubles on each retry.
@@ -27,40 +29,37 @@ const BACKOFF_MAX: Duration = Duration::from_secs(2);
 
 /// Deletes until the channel is closed.
 pub(super) async fn run(ingest: Ingest, mut settled: mpsc::Receiver<Settled>) {
-    let permits = Arc::new(Semaphore::new(CALLS_MAX));
     let mut calls = JoinSet::new();
+    let (mut handles, mut shares) = (Vec::new(), Vec::new());
+    // A message whose handles do not fit in the current batch.
     let mut left: Option<Settled> = None;
-    loop {
-        let permit = Arc::clone(&permits).acquire_owned().await;
-        let permit = permit.expect("the semaphore is never closed");
-        let first = match left.take() {
-            Some(first) => first,
-            None => match settled.recv().await {
-                Some(first) => first,
-                None => break,
-            },
-        };
-        let mut handles = first.handles;
-        let mut shares = vec![first.share];
-        while handles.len() < BATCH_ENTRIES_MAX
-            && let Ok(next) = settled.try_recv()
-        {
+    let mut is_open = true;
+    while is_open || left.is_some() || !handles.is_empty() {
+        while calls.try_join_next().is_some() {}
+        while let Some(next) = left.take().or_else(|| settled.try_recv().ok()) {
             if handles.len() + next.handles.len() > BATCH_ENTRIES_MAX {
                 left = Some(next);
                 break;
             }
-            handles.extend(next.handles);
-            shares.push(next.share);
+            if !next.handles.is_empty() {
+                handles.extend(next.handles);
+                shares.push(next.share);
+            }
         }
-        if handles.is_empty() {
+        let is_full = left.is_some() || handles.len() == BATCH_ENTRIES_MAX;
+        let calls_max = if is_full { CALLS_MAX } else { PARTIAL_CALLS_MAX };
+        if !handles.is_empty() && calls.len() < calls_max {
+            let (ingest, handles, shares) = (ingest.clone(), take(&mut handles), take(&mut shares));
+            calls.spawn(async move { delete(&ingest, handles, shares).await });
             continue;
         }
-        let ingest = ingest.clone();
-        calls.spawn(async move {
-            delete(&ingest, handles, shares).await;
-            drop(permit);
-        });
-        while calls.try_join_next().is_some() {}
+        tokio::select! {
+            next = settled.recv(), if is_open && !is_full => {
+                (is_open, left) = (next.is_some(), next);
+            }
+            Some(_) = calls.join_next() => {}
+            else => {}
+        }
     }
     while calls.join_next().await.is_some() {}
 }

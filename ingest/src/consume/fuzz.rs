@@ -1,13 +1,14 @@
-//! The fuzz target of the ingester: the body of a message.
+//! The fuzz target of the ingester: a queue response, or the body of a message.
 
 use platbook_protocol::TimeMs;
 use platbook_protocol::listing::Parser;
 
 use super::message::{self, Content};
-use crate::queue::Received;
+use crate::queue::{Received, check_against_serde};
 
 /// Checks that a body is either converted to one line of valid JSON or rejected with a reason.
 pub fn body(input: &[u8]) {
+    check_against_serde(input);
     let Ok(text) = std::str::from_utf8(input) else { return };
     let mut received = Received {
         message_id: "m".to_string(),

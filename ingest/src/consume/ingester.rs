@@ -77,8 +77,7 @@ pub async fn run(config: IngestConfig, shutdown: CancellationToken) -> Result<()
 impl Ingester {
     /// Checks the settings, finds credentials, and listens for health checks.
     pub async fn bind(config: IngestConfig) -> Result<Ingester, IngestError> {
-        let least = MemoryBudget::least_bytes(config.consumers);
-        check("held_bytes_max", config.held_bytes_max, least)?;
+        check("held_bytes_max", config.held_bytes_max, MemoryBudget::LEAST_BYTES)?;
         let polls = (config.consumers * BATCH_ENTRIES_MAX) as u64;
         check("held_messages_max", config.held_messages_max as u64, polls)?;
         check("consumers", config.consumers as u64, 1)?;
@@ -171,9 +170,7 @@ fn start(ingest: &Ingest) -> JoinSet<()> {
     let (settled, settled_out) = mpsc::channel(CHANNEL_MESSAGES);
     let mut stages = JoinSet::new();
     let read = pointer::Downstream { lines, refused: refused.clone(), settled: settled.clone() };
-    for _ in 0..ingest.config.consumers {
-        stages.spawn(poller::run(ingest.clone(), read.clone()));
-    }
+    stages.spawn(poller::run(ingest.clone(), read.clone()));
     stages.spawn(retries::run(ingest.clone(), read));
     let outlets = poster::Downstream { refused, settled: settled.clone() };
     stages.spawn(poster::run(ingest.clone(), lines_out, outlets));

@@ -16,6 +16,15 @@ const BODIES: usize = 2;
 const POLL_KIB: u32 =
     BATCH_ENTRIES_MAX as u32 * ((BODIES * MESSAGE_BYTES_MAX) as u32 / 1024 + OVERHEAD_KIB);
 
+const NEVER_CLOSED: &str = "the semaphores are never closed";
+
+/// Returns the memory in KiB for the messages of a response of `bytes`.
+fn poll_kib(bytes: usize) -> u32 {
+    // Each message rounds its size up to the next KiB.
+    let overhead = BATCH_ENTRIES_MAX * (OVERHEAD_KIB as usize + 1);
+    (bytes.saturating_mul(BODIES) / 1024 + overhead).min(POLL_KIB as usize) as u32
+}
+
 /// Semaphores that bound the size and number of in-flight messages.
 #[derive(Clone, Debug)]
 pub(super) struct MemoryBudget {
@@ -42,10 +51,8 @@ pub(super) struct BudgetShare {
 }
 
 impl MemoryBudget {
-    /// Returns the smallest budget in bytes that lets all `consumers` poll concurrently.
-    pub(super) fn least_bytes(consumers: usize) -> u64 {
-        consumers as u64 * u64::from(POLL_KIB) * 1024
-    }
+    /// The smallest budget in bytes, which fits one poll of the largest messages.
+    pub(super) const LEAST_BYTES: u64 = POLL_KIB as u64 * 1024;
 
     pub(super) fn new(bytes_max: u64, messages_max: usize) -> MemoryBudget {
         let kib = (bytes_max / 1024).min(Semaphore::MAX_PERMITS as u64) as usize;
@@ -59,13 +66,24 @@ impl MemoryBudget {
         }
     }
 
-    /// Waits until there is memory for everything that one poll may deliver.
-    pub(super) async fn for_poll(&self) -> BudgetShare {
-        let never = "the semaphores are never closed";
+    /// Waits until there is memory for a poll whose response has `bytes`.
+    pub(super) async fn for_poll(&self, bytes: usize) -> BudgetShare {
         let messages = Arc::clone(&self.messages).acquire_many_owned(BATCH_ENTRIES_MAX as u32);
-        let messages = messages.await.expect(never);
-        let kib = Arc::clone(&self.kib).acquire_many_owned(POLL_KIB).await.expect(never);
-        BudgetShare { kib, messages }
+        let messages = messages.await.expect(NEVER_CLOSED);
+        let kib = Arc::clone(&self.kib).acquire_many_owned(poll_kib(bytes)).await;
+        BudgetShare { kib: kib.expect(NEVER_CLOSED), messages }
+    }
+
+    /// Grows a poll's reservation to cover `bytes`. It is released while waiting, so that polls
+    /// cannot deadlock on each other's partial reservations.
+    pub(super) async fn grow(&self, share: &mut BudgetShare, bytes: usize) {
+        let (wanted, held) = (poll_kib(bytes), share.kib.num_permits());
+        let Some(missing @ 1..) = wanted.checked_sub(held as u32) else { return };
+        if let Ok(more) = Arc::clone(&self.kib).try_acquire_many_owned(missing) {
+            return share.kib.merge(more);
+        }
+        drop(share.kib.split(held));
+        share.kib = Arc::clone(&self.kib).acquire_many_owned(wanted).await.expect(NEVER_CLOSED);
     }
 
     /// Reserves retry capacity for a message, or returns `None` if there is not enough.
@@ -98,29 +116,48 @@ mod tests {
 
     #[tokio::test]
     async fn a_poll_waits_until_messages_in_flight_are_done() {
-        let budget = MemoryBudget::new(MemoryBudget::least_bytes(1), 15);
-        let mut poll = budget.for_poll().await;
+        let budget = MemoryBudget::new(MemoryBudget::LEAST_BYTES, 15);
+        let mut poll = budget.for_poll(usize::MAX).await;
         let held: Vec<BudgetShare> = (0..10).map(|_| poll.for_message(MESSAGE_BYTES_MAX)).collect();
         drop(poll);
-        let mut next = std::pin::pin!(budget.for_poll());
+        let mut next = std::pin::pin!(budget.for_poll(usize::MAX));
         assert!(futures_util::poll!(next.as_mut()).is_pending());
         drop(held);
         next.await;
     }
 
     #[tokio::test]
+    async fn many_small_polls_fit_and_a_large_response_waits_for_them() {
+        let budget = MemoryBudget::new(MemoryBudget::LEAST_BYTES, 10_000);
+        let mut polls = Vec::new();
+        for _ in 0..64 {
+            polls.push(budget.for_poll(100_000).await);
+        }
+        let (mut first, mut second) = (polls.remove(0), polls.remove(0));
+        {
+            let mut grown = std::pin::pin!(budget.grow(&mut first, usize::MAX));
+            assert!(futures_util::poll!(grown.as_mut()).is_pending());
+            let mut rival = std::pin::pin!(budget.grow(&mut second, usize::MAX));
+            assert!(futures_util::poll!(rival.as_mut()).is_pending());
+            drop(polls);
+            grown.await;
+        }
+        assert_eq!(first.kib.num_permits(), POLL_KIB as usize);
+    }
+
+    #[tokio::test]
     async fn retries_leave_capacity_for_a_poll() {
         for messages_max in [10, 15, 40] {
-            let budget = MemoryBudget::new(MemoryBudget::least_bytes(4), messages_max);
+            let budget = MemoryBudget::new(4 * MemoryBudget::LEAST_BYTES, messages_max);
             let mut waiting = Vec::new();
             for _ in 0..messages_max / 10 {
-                let mut poll = budget.for_poll().await;
+                let mut poll = budget.for_poll(usize::MAX).await;
                 for share in (0..10).map(|_| poll.for_message(100)) {
                     waiting.extend(budget.for_retry(&share).map(|permit| (permit, share)));
                 }
             }
             assert_eq!(waiting.len(), (messages_max / 2).min(messages_max - 10));
-            assert!(futures_util::poll!(std::pin::pin!(budget.for_poll())).is_ready());
+            assert!(futures_util::poll!(std::pin::pin!(budget.for_poll(usize::MAX))).is_ready());
         }
     }
 }

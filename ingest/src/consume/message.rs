@@ -226,8 +226,8 @@ mod tests {
     /// Regression test: retrying such a message failed with `no_sequence` even after correction.
     #[tokio::test]
     async fn a_message_from_quarantine_keeps_its_position_in_the_order() {
-        let budget = MemoryBudget::new(MemoryBudget::least_bytes(1), 10);
-        let share = budget.for_poll().await;
+        let budget = MemoryBudget::new(MemoryBudget::LEAST_BYTES, 10);
+        let share = budget.for_poll(0).await;
         let refused = Refused::missing(received("{}"), "gone".to_string(), share);
         let kept = |own| refused.to_put(own).attributes;
         let own = ("seq".to_string(), "41".to_string());

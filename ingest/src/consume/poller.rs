@@ -1,61 +1,137 @@
 //! The first stage, which long-polls the queue and parses each message.
+//!
+//! A poll returns at most ten messages, so throughput is proportional to the number of concurrent
+//! polls divided by the queue's latency. The configured polls always run. Extra ones are added
+//! while responses are full and the router keeps up, and end as soon as either stops being true.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use platbook_protocol::trace::TRACEPARENT;
 use platbook_server::trace::Span;
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use super::ingester::Ingest;
-use super::memory_budget::BudgetShare;
+use super::memory_budget::{BudgetShare, MESSAGE_BYTES_MAX};
 use super::message::{Content, read};
 use super::pointer::{Downstream, PointerMessage, fetch, on_fetched, send_downstream};
 use super::visibility;
-use crate::queue::{POLL_WAIT_SECONDS, Received};
+use crate::queue::{BATCH_ENTRIES_MAX, POLL_WAIT_SECONDS, QueueError, Received};
 
 /// Initial backoff after a failed poll, which doubles on each retry.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 /// Maximum retry backoff.
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
+/// No extra polls are added beyond this total.
+const POLLS_MAX: usize = 256;
+/// Number of messages waiting for the router below which polls are added. At twice this number,
+/// extra polls end.
+const BACKLOG: usize = 256;
+/// The wait time of an extra poll. It is not zero, because a short poll queries only some servers.
+const EXTRA_WAIT_SECONDS: i32 = 1;
 
-/// Polls until the ingester stops.
+/// The effect of a response on the number of polls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Demand {
+    More,
+    Same,
+    Fewer,
+}
+
+fn demand(messages: usize, backlog: usize) -> Demand {
+    if messages < BATCH_ENTRIES_MAX / 2 || backlog >= 2 * BACKLOG {
+        Demand::Fewer
+    } else if messages == BATCH_ENTRIES_MAX && backlog < BACKLOG {
+        Demand::More
+    } else {
+        Demand::Same
+    }
+}
+
+/// One loop of polls.
+#[derive(Clone)]
+struct Poller {
+    ingest: Ingest,
+    outlets: Downstream,
+    /// Requests another poller.
+    wanted: Arc<Notify>,
+    is_extra: bool,
+    /// The expected response size, for which memory is reserved before each poll.
+    expected_bytes: usize,
+}
+
+/// Runs the pollers until the ingester stops or one of them panics.
 pub(super) async fn run(ingest: Ingest, outlets: Downstream) {
-    let mut backoff = BACKOFF_MIN;
-    // The first poll does not wait, so that readiness is reported even if the queue is empty.
-    let mut wait_seconds = 0;
+    let (consumers, held_max) = (ingest.config.consumers, ingest.config.held_messages_max);
+    let polls_max = POLLS_MAX.min(held_max / BATCH_ENTRIES_MAX / 2);
+    let wanted = Arc::new(Notify::new());
+    let first = Poller { ingest, outlets, wanted, is_extra: false, expected_bytes: 0 };
+    let mut pollers: JoinSet<()> = (0..consumers).map(|_| first.clone().run()).collect();
     loop {
-        let polled = async {
-            let share = ingest.budget.for_poll().await;
-            let visibility = ingest.config.visibility_seconds;
-            (share, ingest.queue.receive(wait_seconds, visibility).await)
-        };
-        // Messages of a cancelled poll become visible again after their timeout.
-        let (share, received) = tokio::select! {
-            polled = polled => polled,
-            () = ingest.stopping.cancelled() => return,
-        };
-        match received {
-            Ok(messages) => {
-                backoff = BACKOFF_MIN;
-                wait_seconds = POLL_WAIT_SECONDS;
-                ingest.stats.on_polled();
-                take(&ingest, &outlets, messages, share).await;
+        first.ingest.stats.polls.set(pollers.len() as i64);
+        tokio::select! {
+            ended = pollers.join_next() => {
+                let Some(Ok(())) = ended else { return };
             }
-            Err(error) => {
-                drop(share);
-                wait_seconds = 0;
-                ingest.stats.poll_errors.add(1);
-                warn!(%error, "poll failed");
-                tokio::select! {
-                    () = sleep(backoff) => {}
-                    () = ingest.stopping.cancelled() => return,
-                }
-                backoff = (backoff * 2).min(BACKOFF_MAX);
+            () = first.wanted.notified(), if pollers.len() < polls_max => {
+                pollers.spawn(Poller { is_extra: true, ..first.clone() }.run());
             }
         }
+    }
+}
+
+impl Poller {
+    async fn run(mut self) {
+        let (ingest, mut backoff) = (self.ingest.clone(), BACKOFF_MIN);
+        // The first poll does not wait, so that readiness is reported even if the queue is empty.
+        let mut wait_seconds = 0;
+        // Messages of a cancelled poll become visible again after their timeout.
+        while let Some(polled) = ingest.stopping.run_until_cancelled(self.poll(wait_seconds)).await
+        {
+            let demand = match polled {
+                Ok((messages, share)) => {
+                    (backoff, wait_seconds) = (BACKOFF_MIN, POLL_WAIT_SECONDS);
+                    ingest.stats.on_polled();
+                    let lines = &self.outlets.lines;
+                    let demand = demand(messages.len(), lines.max_capacity() - lines.capacity());
+                    take(&ingest, &self.outlets, messages, share).await;
+                    demand
+                }
+                Err(error) => {
+                    wait_seconds = 0;
+                    ingest.stats.poll_errors.add(1);
+                    warn!(%error, "poll failed");
+                    ingest.stopping.run_until_cancelled(sleep(backoff)).await;
+                    backoff = (backoff * 2).min(BACKOFF_MAX);
+                    Demand::Fewer
+                }
+            };
+            match demand {
+                Demand::More => self.wanted.notify_one(),
+                Demand::Fewer if self.is_extra => return,
+                Demand::Fewer | Demand::Same => {}
+            }
+        }
+    }
+
+    /// Polls once. Reserving the expected size first stops polling when memory is short, so that
+    /// responses rarely have to wait for it.
+    async fn poll(
+        &mut self,
+        wait_seconds: i32,
+    ) -> Result<(Vec<Received>, BudgetShare), QueueError> {
+        let (budget, visibility) = (&self.ingest.budget, self.ingest.config.visibility_seconds);
+        let mut share = budget.for_poll(self.expected_bytes).await;
+        let wait_seconds = if self.is_extra { EXTRA_WAIT_SECONDS } else { wait_seconds };
+        let response = self.ingest.queue.poll(wait_seconds, visibility).await?;
+        budget.grow(&mut share, response.length().unwrap_or(usize::MAX)).await;
+        self.expected_bytes = response.length().unwrap_or(0);
+        Ok((response.read().await?, share))
     }
 }
 
@@ -85,6 +161,9 @@ async fn take(
             content => send_downstream(outlets, message, content, None, &mut share).await,
         }
     }
+    if !objects.is_empty() {
+        ingest.budget.grow(&mut share, objects.len() * MESSAGE_BYTES_MAX).await;
+    }
     while let Some(fetched) = objects.next().await {
         on_fetched(ingest, outlets, fetched, &mut share).await;
     }
@@ -100,4 +179,16 @@ fn trace(ingest: &Ingest, message: &Received) {
     span.note("messaging.message.id", &message.message_id);
     drop(span.first_part("wait in the queue"));
     ingest.in_flight.trace(&message.message_id, span);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn polls_are_added_only_while_the_queue_is_the_bottleneck() {
+        assert_eq!(demand(10, 0), Demand::More);
+        assert_eq!([demand(7, 0), demand(10, BACKLOG)], [Demand::Same; 2]);
+        assert_eq!([demand(0, 0), demand(10, 2 * BACKLOG)], [Demand::Fewer; 2]);
+    }
 }

@@ -9,9 +9,9 @@ use std::time::Duration;
 use platbook_client::error::chain;
 use platbook_protocol::TimeMs;
 use platbook_server::trace::{self, Span, SpanKind};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
 
 use super::ingester::Ingest;
@@ -23,8 +23,12 @@ use super::verdict::{self, Failure, Verdict};
 const BATCH_MESSAGES_MAX: usize = 1_024;
 /// The size in bytes at which a batch is considered full.
 const BATCH_BYTES_MAX: usize = 4 << 20;
-/// Maximum number of concurrent requests.
+/// Number of concurrent requests. It is low so that batches stay large.
 const REQUESTS_MAX: usize = 2;
+/// Number of concurrent requests while at least [`BACKLOG`] messages are waiting.
+const BACKLOG_REQUESTS_MAX: usize = 6;
+const BACKLOG: usize = 200;
+const BACKLOG_CHECK: Duration = Duration::from_millis(10);
 /// Initial backoff for a busy message. It is short because the newer write is nearly complete.
 const BUSY_PAUSE: Duration = Duration::from_secs(2);
 /// Initial backoff for a message that the store was temporarily unable to accept.
@@ -45,11 +49,15 @@ pub(super) struct Downstream {
 
 /// Sends until the channel is closed.
 pub(super) async fn run(ingest: Ingest, mut lines: mpsc::Receiver<Pending>, outlets: Downstream) {
-    let calls = std::sync::Arc::new(Semaphore::new(REQUESTS_MAX));
     let mut requests = JoinSet::new();
     loop {
-        let permit = std::sync::Arc::clone(&calls).acquire_owned().await;
-        let permit = permit.expect("the semaphore is never closed");
+        while requests.try_join_next().is_some() {}
+        let requests_max = if lines.len() >= BACKLOG { BACKLOG_REQUESTS_MAX } else { REQUESTS_MAX };
+        if requests.len() >= requests_max {
+            // The timeout notices a backlog that builds up in the meantime.
+            drop(timeout(BACKLOG_CHECK, requests.join_next()).await);
+            continue;
+        }
         let Some(first) = lines.recv().await else { break };
         let mut bytes = first.line.len();
         let mut batch = vec![first];
@@ -61,11 +69,7 @@ pub(super) async fn run(ingest: Ingest, mut lines: mpsc::Receiver<Pending>, outl
             batch.push(next);
         }
         let (ingest, outlets) = (ingest.clone(), outlets.clone());
-        requests.spawn(async move {
-            post(&ingest, &outlets, batch).await;
-            drop(permit);
-        });
-        while requests.try_join_next().is_some() {}
+        requests.spawn(async move { post(&ingest, &outlets, batch).await });
     }
     while requests.join_next().await.is_some() {}
 }

@@ -33,6 +33,7 @@ pub(super) struct Stats {
     pub(super) delete_retries: Counter,
     pub(super) extended: Counter,
     pub(super) given_back: Counter,
+    pub(super) polls: Gauge,
     queue_waiting: Gauge,
     queue_in_flight: Gauge,
     /// The receive count at which the queue moves a message to its dead-letter queue, or 0 if it
@@ -115,6 +116,7 @@ impl Stats {
         page.put("platbook_ingest_messages_given_back_total", &self.given_back);
         let (count, oldest) = in_flight.oldest();
         let lag_ms = oldest.map_or(0, |sent| now.0.saturating_sub(sent.0));
+        page.put("platbook_ingest_polls", &self.polls);
         page.put("platbook_ingest_messages_held", count);
         page.put("platbook_ingest_messages_retrying", retrying);
         page.put("platbook_ingest_lag_seconds", lag_ms as f64 / 1_000.0);

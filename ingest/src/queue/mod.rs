@@ -6,27 +6,31 @@
 mod endpoint;
 mod error;
 mod objects;
+mod receive;
 mod redact;
 mod s3_response;
 mod sdk;
+mod unescape;
 
 use std::sync::Arc;
 
 use aws_sdk_sqs::Client;
 use aws_sdk_sqs::types::{
     BatchResultErrorEntry, ChangeMessageVisibilityBatchRequestEntry,
-    DeleteMessageBatchRequestEntry, Message, MessageAttributeValue, MessageSystemAttributeName,
-    QueueAttributeName, SendMessageBatchRequestEntry,
+    DeleteMessageBatchRequestEntry, MessageSystemAttributeName, QueueAttributeName,
+    SendMessageBatchRequestEntry,
 };
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use platbook_protocol::TimeMs;
 use platbook_server::Clock;
 
 pub use error::QueueError;
 pub use objects::{Bodies, FetchError};
 
+pub(crate) use receive::PollResponse;
+pub(crate) use unescape::check_against_serde;
+
 use objects::S3;
+use receive::TakeBody;
 use sdk::Service;
 
 use crate::config::QueueConfig;
@@ -117,8 +121,17 @@ impl QueueClient {
         wait_seconds: i32,
         visibility_seconds: u32,
     ) -> Result<Vec<Received>, QueueError> {
-        let answer = self
-            .polls
+        self.poll(wait_seconds, visibility_seconds).await?.read().await
+    }
+
+    /// Like [`QueueClient::receive`], but returns as soon as the response headers have arrived.
+    pub(crate) async fn poll(
+        &self,
+        wait_seconds: i32,
+        visibility_seconds: u32,
+    ) -> Result<PollResponse, QueueError> {
+        let body = TakeBody::default();
+        self.polls
             .receive_message()
             .queue_url(&self.url)
             .max_number_of_messages(BATCH_ENTRIES_MAX as i32)
@@ -127,10 +140,12 @@ impl QueueClient {
             .message_system_attribute_names(MessageSystemAttributeName::SentTimestamp)
             .message_system_attribute_names(MessageSystemAttributeName::ApproximateReceiveCount)
             .message_attribute_names("All")
+            .customize()
+            .interceptor(body.clone())
             .send()
             .await
             .map_err(|e| QueueError::call("ReceiveMessage", &e))?;
-        answer.messages.unwrap_or_default().into_iter().map(received).collect()
+        body.into_response()
     }
 
     /// Deletes up to ten messages by receipt handle and returns the failed entries by index.
@@ -220,39 +235,6 @@ fn receives_max_of(policy: &str) -> Option<u32> {
     let count = policy.get("maxReceiveCount")?;
     let count = count.as_u64().or_else(|| count.as_str()?.trim().parse().ok())?;
     Some(u32::try_from(count).unwrap_or(u32::MAX))
-}
-
-fn received(message: Message) -> Result<Received, QueueError> {
-    let system = message.attributes.unwrap_or_default();
-    let number = |name: MessageSystemAttributeName| system.get(&name)?.parse::<u64>().ok();
-    let sent = number(MessageSystemAttributeName::SentTimestamp).map(TimeMs);
-    let count = number(MessageSystemAttributeName::ApproximateReceiveCount);
-    let attributes = message.message_attributes.unwrap_or_default();
-    let mut attributes: Vec<(String, String)> =
-        attributes.into_iter().map(|(name, value)| (name, text_of(value))).collect();
-    attributes.sort_unstable();
-    match (message.message_id, message.receipt_handle, sent) {
-        (Some(message_id), Some(receipt_handle), Some(sent)) => Ok(Received {
-            message_id,
-            receipt_handle,
-            body: message.body.unwrap_or_default(),
-            sent,
-            receive_count: count.unwrap_or(1).min(u64::from(u32::MAX)) as u32,
-            attributes,
-        }),
-        (_, _, _) => {
-            let reason = "a message without id, handle or SentTimestamp";
-            Err(QueueError::bad_answer("ReceiveMessage", reason))
-        }
-    }
-}
-
-fn text_of(value: MessageAttributeValue) -> String {
-    match (value.string_value, value.binary_value) {
-        (Some(text), _) => text,
-        (None, Some(blob)) => BASE64_STANDARD.encode(blob.into_inner()),
-        (None, None) => String::new(),
-    }
 }
 
 fn failed(entries: &[BatchResultErrorEntry]) -> Result<Vec<FailedEntry>, QueueError> {

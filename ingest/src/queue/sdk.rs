@@ -22,7 +22,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for a short call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for a long poll, which is its wait time plus a margin.
-const POLL_TIMEOUT: Duration = Duration::from_secs(POLL_WAIT_SECONDS as u64 + 10);
+pub(super) const POLL_TIMEOUT: Duration = Duration::from_secs(POLL_WAIT_SECONDS as u64 + 10);
 /// The placeholder region for services that do not check it.
 const ANY_REGION: &str = "us-east-1";
 

@@ -1,0 +1,173 @@
+//! Extracts the message bodies from a `ReceiveMessage` response in one pass.
+//!
+//! A body is JSON inside a JSON string, so about every tenth byte is an escaped quote. General
+//! decoders handle each escape separately, which made them the ingester's largest cost. Everything
+//! other than the bodies is small and is left to `serde_json`.
+
+/// The name of the field whose values are extracted, with its quotes.
+const BODY: &[u8] = b"\"Body\"";
+/// The nesting depth of a message: the response, its array of messages and the message.
+const MESSAGE_DEPTH: usize = 3;
+/// Number of bytes that are examined at once.
+const WORD: usize = size_of::<u128>();
+
+/// Returns the response with each body replaced by its index, and the bodies. Returns `None` if a
+/// string is malformed.
+pub(super) fn split_bodies(response: &[u8]) -> Option<(Vec<u8>, Vec<String>)> {
+    let (mut outline, mut bodies) = (Vec::new(), Vec::new());
+    let mut scratch = vec![0; response.len() + WORD];
+    let (mut at, mut depth, mut is_body) = (0, 0_usize, false);
+    while let Some(&byte) = response.get(at) {
+        if byte != b'"' {
+            match byte {
+                b'{' | b'[' => depth += 1,
+                b'}' | b']' => depth = depth.checked_sub(1)?,
+                _ => {}
+            }
+            is_body &= byte == b':' || byte.is_ascii_whitespace();
+            outline.push(byte);
+            at += 1;
+            continue;
+        }
+        let (read, written) = unescape(&response[at + 1..], &mut scratch)?;
+        let literal = &response[at..at + 1 + read];
+        if is_body {
+            outline.extend_from_slice(bodies.len().to_string().as_bytes());
+            bodies.push(std::str::from_utf8(&scratch[..written]).ok()?.to_owned());
+        } else {
+            outline.extend_from_slice(literal);
+        }
+        is_body = !is_body && depth == MESSAGE_DEPTH && literal == BODY;
+        at += literal.len();
+    }
+    Some((outline, bodies))
+}
+
+/// Decodes a string up to and including its closing quote, and returns the numbers of bytes read
+/// and written. `out` must be at least [`WORD`] bytes longer than `text`.
+fn unescape(text: &[u8], out: &mut [u8]) -> Option<(usize, usize)> {
+    let (mut read, mut written) = (0, 0);
+    loop {
+        if let Some(word) = text.get(read..)?.first_chunk::<WORD>() {
+            // Copying a whole word is faster than copying only the bytes before the next escape.
+            out[written..written + WORD].copy_from_slice(word);
+            let plain = plain_bytes(u128::from_le_bytes(*word));
+            (read, written) = (read + plain, written + plain);
+            if plain == WORD {
+                continue;
+            }
+        }
+        let (byte, length) = match *text.get(read..)? {
+            [b'"', ..] => return Some((read + 1, written)),
+            [b'\\', byte @ (b'"' | b'\\' | b'/'), ..] => (byte, 2),
+            [b'\\', b'n', ..] => (b'\n', 2),
+            [b'\\', b'r', ..] => (b'\r', 2),
+            [b'\\', b't', ..] => (b'\t', 2),
+            [b'\\', b'b', ..] => (0x08, 2),
+            [b'\\', b'f', ..] => (0x0c, 2),
+            [b'\\', ..] => {
+                let (character, length) = unicode_escape(&text[read..])?;
+                written += character.encode_utf8(&mut out[written..]).len();
+                read += length;
+                continue;
+            }
+            [byte, ..] => (byte, 1),
+            [] => return None,
+        };
+        out[written] = byte;
+        (read, written) = (read + length, written + 1);
+    }
+}
+
+/// Returns the number of bytes before the first quote or backslash.
+fn plain_bytes(word: u128) -> usize {
+    const ONES: u128 = u128::MAX / 0xff;
+    // The lowest set bit marks the first zero byte. Higher bits may be false positives.
+    let zero_bytes = |word: u128| word.wrapping_sub(ONES) & !word & (ONES << 7);
+    let found = |byte: u8| zero_bytes(word ^ (ONES * u128::from(byte)));
+    ((found(b'"') | found(b'\\')).trailing_zeros() / 8) as usize
+}
+
+/// Decodes `\uXXXX` or a surrogate pair, and returns the character and the length of the escape.
+fn unicode_escape(text: &[u8]) -> Option<(char, usize)> {
+    let unit = |at: usize| {
+        let digits = text.get(at..at + 6)?.strip_prefix(b"\\u")?;
+        let push =
+            |unit: u16, digit: &u8| Some(unit << 4 | char::from(*digit).to_digit(16)? as u16);
+        digits.iter().try_fold(0, push)
+    };
+    let character = char::decode_utf16([Some(unit(0)?), unit(6)].into_iter().flatten()).next()?;
+    character.ok().map(|character| (character, 6 * character.len_utf16()))
+}
+
+/// Checks that the bodies equal those that `serde_json` decodes, if it accepts the input.
+pub(crate) fn check_against_serde(input: &[u8]) {
+    let split = split_bodies(input);
+    let Ok(expected) = serde_json::from_slice::<serde_json::Value>(input) else { return };
+    let (outline, bodies) = split.expect("valid JSON is accepted");
+    let outline: serde_json::Value = serde_json::from_slice(&outline).expect("the outline is JSON");
+    for (at, message) in expected["Messages"].as_array().into_iter().flatten().enumerate() {
+        let index = outline["Messages"][at]["Body"].as_u64();
+        if let (Some(body), Some(index)) = (message["Body"].as_str(), index) {
+            assert_eq!(bodies[index as usize], body);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::rngs::StdRng;
+    use rand::{RngExt, SeedableRng};
+
+    use super::*;
+
+    #[test]
+    fn only_the_bodies_of_messages_are_extracted() {
+        let response = r#"{"Body":"a","Messages":[{"MessageId":"Body",
+            "Body" : "\"\u00e9\ud83d\ude00",
+            "MessageAttributes":{"Body":{"StringValue":"}"}}},{"Body":null,"x":"y"},{"Body":""}]}"#;
+        let (outline, bodies) = split_bodies(response.as_bytes()).unwrap();
+        assert_eq!(bodies, ["\"é😀", ""]);
+        let expected = response.replace(r#""\"\u00e9\ud83d\ude00""#, "0").replace(r#""""#, "1");
+        assert_eq!(String::from_utf8(outline).unwrap(), expected);
+    }
+
+    #[test]
+    fn random_and_damaged_strings_decode_as_in_serde_json() {
+        let pieces = [
+            "a",
+            "0123456789abcde",
+            "é",
+            "😀",
+            "#]",
+            r#"\""#,
+            r"\\",
+            r"\/",
+            r"\n",
+            r"\r",
+            r"\t",
+            r"\b",
+            r"\f",
+            r"\u0041",
+            r"\u20AC",
+            r"\ud83d\ude00",
+            r"\ud83d",
+            r"\u12",
+            r"\x",
+        ];
+        let mut random = StdRng::seed_from_u64(1);
+        for round in 0..2_000 {
+            let choices = if round % 2 == 0 { pieces.len() } else { pieces.len() - 3 };
+            let piece = |_| pieces[random.random_range(0..choices)];
+            let text: String = (0..round % 23).map(piece).collect();
+            let response = format!(r#"{{"Messages":[{{"Body":"{text}"}}]}}"#).into_bytes();
+            let expected = serde_json::from_str::<String>(&format!("\"{text}\"")).ok();
+            let found = split_bodies(&response).map(|(_, mut bodies)| bodies.remove(0));
+            assert_eq!(found, expected, "{text}");
+            let mut damaged = response.clone();
+            damaged[random.random_range(0..response.len())] = random.random();
+            check_against_serde(&damaged);
+            check_against_serde(&response[..random.random_range(0..response.len())]);
+        }
+    }
+}
