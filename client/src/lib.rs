@@ -52,7 +52,7 @@ pub use client::Client;
 #[cfg(feature = "clap")]
 pub use config::{ClientConfig, ClientFlags};
 pub use error::{ArgumentError, AttemptError, Error, UnknownOutcome, WriteError};
-pub use listing::{Listing, Versioned};
+pub use listing::{LazyListing, Listing, Versioned};
 pub use platbook_protocol::{ListingId, Revision, Seq, ShardId, TimeMs, Zip};
 pub use problem::Problem;
 pub use token::Token;

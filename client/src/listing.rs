@@ -2,10 +2,14 @@
 
 use std::fmt;
 use std::ops::Deref;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use platbook_protocol::frame::{Decompressor, FrameHead};
 use platbook_protocol::{ListingId, Revision, Zip};
 use serde::de::DeserializeOwned;
+
+use crate::error::{Error, Source, source};
 
 /// A listing's JSON as the MLS provider sent it, minified. Cheap to clone.
 #[derive(Clone, PartialEq, Eq)]
@@ -56,6 +60,57 @@ impl fmt::Debug for Listing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Listing bodies are never printed.
         f.debug_struct("Listing").field("bytes", &self.body.len()).finish()
+    }
+}
+
+/// A listing in its stored, compressed form, which is decompressed only on request. Cheap to clone.
+///
+/// It shares the buffer in which it was received, so decode a listing that is kept for long.
+#[derive(Clone)]
+pub struct LazyListing {
+    frame: Bytes,
+    decompressor: Arc<Decompressor>,
+}
+
+impl LazyListing {
+    pub(crate) fn new(frame: Bytes, decompressor: Arc<Decompressor>) -> LazyListing {
+        LazyListing { frame, decompressor }
+    }
+
+    /// Decompresses the listing. Each call repeats the work.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::BadAnswer`] if the compressed data is corrupt.
+    pub fn decode(&self) -> Result<Listing, Error> {
+        self.try_decode().map_err(|source| Error::BadAnswer { source })
+    }
+
+    pub(crate) fn try_decode(&self) -> Result<Listing, Source> {
+        let body = self.decompressor.decompress(&self.frame).map_err(source)?;
+        // Validate UTF-8 here, because consumers treat listings as text.
+        std::str::from_utf8(&body).map_err(source)?;
+        Ok(Listing::new(body.into()))
+    }
+
+    /// Returns the size of the listing's JSON in bytes, without decompressing it.
+    pub fn decoded_bytes(&self) -> usize {
+        FrameHead::raw_bytes_of(&self.frame)
+    }
+}
+
+/// Compares the stored bytes, which differ if equal listings were compressed differently.
+impl PartialEq for LazyListing {
+    fn eq(&self, other: &LazyListing) -> bool {
+        self.frame == other.frame
+    }
+}
+
+impl Eq for LazyListing {}
+
+impl fmt::Debug for LazyListing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LazyListing").field("bytes", &self.frame.len()).finish_non_exhaustive()
     }
 }
 

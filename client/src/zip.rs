@@ -1,5 +1,7 @@
 //! Streams the listings of a ZIP, or of a shard, in the router's order.
 
+mod lazy;
+
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -7,12 +9,13 @@ use futures_core::Stream;
 use http::header::IF_NONE_MATCH;
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use hyper::body::Incoming;
-use platbook_protocol::Zip;
+use platbook_protocol::{Zip, records};
 
+pub use self::lazy::{LazyRow, LazyRows};
 use crate::client::{Client, NDJSON};
 use crate::error::{ArgumentError, Error};
 use crate::limits::STREAM_IDLE;
-use crate::lines::LineBody;
+use crate::lines::{LineBody, Lines};
 use crate::listing::Listing;
 use crate::token::Token;
 use crate::transport::{Call, escape};
@@ -116,16 +119,41 @@ impl ZipRead {
 
     /// Streams the listings from a consistent snapshot.
     pub async fn stream(self) -> Result<ZipListings, Error> {
-        let response = self.open(None).await?;
+        let response = self.open(NDJSON, None).await?;
         Ok(ZipListings::new(response))
     }
 
     /// Streams the listings if the ZIP has changed since this [`ZipListings::etag`]. Otherwise
     /// returns `None`, which costs the store only one small read.
     pub async fn stream_if_changed(self, etag: &str) -> Result<Option<ZipListings>, Error> {
-        let response = self.open(Some(etag)).await?;
+        let response = self.open(NDJSON, Some(etag)).await?;
         let is_unchanged = response.status() == StatusCode::NOT_MODIFIED;
         Ok((!is_unchanged).then(|| ZipListings::new(response)))
+    }
+
+    /// Like [`ZipRead::stream`], but transfers the listings compressed, as they are stored, and
+    /// decompresses each only on request. This is the cheapest way to read a large ZIP.
+    ///
+    /// ```no_run
+    /// # async fn f(client: platbook_client::Client) -> Result<(), platbook_client::Error> {
+    /// let mut rows = client.zip("98103").stream_lazy().await?;
+    /// while let Some(row) = rows.try_next().await? {
+    ///     if row.summary.area >= Some(3_000) {
+    ///         println!("{:?}", row.listing.decode()?.body());
+    ///     }
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// The router responds with `not_acceptable` if [`ZipRead::fields`] is set, or if its release
+    /// does not support the format.
+    pub async fn stream_lazy(self) -> Result<LazyRows, Error> {
+        let response = self.open(HeaderValue::from_static(records::MEDIA_TYPE), None).await?;
+        let (parts, body) = response.into_parts();
+        let lines = LineBody::cut(body, Lines::records(), STREAM_IDLE);
+        Ok(LazyRows::new(ZipListings { headers: parts.headers, lines }))
     }
 
     /// Reads all listings into memory.
@@ -133,10 +161,14 @@ impl ZipRead {
         self.stream().await?.collect().await
     }
 
-    async fn open(self, etag: Option<&str>) -> Result<Response<Incoming>, Error> {
+    async fn open(
+        self,
+        accept: HeaderValue,
+        etag: Option<&str>,
+    ) -> Result<Response<Incoming>, Error> {
         let zip = self.zip?;
         let path = format!("/v1/zips/{zip}/listings{}", self.query.encode());
-        let mut call = Call::get(path, NDJSON);
+        let mut call = Call::get(path, accept);
         if let Some(etag) = etag {
             // A tag that is not valid in a header is not from this store and matches nothing.
             let etag = HeaderValue::from_str(etag).ok();

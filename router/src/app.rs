@@ -23,8 +23,10 @@ use crate::metrics::Metrics;
 use crate::nodes::{ClusterView, Leaders, LocalNode, map_watcher::watch_map};
 use crate::read::cache::Cache;
 use crate::read::scan_limiter::ScanLimiter;
+use crate::read::segments::Segments;
 use crate::write::ordering::OrderingGuard;
 use crate::write::prepare::{Preparer, Rules};
+use crate::write::reload::ReloadDetector;
 use crate::write::trainer::Trainer;
 
 /// The router's shared state.
@@ -43,12 +45,16 @@ pub(crate) struct App {
     pub(crate) shards: Arc<Shards>,
     /// Parses and compresses incoming messages.
     pub(crate) preparer: Preparer,
+    /// Detects whether most incoming listings are unchanged.
+    pub(crate) reloads: ReloadDetector,
     /// Checks the ordering mode against the cluster's.
     pub(crate) ordering: OrderingGuard,
     /// Compression dictionaries.
     pub(crate) dictionaries: Arc<Dictionaries>,
     /// Cached responses to ZIP reads.
     pub(crate) cache: Arc<Cache>,
+    /// Cached parts of gzip responses.
+    pub(crate) segments: Segments,
     /// Limits scans in flight.
     pub(crate) scans: Arc<ScanLimiter>,
     /// Runs CPU-bound work that would block the async runtime.
@@ -83,7 +89,7 @@ impl App {
         let cluster_view = Arc::new(ClusterView::new(&nodes, security.dialer(), local_node));
         let leaders = Leaders::new(cluster_view.clone());
         let dictionaries = Arc::new(Dictionaries::new(leaders.clone()));
-        let trainer = Trainer::new(leaders.clone());
+        let trainer = Trainer::new(leaders.clone(), dictionaries.clone());
         let groups = Registry::new(leaders.clone());
         let cpu = CpuPool::new();
         let doubts = metrics.doubts.clone();
@@ -93,16 +99,16 @@ impl App {
         let ordering = OrderingGuard::new(ordering, leaders.clone());
         let shards = Arc::new(Shards::new(leaders, &limits, &metrics));
         let shared_tails = SharedTails::new(cluster_view.clone(), metrics.clone());
+        let Limits { cache_bytes_max, cache_entry_bytes_max, .. } = limits;
+        let cache = Cache::new(cache_bytes_max, cache_entry_bytes_max, metrics.cache_bytes.clone());
         let stop = CancellationToken::new();
         tokio::spawn(watch_map(cluster_view.clone(), stop.clone()));
         Ok(Arc::new(App {
             preparer,
+            reloads: ReloadDetector::default(),
             ordering,
-            cache: Cache::new(
-                limits.cache_bytes_max,
-                limits.cache_entry_bytes_max,
-                metrics.cache_bytes.clone(),
-            ),
+            segments: Segments::new(cache.clone()),
+            cache,
             scans: ScanLimiter::new(limits.scans_max, limits.scans_per_zip_max),
             cpu,
             dictionaries,

@@ -81,6 +81,8 @@ pub(crate) struct Metrics {
     pub(crate) listings_streamed: Counter,
     /// ZIP reads served from the cache after validation.
     pub(crate) cache_hits: Counter,
+    /// Segments of gzip responses that were not in the cache.
+    pub(crate) segments_compressed: Counter,
     /// ZIP reads that returned status 304.
     pub(crate) not_modified: Counter,
     /// Subscriptions to shared tails.
@@ -131,6 +133,7 @@ impl Metrics {
             ("platbook_router_requests_shed_total", &self.shed),
             ("platbook_router_listings_streamed_total", &self.listings_streamed),
             ("platbook_router_cache_hits_total", &self.cache_hits),
+            ("platbook_router_segments_compressed_total", &self.segments_compressed),
             ("platbook_router_not_modified_total", &self.not_modified),
             ("platbook_router_streams_cut_total", &self.streams_cut),
         ];

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use platbook_protocol::frame::{Decompressor, Dictionary, FrameHead};
 use platbook_protocol::listing::Summary;
 use platbook_protocol::records::{Record, RecordChange, RecordOp, RecordPassage, RecordReason};
@@ -11,19 +12,25 @@ use platbook_protocol::{ListingId, Zip};
 use super::event::{Change, ChangeOp, FilterTransition, ListingSummary};
 use super::wire::{self, Line};
 use crate::error::{Source, source};
-use crate::listing::Listing;
+use crate::listing::LazyListing;
 
 /// Decodes the records of one connection. A record depends only on the dictionaries before it.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Records {
-    decompressor: Decompressor,
+pub(crate) struct Records {
+    decompressor: Arc<Decompressor>,
     has_begun: bool,
+    /// Whether listings are left compressed.
+    is_lazy: bool,
 }
 
 impl Records {
+    pub(crate) fn new(is_lazy: bool) -> Arc<Records> {
+        Arc::new(Records { is_lazy, ..Records::default() })
+    }
+
     /// Stores a header or dictionary record and returns `None`. For other records, returns the
     /// decoded size in bytes, which can be much larger than the record.
-    pub(super) fn learn(this: &mut Arc<Records>, record: &[u8]) -> Result<Option<usize>, Source> {
+    pub(crate) fn learn(this: &mut Arc<Records>, record: &[u8]) -> Result<Option<usize>, Source> {
         match Record::read(record).map_err(source)? {
             Some(Record::Head) => Arc::make_mut(this).has_begun = true,
             _ if !this.has_begun => {
@@ -31,29 +38,40 @@ impl Records {
             }
             Some(Record::Dictionary { id, bytes }) => {
                 let dictionary = Dictionary::try_new(id, bytes.to_vec()).map_err(source)?;
-                Arc::make_mut(this).decompressor.add(dictionary);
+                Arc::make_mut(&mut Arc::make_mut(this).decompressor).add(dictionary);
             }
-            Some(Record::Change(change)) => {
+            Some(Record::Change(change)) if !this.is_lazy => {
                 return Ok(Some(record.len() + FrameHead::raw_bytes_of(change.frame)));
             }
-            Some(Record::Control(_)) | None => return Ok(Some(record.len())),
+            Some(Record::Change(_) | Record::Control(_)) | None => return Ok(Some(record.len())),
         }
         Ok(None)
     }
 
     /// Decodes a record. Returns `None` if it carries neither a listing nor a position.
-    pub(super) fn read(&self, record: &[u8]) -> Result<Option<Line>, Source> {
+    pub(super) fn read(&self, record: &Bytes) -> Result<Option<Line>, Source> {
         match Record::read(record).map_err(source)? {
             Some(Record::Control(json)) => wire::read(json),
-            Some(Record::Change(change)) => Ok(Some(Line::Change(Box::new(self.change(&change)?)))),
+            Some(Record::Change(change)) => {
+                Ok(Some(Line::Change(Box::new(self.change(&change, record)?))))
+            }
             Some(Record::Head | Record::Dictionary { .. }) | None => Ok(None),
         }
     }
 
-    fn change(&self, record: &RecordChange<'_>) -> Result<Change, Source> {
+    /// Returns the listing whose `frame` is part of `buffer`.
+    pub(crate) fn lazy(&self, frame: &[u8], buffer: &Bytes) -> LazyListing {
+        LazyListing::new(buffer.slice_ref(frame), self.decompressor.clone())
+    }
+
+    fn change(&self, record: &RecordChange<'_>, buffer: &Bytes) -> Result<Change, Source> {
         let zip = |text: &str| Zip::try_parse(text).ok_or_else(|| source("invalid ZIP"));
         let what = match (record.op, record.moved_to) {
-            (RecordOp::Upsert, _) => ChangeOp::Upsert(self.listing(record.frame)?),
+            (RecordOp::Upsert, _) if record.frame.is_empty() => ChangeOp::Upsert(None),
+            (RecordOp::Upsert, _) => match self.lazy(record.frame, buffer) {
+                listing if self.is_lazy => ChangeOp::LazyUpsert(listing),
+                listing => ChangeOp::Upsert(Some(listing.try_decode()?)),
+            },
             (RecordOp::Delete, None) => ChangeOp::Delete,
             (RecordOp::Delete, Some(to)) => ChangeOp::MovedTo(zip(to)?),
         };
@@ -80,16 +98,6 @@ impl Records {
             is_state: record.reason == RecordReason::State,
         })
     }
-
-    fn listing(&self, frame: &[u8]) -> Result<Option<Listing>, Source> {
-        if frame.is_empty() {
-            return Ok(None);
-        }
-        let body = self.decompressor.decompress(frame).map_err(source)?;
-        // Validate UTF-8 here, because consumers treat listings as text.
-        std::str::from_utf8(&body).map_err(source)?;
-        Ok(Some(Listing::new(body.into())))
-    }
 }
 
 #[cfg(test)]
@@ -98,11 +106,12 @@ mod tests {
     use platbook_protocol::{Revision, Seq, ShardId, TimeMs};
 
     use super::*;
+    use crate::listing::Listing;
 
-    fn pushed(record: &Record<'_>) -> Vec<u8> {
+    fn pushed(record: &Record<'_>) -> Bytes {
         let mut out = Vec::new();
         record.push(&mut out);
-        out.split_off(platbook_protocol::records::LENGTH_BYTES)
+        out.split_off(platbook_protocol::records::LENGTH_BYTES).into()
     }
 
     /// Returns a decoder that has read the stream header.
@@ -167,8 +176,9 @@ mod tests {
         let whole = pushed(&upsert(&summary, &summary, &frame));
         for bit in 0..whole.len() * 8 {
             let mut records = begun();
-            let mut damaged = whole.clone();
+            let mut damaged = whole.to_vec();
             damaged[bit / 8] ^= 1 << (bit % 8);
+            let mut damaged = Bytes::from(damaged);
             // A flipped bit in a number can go undetected, so only check that nothing panics.
             drop(Records::learn(&mut records, &damaged).and_then(|_| records.read(&damaged)));
             // A record truncated just before its frame is a valid change without a listing.

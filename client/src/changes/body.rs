@@ -23,6 +23,8 @@ use crate::lines::{LineBody, Lines};
 pub(super) struct Body {
     lines: LineBody,
     reader: Reader,
+    /// Whether decoding is expensive enough to use other tasks.
+    is_parallel: bool,
     /// Parts that were decoded ahead, in order.
     parts: VecDeque<Part>,
     /// How the connection ended; reported after the last part.
@@ -48,15 +50,21 @@ enum Part {
 }
 
 impl Body {
-    pub(super) fn new(response: Response<Incoming>) -> Body {
+    pub(super) fn new(response: Response<Incoming>, is_lazy: bool) -> Body {
         let media_type = response.headers().get(CONTENT_TYPE);
         let is_binary = media_type.is_some_and(|found| found == MEDIA_TYPE);
         let (cut, reader) = match is_binary {
-            true => (Lines::records(), Reader::Records(Arc::default())),
+            true => (Lines::records(), Reader::Records(Records::new(is_lazy))),
             false => (Lines::default(), Reader::Lines),
         };
         let lines = LineBody::cut(response.into_body(), cut, CHANGES_IDLE);
-        Body { lines, reader, parts: VecDeque::new(), cut: None }
+        Body {
+            lines,
+            reader,
+            is_parallel: !(is_binary && is_lazy),
+            parts: VecDeque::new(),
+            cut: None,
+        }
     }
 
     /// Polls for the next change or control line. Any error ends the connection.
@@ -106,7 +114,7 @@ impl Body {
         let read = move || -> Vec<_> {
             lines.iter().filter_map(|line| reader.read(line).transpose()).collect()
         };
-        Some(match bytes < PART_BYTES_MIN {
+        Some(match !self.is_parallel || bytes < PART_BYTES_MIN {
             true => Part::Read(read().into_iter()),
             false => Part::Reading(tokio::spawn(async move { read() })),
         })
@@ -141,7 +149,7 @@ impl Reader {
         }
     }
 
-    fn read(&self, line: &[u8]) -> Result<Option<Line>, Source> {
+    fn read(&self, line: &Bytes) -> Result<Option<Line>, Source> {
         match self {
             Reader::Lines => wire::read(line),
             Reader::Records(records) => records.read(line),

@@ -67,6 +67,7 @@ pub struct ChangesBuilder {
     fields: Vec<String>,
     has_bodies: bool,
     is_history: bool,
+    is_lazy: bool,
     is_live: bool,
     heartbeat: Option<Duration>,
     patience: Option<Duration>,
@@ -88,6 +89,7 @@ impl ChangesBuilder {
             fields: Vec::new(),
             has_bodies: true,
             is_history: false,
+            is_lazy: false,
             is_live: true,
             heartbeat: None,
             patience: None,
@@ -112,6 +114,13 @@ impl ChangesBuilder {
     /// Omits listing bodies and delivers only their summaries.
     pub fn without_bodies(self) -> ChangesBuilder {
         ChangesBuilder { has_bodies: false, ..self }
+    }
+
+    /// Delivers listings still compressed, as [`super::ChangeOp::LazyUpsert`]. This is several
+    /// times faster for a consumer that selects listings by their summaries. It has no effect
+    /// together with [`ChangesBuilder::fields`].
+    pub fn lazy(self) -> ChangesBuilder {
+        ChangesBuilder { is_lazy: true, ..self }
     }
 
     /// Delivers every retained change, including superseded ones. If the next change is no longer
@@ -172,9 +181,9 @@ impl ChangesBuilder {
             true => GapDetection::Chained,
             false => GapDetection::Numbered,
         };
-        let ChangesBuilder { client, start, is_history, patience, .. } = self;
+        let ChangesBuilder { client, start, is_history, is_lazy, patience, .. } = self;
         let transport = client.transport.apart();
-        let settings = Settings { transport, call, start, proof, is_history, patience };
+        let settings = Settings { transport, call, start, proof, is_history, is_lazy, patience };
         Ok(Changes::new(settings))
     }
 }

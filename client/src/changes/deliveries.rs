@@ -35,7 +35,7 @@ impl Deliveries {
         let retry = Retry::new(CHANGES_PATIENCE);
         let opened = connect(transport.clone(), call.clone(), retry, None).await;
         let response: Response<Incoming> = opened.map_err(|stopped| stopped.of_read())?;
-        let body = Body::new(response);
+        let body = Body::new(response, false);
         // Filtered changes are reported as ranges, so sequence numbers suffice to detect gaps.
         let follower = Follower::at(None, GapDetection::Numbered);
         Ok(Deliveries { body, follower, events: Vec::new() })

@@ -4,7 +4,7 @@ use platbook_protocol::listing::Summary;
 use platbook_protocol::{ListingId, Revision, Seq, ShardId, TimeMs, Zip};
 use serde::{Deserialize, Serialize};
 
-use crate::listing::Listing;
+use crate::listing::{LazyListing, Listing};
 
 /// One event of a change stream.
 #[derive(Clone, Debug, PartialEq)]
@@ -114,6 +114,9 @@ pub enum ChangeOp {
     /// event. A consumer that keys listings by ID must let an upsert win over a removal with the
     /// same revision, but not over one with a higher revision.
     MovedTo(Zip),
+    /// The listing was created or updated, and has not been decompressed. Only a stream made with
+    /// [`ChangesBuilder::lazy`](super::ChangesBuilder::lazy) delivers this.
+    LazyUpsert(LazyListing),
 }
 
 /// A change's effect on the set of listings that match a filter.

@@ -77,6 +77,22 @@ impl<T> Mirror<T> {
         let Change { id, zip, revision, what, passage, .. } = change;
         let known = self.rows.get(id).map(|row| row.revision);
         let is_gone = *passage == Some(FilterTransition::Leave);
+        let decoded;
+        let what = match what {
+            ChangeOp::LazyUpsert(listing) => {
+                let listing = listing.decode();
+                // Keeping the previous version would hide the loss.
+                decoded = listing.map_or_else(
+                    |error| {
+                        tracing::error!(%id, %error, "removing a corrupt listing from the mirror");
+                        ChangeOp::Delete
+                    },
+                    |listing| ChangeOp::Upsert(Some(listing)),
+                );
+                &decoded
+            }
+            what => what,
+        };
         match what {
             ChangeOp::Upsert(_) if is_gone && known.is_some_and(|known| *revision >= known) => {
                 self.remove(id).into_iter().collect()
@@ -97,7 +113,10 @@ impl<T> Mirror<T> {
             {
                 self.remove(id).into_iter().collect()
             }
-            ChangeOp::Upsert(_) | ChangeOp::Delete | ChangeOp::MovedTo(_) => BTreeSet::new(),
+            ChangeOp::Upsert(_)
+            | ChangeOp::LazyUpsert(_)
+            | ChangeOp::Delete
+            | ChangeOp::MovedTo(_) => BTreeSet::new(),
         }
     }
 

@@ -33,6 +33,7 @@ mod stream;
 mod tests;
 mod wire;
 
+pub(crate) use self::binary::Records;
 pub use self::builder::{ChangesBuilder, Start};
 pub(crate) use self::deliveries::{Deliveries, Delivery};
 pub use self::event::{Change, ChangeOp, Event, FilterTransition, ListingSummary};

@@ -47,6 +47,7 @@ pub(super) struct Settings {
     pub(super) start: Start,
     pub(super) proof: GapDetection,
     pub(super) is_history: bool,
+    pub(super) is_lazy: bool,
     /// How long to keep reconnecting while no router is available.
     pub(super) patience: Option<Duration>,
 }
@@ -212,7 +213,7 @@ impl Stream for Changes {
                 }
                 Link::Opening(opening) => match ready!(opening.as_mut().poll(cx)) {
                     Ok(response) => {
-                        this.link = Link::Open(Body::new(response));
+                        this.link = Link::Open(Body::new(response, this.settings.is_lazy));
                         match this.on_open() {
                             Some(event) => return Poll::Ready(Some(Ok(event))),
                             None => continue,

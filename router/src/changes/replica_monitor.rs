@@ -9,8 +9,9 @@ use tokio::time::Instant;
 /// partitioned from the others, which accept new writes.
 const UNRESOLVED_HEARTBEATS_MAX: u32 = 2;
 /// A Raft follower that delivers changes without a resolved timestamp for this long is stalled too:
-/// only the leader resolves timestamps.
-const UNRESOLVED_TIME_MAX: Duration = Duration::from_secs(10);
+/// only the leader resolves timestamps. Streams land on followers during every election, and emails
+/// and backups wait for a timestamp, so this is short.
+const UNRESOLVED_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Tracks a replica's progress since its stream was opened.
 #[derive(Clone, Copy, Debug)]

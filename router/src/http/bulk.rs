@@ -288,7 +288,8 @@ async fn write_records(
         let failed = |number| (number, Err(ApiError::new(error.code(), error.detail())));
         numbers.into_iter().map(failed).collect()
     };
-    let outcomes = match app.preparer.records(records, plan.times, plan.zone).await {
+    let is_deferred = !plan.keep_body && app.reloads.is_reloading();
+    let outcomes = match app.preparer.records(records, plan.times, plan.zone, is_deferred).await {
         Ok(outcomes) => outcomes,
         Err(error) => {
             return BatchResult { settled: all(numbers, error), ..BatchResult::default() };
@@ -299,9 +300,10 @@ async fn write_records(
     let mut deliveries = Vec::with_capacity(outcomes.len());
     for (number, outcome) in outcomes {
         match outcome {
-            Ok(PreparedMessage { prepared, warnings }) => {
+            Ok(PreparedMessage { prepared, uncompressed, warnings }) => {
                 carried.push(number);
-                deliveries.push(Delivery { prepared, if_match: None, keep_body: plan.keep_body });
+                let keep_body = plan.keep_body;
+                deliveries.push(Delivery { prepared, uncompressed, if_match: None, keep_body });
                 if !warnings.is_empty() {
                     done.warned.push((number, warnings));
                 }
@@ -310,7 +312,10 @@ async fn write_records(
         }
     }
     match write_in_own_task(app, deliveries, room, plan.deadline).await {
-        Ok(results) => done.settled.extend(carried.into_iter().zip(results.into_iter().map(Ok))),
+        Ok(results) => {
+            app.reloads.observe(&results);
+            done.settled.extend(carried.into_iter().zip(results.into_iter().map(Ok)));
+        }
         // A panic, perhaps caused by one of the messages: report the whole batch as lost.
         Err(lost) if lost.is_panic() => resume_unwind(lost.into_panic()),
         Err(lost) => {

@@ -54,7 +54,8 @@ impl IdQuery {
 
     /// The listing, decompressed.
     async fn body(&self, app: &Arc<App>, id: &str, frame: Vec<u8>) -> Result<Vec<u8>, ApiError> {
-        let row = ScannedRow { id: id.to_string().into(), frame: frame.into() };
+        let row =
+            ScannedRow { id: id.to_string().into(), frame: frame.into(), ..ScannedRow::default() };
         let (format, fields) = (Format::Ndjson, self.fields.clone());
         let mut rendering = Rendering::try_new(app.clone(), format, fields, Encoding::Identity)?;
         let mut line = Vec::from(rendering.rows(vec![row]).await?);

@@ -238,12 +238,12 @@ pub(crate) async fn retry(
     let sequence = sequence.and_then(|(_, text)| text.trim().parse().ok());
     let times = Times { sent: record.sent, sequence, now: app.clock.wall() };
     let bytes = if corrected.is_empty() { record.body.into() } else { corrected };
-    let mut outcomes = app.preparer.records(vec![(1, Ok(bytes))], times, None).await?;
+    let mut outcomes = app.preparer.records(vec![(1, Ok(bytes))], times, None, false).await?;
     let prepared = match outcomes.pop() {
         Some((_, read)) => read?.prepared,
         None => return Err(ApiError::new(Code::BadJson, "the message has no body")),
     };
-    let delivery = Delivery { prepared, if_match: None, keep_body: true };
+    let delivery = Delivery { prepared, uncompressed: None, if_match: None, keep_body: true };
     let response = write_one(&app, delivery, deadline).await?;
     propose_one(&app, &message_id, Op::Unquarantine { message_id: &message_id }, deadline).await?;
     Ok(response)

@@ -128,7 +128,7 @@ impl Plan {
         // The current time as `queued_at` exempts old messages from the tombstone retention.
         let deliver = |message, body| {
             let prepared = Prepared { id: id.clone(), message, queued_at: now, body };
-            Delivery { prepared, if_match: None, keep_body: false }
+            Delivery { prepared, uncompressed: None, if_match: None, keep_body: false }
         };
         let delete = |sent: TimeMs| deliver(Message::Delete { sent }, None);
         let index = self.upserts.len();

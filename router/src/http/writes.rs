@@ -47,7 +47,7 @@ pub(crate) async fn put(
     let reader = BodyReader::try_new(&app, &headers, body, app.limits.listing_bytes_max, deadline)
         .map_err(as_listing)?;
     let (bytes, room) = reader.whole().await.map_err(as_listing)?;
-    let PreparedMessage { prepared, warnings } =
+    let PreparedMessage { prepared, warnings, .. } =
         app.preparer.listing(id, bytes, clocks, time_zone(&headers)?).await?;
     drop(room);
     let mut response = write_if(&app, prepared, condition, deadline).await?;
@@ -107,7 +107,8 @@ pub(crate) async fn write_in_own_task(
         }
         let deliveries = deliveries.into_iter().map(|delivery| delivery.at_level(level)).collect();
         let shards = owned.shards.clone();
-        let endings = write_all(shards, owned.next_request_number(), deliveries, deadline).await;
+        let (preparer, request) = (owned.preparer.clone(), owned.next_request_number());
+        let endings = write_all(shards, preparer, request, deliveries, deadline).await;
         drop(held);
         endings
     }));
@@ -122,15 +123,23 @@ async fn write_if(
     deadline: Instant,
 ) -> Result<Response, ApiError> {
     while !condition.is_last() {
-        let delivery =
-            Delivery { prepared: prepared.clone(), if_match: condition.first, keep_body: true };
+        let delivery = Delivery {
+            prepared: prepared.clone(),
+            uncompressed: None,
+            if_match: condition.first,
+            keep_body: true,
+        };
         match verdict(app, delivery, deadline).await? {
             Verdict::PreconditionFailed { revision } => condition.on_refusal(revision),
             verdict => return answer(verdict),
         }
     }
-    write_one(app, Delivery { prepared, if_match: condition.first, keep_body: true }, deadline)
-        .await
+    write_one(
+        app,
+        Delivery { prepared, uncompressed: None, if_match: condition.first, keep_body: true },
+        deadline,
+    )
+    .await
 }
 
 /// Writes one message and builds the response.

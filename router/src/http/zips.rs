@@ -30,7 +30,9 @@ use crate::params::{self, Segment};
 use crate::problem::ApiError;
 use crate::read::cache::{CachedResponse, Key};
 use crate::read::cursor;
+use crate::read::encoding::Encoding;
 use crate::read::etag::{self, ZipVersion};
+use crate::read::frames::FrameWriter;
 use crate::read::open::{OpenScan, open};
 use crate::read::query::ZipQuery;
 use crate::read::scan_limiter::ScanPermit;
@@ -215,7 +217,7 @@ impl ZipRead {
         // May be stored, but must be revalidated before every use.
         set("cache-control", "no-cache".to_string());
         if status != StatusCode::NOT_MODIFIED {
-            set("content-type", self.query.format.media_type().to_string());
+            set("content-type", self.query.media_type().to_string());
             if let Some(encoding) = self.query.encoding.header() {
                 set("content-encoding", encoding.to_string());
             }
@@ -238,7 +240,9 @@ impl ZipRead {
 
     fn rendering(&self) -> Result<Rendering, ApiError> {
         let ZipQuery { format, fields, encoding, .. } = &self.query;
-        Rendering::try_new(self.app.clone(), *format, fields.clone(), *encoding)
+        let frames = self.query.is_binary.then(|| FrameWriter::new(self.shard, self.zip));
+        Ok(Rendering::try_new(self.app.clone(), *format, fields.clone(), *encoding)?
+            .with_frames(frames))
     }
 
     /// Buffers a page, which ends early if it would grow too large.
@@ -297,7 +301,11 @@ impl ZipRead {
             let observer = |chunk: &Bytes| {
                 writer = writer.take().and_then(|one| one.add(chunk));
             };
-            let pumped = rendering.pump(scan, pump, observer).await;
+            // The segments of a ZIP that is too large for the cache would only evict other entries.
+            let pumped = match is_small && self.query.encoding == Encoding::Gzip {
+                true => rendering.pump_segments(scan, (self.key(), version), pump, observer).await,
+                false => rendering.pump(scan, pump, observer).await,
+            };
             match pumped {
                 Ok(()) => {
                     if let Some(writer) = writer {

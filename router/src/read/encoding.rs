@@ -6,7 +6,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 
 /// The gzip level. Higher levels cost more time than they save on a 1 Gbit/s link.
-const GZIP_LEVEL: u32 = 4;
+pub(super) const GZIP_LEVEL: u32 = 4;
 /// zstd level.
 const ZSTD_LEVEL: i32 = 1;
 

@@ -4,7 +4,8 @@
 //! 2. [`cache`] holds complete responses, which are validated before every use.
 //! 3. [`scan_limiter`] admits a scan, [`open`] requests it and [`scan`] decodes it.
 //! 4. [`render`] decompresses and formats rows, [`fields`] projects them and [`encoding`] applies
-//!    gzip or zstd. Large chunks are processed off the async runtime.
+//!    gzip or zstd. Large chunks are processed off the async runtime. [`segments`] reuses the
+//!    unchanged parts of a gzip response, and [`frames`] skips decompression altogether.
 //! 5. [`stream`] is a response body with backpressure, and [`whole`] is an in-memory body.
 //!
 //! [`by_id`] reads listings by ID, and [`lists`] reads the quarantine and the suspects.
@@ -15,11 +16,13 @@ pub(crate) mod cursor;
 pub(crate) mod encoding;
 pub(crate) mod etag;
 pub(crate) mod fields;
+pub(crate) mod frames;
 pub(crate) mod lists;
 pub(crate) mod open;
 pub(crate) mod query;
 pub(crate) mod render;
 pub(crate) mod scan;
 pub(crate) mod scan_limiter;
+pub(crate) mod segments;
 pub(crate) mod stream;
 pub(crate) mod whole;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use http::{HeaderMap, Uri, header};
 use platbook_protocol::problem::Code;
+use platbook_protocol::records;
 use platbook_protocol::rpc::{Consistency, Filter};
 
 use super::cursor;
@@ -18,6 +19,8 @@ use crate::problem::ApiError;
 pub(crate) struct ZipQuery {
     /// The format of the response.
     pub(crate) format: Format,
+    /// Whether listings are sent as stored frames. If so, `format` is unused.
+    pub(crate) is_binary: bool,
     /// The content coding of the response.
     pub(crate) encoding: Encoding,
     /// The filter that listings must match.
@@ -37,9 +40,11 @@ impl ZipQuery {
     pub(crate) fn parse(uri: &Uri, headers: &HeaderMap) -> Result<ZipQuery, ApiError> {
         let accept = params::text(headers, header::ACCEPT.as_str())?;
         let accepted_codings = params::text(headers, header::ACCEPT_ENCODING.as_str())?;
+        let is_binary = prefers_binary(accept);
         let mut query = ZipQuery {
-            format: format(accept)?,
-            encoding: Encoding::negotiate(accepted_codings),
+            format: if is_binary { Format::Json } else { format(accept)? },
+            is_binary,
+            encoding: Encoding::negotiate(accepted_codings.filter(|_| !is_binary)),
             filter: Filter::default(),
             fields: None,
             limit: None,
@@ -49,13 +54,24 @@ impl ZipQuery {
         for (name, value) in params::query(uri)? {
             query.set(&name, value)?;
         }
+        if is_binary && query.fields.is_some() {
+            // Stored frames cannot be projected, so fall back to a text format if one is allowed.
+            query.is_binary = false;
+            query.format = format(accept)?;
+            query.encoding = Encoding::negotiate(accepted_codings);
+        }
         Ok(query)
     }
 
     /// A canonical form of all parameters that the content of the response depends on.
     pub(crate) fn spelling(&self) -> Arc<str> {
         let ZipQuery { format, filter, fields, limit, after, .. } = self;
-        format!("{:?}", (format, filter, fields, limit, after)).into()
+        let suffix = if self.is_binary { " binary" } else { "" };
+        format!("{:?}{suffix}", (format, filter, fields, limit, after)).into()
+    }
+
+    pub(crate) fn media_type(&self) -> &'static str {
+        if self.is_binary { records::MEDIA_TYPE } else { self.format.media_type() }
     }
 
     fn set(&mut self, name: &str, value: String) -> Result<(), ApiError> {
@@ -94,6 +110,20 @@ pub(crate) fn number<T: std::str::FromStr>(name: &str, value: &str) -> Result<T,
 
 fn bad_query(detail: String) -> ApiError {
     ApiError::new(Code::BadQuery, detail)
+}
+
+/// Returns whether `Accept` names the binary format, and no other type with a higher quality.
+fn prefers_binary(accept: Option<&str>) -> bool {
+    let (mut binary, mut other) = (0.0_f32, 0.0_f32);
+    for part in accept.unwrap_or_default().split(',') {
+        let mut parameters = part.split(';').map(str::trim);
+        let name = parameters.next().unwrap_or_default();
+        let quality = parameters.find_map(|p| p.strip_prefix("q="));
+        let best =
+            if name.eq_ignore_ascii_case(records::MEDIA_TYPE) { &mut binary } else { &mut other };
+        *best = best.max(quality.map_or(1.0, |q| q.parse().unwrap_or(0.0)));
+    }
+    binary > 0.0 && binary >= other
 }
 
 /// Returns the format that `Accept` prefers, defaulting to JSON.

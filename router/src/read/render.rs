@@ -142,7 +142,7 @@ mod tests {
 
     fn row(body: &str) -> ScannedRow {
         let frame = Compressor::try_new(None).unwrap().compress(body.as_bytes()).unwrap();
-        ScannedRow { id: "a".into(), frame: frame.into() }
+        ScannedRow { id: "a".into(), frame: frame.into(), ..ScannedRow::default() }
     }
 
     fn render(format: Format, fields: Option<&str>, bodies: &[&str]) -> String {

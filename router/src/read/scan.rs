@@ -1,6 +1,7 @@
 //! Decodes a streamed ZIP as it arrives.
 
 use bytes::{Buf, Bytes, BytesMut};
+use platbook_protocol::Revision;
 use platbook_protocol::codec::{self, CodecError};
 use platbook_protocol::frame::FrameHead;
 use platbook_protocol::rpc::scan::{END, ROW, ROW_HEAD_BYTES};
@@ -31,10 +32,14 @@ pub(crate) enum ScanError {
 }
 
 /// One listing as it is streamed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ScannedRow {
     /// The listing's id.
     pub(crate) id: Bytes,
+    /// The listing's revision.
+    pub(crate) revision: Revision,
+    /// The encoded summary.
+    pub(crate) summary: Bytes,
     /// Compressed listing.
     pub(crate) frame: Bytes,
 }
@@ -140,7 +145,7 @@ impl ScanDecoder {
         let Some(head) = self.held.first_chunk::<ROW_HEAD_BYTES>() else {
             return Ok(Scanned::Nothing);
         };
-        let [_, i0, i1, _, _, _, _, _, _, _, _, s0, s1, f0, f1, f2, f3] = *head;
+        let [_, i0, i1, revision @ .., s0, s1, f0, f1, f2, f3] = *head;
         let id_bytes = usize::from(u16::from_le_bytes([i0, i1]));
         let summary_bytes = usize::from(u16::from_le_bytes([s0, s1]));
         let frame_bytes = u32::from_le_bytes([f0, f1, f2, f3]) as usize;
@@ -154,15 +159,17 @@ impl ScanDecoder {
         let row = self.held.split_to(length).freeze();
         let id = row.slice(ROW_HEAD_BYTES..ROW_HEAD_BYTES + id_bytes);
         let frame = row.slice(length - frame_bytes..);
-        Ok(Scanned::Row(ScannedRow { id, frame }))
+        let summary = row.slice(ROW_HEAD_BYTES + id_bytes..length - frame_bytes);
+        let revision = Revision(u64::from_le_bytes(revision));
+        Ok(Scanned::Row(ScannedRow { id, revision, summary, frame }))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use platbook_protocol::Seq;
     use platbook_protocol::frame::Compressor;
     use platbook_protocol::rpc::scan::push_row;
-    use platbook_protocol::{Revision, Seq};
 
     use super::*;
 

@@ -11,6 +11,7 @@
 //! [`prepare`] parses, minifies and compresses messages, using a dictionary from [`trainer`].
 //! [`pending_write`] is the I/O-free state machine for one message. [`write_batch`] drives many of
 //! them and groups their operations by shard, while [`batch_step`] keeps those groups large.
+//! During a [`reload`], compression is deferred until a row must be written.
 //! [`tally`] and [`warned`] collect a request's results and warnings. Quarantine and suspect
 //! operations need only one step ([`slot_op`]); [`lines`] splits quarantine requests.
 //!
@@ -29,9 +30,11 @@ pub(crate) mod ordering;
 pub(crate) mod pending_write;
 pub(crate) mod prepare;
 pub(crate) mod rejections;
+pub(crate) mod reload;
 pub(crate) mod slot_op;
 pub(crate) mod tally;
 pub(crate) mod trainer;
+mod training;
 pub(crate) mod warned;
 pub(crate) mod write_batch;
 

@@ -5,6 +5,7 @@
 //! with a rejection. This includes busy messages, which have been recorded and whose rows readers
 //! may have seen.
 
+use bytes::Bytes;
 use platbook_protocol::coordination::{Answer, Coordination, Step, Verdict};
 use platbook_protocol::level::Level;
 use platbook_protocol::listing::{Prepared, PreparedBody};
@@ -24,6 +25,8 @@ const BUSY_TRIES_MAX: u8 = 8;
 pub(crate) struct Delivery {
     /// The message.
     pub(crate) prepared: Prepared,
+    /// The listing's JSON, if its frame is still empty. This requires `keep_body` to be unset.
+    pub(crate) uncompressed: Option<Bytes>,
     /// The revision that the caller wants to replace.
     pub(crate) if_match: Option<Revision>,
     /// Whether the register keeps the body until the write is settled, because the caller might
@@ -58,6 +61,8 @@ pub(crate) enum NextCall {
     Op(Slot),
     /// A linearizable read of the row.
     Row(Zip),
+    /// The listing must be compressed first; see [`PendingWrite::on_compressed`].
+    Compress,
     /// No further call is needed.
     Nothing,
 }
@@ -77,6 +82,7 @@ pub(crate) enum Progress {
 pub(crate) struct PendingWrite {
     id: ListingId,
     body: Option<PreparedBody>,
+    uncompressed: Option<Bytes>,
     coordination: Coordination,
     /// Whether a step may have had an effect.
     maybe_applied: bool,
@@ -98,12 +104,13 @@ pub(crate) struct PendingWrite {
 impl PendingWrite {
     /// A message before its first call.
     pub(crate) fn new(delivery: Delivery) -> PendingWrite {
-        let Delivery { prepared, if_match, keep_body } = delivery;
+        let Delivery { prepared, uncompressed, if_match, keep_body } = delivery;
         let Prepared { id, message, queued_at, body } = prepared;
         let admission = Admission { message, queued_at, floor: Revision(0), if_match, keep_body };
         PendingWrite {
             id,
             body,
+            uncompressed,
             coordination: Coordination::new(admission),
             maybe_applied: false,
             is_lost: false,
@@ -128,6 +135,7 @@ impl PendingWrite {
         }
         match self.coordination.next() {
             Step::Admit(_) | Step::Settle { .. } => NextCall::Op(Slot::of_id(self.id.as_str())),
+            Step::Write { .. } if self.uncompressed.is_some() => NextCall::Compress,
             Step::Write { zip, .. } | Step::Erase { zip, .. } => NextCall::Op(Slot::of_zip(&zip)),
             Step::CheckRow { zip } => NextCall::Row(zip),
             Step::Release { .. } | Step::Finished(_) => NextCall::Nothing,
@@ -156,7 +164,8 @@ impl PendingWrite {
     /// reports whether the target shard supports [`Op::Deliver`] and also owns the given slot.
     pub(crate) fn op(&self, may_deliver: impl Fn(Slot) -> bool) -> Option<Op<'_>> {
         let id = self.id.as_str();
-        let body = self.body.as_ref().map(PreparedBody::as_body);
+        let body = self.body.as_ref().filter(|_| self.uncompressed.is_none());
+        let body = body.map(PreparedBody::as_body);
         match self.coordination.next() {
             Step::Admit(admission) => {
                 let row_slot = match admission.message {
@@ -179,6 +188,23 @@ impl PendingWrite {
             }
             Step::Settle { revision } => Some(Op::Settle { id, revision }),
             Step::CheckRow { .. } | Step::Release { .. } | Step::Finished(_) => None,
+        }
+    }
+
+    /// Returns the JSON that [`NextCall::Compress`] refers to.
+    pub(crate) fn uncompressed(&self) -> Bytes {
+        self.uncompressed.clone().unwrap_or_default()
+    }
+
+    /// Completes the body with its frame, or fails the message if compression failed.
+    pub(crate) fn on_compressed(&mut self, frame: Option<Vec<u8>>) {
+        self.uncompressed = None;
+        match (&mut self.body, frame) {
+            (Some(body), Some(frame)) => body.frame = frame,
+            _ => {
+                let reason = "the listing could not be compressed".into();
+                self.fail(Failure::Unknown { shard: ShardId::SYSTEM, reason });
+            }
         }
     }
 
@@ -347,7 +373,12 @@ mod tests {
         let id = ListingId::try_new("a").unwrap();
         let message = Message::Delete { sent: TimeMs(5) };
         let prepared = Prepared { id, message, queued_at: TimeMs(5), body: None };
-        PendingWrite::new(Delivery { prepared, if_match: Some(Revision(4)), keep_body })
+        PendingWrite::new(Delivery {
+            prepared,
+            uncompressed: None,
+            if_match: Some(Revision(4)),
+            keep_body,
+        })
     }
 
     fn admitted(decision: Decision) -> Result<OpOutcome, Failure> {
@@ -435,7 +466,12 @@ mod tests {
         let version = Version { modified: time, sent: time, digest, zoneless: false };
         let message = Message::Upsert(Upsert { version, zip });
         let prepared = Prepared { id, message, queued_at: time, body: None };
-        let mut write = PendingWrite::new(Delivery { prepared, if_match: None, keep_body: true });
+        let mut write = PendingWrite::new(Delivery {
+            prepared,
+            uncompressed: None,
+            if_match: None,
+            keep_body: true,
+        });
         let (revision, target) = (Revision(9), Some(zip));
         let decision = Decision::Do { revision, target, erase: Vec::new(), settle: true };
         assert_eq!(write.on_op(SHARD, admitted(decision)), Progress::Continue);
@@ -448,6 +484,26 @@ mod tests {
         assert_eq!(write.take_release(), None, "once");
         let verdict = Verdict::Acknowledge { label: Label::Applied, revision, is_own: true };
         assert_eq!(write.into_result(), WriteResult::Verdict(verdict));
+    }
+
+    #[test]
+    fn a_deferred_body_is_sent_only_after_it_has_been_compressed() {
+        use platbook_protocol::listing::{Clocks, Parser};
+        let id = ListingId::try_new("a").unwrap();
+        let listing = Parser::default().listing(br#"{"ListingKey":"a","x":1}"#, &id).unwrap();
+        let (prepared, json) = Prepared::deferred(listing, Clocks::two(TimeMs(5)));
+        let uncompressed = Some(json.into_owned().into());
+        let delivery = Delivery { prepared, uncompressed, if_match: None, keep_body: false };
+        let mut write = PendingWrite::new(delivery);
+        assert!(matches!(write.op(|_| true), Some(Op::Deliver { body: None, .. })));
+        let (revision, target) = (Revision(9), Some(Zip::Unknown));
+        let decision = Decision::Do { revision, target, erase: Vec::new(), settle: false };
+        write.on_op(SHARD, admitted(decision));
+        assert_eq!((write.next_call(), write.op(|_| true)), (NextCall::Compress, None));
+        write.on_compressed(Some(b"frame".to_vec()));
+        assert!(
+            matches!(write.op(|_| true), Some(Op::Write { body, .. }) if body.frame == b"frame")
+        );
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Parses, minifies and compresses messages, which is the CPU-bound part of a write. Small inputs
 //! are processed inline and larger ones on the CPU pool.
 
+use std::borrow::Cow;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -26,7 +27,8 @@ const INLINE_BYTES_MAX: usize = 32 << 10;
 /// Target input size of one job on the CPU pool.
 const CHUNK_BYTES: usize = 256 << 10;
 
-/// Prepares messages for writing. Shared by all requests.
+/// Prepares messages for writing. Shared by all requests and cheap to clone.
+#[derive(Clone)]
 pub(crate) struct Preparer {
     worker: Arc<Worker>,
     dictionaries: Arc<Dictionaries>,
@@ -62,6 +64,8 @@ pub(crate) type Record = (u64, Result<Bytes, ApiError>);
 pub(crate) struct PreparedMessage {
     /// The message in the form that is written to the store.
     pub(crate) prepared: Prepared,
+    /// The listing's JSON, if its compression was deferred.
+    pub(crate) uncompressed: Option<Bytes>,
     /// Warnings about values that could not be interpreted.
     pub(crate) warnings: Vec<Warning>,
 }
@@ -78,6 +82,13 @@ pub(crate) struct Times {
     pub(crate) sequence: Option<u64>,
     /// The router's clock.
     pub(crate) now: TimeMs,
+}
+
+/// When a listing is compressed.
+enum Compress<'a> {
+    Now(&'a mut Compressor),
+    /// Only if its row must be written. The value is the buffer that the listing was parsed from.
+    OnDemand(&'a Bytes),
 }
 
 impl Preparer {
@@ -150,7 +161,7 @@ impl Preparer {
             alone(|| {
                 let listing = worker.parser.listing(&body, &id).map_err(refused)?;
                 worker.with_compressor(dictionary.as_deref(), |compressor| {
-                    worker.prepare(listing, clocks, zone.as_ref(), compressor)
+                    worker.prepare(listing, clocks, zone.as_ref(), Compress::Now(compressor))
                 })?
             })
         };
@@ -169,7 +180,7 @@ impl Preparer {
         let PreparedMessage { prepared, .. } = alone(|| {
             let listing = self.worker.parser.listing(body, id).map_err(refused)?;
             self.worker.with_compressor(self.dictionaries.newest().as_deref(), |compressor| {
-                self.worker.prepare(listing, clocks, None, compressor)
+                self.worker.prepare(listing, clocks, None, Compress::Now(compressor))
             })?
         })?;
         match (prepared.message, prepared.body) {
@@ -178,23 +189,45 @@ impl Preparer {
         }
     }
 
-    /// Prepares `records` and returns their outcomes in the same order.
+    /// Compresses listings whose compression was deferred, and returns their frames in order.
+    pub(crate) async fn frames(&self, listings: Vec<Bytes>) -> Result<Vec<Vec<u8>>, ApiError> {
+        let is_small = listings.iter().map(Bytes::len).sum::<usize>() <= INLINE_BYTES_MAX;
+        let (worker, dictionary) = (self.worker.clone(), self.dictionaries.newest());
+        let work = move || {
+            worker.with_compressor(dictionary.as_deref(), |compressor| {
+                let compress = |listing: &Bytes| {
+                    let frame = compressor.compress(listing).map_err(|e| refused(e.into()))?;
+                    worker.trainer.offer(listing, frame.len());
+                    Ok(frame)
+                };
+                listings.iter().map(compress).collect()
+            })?
+        };
+        if is_small { work() } else { self.cpu.run(work).await.map_err(lost)? }
+    }
+
+    /// Prepares `records` and returns their outcomes in the same order. With `is_deferred`, the
+    /// listings are left for [`Preparer::frames`] to compress.
     pub(crate) async fn records(
         &self,
         records: Vec<Record>,
         times: Times,
         zone: Option<Zone>,
+        is_deferred: bool,
     ) -> Result<Vec<Outcome>, ApiError> {
         let dictionary = self.dictionaries.newest();
         let contents = records.iter().filter_map(|(_, content)| content.as_ref().ok());
         if contents.map(Bytes::len).sum::<usize>() <= INLINE_BYTES_MAX {
-            return Ok(self.worker.records(records, times, zone.as_ref(), dictionary.as_deref()));
+            let (zone, dictionary) = (zone.as_ref(), dictionary.as_deref());
+            return Ok(self.worker.records(records, times, zone, dictionary, is_deferred));
         }
         let mut outcomes = Vec::with_capacity(records.len());
         let jobs = chunks(records).into_iter().map(|chunk| {
             let (worker, dictionary) = (self.worker.clone(), dictionary.clone());
             let (cpu, zone) = (self.cpu.clone(), zone.clone());
-            let work = move || worker.records(chunk, times, zone.as_ref(), dictionary.as_deref());
+            let work = move || {
+                worker.records(chunk, times, zone.as_ref(), dictionary.as_deref(), is_deferred)
+            };
             async move { cpu.run(work).await }
         });
         for done in futures_util::future::join_all(jobs).await {
@@ -211,12 +244,18 @@ impl Worker {
         times: Times,
         zone: Option<&Zone>,
         dictionary: Option<&Dictionary>,
+        is_deferred: bool,
     ) -> Vec<Outcome> {
         let numbers: Vec<u64> = records.iter().map(|(number, _)| *number).collect();
         let all = |compressor: &mut Compressor| {
             let read = |(number, content): Record| {
-                let message =
-                    |bytes: Bytes| alone(|| self.message(&bytes, times, zone, compressor));
+                let message = |bytes: Bytes| {
+                    let compress = match is_deferred {
+                        true => Compress::OnDemand(&bytes),
+                        false => Compress::Now(compressor),
+                    };
+                    alone(|| self.message(&bytes, times, zone, compress))
+                };
                 (number, content.and_then(message))
             };
             records.into_iter().map(read).collect()
@@ -232,16 +271,16 @@ impl Worker {
         bytes: &[u8],
         times: Times,
         zone: Option<&Zone>,
-        compressor: &mut Compressor,
+        compress: Compress<'_>,
     ) -> Result<PreparedMessage, ApiError> {
         match self.parser.message(bytes).map_err(refused)? {
             Parsed::Upsert(listing) => {
                 let clocks = self.clocks(listing.order, times)?;
-                self.prepare(listing, clocks, zone, compressor)
+                self.prepare(listing, clocks, zone, compress)
             }
             Parsed::Delete { id, order } => {
                 let prepared = Prepared::delete(id, self.clocks(order, times)?);
-                Ok(PreparedMessage { prepared, warnings: Vec::new() })
+                Ok(PreparedMessage { prepared, uncompressed: None, warnings: Vec::new() })
             }
             Parsed::Pointer { bucket, key } => {
                 let detail = format!("s3://{bucket}/{key}: pointers are followed by `ingest` only");
@@ -256,9 +295,8 @@ impl Worker {
         mut listing: Listing<'_>,
         clocks: Clocks,
         zone: Option<&Zone>,
-        compressor: &mut Compressor,
+        compress: Compress<'_>,
     ) -> Result<PreparedMessage, ApiError> {
-        self.trainer.offer(&listing.body);
         let zone = zone.or(self.rules.time_zone.as_ref());
         listing.modified = listing.modified.map(|time| time.in_zone(zone));
         let mut warnings = std::mem::take(&mut listing.warnings);
@@ -270,8 +308,18 @@ impl Worker {
             WarningKind::UnknownZip | WarningKind::UnreadablePrice => true,
         });
         warnings.iter().for_each(|warning| self.rules.doubts.note(warning.kind));
-        let prepared = Prepared::upsert(listing, clocks, compressor).map_err(refused)?;
-        Ok(PreparedMessage { prepared, warnings })
+        let (mut prepared, json) = Prepared::deferred(listing, clocks);
+        let uncompressed = match (compress, json) {
+            (Compress::Now(compressor), json) => {
+                let frame = compressor.compress(&json).map_err(|error| refused(error.into()))?;
+                self.trainer.offer(&json, frame.len());
+                prepared.body = prepared.body.map(|body| PreparedBody { frame, ..body });
+                None
+            }
+            (Compress::OnDemand(buffer), Cow::Borrowed(json)) => Some(buffer.slice_ref(json)),
+            (Compress::OnDemand(_), Cow::Owned(json)) => Some(json.into()),
+        };
+        Ok(PreparedMessage { prepared, uncompressed, warnings })
     }
 
     fn clocks(&self, order: Order, times: Times) -> Result<Clocks, ApiError> {

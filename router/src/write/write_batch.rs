@@ -21,10 +21,11 @@ use platbook_protocol::rpc::RowView;
 use platbook_protocol::{ShardId, Slot};
 use rand::RngExt;
 use tokio::time::Instant;
-use tracing::debug;
+use tracing::{debug, warn};
 
 use super::batch_step::BatchStep;
 use super::pending_write::{Delivery, NextCall, PendingWrite, Progress, WriteResult};
+use super::prepare::Preparer;
 use crate::batch::{RequestNumber, Shards};
 use crate::error::Failure;
 
@@ -36,6 +37,7 @@ const PAUSE_MS_MAX: u64 = 250;
 /// Writes `deliveries` until `deadline`, and returns their results in the same order.
 pub(crate) async fn write_all(
     shards: Arc<Shards>,
+    preparer: Preparer,
     request: RequestNumber,
     deliveries: Vec<Delivery>,
     deadline: Instant,
@@ -44,7 +46,8 @@ pub(crate) async fn write_all(
     let writes = deliveries.into_iter().map(PendingWrite::new).collect();
     let groups = FuturesUnordered::new();
     let (step, pause_ms) = (BatchStep::new(Instant::now()), PAUSE_MS_MIN);
-    let mut batch = WriteBatch { shards, request, deadline, writes, groups, step, pause_ms };
+    let mut batch =
+        WriteBatch { shards, preparer, request, deadline, writes, groups, step, pause_ms };
     batch.dispatch((0..batch.writes.len()).collect());
     loop {
         let next = batch.groups.next();
@@ -65,12 +68,14 @@ pub(crate) async fn write_all(
 enum Completed {
     Ops(ShardId, Vec<usize>, Vec<Result<OpOutcome, Failure>>),
     Rows(ShardId, Vec<usize>, Vec<Result<Option<RowView>, Failure>>),
+    Compressed(Vec<usize>, Vec<Vec<u8>>),
     Paused(Vec<usize>),
     Released,
 }
 
 struct WriteBatch {
     shards: Arc<Shards>,
+    preparer: Preparer,
     request: RequestNumber,
     deadline: Instant,
     writes: Vec<PendingWrite>,
@@ -101,6 +106,11 @@ impl WriteBatch {
                 }
                 indices
             }
+            Completed::Compressed(indices, frames) => {
+                let mut frames = frames.into_iter();
+                indices.iter().for_each(|index| self.writes[*index].on_compressed(frames.next()));
+                return self.dispatch(indices);
+            }
             Completed::Paused(indices) => return self.dispatch(indices),
             Completed::Released => return,
         };
@@ -122,13 +132,17 @@ impl WriteBatch {
     fn dispatch(&mut self, indices: Vec<usize>) {
         let mut ops: BTreeMap<ShardId, Vec<usize>> = BTreeMap::new();
         let mut rows: BTreeMap<ShardId, Vec<usize>> = BTreeMap::new();
-        let mut pause = Vec::new();
+        let (mut pause, mut compress) = (Vec::new(), Vec::new());
         let shard_of = |slot| self.shards.leaders().cluster_view().shard_of(slot);
         for index in indices {
             let write = &mut self.writes[index];
             let (slot, groups) = match write.next_call() {
                 NextCall::Op(slot) => (slot, &mut ops),
                 NextCall::Row(zip) => (Slot::of_zip(&zip), &mut rows),
+                NextCall::Compress => {
+                    compress.push(index);
+                    continue;
+                }
                 NextCall::Nothing => continue,
             };
             match shard_of(slot) {
@@ -145,7 +159,22 @@ impl WriteBatch {
         for (shard, indices) in rows {
             self.submit_rows(shard, indices);
         }
+        self.compress(compress);
         self.pause(pause);
+    }
+
+    fn compress(&mut self, indices: Vec<usize>) {
+        if indices.is_empty() {
+            return;
+        }
+        let listings = indices.iter().map(|index| self.writes[*index].uncompressed()).collect();
+        let preparer = self.preparer.clone();
+        self.groups.push(Box::pin(async move {
+            let frames = preparer.frames(listings).await;
+            let frames =
+                frames.inspect_err(|error| warn!(error = error.detail(), "cannot compress"));
+            Completed::Compressed(indices, frames.unwrap_or_default())
+        }));
     }
 
     fn submit_ops(&mut self, shard: ShardId, indices: Vec<usize>) {

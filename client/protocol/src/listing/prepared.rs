@@ -1,5 +1,7 @@
 //! The parsed and compressed form in which a message is sent to the store.
 
+use std::borrow::Cow;
+
 use bincode::{Decode, Encode};
 
 use super::{LISTING_BYTES_MAX, Listing, ListingError, Summary, WrittenTime};
@@ -83,6 +85,20 @@ impl Prepared {
         compressor: &mut Compressor,
     ) -> Result<Prepared, ListingError> {
         let frame = compressor.compress(&listing.body)?;
+        Ok(Prepared::with_frame(listing, clocks, frame).0)
+    }
+
+    /// Like [`Prepared::upsert`], but returns the listing's JSON instead of compressing it. The
+    /// caller must fill in the empty frame before it sends the body to a shard.
+    pub fn deferred(listing: Listing<'_>, clocks: Clocks) -> (Prepared, Cow<'_, [u8]>) {
+        Prepared::with_frame(listing, clocks, Vec::new())
+    }
+
+    fn with_frame(
+        listing: Listing<'_>,
+        clocks: Clocks,
+        frame: Vec<u8>,
+    ) -> (Prepared, Cow<'_, [u8]>) {
         let given = listing.order.modified.map(|at| WrittenTime { at, zoneless: false });
         let sent = WrittenTime { at: clocks.sent, zoneless: false };
         let WrittenTime { at: modified, zoneless } = match clocks.sequence {
@@ -91,12 +107,13 @@ impl Prepared {
         };
         let version =
             Version { modified, sent: clocks.order(), digest: listing.digest(), zoneless };
-        Ok(Prepared {
+        let prepared = Prepared {
             id: listing.id,
             message: Message::Upsert(Upsert { version, zip: listing.zip }),
             queued_at: clocks.sent,
             body: Some(PreparedBody { summary: listing.summary, frame }),
-        })
+        };
+        (prepared, listing.body)
     }
 
     /// Prepares a delete.
