@@ -25,6 +25,9 @@ use crate::follow;
 use crate::partition::{self, Partition};
 use crate::writer::{Durable, Job, OTHER_CLUSTER};
 
+/// How long after a member's crash its shards move to the other members.
+const SESSION: Duration = Duration::from_secs(8);
+
 /// How often a member checks its assignment.
 const POLL: Duration = Duration::from_secs(1);
 
@@ -59,7 +62,7 @@ pub(crate) async fn run(
 ) -> anyhow::Result<()> {
     let job = Job { stop: job.stop.child_token(), ..job };
     let id = id.unwrap_or_else(|| format!("backup-{:016x}", rand::random::<u64>()));
-    let group = job.client.group(name).member(&id).without_bodies();
+    let group = job.client.group(name).member(&id).session(SESSION).without_bodies();
     retry(&job.monitor, &job.stop, || create(&group)).await?;
     let (coverage, covered) = watch::channel(Coverage { as_of: Instant::now(), shards: [].into() });
     let handler = Acknowledger { covered, connected: None, stop: job.stop.clone() };

@@ -1,5 +1,7 @@
 //! Requests to the store about its shards and about the warehouse's consumer group.
 
+use std::time::Duration;
+
 use std::collections::BTreeMap;
 
 use anyhow::{Context, anyhow};
@@ -15,6 +17,9 @@ use serde_json::{Value, json};
 use crate::compact::Share;
 use crate::position::{TablePosition, decode};
 use crate::progress;
+
+/// How long after a member's crash its shards move to the other members.
+const SESSION: Duration = Duration::from_secs(8);
 
 /// The shard map of the cluster.
 #[derive(Debug, Default)]
@@ -56,7 +61,7 @@ pub(crate) struct Source {
 
 impl Source {
     pub(crate) fn group(&self) -> Group {
-        self.client.group(&self.group_name).member(&self.member)
+        self.client.group(&self.group_name).member(&self.member).session(SESSION)
     }
 
     pub(crate) async fn topology(&self) -> Result<Topology, SinkError> {

@@ -161,12 +161,16 @@ type Progress = Vec<[Option<u64>; 2]>;
 pub(super) struct StallDetector(BTreeMap<String, (Progress, Instant)>);
 
 impl StallDetector {
-    /// Records a status, and returns a stalled member other than `own`.
+    /// Records a status, and returns a stalled member other than `own`. While `own` is stuck as
+    /// well, the engine is the likely cause, and a rebalance would only discard running requests.
     pub(super) fn find(&mut self, status: &GroupStatus, own: &str, now: Instant) -> Option<&str> {
         let mut previous = std::mem::take(&mut self.0);
-        for (member, progress) in status.backlogs().filter(|(member, _)| *member != own) {
+        for (member, progress) in status.backlogs() {
             let unchanged = previous.remove(member).filter(|(known, _)| *known == progress);
             self.0.insert(member.to_string(), unchanged.unwrap_or((progress, now)));
+        }
+        if self.0.get(own).is_some_and(|(_, since)| now - *since >= STALL_TIMEOUT / 2) {
+            return None;
         }
         let stalled = self.0.iter().find(|(_, (_, since))| now - *since >= STALL_TIMEOUT);
         stalled.map(|(member, _)| member.as_str())
@@ -220,5 +224,11 @@ mod tests {
         assert_eq!(find("b", status(4, 7, false), status(4, 9, false)), None);
         assert_eq!(find("a", status(4, 7, false), status(5, 9, false)), None);
         assert_eq!(find("a", status(4, 4, false), status(4, 9, false)), None);
+        let both_stuck = || {
+            let mut status = status(4, 7, false);
+            status.0["shards"][0]["lag"] = json!("2");
+            status
+        };
+        assert_eq!(find("a", both_stuck(), both_stuck()), None);
     }
 }
