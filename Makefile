@@ -213,6 +213,14 @@ bench: setup ## Compare with etcd, NATS and PostgreSQL; update docs/benchmarks (
 	        $(if $(QUICK),--quick,--docs docs) $(ARGS); \
 	    $(if $(QUICK),:,"$$platbook" bench readers --check -o table)
 
+bench-feed: setup ## Measure updates from a queue against PostgreSQL; update docs/benchmarks (ARGS=...)
+	@cargo build --locked --profile dist --workspace $(BENCH_PROGRAMS)
+	@report=$$("$(CARGO_TARGET_DIR)/dist/platbook" bench feed --postgres "$$(ops/setup/postgresql.sh)" -o json $(ARGS)); \
+	    tee docs/benchmarks/feed.json <<<"$$report"
+
+bench-compaction: setup ## Measure write amplification in a scale model of a 59 GB node
+	@cargo test --locked --workspace --lib -- --ignored --nocapture compaction_benchmark
+
 bench-alerts: setup ## Measure alerts with a million searches on PostgreSQL (SEARCHES=1000000)
 	@cargo build --locked --release --workspace --bin platbook --bin platbook-alerts --test postgres
 	@cargo test --locked --release --workspace --test postgres -- --ignored --nocapture alerts_benchmark

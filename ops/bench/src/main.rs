@@ -13,6 +13,7 @@ mod changes;
 mod compare;
 mod drive;
 mod etcd;
+mod feed;
 mod growth;
 mod grpc;
 mod ingest;
@@ -53,6 +54,8 @@ struct Cli {
 /// The available benchmarks.
 #[derive(Debug, Subcommand)]
 enum Action {
+    /// Measure updates and reloads through a queue, into a store larger than memory
+    Feed(feed::FeedArgs),
     /// Compare Platbook with etcd, NATS and PostgreSQL on the same workload
     Compare(compare::CompareArgs),
     /// Print or merge saved `compare` reports
@@ -88,6 +91,7 @@ fn measure(invocation: Invocation<Cli>) -> anyhow::Result<()> {
 
 async fn act(action: Action) -> anyhow::Result<()> {
     match action {
+        Action::Feed(args) => feed::run(args).await,
         Action::Compare(args) => compare::run(args).await,
         Action::Report(args) => compare::show(&args),
         Action::Ingest(args) => ingest::run(args).await,

@@ -68,7 +68,7 @@ impl Store {
         shards: u32,
     ) -> anyhow::Result<Store> {
         let tls = certificates::make(dir, nodes)?;
-        Store::start_as(RouterPlace::Separate, dir, nodes, shards, Some(tls)).await
+        Store::start_as(RouterPlace::Separate, dir, nodes, shards, Some(tls), &[]).await
     }
 
     /// Starts a new cluster with the given router placement.
@@ -78,7 +78,16 @@ impl Store {
         nodes: usize,
         shards: u32,
     ) -> anyhow::Result<Store> {
-        Store::start_as(place, dir, nodes, shards, None).await
+        Store::start_as(place, dir, nodes, shards, None, &[]).await
+    }
+
+    /// Starts a new cluster of three nodes with these environment variables.
+    pub(super) async fn start_with_env(
+        dir: &Path,
+        shards: u32,
+        env: &[(&str, &str)],
+    ) -> anyhow::Result<Store> {
+        Store::start_as(RouterPlace::Separate, dir, 3, shards, None, env).await
     }
 
     async fn start_as(
@@ -87,12 +96,17 @@ impl Store {
         nodes: usize,
         shards: u32,
         tls: Option<PathBuf>,
+        env: &[(&str, &str)],
     ) -> anyhow::Result<Store> {
         let routers = match place {
             RouterPlace::Separate => Vec::new(),
             RouterPlace::InLeader => free_addresses(nodes)?,
         };
-        let of_node = |address: &String| vec![(NODE_ROUTER.to_string(), address.clone())];
+        let of_node = |at: usize| {
+            let router = routers.get(at).map(|address| (NODE_ROUTER, address.as_str()));
+            let all = env.iter().copied().chain(router);
+            all.map(|(name, value)| (name.to_string(), value.to_string())).collect()
+        };
         let layout = Layout {
             binary: platbook()?,
             dir: dir.to_owned(),
@@ -102,7 +116,7 @@ impl Store {
             router: None,
             links: None,
             tls: tls.clone(),
-            node_env: routers.iter().map(of_node).collect(),
+            node_env: (0..nodes).map(of_node).collect(),
         };
         let cluster = Cluster::start(&layout).await?;
         let router_address = match routers.is_empty() {

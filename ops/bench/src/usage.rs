@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Context;
 
 /// Names of the systems' log directories, whose contents are eventually truncated.
-const LOGS: [&str; 4] = ["log", "wal", "pg_wal", "$SYS"];
+pub(super) const LOGS: [&str; 4] = ["log", "wal", "pg_wal", "$SYS"];
 
 /// The processes of one system, and where they keep their data.
 #[derive(Clone, Debug, Default)]
@@ -149,11 +149,16 @@ fn ticks_per_second() -> anyhow::Result<f64> {
 
 /// CPU and memory of one process.
 pub(super) fn of(pid: u32) -> anyhow::Result<Usage> {
+    of_task(&pid.to_string())
+}
+
+/// CPU and memory of the process or thread whose directory below `/proc` is `task`.
+pub(super) fn of_task(task: &str) -> anyhow::Result<Usage> {
     let read = |file: &str| {
-        let path = format!("/proc/{pid}/{file}");
+        let path = format!("/proc/{task}/{file}");
         std::fs::read_to_string(&path).with_context(|| format!("reading {path}"))
     };
-    let counted = counted(pid, &read("stat")?).context("parsing /proc/PID/stat")?;
+    let counted = counted(0, &read("stat")?).context("parsing /proc/PID/stat")?;
     let status = read("status")?;
     Ok(Usage {
         cpu: Duration::from_secs_f64(counted.ticks as f64 / ticks_per_second()?),

@@ -44,6 +44,16 @@ fn ingest_reports_syncs_and_cpu_time() {
 }
 
 #[test]
+fn feed_drains_the_queue_in_every_phase() {
+    let (_, report) = bench(&["feed", "--listings", "200", "--bytes", "2000", "--seconds", "1"]);
+    let figure = |name: &str| report["platbook"][name].as_f64().expect(name);
+    for name in ["load_per_second", "update_consumer_cpu_us", "mixed_gzip_zips_per_second"] {
+        assert!(figure(name) > 0.0, "{name}: {report}");
+    }
+    assert!(figure("reload_log_bytes") > 0.0 && figure("node_peak_memory_mib") < 512.0, "{report}");
+}
+
+#[test]
 fn readers_reports_the_latency_of_a_large_zip() {
     let args = ["readers", "--listings", "400", "--readers", "6"];
     let (_, report) = bench(&args);

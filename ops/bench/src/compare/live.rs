@@ -103,7 +103,7 @@ impl ChangeConsumer {
     async fn start(running: &Running) -> anyhow::Result<ChangeConsumer> {
         match running {
             Running::Platbook(store, _) => {
-                let changes = store.client().changes().from(Start::Beginning).history();
+                let changes = store.client().changes().from(Start::Beginning).history().lazy();
                 Ok(ChangeConsumer::Platbook(Box::new(changes.follow()?)))
             }
             // An empty etcd cluster starts at this revision.

@@ -1,6 +1,7 @@
 //! A PostgreSQL primary and two synchronous standbys on loopback. A commit is acknowledged once the
 //! primary and `ANY 1` standby have flushed it.
 
+mod feed;
 mod replica;
 mod sink;
 mod wire;
@@ -15,6 +16,7 @@ use nix::unistd::{Uid, User};
 use platbook_chaos_tests::cluster::free_addresses;
 use platbook_chaos_tests::{Process, Program, wait};
 
+pub(super) use feed::{FEED_ROWS, FeedRow, FeedWriter};
 pub(super) use replica::Replica;
 pub(super) use sink::{PostgresSink, Writes};
 use wire::Connection;

@@ -1,0 +1,258 @@
+//! `platbook bench feed`: updates that arrive through a queue with latency, into a store that is
+//! larger than its memory.
+//!
+//! Each system is loaded from the [`queue`], and then receives random updates and a reload of the
+//! same [`workload`]. The [`meter`] keeps its tables out of the page cache, so that only its own
+//! caches hide the disk. PostgreSQL is fed by a [`consumer`] in this process.
+
+mod consumer;
+mod meter;
+mod queue;
+mod workload;
+mod zip_reads;
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::{bail, ensure};
+use platbook_chaos_tests::cluster::free_addresses;
+use platbook_chaos_tests::{Process, Program, Scrape};
+use platbook_program::output::{self, Format, OutputArgs};
+use platbook_program::scratch::Scratch;
+use platbook_program::table::{self, Column};
+use serde_json::{Map, Value, json};
+
+use self::meter::{Measurement, Meter};
+use self::queue::{Phase, Queue};
+use self::workload::{Traffic, Workload};
+use crate::ingest::shown;
+use crate::postgres::{Postgres, Wal};
+use crate::store::{Store, platbook, usual_shards};
+use crate::usage;
+
+const LATENCY: Duration = Duration::from_millis(20);
+const HIGH_LATENCY: Duration = Duration::from_millis(50);
+/// Each node gets as much memory in total as each PostgreSQL server has for shared buffers.
+const NODE_ENV: [(&str, &str); 2] =
+    [("PLATBOOK_MEMORY_MAX", "536870912"), ("PLATBOOK_COMPACTION", "universal")];
+
+/// Arguments of `platbook bench feed`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct FeedArgs {
+    /// Listings in the store. The default needs 25 GB of disk space with --postgres
+    #[arg(long, value_name = "N", default_value_t = 400_000)]
+    #[arg(value_parser = clap::value_parser!(u32).range(100..))]
+    listings: u32,
+    /// Approximate size of each listing, in bytes
+    #[arg(long, value_name = "BYTES", default_value_t = 10_900)]
+    #[arg(value_parser = clap::value_parser!(u32).range(900..=100_000))]
+    bytes: u32,
+    /// Duration of each main phase, in seconds
+    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    seconds: u64,
+    /// Percentage of the listings that a reload changes
+    #[arg(long, value_name = "PERCENT", default_value_t = 2)]
+    #[arg(value_parser = clap::value_parser!(u8).range(0..=100))]
+    changed: u8,
+    /// Also measure PostgreSQL, using the programs in this directory
+    #[arg(long, value_name = "DIR")]
+    postgres: Option<PathBuf>,
+    /// Random seed for the generated listings
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    seed: u64,
+    /// Directory for data and logs [default: a temporary directory]
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// The named results of one system, in the order of measurement.
+type Figures = Vec<(String, f64)>;
+
+impl FeedArgs {
+    fn load(&self) -> Phase {
+        let (messages_max, duration_max) = (self.listings.into(), Duration::MAX);
+        Phase { traffic: Traffic::Reload(0.0), latency: LATENCY, messages_max, duration_max }
+    }
+
+    fn updates(&self) -> Phase {
+        let duration_max = Duration::from_secs(self.seconds);
+        Phase { traffic: Traffic::Updates, latency: LATENCY, messages_max: u64::MAX, duration_max }
+    }
+
+    fn reload(&self) -> Phase {
+        Phase { traffic: Traffic::Reload(f64::from(self.changed) / 100.0), ..self.updates() }
+    }
+
+    fn scratch(&self, name: &str) -> anyhow::Result<Scratch> {
+        let wanted = self.data.as_ref().map(|dir| dir.join(name));
+        Scratch::make("platbook-bench-", wanted.as_deref())
+    }
+}
+
+pub(crate) async fn run(args: FeedArgs) -> anyhow::Result<()> {
+    let workload = || Workload::try_new(args.seed, args.listings as usize, args.bytes as usize);
+    let own = measure_platbook(&args, args.scratch("platbook")?.path(), workload()?).await?;
+    let peer = match &args.postgres {
+        Some(bin) => {
+            measure_postgres(&args, bin, args.scratch("postgres")?.path(), workload()?).await?
+        }
+        None => Vec::new(),
+    };
+    publish(&args, &own, &peer)
+}
+
+fn record(figures: &mut Figures, phase: &str, measured: Measurement) {
+    let values = [
+        ("per_second", Some(measured.per_second)),
+        ("server_cpu_us", Some(measured.server_cpu_us)),
+        ("router_cpu_us", Some(measured.router_cpu_us).filter(|cpu| *cpu > 0.0)),
+        ("consumer_cpu_us", Some(measured.consumer_cpu_us)),
+        ("disk_reads", measured.disk.map(|(reads, _)| reads)),
+        ("disk_bytes_written", measured.disk.map(|(_, bytes)| bytes)),
+    ];
+    figures.extend(
+        values.iter().filter_map(|(name, value)| Some((format!("{phase}_{name}"), (*value)?))),
+    );
+}
+
+async fn measure_platbook(
+    args: &FeedArgs,
+    dir: &Path,
+    workload: Workload,
+) -> anyhow::Result<Figures> {
+    let rows = workload.large_zip_listings();
+    let queue = Queue::start(workload).await?;
+    let store = Store::start_with_env(dir, usual_shards(), &NODE_ENV).await?;
+    let ingester = start_ingester(&store, &queue, dir)?;
+    let meter =
+        Meter { queue: &queue, servers: store.servers(dir), consumer: Some(ingester.pid()) };
+    let mut figures = Figures::new();
+    record(&mut figures, "load", meter.measure("load", args.load()).await?);
+    for (name, phase) in [("update", args.updates()), ("reload", args.reload())] {
+        let logged = log_bytes(&store).await?;
+        let measured = meter.measure(name, phase).await?;
+        record(&mut figures, name, measured);
+        let logged = (log_bytes(&store).await? - logged) / measured.messages;
+        figures.push((format!("{name}_log_bytes"), logged));
+    }
+    let short = Phase { duration_max: args.updates().duration_max / 6, ..args.updates() };
+    let mut rates = [0.0; 2];
+    for at in [0, 1, 1, 0] {
+        let latency = [Duration::ZERO, HIGH_LATENCY][at];
+        rates[at] += meter.measure("latency", Phase { latency, ..short }).await?.per_second;
+    }
+    figures.push(("update_rate_at_50_ms_relative_to_0_ms".to_string(), rates[1] / rates[0]));
+    let mixed = Phase { duration_max: args.updates().duration_max / 2, ..args.updates() };
+    let reads = zip_reads::rate(&store, Instant::now() + mixed.duration_max);
+    let (updates, reads) = tokio::try_join!(meter.measure("mixed", mixed), reads)?;
+    figures.push(("mixed_updates_per_second".to_string(), updates.per_second));
+    figures.push(("mixed_gzip_zips_per_second".to_string(), reads));
+    zip_reads::costs(&store, rows, (args.seconds as usize / 3).max(2), &mut figures).await?;
+    let peaks = store.cluster.nodes.iter().map(|node| Ok(usage::of(node.pid())?.peak_bytes));
+    let peak = peaks.collect::<anyhow::Result<Vec<u64>>>()?.into_iter().max().unwrap_or(0);
+    figures.push(("node_peak_memory_mib".to_string(), (peak >> 20) as f64));
+    figures.push(("table_mib".to_string(), (meter.servers.state_bytes() >> 20) as f64 / 3.0));
+    let mut listings = 0;
+    for zip in 0..workload::LARGE_ZIPS {
+        let zip = workload::large_zip(zip).to_string();
+        listings += store.client().zip(zip).limit(1).stream().await?.count().unwrap_or(0);
+    }
+    ensure!(
+        listings == (rows * workload::LARGE_ZIPS) as u64,
+        "the large ZIPs have {listings} rows"
+    );
+    drop(ingester);
+    store.cluster.stop().await?;
+    Ok(figures)
+}
+
+fn start_ingester(store: &Store, queue: &Queue, dir: &Path) -> anyhow::Result<Process> {
+    let (router, listen) =
+        (format!("http://{}", store.router_address), free_addresses(1)?.remove(0));
+    let args = [
+        "ingest",
+        "--router",
+        &router,
+        "--queue-url",
+        &queue.url,
+        "--listen",
+        &listen,
+        "--no-sign-request",
+    ];
+    Ok(Process::start(Program {
+        name: "bench-ingest".to_string(),
+        binary: platbook()?,
+        args: args.map(Into::into).to_vec(),
+        env: Vec::new(),
+        logs: dir.join("logs"),
+    })?)
+}
+
+/// Returns the bytes that the first node has appended to its log.
+async fn log_bytes(store: &Store) -> anyhow::Result<f64> {
+    Ok(Scrape::of(&store.cluster.node_addresses[0]).await?.sum("platbook_log_bytes_total", ""))
+}
+
+async fn measure_postgres(
+    args: &FeedArgs,
+    bin: &Path,
+    dir: &Path,
+    workload: Workload,
+) -> anyhow::Result<Figures> {
+    let queue = Queue::start(workload).await?;
+    let postgres = Postgres::start(bin, dir, Wal::Replica).await?;
+    let meter = Meter { queue: &queue, servers: postgres.servers(), consumer: None };
+    let phases = async {
+        let mut figures = Figures::new();
+        for (name, phase) in
+            [("load", args.load()), ("update", args.updates()), ("reload", args.reload())]
+        {
+            record(&mut figures, name, meter.measure(name, phase).await?);
+        }
+        figures.push(("table_mib".to_string(), (meter.servers.state_bytes() >> 20) as f64 / 3.0));
+        let rows = postgres.query("SELECT count(*) FROM feed").await?.concat().concat();
+        ensure!(rows == args.listings.to_string(), "PostgreSQL has {rows} rows");
+        Ok(figures)
+    };
+    let figures = tokio::select! {
+        figures = phases => figures,
+        ended = consumer::consume(&postgres, &queue.url) => match ended {
+            Ok(()) => bail!("the consumer has stopped"),
+            Err(error) => Err(error),
+        },
+    };
+    postgres.stop().await?;
+    figures
+}
+
+const COLUMNS: [Column; 3] =
+    [table::text("FIGURE", 44), table::number("PLATBOOK", 12), table::number("POSTGRESQL", 12)];
+
+fn publish(args: &FeedArgs, own: &Figures, peer: &Figures) -> anyhow::Result<()> {
+    let object = |figures: &Figures| -> Map<String, Value> {
+        figures
+            .iter()
+            .map(|(name, value)| (name.clone(), json!((value * 1e3).round() / 1e3)))
+            .collect()
+    };
+    let report = json!({
+        "version": env!("CARGO_PKG_VERSION"), "optimised": !cfg!(debug_assertions),
+        "listings": args.listings, "listing_bytes": args.bytes, "seconds": args.seconds,
+        "changed_percent": args.changed, "platbook": object(own), "postgresql": object(peer),
+    });
+    match args.output.format() {
+        Format::Json => output::line(&serde_json::to_string_pretty(&report)?),
+        Format::Ndjson => output::line(&report.to_string()),
+        Format::Table => {
+            output::line(&table::head(&COLUMNS))?;
+            for (name, value) in own {
+                let other = report["postgresql"][name].as_f64().map(shown).unwrap_or_default();
+                output::line(&table::row(&COLUMNS, [name.clone(), shown(*value), other]))?;
+            }
+            output::line("\nCosts are per message. Disk and log figures are also per replica.")
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! The listings of the feed benchmark. Each is a function of its number and version, so that any
+//! amount of traffic can be generated with constant memory and little CPU time.
+//!
+//! Real records repeat most field values, such as offices, schools and enumerations. Templates
+//! therefore take most values from a few exemplars. The share is calibrated so that frames are
+//! about a fifth of the raw size, as measured on 500 MLS Grid records with photos.
+
+use std::io::Write;
+
+use anyhow::Context;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use serde_json::{Map, Value, json};
+
+use crate::bodies::Bodies;
+
+/// Number of distinct bodies. Their total size far exceeds that of a compression dictionary.
+const TEMPLATES: usize = 2_003;
+const EXEMPLARS: usize = 4;
+/// The share of fields whose value comes from an exemplar.
+const REPEATED: f64 = 0.7;
+/// The first listings fill this many large ZIPs.
+pub(super) const LARGE_ZIPS: usize = 4;
+const LARGE_ZIP_LISTINGS_MAX: usize = 5_000;
+const OTHER_ZIPS: usize = 2_000;
+/// The modification time of version 0, in seconds since 1970.
+const MODIFIED_FROM: u64 = 1_760_000_000;
+const OWN_FIELDS: [&str; 4] = ["ListingKey", "PostalCode", "ModificationTimestamp", "ListPrice"];
+
+/// The kind of traffic in a phase.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Traffic {
+    /// New versions of random listings.
+    Updates,
+    /// All listings in order, of which this share has changed.
+    Reload(f64),
+}
+
+/// The state of the provider.
+#[derive(Debug)]
+pub(super) struct Workload {
+    /// The remaining fields and the closing brace of each body, escaped for a JSON string.
+    templates: Vec<String>,
+    versions: Vec<u32>,
+    /// The next listing of a reload.
+    cursor: usize,
+    random: StdRng,
+}
+
+impl Workload {
+    pub(super) fn try_new(seed: u64, listings: usize, bytes: usize) -> anyhow::Result<Workload> {
+        let (mut bodies, mut random) = (Bodies::try_new(seed, bytes)?, StdRng::seed_from_u64(seed));
+        let mut fields = |number| {
+            let body = bodies.one(number, "00000").body;
+            serde_json::from_slice::<Map<String, Value>>(&body).context("parsing a listing")
+        };
+        let exemplars = (0..EXEMPLARS).map(&mut fields).collect::<Result<Vec<_>, _>>()?;
+        let mut templates = Vec::new();
+        for number in 0..TEMPLATES.min(listings) {
+            let mut template = fields(number)?;
+            let exemplar = &exemplars[random.random_range(0..EXEMPLARS)];
+            template.retain(|name, _| !OWN_FIELDS.contains(&name.as_str()));
+            for (name, value) in &mut template {
+                match (name.as_str(), exemplar.get(name)) {
+                    ("Media", _) => describe_photos(value),
+                    ("PublicRemarks", _) | (_, None) => {}
+                    (_, Some(common)) if random.random_bool(REPEATED) => *value = common.clone(),
+                    (_, Some(_)) => {}
+                }
+            }
+            let escaped = serde_json::to_string(&Value::Object(template).to_string())?;
+            templates.push(escaped[2..escaped.len() - 1].to_string());
+        }
+        Ok(Workload { templates, versions: vec![0; listings], cursor: 0, random })
+    }
+
+    pub(super) fn listings(&self) -> usize {
+        self.versions.len()
+    }
+
+    /// Returns the number of listings in each large ZIP.
+    pub(super) fn large_zip_listings(&self) -> usize {
+        (self.listings() / LARGE_ZIPS).clamp(1, LARGE_ZIP_LISTINGS_MAX)
+    }
+
+    pub(super) fn zip(&self, number: usize) -> usize {
+        match number / self.large_zip_listings() {
+            large if large < LARGE_ZIPS => large_zip(large),
+            _ => 10_000 + number % OTHER_ZIPS * 37,
+        }
+    }
+
+    /// Appends the next message of `traffic`, escaped for a JSON string.
+    pub(super) fn write_next(&mut self, traffic: Traffic, out: &mut Vec<u8>) {
+        let (number, is_changed) = match traffic {
+            Traffic::Updates => (self.random.random_range(0..self.listings()), true),
+            Traffic::Reload(changed) => {
+                let next = (self.cursor + 1) % self.listings();
+                (std::mem::replace(&mut self.cursor, next), self.random.random_bool(changed))
+            }
+        };
+        self.versions[number] += u32::from(is_changed);
+        let version = self.versions[number] as usize;
+        let (zip, modified) = (self.zip(number), MODIFIED_FROM + version as u64);
+        let price = 90_000 + (number * 7_919 + version * 31) % 2_000 * 1_000;
+        // Writing to a vector cannot fail.
+        let _ = write!(
+            out,
+            r#"{{\"ListingKey\":\"ACT{number:09}\",\"PostalCode\":\"{zip}\",\"ListPrice\":{price},"#
+        );
+        let _ = write!(out, r#"\"ModificationTimestamp\":{modified}000,"#);
+        out.extend_from_slice(self.templates[(number + version) % self.templates.len()].as_bytes());
+    }
+}
+
+pub(super) fn large_zip(index: usize) -> usize {
+    98_101 + index
+}
+
+/// Replaces every two photos with one that has the descriptive fields of a real `Media` record.
+fn describe_photos(media: &mut Value) {
+    let Some(photos) = media.as_array_mut() else { return };
+    photos.truncate(photos.len() / 2);
+    for photo in photos {
+        photo["ImageSizeDescription"] = json!("1024x768");
+        photo["ImageWidth"] = json!(1_024);
+        photo["ImageHeight"] = json!(768);
+        photo["MimeType"] = json!("image/jpeg");
+        photo["ResourceName"] = json!("Property");
+        photo["PreferredPhotoYN"] = json!(false);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use platbook_protocol::frame::{Compressor, Dictionary, train_dictionary};
+    use platbook_protocol::listing::{Parsed, Parser};
+
+    use super::*;
+
+    fn next(workload: &mut Workload, traffic: Traffic) -> String {
+        let mut quoted = vec![b'"'];
+        workload.write_next(traffic, &mut quoted);
+        quoted.push(b'"');
+        serde_json::from_slice(&quoted).unwrap()
+    }
+
+    #[test]
+    fn listings_compress_like_real_records_and_a_reload_repeats_them() {
+        let mut workload = Workload::try_new(1, 400, 10_900).unwrap();
+        let loaded: Vec<String> =
+            (0..400).map(|_| next(&mut workload, Traffic::Reload(0.0))).collect();
+        assert_eq!(next(&mut workload, Traffic::Reload(0.0)), loaded[0]);
+        let modified = |json: &str| match Parser::default().message(json.as_bytes()) {
+            Ok(Parsed::Upsert(listing)) => listing.modified.unwrap().at,
+            other => panic!("{other:?}"),
+        };
+        assert!(modified(&next(&mut workload, Traffic::Reload(1.0))) > modified(&loaded[1]));
+
+        let dictionary = Dictionary::try_new(1, train_dictionary(&loaded[..300]).unwrap()).unwrap();
+        let mut compressor = Compressor::try_new(Some(&dictionary)).unwrap();
+        let frame_bytes = |json: &String| compressor.compress(json.as_bytes()).unwrap().len();
+        let frames: usize = loaded[300..].iter().map(frame_bytes).sum();
+        let raw: usize = loaded[300..].iter().map(String::len).sum();
+        let ratio = frames as f64 / raw as f64;
+        assert!((0.18..0.23).contains(&ratio), "{ratio}");
+        assert!((10_000..11_800).contains(&(raw / 100)), "{} bytes", raw / 100);
+    }
+}
