@@ -36,6 +36,11 @@ groups:
         for: 14d
         labels: {severity: warning}
         annotations: {summary: "The node restarts too often to check its whole disk"}
+      - alert: PlatbookCompactionsPaused
+        expr: platbook_node_compactions_paused == 1
+        for: 1800s
+        labels: {severity: warning}
+        annotations: {summary: "The node has too little free disk space to compact its tables", runbook: compactions-are-paused}
       - alert: PlatbookDiskNearlyFull
         expr: platbook_node_read_only == 1
         labels: {severity: critical}

@@ -2,10 +2,14 @@
 # `terraform output -raw values` supplies the registry, the queue, the buckets and OpenSearch.
 zoneSpread: required
 serviceAccount: {perComponent: true}
+settings: |
+  [node]
+  compaction = "universal"
 nodes:
-  storage: 500Gi
+  # The disk that `platbook plan --compaction universal` assumes.
+  storage: 2000Gi
   # EKS has no default storage class, so every volume names one.
-  storageClass: gp3
+  storageClass: gp3-nodes
   resources:
     requests: {cpu: "6", memory: 48Gi}
     limits: {memory: 48Gi}

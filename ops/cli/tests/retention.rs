@@ -259,7 +259,7 @@ fn plan_reports_the_default_log_window_and_sizes_a_longer_one() {
         let log_gb = number("log_bytes_per_node") / 1_000_000_000;
         (number("nodes"), log_gb, number("log_window_seconds"))
     };
-    assert_eq!(plan(&["--rate", "0"]), (3, 200, 86_400));
+    assert_eq!(plan(&["--rate", "0"]), (6, 200, 86_400));
     assert_eq!(plan(&["--rate", "16667"]), (6, 200, 11_428));
     assert_eq!(plan(&["--rate", "16667", "--log-hours", "24"]), (9, 1_008, 86_400));
 }

@@ -15,6 +15,7 @@ use self::model::{Machine, Workload};
 use self::quantity::short;
 use self::system::{Audience, System};
 use crate::output::{self, Format, OutputArgs};
+use crate::servers::Strategy;
 use crate::table::{self, Column};
 
 const HOUR_SECONDS: f64 = 3_600.0;
@@ -28,9 +29,13 @@ pub(crate) struct PlanArgs {
     /// Number of listings, such as 200M
     #[arg(long, value_name = "N", value_parser = quantity::count, group = "load")]
     listings: Option<f64>,
-    /// Changes per second, such as 16667/s
+    /// Messages per second, such as 16667/s
     #[arg(long, value_name = "N/s", value_parser = quantity::rate, default_value = "1/s")]
     rate: f64,
+    /// Percentage of the messages that change their listing; use about 2 to size for a reload
+    #[arg(long, value_name = "PERCENT", default_value_t = 100)]
+    #[arg(value_parser = clap::value_parser!(u32).range(0..=100))]
+    rate_changed: u32,
     /// Number of users, such as 100M
     #[arg(long, value_name = "N", value_parser = quantity::count, default_value = "0")]
     users: f64,
@@ -62,12 +67,22 @@ pub(crate) struct PlanArgs {
     #[arg(long, value_name = "N", default_value_t = 16)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=4_096))]
     cores: u32,
+    /// Memory per machine
+    #[arg(long, value_name = "BYTES", value_parser = quantity::bytes, default_value = "128GB")]
+    memory: f64,
     /// Disk capacity per machine
     #[arg(long, value_name = "BYTES", value_parser = quantity::bytes, default_value = "2TB")]
     disk: f64,
     /// Disk write throughput per machine
     #[arg(long, value_name = "BYTES/s", value_parser = quantity::rate, default_value = "500M")]
     disk_writes: f64,
+    /// Disk operations per second and machine
+    #[arg(long, value_name = "N", default_value_t = 12_000)]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
+    disk_iops: u32,
+    /// Compaction strategy of the nodes
+    #[arg(long, value_enum, default_value_t = Strategy::Leveled)]
+    compaction: Strategy,
     /// Network bandwidth per machine
     #[arg(long, value_name = "BYTES/s", value_parser = quantity::rate, default_value = "1.25G")]
     network: f64,
@@ -86,8 +101,9 @@ pub(crate) struct PlanArgs {
 }
 
 /// The fields shown in table output, in order.
-const ROWS: [&str; 17] = [
+const ROWS: [&str; 18] = [
     "listings",
+    "messages_per_second",
     "changes_per_second",
     "users",
     "requests_per_second",
@@ -109,10 +125,10 @@ const ROWS: [&str; 17] = [
 /// Prints the estimate with the measurements and assumptions behind it.
 pub(crate) fn run(args: &PlanArgs) -> anyhow::Result<()> {
     ensure!(args.bytes >= 1.0, "--bytes must be at least 1");
-    let sizes = [args.disk, args.disk_writes, args.network];
+    let sizes = [args.memory, args.disk, args.disk_writes, args.network];
     ensure!(
         sizes.iter().all(|size| *size >= 1.0),
-        "--disk, --disk-writes and --network must each be at least 1"
+        "--memory, --disk, --disk-writes and --network must each be at least 1"
     );
     ensure!(
         args.price.is_finite() && args.price >= 0.0,
@@ -129,19 +145,23 @@ pub(crate) fn run(args: &PlanArgs) -> anyhow::Result<()> {
 fn plan(args: &PlanArgs) -> Value {
     let machine = Machine {
         cores: args.cores.into(),
+        memory_bytes: args.memory,
         disk_bytes: args.disk,
         disk_rate: args.disk_writes,
+        disk_iops: args.disk_iops.into(),
         network_rate: args.network,
+        compaction: args.compaction,
     };
+    let changed = f64::from(args.rate_changed) / 100.0;
     let (workload, nodes, limit) = match (args.nodes, args.listings) {
         (Some(nodes), _) => {
-            let (workload, limit) = Workload::capacity(args.bytes, nodes.into(), &machine);
+            let (workload, limit) = Workload::capacity(args.bytes, changed, nodes.into(), &machine);
             (workload, nodes.into(), limit)
         }
         (None, listings) => {
             let (listings, rate) = (listings.unwrap_or_default(), args.rate);
             let log_seconds = f64::from(args.log_hours.unwrap_or(0)) * HOUR_SECONDS;
-            let workload = Workload { listings, rate, bytes: args.bytes, log_seconds };
+            let workload = Workload { listings, rate, changed, bytes: args.bytes, log_seconds };
             let (nodes, limit) = workload.nodes(&machine);
             (workload, nodes, limit)
         }
@@ -150,27 +170,27 @@ fn plan(args: &PlanArgs) -> Value {
     let components = system.components();
     let routers = components[0].replicas;
     let listings_per_node = workload.listings * model::COPIES / nodes as f64;
+    let table_bytes = workload.copy_bytes() * model::COPIES * machine.space_factor();
     let (log_bytes, log_seconds) = log_size(&workload, nodes, &machine);
     let mut plan = json!({
         "listings": workload.listings.round(),
-        "changes_per_second": workload.rate.round(),
+        "messages_per_second": workload.rate.round(),
+        "changes_per_second": workload.changes().round(),
         "nodes": nodes,
         "limited_by": limit.name(),
         "routers": routers,
         "shards": workload.shards(machine.cores * nodes as f64),
-        "disk_bytes_per_node": (workload.copy_bytes() * model::COPIES / nodes as f64).round(),
+        "disk_bytes_per_node": (table_bytes / nodes as f64).round(),
         "log_bytes_per_node": log_bytes,
         "log_window_seconds": log_seconds.round(),
         "memory_bytes_per_node":
-            (model::NODE_BYTES + listings_per_node * model::INDEX_BYTES).round(),
+            (model::NODE_BYTES + listings_per_node * model::MEMORY_PER_LISTING).round(),
         "dollars_a_month": nodes.saturating_add(routers).saturating_mul(args.node_price.into()),
-        "network_bytes_per_second":
-            (workload.rate * workload.bytes * (1.0 + model::COMPRESSED_RATIO * model::COPIES))
-                .round(),
+        "network_bytes_per_second": (workload.rate * workload.bytes + workload.log_rate()).round(),
         "cpu_us_per_change": workload.write_us(model::COPIES),
         "full_load_seconds": (workload.listings / workload.rate.max(1.0)).round(),
-        "measured": measured(),
-        "assumed": assumed(args),
+        "measured": measured(&machine),
+        "assumed": assumed(args, &machine),
     });
     plan["components"] = json!(components);
     describe(&system, &mut plan);
@@ -225,7 +245,7 @@ fn log_size(workload: &Workload, nodes: u64, machine: &Machine) -> (u64, f64) {
 }
 
 /// Returns the measured inputs of the model, which `docs/scale.md` explains.
-fn measured() -> Value {
+fn measured(machine: &Machine) -> Value {
     json!({
         "router_us_per_listing": model::ROUTER_US.0,
         "router_us_per_kb": model::ROUTER_US.1,
@@ -233,26 +253,34 @@ fn measured() -> Value {
         "copy_us_per_kb": model::COPY_US.1,
         "table_bytes_per_raw_byte": model::TABLE_RATIO,
         "log_bytes_per_raw_byte": model::COMPRESSED_RATIO,
+        "write_amplification": machine.rewrites(),
+        "space_amplification": machine.space_factor(),
         "warehouse_bytes_per_raw_byte": model::WAREHOUSE_RATIO,
     })
 }
 
-fn assumed(args: &PlanArgs) -> Value {
+fn assumed(args: &PlanArgs, machine: &Machine) -> Value {
     json!({
         "listing_bytes": args.bytes,
         "cores": args.cores,
+        "memory_bytes": args.memory,
         "disk_bytes": args.disk,
         "disk_bytes_per_second": args.disk_writes,
+        "disk_operations_per_second": args.disk_iops,
+        "changed_percent_of_messages": args.rate_changed,
         "network_bytes_per_second": args.network,
         "changed_percent_of_a_copy": args.changed,
         "dollars_a_month_per_gb": args.price,
         "saved_searches_per_user": args.searches,
         "emails_per_user_and_day": args.emails,
+        "disk_reads_per_message": model::READS_PER_MESSAGE,
+        "bytes_per_unchanged_message": model::UNCHANGED_BYTES,
+        "metadata_bytes_per_listing": model::METADATA_BYTES,
         "copies": model::COPIES,
         "index_bytes_per_listing": model::INDEX_BYTES,
         "dollars_a_month_per_machine": args.node_price,
         "used_share_of_a_machine": model::UTILIZATION,
-        "times_that_tables_are_written_again": model::REWRITES,
+        "times_that_tables_are_written_again": machine.rewrites(),
     })
 }
 

@@ -3,18 +3,30 @@
 use platbook_protocol::map::{SHARD_BYTES_MAX, shards_for};
 use platbook_protocol::token::SHARDS_MAX;
 
+use crate::servers::Strategy;
+
 /// Router CPU time per write in microseconds: a fixed cost, and a cost per KB of JSON.
 pub(crate) const ROUTER_US: (f64, f64) = (12.0, 8.0);
 /// Node CPU time per write and replica, in the same form as [`ROUTER_US`].
 pub(crate) const COPY_US: (f64, f64) = (12.0, 2.0);
 /// SST bytes per byte of JSON.
-pub(crate) const TABLE_RATIO: f64 = 0.40;
+pub(crate) const TABLE_RATIO: f64 = 0.22;
 /// Compressed bytes in the log and on the network per byte of JSON.
-pub(crate) const COMPRESSED_RATIO: f64 = 0.55;
+pub(crate) const COMPRESSED_RATIO: f64 = 0.21;
 /// Warehouse bytes per byte of changed JSON.
 pub(crate) const WAREHOUSE_RATIO: f64 = 0.24;
-/// The assumed write amplification from compaction. It is higher in large shards.
-pub(crate) const REWRITES: f64 = 5.0;
+/// The assumed log and table bytes for a message that does not change its listing.
+pub(crate) const UNCHANGED_BYTES: f64 = 250.0;
+/// The assumed disk reads per message and replica, while registers and row metadata are cached.
+pub(crate) const READS_PER_MESSAGE: f64 = 0.1;
+/// The assumed size of a listing's register and row metadata.
+pub(crate) const METADATA_BYTES: f64 = 230.0;
+/// The share of a node's memory that caches table blocks.
+const CACHE_SHARE: f64 = 0.4;
+/// The memory per stored listing with which a write needs no disk read.
+pub(crate) const MEMORY_PER_LISTING: f64 = (INDEX_BYTES + METADATA_BYTES) / CACHE_SHARE;
+/// The largest write that a cloud volume counts as one operation.
+const WRITE_OPERATION_BYTES: f64 = 256.0 * 1024.0;
 /// The assumed memory for indexes and filters per stored listing. Caches use the remainder.
 pub(crate) const INDEX_BYTES: f64 = 30.0;
 /// The approximate memory use of an empty node.
@@ -28,19 +40,44 @@ pub(crate) const COPIES: f64 = 3.0;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Machine {
     pub(crate) cores: f64,
+    pub(crate) memory_bytes: f64,
     pub(crate) disk_bytes: f64,
     /// Disk write throughput in bytes per second.
     pub(crate) disk_rate: f64,
+    /// Disk operations per second.
+    pub(crate) disk_iops: f64,
     /// Network bandwidth in bytes per second.
     pub(crate) network_rate: f64,
+    pub(crate) compaction: Strategy,
+}
+
+impl Machine {
+    /// Returns the write amplification of the tables, measured by `make bench-compaction`.
+    pub(crate) fn rewrites(&self) -> f64 {
+        match self.compaction {
+            Strategy::Leveled => 13.5,
+            Strategy::Universal => 6.0,
+        }
+    }
+
+    /// Returns the peak disk space of the tables, as a multiple of the live data. A full universal
+    /// compaction copies tables that hold up to 1.54 times the live data.
+    pub(crate) fn space_factor(&self) -> f64 {
+        match self.compaction {
+            Strategy::Leveled => 1.14,
+            Strategy::Universal => 3.1,
+        }
+    }
 }
 
 /// The workload that the store must sustain.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Workload {
     pub(crate) listings: f64,
-    /// Changes per second.
+    /// Messages per second.
     pub(crate) rate: f64,
+    /// The share of the messages that change their listing.
+    pub(crate) changed: f64,
     /// The JSON size of a listing in bytes.
     pub(crate) bytes: f64,
     /// Seconds of changes that the log must retain. With 0 the log has its default size, which
@@ -52,8 +89,10 @@ pub(crate) struct Workload {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Bottleneck {
     Cpu,
+    Memory,
     DiskSpace,
     DiskWrites,
+    DiskOperations,
     Network,
     /// Each replica needs a separate node.
     Copies,
@@ -63,8 +102,10 @@ impl Bottleneck {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Bottleneck::Cpu => "CPU",
+            Bottleneck::Memory => "memory",
             Bottleneck::DiskSpace => "disk space",
             Bottleneck::DiskWrites => "disk writes",
+            Bottleneck::DiskOperations => "disk operations",
             Bottleneck::Network => "network",
             Bottleneck::Copies => "copies",
         }
@@ -81,6 +122,17 @@ impl Workload {
         cpu_us(ROUTER_US, self.bytes) + copies * cpu_us(COPY_US, self.bytes)
     }
 
+    /// Returns the changes per second, which is the load on the services.
+    pub(crate) fn changes(&self) -> f64 {
+        self.rate * self.changed
+    }
+
+    /// Returns the bytes per second that all replicas store at `ratio` bytes per byte of JSON.
+    fn stored_rate(&self, ratio: f64) -> f64 {
+        (self.changes() * self.bytes * ratio + (self.rate - self.changes()) * UNCHANGED_BYTES)
+            * COPIES
+    }
+
     /// Returns the number of CPU cores that the routers need.
     pub(crate) fn router_cores(&self) -> f64 {
         self.rate * cpu_us(ROUTER_US, self.bytes) / 1e6
@@ -93,20 +145,28 @@ impl Workload {
 
     /// Bytes per second that all nodes together append to their logs.
     pub(crate) fn log_rate(&self) -> f64 {
-        self.rate * self.bytes * COMPRESSED_RATIO * COPIES
+        self.stored_rate(COMPRESSED_RATIO)
     }
 
     /// Returns the demand for each resource as a multiple of one machine's capacity.
-    fn shares(&self, machine: &Machine) -> [(Bottleneck, f64); 4] {
-        let changed = self.rate * self.bytes * COPIES;
-        let written = changed * (COMPRESSED_RATIO + TABLE_RATIO * REWRITES);
-        let cpu = self.rate * COPIES * cpu_us(COPY_US, self.bytes) / 1e6;
-        let stored = COPIES * self.copy_bytes() + self.log_rate() * self.log_seconds;
+    fn shares(&self, machine: &Machine) -> [(Bottleneck, f64); 6] {
+        let written = self.log_rate() + self.stored_rate(TABLE_RATIO) * machine.rewrites();
+        // Compactions read about as much as they write.
+        let sequential = 2.0 * written / WRITE_OPERATION_BYTES;
+        let operations = self.rate * COPIES * READS_PER_MESSAGE + sequential;
+        let cpu = self.rate * COPIES * cpu_us(COPY_US, self.bytes * self.changed) / 1e6;
+        let tables = COPIES * self.copy_bytes() * machine.space_factor();
+        let stored = tables + self.log_rate() * self.log_seconds;
         [
             (Bottleneck::Cpu, cpu / machine.cores),
+            (
+                Bottleneck::Memory,
+                self.listings * COPIES * MEMORY_PER_LISTING / machine.memory_bytes,
+            ),
             (Bottleneck::DiskSpace, stored / machine.disk_bytes),
             (Bottleneck::DiskWrites, written / machine.disk_rate),
-            (Bottleneck::Network, changed * COMPRESSED_RATIO / machine.network_rate),
+            (Bottleneck::DiskOperations, operations / machine.disk_iops),
+            (Bottleneck::Network, self.log_rate() / machine.network_rate),
         ]
     }
 
@@ -122,13 +182,26 @@ impl Workload {
 
     /// Returns the largest workload that `nodes` machines support, and the resource that limits its
     /// change rate.
-    pub(crate) fn capacity(bytes: f64, nodes: f64, machine: &Machine) -> (Workload, Bottleneck) {
-        let one = Workload { listings: 1.0, rate: 1.0, bytes, log_seconds: 0.0 };
-        let [cpu, (_, space), writes, network] = one.shares(machine);
-        let busiest = [cpu, writes, network].into_iter().max_by(|a, b| a.1.total_cmp(&b.1));
+    pub(crate) fn capacity(
+        bytes: f64,
+        changed: f64,
+        nodes: f64,
+        machine: &Machine,
+    ) -> (Workload, Bottleneck) {
+        let one = Workload { listings: 1.0, rate: 1.0, changed, bytes, log_seconds: 0.0 };
+        let [cpu, (_, memory), (_, space), writes, operations, network] = one.shares(machine);
+        let busiest =
+            [cpu, writes, operations, network].into_iter().max_by(|a, b| a.1.total_cmp(&b.1));
         let (bottleneck, share) = busiest.expect("the array is not empty");
         let usable_nodes = nodes * UTILIZATION;
-        (Workload { listings: usable_nodes / space, rate: usable_nodes / share, ..one }, bottleneck)
+        (
+            Workload {
+                listings: usable_nodes / space.max(memory),
+                rate: usable_nodes / share,
+                ..one
+            },
+            bottleneck,
+        )
     }
 
     /// Returns a shard count that uses all cores and respects the shard size limit, capped at the
@@ -161,7 +234,8 @@ mod tests {
     #[test]
     fn the_model_matches_the_measurements() {
         for (bytes, nodes, measured) in MEASURED {
-            let workload = Workload { listings: 0.0, rate: 0.0, bytes, log_seconds: 0.0 };
+            let workload =
+                Workload { listings: 0.0, rate: 0.0, changed: 1.0, bytes, log_seconds: 0.0 };
             let rate = CORES * 1e6 / workload.write_us(COPIES.min(nodes));
             assert!((rate / measured - 1.0).abs() < 0.15, "{bytes}, {nodes}: {rate}, {measured}");
         }
@@ -169,20 +243,28 @@ mod tests {
 
     #[test]
     fn capacity_and_sizing_are_inverses() {
-        let machine =
-            Machine { cores: 16.0, disk_bytes: 2e12, disk_rate: 5e8, network_rate: 1.25e9 };
+        let machine = Machine {
+            cores: 16.0,
+            memory_bytes: 128e9,
+            disk_bytes: 2e12,
+            disk_rate: 5e8,
+            disk_iops: 12e3,
+            network_rate: 1.25e9,
+            compaction: Strategy::Leveled,
+        };
         for nodes in [4, 10, 1_000] {
-            let (most, bottleneck) = Workload::capacity(10_000.0, nodes as f64, &machine);
+            let (most, bottleneck) = Workload::capacity(10_000.0, 1.0, nodes as f64, &machine);
             for workload in [Workload { listings: 1.0, ..most }, Workload { rate: 1.0, ..most }] {
                 let (found, _) = workload.nodes(&machine);
                 assert!(found == nodes || found == nodes + 1, "{found} for {nodes}");
             }
             assert_eq!(Workload { listings: 1.0, ..most }.nodes(&machine).1, bottleneck);
         }
-        let small = Workload { listings: 1e3, rate: 1.0, bytes: 1e4, log_seconds: 0.0 };
+        let small =
+            Workload { listings: 1e3, rate: 1.0, changed: 1.0, bytes: 1e4, log_seconds: 0.0 };
         assert_eq!(small.nodes(&machine), (3, Bottleneck::Copies));
         assert_eq!(small.shards(48.0), 8);
-        assert_eq!(Workload { listings: 2e8, ..small }.shards(48.0), 128);
+        assert_eq!(Workload { listings: 2e8, ..small }.shards(48.0), 64);
         assert_eq!(Workload { listings: 2e10, ..small }.shards(48.0), 400);
     }
 }

@@ -104,11 +104,11 @@ fn rounded(value: f64) -> f64 {
 
 impl System {
     fn per_kb(&self, cost_us: f64) -> f64 {
-        cores(self.workload.rate, cost_us * self.workload.bytes / 1e3)
+        cores(self.workload.changes(), cost_us * self.workload.bytes / 1e3)
     }
 
     fn per_change(&self, cost_us: f64) -> f64 {
-        cores(self.workload.rate, cost_us)
+        cores(self.workload.changes(), cost_us)
     }
 
     fn per_request(&self, cost_us: f64) -> f64 {
@@ -124,7 +124,9 @@ impl System {
     pub(crate) fn components(&self) -> Vec<Component> {
         let warehouse =
             self.per_kb(cost::WAREHOUSE_US_PER_KB) + self.per_change(cost::COMPACTION_US);
-        let mut all = vec![Component::divided("ingesters", self.per_kb(cost::INGEST_US_PER_KB))];
+        let Workload { rate, bytes, .. } = self.workload;
+        let ingest = cores(rate, cost::INGEST_US_PER_KB * bytes / 1e3);
+        let mut all = vec![Component::divided("ingesters", ingest)];
         all.extend(self.search());
         all.extend([self.alerts(), self.postgresql(), self.comps(), self.console()]);
         all.extend([

@@ -173,10 +173,10 @@ def check_roles(documents: list[Manifest], module: str, release: str) -> None:
 
 def check_cluster(documents: list[Manifest], embedded: list[Manifest], prepare: str) -> None:
     """Checks that the cluster provides everything that the manifests rely on."""
-    storage = yaml.safe_load((TERRAFORM / "storage-class.yaml").read_text())["metadata"]["name"]
+    storage = {each["metadata"]["name"] for each in yaml.safe_load_all((TERRAFORM / "storage-class.yaml").read_text())}
     assert "storage-class.yaml" in prepare
     for each in of_kind(documents + embedded, "StatefulSet"):
-        assert each["spec"]["volumeClaimTemplates"][0]["spec"].get("storageClassName") == storage, each["metadata"]
+        assert each["spec"]["volumeClaimTemplates"][0]["spec"].get("storageClassName") in storage, each["metadata"]
 
     secrets = {words[3] for words in commands(prepare, "ensure", "secret")}
     secrets |= {each["spec"]["secretName"] for each in of_kind(documents, "Certificate")}
