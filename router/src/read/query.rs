@@ -57,7 +57,10 @@ impl ZipQuery {
         if is_binary && query.fields.is_some() {
             // Stored frames cannot be projected, so fall back to a text format if one is allowed.
             query.is_binary = false;
-            query.format = format(accept)?;
+            query.format = format(accept).map_err(|_| {
+                let detail = "the binary format does not support `fields`; accept JSON instead";
+                ApiError::new(Code::NotAcceptable, detail)
+            })?;
             query.encoding = Encoding::negotiate(accepted_codings);
         }
         Ok(query)
