@@ -281,7 +281,8 @@ mod tests {
         map.level = Level(Level::NEWEST.0 + 1);
         let refused =
             codec::decode::<ShardMap>(&codec::encode(&map)).expect_err("it is not understood");
-        assert!(refused.to_string().contains("format level 4"), "{refused}");
+        let level = format!("format level {}", map.level.0 + 1);
+        assert!(refused.to_string().contains(&level), "{refused}");
     }
 
     #[test]
