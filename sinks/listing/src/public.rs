@@ -3,6 +3,8 @@
 //! Both draw on the catalog's allowlist, so private remarks, owners' names and fields that a
 //! provider adds later are never exposed.
 
+use std::sync::LazyLock;
+
 use serde_json::{Map, Value, json};
 
 use crate::feature::is_denial;
@@ -10,6 +12,11 @@ use crate::{Access, Address, Feature, Field, Frequency, Kind, Listing, Visibilit
 
 /// Text fields that are public but would only add false matches to a search.
 const NOT_SEARCHABLE: [Field; 1] = [Field::ListOfficeName];
+
+static SEARCHABLE: LazyLock<Vec<Field>> = LazyLock::new(|| {
+    let texts = public_fields().filter(|field| matches!(field.kind(), Kind::Text | Kind::Lookups));
+    texts.filter(|field| !NOT_SEARCHABLE.contains(field)).collect()
+});
 
 /// Writes whole numbers without a fraction.
 fn number(number: f64) -> Value {
@@ -111,7 +118,7 @@ impl Listing<'_> {
     }
 
     fn for_each_text(&self, mut visit: impl FnMut(Field, &str)) {
-        for field in public_fields().filter(|field| !NOT_SEARCHABLE.contains(field)) {
+        for &field in SEARCHABLE.iter().filter(|field| self.raw(**field).is_some()) {
             match field.kind() {
                 Kind::Text => self.text(field).iter().for_each(|text| visit(field, text)),
                 Kind::Lookups => self.for_each_word(field, |words| {

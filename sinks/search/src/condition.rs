@@ -64,6 +64,12 @@ impl Tag {
             Tag::Lacks => "lacks:",
             Tag::ClosedIn => "closed:",
         });
+        let is_plain = value.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        if is_plain && value.len() <= Tag::VALUE_CHARS_MAX {
+            let start = out.len();
+            out.push_str(value);
+            return out[start..].make_ascii_lowercase();
+        }
         let letters = value.chars().filter(|letter| letter.is_alphanumeric());
         out.extend(letters.take(Tag::VALUE_CHARS_MAX).map(|letter| letter.to_ascii_lowercase()));
     }

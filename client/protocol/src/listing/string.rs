@@ -59,10 +59,16 @@ fn unit(bytes: &[u8], at: usize) -> Option<u32> {
 
 /// Unescapes the contents of a string that the scanner has validated. Invalid escapes become
 /// U+FFFD.
+#[inline]
 pub(super) fn unescape(inside: &str) -> Cow<'_, str> {
-    if !inside.contains('\\') {
+    // Most strings are too short for `str::contains` to be efficient.
+    if skip_plain(inside.as_bytes(), 0) == inside.len() || !inside.contains('\\') {
         return Cow::Borrowed(inside);
     }
+    Cow::Owned(resolve_all(inside))
+}
+
+fn resolve_all(inside: &str) -> String {
     let bytes = inside.as_bytes();
     let mut text = String::with_capacity(inside.len());
     let mut rest = 0;
@@ -73,7 +79,7 @@ pub(super) fn unescape(inside: &str) -> Cow<'_, str> {
         rest = end;
     }
     text.push_str(&inside[rest..]);
-    Cow::Owned(text)
+    text
 }
 
 fn resolve(bytes: &[u8], at: usize) -> (char, usize) {

@@ -243,11 +243,13 @@ impl Field {
     }
 
     /// Returns the type of the value.
+    #[inline]
     pub fn kind(self) -> Kind {
         CATALOG[self as usize].1
     }
 
     /// Returns whether the field appears in the public projection.
+    #[inline]
     pub fn access(self) -> Access {
         CATALOG[self as usize].2
     }

@@ -129,6 +129,7 @@ impl<'a> Record<'a> {
     }
 
     /// Returns the JSON text of a field other than a permission.
+    #[inline]
     pub fn raw(&self, field: Field) -> Option<&'a str> {
         self.values[field as usize]
     }
@@ -189,6 +190,11 @@ impl<'a> Record<'a> {
     /// Returns whether a field has a value that cannot be interpreted.
     pub fn is_unreadable(&self, field: Field) -> bool {
         let Some(raw) = self.raw(field) else { return false };
+        // Up to four digits are always a valid count or amount, so they need no second parse.
+        let is_small = raw.len() <= 4 && raw.bytes().all(|byte| byte.is_ascii_digit());
+        if is_small && matches!(field.kind(), Kind::Count | Kind::Money) {
+            return false;
+        }
         let is_unknown = match field {
             Field::StandardStatus | Field::MlsStatus | Field::Status => self.status().is_none(),
             Field::PropertyType => self.property_type().is_none(),

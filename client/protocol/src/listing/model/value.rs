@@ -36,15 +36,35 @@ fn is_in(text: &str, list: &[&str]) -> bool {
     list.iter().any(|entry| entry.eq_ignore_ascii_case(text))
 }
 
+/// Returns whether `text` could be a null or a placeholder. Most values fail this quick test.
+#[inline]
+fn may_be_missing(text: &str) -> bool {
+    let first = text.as_bytes().first().map(u8::to_ascii_lowercase);
+    matches!(first, None | Some(b'n' | b't' | b'u' | b'\\' | b'<' | b'#' | b'-' | 0xe2))
+}
+
+fn is_placeholder(text: &str) -> bool {
+    may_be_missing(text) && is_in(text, &PLACEHOLDERS)
+}
+
+/// Like [`str::trim`], but faster for the usual text that needs no trimming.
+#[inline]
+fn trim(text: &str) -> &str {
+    match text.as_bytes() {
+        [first, .., last] if first.is_ascii_graphic() && last.is_ascii_graphic() => text,
+        _ => text.trim(),
+    }
+}
+
 /// Returns the trimmed text of a string, number or boolean, including placeholders.
 pub fn scalar(raw: &str) -> Reading<Cow<'_, str>> {
     let text = match json::string(raw) {
-        Some(Cow::Borrowed(text)) => Cow::Borrowed(text.trim()),
+        Some(Cow::Borrowed(text)) => Cow::Borrowed(trim(text)),
         Some(Cow::Owned(text)) => Cow::Owned(text.trim().to_string()),
         None if raw.starts_with(['{', '[']) => return Err(Unreadable),
         None => Cow::Borrowed(raw),
     };
-    Ok(Some(text).filter(|text| !is_in(text, &NULLS)))
+    Ok(Some(text).filter(|text| !(may_be_missing(text) && is_in(text, &NULLS))))
 }
 
 /// Parses text. An array with one element is read as that element.
@@ -59,7 +79,7 @@ pub fn text(mut raw: &str) -> Reading<Cow<'_, str>> {
             return if count == 0 { Ok(None) } else { Err(Unreadable) };
         }
     }
-    Ok(scalar(raw)?.filter(|text| !is_in(text, &PLACEHOLDERS)))
+    Ok(scalar(raw)?.filter(|text| !is_placeholder(text)))
 }
 
 /// Parses a boolean. Placeholders such as `unknown` are unreadable, so permissions fail closed.
@@ -99,7 +119,7 @@ pub fn list(raw: &str, mut visit: impl FnMut(&str)) -> Result<(), Unreadable> {
 
 /// Returns whether an enumeration value means that a feature is absent or unspecified.
 pub(super) fn is_negative(entry: &str) -> bool {
-    is_in(entry, &PLACEHOLDERS) || is_in(entry, &["no", "n", "false", "0"])
+    is_placeholder(entry) || is_in(entry, &["no", "n", "false", "0"])
 }
 
 /// Removes the type from an OData literal such as `Enums.StandardStatus'Active'`.
@@ -137,4 +157,19 @@ pub fn words(identifier: &str) -> Cow<'_, str> {
         previous = letter;
     }
     Cow::Owned(words)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_null_and_placeholder_is_missing_in_either_case() {
+        for entry in NULLS.iter().chain(&PLACEHOLDERS) {
+            for spelling in [entry.to_string(), entry.to_uppercase(), format!(" {entry}\u{a0}")] {
+                let raw = serde_json::to_string(&spelling).unwrap();
+                assert_eq!(text(&raw), Ok(None), "{raw}");
+            }
+        }
+    }
 }
