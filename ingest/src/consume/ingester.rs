@@ -91,7 +91,7 @@ impl Ingester {
         let security = security.open(clock.clone())?;
         let server = status::bind(config.listen, IngestConfig::LISTEN, &security).await?;
         let router = router(&config)?;
-        let parser = Parser::try_new(config.fields.clone())?;
+        let parser = Parser::try_new(config.fields.clone())?.without_summaries();
         let s3_endpoint = config.s3_endpoint_url.as_deref();
         let (queue, bodies) =
             QueueClient::connect_with_bodies(&config.queue, s3_endpoint, clock.clone()).await;

@@ -103,6 +103,7 @@ impl Listing<'_> {
 pub struct Parser {
     fields: FieldMap,
     mapping: Mapping,
+    has_summaries: bool,
     plan: Plan,
 }
 
@@ -119,12 +120,22 @@ impl Parser {
         fields.add_to(&mut plan, None, BARE)?;
         fields.add_to(&mut plan, Some("listing"), ENVELOPED)?;
         envelope::add_to(&mut plan);
-        Ok(Parser { fields, mapping: Mapping::default(), plan })
+        Ok(Parser { fields, mapping: Mapping::default(), has_summaries: true, plan })
     }
 
     /// Uses `mapping` for the fields of the summary.
     pub fn with_mapping(self, mapping: Mapping) -> Parser {
         Parser { mapping, ..self }
+    }
+
+    /// Leaves the summary and the warnings of every listing empty. The parser accepts and rejects
+    /// the same messages, so this suits a caller that only validates and forwards them.
+    pub fn without_summaries(self) -> Parser {
+        Parser { has_summaries: false, ..self }
+    }
+
+    fn summary_mapping(&self) -> Option<&Mapping> {
+        self.has_summaries.then_some(&self.mapping)
     }
 
     /// Returns the last token of the ID's JSON pointer.
@@ -205,7 +216,7 @@ impl Parser {
         {
             adopt_id(&mut scanned.found, BARE, key, &self.mapping);
         }
-        bare(raw, scanned, id.clone(), &self.mapping)
+        bare(raw, scanned, id.clone(), self.summary_mapping())
     }
 
     /// Returns the ID of the listing at `base`, in the configured spelling or another one.
@@ -245,7 +256,7 @@ impl Parser {
                 let inner = inner.raw.as_bytes();
                 let mut scanned = self.scan(inner)?;
                 let id = id_of(self.find_id(&mut scanned.found, BARE), &self.fields.id)?;
-                return bare(inner, scanned, id, &self.mapping).map(Parsed::Upsert);
+                return bare(inner, scanned, id, self.summary_mapping()).map(Parsed::Upsert);
             }
         }
         if let Some(op) = found.get(OP) {
@@ -268,7 +279,7 @@ impl Parser {
         if scanned.members <= KEY_ONLY_MEMBERS_MAX && self.key_only(raw).is_some() {
             return Err(ListingError::KeyOnly);
         }
-        bare(raw, scanned, id, &self.mapping).map(Parsed::Upsert)
+        bare(raw, scanned, id, self.summary_mapping()).map(Parsed::Upsert)
     }
 
     fn delete<'a>(&self, found: &Found<'_>) -> Result<Parsed<'a>, ListingError> {
@@ -298,7 +309,7 @@ impl Parser {
                 Cow::Owned(bytes)
             }
         };
-        Ok(take_apart(&fields, id, order, body, &self.mapping))
+        Ok(take_apart(&fields, id, order, body, self.summary_mapping()))
     }
 }
 
@@ -319,7 +330,7 @@ fn bare<'a>(
     raw: &[u8],
     scanned: Scanned<'a>,
     id: ListingId,
-    mapping: &Mapping,
+    mapping: Option<&Mapping>,
 ) -> Result<Listing<'a>, ListingError> {
     check_size("listing", raw.trim_ascii().len(), LISTING_BYTES_MAX)?;
     if let Some(offset) = scanned.beyond_depth {
@@ -334,14 +345,15 @@ fn take_apart<'a>(
     id: ListingId,
     order: Order,
     body: Cow<'a, [u8]>,
-    mapping: &Mapping,
+    mapping: Option<&Mapping>,
 ) -> Listing<'a> {
     let zip = fields.zip();
     let price = fields.price();
     let modified = fields.modified();
-    let record = fields.record(mapping);
-    let summary = record.stored_summary().encode();
-    let warnings = fields.warnings(&zip, modified, &price, &record);
+    let (summary, warnings) = mapping.map_or_else(Default::default, |mapping| {
+        let record = fields.record(mapping);
+        (record.stored_summary().encode(), fields.warnings(&zip, modified, &price, &record))
+    });
     let raw_modified = fields.raw_modified().into();
     let is_corrected = price.is_corrected;
     Listing { id, zip, modified, order, summary, body, warnings, raw_modified, is_corrected }

@@ -52,6 +52,21 @@ fn all_message_forms_yield_the_same_listing() {
 }
 
 #[test]
+fn a_parser_without_summaries_differs_only_in_summary_and_warnings() {
+    let listing = r#"{"ListingKey":"a","PostalCode":"98103","ListPrice":"soon","Beds":3}"#;
+    let (enveloped, parser) = (
+        format!(r#"{{"op":"upsert","listing":{listing}}}"#),
+        Parser::default().without_summaries(),
+    );
+    for raw in [listing, &enveloped] {
+        let full = upsert(raw);
+        assert!(!full.summary.is_empty() && !full.warnings.is_empty());
+        let expected = Listing { summary: Vec::new(), warnings: Vec::new(), ..full };
+        assert_eq!(parser.message(raw.as_bytes()).unwrap(), Parsed::Upsert(expected));
+    }
+}
+
+#[test]
 fn only_an_object_of_nothing_but_an_id_is_a_delete() {
     for (raw, sent) in [
         (r#"{"op":"delete","id":"A"}"#, None),
