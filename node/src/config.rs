@@ -67,8 +67,8 @@ pub struct NodeConfig {
     #[arg(value_parser = clap::value_parser!(u64).range(0..=3_600))]
     #[serde(default)]
     pub stop_wait: u64,
-    /// Memory budget for caches, memtables, the log tail and requests, in bytes [default: half of
-    /// the machine's memory or cgroup limit]
+    /// Memory budget of the process, in bytes. The block cache shrinks to stay within it [default:
+    /// half of the machine's memory or cgroup limit]
     #[arg(long, env = "PLATBOOK_MEMORY_MAX", value_name = "BYTES")]
     #[serde(default)]
     pub memory_max: Option<u64>,

@@ -19,7 +19,7 @@ use crate::identity::DataDir;
 use crate::node::Node;
 use crate::retention::WriteRate;
 use crate::space::{self, Space};
-use crate::{replicas, slow_disk};
+use crate::{memory, replicas, slow_disk};
 
 const DISK_INTERVAL: Duration = Duration::from_secs(1);
 const CLOCK_INTERVAL: Duration = Duration::from_secs(5);
@@ -28,7 +28,6 @@ const TRIM_INTERVAL: Duration = Duration::from_secs(2);
 /// A node transfers leadership away if its clock is further than this from the cluster median.
 const CLOCK_OFFSET_MS_MAX: i64 = 10_000;
 const LEADERSHIP_TIMEOUT: Duration = Duration::from_secs(2);
-const GIB: u64 = 1 << 30;
 
 /// Health flags shared with the rest of the node.
 #[derive(Clone, Default)]
@@ -145,48 +144,6 @@ impl Health {
     }
 }
 
-/// Maximum size of the in-memory log tail. This covers followers that lag slightly; a larger tail
-/// would only touch more memory, and followers that lag further read from disk.
-const LOG_TAIL_BYTES_MAX: u64 = 128 << 20;
-
-/// How the node's memory is divided.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Memory {
-    pub(crate) block_cache_bytes: u64,
-    pub(crate) memtable_bytes: u64,
-    pub(crate) log_tail_bytes: u64,
-    pub(crate) request_bytes: u64,
-}
-
-impl Memory {
-    /// Divides the memory budget `max`, which defaults to half of the machine or cgroup memory.
-    pub(crate) fn divide(max: Option<u64>) -> Memory {
-        let max = max.or_else(|| memory_available().map(|found| found / 2)).unwrap_or(GIB);
-        let max = max.max(128 << 20);
-        Memory {
-            block_cache_bytes: max * 40 / 100,
-            memtable_bytes: max * 25 / 100,
-            log_tail_bytes: (max * 15 / 100).min(LOG_TAIL_BYTES_MAX),
-            request_bytes: max * 10 / 100,
-        }
-    }
-}
-
-fn memory_available() -> Option<u64> {
-    // These are cgroup v2 and v1. Without a limit, they contain `max` or a huge number.
-    let limits = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
-    let limits = limits.iter().filter_map(|path| std::fs::read_to_string(path).ok());
-    let limit = limits.filter_map(|text| text.trim().parse::<u64>().ok()).min();
-    let machine = std::fs::read_to_string("/proc/meminfo").ok().and_then(|text| {
-        let line = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
-        line.trim().strip_suffix(" kB")?.trim().parse::<u64>().ok().map(|kb| kb * 1024)
-    });
-    match (limit, machine) {
-        (Some(limit), Some(machine)) => Some(limit.min(machine)),
-        (found, None) | (None, found) => found,
-    }
-}
-
 /// Returns the log retention period. A setting of 0 hours means no age limit.
 pub(crate) fn log_retention(config: &NodeConfig) -> Duration {
     match config.log_retention_hours {
@@ -210,6 +167,7 @@ pub(crate) fn start(node: &Arc<Node>) {
     node.spawn(watch_disk(node.clone()));
     node.spawn(space::watch(node.clone()));
     node.spawn(slow_disk::watch(node.clone()));
+    node.spawn(memory::watch(node.clone()));
     node.spawn(watch_clocks(node.clone()));
     node.spawn(trim(node.clone()));
 }
@@ -353,15 +311,5 @@ mod tests {
         assert_eq!(distance_to_median(&mut [0, -30_000, -30_001]), 30_000);
         assert_eq!(distance_to_median(&mut [0, 30_000, 2]), -2);
         assert_eq!(distance_to_median(&mut [0]), 0);
-    }
-
-    #[test]
-    fn memory_is_divided_within_the_budget() {
-        let memory = Memory::divide(Some(GIB));
-        let sum = memory.block_cache_bytes
-            + memory.memtable_bytes
-            + memory.log_tail_bytes
-            + memory.request_bytes;
-        assert!(sum <= GIB * 95 / 100);
     }
 }

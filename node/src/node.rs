@@ -22,8 +22,9 @@ use crate::cluster_view::ClusterView;
 use crate::config::NodeConfig;
 use crate::environment::{Environment, Simulated};
 use crate::error::NodeError;
-use crate::health::{Health, Memory};
+use crate::health::Health;
 use crate::identity::{DataDir, Identity};
+use crate::memory::Memory;
 use crate::observer::ObservedReplica;
 use crate::peer::Peers;
 use crate::raft::RaftGroups;
@@ -211,6 +212,10 @@ impl Node {
         self.tasks.spawn(async move {
             shutdown.run_until_cancelled(task).await;
         });
+    }
+
+    pub(crate) fn memory(&self) -> Memory {
+        self.memory
     }
 
     /// Whether this node formed the cluster.

@@ -93,6 +93,8 @@ struct Inner {
     options: Options,
     only_memory: ReadOptions,
     cache: Cache,
+    /// The part of the cache's capacity that is added for memtables, which are charged to it.
+    memtable_bytes: usize,
 }
 
 impl fmt::Debug for Db {
@@ -116,7 +118,7 @@ impl Db {
             options.set_disable_auto_compactions(true);
         }
         let db = DB::open(&options, path).map_err(failed("open the database"))?;
-        Ok(Db::new(db, options, cache))
+        Ok(Db::new(db, options, cache, config.memtable_bytes))
     }
 
     /// Opens an existing database read-only.
@@ -127,13 +129,13 @@ impl Db {
         options.create_if_missing(false);
         let db = DB::open_for_read_only(&options, path, false);
         let db = db.map_err(failed("open the database read-only"))?;
-        Ok(Db::new(db, options, cache))
+        Ok(Db::new(db, options, cache, 0))
     }
 
-    fn new(db: DB, options: Options, cache: Cache) -> Db {
+    fn new(db: DB, options: Options, cache: Cache, memtable_bytes: usize) -> Db {
         let mut only_memory = ReadOptions::default();
         only_memory.set_read_tier(ReadTier::BlockCache);
-        Db { inner: Arc::new(Inner { db, options, only_memory, cache }) }
+        Db { inner: Arc::new(Inner { db, options, only_memory, cache, memtable_bytes }) }
     }
 
     /// Passes the value of `key` to `read` without copying it.
@@ -233,6 +235,10 @@ impl Db {
 
     pub(super) fn cache_used_bytes(&self) -> u64 {
         self.inner.cache.get_usage() as u64
+    }
+
+    pub(super) fn resize_block_cache(&self, bytes: usize) {
+        self.inner.cache.clone().set_capacity(bytes + self.inner.memtable_bytes);
     }
 
     pub(super) fn snapshot(&self) -> Snapshot {

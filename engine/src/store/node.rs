@@ -256,6 +256,17 @@ impl Store {
         self.shared.db.pause_compactions(is_paused)
     }
 
+    /// Returns the bytes in the block cache, including those that the memtables are charged.
+    pub fn cache_bytes(&self) -> u64 {
+        self.shared.db.cache_used_bytes()
+    }
+
+    /// Changes the size of the block cache from [`StoreConfig::block_cache_bytes`], and evicts the
+    /// blocks that no longer fit.
+    pub fn resize_block_cache(&self, bytes: u64) {
+        self.shared.db.resize_block_cache(bytes as usize);
+    }
+
     /// Returns the current store and RocksDB statistics.
     pub fn counters(&self) -> Counters {
         let Shared { db, totals, .. } = &*self.shared;
