@@ -208,7 +208,7 @@ fn batch(
         // The client library has validated the body as UTF-8.
         let body = std::str::from_utf8(row.body()).ok().filter(|body| !body.is_empty());
         builder.extend(row.head());
-        interpreter.append(body, &mut builder);
+        interpreter.append(body, row.changed_at, &mut builder);
         builder.push(Value::Text(interpreter.model()));
         bodies.append_option(body);
     }

@@ -4,7 +4,8 @@
 
 use std::borrow::Cow;
 
-use platbook_listing::{Date, Field, Frequency, Listing, Visibility, mapping, states};
+use platbook_listing::{Date, Field, Frequency, Listing, Status, Visibility, mapping, states};
+use platbook_protocol::TimeMs;
 
 use crate::calendar::Calendar;
 use crate::column::{BatchBuilder, Column, Kind, Value};
@@ -41,8 +42,8 @@ enum Source {
     Derived(Derive),
     /// Derived text that may need an allocation.
     Text(for<'a> fn(&Listing<'a>) -> Option<Cow<'a, str>>),
-    /// The date of an event, and the fields that it can come from.
-    EventDate(fn(&Listing<'_>) -> Option<Date>, &'static [Field]),
+    ListingDate,
+    StatusDate,
 }
 
 const fn derived(name: &'static str, kind: Kind, derive: Derive) -> (Column, Source) {
@@ -100,14 +101,8 @@ static COLUMNS: [(Column, Source); 38] = [
     derived("lease_frequency", Kind::Text, |listing| {
         Value::text(listing.lease_frequency().map(Frequency::name))
     }),
-    (
-        Column::new("listed_on", Kind::Date),
-        Source::EventDate(|listing| listing.listed_on(), LISTING_DATES),
-    ),
-    (
-        Column::new("status_on", Kind::Date),
-        Source::EventDate(|listing| listing.status_on(), STATUS_DATES),
-    ),
+    (Column::new("listed_on", Kind::Date), Source::ListingDate),
+    (Column::new("status_on", Kind::Date), Source::StatusDate),
     field("price_change_timestamp", Kind::Time, Field::PriceChangeTimestamp),
 ];
 
@@ -158,22 +153,34 @@ impl Interpreter {
     }
 
     /// Appends one value per column. All are null for a row without a body.
-    pub(crate) fn append(&self, body: Option<&str>, row: &mut BatchBuilder) {
+    pub(crate) fn append(&self, body: Option<&str>, changed_at: TimeMs, row: &mut BatchBuilder) {
         let Some(body) = body else { return row.extend(columns().map(|_| Value::Null)) };
         let listing = platbook_listing::read(body.as_bytes());
         listing.count_warnings();
+        let date = |day: Option<Date>| day.map_or(Value::Null, |day| Value::Date(day.0));
+        let localized =
+            |day: Option<Date>, fields| Some(self.calendar.localize(&listing, day?, fields));
         for (column, source) in &COLUMNS {
             match *source {
                 Source::Field(field) => self.append_field(&listing, field, column.kind, row),
                 Source::Derived(derive) => row.push(derive(&listing)),
                 Source::Text(derive) => row.push(Value::text(derive(&listing).as_deref())),
-                Source::EventDate(derive, fields) => {
-                    let day =
-                        derive(&listing).map(|day| self.calendar.localize(&listing, day, fields));
-                    row.push(day.map_or(Value::Null, |day| Value::Date(day.0)));
+                Source::ListingDate => {
+                    let stated = localized(listing.listed_on(), LISTING_DATES);
+                    row.push(date(stated.or_else(|| self.counted_back(&listing, changed_at))));
                 }
+                Source::StatusDate => row.push(date(localized(listing.status_on(), STATUS_DATES))),
             }
         }
+    }
+
+    /// Derives the listing date from `DaysOnMarket`, which is all that portal exports provide. The
+    /// count stops when a listing leaves the market, so only an active one can be dated.
+    fn counted_back(&self, listing: &Listing<'_>, changed_at: TimeMs) -> Option<Date> {
+        let days = listing.number(Field::DaysOnMarket)?;
+        let counted_at = self.calendar.time(listing, Field::ModificationTimestamp);
+        let day = self.calendar.day(counted_at.unwrap_or(changed_at));
+        (listing.status() == Some(Status::Active)).then_some(Date(day.0 - days as i32))
     }
 
     fn append_field(
@@ -203,9 +210,12 @@ mod tests {
     use super::*;
     use crate::fixtures::cell;
 
+    /// Noon on 2026-05-06.
+    const ARRIVAL: TimeMs = TimeMs(1_778_068_800_000);
+
     fn read(body: &str) -> BTreeMap<&'static str, String> {
         let mut row = BatchBuilder::new(columns(), 1);
-        Interpreter::new(Calendar::default()).append(Some(body), &mut row);
+        Interpreter::new(Calendar::default()).append(Some(body), ARRIVAL, &mut row);
         let row = row.finish().unwrap();
         let cells = columns().map(|column| (column.name, cell(&row[column.name], 0)));
         cells.filter(|(_, value)| !value.is_empty()).collect()
@@ -230,6 +240,19 @@ mod tests {
             ] {
                 assert_eq!(found.get(name), Some(&expected), "seed {seed}, {name}: {body}");
             }
+        }
+    }
+
+    #[test]
+    fn days_on_market_date_an_active_listing_without_a_listing_date() {
+        for (fields, expected) in [
+            (r#""Status":"Active""#, Some("2026-03-22")),
+            (r#""Status":"Active","ModificationTimestamp":"2026-04-06""#, Some("2026-02-20")),
+            (r#""Status":"Active","OnMarketDate":"2026-01-02""#, Some("2026-01-02")),
+            (r#""Status":"Pending""#, None),
+        ] {
+            let found = read(&format!(r#"{{"DAYS ON MARKET":45,{fields}}}"#));
+            assert_eq!(found.get("listed_on").map(String::as_str), expected, "{fields}");
         }
     }
 

@@ -11,13 +11,14 @@
 use std::collections::BTreeSet;
 
 use arrow_array::cast::AsArray;
-use arrow_array::types::Int64Type;
+use arrow_array::types::{Int64Type, TimestampMicrosecondType};
 use arrow_array::{Array, BooleanArray, RecordBatch};
 use arrow_schema::ArrowError;
 use arrow_select::zip::zip;
 use futures_util::TryStreamExt;
 use platbook_delta::action::Add;
 use platbook_program::output;
+use platbook_protocol::TimeMs;
 use platbook_server::Clock;
 use platbook_storage::Location;
 use serde_json::json;
@@ -138,11 +139,13 @@ fn recompute(
     let mut builder = BatchBuilder::new(columns, rows.num_rows());
     let prices = rows["price_before"].as_primitive::<Int64Type>();
     let statuses = rows["status_before"].as_string::<i32>();
+    let times = rows[changes::CHANGED_AT].as_primitive::<TimestampMicrosecondType>();
     for (row, body) in rows[BODY].as_string::<i32>().iter().enumerate() {
         builder.push(previous_price(prices.is_valid(row).then(|| prices.value(row) as u64)));
         builder.push(previous_status(statuses.is_valid(row).then(|| statuses.value(row))));
         builder.push(Value::Text(interpreter.model()));
-        interpreter.append(body, &mut builder);
+        let changed_at = TimeMs((times.value(row) / 1_000).max(0).cast_unsigned());
+        interpreter.append(body, changed_at, &mut builder);
     }
     let recomputed = builder.finish()?;
     let models = rows[MODEL.name].as_string::<i32>().iter();
