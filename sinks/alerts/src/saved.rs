@@ -92,11 +92,7 @@ impl SavedSearch {
         let all = parse_fields(body)?;
         let mut others = all.clone();
         let criteria = Filter::take(&mut others)?.criteria;
-        if criteria.zips.is_empty() && criteria.cities.is_empty() && criteria.areas.is_empty() {
-            return Err(bad(
-                "a location is required: set `zip`, `city`, `bounds`, `polygon` or `near`",
-            ));
-        }
+        criteria.check_cities()?;
         let mut saved = SavedSearch {
             user: user.to_string(),
             name: name.to_string(),
@@ -117,6 +113,11 @@ impl SavedSearch {
         };
         for (name, text) in others {
             saved.set(&name, &text)?;
+        }
+        if criteria.zips.is_empty() && criteria.cities.is_empty() && criteria.areas.is_empty() {
+            return Err(bad(
+                "a location is required: set `zip`, `city`, `bounds`, `polygon` or `near`",
+            ));
         }
         if saved.email.is_empty() {
             return Err(bad("`email` is required"));
@@ -158,6 +159,7 @@ impl SavedSearch {
                 self.quiet =
                     Some(QuietHours { from: hour(name, from)?, until: hour(name, until)? });
             }
+            "q" => return Err(bad("q: a saved search takes filters, such as `city`, but no text")),
             _ => return Err(bad(format!("unknown field `{name}`"))),
         }
         Ok(())
@@ -306,6 +308,7 @@ mod tests {
     fn invalid_searches_are_rejected() {
         for (name, body) in [
             ("no location", json!({"email": "a@b.c"})),
+            ("a state", json!({"city": "Seattle, WA", "email": "a@b.c"})),
             ("no address", json!({"zip": "98103"})),
             ("two addresses", json!({"zip": "98103", "email": "a@b.c, d@e.f"})),
             ("a header", json!({"zip": "98103", "email": "a@b.c\r\nBcc: d@e.f"})),

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use bincode::{Decode, Encode};
 use platbook_api::{ApiError, params};
 use platbook_client::changes::ListingSummary;
-use platbook_listing::{Listing, PropertyType, Visibility};
+use platbook_listing::{Listing, PropertyType, Visibility, states};
 use platbook_protocol::Zip;
 use platbook_protocol::problem::Code;
 use serde_json::{Map, Value};
@@ -135,6 +135,19 @@ impl Criteria {
             && self.limits.iter().all(|limits| limits.has(Measure::from(limits.of).of(listing)))
             && self.areas.iter().all(is_in_area)
             && (self.cities.is_empty() || is_in_city())
+    }
+
+    /// Rejects a city that includes its state, such as `Seattle, WA`, which would match nothing.
+    /// Parsing does not check this, because stored searches must remain readable.
+    pub fn check_cities(&self) -> Result<(), ApiError> {
+        let states = self.cities.iter().filter_map(|city| states::find(city.rsplit_once(',')?.1));
+        match states.map(|(code, _)| code).next() {
+            None => Ok(()),
+            Some(code) => Err(bad(format!(
+                "city: omit the state ({code}); to tell cities of the same name apart, add `zip` \
+                 or `bounds`"
+            ))),
+        }
     }
 
     /// Returns whether a standard or local status meets the status criterion.
@@ -299,6 +312,19 @@ mod tests {
             ("min_listed=1", Code::NotFound),
         ] {
             assert_eq!(take(query).expect_err(query), code, "{query}");
+        }
+    }
+
+    #[test]
+    fn a_city_with_its_state_is_readable_but_fails_the_check() {
+        for (city, is_valid) in [
+            ("Seattle, WA", false),
+            ("Santa Fe, new mexico", false),
+            ("Washington", true),
+            ("Islamorada, Village of Islands", true),
+        ] {
+            let criteria = take(&format!("city={city}")).expect("readable");
+            assert_eq!(criteria.check_cities().is_ok(), is_valid, "{city}");
         }
     }
 

@@ -74,6 +74,7 @@ impl Default for SearchRequest {
 impl SearchRequest {
     pub(crate) fn parse(mut pairs: Vec<(String, String)>) -> Result<SearchRequest, ApiError> {
         let filter = Filter::take(&mut pairs)?;
+        filter.criteria.check_cities()?;
         let mut request = SearchRequest { filter, ..SearchRequest::default() };
         for (name, value) in pairs {
             request.set(&name, &value)?;

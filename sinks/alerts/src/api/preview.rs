@@ -28,6 +28,7 @@ pub(super) async fn preview(
 ) -> ApiResult<Json<Value>> {
     let mut pairs = parse_fields(&body)?;
     let filter = Filter::take(&mut pairs)?.with_implied_market();
+    filter.criteria.check_cities()?;
     let criteria = &filter.criteria;
     if let Some((name, _)) = pairs.iter().find(|(name, _)| !SETTINGS.contains(&name.as_str())) {
         return Err(bad(format!("unknown field `{name}`")));

@@ -113,6 +113,7 @@ pub(super) struct Selection {
 impl Selection {
     pub(super) fn take(params: &mut Params, reader: Reader) -> Result<Selection> {
         let filter = Filter::take(&mut params.0)?;
+        filter.criteria.check_cities()?;
         reader.check(&filter.criteria.zips)?;
         let levels: [(&str, &'static [Level]); 3] = [
             ("possible", &[Level::Possible, Level::Strong]),
