@@ -33,7 +33,8 @@ pub struct MigrateArgs {
 ///
 /// # Errors
 ///
-/// Fails if either database is in use, or if the destination contains user data.
+/// Fails if either database is in use, if the destination contains user data, or if the file has
+/// already been migrated.
 pub async fn migrate(args: MigrateArgs) -> anyhow::Result<()> {
     let path = args.data.join(DATABASE_FILE);
     let subject = format!("{} to PostgreSQL", path.display());
@@ -42,6 +43,10 @@ pub async fn migrate(args: MigrateArgs) -> anyhow::Result<()> {
         let state = State::open(&path).context("cannot open the file; stop the service first")?;
         let postgres = Postgres::new(&args.database, 1)?;
         let import = postgres.import().await?;
+        ensure!(
+            state.read(|read| state::metadata::<bool>(read, MIGRATED)).await?.is_none(),
+            "the file was migrated before and is out of date; restore a backup of that database"
+        );
         let source = state.clone();
         let summary = tokio::task::spawn_blocking(move || copy(&source, import)).await??;
         let marked = state.write(|write| state::set_metadata(write, MIGRATED, Some("true"))).await;

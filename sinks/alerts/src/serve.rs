@@ -61,7 +61,7 @@ pub struct ServeArgs {
     #[arg(value_parser = clap::value_parser!(u16).range(2..=1_024))]
     database_connections: u16,
     /// Email relay: smtps://USER:PASSWORD@HOST, smtp://HOST:PORT (add ?tls=required for STARTTLS)
-    /// or maildir:PATH [default: the maildir `mailbox` in --data]
+    /// or maildir:PATH [default without --database: the maildir `mailbox` in --data]
     #[arg(long, value_name = "URL", env = "PLATBOOK_SMTP", value_parser = RelayParser)]
     #[arg(hide_env_values = true, hide_default_value = true)]
     smtp: Option<Relay>,
@@ -196,6 +196,11 @@ async fn open(args: ServeArgs, listen_url: &str) -> anyhow::Result<App> {
         Some(url) => open_postgres(&args, url).await?,
         None => open_file(&args.data, &args.backups).await?,
     };
+    ensure!(
+        args.database.is_none() || args.smtp.is_some(),
+        "--database requires --smtp; otherwise this replica would take a share of the emails and \
+         write them to its local mailbox"
+    );
     let comps = args.comps.map(|url| Remote::new(&url, &args.client));
     let comps = comps.transpose().context("invalid --comps")?;
     let relay = args.smtp.unwrap_or_else(|| Relay::Maildir(args.data.join("mailbox")));

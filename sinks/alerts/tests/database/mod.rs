@@ -87,6 +87,11 @@ async fn a_migration_keeps_links_sessions_queues_and_the_position() {
         old.address, cluster.router_address
     );
     assert!(run(dir, &start).unwrap_err().contains("was migrated"));
+    let without_relay = format!("{start} --database {}", postgres.url());
+    assert!(run(dir, &without_relay).unwrap_err().contains("requires --smtp"));
+    let empty = Postgres::with(&["fsync=off"], &[]).await;
+    let again = run(dir, &format!("migrate --data alerts --database {}", empty.url()));
+    assert!(again.unwrap_err().contains("was migrated before"));
     let new = Alerts::on(&cluster, &dir.join("new"), Some(&postgres.url()), &[]).await;
     assert_eq!(snapshot(&new).await, before);
     new.expect_events("bob", "queued:new missed:new").await;
