@@ -139,6 +139,7 @@ fn unsafe_and_unknown_values_are_rejected() {
         ("backup.to=s3://bucket,backup.replicas=2", "requires backup.group"),
         ("kafka.brokers=k:1,kafka.replicas=2,settings=kafka.fencing = 'off'", "require fencing"),
         ("search.engine.url=https://user:password@engine", "contains a password"),
+        ("search.engine.url=https://user:pa$s@engine", "contains a password"),
         ("search.replicas=0", "/search/replicas"),
     ] {
         let refused = render(values).expect_err(values);

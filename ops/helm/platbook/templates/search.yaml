@@ -9,7 +9,8 @@ consumer group of indexers on OpenSearch. */}}
 {{- $_ := set $api "storage" true }}
 
 {{- if $engine.url }}
-{{- if regexMatch "^https?://[^/@]*:[^/@$]+@" $engine.url }}
+{{- $hasPassword := regexMatch "^https?://[^/@]*:[^/]+@" $engine.url }}
+{{- if and $hasPassword (not (regexMatch "^https?://[^/@]*:\\$\\(\\w+\\)@[^@]*$" $engine.url)) }}
 {{- fail "search.engine.url contains a password; write $(NAME) instead, and supply NAME in search.envFrom" }}
 {{- end }}
 {{- /* Unlike an argument, the variable does not reveal an expanded password in the process list. */}}
