@@ -44,6 +44,8 @@ RELEASES ?= 21cce93 2d7497f
 IMAGE ?= platbook
 # Prefer cargo-nextest, which runs each test in its own process and reports slow tests.
 RUN_TESTS := $(if $(shell command -v cargo-nextest),cargo nextest run,cargo test)
+# Most integration tests wait for timers and other processes, so one test per core leaves cores idle.
+export NEXTEST_TEST_THREADS ?= $(shell echo $$(($$(nproc) + 1)))
 
 # Every documented target is phony.
 .PHONY: setup-build setup-package $(shell sed -n 's/^\([a-z-]*\):.*\#\# .*/\1/p' Makefile)
