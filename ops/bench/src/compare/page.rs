@@ -250,8 +250,8 @@ fn live(report: &Value) -> String {
          Each system is written at half of its peak throughput, first with one change consumer, \
          then with 2,000 reads by id per second. Lag runs from acknowledgement to delivery, and \
          latency from an operation's scheduled start.\n\n\
-         | system | listings/s | lag ms p50 | p99 | catch-up, undecoded changes/s | \
-         write ms p50 | p99 | read ms p50 | p99 |\n|---|--:|--:|--:|--:|--:|--:|--:|--:|\n",
+         | system | listings/s | lag ms p50 | p99 | catch-up, changes/s | write ms p50 | p99 | \
+         read ms p50 | p99 |\n|---|--:|--:|--:|--:|--:|--:|--:|--:|\n",
     );
     for row in rows(report, "live") {
         let cells = [
