@@ -281,7 +281,7 @@ mod tests {
         map.level = Level(Level::NEWEST.0 + 1);
         let refused =
             codec::decode::<ShardMap>(&codec::encode(&map)).expect_err("it is not understood");
-        let level = format!("format level {}", map.level.0 + 1);
+        let level = format!("format level {}", map.level);
         assert!(refused.to_string().contains(&level), "{refused}");
     }
 

@@ -323,7 +323,7 @@ mod tests {
             ("Washington", true),
             ("Islamorada, Village of Islands", true),
         ] {
-            let criteria = take(&format!("city={city}")).expect("readable");
+            let criteria = take(&format!("city={}", city.replace(' ', "+"))).expect("readable");
             assert_eq!(criteria.check_cities().is_ok(), is_valid, "{city}");
         }
     }
