@@ -45,22 +45,22 @@ inputs! {
     /// Memory of the console per live stream.
     Measured CONSOLE_BYTES_PER_STREAM = 38_000.0;
 
-    /// CPU time that the alerts leader spends on a change without matches.
-    Assumed ALERTS_US_PER_CHANGE = 100.0;
+    /// CPU time that the alerts leader spends on a price change without matches.
+    Measured ALERTS_US_PER_CHANGE = 178.0;
     /// CPU time that the alerts leader spends on each matching search.
     Measured ALERTS_US_PER_MATCH = 6.3;
     /// CPU time to render and send an email.
-    Assumed ALERTS_US_PER_EMAIL = 1_000.0;
-    /// PostgreSQL's CPU time per change.
-    Assumed POSTGRESQL_US_PER_CHANGE = 50.0;
-    /// PostgreSQL's CPU time per email, including its matches.
-    Assumed POSTGRESQL_US_PER_EMAIL = 500.0;
+    Measured ALERTS_US_PER_EMAIL = 485.0;
+    /// PostgreSQL's CPU time for such a change.
+    Measured POSTGRESQL_US_PER_CHANGE = 169.0;
+    /// PostgreSQL's CPU time per email with one match.
+    Measured POSTGRESQL_US_PER_EMAIL = 292.0;
     /// The size of a saved search in PostgreSQL, including indexes.
-    Assumed POSTGRESQL_BYTES_PER_SEARCH = 1_000.0;
+    Measured POSTGRESQL_BYTES_PER_SEARCH = 1_016.0;
     /// The size of a listing's filter values in PostgreSQL.
-    Assumed POSTGRESQL_BYTES_PER_LISTING = 350.0;
+    Measured POSTGRESQL_BYTES_PER_LISTING = 317.0;
     /// The size of an entry in the delivery log.
-    Assumed POSTGRESQL_BYTES_PER_EMAIL = 500.0;
+    Measured POSTGRESQL_BYTES_PER_EMAIL = 918.0;
     /// CPU time that an indexer spends on a change for OpenSearch.
     MeasuredInDebug INDEXER_US = 710.0;
     /// CPU time of a search in an API replica, for equal shares of filters and text.
