@@ -75,7 +75,8 @@ fn the_first_bottleneck_depends_on_the_workload_and_the_machine() {
 fn a_reload_is_sized_by_its_changed_share_the_compaction_strategy_and_the_disks() {
     let reload = |flags: &str| plan(format!("--listings 200M --rate 166667/s {flags}").trim_end());
     let nodes = |flags| reload(flags)["nodes"].as_u64().expect("a number");
-    assert!(nodes("--compaction universal") * 2 < nodes(""));
+    assert_eq!(reload("--compaction universal")["limited_by"], "disk operations");
+    assert!(nodes("--compaction universal --disk-iops 30000") * 2 < nodes(""));
     assert!(nodes("--rate-changed 2") * 3 < nodes(""));
     assert_eq!(reload("--rate-changed 2")["changes_per_second"], 3_333.0);
     assert_eq!(reload("--rate-changed 2 --disk-iops 500")["limited_by"], "disk operations");

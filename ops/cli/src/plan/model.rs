@@ -17,13 +17,15 @@ pub(crate) const COMPRESSED_RATIO: f64 = 0.21;
 pub(crate) const WAREHOUSE_RATIO: f64 = 0.24;
 /// The assumed log and table bytes for a message that does not change its listing.
 pub(crate) const UNCHANGED_BYTES: f64 = 250.0;
-/// The assumed disk reads per message and replica, while registers and row metadata are cached.
-pub(crate) const READS_PER_MESSAGE: f64 = 0.1;
+/// Disk reads per replica for a change, from `platbook bench feed`.
+pub(crate) const READS_PER_CHANGE: f64 = 0.43;
+/// The same for a message that does not change its listing.
+pub(crate) const READS_PER_UNCHANGED: f64 = 0.06;
 /// The assumed size of a listing's register and row metadata.
 pub(crate) const METADATA_BYTES: f64 = 230.0;
 /// The share of a node's memory that caches table blocks.
 const CACHE_SHARE: f64 = 0.4;
-/// The memory per stored listing with which a write needs no disk read.
+/// The memory per stored listing with which the cache can hold all registers and row metadata.
 pub(crate) const MEMORY_PER_LISTING: f64 = (INDEX_BYTES + METADATA_BYTES) / CACHE_SHARE;
 /// The largest write that a cloud volume counts as one operation.
 const WRITE_OPERATION_BYTES: f64 = 256.0 * 1024.0;
@@ -153,7 +155,9 @@ impl Workload {
         let written = self.log_rate() + self.stored_rate(TABLE_RATIO) * machine.rewrites();
         // Compactions read about as much as they write.
         let sequential = 2.0 * written / WRITE_OPERATION_BYTES;
-        let operations = self.rate * COPIES * READS_PER_MESSAGE + sequential;
+        let unchanged = self.rate - self.changes();
+        let reads = self.changes() * READS_PER_CHANGE + unchanged * READS_PER_UNCHANGED;
+        let operations = reads * COPIES + sequential;
         let cpu = self.rate * COPIES * cpu_us(COPY_US, self.bytes * self.changed) / 1e6;
         let tables = COPIES * self.copy_bytes() * machine.space_factor();
         let stored = tables + self.log_rate() * self.log_seconds;
