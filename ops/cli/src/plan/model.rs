@@ -176,11 +176,10 @@ impl Workload {
 
     /// Returns the required number of nodes and the limiting resource.
     pub(crate) fn nodes(&self, machine: &Machine) -> (u64, Bottleneck) {
-        let wanted = self
-            .shares(machine)
-            .map(|(bottleneck, share)| ((share / UTILIZATION).ceil() as u64, bottleneck));
-        let most = wanted.into_iter().max_by_key(|(nodes, _)| *nodes);
-        most.filter(|(nodes, _)| *nodes > COPIES as u64)
+        let busiest = self.shares(machine).into_iter().max_by(|a, b| a.1.total_cmp(&b.1));
+        busiest
+            .map(|(bottleneck, share)| ((share / UTILIZATION).ceil() as u64, bottleneck))
+            .filter(|(nodes, _)| *nodes > COPIES as u64)
             .unwrap_or((COPIES as u64, Bottleneck::Copies))
     }
 
