@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use anyhow::Context;
+use futures_util::future::join_all;
 use platbook_client::group::Group;
 use platbook_client::{Client, TimeMs};
 use platbook_runtime::Monitor;
@@ -88,8 +89,33 @@ impl Peers {
         Ok(parts.filter(|part| *part != own && part.overlaps(own)).collect())
     }
 
+    /// Waits until every current part has caught up, and returns those parts. A replaced process
+    /// can renew its session last before it is fenced, so the parts are checked repeatedly.
+    pub(crate) async fn caught_up(&self) -> anyhow::Result<Vec<Part>> {
+        let mut parts = self.current().await?;
+        loop {
+            let groups: Vec<_> = parts.iter().map(|part| self.group(*part)).collect();
+            tokio::select! {
+                _ = join_all(groups.iter().map(Group::caught_up)) => return Ok(parts),
+                others = self.replacement_of(&parts) => parts = others,
+            }
+        }
+    }
+
+    /// Waits until the current parts differ from `parts`.
+    async fn replacement_of(&self, parts: &[Part]) -> Vec<Part> {
+        loop {
+            sleep(POLL_INTERVAL).await;
+            match self.current().await {
+                Ok(current) if current != parts => return current,
+                Ok(_) => {}
+                Err(error) => tracing::debug!(%error, "the current parts are unknown"),
+            }
+        }
+    }
+
     /// Returns all parts of the part count that was active most recently.
-    pub(crate) async fn current(&self) -> anyhow::Result<Vec<Part>> {
+    async fn current(&self) -> anyhow::Result<Vec<Part>> {
         let groups = self.list().await?;
         let latest = groups.iter().max_by_key(|status| (status.until, status.generation));
         let count = latest.map_or(1, |status| status.part.count);

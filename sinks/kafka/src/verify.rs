@@ -5,7 +5,6 @@ use std::collections::hash_map::Entry;
 use std::time::Duration;
 
 use anyhow::Context;
-use futures_util::future::join_all;
 use platbook_client::{ClientFlags, ListingId};
 use platbook_runtime::verify::{Difference, PARTITIONS, Report, compare_partition, drop_changed};
 use platbook_server::Clock;
@@ -48,14 +47,11 @@ pub async fn run(args: VerifyArgs) -> anyhow::Result<()> {
     let started = Clock::system().wall();
     let store = topic.scan_store().await?;
     let peers = topic.peers();
-    let parts = peers.current().await?;
-    let groups: Vec<_> = parts.iter().map(|part| peers.group(*part)).collect();
-    let caught_up = join_all(groups.iter().map(|group| group.caught_up()));
     // Even with `--within 0`, one request for the offsets must be able to complete.
-    let caught_up = tokio::time::timeout(Duration::from_secs(args.within.max(1)), caught_up);
-    caught_up.await.with_context(|| {
+    let within = Duration::from_secs(args.within.max(1));
+    let parts = tokio::time::timeout(within, peers.caught_up()).await.with_context(|| {
         format!("the bridge did not catch up within {} s; check that it is running", args.within)
-    })?;
+    })??;
     let messages = topic.scan(Part::WHOLE).await?;
     let mut repairs = Repairs { topic: &topic, parts, connected: None, publishers: HashMap::new() };
     let mut pending = Vec::new();

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use platbook_chaos_tests::Process;
 use platbook_kafka::broker::{Producer, TopicArgs};
 use platbook_kafka::message::Message;
+use serde_json::Value;
 
 use crate::proxy::Proxy;
 use crate::{PATIENCE, Setting, TOPIC, logged, setting};
@@ -78,6 +79,22 @@ async fn a_new_part_count_fences_the_parts_of_the_old_one() {
     logged(&race.old, "standing by").await;
     assert_eq!(race.setting.regressions(), [] as [&str; 0]);
     race.setting.succeed(&["verify"], &[]);
+}
+
+/// A replaced process that resumes renews its session once more before it finds that it is fenced.
+#[tokio::test(flavor = "multi_thread")]
+async fn verify_does_not_wait_for_a_replaced_part_that_renewed_its_session_last() {
+    let setting = setting().await;
+    setting.brokers.create_topic(TOPIC, 2, 1).expect("the topic is created");
+    setting.put("home", "98103", 1).await;
+    setting.follow_until_now(TOPIC, "listing");
+    setting.put("home", "98103", 2).await;
+    let _parts = [("first", "0/2"), ("second", "1/2")]
+        .map(|(name, part)| setting.start(name, &["--part", part]));
+    setting.published("home", PATIENCE).await;
+    let renewal = format!("/v1/groups/kafka-{TOPIC}/members/bridge?session=14");
+    setting.client.admin().post_json(&renewal, &Value::Null).await.expect("it is renewed");
+    setting.succeed(&["verify"], &[]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
