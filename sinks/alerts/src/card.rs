@@ -1,6 +1,7 @@
 //! The text that describes one listing in an email.
 
 use platbook_listing::{Field, Listing, Market, Price, PriceKind, Status};
+use platbook_protocol::TimeMs;
 use serde::Serialize;
 
 use crate::comps::{Comparable, Valuation};
@@ -58,7 +59,8 @@ impl Card {
 fn headline(event: &Notification, listing: &Listing<'_>) -> String {
     let before = event.status_before.as_deref().and_then(Status::parse);
     let was_taken = before.is_some_and(|old| !old.is_on_market() || old.is_under_contract());
-    let is_established = event.price_before.is_some() || is_history(listing.listed_on(), event.at);
+    let listed_on = listing.listed_on_or_counted(TimeMs(event.at));
+    let is_established = event.price_before.is_some() || is_history(listed_on, event.at);
     let text = match event.kind {
         EventKind::Opportunity => "Opportunity",
         EventKind::Price => "Price cut",
@@ -186,6 +188,15 @@ mod tests {
             let card = card(&event, &format!(r#"{{"Status":{fields}}}"#));
             assert_eq!(format!("{}: {}", card.headline, card.price), expected);
             assert_eq!(card.price_before.as_deref(), before);
+        }
+    }
+
+    #[test]
+    fn days_on_market_decide_whether_an_undated_listing_is_new() {
+        let event = Notification::new(EventKind::New, 1_778_068_800_000);
+        for (days, expected) in [(2, "New"), (120, "New match")] {
+            let body = format!(r#"{{"Status":"Active","DaysOnMarket":{days}}}"#);
+            assert_eq!(card(&event, &body).headline, expected);
         }
     }
 

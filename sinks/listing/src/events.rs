@@ -20,6 +20,20 @@ impl Listing<'_> {
         LISTED.into_iter().find_map(|field| self.time(field))
     }
 
+    /// Derives the listing date from `DaysOnMarket`, which is all that portal exports provide. The
+    /// count stops when a listing leaves the market, so only an active one can be dated.
+    pub fn counted_back_from(&self, counted_on: Date) -> Option<Date> {
+        let days = self.number(Field::DaysOnMarket)?;
+        (self.status()? == Status::Active).then(|| Date(counted_on.0.saturating_sub(days as i32)))
+    }
+
+    /// Like [`Listing::listed_on`], but falls back to `DaysOnMarket`. The count is taken to be as
+    /// of the last modification or, if that is unknown, as of `seen_at`.
+    pub fn listed_on_or_counted(&self, seen_at: TimeMs) -> Option<Date> {
+        let counted = || self.counted_back_from(Date::of(self.modified_at().unwrap_or(seen_at)));
+        self.listed_on().or_else(counted)
+    }
+
     /// Returns the date on which an offer was accepted.
     pub fn contract_on(&self) -> Option<Date> {
         self.first_date(&[Field::PurchaseContractDate, Field::ContingentDate])

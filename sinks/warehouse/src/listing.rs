@@ -4,7 +4,7 @@
 
 use std::borrow::Cow;
 
-use platbook_listing::{Date, Field, Frequency, Listing, Status, Visibility, mapping, states};
+use platbook_listing::{Date, Field, Frequency, Listing, Visibility, mapping, states};
 use platbook_protocol::TimeMs;
 
 use crate::calendar::Calendar;
@@ -174,13 +174,10 @@ impl Interpreter {
         }
     }
 
-    /// Derives the listing date from `DaysOnMarket`, which is all that portal exports provide. The
-    /// count stops when a listing leaves the market, so only an active one can be dated.
+    /// Derives the listing date from `DaysOnMarket`, in the table's time zone.
     fn counted_back(&self, listing: &Listing<'_>, changed_at: TimeMs) -> Option<Date> {
-        let days = listing.number(Field::DaysOnMarket)?;
         let counted_at = self.calendar.time(listing, Field::ModificationTimestamp);
-        let day = self.calendar.day(counted_at.unwrap_or(changed_at));
-        (listing.status() == Some(Status::Active)).then_some(Date(day.0 - days as i32))
+        listing.counted_back_from(self.calendar.day(counted_at.unwrap_or(changed_at)))
     }
 
     fn append_field(

@@ -8,6 +8,8 @@ use axum::extract::State;
 use platbook_api::params::Document;
 use platbook_api::{ApiError, Reader};
 use platbook_criteria::{Filter, bad};
+use platbook_listing::Date;
+use platbook_protocol::TimeMs;
 use platbook_protocol::problem::Code;
 use serde_json::{Value, json};
 
@@ -37,7 +39,8 @@ pub(super) async fn preview(
     if !(1..=ZIPS_MAX).contains(&criteria.zips.len()) {
         return Err(bad(format!("zip: a preview requires 1 to {ZIPS_MAX} ZIPs")));
     }
-    let since = app.clock.wall().0.saturating_sub(DAYS * DAY_MS);
+    let now = app.clock.wall();
+    let since = TimeMs(now.0.saturating_sub(DAYS * DAY_MS));
     let mut found = Vec::new();
     for zip in criteria.zips.iter().collect::<BTreeSet<_>>() {
         let unavailable = |error| {
@@ -48,7 +51,10 @@ pub(super) async fn preview(
             let Some(listing) = platbook_listing::read(listing.body()).into_public() else {
                 continue;
             };
-            let is_recent = listing.listed_at().is_some_and(|listed| listed.0 >= since);
+            let is_recent = match listing.listed_at() {
+                Some(listed) => listed >= since,
+                None => listing.listed_on_or_counted(now) > Some(Date::of(since)),
+            };
             if is_recent && is_wanted(&filter, &listing) && filter.matches(*zip, &listing) {
                 found.push(json!({
                     "address": listing.address().to_string(),

@@ -230,6 +230,17 @@ mod tests {
     }
 
     #[test]
+    fn listings_without_a_date_are_ordered_by_days_on_market() {
+        let row = |days: u32| {
+            let body = json!({"Status": "Active", "DaysOnMarket": days}).to_string();
+            let row = Row::of(platbook_listing::read(body.as_bytes()), 1_778_068_800_000);
+            (days.to_string(), row.unwrap())
+        };
+        let rows = [120, 30, 4].map(row).into();
+        assert_eq!(report(&rows, &Selection::default(), Date(20_600)).hits, ["4", "30", "120"]);
+    }
+
+    #[test]
     fn recent_sales_use_closing_prices_within_a_year_of_the_latest() {
         let sales =
             [("2009-01-01", 100), ("2015-01-01", 300), ("2015-05-01", 0), ("2060-01-01", 9)];

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use platbook_criteria::Measure;
 use platbook_listing::{Date, Field, Listing, Market, PriceKind, Status};
+use platbook_protocol::TimeMs;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -61,7 +62,10 @@ impl Row {
             stage,
             price: price.and_then(|p| if p.is_rent { p.monthly() } else { Some(p.amount) }),
             price_per_sqft: price.and(Measure::PricePerSqft.of(&listing)),
-            day: if is_closed { listing.closed_on() } else { listing.listed_on() },
+            day: match is_closed {
+                true => listing.closed_on(),
+                false => listing.listed_on_or_counted(TimeMs(stored_at)),
+            },
             cut_at: Measure::PriceCut.of(&listing).map(|_| changed_at.map_or(stored_at, |at| at.0)),
             area: listing.living_area(),
             time_on_market: TimeOnMarket::of(&listing),
