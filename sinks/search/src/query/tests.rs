@@ -9,6 +9,8 @@ use crate::text::{names, words};
 
 /// Lines of the form `QUERY | QUERY => LABEL; LABEL`.
 const EXAMPLES: &str = include_str!("examples.txt");
+/// Midnight on 2026-10-01.
+const NOW_MS: u64 = 1_790_812_800_000;
 
 fn resolve(query: &str, options: Options, mut exists: impl FnMut() -> bool) -> Interpretation {
     let mut vocabulary = Vocabulary::default();
@@ -27,7 +29,8 @@ fn phrasings_have_the_expected_labels_and_valid_parameters() {
     let mut failures = Vec::new();
     for (queries, expected) in EXAMPLES.lines().map(|line| line.split_once(" => ").unwrap()) {
         for query in queries.split(" | ") {
-            let terms = resolve(query, Options::default(), || false).0;
+            let options = Options { now_ms: NOW_MS, ..Options::default() };
+            let terms = resolve(query, options, || false).0;
             let labels: Vec<_> = terms.iter().map(|term| term.label.as_str()).collect();
             if labels.join("; ") != expected {
                 failures.push(format!("{query}: {labels:?}, expected {expected}"));
