@@ -94,6 +94,10 @@ impl Query {
         let Some(predefined) = ALL.iter().find(|predefined| predefined.name == name) else {
             bail!("unknown predefined query {PREFIX}{name}; --help lists them");
         };
+        if let Some(zip) = values.first().filter(|_| predefined.values.starts_with("ZIP")) {
+            let is_zip = zip.len() == 5 && zip.bytes().all(|byte| byte.is_ascii_digit());
+            ensure!(is_zip, "invalid ZIP {zip:?}: expected five digits, including leading zeros");
+        }
         if predefined.values.ends_with("[TIME]") && values.len() == 1 {
             values.push(NOW.to_string());
         }
@@ -177,9 +181,13 @@ mod tests {
         assert_eq!(predefined("@market", &["98103"]).unwrap().values, ["98103", "now"]);
         assert_eq!(predefined("@market", &["98103", "2026"]).unwrap().values, ["98103", "2026"]);
         assert!(predefined("@compare", &["a", "b"]).unwrap().sql.contains("IN ($1, $2)"));
-        for (text, values) in
-            [("@market", &[][..]), ("@prices", &["1", "2"]), ("@compare", &[]), ("@other", &["1"])]
-        {
+        for (text, values) in [
+            ("@market", &[][..]),
+            ("@prices", &["98103", "2"]),
+            ("@trends", &["9810"]),
+            ("@compare", &[]),
+            ("@other", &["1"]),
+        ] {
             assert!(predefined(text, values).is_err(), "{text}");
         }
     }
