@@ -92,7 +92,7 @@ fn a_comparison_measures_every_part_and_writes_it_into_the_documentation() {
 
     let text = std::fs::read_to_string(&page).expect("the page");
     assert!(text.starts_with("# Title\n") && text.ends_with("rest\n") && !text.contains("old"));
-    assert!(text.contains("| Platbook | POST of 500 | 16 |"), "{text}");
+    assert!(text.contains("| Batch writes per second |") && text.contains("undecoded"), "{text}");
     for file in ["compare.json", "ingest.svg", "zip.svg"] {
         assert!(docs.path().join("benchmarks").join(file).exists(), "{file}");
     }

@@ -11,6 +11,7 @@ mod machine;
 mod page;
 mod report;
 mod restart;
+mod summary;
 mod syncs;
 mod systems;
 mod targets;

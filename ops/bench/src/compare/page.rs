@@ -5,6 +5,7 @@ use std::path::Path;
 use anyhow::Context;
 use serde_json::Value;
 
+use super::summary;
 use super::targets::{self, median};
 use crate::marks;
 use crate::plot::{self, Bar, grouped, shown};
@@ -87,17 +88,14 @@ pub(super) fn markdown(report: &Value) -> String {
     results(report) + &target_table(report)
 }
 
-/// Renders the results for the manual, which shows ZIP reads only for the largest ZIP.
+/// Renders the main results for the manual.
 fn manual_section(report: &Value) -> String {
-    let mut report = report.clone();
-    if let Some(reads) = report.get_mut("reads").and_then(Value::as_array_mut) {
-        reads.retain(|row| row["case"] == "by id" || row["zip_listings"] == 5_000);
-    }
-    format!("{}\n", results(&report).trim_end())
+    conditions(report) + &summary::table(report)
 }
 
 fn results(report: &Value) -> String {
     let mut out = conditions(report);
+    out += "Results are medians across rounds, with the range in parentheses.\n\n";
     if !rows(report, "ingest").is_empty() {
         out += &ingest(report);
     }
@@ -127,7 +125,7 @@ fn conditions(report: &Value) -> String {
         let circumstances = circumstances(&run["conditions"]);
         out += &format!("Measured separately: {}. {circumstances}", parts.join(", "));
     }
-    out + "Results are medians across rounds, with the range in parentheses.\n\n"
+    out
 }
 
 /// Describes the hardware and workload of a run.
@@ -258,7 +256,7 @@ fn live(report: &Value) -> String {
             cell(row, "written_per_second"),
             middle(row, "lag_ms_p50"),
             cell(row, "lag_ms_p99"),
-            cell(row, "catch_up_per_second"),
+            cell(row, "catch_up_per_second") + summary::note(row, "catch_up_per_second"),
             middle(row, "write_ms_p50"),
             cell(row, "write_ms_p99"),
             middle(row, "read_ms_p50"),
@@ -341,8 +339,9 @@ mod tests {
     #[test]
     fn the_manual_matches_the_recorded_report() {
         let recorded = include_str!("../../../../docs/benchmarks/compare.json");
-        let section = manual_section(&serde_json::from_str(recorded).unwrap());
-        assert!(section.contains("| Platbook | price filter, 1 %, cached |"), "{section}");
+        let report = serde_json::from_str(recorded).unwrap();
+        assert!(markdown(&report).contains("| Platbook | price filter, 1 %, cached |"));
+        let section = manual_section(&report);
         assert!(
             include_str!("../../../../docs/benchmarks.md").contains(&section),
             "run `platbook bench report docs/benchmarks/compare.json --docs docs`"

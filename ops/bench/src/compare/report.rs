@@ -87,7 +87,8 @@ impl Report {
     pub(super) fn add_live(&mut self, measured: &[live::Measured]) {
         let row = |one: &live::Measured| {
             let figures = figures(&LIVE, &one.rounds);
-            json!({"system": one.system, "figures": figures})
+            // Only Platbook compresses changes, and its consumer reads them lazily.
+            json!({"system": one.system, "undecoded": one.system == "Platbook", "figures": figures})
         };
         self.value.insert("live".to_string(), measured.iter().map(row).collect());
     }
