@@ -82,6 +82,9 @@ test: setup ## Run everything that CI runs
 	    "simulation"   "$(SIM) swarm --seeds 24 --twice 2" \
 	    "speed"        "$(MAKE) --no-print-directory smoke"
 
+test-long: setup ## Run the long test variants that `make test` omits (needs cargo-nextest)
+	@cargo nextest run --workspace --locked --ignore-default-filter -E 'not default()'
+
 test-privileged: setup ## Run the disk-full, fsync-failure and power-loss tests (needs root)
 	@ops/setup/privileged.sh
 
@@ -91,7 +94,7 @@ test-model: setup ## Model-check large configurations of the write protocol (slo
 test-postgres: setup ## Run all alerts tests on PostgreSQL, and random faults with replicas (KILLS=20)
 	@cargo build --locked --workspace $(PACKED) --test serving
 	@ALERTS_BACKEND=postgres $(RUN_TESTS) --locked $(if $(findstring nextest,$(RUN_TESTS)),\
-	    --workspace -E 'package(platbook-alerts)',--package platbook-alerts)
+	    --workspace --ignore-default-filter -E 'package(platbook-alerts)',--package platbook-alerts)
 	@KILLS=$(KILLS) cargo test --locked --workspace --test postgres -- --ignored random_faults
 
 check: setup ## Check formatting, lints, licences, advisories and rustdoc
