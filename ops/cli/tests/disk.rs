@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use installation::{cluster, listing};
+use installation::{cluster, cluster_with, listing};
 use platbook_chaos_tests::{Cluster, Scrape, http, wait};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -153,9 +153,19 @@ async fn put_noise(cluster: &Cluster, batch: u64) -> (u16, u64) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs permission to mount file systems: run `make test-privileged`"]
 async fn nodes_survive_and_restart_when_writes_fill_their_disks() {
+    fill_disks_with_writes(&[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs permission to mount file systems: run `make test-privileged`"]
+async fn nodes_with_universal_compaction_survive_when_writes_fill_their_disks() {
+    fill_disks_with_writes(&["--compaction", "universal"]).await;
+}
+
+async fn fill_disks_with_writes(node_flags: &[&str]) {
     let dir = tempfile::tempdir().expect("a directory");
     let disks = Disks::mount(dir.path()).expect("permission to mount file systems");
-    let mut cluster = cluster(dir.path()).await;
+    let mut cluster = cluster_with(dir.path(), node_flags).await;
     put_all(&cluster, 1).await;
 
     // A full follower stops replicating, and catches up once it has space.
