@@ -77,8 +77,12 @@ impl Handler for Bridge {
 
     async fn finish(&mut self) -> anyhow::Result<()> {
         if let Some(last_job) = self.last_job.take() {
-            // The channel only ever closes. An abandoned batch is delivered again.
-            let _ = last_job.await;
+            // A job that is sent while the worker exits stays in the closed queue and is never
+            // dropped. An abandoned batch is delivered again.
+            tokio::select! {
+                _ = last_job => {}
+                () = self.queue.closed() => {}
+            }
         }
         Ok(())
     }
@@ -236,4 +240,23 @@ fn newest_of_each_listing(mut changes: Vec<Change>) -> Vec<Change> {
         newest.get(&change.id) == Some(&version(change)) && newest.remove(&change.id).is_some()
     });
     changes
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn finish_waits_for_the_last_job_only_while_the_worker_runs() {
+        let (queue, jobs) = mpsc::channel(1);
+        let (_queued, last_job) = oneshot::channel();
+        let worker = AbortOnDropHandle::new(tokio::spawn(async {}));
+        let mut bridge = Bridge { queue, last_job: Some(last_job), _worker: worker };
+        let mut finish = std::pin::pin!(bridge.finish());
+        assert!(finish.as_mut().now_or_never().is_none());
+        drop(jobs);
+        assert!(finish.now_or_never().is_some());
+    }
 }

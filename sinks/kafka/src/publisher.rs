@@ -154,7 +154,8 @@ impl Publisher {
         let messages = self.encode(updates, token);
         self.recent.record(updates, Delivery::Unknown);
         let result = self.transact(&messages).await;
-        if result.is_err() && self.layout.is_fenced {
+        // After a fatal error, librdkafka only permits destroying the producer.
+        if result.is_err() && self.layout.is_fenced && self.producer.fatal().is_none() {
             self.is_broken |= self.producer.abort().await.is_err();
         }
         self.is_rolled_back |= record_offsets(&mut self.offsets, result?);

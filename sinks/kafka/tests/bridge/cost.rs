@@ -52,8 +52,8 @@ async fn cpu_time_per_change() {
         // The mock keeps only 5 MB per partition.
         setting.brokers.create_topic(TOPIC, 24, 1).expect("the topic is created");
         let start = |(at, part): (usize, &&str)| setting.start(&at.to_string(), &["--part", part]);
-        let bridges: Vec<Process> = parts.iter().enumerate().map(start).collect();
-        for bridge in &bridges {
+        let mut bridges: Vec<Process> = parts.iter().enumerate().map(start).collect();
+        for bridge in &mut bridges {
             logged(bridge, "publishing changes").await;
         }
         let before: Duration = bridges.iter().map(cpu_time).sum();

@@ -53,7 +53,7 @@ async fn without_fencing_a_delayed_message_overwrites_a_newer_one() {
 async fn a_fenced_process_stands_by_and_either_process_can_be_killed() {
     let mut race = race("auto", &["0/1"]).await;
     let setting = &race.setting;
-    logged(&race.old, "standing by").await;
+    logged(&mut race.old, "standing by").await;
     setting.put("home", "98103", 4).await;
     setting.published("home", PATIENCE).await;
 
@@ -75,8 +75,8 @@ async fn a_fenced_process_stands_by_and_either_process_can_be_killed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_part_count_fences_the_parts_of_the_old_one() {
-    let race = race("auto", &["0/2", "1/2"]).await;
-    logged(&race.old, "standing by").await;
+    let mut race = race("auto", &["0/2", "1/2"]).await;
+    logged(&mut race.old, "standing by").await;
     assert_eq!(race.setting.regressions(), [] as [&str; 0]);
     race.setting.succeed(&["verify"], &[]);
 }
@@ -119,7 +119,7 @@ async fn a_repair_by_verify_fences_the_bridge_only_while_it_runs() {
     setting.brokers.create_topic(TOPIC, 1, 1).expect("the topic is created");
     let _proxy = Proxy::start(&mut setting, false);
     setting.put("home", "98103", 1).await;
-    let bridge = setting.start("bridge", &[]);
+    let mut bridge = setting.start("bridge", &[]);
     setting.published("home", PATIENCE).await;
     let brokers = Some(setting.address.clone());
     let args = TopicArgs { brokers, topic: TOPIC.into(), properties: None };
@@ -128,6 +128,6 @@ async fn a_repair_by_verify_fences_the_bridge_only_while_it_runs() {
     setting.succeed(&["verify"], &["--apply"]);
     setting.published("home", PATIENCE).await;
     setting.put("home", "98103", 2).await;
-    logged(&bridge, "standing by").await;
+    logged(&mut bridge, "standing by").await;
     setting.published("home", PATIENCE).await;
 }

@@ -54,13 +54,13 @@ fn read_log(path: &Path) -> String {
     std::fs::read_to_string(path).unwrap_or_default()
 }
 
-async fn logged(process: &Process, text: &str) {
+async fn logged(process: &mut Process, text: &str) {
     wait::until(text, PATIENCE, async || {
         let log = read_log(&process.log());
         if log.contains(text) { Ok(()) } else { Err(log) }
     })
     .await
-    .unwrap_or_else(|error| panic!("{error}"));
+    .unwrap_or_else(|error| panic!("{error}\nprocess status: {:?}", process.check()));
 }
 
 impl Setting {

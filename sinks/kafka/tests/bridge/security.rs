@@ -80,6 +80,6 @@ async fn msk_tokens_have_the_signature_that_botocore_computes() {
 
     // The system's CAs do not include the proxy's certificate.
     std::fs::write(&file, "security.protocol=SSL").expect("the file is written");
-    logged(&setting.start("untrusting", &["--properties", &file]), "certificate verify failed")
+    logged(&mut setting.start("untrusting", &["--properties", &file]), "certificate verify failed")
         .await;
 }
