@@ -216,6 +216,7 @@ async fn respond(app: &App, reader: &Reader, request: SearchRequest) -> Result<R
         let mut page = Page::new(found, at, &request.text, &interpretation);
         if needs_relaxations {
             page.relaxations = planner.relax(&interpretation).await?;
+            page.unmatched = planner.unmatched().await?;
         }
         Ok((page, ids, plan.condition))
     };

@@ -31,6 +31,9 @@ pub(crate) struct Page {
     interpretation: Vec<ReportedTerm>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) relaxations: Vec<Relaxation>,
+    /// The parameters whose values no listing has.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) unmatched: Vec<&'static str>,
 }
 
 #[derive(Serialize)]
@@ -88,6 +91,7 @@ impl Page {
             facets: facets.collect(),
             interpretation: terms.collect(),
             relaxations: Vec::new(),
+            unmatched: Vec::new(),
         }
     }
 

@@ -73,8 +73,7 @@ impl<'a> Planner<'a> {
         let now_ms = self.index.progress().position().at;
         let options = Options { is_prefix, now_ms, is_rental: filter.markets == ["lease"] };
         // An interpretation must reveal nothing about ZIPs that the caller may not read.
-        let zips = Criteria { zips: filter.criteria.zips.clone(), ..Criteria::default() };
-        let scope = Condition::from(&Filter::from(zips));
+        let scope = self.scope();
         let mut rounds = 0;
         loop {
             let vocabulary = std::mem::take(&mut self.vocabulary);
@@ -90,6 +89,39 @@ impl<'a> Planner<'a> {
             let results = self.index.exist(scope.clone(), lookups.clone(), self.threads).await?;
             self.vocabulary.extend(lookups.into_iter().zip(results));
         }
+    }
+
+    /// Returns the condition for the requested ZIPs, all of which the caller may read.
+    fn scope(&self) -> Condition {
+        let zips = self.request.filter.criteria.zips.clone();
+        Condition::from(&Filter::from(Criteria { zips, ..Criteria::default() }))
+    }
+
+    /// Returns the parameters whose values no listing in the requested ZIPs has, such as a
+    /// misspelled status. They cannot be rejected, because providers use local names.
+    pub(crate) async fn unmatched(&mut self) -> Result<Vec<&'static str>, EngineError> {
+        let Filter { criteria, subtypes, .. } = self.request.filter.clone();
+        let Criteria { zips, cities, statuses, types, .. } = criteria;
+        let mut of_subtype = Filter::default();
+        of_subtype.subtypes = subtypes;
+        let all = [
+            ("zip", Criteria { zips, ..Criteria::default() }.into()),
+            ("city", Criteria { cities, ..Criteria::default() }.into()),
+            ("status", Criteria { statuses, ..Criteria::default() }.into()),
+            ("type", Criteria { types, ..Criteria::default() }.into()),
+            ("subtype", of_subtype),
+        ];
+        let given = all.iter().filter(|(_, filter)| *filter != Filter::default());
+        let (names, lookups): (Vec<_>, Vec<_>) =
+            given.map(|(name, filter)| (*name, Condition::from(filter))).unzip();
+        if lookups.is_empty() {
+            return Ok(Vec::new());
+        }
+        let exist = self.index.exist(self.scope(), lookups, self.threads).await?;
+        let missing = names.into_iter().zip(exist).filter(|(_, exists)| !exists);
+        let names: Vec<_> = missing.map(|(name, _)| name).collect();
+        // Empty ZIPs say nothing about the other parameters.
+        Ok(if names.contains(&"zip") { vec!["zip"] } else { names })
     }
 
     /// Returns the removals of a single term that give results. Those that keep the location come

@@ -89,6 +89,16 @@ async fn responses_explain_the_query(service: &Service) {
         {"label": "Seattle", "q": "waterfront", "total": 1},
     ]);
     assert_eq!(service.get("/v1/search?q=seattle+waterfront").await["relaxations"], relaxations);
+    for (query, unmatched) in [
+        ("city=Seattle+WA&status=active", json!(["city"])),
+        ("city=seattle&status=actve&type=hose&subtype=cndo", json!(["status", "type", "subtype"])),
+        ("zip=00501&city=seattle", json!(["zip"])),
+        ("zip=97021&city=seattle", json!(["city"])),
+        ("city=seattle&type=condo&min_beds=99", json!(null)),
+    ] {
+        let page = service.get(&format!("/v1/search?{query}")).await;
+        assert_eq!((&page["total"], &page["unmatched"]), (&json!(0), &unmatched), "{query}");
+    }
     let page = service.get("/v1/search?min_area=1&sort=price_per_sqft&facets=true").await;
     assert_eq!(ids(&page), ["rainier", "shore", "4b"]);
     assert_eq!(page["facets"]["market"], json!([{"name": "sale", "listings": 3}]));
