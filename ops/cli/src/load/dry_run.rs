@@ -117,5 +117,8 @@ fn print_table(Report { deletes, rejected, survey, .. }: &Report) -> anyhow::Res
             output::line(&format!("{title}: {}", counts.join(", ")))?;
         }
     }
+    if survey.address_withheld > 0 {
+        output::line(&format!("address withheld: {}", survey.address_withheld))?;
+    }
     output::line("Dry run: nothing was stored.")
 }

@@ -35,6 +35,7 @@ pub(super) struct Survey {
     pub(super) with_price: u64,
     pub(super) markets: BTreeMap<&'static str, u64>,
     pub(super) hidden: BTreeMap<&'static str, u64>,
+    pub(super) address_withheld: u64,
     pub(super) warnings: BTreeMap<&'static str, u64>,
     pub(super) columns: Vec<ColumnReport>,
     #[serde(skip)]
@@ -74,8 +75,10 @@ impl Survey {
         self.listings += 1;
         self.with_price += u64::from(listing.price().is_some());
         *self.markets.entry(listing.market().name()).or_default() += 1;
-        if let Visibility::Hidden(reason) = listing.visibility() {
-            *self.hidden.entry(reason.name()).or_default() += 1;
+        match listing.visibility() {
+            Visibility::Hidden(reason) => *self.hidden.entry(reason.name()).or_default() += 1,
+            Visibility::AddressWithheld => self.address_withheld += 1,
+            Visibility::Public => {}
         }
         for warning in &upsert.warnings {
             *self.warnings.entry(warning.kind.as_str()).or_default() += 1;

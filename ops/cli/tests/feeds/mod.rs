@@ -158,4 +158,7 @@ fn a_dry_run_explains_each_column_without_a_cluster() {
     assert_eq!(output.status.code(), Some(1));
     assert!(stderr(&output).contains("bad.csv:4:") && stderr(&output).contains("maybe"));
     assert_eq!(report(&output)["hidden"], json!({"unreadable": 1}));
+
+    site.write("withheld.csv", "ListingKey,InternetAddressDisplayYN\na,Y\nb,N\n");
+    assert_eq!(report(&site.try_run("load --dry-run withheld.csv"))["address_withheld"], 1);
 }
