@@ -203,6 +203,12 @@ async fn open(args: ServeArgs, listen_url: &str) -> anyhow::Result<App> {
     );
     let comps = args.comps.map(|url| Remote::new(&url, &args.client));
     let comps = comps.transpose().context("invalid --comps")?;
+    if args.smtp.is_some() && args.public_url.is_none() {
+        tracing::warn!(
+            "unsubscribe links point to {listen_url}; set --public-url to an address that \
+             recipients can reach"
+        );
+    }
     let relay = args.smtp.unwrap_or_else(|| Relay::Maildir(args.data.join("mailbox")));
     let public_url = args.public_url.as_deref().unwrap_or(listen_url);
     let clock = Clock::system();
