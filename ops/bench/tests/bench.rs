@@ -54,6 +54,19 @@ fn feed_drains_the_queue_in_every_phase() {
 }
 
 #[test]
+fn the_postgres_directory_is_checked_before_any_measurement() {
+    let dir = tempfile::tempdir().expect("a directory");
+    for name in ["feed", "compare", "warehouse"] {
+        let mut command = Command::new(BINARY);
+        command.args([name, "--listings", "100", "--postgres"]).arg(dir.path());
+        let output = command.output().expect("it runs");
+        let log = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && log.contains("has no initdb"), "{name}: {log}");
+        assert_eq!(log.lines().count(), 1, "{name}: {log}");
+    }
+}
+
+#[test]
 fn readers_reports_the_latency_of_a_large_zip() {
     let args = ["readers", "--listings", "400", "--readers", "6"];
     let (_, report) = bench(&args);

@@ -174,6 +174,7 @@ impl Scale {
 
 /// `platbook bench compare`.
 pub(crate) async fn run(args: CompareArgs) -> anyhow::Result<()> {
+    args.peers.postgres.as_deref().map_or(Ok(()), crate::postgres::Postgres::check)?;
     let before = args.against.as_deref().map(read).transpose()?;
     let mut lost: Option<Vec<Regression>> = None;
     for _ in 0..REGRESSION_RUNS {

@@ -35,6 +35,7 @@ const HIGH_LATENCY: Duration = Duration::from_millis(50);
 /// Each node gets as much memory in total as each PostgreSQL server has for shared buffers.
 const NODE_ENV: [(&str, &str); 2] =
     [("PLATBOOK_MEMORY_MAX", "536870912"), ("PLATBOOK_COMPACTION", "universal")];
+const CACHE_MIB: f64 = 512.0;
 
 /// Arguments of `platbook bench feed`.
 #[derive(Clone, Debug, clap::Args)]
@@ -93,6 +94,7 @@ impl FeedArgs {
 }
 
 pub(crate) async fn run(args: FeedArgs) -> anyhow::Result<()> {
+    args.postgres.as_deref().map_or(Ok(()), Postgres::check)?;
     let workload = || Workload::try_new(args.seed, args.listings as usize, args.bytes as usize);
     let own = measure_platbook(&args, args.scratch("platbook")?.path(), workload()?).await?;
     let peer = match &args.postgres {
@@ -101,6 +103,9 @@ pub(crate) async fn run(args: FeedArgs) -> anyhow::Result<()> {
         }
         None => Vec::new(),
     };
+    if own.iter().any(|(name, mib)| name == "table_mib" && *mib < CACHE_MIB) {
+        tracing::warn!("the data fits in memory, unlike production data; raise --listings");
+    }
     publish(&args, &own, &peer)
 }
 
@@ -123,6 +128,7 @@ async fn measure_platbook(
     dir: &Path,
     workload: Workload,
 ) -> anyhow::Result<Figures> {
+    tracing::info!("measuring Platbook");
     let rows = workload.large_zip_listings();
     let queue = Queue::start(workload).await?;
     let store = Store::start_with_env(dir, usual_shards(), &NODE_ENV).await?;
@@ -202,6 +208,7 @@ async fn measure_postgres(
     dir: &Path,
     workload: Workload,
 ) -> anyhow::Result<Figures> {
+    tracing::info!("measuring PostgreSQL");
     let queue = Queue::start(workload).await?;
     let postgres = Postgres::start(bin, dir, Wal::Replica).await?;
     let meter = Meter { queue: &queue, servers: postgres.servers(), consumer: None };
@@ -252,7 +259,10 @@ fn publish(args: &FeedArgs, own: &Figures, peer: &Figures) -> anyhow::Result<()>
                 let other = report["postgresql"][name].as_f64().map(shown).unwrap_or_default();
                 output::line(&table::row(&COLUMNS, [name.clone(), shown(*value), other]))?;
             }
-            output::line("\nCosts are per message. Disk and log figures are also per replica.")
+            output::line(
+                "\nCosts are per message. Disk and log figures are also per replica. Server CPU \
+                 includes the router.",
+            )
         }
     }
 }

@@ -9,10 +9,11 @@ mod wire;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use nix::unistd::{Uid, User};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::{Pid, Uid, User};
 use platbook_chaos_tests::cluster::free_addresses;
 use platbook_chaos_tests::{Process, Program, wait};
 
@@ -26,6 +27,7 @@ use super::usage::Servers;
 const STANDBYS: usize = 2;
 const READY_WITHIN: Duration = Duration::from_secs(60);
 const ENDED_WITHIN: Duration = Duration::from_secs(30);
+const INTERRUPTED_WITHIN: Duration = Duration::from_secs(6);
 /// PostgreSQL refuses to run as root, so use the account that its package creates.
 const USER: &str = "postgres";
 
@@ -54,7 +56,36 @@ pub(super) struct Postgres {
     addresses: Vec<String>,
 }
 
+/// Stops the servers of an interrupted benchmark, since SIGKILL would leak shared memory.
+impl Drop for Postgres {
+    fn drop(&mut self) {
+        let deadline = Instant::now() + INTERRUPTED_WITHIN;
+        // The ID of a process that has exited may have been reused.
+        self.servers.retain_mut(|server| server.check().is_ok() && quit(server.pid()).is_ok());
+        while self.servers.iter_mut().any(|server| server.check().is_ok())
+            && Instant::now() < deadline
+        {
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+}
+
+/// Requests an immediate shutdown, which skips the checkpoint.
+fn quit(pid: u32) -> nix::Result<()> {
+    kill(Pid::from_raw(pid.cast_signed()), Signal::SIGQUIT)
+}
+
 impl Postgres {
+    /// Fails unless `bin` contains PostgreSQL's server programs.
+    pub(super) fn check(bin: &Path) -> anyhow::Result<()> {
+        ensure!(
+            bin.join("initdb").exists(),
+            "{} has no initdb; pass the directory that `pg_config --bindir` prints",
+            bin.display()
+        );
+        Ok(())
+    }
+
     /// Starts a fresh primary and its standbys from the programs in `bin`, data in `dir`.
     pub(super) async fn start(bin: &Path, dir: &Path, wal: Wal) -> anyhow::Result<Postgres> {
         let running = Postgres::start_servers(bin, dir, wal, 1 + STANDBYS).await?;
@@ -73,8 +104,7 @@ impl Postgres {
         wal: Wal,
         servers: usize,
     ) -> anyhow::Result<Postgres> {
-        let there = bin.join("initdb").exists();
-        ensure!(there, "{} has no initdb: run ops/setup/postgresql.sh", bin.display());
+        Postgres::check(bin)?;
         let addresses = free_addresses(servers)?;
         let mut running = Postgres { servers: Vec::new(), data: Vec::new(), addresses };
         for at in 0..servers {

@@ -90,6 +90,7 @@ impl Imported {
 
 /// `platbook bench warehouse`.
 pub(crate) async fn run(args: WarehouseArgs) -> anyhow::Result<()> {
+    args.postgres.as_deref().map_or(Ok(()), crate::postgres::Postgres::check)?;
     let warehouse = sibling::find("platbook-warehouse", "sinks/warehouse")?;
     let sql = sibling::find("platbook-sql", "sinks/sql")?;
     let scratch = Scratch::make("platbook-bench-", args.data.as_deref())?;
