@@ -78,6 +78,8 @@ fn a_reload_is_sized_by_its_changed_share_the_compaction_strategy_and_the_disks(
     assert_eq!(reload("--compaction universal")["limited_by"], "disk operations");
     assert!(nodes("--compaction universal --disk-iops 30000") * 2 < nodes(""));
     assert!(nodes("--rate-changed 2") * 3 < nodes(""));
+    assert_eq!(reload("")["full_load_seconds"], 1_200.0);
+    assert!(reload("--rate-changed 2")["full_load_seconds"].as_f64() > Some(6_000.0));
     assert_eq!(reload("--rate-changed 2")["changes_per_second"], 3_333.0);
     assert_eq!(reload("--rate-changed 2 --disk-iops 500")["limited_by"], "disk operations");
 }

@@ -89,7 +89,8 @@ pub(crate) struct PlanArgs {
     /// Monthly cost of a machine
     #[arg(long, value_name = "DOLLARS", default_value_t = 1_000)]
     node_price: u32,
-    /// Percentage of listings that change between consecutive historical snapshots
+    /// Percentage of listings that change between the snapshots of --history; for a reload, see
+    /// --rate-changed
     #[arg(long, value_name = "PERCENT", default_value_t = 2)]
     #[arg(value_parser = clap::value_parser!(u32).range(0..=100))]
     changed: u32,
@@ -187,8 +188,8 @@ fn plan(args: &PlanArgs) -> Value {
             (model::NODE_BYTES + listings_per_node * model::MEMORY_PER_LISTING).round(),
         "dollars_a_month": nodes.saturating_add(routers).saturating_mul(args.node_price.into()),
         "network_bytes_per_second": (workload.rate * workload.bytes + workload.log_rate()).round(),
-        "cpu_us_per_change": workload.write_us(model::COPIES),
-        "full_load_seconds": (workload.listings / workload.rate.max(1.0)).round(),
+        "cpu_us_per_change": workload.change_us(),
+        "full_load_seconds": workload.load_seconds(nodes as f64, &machine).round(),
         "measured": measured(&machine),
         "assumed": assumed(args, &machine),
     });
@@ -251,6 +252,10 @@ fn measured(machine: &Machine) -> Value {
         "router_us_per_kb": model::ROUTER_US.1,
         "copy_us_per_listing": model::COPY_US.0,
         "copy_us_per_kb": model::COPY_US.1,
+        "router_us_per_feed_change": model::FEED_CHANGE_US.0,
+        "copy_us_per_feed_change": model::FEED_CHANGE_US.1,
+        "router_us_per_unchanged_message": model::FEED_UNCHANGED_US.0,
+        "copy_us_per_unchanged_message": model::FEED_UNCHANGED_US.1,
         "table_bytes_per_raw_byte": model::TABLE_RATIO,
         "log_bytes_per_raw_byte": model::COMPRESSED_RATIO,
         "disk_reads_per_change": model::READS_PER_CHANGE,

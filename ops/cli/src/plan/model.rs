@@ -9,6 +9,11 @@ use crate::servers::Strategy;
 pub(crate) const ROUTER_US: (f64, f64) = (12.0, 8.0);
 /// Node CPU time per write and replica, in the same form as [`ROUTER_US`].
 pub(crate) const COPY_US: (f64, f64) = (12.0, 2.0);
+/// The additional CPU time in the router and in each replica for a change that arrives through a
+/// queue and is not cached, from `platbook bench feed`.
+pub(crate) const FEED_CHANGE_US: (f64, f64) = (116.0, 137.0);
+/// The same for a message that does not change its listing.
+pub(crate) const FEED_UNCHANGED_US: (f64, f64) = (28.0, 63.0);
 /// SST bytes per byte of JSON.
 pub(crate) const TABLE_RATIO: f64 = 0.22;
 /// Compressed bytes in the log and on the network per byte of JSON.
@@ -119,9 +124,27 @@ fn cpu_us((each, for_kb): (f64, f64), bytes: f64) -> f64 {
 }
 
 impl Workload {
-    /// Returns the CPU time of one write across all processes, in microseconds.
-    pub(crate) fn write_us(&self, copies: f64) -> f64 {
-        cpu_us(ROUTER_US, self.bytes) + copies * cpu_us(COPY_US, self.bytes)
+    /// Returns the average CPU time of a message in the router and in each replica.
+    fn message_us(&self) -> (f64, f64) {
+        let mean = |change: f64, unchanged: f64| unchanged + self.changed * (change - unchanged);
+        (
+            cpu_us(ROUTER_US, self.bytes) + mean(FEED_CHANGE_US.0, FEED_UNCHANGED_US.0),
+            cpu_us(COPY_US, self.bytes * self.changed)
+                + mean(FEED_CHANGE_US.1, FEED_UNCHANGED_US.1),
+        )
+    }
+
+    /// Returns the CPU time of one change in the router and all replicas, in microseconds.
+    pub(crate) fn change_us(&self) -> f64 {
+        let (router, replica) = Workload { changed: 1.0, ..*self }.message_us();
+        router + COPIES * replica
+    }
+
+    /// Returns the duration of a first load, in which every message changes its listing. Nodes
+    /// that are sized for a reload cannot sustain `rate` then.
+    pub(crate) fn load_seconds(&self, nodes: f64, machine: &Machine) -> f64 {
+        let (most, _) = Workload::capacity(self.bytes, 1.0, nodes, machine);
+        self.listings / self.rate.min(most.rate).max(1.0)
     }
 
     /// Returns the changes per second, which is the load on the services.
@@ -137,7 +160,7 @@ impl Workload {
 
     /// Returns the number of CPU cores that the routers need.
     pub(crate) fn router_cores(&self) -> f64 {
-        self.rate * cpu_us(ROUTER_US, self.bytes) / 1e6
+        self.rate * self.message_us().0 / 1e6
     }
 
     /// Returns the stored size of all listings before replication.
@@ -158,7 +181,7 @@ impl Workload {
         let unchanged = self.rate - self.changes();
         let reads = self.changes() * READS_PER_CHANGE + unchanged * READS_PER_UNCHANGED;
         let operations = reads * COPIES + sequential;
-        let cpu = self.rate * COPIES * cpu_us(COPY_US, self.bytes * self.changed) / 1e6;
+        let cpu = self.rate * COPIES * self.message_us().1 / 1e6;
         let tables = COPIES * self.copy_bytes() * machine.space_factor();
         let stored = tables + self.log_rate() * self.log_seconds;
         [
@@ -237,10 +260,24 @@ mod tests {
     #[test]
     fn the_model_matches_the_measurements() {
         for (bytes, nodes, measured) in MEASURED {
-            let workload =
-                Workload { listings: 0.0, rate: 0.0, changed: 1.0, bytes, log_seconds: 0.0 };
-            let rate = CORES * 1e6 / workload.write_us(COPIES.min(nodes));
+            let write_us = cpu_us(ROUTER_US, bytes) + COPIES.min(nodes) * cpu_us(COPY_US, bytes);
+            let rate = CORES * 1e6 / write_us;
             assert!((rate / measured - 1.0).abs() < 0.15, "{bytes}, {nodes}: {rate}, {measured}");
+        }
+    }
+
+    #[test]
+    fn the_model_matches_the_recorded_feed_benchmark() {
+        let report = include_str!("../../../../docs/benchmarks/feed.json");
+        let report: serde_json::Value = serde_json::from_str(report).unwrap();
+        let bytes = report["listing_bytes"].as_f64().unwrap();
+        for (phase, changed) in [("update", 1.0), ("reload", 0.02)] {
+            let workload = Workload { listings: 0.0, rate: 0.0, changed, bytes, log_seconds: 0.0 };
+            let (router, replica) = workload.message_us();
+            for (part, estimate) in [("router", router), ("server", router + COPIES * replica)] {
+                let measured = report["platbook"][format!("{phase}_{part}_cpu_us")].as_f64();
+                assert!((estimate / measured.unwrap() - 1.0).abs() < 0.15, "{phase}, {part}");
+            }
         }
     }
 
