@@ -54,14 +54,20 @@ fn feed_drains_the_queue_in_every_phase() {
 }
 
 #[test]
-fn the_postgres_directory_is_checked_before_any_measurement() {
+fn the_paths_of_peers_are_checked_before_any_measurement() {
     let dir = tempfile::tempdir().expect("a directory");
-    for name in ["feed", "compare", "warehouse"] {
+    for (name, flag, message) in [
+        ("feed", "--postgres", "has no initdb"),
+        ("warehouse", "--postgres", "has no initdb"),
+        ("compare", "--postgres", "has no initdb"),
+        ("compare", "--etcd", "--etcd:"),
+        ("compare", "--nats", "--nats:"),
+    ] {
         let mut command = Command::new(BINARY);
-        command.args([name, "--listings", "100", "--postgres"]).arg(dir.path());
+        command.args([name, "--listings", "100", flag]).arg(dir.path().join("missing"));
         let output = command.output().expect("it runs");
         let log = String::from_utf8_lossy(&output.stderr);
-        assert!(!output.status.success() && log.contains("has no initdb"), "{name}: {log}");
+        assert!(!output.status.success() && log.contains(message), "{name}: {log}");
         assert_eq!(log.lines().count(), 1, "{name}: {log}");
     }
 }

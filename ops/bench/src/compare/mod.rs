@@ -118,6 +118,18 @@ pub(crate) struct Peers {
     postgres: Option<PathBuf>,
 }
 
+impl Peers {
+    /// Fails if a program is missing, before any time is spent on measurements.
+    fn check(&self) -> anyhow::Result<()> {
+        for (name, binary) in [("etcd", &self.etcd), ("nats", &self.nats)] {
+            if let Some(binary) = binary {
+                ensure!(binary.exists(), "--{name}: {} does not exist", binary.display());
+            }
+        }
+        self.postgres.as_deref().map_or(Ok(()), crate::postgres::Postgres::check)
+    }
+}
+
 /// A part of the comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum Part {
@@ -174,7 +186,7 @@ impl Scale {
 
 /// `platbook bench compare`.
 pub(crate) async fn run(args: CompareArgs) -> anyhow::Result<()> {
-    args.peers.postgres.as_deref().map_or(Ok(()), crate::postgres::Postgres::check)?;
+    args.peers.check()?;
     let before = args.against.as_deref().map(read).transpose()?;
     let mut lost: Option<Vec<Regression>> = None;
     for _ in 0..REGRESSION_RUNS {
