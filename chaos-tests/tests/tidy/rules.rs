@@ -18,8 +18,8 @@ const HIDDEN: [(&str, &[&str], &str); 4] = [
     ("rocksdb", &["engine/src/store"], "access RocksDB through `engine/src/store`"),
     (
         "aws_",
-        &["ingest/src/queue", "ingest/tests", "client/aws"],
-        "access the AWS SDK through `ingest/src/queue` or `client/aws`",
+        &["ingest/src/queue", "ingest/tests", "server/aws"],
+        "access the AWS SDK through `ingest/src/queue` or `server/aws`",
     ),
     ("openraft", &["node/src/raft"], "access openraft through `node/src/raft`"),
     ("bincode", &["client/protocol/src/codec.rs"], "encode and decode with `protocol::codec`"),

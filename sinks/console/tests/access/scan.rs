@@ -96,7 +96,7 @@ fn routes_in_source(root: &Path) -> BTreeSet<String> {
         let src = root.join("sinks").join(&name).join("src");
         // `platbook sql` is the only program there that opens no port.
         if (src.join("main.rs").exists() || src.join("bin").exists()) && name != "sql" {
-            services.push((name, axum_routes(&(code(&src) + &read("sinks/runtime/src")))));
+            services.push((name, axum_routes(&(code(&src) + &read("sinks/lib/runtime/src")))));
         }
     }
     let probes = literal_routes(&read("server/src/status.rs"), "GET", "/");
