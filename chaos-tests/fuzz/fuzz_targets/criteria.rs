@@ -1,5 +1,5 @@
 #![no_main]
-#[path = "../../tests/corpora/targets.rs"]
+#[path = "../../tests/it/corpora/targets.rs"]
 mod targets;
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| targets::run("criteria", input));

@@ -1,0 +1,4 @@
+//! The integration tests of `platbook-chaos-tests`.
+
+mod corpora;
+mod tidy;

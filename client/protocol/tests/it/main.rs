@@ -1,0 +1,6 @@
+//! The integration tests of `platbook-protocol`.
+
+mod group;
+mod model;
+mod rule;
+mod scripts;

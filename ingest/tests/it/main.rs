@@ -1,0 +1,11 @@
+//! The integration tests of `platbook-ingest`.
+
+mod credentials;
+mod feed;
+mod ingest;
+mod objects;
+mod outage;
+mod python;
+#[path = "../../../client/tests/it/scripted.rs"]
+mod scripted;
+mod setup;

@@ -1,0 +1,14 @@
+//! The integration tests of `platbook-node`.
+
+mod clock;
+mod cluster;
+mod cut_off;
+mod fenced;
+mod follow;
+mod garbage;
+mod grow;
+mod harness;
+mod power;
+mod scrub;
+mod slow_disk;
+mod split;

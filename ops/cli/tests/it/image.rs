@@ -1,0 +1,45 @@
+//! Runs the image build with small programs and a stand-in for the builder.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::Command;
+
+const PROGRAMS: &str = include_str!("../../../package/programs.txt");
+/// Like `docker build --quiet`, this prints the image's id. It keeps a copy of the build context.
+const BUILDER: &str = "#!/bin/bash\n[ $1 != build ] || cp -a \"${@: -1}\" \"$CONTEXT\"\n\
+                       echo sha256:0123\n";
+
+#[test]
+fn the_build_prints_only_the_name_and_gives_openssl_the_system_cas() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dir = dir.path();
+    let source = "int puts(const char *); int main(void) { return puts(\"platbook 1.2.3\") < 0; }";
+    fs::write(dir.join("main.c"), source).expect("the source is written");
+    let compiled = Command::new("cc").current_dir(dir).arg("main.c").status();
+    assert!(compiled.expect("a C compiler is installed").success());
+    for program in PROGRAMS.lines() {
+        fs::copy(dir.join("a.out"), dir.join(program)).expect("the program is copied");
+    }
+
+    for builder in ["docker", "podman"] {
+        fs::write(dir.join(builder), BUILDER).expect("the builder is written");
+        fs::set_permissions(dir.join(builder), fs::Permissions::from_mode(0o755)).expect("chmod");
+        let context = dir.join(format!("{builder}-context"));
+        let output = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../image/image.sh"))
+            .arg(dir)
+            .arg("example/platbook")
+            .env("PATH", format!("{}:{}", dir.display(), std::env::var("PATH").expect("PATH")))
+            .env("BUILDER", builder)
+            .env("CONTEXT", &context)
+            .output()
+            .expect("the script runs");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        assert_eq!(String::from_utf8_lossy(&output.stdout), "example/platbook:1.2.3\n");
+
+        let resolve = |path: &str| context.join(path).canonicalize().expect(path);
+        let bundle = resolve("usr/lib/ssl/cert.pem");
+        assert_eq!(bundle, resolve("etc/ssl/certs/ca-certificates.crt"));
+        assert!(fs::read_to_string(bundle).expect("the bundle").contains("BEGIN CERTIFICATE"));
+    }
+}

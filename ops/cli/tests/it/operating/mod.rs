@@ -1,0 +1,56 @@
+//! Checks that the operating guide documents exactly the exported metrics.
+
+mod reference;
+
+use std::collections::BTreeSet;
+
+use crate::installation::{encrypted_cluster, listing, sinks};
+use platbook_chaos_tests::http;
+
+const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs");
+
+/// Extracts metric names from text, treating a histogram's series as one metric.
+fn names(text: &str) -> BTreeSet<String> {
+    let is_name = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
+    let words = text.split(|c: char| !is_name(c));
+    let words = words.filter(|word| word.starts_with("platbook_") && !word.ends_with('_'));
+    let whole = |word: &str| {
+        let part = ["_bucket", "_sum", "_count"].iter().find_map(|end| word.strip_suffix(end));
+        part.unwrap_or(word).to_string()
+    };
+    words.map(whole).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn documented_and_exported_metrics_are_the_same() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let cluster = encrypted_cluster(dir.path()).await;
+    let body = format!("{{\"op\":\"upsert\",\"listing\":{}}}", listing(1, 1));
+    http::post(&cluster.router_address, "/v1/listings", &[], body).await.expect("a response");
+    let mut found = BTreeSet::new();
+    for address in [
+        &cluster.node_addresses[0],
+        &cluster.router_address,
+        &cluster.ingest_address,
+        &cluster.feed_address,
+    ] {
+        let response = http::get(address, "/metrics", &[]).await.expect("a response");
+        let metrics = names(&response.text());
+        assert!(metrics.len() > 3, "{address}: {metrics:?}");
+        found.extend(metrics);
+    }
+    let guide = std::fs::read_to_string(format!("{DOCS}/operating.md")).expect("the guide");
+    let mut documented = names(guide.split("## Every metric").nth(1).expect("its table"));
+    for (sink, address) in sinks(&cluster, dir.path()).await {
+        found.extend(names(&http::get(&address, "/metrics", &[]).await.expect("a page").text()));
+        let page = std::fs::read_to_string(format!("{DOCS}/{}.md", sink.name()));
+        documented.extend(names(&page.expect("the sink has a page")));
+    }
+    let missing: Vec<&String> = found.difference(&documented).collect();
+    assert!(missing.is_empty(), "exported but not documented: {missing:?}");
+    documented.extend(names(&guide));
+    // This is the name of a PostgreSQL schema.
+    documented.remove("platbook_alerts");
+    let unknown: Vec<&String> = documented.difference(&found).collect();
+    assert!(unknown.is_empty(), "documented but not exported: {unknown:?}");
+}

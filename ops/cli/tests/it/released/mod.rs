@@ -1,0 +1,18 @@
+//! Uses the Rust client, the command line, HTTP and metrics as they were released in 21cce93, and
+//! the command line of 2d7497f. The routes, metrics and tables of 2d7497f are checked together with
+//! its stored sample in `stored.rs`, and the Rust API of both releases in `ops/compat`.
+//!
+//! Change these tests only if a released result was wrong. A renamed item keeps its old name too.
+//!
+//! 1. [`client`]: every call of the library; offline checks are in `client/tests/released.rs`.
+//! 2. [`flags`]: the command line; [`commands`]: output and exit codes.
+//! 3. [`http`]: every route; [`problems`]: every error code; [`metrics`]: every metric.
+//! 4. [`contract`]: an HTTP client with assertions about responses.
+
+mod client;
+mod commands;
+mod contract;
+mod flags;
+mod http;
+mod metrics;
+mod problems;

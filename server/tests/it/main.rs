@@ -1,0 +1,4 @@
+//! The integration tests of `platbook-server`.
+
+mod encrypted;
+mod serving;

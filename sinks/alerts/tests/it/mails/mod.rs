@@ -1,0 +1,14 @@
+//! End-to-end tests of the service: email content, subscriptions, delivery and access control.
+
+mod access;
+mod accounts;
+mod backup;
+mod delivery;
+mod feeds;
+mod openapi;
+mod opportunities;
+mod subscriptions;
+
+use crate::service::Backend;
+
+const BACKEND: Backend = Backend::Selected;

@@ -1,0 +1,8 @@
+//! The integration tests of `platbook-alerts`.
+
+mod conformance;
+mod kills;
+mod mails;
+mod oracle;
+mod postgres;
+mod service;

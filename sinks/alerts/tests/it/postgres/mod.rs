@@ -1,0 +1,19 @@
+//! End-to-end tests on PostgreSQL: replicas, migration, and the modules of `mails` that cover the
+//! stored data. `make test-postgres` also runs all other tests of the service on PostgreSQL.
+#![allow(clippy::duplicate_mod, reason = "the same tests run on both back ends")]
+
+#[path = "../mails/accounts.rs"]
+mod accounts;
+#[path = "../mails/backup.rs"]
+mod backup;
+mod benchmark;
+mod database;
+#[path = "../mails/feeds.rs"]
+mod feeds;
+mod replicas;
+#[path = "../mails/subscriptions.rs"]
+mod subscriptions;
+
+use crate::service::Backend;
+
+const BACKEND: Backend = Backend::Postgres;

@@ -1,0 +1,8 @@
+//! The integration tests of `platbook-backup`.
+
+mod backup;
+mod bucket;
+mod conformance;
+mod restore;
+#[path = "../../../warehouse/tests/it/store/mod.rs"]
+mod store;

@@ -1,0 +1,5 @@
+//! The integration tests of `platbook-console`.
+
+mod access;
+mod browser;
+mod conformance;

@@ -1,0 +1,4 @@
+//! The integration tests of `platbook-kafka`.
+
+mod bridge;
+mod conformance;

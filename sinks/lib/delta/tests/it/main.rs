@@ -1,0 +1,3 @@
+//! The integration tests of `platbook-delta`.
+
+mod log;

@@ -1,0 +1,7 @@
+//! The integration tests of `platbook-search`.
+
+mod conformance;
+mod interface;
+mod kills;
+mod same_ids;
+mod service;

@@ -1,0 +1,128 @@
+//! `platbook sql` opens only the files that a filter can match, and loses no rows by doing so.
+
+use std::path::Path;
+use std::process::Command;
+
+use crate::store::{Warehouse, python, succeeded};
+use serde_json::Value;
+
+const BINARY: &str = env!("CARGO_BIN_EXE_platbook-sql");
+const MONTHS: usize = 8;
+
+/// Imports a snapshot on the 15th of each month from January 2025. Each adds a listing in a new
+/// ZIP, from 10001, so that every month of `listing_changes` has one file with one ZIP.
+fn warehouse(dir: &Path) -> Warehouse {
+    let warehouse = Warehouse::offline(dir);
+    let file = dir.join("snapshot.csv");
+    let mut listings = "ListingKey,PostalCode,StandardStatus,ListPrice,OnMarketDate\n".to_string();
+    for month in 1..=MONTHS {
+        listings += &format!("L{month},1000{month},Active,{month}00000,2025-0{month}-01\n");
+        std::fs::write(&file, &listings).expect("the file is written");
+        let day = format!("2025-0{month}-15");
+        warehouse.act(&["import", file.to_str().expect("UTF-8"), "--as-of", &day]);
+    }
+    warehouse.run("compact");
+    warehouse
+}
+
+/// Returns the data files that a query opens.
+fn opened(warehouse: &Warehouse, words: &[&str]) -> Vec<String> {
+    let mut command = python();
+    command.args(["-c", include_str!("../opened_files.py")]).arg(&warehouse.dir).arg(BINARY);
+    let output = command.args(words).arg("--at").arg(&warehouse.dir).output().expect("Python runs");
+    succeeded(&output);
+    String::from_utf8_lossy(&output.stdout).lines().map(String::from).collect()
+}
+
+/// Checks each filter against a scan of the whole table, and that it matches something.
+fn assert_complete(warehouse: &Warehouse, table: &str, filters: &[&str]) {
+    let select = |column: &dyn Fn(&str) -> String, rest: &str| {
+        let columns = filters.iter().enumerate();
+        let columns: Vec<_> = columns.map(|(at, f)| format!("{} AS c{at}", column(f))).collect();
+        let mut command = Command::new(BINARY);
+        command.arg(format!("SELECT {} {rest}", columns.join(", "))).arg("--at");
+        let output = command.arg(&warehouse.dir).output().expect("the program runs");
+        succeeded(&output);
+        serde_json::from_slice::<Value>(&output.stdout).expect("JSON")
+    };
+    let pruned = select(&|filter| format!("(SELECT count(*) FROM {table} WHERE {filter})"), "");
+    let scanned =
+        select(&|filter| format!("count(CASE WHEN {filter} THEN 1 END)"), &format!("FROM {table}"));
+    for (at, filter) in filters.iter().enumerate() {
+        let column = format!("c{at}");
+        assert!(scanned[&column].as_u64() > Some(0), "no row of {table} matches {filter}");
+        assert_eq!(pruned[&column], scanned[&column], "{table}: {filter}");
+    }
+}
+
+#[test]
+fn a_query_opens_only_the_files_that_can_match() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let warehouse = warehouse(dir.path());
+    let many_zips: Vec<String> = (10_007..10_100).map(|zip| format!("'{zip}'")).collect();
+    for (filter, files) in [
+        ("true", MONTHS),
+        ("zip = '10003'", 1),
+        ("zip = '99999'", 0),
+        (&format!("zip IN ({})", many_zips.join(", ")), 2),
+        ("changed_at >= '2025-03-01' AND changed_at < '2025-05-01'", 2),
+        ("changed_at > now() - INTERVAL '1 day'", 0),
+        ("month = '2025-02' OR zip = '10005'", 2),
+    ] {
+        let query = format!("SELECT id FROM listing_changes WHERE {filter}");
+        assert_eq!(opened(&warehouse, &[&query]).len(), files, "{filter}");
+    }
+    let bound = ["SELECT id FROM listing_changes WHERE zip = $1", "10003"];
+    assert_eq!(opened(&warehouse, &bound).len(), 1);
+    assert_eq!(opened(&warehouse, &["@market", "99999"]), [] as [&str; 0]);
+    for query in [
+        "SELECT active FROM zip_days WHERE day BETWEEN '2025-03-01' AND '2025-03-31'",
+        "SELECT id FROM listing_events WHERE day = '2025-03-01'",
+        "SELECT id FROM listing_history \
+         WHERE valid_from <= '2025-03-20' AND valid_to > '2025-03-20'",
+    ] {
+        let files = opened(&warehouse, &[query]);
+        let is_march = |file: &String| file.contains("month=2025-03");
+        assert!(!files.is_empty() && files.iter().all(is_march), "{query}: {files:?}");
+    }
+}
+
+#[test]
+fn pruning_loses_no_rows_at_bounds_or_with_unreliable_statistics() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let warehouse = warehouse(dir.path());
+    let script = include_str!("../other_files.py");
+    succeeded(&python().args(["-c", script]).arg(&warehouse.dir).output().expect("Python runs"));
+    let changes = [
+        "zip = '10001'",
+        "zip >= '10008'",
+        "zip <= '10001'",
+        "zip <> '10003'",
+        "zip NOT IN ('10001', '20003')",
+        "zip IN ('20001', '20002', '20003', '20004', '20005')",
+        "zip LIKE '2000%'",
+        "zip NOT LIKE '1%'",
+        "CAST(zip AS INT) > 9999",
+        "zip = '10002' OR list_price = 7",
+        "NOT (zip > '10002')",
+        "moved_to IS NULL",
+        "list_price IS NOT NULL",
+        "changed_at = '2025-03-15'",
+        "changed_at <= '2025-03-15T01:00:00+01:00'",
+        "changed_at > '2020-01-05T12:00:00.000800Z'",
+        "CAST(changed_at AS DATE) = '2025-08-15'",
+        &format!("id = '{}'", "x".repeat(40)),
+        "month <= '2020-01'",
+    ];
+    assert_complete(&warehouse, "listing_changes", &changes);
+    let history = [
+        "valid_from <= '2025-03-01' AND valid_to > '2025-03-01'",
+        "valid_from >= '2025-03-15'",
+        "valid_to <= '2025-04-01'",
+        "valid_to > now() AND zip = '10008'",
+    ];
+    assert_complete(&warehouse, "listing_history", &history);
+    let days = ["day = '2025-03-01'", "day = '2025-03-31'", "day < '2025-02-02'", "zip = '10008'"];
+    assert_complete(&warehouse, "market_days", &days);
+    assert_complete(&warehouse, "listing_events", &["day = '2025-03-01'", "day >= '2025-08-01'"]);
+}

@@ -1,0 +1,9 @@
+//! The integration tests of `platbook-warehouse`.
+
+mod bucket;
+mod conformance;
+mod faults;
+mod imports;
+mod kills;
+mod resync;
+mod store;
