@@ -15,6 +15,28 @@ pub fn program(name: &str) -> PathBuf {
     test.ancestors().nth(2).unwrap_or(&test).join(name)
 }
 
+/// Returns the absolute form of a path that is relative to the calling test's package.
+///
+/// Test runners start each test in its package's directory. A path fixed at compile time would
+/// point into another checkout when checkouts share their build output.
+pub fn package_path(relative: &str) -> PathBuf {
+    std::path::absolute(relative).expect("the working directory exists")
+}
+
+/// Returns [`package_path`] as a string, for use in a list of arguments.
+pub fn package_file(relative: &str) -> String {
+    package_path(relative).display().to_string()
+}
+
+/// Reads the text file at [`package_path`].
+///
+/// # Panics
+///
+/// Panics if the file cannot be read.
+pub fn package_text(relative: &str) -> String {
+    std::fs::read_to_string(relative).unwrap_or_else(|error| panic!("{relative}: {error}"))
+}
+
 /// Starts a four-shard cluster with `nodes` nodes, a router, a feed and an ingester.
 pub async fn store(dir: &Path, nodes: usize) -> Result<Cluster, Error> {
     let layout = Layout {

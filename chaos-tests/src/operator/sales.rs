@@ -50,9 +50,9 @@ pub struct Sales {
 }
 
 /// The data's sources and licences.
-pub const SOURCES: &str = include_str!("../../../ops/demo/data/SOURCES.md");
-const SALES: &[u8] = include_bytes!("../../../ops/demo/data/king-county-sales.csv.gz");
-const CITIES: &str = include_str!("../../../ops/demo/data/king-county-cities.csv");
+pub const SOURCES: &str = platbook_demo_data::SOURCES;
+const SALES: &[u8] = platbook_demo_data::SALES;
+const CITIES: &str = platbook_demo_data::CITIES;
 
 impl Sales {
     /// Loads the sales embedded in the binary.

@@ -10,7 +10,6 @@ fn tree(more: &[&str]) -> BTreeSet<String> {
         .args(["--prefix", "none", "--format", "{p}", "--locked"])
         .args(["--target", "x86_64-unknown-linux-gnu"])
         .args(more)
-        .current_dir(env!("CARGO_MANIFEST_DIR"))
         .output()
         .expect("cargo is available");
     let complaint = String::from_utf8_lossy(&output.stderr);

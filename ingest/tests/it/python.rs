@@ -21,7 +21,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 
 fn python(script: &str) -> Command {
     let python = std::env::var("PLATBOOK_PYTHON").unwrap_or_else(|_| "python3".to_string());
-    let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/python");
+    let dir = std::path::absolute("tests/python").expect("tests run in the package");
     let mut command = Command::new(python);
     command.arg(dir.join(script)).kill_on_drop(true);
     command

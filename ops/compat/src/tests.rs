@@ -5,12 +5,12 @@ use crate::index::Index;
 
 #[test]
 fn the_public_api_of_every_release_is_available() {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let dir = Path::new(".");
     let read = |name| std::fs::read_to_string(dir.join(format!("api/{name}.txt"))).unwrap();
     let api = Api::read(&dir.join("../..")).unwrap();
     let exceptions = read("exceptions");
     let mut breaks = Vec::new();
-    for commit in ["21cce93", "2d7497f"] {
+    for commit in ["21cce93", "2d7497f", "eae539f"] {
         let snapshot = read(commit);
         assert!(!snapshot.is_empty(), "api/{commit}.txt is empty");
         breaks.extend(api.breaks(&snapshot).iter().map(|item| format!("{commit} {item}")));

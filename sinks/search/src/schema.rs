@@ -264,7 +264,8 @@ mod tests {
         let (schema, _) = Fields::schema();
         let fields: Vec<_> = schema.fields().map(|(_, field)| field.name()).collect();
         let found = json!({"fields": fields, "document": json(&document)});
-        let path = format!("{}/tests/format-{FORMAT}.json", env!("CARGO_MANIFEST_DIR"));
+        let path =
+            platbook_chaos_tests::beside::package_file(&format!("tests/format-{FORMAT}.json"));
         let stored = std::fs::read_to_string(&path).ok().and_then(|text| text.parse().ok());
         assert!(stored.as_ref() == Some(&found), "{path} differs from:\n{found}");
     }

@@ -5,10 +5,11 @@ mod targets;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use platbook_chaos_tests::beside::{package_file, package_path};
 use targets::TARGETS;
 
 fn extract_corpus(target: &str) -> tempfile::TempDir {
-    let archive = format!("{}/fuzz/corpus/{target}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+    let archive = package_file(&format!("fuzz/corpus/{target}.tar.gz"));
     let dir = tempfile::tempdir().expect("a temporary directory");
     let status = Command::new("tar").arg("-xzf").arg(&archive).arg("-C").arg(dir.path()).status();
     assert!(status.expect("tar is installed").success(), "cannot extract {archive}");
@@ -38,7 +39,7 @@ fn no_corpus_input_causes_a_panic() {
 
 #[test]
 fn every_target_has_a_fuzzer_and_every_corpus_a_target() {
-    let fuzz = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz");
+    let fuzz = package_path("fuzz");
     let manifest = std::fs::read_to_string(fuzz.join("Cargo.toml")).expect("the fuzz crate");
     for (name, _) in TARGETS {
         assert!(manifest.contains(&format!("name = \"{name}\"")), "no fuzzer for {name}");

@@ -33,7 +33,8 @@ fn report(findings: &[Finding]) {
 }
 
 fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a member lies inside the workspace")
+    // Tests run in their package's directory.
+    Path::new("..")
 }
 
 #[test]

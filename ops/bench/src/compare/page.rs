@@ -338,12 +338,14 @@ mod tests {
 
     #[test]
     fn the_manual_matches_the_recorded_report() {
-        let recorded = include_str!("../../../../docs/benchmarks/compare.json");
+        let recorded =
+            &platbook_chaos_tests::beside::package_text("../../docs/benchmarks/compare.json");
         let report = serde_json::from_str(recorded).unwrap();
         assert!(markdown(&report).contains("| Platbook | price filter, 1 %, cached |"));
         let section = manual_section(&report);
         assert!(
-            include_str!("../../../../docs/benchmarks.md").contains(&section),
+            platbook_chaos_tests::beside::package_text("../../docs/benchmarks.md")
+                .contains(&section),
             "run `platbook bench report docs/benchmarks/compare.json --docs docs`"
         );
     }

@@ -4,6 +4,7 @@ use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use crate::installation;
+use platbook_chaos_tests::beside::package_text;
 use platbook_chaos_tests::{Cluster, http, wait};
 
 const BINARY: &str = env!("CARGO_BIN_EXE_platbook");
@@ -62,7 +63,8 @@ fn the_disaster_rehearsals_run_every_command_of_the_runbook() {
     let restore = std::thread::spawn(move || rehearse("cluster"));
     let output = rehearse("quorum") + &restore.join().expect("the restore succeeds");
     says(&output, &["was fenced", "writes resumed after", "backup, alerts, search, warehouse"]);
-    let blocks = include_str!("../../../../docs/recovery.md").split("```").skip(1).step_by(2);
+    let page = package_text("../../docs/recovery.md");
+    let blocks = page.split("```").skip(1).step_by(2);
     let commands: Vec<_> = blocks.flat_map(|block| block.trim_end().lines().skip(1)).collect();
     assert!(commands.len() > 10, "{commands:?}");
     commands.iter().for_each(|command| says(&output, &[&format!("$ {}\n", command.trim())]));

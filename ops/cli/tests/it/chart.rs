@@ -5,6 +5,8 @@ use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
+use platbook_chaos_tests::beside::{package_file, package_path};
+
 /// Values that enable every optional component.
 const ALL: &str = "ingesters.queueUrl=https://sqs.us-west-2.amazonaws.com/1/listings,\
                    warehouse.to=s3://bucket/warehouse,backup.to=s3://bucket/backup,\
@@ -26,7 +28,7 @@ const REPLICATED: &str = "zoneSpread=required,serviceAccount.perComponent=true,\
                           alerts.envFrom[0].secretRef.name=smtp";
 
 fn helm(words: &[&str]) -> Output {
-    let chart = Path::new(env!("CARGO_MANIFEST_DIR")).join("../helm/platbook");
+    let chart = package_path("../helm/platbook");
     let mut command = Command::new("helm");
     command.arg(words[0]).args(["platbook"].iter().filter(|_| words[0] == "template"));
     command.arg(chart).args(&words[1..]).output().expect("`helm` is in PATH: run `make setup`")
@@ -80,7 +82,7 @@ fn every_manifest_matches_the_kubernetes_schema() {
 /// Runs one check of `python/chart.py`.
 fn passes(name: &str) {
     let python = std::env::var("PLATBOOK_PYTHON").expect("`make test` sets PLATBOOK_PYTHON");
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/python/chart.py");
+    let script = &package_file("tests/python/chart.py");
     let values = format!("{ALL},{REPLICATED}");
     let output = Command::new(python).args([script, name, &values]).output().expect("Python runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -149,7 +151,7 @@ fn unsafe_and_unknown_values_are_rejected() {
 
 #[test]
 fn the_values_of_release_2d7497f_are_accepted_and_take_effect() {
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/values-2d7497f.yaml");
+    let file = &package_file("tests/released/values-2d7497f.yaml");
     let output = helm(&["template", "--values", file]);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let documents = String::from_utf8_lossy(&output.stdout);

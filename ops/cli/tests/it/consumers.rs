@@ -7,11 +7,12 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use crate::installation::{ZIPS, cluster, listing};
+use platbook_chaos_tests::beside::package_file;
 use platbook_chaos_tests::{Cluster, http, wait};
 use serde_json::Value;
 
-const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/examples/follow.py");
-const SSE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/python/sse.py");
+const EXAMPLE: &str = "../../docs/examples/follow.py";
+const SSE: &str = "tests/python/sse.py";
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn url(cluster: &Cluster) -> String {
@@ -43,7 +44,12 @@ async fn prices(cluster: &Cluster) -> BTreeMap<String, u64> {
 /// Starts the documentation's consumer.
 fn example(cluster: &Cluster, state: &Path) -> Child {
     let mut python = Command::new("python3");
-    python.arg(EXAMPLE).arg(url(cluster)).arg(state).stdin(Stdio::null()).stdout(Stdio::null());
+    python
+        .arg(package_file(EXAMPLE))
+        .arg(url(cluster))
+        .arg(state)
+        .stdin(Stdio::null())
+        .stdout(Stdio::null());
     python.spawn().expect("python3 runs")
 }
 
@@ -82,7 +88,7 @@ async fn the_example_consumer_survives_consumer_and_router_crashes() {
 /// Events as the independent client prints them, up to `count` changes after `last_event_id`.
 fn sse(cluster: &Cluster, last_event_id: &str, count: usize) -> Vec<Value> {
     let python = std::env::var("PLATBOOK_PYTHON").unwrap_or_else(|_| "python3".to_string());
-    let args = [SSE, &url(cluster), last_event_id, &count.to_string()];
+    let args = [&package_file(SSE), &url(cluster), last_event_id, &count.to_string()];
     let output = Command::new(python).args(args).output().expect("PLATBOOK_PYTHON is a Python");
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{error}");

@@ -2,9 +2,10 @@
 
 use std::process::Command;
 
+use platbook_chaos_tests::beside::package_file;
 use platbook_chaos_tests::cluster::free_addresses;
 
-const ROWS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/python/credentials.py");
+const ROWS: &str = "tests/python/credentials.py";
 
 #[test]
 fn every_invalid_credential_gets_the_expected_rejection() {
@@ -12,7 +13,7 @@ fn every_invalid_credential_gets_the_expected_rejection() {
     let python = std::env::var("PLATBOOK_PYTHON").unwrap_or_else(|_| "python3".to_string());
     let ports = free_addresses(4).expect("free ports");
     let output = Command::new(python)
-        .args(["-W", "ignore", ROWS, env!("CARGO_BIN_EXE_platbook")])
+        .args(["-W", "ignore", &package_file(ROWS), env!("CARGO_BIN_EXE_platbook")])
         .arg(dir.path())
         .args(ports.iter().filter_map(|address| address.rsplit(':').next()))
         .output()

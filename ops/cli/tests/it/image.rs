@@ -5,7 +5,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
-const PROGRAMS: &str = include_str!("../../../package/programs.txt");
+use platbook_chaos_tests::beside::{package_path, package_text};
+
 /// Like `docker build --quiet`, this prints the image's id. It keeps a copy of the build context.
 const BUILDER: &str = "#!/bin/bash\n[ $1 != build ] || cp -a \"${@: -1}\" \"$CONTEXT\"\n\
                        echo sha256:0123\n";
@@ -18,7 +19,7 @@ fn the_build_prints_only_the_name_and_gives_openssl_the_system_cas() {
     fs::write(dir.join("main.c"), source).expect("the source is written");
     let compiled = Command::new("cc").current_dir(dir).arg("main.c").status();
     assert!(compiled.expect("a C compiler is installed").success());
-    for program in PROGRAMS.lines() {
+    for program in package_text("../package/programs.txt").lines() {
         fs::copy(dir.join("a.out"), dir.join(program)).expect("the program is copied");
     }
 
@@ -26,7 +27,7 @@ fn the_build_prints_only_the_name_and_gives_openssl_the_system_cas() {
         fs::write(dir.join(builder), BUILDER).expect("the builder is written");
         fs::set_permissions(dir.join(builder), fs::Permissions::from_mode(0o755)).expect("chmod");
         let context = dir.join(format!("{builder}-context"));
-        let output = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../image/image.sh"))
+        let output = Command::new(package_path("../image/image.sh"))
             .arg(dir)
             .arg("example/platbook")
             .env("PATH", format!("{}:{}", dir.display(), std::env::var("PATH").expect("PATH")))

@@ -5,14 +5,15 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::installation::cluster;
+use platbook_chaos_tests::beside::{package_file, package_path};
 use platbook_protocol::problem::Code;
 use serde_json::Value;
 
 const METHODS: [&str; 4] = ["get", "post", "put", "delete"];
-const CHECK: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/python/openapi.py");
+const CHECK: &str = "tests/python/openapi.py";
 
 fn read(path: &str) -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path);
+    let path = package_path("../..").join(path);
     std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()))
 }
 
@@ -59,7 +60,8 @@ async fn responses_match_the_openapi_document() {
     let cluster = cluster(dir.path()).await;
     let python = std::env::var("PLATBOOK_PYTHON").unwrap_or_else(|_| "python3".to_string());
     let router = format!("http://{}", cluster.router_address);
-    let output = Command::new(python).args([CHECK, &router]).output().expect("a Python runs");
+    let output =
+        Command::new(python).args([&package_file(CHECK), &router]).output().expect("a Python runs");
     let (said, error) =
         (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{said}{error}");

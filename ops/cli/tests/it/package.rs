@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use platbook_chaos_tests::beside::package_path;
 use platbook_chaos_tests::{Process, Program, http, wait};
 use serde_json::Value;
 
@@ -16,7 +17,7 @@ const PATH: &str = "/usr/bin:/bin";
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn repository() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+    package_path("../..")
 }
 
 fn stdout(command: &mut Command) -> String {

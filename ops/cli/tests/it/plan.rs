@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use platbook_chaos_tests::beside::package_file;
 use serde_json::Value;
 
 const MISSION: &str = "--listings 200M --rate 16667/s --users 100M";
@@ -43,7 +44,7 @@ fn a_small_system_has_two_replicas_of_everything_and_embedded_search() {
 #[test]
 fn the_guide_shows_the_plan_for_100_million_users() {
     let table = text(MISSION, "table");
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/scale.md");
+    let path = &package_file("../../docs/scale.md");
     let guide = std::fs::read_to_string(path).expect("the guide");
     let start = table.find("COMPONENT").expect("the components");
     let end = table.find("\nmeasured\n").expect("the inputs");

@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use crate::installation::{cluster, listing, sinks};
+use platbook_chaos_tests::beside::package_path;
 use platbook_chaos_tests::cluster::free_addresses;
 use platbook_chaos_tests::{Cluster, Process, Program, http, wait};
 use serde_json::{Value, json};
@@ -16,7 +17,7 @@ const LINT_EXIT_CODE: i32 = 3;
 
 /// Returns the path of a file in `ops/monitoring`.
 fn monitoring(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../monitoring").join(name)
+    package_path("../monitoring").join(name)
 }
 
 /// Every server, with a metric that only servers of its kind have.

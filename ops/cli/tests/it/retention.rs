@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::installation;
 use crate::installation::{ZIPS, client, cluster_with, listing, split};
+use platbook_chaos_tests::beside::package_file;
 use platbook_chaos_tests::run::Clocks;
 use platbook_chaos_tests::scrape::Scrape;
 use platbook_chaos_tests::{Cluster, Layout, Process, Program, http, wait};
@@ -363,7 +364,7 @@ async fn replay_sample(format: u32) -> [usize; 2] {
     let (address, router) =
         (&format!("127.0.0.9{format}:6101"), &format!("127.0.0.9{format}:6110"));
     let dir = tempfile::tempdir().expect("a directory");
-    let archive = format!("{}/tests/stored/format-{format}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+    let archive = package_file(&format!("tests/stored/format-{format}.tar.gz"));
     let unpacked = Command::new("tar").args(["-xzf", &archive, "-C"]).arg(dir.path()).status();
     assert!(unpacked.expect("tar runs").success());
     // Run at the time of the sample, or new sweeps would collect its marker.

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 use std::time::Duration;
 
+use platbook_chaos_tests::beside::{package_file, package_path};
 use platbook_chaos_tests::http::{self, Connection};
 use platbook_chaos_tests::run::Clocks;
 use platbook_chaos_tests::{Process, Program, wait};
@@ -28,7 +29,7 @@ struct Stored {
 impl Stored {
     async fn open() -> Stored {
         let dir = tempfile::tempdir().expect("a directory");
-        let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored/format-1.tar.gz");
+        let archive = package_path("tests/stored/format-1.tar.gz");
         let unpacked =
             Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(dir.path()).status();
         assert!(unpacked.expect("tar runs").success());
@@ -119,7 +120,7 @@ fn platbook(args: &[&str]) -> Output {
 
 #[test]
 fn the_data_and_interfaces_of_the_second_release_keep_working() {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored/format_2.py");
+    let script = &package_file("tests/stored/format_2.py");
     let programs = Path::new(BINARY).parent().expect("a directory");
     let status = Command::new("python3").args(["-B", script, "check"]).arg(programs).status();
     assert!(status.expect("Python is installed").success());

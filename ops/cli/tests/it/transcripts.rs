@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use platbook_chaos_tests::beside::package_path;
 use platbook_chaos_tests::cluster::free_addresses;
 use platbook_chaos_tests::{Process, Program, http, wait};
 
@@ -74,7 +75,7 @@ fn is_output(expected: &[String], found: &[&str]) -> bool {
 }
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+    package_path("../..")
 }
 
 /// Returns the README and the pages under `docs`.

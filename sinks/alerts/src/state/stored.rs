@@ -6,11 +6,12 @@ use std::process::Command;
 use super::*;
 use crate::notification::Versions;
 use crate::saved::EventKind;
+use platbook_chaos_tests::beside::package_file;
 
 /// Extracts the files of a sample that match `pattern` into one directory, and opens the database.
 fn open(sample: &str, pattern: &str) -> (tempfile::TempDir, State) {
     let dir = tempfile::tempdir().expect("a directory");
-    let archive = format!("{}/../../ops/cli/tests/stored/{sample}", env!("CARGO_MANIFEST_DIR"));
+    let archive = package_file(&format!("../../ops/cli/tests/stored/{sample}"));
     let args = ["-xzf", &archive, "--transform=s,.*/,,", "--wildcards", pattern];
     assert!(
         Command::new("tar")

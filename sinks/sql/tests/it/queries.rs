@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use crate::store::{Warehouse, client, cluster, id, put, quiet_moment};
+use platbook_chaos_tests::beside::package_text;
 use platbook_protocol::listing::model::Date;
 use platbook_server::Clock;
 use serde_json::{Value, json};
@@ -69,7 +70,7 @@ fn predefined_queries(warehouse: &Warehouse) {
 
 /// Runs the example queries of the manual.
 fn documented_queries(warehouse: &Warehouse) {
-    let page = include_str!("../../../../docs/warehouse.md");
+    let page = package_text("../../docs/warehouse.md");
     let examples = page.split("```sql").nth(1).and_then(|rest| rest.split("```").next());
     let examples = examples.expect("the page has queries").split(';').map(str::trim);
     let examples: Vec<&str> = examples.filter(|example| !example.is_empty()).collect();

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::store::{Warehouse, client, cluster, quiet_moment, succeeded};
 use http::Request;
+use platbook_chaos_tests::beside::package_text;
 use platbook_client::Client;
 use platbook_http::Limits;
 use platbook_protocol::listing::model::Date;
@@ -59,7 +60,7 @@ impl Trino {
     async fn register(tables: &Path) -> Trino {
         let url = std::env::var("TRINO").expect("`make trino` sets TRINO");
         let trino = Trino { url, schema: format!("platbook_{}", Clock::system().wall()) };
-        let page = include_str!("../../../../docs/warehouse.md");
+        let page = package_text("../../docs/warehouse.md");
         let example = &page[page.find("CREATE SCHEMA").expect("the manual has the statements")..];
         let example = example
             .replace("platbook", &trino.schema)

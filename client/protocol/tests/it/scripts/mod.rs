@@ -13,7 +13,7 @@ use script::Script;
 use stage::Stage;
 
 fn scripts() -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts");
+    let folder = std::path::absolute("tests/scripts").expect("tests run in the package");
     let entries = std::fs::read_dir(&folder).expect("the folder of this file exists");
     let mut paths: Vec<PathBuf> = entries
         .map(|entry| entry.expect("an entry can be read").path())

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use platbook_chaos_tests::beside::package_file;
 use platbook_chaos_tests::http::{self, Connection};
 use platbook_chaos_tests::{Cluster, Process, beside};
 use serde_json::Value;
@@ -186,7 +187,7 @@ async fn shards_without_a_survivor_need_consent_and_can_be_reloaded() {
 fn a_node_of_the_first_release_is_exported_without_being_modified() {
     let temporary = tempfile::tempdir().unwrap();
     let dir = temporary.path();
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored/format-1.tar.gz");
+    let archive = &package_file("tests/stored/format-1.tar.gz");
     let tar = |args: &[&str]| Command::new("tar").args(args).current_dir(dir).output().unwrap();
     assert!(tar(&["-xzf", archive]).status.success());
     let before = tar(&["-cf", "-", "node1"]).stdout;

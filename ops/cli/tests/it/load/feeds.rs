@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
+use platbook_chaos_tests::beside::package_path;
 use platbook_chaos_tests::cluster::free_addresses;
 use platbook_chaos_tests::{Process, Program, beside};
 use serde_json::{Value, json};
@@ -23,8 +24,7 @@ impl Site {
         let router = free_addresses(1).unwrap().remove(0);
         let site = Site { dir: tempfile::tempdir().unwrap(), router };
         site.write("platbook.toml", config);
-        let exports =
-            Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ingest/input/tests/exports");
+        let exports = package_path("../../ingest/input/tests/exports");
         for name in ["redfin.csv", "homeharvest.csv", "two-sheets.xlsx"] {
             std::fs::copy(exports.join(name), site.dir.path().join(name)).unwrap();
         }

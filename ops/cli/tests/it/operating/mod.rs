@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use crate::installation::{encrypted_cluster, listing, sinks};
 use platbook_chaos_tests::http;
 
-const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs");
+const DOCS: &str = "../../docs";
 
 /// Extracts metric names from text, treating a histogram's series as one metric.
 fn names(text: &str) -> BTreeSet<String> {

@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use platbook_chaos_tests::beside::package_file;
 use platbook_chaos_tests::beside::store;
 use platbook_chaos_tests::wait;
 
@@ -34,7 +35,7 @@ fn assert_corrupt_copies_are_refused(dir: &Path, backup: &str) {
 #[test]
 fn the_stored_sample_of_format_2_restores() {
     let dir = tempfile::tempdir().unwrap();
-    let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/../../ops/cli/tests/stored/alerts-2.tar.gz");
+    let sample = &package_file("../../ops/cli/tests/stored/alerts-2.tar.gz");
     let tar = std::process::Command::new("tar").args(["-xzf", sample]).current_dir(&dir).status();
     assert!(tar.unwrap().success());
     let output = run(dir.path(), "restore --from backup.ndjson --data new").unwrap();

@@ -4,6 +4,7 @@ use std::io::{BufWriter, Write};
 use std::path::Path;
 use std::process::Command;
 
+use platbook_chaos_tests::beside::package_file;
 use platbook_chaos_tests::beside::store;
 use platbook_chaos_tests::wait;
 use serde_json::{Value, json};
@@ -36,7 +37,7 @@ pub(crate) fn write_backup(path: &Path, count: u64, zips: u64, when: &str) {
 }
 
 fn extract(dir: &Path, sample: &str, pattern: &str) {
-    let archive = format!("{}/../../ops/cli/tests/stored/{sample}", env!("CARGO_MANIFEST_DIR"));
+    let archive = package_file(&format!("../../ops/cli/tests/stored/{sample}"));
     let args = ["-xzf", &archive, "--transform=s,.*/,,", "--wildcards", pattern];
     assert!(Command::new("tar").args(args).current_dir(dir).status().unwrap().success());
 }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use platbook_chaos_tests::beside::package_path;
 use platbook_chaos_tests::beside::{self, program};
 use platbook_chaos_tests::{Cluster, Process, Program, cluster, http, wait};
 use platbook_client::Client;
@@ -44,7 +45,7 @@ pub(crate) fn python() -> PathBuf {
 }
 
 pub(crate) fn script(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/python").join(name)
+    package_path("tests/python").join(name)
 }
 
 pub(crate) fn free_address() -> String {

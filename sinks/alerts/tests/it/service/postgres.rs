@@ -5,6 +5,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::process::Command;
 
+use platbook_chaos_tests::beside::package_file;
 use platbook_chaos_tests::{Process, Program, wait};
 use tempfile::TempDir;
 use tokio_postgres::{Client, NoTls};
@@ -53,7 +54,7 @@ impl Postgres {
 
     /// Starts a server with `settings`. `files` are copied to the parent of its data directory.
     pub(crate) async fn with(settings: &[&str], files: &[&Path]) -> Postgres {
-        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../ops/setup/postgresql.sh");
+        let script = &package_file("../../ops/setup/postgresql.sh");
         let bin = output(&mut Command::new(script)).trim().to_string();
         let dir = tempfile::tempdir().unwrap();
         for file in files {

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use crate::access::matrix;
+use platbook_chaos_tests::beside::package_path;
 
 const METHODS: [&str; 10] =
     ["get", "post", "put", "delete", "patch", "head", "options", "trace", "connect", "any"];
@@ -109,7 +110,7 @@ fn routes_in_source(root: &Path) -> BTreeSet<String> {
 
 #[test]
 fn the_table_lists_exactly_the_routes_in_the_source_code() {
-    let source = routes_in_source(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."));
+    let source = routes_in_source(&package_path("../.."));
     let table: BTreeSet<String> = matrix::routes().iter().map(ToString::to_string).collect();
     let missing: Vec<_> = source.difference(&table).collect();
     assert!(missing.is_empty(), "add these routes to routes.txt: {missing:#?}");

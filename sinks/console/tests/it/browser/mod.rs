@@ -3,10 +3,11 @@
 use std::path::Path;
 use std::process::Command;
 
+use platbook_chaos_tests::beside::package_path;
 use platbook_chaos_tests::beside::program;
 
 fn run(script: &str) {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/browser").join(script);
+    let script = package_path("tests/browser").join(script);
     let mut node = Command::new("node");
     node.arg("--test-reporter=spec").arg(script).env("PLATBOOK_BIN", program("platbook"));
     assert!(node.status().expect("Node.js is installed").success(), "see the report above");

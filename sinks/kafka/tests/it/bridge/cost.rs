@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use platbook_chaos_tests::Process;
+use platbook_chaos_tests::beside::package_text;
 use serde_json::json;
 
 use crate::bridge::{Setting, TOPIC, logged, setting};
@@ -27,7 +28,8 @@ fn peak_memory(process: &Process) -> String {
 
 /// Writes one version of `LISTINGS` new listings, with text that compresses like prose.
 async fn load(setting: &Setting, round: usize) {
-    let words: Vec<&str> = include_str!("../../../../../docs/warehouse.md").split(' ').collect();
+    let page = package_text("../../docs/warehouse.md");
+    let words: Vec<&str> = page.split(' ').collect();
     let line = |number: usize| {
         let mut remarks = String::new();
         let mut at = number;

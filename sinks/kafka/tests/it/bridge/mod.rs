@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
+use platbook_chaos_tests::beside::package_path;
 use platbook_chaos_tests::{Cluster, Process, Program, beside, wait};
 use platbook_client::Client;
 use platbook_kafka::broker::{Producer, TopicArgs, last_messages};
@@ -143,7 +144,7 @@ impl Setting {
     /// Reads a topic with the independent client.
     fn messages(&self, topic: &str) -> Vec<Value> {
         let python = std::env::var("PLATBOOK_PYTHON").expect("`make test` names it");
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/consume.py");
+        let script = package_path("tests/consume.py");
         let brokers = self.brokers.bootstrap_servers();
         let read = Command::new(python).arg(script).args([&brokers, topic]).output();
         let read = read.expect("it runs");
@@ -229,7 +230,7 @@ async fn the_last_message_of_each_listing_is_correct_after_crashes() {
 async fn a_new_topic_is_compacted_and_an_expiring_one_is_reported() {
     let setting = setting().await;
     let mut broker = Command::new(std::env::var("PLATBOOK_PYTHON").expect("`make test` sets it"))
-        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/admin_broker.py"))
+        .arg(package_path("tests/admin_broker.py"))
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
@@ -304,7 +305,7 @@ async fn flink_aggregates_the_debezium_events_correctly() {
     let libraries = std::env::var("FLINK_LIB").expect("`make flink` sets FLINK_LIB");
     let output = Command::new("java")
         .args(["-Xmx1g", "-XX:TieredStopAtLevel=1", "-cp", &format!("{libraries}/*")])
-        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/ReadDebezium.java"))
+        .arg(package_path("tests/ReadDebezium.java"))
         .arg(file)
         .output()
         .expect("Java runs");

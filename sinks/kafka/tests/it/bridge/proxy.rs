@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
+use platbook_chaos_tests::beside::package_path;
 use platbook_chaos_tests::wait;
 use serde_json::Value;
 
@@ -19,7 +20,7 @@ impl Proxy {
     pub(crate) fn start(setting: &mut Setting, is_secure: bool) -> Proxy {
         let mut child =
             Command::new(std::env::var("PLATBOOK_PYTHON").expect("`make test` sets it"))
-                .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/proxy.py"))
+                .arg(package_path("tests/proxy.py"))
                 .arg(setting.brokers.bootstrap_servers())
                 .args(is_secure.then(|| setting.dir.path()))
                 .stdin(Stdio::piped())

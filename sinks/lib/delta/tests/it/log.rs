@@ -16,7 +16,7 @@ use platbook_delta::error::LogError;
 use platbook_delta::log::{Log, Outcome};
 use serde_json::json;
 
-const READERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/python/read_table.py");
+const READERS: &str = "tests/python/read_table.py";
 
 /// Rows and the sum of their prices, by month.
 type Months = BTreeMap<String, (usize, i64)>;

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::interface::ids;
 use crate::service::{Service, client};
 
-const DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/typed");
+const DIR: &str = "tests/typed";
 
 fn read(name: &str) -> String {
     fs::read_to_string(format!("{DIR}/{name}")).unwrap()

@@ -7,6 +7,7 @@ use object_store::ObjectStoreExt;
 use object_store::local::LocalFileSystem;
 use object_store::memory::InMemory;
 use object_store::path::Path;
+use platbook_chaos_tests::beside::package_file;
 use platbook_delta::action::Action;
 use platbook_listing::Date;
 use platbook_protocol::listing::parse_time;
@@ -379,7 +380,7 @@ async fn lost_files_and_a_restored_log_cause_a_rebuild() {
 #[tokio::test]
 async fn the_stored_state_of_level_1_is_continued() {
     let dir = tempfile::tempdir().unwrap();
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored/derivation-1.tar.gz");
+    let archive = &package_file("tests/stored/derivation-1.tar.gz");
     let tar = std::process::Command::new("tar").args(["-xzf", archive]).current_dir(&dir).status();
     assert!(tar.unwrap().success());
     let storage = Arc::new(LocalFileSystem::new_with_prefix(dir.path().join("warehouse")).unwrap());

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
+use platbook_chaos_tests::beside::package_file;
 use platbook_listing::Date;
 use platbook_server::Clock;
 use serde_json::json;
@@ -10,7 +11,7 @@ use serde_json::json;
 use crate::store::{Warehouse, python, succeeded};
 
 fn project_file(path: &str) -> String {
-    format!("{}/../../{path}", env!("CARGO_MANIFEST_DIR"))
+    package_file(&format!("../../{path}"))
 }
 
 fn days_ago(days: i32) -> String {

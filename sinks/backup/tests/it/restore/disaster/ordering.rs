@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use platbook_chaos_tests::beside::package_path;
 use platbook_chaos_tests::http;
 use platbook_client::TimeMs;
 use platbook_client::admin::QuarantinePut;
@@ -123,7 +124,7 @@ async fn other_recreation_settings_neither_revive_nor_delete_a_listing() {
 /// The samples are created by `tests/stored/make.sh`.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_stored_sample_of_each_format_level_restores() {
-    let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored");
+    let stored = package_path("tests/stored");
     let mut site = Site::start("clocked").await;
     site.backup = stored.join("format-2");
     let error = String::from_utf8(site.run("platbook-restore", &["--resume"]).stderr);

@@ -1,5 +1,6 @@
 //! Estimates, opportunities and their changes, across kills and replicas.
 
+use platbook_chaos_tests::beside::package_file;
 use rand::SeedableRng;
 use rand::seq::SliceRandom;
 
@@ -100,10 +101,10 @@ async fn check_changes(store: &Store, replicas: [&Service; 2], mut page: Value, 
 
 async fn check_documentation(service: &Service, listing: &str) {
     let python = std::env::var("PLATBOOK_PYTHON").expect("`make test` sets PLATBOOK_PYTHON");
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/comps/openapi.py");
+    let script = &package_file("tests/comps/openapi.py");
     let output = Command::new(python).args([script, &service.address, listing]).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let manual = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/comps.md");
+    let manual = &package_file("../../docs/comps.md");
     let manual = std::fs::read_to_string(manual).unwrap();
     let metrics = http::get(&service.address, "/metrics", &[]).await.unwrap().text();
     let names = metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());

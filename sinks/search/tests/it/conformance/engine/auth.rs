@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::process::Stdio;
 
+use platbook_chaos_tests::beside::package_file;
 use platbook_chaos_tests::beside::program;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
@@ -10,7 +11,7 @@ use tokio::process::Command;
 use super::faults::{Site, expect_ids};
 use crate::service::Service;
 
-const GATEWAY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/engine/gateway.py");
+const GATEWAY: &str = "tests/engine/gateway.py";
 const AWS: [(&str, &str); 6] = [
     ("AWS_ACCESS_KEY_ID", "AKIDEXAMPLE"),
     ("AWS_SECRET_ACCESS_KEY", "example/secret"),
@@ -27,7 +28,7 @@ async fn signatures_api_keys_and_a_private_ca_are_accepted_by_a_gateway() {
     let log = dir.join("gateway.log");
     let python = std::env::var("PLATBOOK_PYTHON").unwrap_or_else(|_| "python3".to_string());
     let mut gateway = Command::new(python);
-    gateway.args([GATEWAY, &site.engine.address]).arg(dir).kill_on_drop(true);
+    gateway.args([&package_file(GATEWAY), &site.engine.address]).arg(dir).kill_on_drop(true);
     gateway.stdout(Stdio::piped()).stderr(File::create(&log).unwrap());
     let mut gateway = gateway.spawn().unwrap();
     let port = BufReader::new(gateway.stdout.take().unwrap()).lines().next_line().await.unwrap();
