@@ -57,8 +57,8 @@ pub async fn store(dir: &Path, nodes: usize) -> Result<Cluster, Error> {
 pub async fn ready(address: &str) -> Result<(), Error> {
     wait::until(&format!("{address} is ready"), READY_WITHIN, async || {
         match http::get(address, "/readyz", &[]).await {
-            Ok(answer) if answer.status == 200 => Ok(()),
-            Ok(answer) => Err(answer.text()),
+            Ok(response) if response.status == 200 => Ok(()),
+            Ok(response) => Err(response.text()),
             Err(error) => Err(error.to_string()),
         }
     })

@@ -299,8 +299,8 @@ pub(crate) async fn ready(process: &mut Process, address: &str) -> Result<(), Er
             return Ok(Err(ended));
         }
         match http::get(address, "/readyz", &[]).await {
-            Ok(answer) if answer.status == 200 => Ok(Ok(())),
-            Ok(answer) => Err(format!("{} {}", answer.status, answer.text())),
+            Ok(response) if response.status == 200 => Ok(Ok(())),
+            Ok(response) => Err(format!("{} {}", response.status, response.text())),
             Err(error) => Err(error.to_string()),
         }
     })

@@ -113,7 +113,7 @@ pub async fn run(
     let mut killer = Killer {
         by: plan.by,
         links: plan.links.clone(),
-        chance: Chance::new(plan.seed, "failover"),
+        rng: Chance::new(plan.seed, "failover"),
         killed: status.shards.iter().map(|shard| (shard.id, 0)).collect(),
         elections: Elections::since(&status, cluster.nodes.len()),
         resumed: Vec::new(),
@@ -155,7 +155,7 @@ async fn all_taken_over(cluster: &Cluster, victim: u64, led: &[u32]) -> Result<S
 struct Killer {
     by: FailureMode,
     links: Option<Links>,
-    chance: Chance,
+    rng: Chance,
     /// How often the leader of each shard was killed.
     killed: BTreeMap<u32, u32>,
     elections: Elections,
@@ -165,7 +165,7 @@ struct Killer {
 impl Killer {
     /// Fails one leader, measures the failover, and restores the node.
     async fn kill(&mut self, cluster: &mut Cluster, load: &Load) -> Result<String, Error> {
-        let calm = CALM_MS_MIN + self.chance.below(CALM_MS_MAX - CALM_MS_MIN);
+        let calm = CALM_MS_MIN + self.rng.below(CALM_MS_MAX - CALM_MS_MIN);
         tokio::time::sleep(Duration::from_millis(calm)).await;
         let victim = self.choose(cluster).await?;
         let before = self.look(cluster, &[]).await?;

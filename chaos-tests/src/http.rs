@@ -134,9 +134,9 @@ impl Connection {
         let open = self.open.take();
         let exchanged = exchange(&self.address, open, request);
         match tokio::time::timeout(RESPONSE_TIMEOUT, exchanged).await {
-            Ok(Ok((answer, open))) => {
+            Ok(Ok((response, open))) => {
                 self.open = Some(open);
-                Ok(answer)
+                Ok(response)
             }
             Ok(Err(error)) => Err(failed(format!("{error:#}"))),
             Err(_) => Err(failed(format!("no response within {} s", RESPONSE_TIMEOUT.as_secs()))),

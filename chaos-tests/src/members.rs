@@ -88,23 +88,23 @@ impl Cluster {
 
     /// Rebuilds a follower replica on the same node, and returns its description. The random number
     /// `chance` selects the shard.
-    pub async fn rebuild_replica(&self, chance: u64) -> Result<String, Error> {
+    pub async fn rebuild_replica(&self, rng: u64) -> Result<String, Error> {
         let what = "a replica rebuild is accepted";
         wait::until(what, MOVED_WITHIN, async || {
             let status = http::get(&self.router_address, "/v1/cluster", &[]).await;
             let status = status.map_err(|error| error.to_string())?.json();
             let shards = status["shards"].as_array().ok_or("no status")?;
-            let shard = &shards[chance as usize % shards.len().max(1)];
+            let shard = &shards[rng as usize % shards.len().max(1)];
             let replicas = shard["replicas"].as_array().ok_or("no replicas")?;
             let follower = replicas.iter().find(|replica| replica["node"] != shard["leader"]);
             let follower = follower.ok_or("no follower")?;
             let (id, replica, on) = (&shard["id"], &follower["replica"], &follower["node"]);
             let order = json!({"shard": id, "replica": replica, "on": on}).to_string();
             let path = "/v1/cluster/replace-replica";
-            let answer = http::post(&self.router_address, path, &[], order).await;
-            match answer.map_err(|error| error.to_string())? {
-                answer if answer.status == 200 => Ok(format!("shard {id} on node {on}")),
-                answer => Err(format!("{} {}", answer.status, answer.text())),
+            let response = http::post(&self.router_address, path, &[], order).await;
+            match response.map_err(|error| error.to_string())? {
+                response if response.status == 200 => Ok(format!("shard {id} on node {on}")),
+                response => Err(format!("{} {}", response.status, response.text())),
             }
         })
         .await
@@ -123,11 +123,11 @@ impl Cluster {
 
     /// Splits the shard selected by the random number `chance`, and returns a description of the
     /// split.
-    pub async fn split_any(&self, chance: u64) -> Result<String, Error> {
+    pub async fn split_any(&self, rng: u64) -> Result<String, Error> {
         let status = Status::of(&self.router_address).await?;
         let data: Vec<u32> =
             status.shards.iter().filter(|s| s.slots.is_some()).map(|s| s.id).collect();
-        let shard = data[chance as usize % data.len()];
+        let shard = data[rng as usize % data.len()];
         let new = self.split_shard(shard).await?;
         Ok(format!("shard {shard}, half of which is shard {new}"))
     }
@@ -184,10 +184,10 @@ impl Cluster {
     async fn order(&self, name: &str, order: &Value) -> Result<(), Error> {
         let path = format!("/v1/cluster/{name}");
         wait::until(&format!("{name} is accepted"), MOVED_WITHIN, async || {
-            let answer = http::post(&self.router_address, &path, &[], order.to_string()).await;
-            match answer.map_err(|error| error.to_string())? {
-                answer if answer.status == 200 => Ok(()),
-                answer => Err(format!("{} {}", answer.status, answer.text())),
+            let response = http::post(&self.router_address, &path, &[], order.to_string()).await;
+            match response.map_err(|error| error.to_string())? {
+                response if response.status == 200 => Ok(()),
+                response => Err(format!("{} {}", response.status, response.text())),
             }
         })
         .await

@@ -74,7 +74,7 @@ pub async fn run(
     let status = Status::of(&cluster.router_address).await?;
     let keys = shard_keys(&status, 1, "chaos")?;
     let load = Load::start(&cluster.router_address, keys, plan.pause).await?;
-    let mut chance = Chance::new(plan.seed, "restart");
+    let mut rng = Chance::new(plan.seed, "restart");
     let queue = Queue::of(cluster);
     let share = messages.remaining().div_ceil(plan.rounds.max(1) as usize).max(2);
     let mut report = Report {
@@ -85,7 +85,7 @@ pub async fn run(
     };
     for round in 1..=plan.rounds {
         let from = Instant::now();
-        let before = chance.below(share as u64) as usize;
+        let before = rng.below(share as u64) as usize;
         report.sent += send(&mut messages, before, plan, cluster, &queue).await?;
         let killed_at = Instant::now();
         cluster.kill_all_nodes()?;

@@ -46,9 +46,9 @@ struct Replica {
 impl Status {
     /// Fetches the status from the router at `address`.
     pub async fn of(address: &str) -> Result<Status, Error> {
-        let answer = http::get(address, "/v1/cluster", &[]).await?;
-        serde_json::from_slice(&answer.body).map_err(|error| Error::Malformed {
-            what: format!("status of the cluster ({} {})", answer.status, answer.text()),
+        let response = http::get(address, "/v1/cluster", &[]).await?;
+        serde_json::from_slice(&response.body).map_err(|error| Error::Malformed {
+            what: format!("status of the cluster ({} {})", response.status, response.text()),
             reason: error.to_string(),
         })
     }

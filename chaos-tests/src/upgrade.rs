@@ -84,11 +84,11 @@ pub async fn run(
 }
 
 async fn finish(router: &str) -> Result<(), Error> {
-    let answer = http::post(router, "/v1/cluster/finish-upgrade", &[], "").await?;
-    match answer.status {
+    let response = http::post(router, "/v1/cluster/finish-upgrade", &[], "").await?;
+    match response.status {
         200 => Ok(()),
         status => {
-            let what = format!("finish-upgrade returned {status}: {}", answer.text());
+            let what = format!("finish-upgrade returned {status}: {}", response.text());
             Err(Error::Violated { what })
         }
     }

@@ -131,9 +131,9 @@ impl Admin {
 
     /// Returns all consumer groups with their lag.
     pub async fn groups(&self) -> Result<Vec<Value>, Error> {
-        let answer: Value = self.client.read_json("/v1/groups".to_string()).await?;
-        let groups = answer.get("groups").and_then(Value::as_array);
-        groups.cloned().ok_or_else(|| Error::bad_answer("the `groups` field is missing"))
+        let response: Value = self.client.read_json("/v1/groups".to_string()).await?;
+        let groups = response.get("groups").and_then(Value::as_array);
+        groups.cloned().ok_or_else(|| Error::bad_response("the `groups` field is missing"))
     }
 
     /// Returns the status of the cluster's nodes, zones, shards, leaders and replicas.
@@ -227,13 +227,13 @@ impl Admin {
         if let Some(cursor) = cursor {
             path.push_str(&format!("&cursor={}", escape(cursor)));
         }
-        let answer = self.client.transport.read(&Call::get(path, NDJSON)).await?;
-        let lines = answer.body.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
+        let response = self.client.transport.read(&Call::get(path, NDJSON)).await?;
+        let lines = response.body.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
         let items = lines
             .map(serde_json::from_slice)
             .collect::<Result<Vec<_>, _>>()
-            .map_err(Error::bad_answer)?;
-        let next = answer.headers.get("platbook-next").and_then(|v| v.to_str().ok());
+            .map_err(Error::bad_response)?;
+        let next = response.headers.get("platbook-next").and_then(|v| v.to_str().ok());
         Ok(Page { items, next: next.map(ToString::to_string) })
     }
 }

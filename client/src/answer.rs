@@ -56,7 +56,7 @@ impl BulkAnswer {
     }
 
     /// Whether any line may have had an effect.
-    pub(crate) fn maybe_done(&self) -> bool {
+    pub(crate) fn may_have_applied(&self) -> bool {
         let is_unknown = |one: &Rejection| one.code == Code::OutcomeUnknown.as_str();
         self.done() > 0 || !self.busy.is_empty() || self.rejected.iter().any(is_unknown)
     }
@@ -108,20 +108,20 @@ mod tests {
 
     #[test]
     fn an_answer_that_does_not_account_for_every_line_is_not_from_a_router() {
-        let answer = |applied, busy: &[u64]| BulkAnswer {
+        let response = |applied, busy: &[u64]| BulkAnswer {
             applied,
             busy: busy.to_vec(),
             ..BulkAnswer::default()
         };
-        assert!(answer(3, &[]).covers(3) && answer(2, &[1]).covers(3));
-        assert!(!answer(0, &[]).covers(3) && !answer(2, &[]).covers(3));
-        assert!(!answer(u64::MAX, &[1]).covers(3));
+        assert!(response(3, &[]).covers(3) && response(2, &[1]).covers(3));
+        assert!(!response(0, &[]).covers(3) && !response(2, &[]).covers(3));
+        assert!(!response(u64::MAX, &[1]).covers(3));
     }
 
     #[test]
     fn a_bulk_answer_without_lists_is_all_done() {
-        let answer: BulkAnswer =
+        let response: BulkAnswer =
             serde_json::from_str(r#"{"applied":3,"later":"field"}"#).expect("parses");
-        assert_eq!(answer, BulkAnswer { applied: 3, ..BulkAnswer::default() });
+        assert_eq!(response, BulkAnswer { applied: 3, ..BulkAnswer::default() });
     }
 }

@@ -17,7 +17,7 @@ impl Admin {
     /// Reads the registers and quarantined messages that follow `cursor`.
     pub async fn export_ordering(&self, cursor: &OrderingCursor) -> Result<OrderingExport, Error> {
         let response = self.client.transport.read(&post("/v1/backup/ordering", cursor)).await?;
-        serde_json::from_slice(&response.body).map_err(Error::bad_answer)
+        serde_json::from_slice(&response.body).map_err(Error::bad_response)
     }
 
     /// Returns whether the cluster is empty, being restored or serving.

@@ -15,7 +15,7 @@ use crate::builder::ClientBuilder;
 use crate::error::{ArgumentError, AttemptError, Error, UnknownOutcome, WriteError};
 use crate::listing::{Listing, Versioned};
 use crate::post::PostRequest;
-use crate::transport::{Answer, Call, Transport, escape};
+use crate::transport::{Call, RawResponse, Transport, escape};
 use crate::write::{Write, WriteRequest, Written};
 use crate::zip::ZipRead;
 
@@ -66,7 +66,7 @@ impl Client {
         let call = Call::get(listing_path(&id), JSON);
         match self.transport.read(&call).await {
             Err(Error::Refused(problem)) if problem.is(Code::ListingNotFound) => Ok(None),
-            answer => versioned(id, answer?).map(Some),
+            response => versioned(id, response?).map(Some),
         }
     }
 
@@ -127,8 +127,8 @@ impl Client {
 
     /// Sends a prepared write, such as one from an outbox or one whose outcome was unknown.
     pub async fn send(&self, write: &Write) -> Result<Written, WriteError> {
-        let answer = self.transport.write(&write.call()).await;
-        answer.and_then(|answer| written(&answer)).map_err(|error| error.about(write))
+        let response = self.transport.write(&write.call()).await;
+        response.and_then(|response| written(&response)).map_err(|error| error.about(write))
     }
 
     /// Posts NDJSON messages in the queue's format as one request, for callers that do their own
@@ -143,35 +143,36 @@ impl Client {
     }
 
     pub(crate) async fn read_json<T: DeserializeOwned>(&self, path: String) -> Result<T, Error> {
-        let answer = self.transport.read(&Call::get(path, JSON)).await?;
-        serde_json::from_slice(&answer.body).map_err(Error::bad_answer)
+        let response = self.transport.read(&Call::get(path, JSON)).await?;
+        serde_json::from_slice(&response.body).map_err(Error::bad_response)
     }
 
     pub(crate) async fn write_json<T: DeserializeOwned>(
         &self,
         call: &Call,
     ) -> Result<T, WriteError> {
-        let answer = self.transport.write(call).await?;
-        written(&answer)
+        let response = self.transport.write(call).await?;
+        written(&response)
     }
 }
 
 /// Parses the response to a write. An unparsable response is reported as an unknown outcome.
-fn written<T: DeserializeOwned>(answer: &Answer) -> Result<T, WriteError> {
-    serde_json::from_slice(&answer.body).map_err(|source| {
+fn written<T: DeserializeOwned>(response: &RawResponse) -> Result<T, WriteError> {
+    serde_json::from_slice(&response.body).map_err(|source| {
         let last = AttemptError::BadAnswer { source: crate::error::source(source) };
         UnknownOutcome { attempts: 1, last, write: None }.into()
     })
 }
 
-fn versioned(id: ListingId, answer: Answer) -> Result<Versioned, Error> {
+fn versioned(id: ListingId, response: RawResponse) -> Result<Versioned, Error> {
     let header = |name: &'static str| {
-        let text = answer.headers.get(name).and_then(|value| value.to_str().ok());
-        text.ok_or_else(|| Error::bad_answer(format!("missing header {name}")))
+        let text = response.headers.get(name).and_then(|value| value.to_str().ok());
+        text.ok_or_else(|| Error::bad_response(format!("missing header {name}")))
     };
-    let revision = header("platbook-revision")?.parse().map(Revision).map_err(Error::bad_answer)?;
-    let zip = header("platbook-zip")?.parse().map_err(Error::bad_answer)?;
-    Ok(Versioned { id, zip, revision, listing: Listing::new(answer.body.clone()) })
+    let revision =
+        header("platbook-revision")?.parse().map(Revision).map_err(Error::bad_response)?;
+    let zip = header("platbook-zip")?.parse().map_err(Error::bad_response)?;
+    Ok(Versioned { id, zip, revision, listing: Listing::new(response.body.clone()) })
 }
 
 pub(crate) fn listing_path(id: &ListingId) -> String {

@@ -221,7 +221,9 @@ impl Error {
         }
     }
 
-    pub(crate) fn bad_answer(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
+    pub(crate) fn bad_response(
+        error: impl Into<Box<dyn std::error::Error + Send + Sync>>,
+    ) -> Error {
         Error::BadAnswer { source: source(error) }
     }
 }

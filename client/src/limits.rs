@@ -11,7 +11,7 @@ pub const DEADLINE: Duration = Duration::from_secs(10);
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Extra time allowed after the deadline, so that the router's 503 or 504 response arrives before
 /// the client times out.
-pub(crate) const ANSWER_GRACE: Duration = Duration::from_millis(500);
+pub(crate) const RESPONSE_GRACE: Duration = Duration::from_millis(500);
 /// Initial retry backoff, which doubles on each retry and is jittered.
 pub(crate) const BACKOFF_MIN: Duration = Duration::from_millis(20);
 /// Maximum retry backoff, which also caps `Retry-After`.
@@ -19,7 +19,7 @@ pub(crate) const BACKOFF_MAX: Duration = Duration::from_secs(2);
 /// A stream that delivers nothing for this long is closed.
 pub(crate) const STREAM_IDLE: Duration = Duration::from_secs(30);
 /// Maximum size of a buffered response in bytes.
-pub(crate) const ANSWER_BYTES_MAX: usize = 128 << 20;
+pub(crate) const RESPONSE_BYTES_MAX: usize = 128 << 20;
 /// Maximum size of an error response in bytes. It may list every line of a bulk request.
 pub(crate) const PROBLEM_BYTES_MAX: usize = 16 << 20;
 /// Longest line of a stream, in bytes: no listing is longer than 1 MiB.
@@ -43,7 +43,7 @@ pub(crate) const PART_BYTES_MIN: usize = 32 << 10;
 /// Maximum number of parts decoded ahead of the caller.
 pub(crate) const PARTS_MAX: usize = 4;
 /// How long a change stream tries to reconnect by default, which is effectively forever.
-pub(crate) const CHANGES_PATIENCE: Duration = Duration::from_secs(30 * 365 * 86_400);
+pub(crate) const CHANGES_RETRY_TIMEOUT: Duration = Duration::from_secs(30 * 365 * 86_400);
 /// Maximum number of consecutive connections that may end in a gap before the stream fails.
 pub(crate) const CHANGES_GAPS_MAX: u32 = 3;
 /// Maximum number of snapshot rows remembered per shard to drop duplicates between tokens. The

@@ -139,8 +139,8 @@ mod tests {
     #[test]
     fn a_revision_above_two_to_the_53_survives() {
         let text = r#"{"outcome":"applied","revision":"18446744073709551615"}"#;
-        let answer: Written = serde_json::from_str(text).expect("parses");
-        assert_eq!(answer.revision, Some(Revision(u64::MAX)));
+        let response: Written = serde_json::from_str(text).expect("parses");
+        assert_eq!(response.revision, Some(Revision(u64::MAX)));
     }
 
     #[test]

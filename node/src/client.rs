@@ -11,7 +11,7 @@ use platbook_protocol::rpc::RpcError;
 
 use crate::cluster_view::ClusterView;
 
-const ANSWER_BYTES_MAX: usize = 16 << 20;
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
 /// An error from a control RPC.
 #[derive(Debug, thiserror::Error)]
@@ -50,25 +50,25 @@ pub(crate) async fn call<Q: Encode, A: Decode<()>>(
     let body = Bytes::from(codec::encode(request));
     let transport = |reason: String| CallError::Transport { address: address.to_string(), reason };
     let exchange = exchange(cluster_view, address, cluster_view.request(address, path), body);
-    let (status, answer) = tokio::time::timeout(timeout, exchange)
+    let (status, response) = tokio::time::timeout(timeout, exchange)
         .await
         .map_err(|_| transport(format!("no response within {} ms", timeout.as_millis())))?
         .map_err(|e| transport(e.to_string()))?;
     if status != http::StatusCode::OK {
-        let said = String::from_utf8_lossy(&answer).trim().to_string();
+        let said = String::from_utf8_lossy(&response).trim().to_string();
         return Err(CallError::Status { address: address.to_string(), status, said });
     }
-    let answer: Result<A, RpcError> =
-        codec::decode(&answer).map_err(|e| transport(e.to_string()))?;
-    Ok(answer?)
+    let response: Result<A, RpcError> =
+        codec::decode(&response).map_err(|e| transport(e.to_string()))?;
+    Ok(response?)
 }
 
 /// Returns whether the node at `address` reports that it is ready within `timeout`.
 pub(crate) async fn is_ready(cluster_view: &ClusterView, address: &str, timeout: Duration) -> bool {
     let request = cluster_view.request(address, "/readyz").method(http::Method::GET);
     let exchange = exchange(cluster_view, address, request, Bytes::new());
-    let answer = tokio::time::timeout(timeout, exchange).await;
-    answer.is_ok_and(|answer| answer.is_ok_and(|(status, _)| status == http::StatusCode::OK))
+    let response = tokio::time::timeout(timeout, exchange).await;
+    response.is_ok_and(|response| response.is_ok_and(|(status, _)| status == http::StatusCode::OK))
 }
 
 async fn exchange(
@@ -84,7 +84,7 @@ async fn exchange(
     let request = request.body(Full::new(body))?;
     let response = client.send_request(request).await?;
     let status = response.status();
-    let answer = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await?.to_bytes();
+    let reply = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await?.to_bytes();
     driver.abort();
-    Ok((status, answer))
+    Ok((status, reply))
 }

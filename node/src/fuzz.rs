@@ -47,8 +47,8 @@ fn body(kind: Kind, bytes: Bytes) {
         Kind::Transfer => drop(wire::decode_transfer(&bytes)),
         Kind::Confirm => drop(confirm::decode(&bytes)),
         Kind::Answer => {
-            drop(wire::decode_append_answer(&bytes));
-            drop(wire::decode_vote_answer(&bytes));
+            drop(wire::decode_append_response(&bytes));
+            drop(wire::decode_vote_response(&bytes));
             drop(wire::decode_snapshot_head(&bytes));
             drop(wire::decode_membership(&bytes));
         }

@@ -258,9 +258,9 @@ async fn offset_to(node: &Node, address: &str) -> Result<i64, client::CallError>
     let before = node.clock().wall();
     let asked =
         client::call(node.cluster_view(), address, "/rpc/clock", &ClockCall {}, CLOCK_TIMEOUT);
-    let answer: ClockAnswer = asked.await?;
+    let response: ClockAnswer = asked.await?;
     let after = node.clock().wall();
-    Ok(answer.now.0 as i64 - (before.0 / 2 + after.0 / 2) as i64)
+    Ok(response.now.0 as i64 - (before.0 / 2 + after.0 / 2) as i64)
 }
 
 /// Returns the offset of the local clock (0) from the median of all clocks, including itself.

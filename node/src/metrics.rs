@@ -16,7 +16,7 @@ impl Status for Node {
     fn metrics(&self) -> FullResponse {
         let mut page = page(self);
         self.security().write_metrics(&mut page);
-        page.into_answer()
+        page.into_response()
     }
 }
 

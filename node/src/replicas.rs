@@ -423,8 +423,8 @@ async fn willing_nodes(node: &Node, map: &ShardMap) -> Vec<NodeId> {
         let ask = Clock {};
         let asked =
             client::call(node.cluster_view(), &other.address, "/rpc/clock", &ask, WILLING_TIMEOUT);
-        let answer: Result<ClockAnswer, _> = asked.await;
-        if answer.is_ok_and(|answer| answer.may_lead) {
+        let response: Result<ClockAnswer, _> = asked.await;
+        if response.is_ok_and(|response| response.may_lead) {
             willing.push(other.id);
         }
     }

@@ -64,11 +64,11 @@ pub(crate) async fn serve(server: Server, service: Service, stop: CancellationTo
     let server = server.on_malformed(move |from, error| port.on_garbage(from, error));
     let port = service.clone();
     let server = server.on_refused(move |from, reason| port.on_refused(from, reason));
-    let answer = move |request: Request<Incoming>| {
+    let response = move |request: Request<Incoming>| {
         let service = service.clone();
         let peer = request.extensions().get::<Peer>();
         let from = peer.expect("the server attaches the peer to every request").address.ip();
         async move { Ok::<_, Infallible>(service.handle(from, request).await) }
     };
-    server.serve(WithStatus::new(node, tower::service_fn(answer)), stop).await;
+    server.serve(WithStatus::new(node, tower::service_fn(response)), stop).await;
 }

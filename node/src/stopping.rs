@@ -17,7 +17,7 @@ use crate::client;
 use crate::node::Node;
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
-const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The next action of a node that is waiting to stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,7 +80,8 @@ async fn unready(node: &Node) -> Vec<NodeId> {
     let own = node.config().node();
     let others = map.nodes.iter().filter(|other| other.id != own && !map.is_drained(other.id));
     let asked = others.map(|other| async {
-        let is_ready = client::is_ready(node.cluster_view(), &other.address, ANSWER_WITHIN).await;
+        let is_ready =
+            client::is_ready(node.cluster_view(), &other.address, RESPONSE_TIMEOUT).await;
         (!is_ready).then_some(other.id)
     });
     join_all(asked).await.into_iter().flatten().collect()

@@ -95,15 +95,15 @@ impl Connection {
                 if let Some(audit) = &mut audit {
                     audit.on_admitted(admitted.as_ref().map_err(|refusal| refusal.reason));
                 }
-                let mut answer = match admitted {
+                let mut response = match admitted {
                     Ok(request) => service.oneshot(request).await?.map(Either::Right),
-                    Err(refusal) => refusal.into_answer().map(Either::Left),
+                    Err(refusal) => refusal.into_response().map(Either::Left),
                 };
-                renewal.on_answer(version, answer.headers_mut());
+                renewal.on_response(version, response.headers_mut());
                 if let Some(audit) = audit {
-                    audit.write(&peer, &answer, gate.audits_reads());
+                    audit.write(&peer, &response, gate.audits_reads());
                 }
-                Ok::<_, Infallible>(answer)
+                Ok::<_, Infallible>(response)
             }
         });
         let mut serving = std::pin::pin!(builder.serve_connection(TokioIo::new(stream), service));
@@ -166,14 +166,14 @@ async fn open(
 
 /// Sends an alert to a client that does not support TLS 1.2 or later.
 async fn refuse_old(mut tcp: TcpStream) -> io::Error {
-    let answering = async {
+    let responding = async {
         tcp.write_all(&DetectedProtocol::TOO_OLD).await?;
         tcp.shutdown().await?;
         // Closing a socket with unread data resets it, and the client would lose the alert.
         tokio::io::copy(&mut tcp, &mut tokio::io::sink()).await
     };
     // The client may already have disconnected.
-    let _ = timeout(HANDSHAKE_TIMEOUT, answering).await;
+    let _ = timeout(HANDSHAKE_TIMEOUT, responding).await;
     io::Error::other("unsupported TLS version; use TLS 1.2 or later")
 }
 

@@ -160,7 +160,7 @@ impl Page {
     }
 
     /// Returns the response to `GET /metrics`.
-    pub fn into_answer(self) -> FullResponse {
+    pub fn into_response(self) -> FullResponse {
         let mut response = text(200, self.into_text());
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(TEXT_FORMAT));
         response

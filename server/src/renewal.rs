@@ -48,7 +48,7 @@ impl Renewal {
 
     /// Records the HTTP version, and adds `Connection: close` to an HTTP/1 response if renewal is
     /// due.
-    pub(crate) fn on_answer(&self, version: Version, headers: &mut HeaderMap) {
+    pub(crate) fn on_response(&self, version: Version, headers: &mut HeaderMap) {
         if version == Version::HTTP_2 {
             self.is_http2.store(true, Ordering::Relaxed);
         } else if self.is_due.load(Ordering::Relaxed) {

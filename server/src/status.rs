@@ -47,7 +47,7 @@ impl<T: Status, S> WithStatus<T, S> {
         WithStatus { status, service }
     }
 
-    fn answer(&self, method: &Method, path: &str) -> Option<FullResponse> {
+    fn respond(&self, method: &Method, path: &str) -> Option<FullResponse> {
         match (method, path) {
             (&Method::GET, "/healthz") => Some(text(200, "ok\n")),
             (&Method::GET, "/readyz") => Some(match self.status.unready() {
@@ -80,8 +80,8 @@ where
     }
 
     fn call(&mut self, request: Request<R>) -> Self::Future {
-        match self.answer(request.method(), request.uri().path()) {
-            Some(answer) => OneOf::Left(ready(Ok(answer.map(Either::Left)))),
+        match self.respond(request.method(), request.uri().path()) {
+            Some(response) => OneOf::Left(ready(Ok(response.map(Either::Left)))),
             None => OneOf::Right(self.service.call(request).map_ok(|its| its.map(Either::Right))),
         }
     }

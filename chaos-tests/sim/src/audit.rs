@@ -75,9 +75,9 @@ impl Audit {
             gather(found, zip, &text)?;
         }
         let path = format!("/v1/listings/{id}");
-        let answer = http.call(Method::GET, &path, &[], "", REQUEST_TIMEOUT).await?;
-        let by_id = match answer.status {
-            200 => vec![String::from_utf8_lossy(&answer.body).into_owned()],
+        let response = http.call(Method::GET, &path, &[], "", REQUEST_TIMEOUT).await?;
+        let by_id = match response.status {
+            200 => vec![String::from_utf8_lossy(&response.body).into_owned()],
             404 => Vec::new(),
             status => return Err(format!("{id}: {status}")),
         };
@@ -109,10 +109,10 @@ impl Audit {
             let ask = codec::encode(&GetStatus { with_hashes: true });
             let version = codec::PROTOCOL_VERSION.to_string();
             let headers = [("platbook-protocol", version.as_str())];
-            let answer =
+            let response =
                 http.call(Method::POST, "/rpc/status", &headers, ask, REQUEST_TIMEOUT).await?;
             let status: Result<NodeStatus, RpcError> =
-                codec::decode(&answer.body).map_err(|e| e.to_string())?;
+                codec::decode(&response.body).map_err(|e| e.to_string())?;
             for replica in status.map_err(|e| e.to_string())?.replicas {
                 let content = replica.content.ok_or("a replica reported no content hash")?;
                 contents.entry(replica.shard).or_default().push(content);
@@ -144,9 +144,9 @@ impl Audit {
 async fn list(http: &mut Http, zip: &str) -> Result<String, String> {
     let path = format!("/v1/zips/{zip}/listings");
     let headers = [("accept", "application/x-ndjson")];
-    let answer = http.call(Method::GET, &path, &headers, "", REQUEST_TIMEOUT).await?;
-    match answer.status {
-        200 => Ok(String::from_utf8_lossy(&answer.body).into_owned()),
+    let response = http.call(Method::GET, &path, &headers, "", REQUEST_TIMEOUT).await?;
+    match response.status {
+        200 => Ok(String::from_utf8_lossy(&response.body).into_owned()),
         status => Err(format!("ZIP {zip}: {status}")),
     }
 }

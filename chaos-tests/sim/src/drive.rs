@@ -67,7 +67,7 @@ pub(crate) fn run(plan: &Plan, root: &Path, trace: Option<File>) -> Outcome {
     // Tasks that still run are dropped with their runtimes; they are no longer part of the run.
     let took_ms = world::now_ms();
     let (events, trace, mut reached) = recorder.end();
-    reached.insert("calls answered".to_string(), run.work.registers.answered.get());
+    reached.insert("calls answered".to_string(), run.work.registers.responded.get());
     Outcome { violations: recorder.violations(), events, trace, took_ms, reached }
 }
 
@@ -120,7 +120,7 @@ struct Run<'a> {
 impl Run<'_> {
     fn all(&mut self) {
         let registers = self.work.registers.clone();
-        if !self.until("the cluster forms", FORMS_WITHIN_MS, || registers.answered.get() > 0) {
+        if !self.until("the cluster forms", FORMS_WITHIN_MS, || registers.responded.get() > 0) {
             return;
         }
         self.inject_faults();

@@ -94,7 +94,7 @@ enum Undo {
 
 /// Injects faults, one after the other, and keeps track of how to undo them.
 pub(crate) struct Injector {
-    chance: Chance,
+    rng: Chance,
     recorder: Recorder,
     latency: Duration,
     /// Pending undo actions, keyed by due time in milliseconds and sequence number.
@@ -105,9 +105,9 @@ pub(crate) struct Injector {
 
 impl Injector {
     pub(crate) fn new(seed: u64, nodes: usize, latency: Duration, recorder: Recorder) -> Injector {
-        let chance = Chance::new(seed, "faults");
+        let rng = Chance::new(seed, "faults");
         Injector {
-            chance,
+            rng,
             recorder,
             latency,
             undo: BTreeMap::new(),
@@ -118,13 +118,13 @@ impl Injector {
 
     /// Returns a random delay before the next fault.
     pub(crate) fn pause_ms(&mut self, most: u64) -> u64 {
-        50 + self.chance.below(most)
+        50 + self.rng.below(most)
     }
 
     /// Injects one of `faults`.
     pub(crate) fn inject(&mut self, sim: &mut Sim<'_>, machines: &Machines, faults: &[Fault]) {
-        let fault = faults[self.chance.below(faults.len() as u64) as usize];
-        let node = self.chance.below(machines.nodes.len() as u64) as usize;
+        let fault = faults[self.rng.below(faults.len() as u64) as usize];
+        let node = self.rng.below(machines.nodes.len() as u64) as usize;
         match fault {
             Fault::Kill => self.kill(sim, machines, &[node], false),
             Fault::Power => self.kill(sim, machines, &[node], true),
@@ -152,7 +152,7 @@ impl Injector {
     }
 
     fn later(&mut self, most_ms: u64, undo: Undo) {
-        let at = world::now_ms() + 50 + self.chance.below(most_ms);
+        let at = world::now_ms() + 50 + self.rng.below(most_ms);
         self.done += 1;
         self.undo.insert((at, self.done), undo);
     }
@@ -166,7 +166,7 @@ impl Injector {
             let (whom, power) = (machine.name.clone(), power || machine.needs_power_loss);
             self.note(if power { "power" } else { "kill" }, &whom);
             self.recorder.take(&TraceEvent::Dies { node: machine.id, power });
-            let seed = self.chance.below(u64::MAX);
+            let seed = self.rng.below(u64::MAX);
             machine.leave(power.then_some(seed));
             drop(machine);
             sim.crash(whom.as_str());
@@ -177,7 +177,7 @@ impl Injector {
     }
 
     fn kill_router(&mut self, sim: &mut Sim<'_>, machines: &Machines) {
-        let at = self.chance.below(machines.routers.len() as u64) as usize;
+        let at = self.rng.below(machines.routers.len() as u64) as usize;
         let router = machines.routers[at].as_str();
         if sim.is_host_running(router) {
             self.note("kill", router);
@@ -189,9 +189,9 @@ impl Injector {
     /// Picks two distinct machines. The first is always a node.
     fn pair(&mut self, machines: &Machines) -> (String, String) {
         let nodes = machines.nodes.len();
-        let first = self.chance.below(nodes as u64) as usize;
+        let first = self.rng.below(nodes as u64) as usize;
         let all = nodes + machines.routers.len();
-        let second = (first + 1 + self.chance.below(all as u64 - 1) as usize) % all;
+        let second = (first + 1 + self.rng.below(all as u64 - 1) as usize) % all;
         let name = |at: usize| match at < nodes {
             true => machines.nodes[at].borrow().name.clone(),
             false => machines.routers[at - nodes].clone(),
@@ -229,8 +229,8 @@ impl Injector {
             _ => "slow-network",
         };
         self.note(name, &own);
-        let latency = Duration::from_millis(50 + self.chance.below(400));
-        let ends = 500 + self.chance.below(6_000);
+        let latency = Duration::from_millis(50 + self.rng.below(400));
+        let ends = 500 + self.rng.below(6_000);
         let others = machines.nodes.iter().map(|other| other.borrow().name.clone());
         let routers = machines.routers.iter().filter(|_| fault != Fault::CutFromNodes).cloned();
         let others: Vec<String> = others.chain(routers).filter(|other| *other != own).collect();
@@ -252,14 +252,14 @@ impl Injector {
         if self.down[node] || machine.has_ended {
             return;
         }
-        let (good, chance) = (machines.no_faults(), &mut self.chance);
+        let (good, rng) = (machines.no_faults(), &mut self.rng);
         let faults = match fault {
             Fault::SlowDisk => {
-                Faults { sync_delay: Duration::from_millis(20 + chance.below(600)), ..good }
+                Faults { sync_delay: Duration::from_millis(20 + rng.below(600)), ..good }
             }
-            Fault::SyncError => Faults { sync_fails_in: Some(chance.below(20)), ..good },
-            Fault::WriteError => Faults { write_fails_in: Some(chance.below(20)), ..good },
-            Fault::DiskStops => Faults { stops_in: Some(chance.below(40)), ..good },
+            Fault::SyncError => Faults { sync_fails_in: Some(rng.below(20)), ..good },
+            Fault::WriteError => Faults { write_fails_in: Some(rng.below(20)), ..good },
+            Fault::DiskStops => Faults { stops_in: Some(rng.below(40)), ..good },
             _ => Faults { bytes_max: Some(0), ..good },
         };
         machine.files.set_faults(faults);
@@ -280,8 +280,8 @@ impl Injector {
     }
 
     fn clock(&mut self, machines: &Machines, node: usize) {
-        let most = [200, 3_000, 60_000][self.chance.below(3) as usize];
-        let ahead = self.chance.below(2 * most) as i64 - most as i64;
+        let most = [200, 3_000, 60_000][self.rng.below(3) as usize];
+        let ahead = self.rng.below(2 * most) as i64 - most as i64;
         let machine = machines.nodes[node].borrow();
         machine.clock.set_ahead(ahead);
         let whom = format!("{} {ahead} ms", machine.name);
@@ -340,7 +340,7 @@ impl Injector {
             let mut machine = machines.nodes[at].borrow_mut();
             if machine.has_ended {
                 // Repairing a disk involves a power cycle.
-                let seed = self.chance.below(u64::MAX);
+                let seed = self.rng.below(u64::MAX);
                 machine.leave(Some(seed));
             }
             machine.files.set_faults(machines.no_faults());

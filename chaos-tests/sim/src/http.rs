@@ -41,13 +41,13 @@ impl Http {
             let body = response.into_body().collect().await.map_err(|e| e.to_string())?.to_bytes();
             Ok(Answer { status, headers, body })
         };
-        let answered = tokio::time::timeout(limit, exchange).await;
-        let answered = answered.unwrap_or_else(|_| Err("request timed out".to_string()));
-        if answered.is_err() {
+        let responded = tokio::time::timeout(limit, exchange).await;
+        let responded = responded.unwrap_or_else(|_| Err("request timed out".to_string()));
+        if responded.is_err() {
             // Discard the connection, since a late response may still arrive on it.
             self.sender = None;
         }
-        answered
+        responded
     }
 
     /// Sends a request and returns the response without reading its body.

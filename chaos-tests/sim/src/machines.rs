@@ -74,8 +74,8 @@ impl Machines {
         recorder: &Recorder,
     ) -> Machines {
         let sync_delay = Duration::from_millis(plan.sync_ms);
-        let mut chance = Chance::new(plan.seed, "speed of clocks");
-        let mut drift = || chance.below(2 * DRIFT_PER_MILLE_MAX + 1) as i64;
+        let mut rng = Chance::new(plan.seed, "speed of clocks");
+        let mut drift = || rng.below(2 * DRIFT_PER_MILLE_MAX + 1) as i64;
         let nodes: Vec<_> = (1..=plan.nodes)
             .map(|id| {
                 let machine = Machine {

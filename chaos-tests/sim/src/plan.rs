@@ -42,8 +42,8 @@ pub(crate) struct Plan {
 
 impl Plan {
     pub(crate) fn of(seed: u64) -> Plan {
-        let mut chance = Chance::new(seed, "plan");
-        let mut from = |choices: &[u64]| choices[chance.below(choices.len() as u64) as usize];
+        let mut rng = Chance::new(seed, "plan");
+        let mut from = |choices: &[u64]| choices[rng.below(choices.len() as u64) as usize];
         let nodes = from(&[1, 3, 3, 3, 3, 5]);
         let heartbeat_ms = from(&[50, 75, 100]);
         let mut plan = Plan {
@@ -70,23 +70,23 @@ impl Plan {
             has_moves: nodes > 1 && Chance::new(seed, "moves").below(2) == 0,
         };
         plan.log_bytes_max = plan.log_bytes_max.max(2 * u64::from(plan.segment_bytes));
-        plan.faults = faults(&mut chance, nodes);
+        plan.faults = faults(&mut rng, nodes);
         plan
     }
 }
 
 /// Chooses the enabled faults. A quarter of all runs have none. The rest use a random subset, so
 /// that a frequent fault cannot always mask another.
-fn faults(chance: &mut Chance, nodes: u64) -> Vec<Fault> {
-    if chance.below(4) == 0 {
+fn faults(rng: &mut Chance, nodes: u64) -> Vec<Fault> {
+    if rng.below(4) == 0 {
         return Vec::new();
     }
-    let share = 200 + chance.below(600);
+    let share = 200 + rng.below(600);
     let able: Vec<Fault> =
         Fault::ALL.into_iter().filter(|f| nodes > 1 || !f.needs_peers()).collect();
-    let mut drawn: Vec<Fault> = able.iter().copied().filter(|_| chance.happens(share)).collect();
+    let mut drawn: Vec<Fault> = able.iter().copied().filter(|_| rng.happens(share)).collect();
     if drawn.is_empty() {
-        drawn.push(able[chance.below(able.len() as u64) as usize]);
+        drawn.push(able[rng.below(able.len() as u64) as usize]);
     }
     // The simulated network cannot both hold back packets and drop those of one direction.
     if drawn.contains(&Fault::Hold) {

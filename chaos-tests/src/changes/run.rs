@@ -86,14 +86,14 @@ pub async fn run(
     .await?;
     let journal = dir.join("journal");
     let mut consumer = Process::start(consumer(cluster, dir, &journal))?;
-    let mut chance = Chance::new(plan.seed, "changes");
+    let mut rng = Chance::new(plan.seed, "changes");
     let mut nodes_killed = 0;
     for kill in 1..=plan.kills {
-        tokio::time::sleep(Duration::from_millis(1 + chance.below(LIFE_MS_MAX))).await;
+        tokio::time::sleep(Duration::from_millis(1 + rng.below(LIFE_MS_MAX))).await;
         consumer.check()?;
         consumer.kill()?;
         if plan.kills_per_node > 0 && kill % plan.kills_per_node == 0 {
-            let victim = chance.below(cluster.nodes.len() as u64) as usize;
+            let victim = rng.below(cluster.nodes.len() as u64) as usize;
             cluster.kill_node(victim)?;
             consumer.start_again()?;
             cluster.restart_node(victim).await?;
@@ -173,8 +173,8 @@ pub(crate) async fn newest(router: &str) -> Result<BTreeMap<u32, u64>, Error> {
     let born: BTreeMap<u32, u64> =
         status["shards"].as_array().into_iter().flatten().filter_map(born).collect();
     let path = "/v1/changes?from=now&live=false";
-    let answer = http::get(router, path, &[]).await?;
-    let text = answer.text();
+    let response = http::get(router, path, &[]).await?;
+    let text = response.text();
     let malformed =
         |reason: String| Error::Malformed { what: format!("GET {path}: {text}"), reason };
     let line = text.lines().last().unwrap_or_default();
@@ -195,8 +195,8 @@ pub(crate) async fn compare(
     let mut differences = Vec::new();
     for zip in zips {
         let path = format!("/v1/zips/{zip}/listings");
-        let answer = http::get(router, &path, &[]).await?;
-        let stored: Vec<Box<RawValue>> = serde_json::from_slice(&answer.body)
+        let response = http::get(router, &path, &[]).await?;
+        let stored: Vec<Box<RawValue>> = serde_json::from_slice(&response.body)
             .map_err(|e| Error::Malformed { what: path.clone(), reason: e.to_string() })?;
         let delivered: Vec<&str> = check
             .listings

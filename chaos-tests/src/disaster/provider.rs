@@ -55,11 +55,11 @@ pub(super) fn now() -> String {
 }
 
 /// Returns a listing of about 2 KB.
-pub(super) fn listing(id: &str, zip: u64, chance: &mut Chance) -> String {
-    let remarks: String = (0..200).map(|_| format!("word{} ", chance.below(10_000))).collect();
+pub(super) fn listing(id: &str, zip: u64, rng: &mut Chance) -> String {
+    let remarks: String = (0..200).map(|_| format!("word{} ", rng.below(10_000))).collect();
     let listing = json!({
         "ListingKey": id, "PostalCode": zip.to_string(), "StandardStatus": "Active",
-        "ListPrice": 100_000 + chance.below(900_000), "ModificationTimestamp": now(),
+        "ListPrice": 100_000 + rng.below(900_000), "ModificationTimestamp": now(),
         "PublicRemarks": remarks,
     });
     listing.to_string()
@@ -148,15 +148,15 @@ async fn write(
     plan: Plan,
     mut stopped: watch::Receiver<()>,
 ) -> Histories {
-    let mut chance = Chance::new(plan.seed, &format!("client {client}"));
+    let mut rng = Chance::new(plan.seed, &format!("client {client}"));
     let mut histories = Histories::new();
     let writing = async {
         loop {
-            let number = chance.below(IDS_PER_CLIENT);
+            let number = rng.below(IDS_PER_CLIENT);
             let id = format!("C{client}-{number}");
             let path = format!("/v1/listings/{id}");
-            let is_delete = number < DELETABLE_PER_CLIENT && chance.happens(500);
-            let body = (!is_delete).then(|| listing(&id, 98_100 + chance.below(8), &mut chance));
+            let is_delete = number < DELETABLE_PER_CLIENT && rng.happens(500);
+            let body = (!is_delete).then(|| listing(&id, 98_100 + rng.below(8), &mut rng));
             let absent = || vec![Version { body: None, acknowledged: None }];
             let history = histories.entry(id).or_insert_with(absent);
             let at = history.len();

@@ -72,13 +72,12 @@ impl Sinks {
 
     /// Checks that new listings are emailed and that recovered ones are not.
     async fn verify_alerts(&self, router: &str) -> Result<(), Error> {
-        let mut chance = Chance::new(1, "new listings");
+        let mut rng = Chance::new(1, "new listings");
         let emails = wait::until("a new listing is emailed", RESYNC_TIMEOUT, async || {
             // Listings written before the service has resynchronized trigger no email, so keep
             // writing.
-            let id = format!("NEW-{}", chance.below(u64::MAX));
-            put(router, &format!("/v1/listings/{id}"), listing(&id, QUIET_ZIP, &mut chance))
-                .await?;
+            let id = format!("NEW-{}", rng.below(u64::MAX));
+            put(router, &format!("/v1/listings/{id}"), listing(&id, QUIET_ZIP, &mut rng)).await?;
             tokio::time::sleep(RETRY_PAUSE).await;
             let log = http::get(&self.alerts, "/v1/users/buyer/mails", &[]).await?.json();
             let emails = log["mails"].as_array().filter(|emails| !emails.is_empty()).cloned();

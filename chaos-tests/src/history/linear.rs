@@ -41,10 +41,10 @@ impl State {
             Operation::Read { seen: Some(seen) } => {
                 (self.is_alive && self.stamp == seen.stamp).then_some(self)
             }
-            Operation::Write { stamp, deletes, answer } => {
+            Operation::Write { stamp, deletes, answer: response } => {
                 let is_newer = stamp > self.stamp;
                 let written = State { stamp, is_alive: !deletes };
-                match answer {
+                match response {
                     WriteAnswer::Done { .. } | WriteAnswer::Nothing => is_newer.then_some(written),
                     // A stale write may have been briefly visible: if a response is lost, the
                     // router's retry sees only the newer write.
@@ -73,31 +73,31 @@ impl Linearization {
         at < self.prefix || self.others.binary_search(&at).is_ok()
     }
 
-    fn with(&self, at: usize, answered: usize, state: State) -> Linearization {
+    fn with(&self, at: usize, responded: usize, state: State) -> Linearization {
         let mut next = Linearization { state, ..self.clone() };
         if let Err(place) = next.others.binary_search(&at) {
             next.others.insert(place, at);
         }
-        while next.prefix < answered && next.others.first() == Some(&next.prefix) {
+        while next.prefix < responded && next.others.first() == Some(&next.prefix) {
             next.others.remove(0);
             next.prefix += 1;
         }
         next
     }
 
-    fn answered_taken(&self, answered: usize) -> usize {
-        self.prefix + self.others.iter().filter(|at| **at < answered).count()
+    fn completed_taken(&self, responded: usize) -> usize {
+        self.prefix + self.others.iter().filter(|at| **at < responded).count()
     }
 }
 
 /// Checks whether the history of one initially absent listing is linearizable.
 pub fn check(calls: &[Call]) -> Verdict {
-    let (mut answered, unanswered): (Vec<Call>, Vec<Call>) =
+    let (mut responded, incomplete): (Vec<Call>, Vec<Call>) =
         calls.iter().partition(|call| call.ended.is_some());
-    answered.sort_by_key(|call| call.began);
-    let count = answered.len();
-    let mut all = answered;
-    all.extend(unanswered.into_iter().filter(|call| matters(call, calls)));
+    responded.sort_by_key(|call| call.began);
+    let count = responded.len();
+    let mut all = responded;
+    all.extend(incomplete.into_iter().filter(|call| matters(call, calls)));
 
     if let Some(stuck) = calls.iter().find(|call| is_wrongly_stale(call, calls)) {
         return Verdict::Violated { explained: 0, stuck: *stuck };
@@ -113,7 +113,7 @@ pub fn check(calls: &[Call]) -> Verdict {
         if tried.len() > TRIED_MAX {
             return Verdict::Undecided;
         }
-        let explained = taken.answered_taken(count);
+        let explained = taken.completed_taken(count);
         if explained >= best {
             best = explained;
             stuck = Some(all[taken.prefix]);
@@ -150,24 +150,24 @@ fn is_wrongly_stale(call: &Call, calls: &[Call]) -> bool {
 /// completed. The earliest to complete is tried first, since it is usually correct.
 fn candidates<'a>(
     all: &'a [Call],
-    answered: usize,
+    responded: usize,
     taken: &Linearization,
 ) -> Vec<(usize, &'a Call)> {
     let left = |at: &usize| !taken.has(*at);
-    let first_end = (taken.prefix..answered)
+    let first_end = (taken.prefix..responded)
         .filter(left)
         .filter_map(|at| all[at].ended)
         .min()
         .unwrap_or(u64::MAX);
-    let begun = (taken.prefix..answered)
+    let begun = (taken.prefix..responded)
         .take_while(|at| all[*at].began <= first_end)
         .filter(left)
         .map(|at| (at, &all[at]));
-    let unanswered = (answered..all.len())
+    let incomplete = (responded..all.len())
         .filter(left)
         .map(|at| (at, &all[at]))
         .filter(|(_, call)| call.began <= first_end);
-    let mut next: Vec<(usize, &Call)> = unanswered.chain(begun).collect();
+    let mut next: Vec<(usize, &Call)> = incomplete.chain(begun).collect();
     // The last one is tried first.
     next.sort_by_key(|(_, call)| std::cmp::Reverse(call.ended.unwrap_or(u64::MAX)));
     next
@@ -175,8 +175,8 @@ fn candidates<'a>(
 
 /// Returns whether any call could have observed a write with an unknown outcome. An unobserved
 /// write can be omitted without changing the verdict.
-fn matters(unanswered: &Call, calls: &[Call]) -> bool {
-    let Operation::Write { stamp, deletes, .. } = unanswered.what else { return false };
+fn matters(incomplete: &Call, calls: &[Call]) -> bool {
+    let Operation::Write { stamp, deletes, .. } = incomplete.what else { return false };
     calls.iter().any(|call| match call.what {
         Operation::Read { seen: Some(seen) } => seen.stamp == stamp,
         Operation::Read { seen: None } => deletes,
@@ -268,19 +268,19 @@ mod tests {
     fn generated_histories_pass_and_corrupted_ones_fail() {
         let mut detected = 0;
         for seed in 0..60 {
-            let mut chance = crate::operator::Chance::new(seed, "history");
+            let mut rng = crate::operator::Chance::new(seed, "history");
             let (mut state, mut calls, mut moment) = (State::default(), Vec::new(), 0);
             for number in 1..=200_u64 {
-                moment += 1 + chance.below(4);
-                let (began, ended) = (moment.saturating_sub(chance.below(12)), moment);
-                let ended = ended + chance.below(12);
+                moment += 1 + rng.below(4);
+                let (began, ended) = (moment.saturating_sub(rng.below(12)), moment);
+                let ended = ended + rng.below(12);
                 // Stamps must be unique.
-                let late = chance.below(4) == 0;
+                let late = rng.below(4) == 0;
                 let stamp = if late { 2 * number + 5 } else { 2 * number + 10 };
-                let what = match chance.below(3) {
+                let what = match rng.below(3) {
                     0 => Operation::Write {
                         stamp,
-                        deletes: chance.below(4) == 0,
+                        deletes: rng.below(4) == 0,
                         answer: WriteAnswer::Nothing,
                     },
                     _ => Operation::Read { seen: seen(state) },
@@ -291,13 +291,13 @@ mod tests {
                         if is_newer {
                             state = State { stamp, is_alive: !deletes };
                         }
-                        let answer = match (chance.below(10), is_newer) {
+                        let response = match (rng.below(10), is_newer) {
                             (0, _) => WriteAnswer::Nothing,
                             (_, true) => WriteAnswer::Done { revision: stamp },
                             (_, false) => WriteAnswer::Stale,
                         };
-                        let ended = (answer != WriteAnswer::Nothing).then_some(ended);
-                        let what = Operation::Write { stamp, deletes, answer };
+                        let ended = (response != WriteAnswer::Nothing).then_some(ended);
+                        let what = Operation::Write { stamp, deletes, answer: response };
                         Call { client: 0, began, ended, what }
                     }
                     read @ Operation::Read { .. } => {

@@ -112,21 +112,21 @@ pub(crate) mod script {
     pub(crate) const NEVER: u64 = u64::MAX;
 
     pub(crate) fn put(times: (u64, u64), stamp: u64) -> Call {
-        let answer = if times.1 == NEVER {
+        let response = if times.1 == NEVER {
             WriteAnswer::Nothing
         } else {
             WriteAnswer::Done { revision: stamp }
         };
-        call(times, Operation::Write { stamp, deletes: false, answer })
+        call(times, Operation::Write { stamp, deletes: false, answer: response })
     }
 
     pub(crate) fn delete(times: (u64, u64), stamp: u64) -> Call {
-        let answer = if times.1 == NEVER {
+        let response = if times.1 == NEVER {
             WriteAnswer::Nothing
         } else {
             WriteAnswer::Done { revision: stamp }
         };
-        call(times, Operation::Write { stamp, deletes: true, answer })
+        call(times, Operation::Write { stamp, deletes: true, answer: response })
     }
 
     pub(crate) fn stale(times: (u64, u64), stamp: u64) -> Call {
@@ -134,8 +134,8 @@ pub(crate) mod script {
     }
 
     pub(crate) fn refused(times: (u64, u64), stamp: u64) -> Call {
-        let answer = WriteAnswer::Refused { status: 503 };
-        call(times, Operation::Write { stamp, deletes: false, answer })
+        let response = WriteAnswer::Refused { status: 503 };
+        call(times, Operation::Write { stamp, deletes: false, answer: response })
     }
 
     pub(crate) fn read(times: (u64, u64), stamp: u64) -> Call {

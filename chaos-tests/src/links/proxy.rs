@@ -117,9 +117,9 @@ mod tests {
     async fn says(stream: &mut TcpStream, text: &[u8]) -> bool {
         let mut back = vec![0; text.len()];
         stream.write_all(text).await.expect("the proxy takes it");
-        let answered = stream.read_exact(&mut back);
-        let answered = tokio::time::timeout(Duration::from_millis(150), answered).await;
-        answered.is_ok_and(|read| read.is_ok()) && back == text
+        let responded = stream.read_exact(&mut back);
+        let responded = tokio::time::timeout(Duration::from_millis(150), responded).await;
+        responded.is_ok_and(|read| read.is_ok()) && back == text
     }
 
     #[tokio::test]

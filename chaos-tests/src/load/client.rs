@@ -62,8 +62,8 @@ impl Client {
     pub(super) async fn check_for_lost_writes(&mut self) {
         for at in 0..self.keys.ids.len() {
             let id = &self.keys.ids[at];
-            let answer = self.connection.get(&format!("/v1/listings/{id}"), &[]).await;
-            let checked = match answer.map_err(|error| error.to_string()).and_then(seen) {
+            let response = self.connection.get(&format!("/v1/listings/{id}"), &[]).await;
+            let checked = match response.map_err(|error| error.to_string()).and_then(seen) {
                 Ok(found) => self.models[at].on_read(found),
                 Err(reason) => Err(reason),
             };
@@ -92,9 +92,9 @@ impl Client {
         let headers = [("content-type", "application/json"), ("platbook-sent", sent.as_str())];
         let path = format!("/v1/listings/{id}");
         let began = Instant::now();
-        let answer = self.connection.put(&path, &headers, body.to_string()).await;
+        let response = self.connection.put(&path, &headers, body.to_string()).await;
         let ended = Instant::now();
-        let (outcome, result) = outcome_of(&answer);
+        let (outcome, result) = outcome_of(&response);
         self.lock(|tally| tally.writes.push(WriteRecord { began, ended, outcome }));
         match result {
             Ok(revision) => {
@@ -112,8 +112,8 @@ impl Client {
 
     async fn read(&mut self, at: usize) {
         let path = format!("/v1/listings/{}", self.keys.ids[at]);
-        let answer = self.connection.get(&path, &[]).await;
-        match answer.map_err(|error| error.to_string()).and_then(seen) {
+        let response = self.connection.get(&path, &[]).await;
+        match response.map_err(|error| error.to_string()).and_then(seen) {
             Err(reason) => self.note(|tally| &mut tally.failed_reads, at, &reason),
             Ok(found) => {
                 self.lock(|tally| tally.reads += 1);
@@ -129,8 +129,8 @@ impl Client {
         let zip = &self.keys.zips[which as usize];
         let query = format!("fields=ListingKey,ListPrice&limit={ZIP_LIMIT}");
         let path = format!("/v1/zips/{zip}/listings?{query}");
-        let answer = self.connection.get(&path, &[]).await;
-        let rows = match answer.map_err(|error| error.to_string()).and_then(rows) {
+        let response = self.connection.get(&path, &[]).await;
+        let rows = match response.map_err(|error| error.to_string()).and_then(rows) {
             Err(reason) => return self.note(|tally| &mut tally.failed_reads, 0, &reason),
             Ok(rows) => rows,
         };
@@ -169,16 +169,16 @@ fn zip_of(number: u64) -> usize {
 
 /// Classifies a write's response, returning the outcome and either the revision or an error
 /// message.
-fn outcome_of(answer: &Result<Answer, Error>) -> (Outcome, Result<u64, String>) {
-    let answer = match answer {
+fn outcome_of(response: &Result<Answer, Error>) -> (Outcome, Result<u64, String>) {
+    let response = match response {
         // Without a response, the outcome is unknown.
         Err(error) => return (Outcome::Unknown, Err(error.to_string())),
-        Ok(answer) => answer,
+        Ok(response) => response,
     };
-    let said = answer.json();
+    let said = response.json();
     let revision = said["revision"].as_str().and_then(|revision| revision.parse().ok());
-    let reason = format!("{} {}", answer.status, answer.text());
-    match (answer.status, said["outcome"].as_str(), revision) {
+    let reason = format!("{} {}", response.status, response.text());
+    match (response.status, said["outcome"].as_str(), revision) {
         // The router returns `duplicate` after retrying a write whose response was lost.
         (200, Some("applied" | "duplicate"), Some(revision)) => (Outcome::Done, Ok(revision)),
         (400..=499 | 503 | 507, _, _) => (Outcome::Refused, Err(reason)),
@@ -187,25 +187,25 @@ fn outcome_of(answer: &Result<Answer, Error>) -> (Outcome, Result<u64, String>) 
 }
 
 /// Parses the response to a read by id.
-fn seen(answer: Answer) -> Result<Option<Observation>, String> {
-    let said = answer.json();
-    match answer.status {
+fn seen(response: Answer) -> Result<Option<Observation>, String> {
+    let said = response.json();
+    match response.status {
         404 if said["code"] == "listing_not_found" => return Ok(None),
         200 => {}
-        status => return Err(format!("{status} {}", answer.text())),
+        status => return Err(format!("{status} {}", response.text())),
     }
-    let revision = answer.header("platbook-revision").and_then(|text| text.parse().ok());
+    let revision = response.header("platbook-revision").and_then(|text| text.parse().ok());
     match (said["ListPrice"].as_u64(), revision) {
         (Some(number), Some(revision)) => Ok(Some(Observation { number, revision })),
-        (_, _) => Err(format!("missing ListPrice or revision in {}", answer.text())),
+        (_, _) => Err(format!("missing ListPrice or revision in {}", response.text())),
     }
 }
 
 /// Parses the response to a ZIP query.
-fn rows(answer: Answer) -> Result<Vec<Value>, String> {
-    match answer.status {
-        200 => serde_json::from_slice(&answer.body).map_err(|error| error.to_string()),
-        status => Err(format!("{status} {}", answer.text())),
+fn rows(response: Answer) -> Result<Vec<Value>, String> {
+    match response.status {
+        200 => serde_json::from_slice(&response.body).map_err(|error| error.to_string()),
+        status => Err(format!("{status} {}", response.text())),
     }
 }
 
@@ -213,27 +213,27 @@ fn rows(answer: Answer) -> Result<Vec<Value>, String> {
 mod tests {
     use super::*;
 
-    fn answer(status: u16, body: &str) -> Result<Answer, Error> {
+    fn respond(status: u16, body: &str) -> Result<Answer, Error> {
         Ok(Answer { status, headers: Default::default(), body: body.to_string().into() })
     }
 
     #[test]
     fn only_an_explicit_rejection_counts_as_refused() {
-        let outcome = |answer| outcome_of(&answer).0;
+        let outcome = |response| outcome_of(&response).0;
         let done = r#"{"outcome":"applied","revision":"7"}"#;
-        assert_eq!(outcome_of(&answer(200, done)), (Outcome::Done, Ok(7)));
-        assert_eq!(outcome(answer(200, r#"{"outcome":"stale"}"#)), Outcome::Unknown);
-        assert_eq!(outcome(answer(503, "")), Outcome::Refused);
-        assert_eq!(outcome(answer(429, "")), Outcome::Refused);
-        assert_eq!(outcome(answer(504, "")), Outcome::Unknown);
-        assert_eq!(outcome(answer(500, "")), Outcome::Unknown);
+        assert_eq!(outcome_of(&respond(200, done)), (Outcome::Done, Ok(7)));
+        assert_eq!(outcome(respond(200, r#"{"outcome":"stale"}"#)), Outcome::Unknown);
+        assert_eq!(outcome(respond(503, "")), Outcome::Refused);
+        assert_eq!(outcome(respond(429, "")), Outcome::Refused);
+        assert_eq!(outcome(respond(504, "")), Outcome::Unknown);
+        assert_eq!(outcome(respond(500, "")), Outcome::Unknown);
         let error = Error::Http { url: "x".into(), reason: "reset".into() };
         assert_eq!(outcome(Err(error)), Outcome::Unknown);
     }
 
     #[test]
     fn a_failed_read_yields_no_observation() {
-        let read = |status, body: &str| seen(answer(status, body).expect("an answer"));
+        let read = |status, body: &str| seen(respond(status, body).expect("an answer"));
         assert_eq!(read(404, r#"{"code":"listing_not_found"}"#), Ok(None));
         assert!(read(404, "").is_err());
         assert!(read(503, "").is_err());

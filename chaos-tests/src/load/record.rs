@@ -46,9 +46,9 @@ impl Findings {
 
     /// Merges another client's findings.
     pub(crate) fn add(&mut self, other: &Findings) {
-        let room = FINDINGS_MAX.saturating_sub(self.first.len());
+        let capacity = FINDINGS_MAX.saturating_sub(self.first.len());
         self.count += other.count;
-        self.first.extend(other.first.iter().take(room).cloned());
+        self.first.extend(other.first.iter().take(capacity).cloned());
     }
 }
 

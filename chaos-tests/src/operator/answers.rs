@@ -53,13 +53,13 @@ async fn compare_zip(
     wanted: &BTreeMap<String, String>,
 ) -> Result<(), Error> {
     let path = format!("/v1/zips/{zip}/listings");
-    let answer = http::get(router, &path, &[("accept", "application/x-ndjson")]).await?;
-    if answer.status != 200 {
-        let what = format!("ZIP {zip}: {} {}", answer.status, answer.text());
+    let response = http::get(router, &path, &[("accept", "application/x-ndjson")]).await?;
+    if response.status != 200 {
+        let what = format!("ZIP {zip}: {} {}", response.status, response.text());
         return Err(Error::Violated { what });
     }
-    oracle::compare(zip, wanted, &answer.text())?;
-    let count = answer.headers.get("platbook-count").and_then(|count| count.to_str().ok());
+    oracle::compare(zip, wanted, &response.text())?;
+    let count = response.headers.get("platbook-count").and_then(|count| count.to_str().ok());
     if count != Some(&wanted.len().to_string()) {
         let (count, wanted) = (count.unwrap_or("missing"), wanted.len());
         let what = format!("ZIP {zip}: Platbook-Count is {count}, there are {wanted} listings");
@@ -70,15 +70,15 @@ async fn compare_zip(
 
 /// Checks that the quarantine has exactly the messages that cannot be applied.
 async fn compare_quarantine(router: &str, expected: &Expected) -> Result<usize, Error> {
-    let answer = http::get(router, "/v1/quarantine?limit=1000", &[]).await?;
-    let found: Vec<Value> = match answer.status {
-        200 => serde_json::from_slice(&answer.body).unwrap_or_default(),
+    let response = http::get(router, "/v1/quarantine?limit=1000", &[]).await?;
+    let found: Vec<Value> = match response.status {
+        200 => serde_json::from_slice(&response.body).unwrap_or_default(),
         _ => Vec::new(),
     };
     let ids: BTreeSet<&str> = found.iter().filter_map(|m| m["message_id"].as_str()).collect();
     let wanted: BTreeSet<&str> = expected.quarantined.iter().map(String::as_str).collect();
     if ids != wanted {
-        let (status, found) = (answer.status, answer.text());
+        let (status, found) = (response.status, response.text());
         let what = format!("quarantine: expected {wanted:?}, got {status} {found}");
         return Err(Error::Violated { what });
     }

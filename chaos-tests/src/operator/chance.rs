@@ -7,11 +7,11 @@ pub struct Chance(u64);
 impl Chance {
     /// Creates a generator from `seed`. Each `purpose` yields an independent sequence.
     pub fn new(seed: u64, purpose: &str) -> Chance {
-        let mut chance = Chance(seed);
+        let mut rng = Chance(seed);
         for byte in purpose.bytes() {
-            chance.0 = chance.next() ^ u64::from(byte);
+            rng.0 = rng.next() ^ u64::from(byte);
         }
-        chance
+        rng
     }
 
     fn next(&mut self) -> u64 {

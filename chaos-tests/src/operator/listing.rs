@@ -63,15 +63,15 @@ fn identity(facts: &ListingInput<'_>) -> Value {
     })
 }
 
-fn address(facts: &ListingInput<'_>, chance: &mut Chance) -> Value {
+fn address(facts: &ListingInput<'_>, rng: &mut Chance) -> Value {
     let sale = facts.sale;
-    let number = 100 + chance.below(29_900);
-    let street = chance.pick(&STREETS);
-    let suffix = chance.pick(&["Ave", "St", "Pl", "Way", "Ct", "Dr"]);
-    let direction = chance.pick(&["N", "NE", "NW", "S", "SE", "SW", "E", "W"]);
+    let number = 100 + rng.below(29_900);
+    let street = rng.pick(&STREETS);
+    let suffix = rng.pick(&["Ave", "St", "Pl", "Way", "Ct", "Dr"]);
+    let direction = rng.pick(&["N", "NE", "NW", "S", "SE", "SW", "E", "W"]);
     let postal_code = match facts.place {
         PostalCode::True => json!(sale.zip),
-        PostalCode::PlusFour => json!(format!("{}-{:04}", sale.zip, 1000 + chance.below(9000))),
+        PostalCode::PlusFour => json!(format!("{}-{:04}", sale.zip, 1000 + rng.below(9000))),
         PostalCode::Mistyped(zip) => json!(zip),
         PostalCode::Missing => Value::Null,
     };
@@ -89,21 +89,21 @@ fn address(facts: &ListingInput<'_>, chance: &mut Chance) -> Value {
         "UnparsedAddress": format!("{number} {street} {suffix} {direction}"),
         "Latitude": sale.latitude,
         "Longitude": sale.longitude,
-        "SubdivisionName": format!("{} {}", chance.pick(&STREETS), chance.pick(&GROUNDS)),
+        "SubdivisionName": format!("{} {}", rng.pick(&STREETS), rng.pick(&GROUNDS)),
         "ParcelNumber": sale.id,
-        "MLSAreaMajor": (100 + chance.below(600)).to_string(),
-        "ElementarySchool": format!("{} Elementary", chance.pick(&STREETS)),
-        "HighSchool": format!("{} High", chance.pick(&STREETS)),
+        "MLSAreaMajor": (100 + rng.below(600)).to_string(),
+        "ElementarySchool": format!("{} Elementary", rng.pick(&STREETS)),
+        "HighSchool": format!("{} High", rng.pick(&STREETS)),
     })
 }
 
-fn structure(sale: &Sale, chance: &mut Chance) -> Value {
+fn structure(sale: &Sale, rng: &mut Chance) -> Value {
     let halves = (sale.bathrooms.fract() * 4.0) as u64;
     json!({
         "PropertyType": "Residential",
         "PropertySubType": if sale.grade >= 10 { "Single Family Residence" } else { "House" },
         "BedroomsTotal": sale.bedrooms,
-        "MainLevelBedrooms": sale.bedrooms.min(1 + chance.below(3)),
+        "MainLevelBedrooms": sale.bedrooms.min(1 + rng.below(3)),
         "BathroomsTotalInteger": sale.bathrooms.ceil() as u64,
         "BathroomsFull": sale.bathrooms as u64,
         "BathroomsHalf": u64::from(halves == 2),
@@ -116,18 +116,18 @@ fn structure(sale: &Sale, chance: &mut Chance) -> Value {
         "YearBuilt": sale.built,
         "YearBuiltEffective": sale.renovated.max(sale.built),
         "YearBuiltSource": "Public Records",
-        "GarageSpaces": chance.below(4),
+        "GarageSpaces": rng.below(4),
         "NewConstructionYN": sale.built >= 2014,
         "PropertyCondition": [CONDITIONS[(sale.condition.clamp(1, 5) - 1) as usize]],
-        "FoundationDetails": [chance.pick(&["Poured Concrete", "Block", "Slab"])],
-        "ConstructionMaterials": [chance.pick(&["Wood Siding", "Brick", "Cement Planked"])],
-        "Roof": [chance.pick(&["Composition", "Metal", "Cedar Shake", "Tile"])],
+        "FoundationDetails": [rng.pick(&["Poured Concrete", "Block", "Slab"])],
+        "ConstructionMaterials": [rng.pick(&["Wood Siding", "Brick", "Cement Planked"])],
+        "Roof": [rng.pick(&["Composition", "Metal", "Cedar Shake", "Tile"])],
     })
 }
 
-fn features(sale: &Sale, chance: &mut Chance) -> Value {
+fn features(sale: &Sale, rng: &mut Chance) -> Value {
     let mut some = |from: &[&'static str], most: u64| -> Vec<&'static str> {
-        let mut picked: Vec<&str> = (0..=chance.below(most)).map(|_| chance.pick(from)).collect();
+        let mut picked: Vec<&str> = (0..=rng.below(most)).map(|_| rng.pick(from)).collect();
         picked.sort_unstable();
         picked.dedup();
         picked
@@ -150,24 +150,24 @@ fn features(sale: &Sale, chance: &mut Chance) -> Value {
     })
 }
 
-fn agent(chance: &mut Chance) -> Value {
-    let (first, last) = (chance.pick(&FIRST_NAMES), chance.pick(&LAST_NAMES));
-    let office = chance.pick(&STREETS);
+fn agent(rng: &mut Chance) -> Value {
+    let (first, last) = (rng.pick(&FIRST_NAMES), rng.pick(&LAST_NAMES));
+    let office = rng.pick(&STREETS);
     // 555-0100 to 555-0199 is reserved for fiction.
-    let phone = |chance: &mut Chance| format!("206-555-01{:02}", chance.below(100));
+    let phone = |rng: &mut Chance| format!("206-555-01{:02}", rng.below(100));
     json!({
         "ListAgentFullName": format!("{first} {last}"),
-        "ListAgentKey": format!("A{:07}", chance.below(10_000_000)),
-        "ListAgentDirectPhone": phone(chance),
+        "ListAgentKey": format!("A{:07}", rng.below(10_000_000)),
+        "ListAgentDirectPhone": phone(rng),
         "ListAgentEmail": format!("{first}.{last}@example.com").to_lowercase(),
         "ListOfficeName": format!("{office} Realty"),
-        "ListOfficeKey": format!("O{:06}", chance.below(1_000_000)),
-        "ListOfficePhone": phone(chance),
+        "ListOfficeKey": format!("O{:06}", rng.below(1_000_000)),
+        "ListOfficePhone": phone(rng),
         "ListAOR": "King County Example Association",
     })
 }
 
-fn money(facts: &ListingInput<'_>, chance: &mut Chance) -> Value {
+fn money(facts: &ListingInput<'_>, rng: &mut Chance) -> Value {
     let original = facts.sale.price;
     let date = &facts.sale.date;
     json!({
@@ -178,8 +178,8 @@ fn money(facts: &ListingInput<'_>, chance: &mut Chance) -> Value {
         "OriginalListPrice": original,
         "PreviousListPrice": if facts.price == original { Value::Null } else { json!(original) },
         "TaxYear": 2014,
-        "TaxAssessedValue": original / 100 * (70 + chance.below(25)),
-        "AssociationYN": chance.happens(300),
+        "TaxAssessedValue": original / 100 * (70 + rng.below(25)),
+        "AssociationYN": rng.happens(300),
         "BuyerAgencyCompensation": "2.5",
         "BuyerAgencyCompensationType": "%",
         "SpecialListingConditions": ["None"],
@@ -195,15 +195,15 @@ pub(crate) fn introduction(facts: &ListingInput<'_>) -> String {
     )
 }
 
-fn remarks(facts: &ListingInput<'_>, chance: &mut Chance) -> Value {
+fn remarks(facts: &ListingInput<'_>, rng: &mut Chance) -> Value {
     let sale = facts.sale;
     let mut text = introduction(facts);
-    let length = 500 + chance.below(500) as usize;
+    let length = 500 + rng.below(500) as usize;
     while text.len() < length {
         text.push(' ');
-        text.push_str(chance.pick(&SENTENCES));
+        text.push_str(rng.pick(&SENTENCES));
     }
-    let photos: Vec<Value> = (1..=3 + chance.below(4))
+    let photos: Vec<Value> = (1..=3 + rng.below(4))
         .map(|order| {
             json!({
                 "Order": order,
@@ -211,14 +211,14 @@ fn remarks(facts: &ListingInput<'_>, chance: &mut Chance) -> Value {
                 "MediaURL": format!(
                     "https://media.example.com/kingcounty/{}/{:016x}-{order}.jpg",
                     sale.id,
-                    chance.below(u64::MAX)
+                    rng.below(u64::MAX)
                 ),
             })
         })
         .collect();
     json!({
         "PublicRemarks": text,
-        "Directions": format!("From {} follow the signs.", chance.pick(&STREETS)),
+        "Directions": format!("From {} follow the signs.", rng.pick(&STREETS)),
         "PhotosCount": photos.len(),
         "Media": photos,
     })

@@ -54,7 +54,7 @@ struct ActiveListing {
 pub struct Market {
     sales: Sales,
     seed: u64,
-    chance: Chance,
+    rng: Chance,
     /// Oldest first.
     active: VecDeque<ActiveListing>,
     /// Future listings. A home that closes returns here, so the feed never runs out.
@@ -78,12 +78,12 @@ impl Market {
         });
         let active = active.collect();
         let upcoming = (sales.count() * LISTED_PERCENT / 100..sales.count()).collect();
-        Market { sales, seed, chance: Chance::new(seed, "market"), active, upcoming }
+        Market { sales, seed, rng: Chance::new(seed, "market"), active, upcoming }
     }
 
     /// Returns the next upsert, or `None` if the randomly chosen event is not possible.
     pub fn next(&mut self, now: u64) -> Option<String> {
-        let (home, stage) = match self.chance.below(4) {
+        let (home, stage) = match self.rng.below(4) {
             0 => {
                 let sale = self.upcoming.pop_front()?;
                 let home = ActiveListing { sale, price: self.sales.sales[sale].price, since: now };
@@ -96,12 +96,12 @@ impl Market {
                 (home, Stage::Closed)
             }
             _ => {
-                let index = self.chance.below(self.active.len().max(1) as u64);
+                let index = self.rng.below(self.active.len().max(1) as u64);
                 let home = self.active.get_mut(index as usize)?;
                 if home.price * 100 < self.sales.sales[home.sale].price * FLOOR_PERCENT {
                     return None;
                 }
-                home.price = home.price * (98 - self.chance.below(4)) / 100;
+                home.price = home.price * (98 - self.rng.below(4)) / 100;
                 (*home, Stage::Active { since: home.since })
             }
         };
@@ -140,8 +140,8 @@ fn days_on_market(sale: &Sale) -> u64 {
 pub(super) fn render(input: &ListingInput<'_>, stage: Stage) -> Value {
     let sale = input.sale;
     let mut body = listing(input);
-    let mut chance = Chance::new(input.seed, &key(sale));
-    let markup_percent = 100 + chance.below(5);
+    let mut rng = Chance::new(input.seed, &key(sale));
+    let markup_percent = 100 + rng.below(5);
     let asking = |price: u64| (price * markup_percent / 100).next_multiple_of(1_000);
     let (status, since, until) = match stage {
         Stage::Active { since } => {
@@ -156,7 +156,7 @@ pub(super) fn render(input: &ListingInput<'_>, stage: Stage) -> Value {
         }
     };
     let mut remarks = vec![introduction(input)];
-    remarks.extend(SENTENCES.iter().filter(|_| chance.happens(350)).map(ToString::to_string));
+    remarks.extend(SENTENCES.iter().filter(|_| rng.happens(350)).map(ToString::to_string));
     let overrides = json!({
         "ListingKey": key(sale),
         "StandardStatus": status,

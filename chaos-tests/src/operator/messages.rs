@@ -22,7 +22,7 @@ pub struct Messages {
     sales: Sales,
     events: std::vec::IntoIter<MarketEvent>,
     seed: u64,
-    chance: Chance,
+    rng: Chance,
     /// The last modification time of each id, used to keep these times strictly increasing.
     modified: BTreeMap<String, u64>,
     /// The opening time of the [`Market`] whose initial state these messages describe, if any.
@@ -34,8 +34,8 @@ impl Messages {
     pub fn new(mut sales: Sales, seed: u64, limit: usize) -> Messages {
         sales.sales.truncate(limit);
         let events = plan(&sales.sales, seed).into_iter();
-        let chance = Chance::new(seed, "messages");
-        Messages { sales, events, seed, chance, modified: BTreeMap::new(), market_opens: None }
+        let rng = Chance::new(seed, "messages");
+        Messages { sales, events, seed, rng, modified: BTreeMap::new(), market_opens: None }
     }
 
     /// Creates the initial state of a market from the first `limit` sales, and the [`Market`] that
@@ -66,7 +66,7 @@ impl Messages {
                 let stage =
                     self.market_opens.map(|at| market::initial_stage(&self.sales, sale, at));
                 let sale = self.sales.sales[sale].clone();
-                let wanted = now - self.chance.below(LAG_MS_MAX);
+                let wanted = now - self.rng.below(LAG_MS_MAX);
                 let last = self.modified.entry(sale.id.clone()).or_default();
                 let modified = wanted.max(*last + 1);
                 *last = modified;
@@ -87,7 +87,7 @@ impl Messages {
             MarketEvent::Delete { sale } => {
                 let sale = &self.sales.sales[sale];
                 let id = self.market_opens.map_or_else(|| sale.id.clone(), |_| market::key(sale));
-                match self.chance.below(3) {
+                match self.rng.below(3) {
                     0 => json!({ "ListingKey": id }).to_string(),
                     1 => json!({ "id": id }).to_string(),
                     _ => json!({ "op": "delete", "id": id }).to_string(),
@@ -98,9 +98,9 @@ impl Messages {
     }
 
     fn wrap(&mut self, op: &str, field: &str, body: Value) -> String {
-        let bare = self.chance.happens(BARE);
+        let bare = self.rng.happens(BARE);
         let message = if bare { body } else { json!({ "op": op, field: body }) };
-        if self.chance.happens(INDENTED) {
+        if self.rng.happens(INDENTED) {
             serde_json::to_string_pretty(&message).expect("a JSON value is printable")
         } else {
             message.to_string()

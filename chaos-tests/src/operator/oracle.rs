@@ -154,11 +154,15 @@ fn winner(id: &str, history: History) -> Result<Option<Upsert>, Error> {
 }
 
 /// Compares a ZIP query's response, NDJSON sorted by id, with the expected listings.
-pub fn compare(zip: &str, expected: &BTreeMap<String, String>, answer: &str) -> Result<(), Error> {
+pub fn compare(
+    zip: &str,
+    expected: &BTreeMap<String, String>,
+    response: &str,
+) -> Result<(), Error> {
     let wrong = |what: String| Err(Error::Violated { what: format!("ZIP {zip}: {what}") });
     let mut found = BTreeMap::new();
     let mut last = String::new();
-    for line in answer.lines() {
+    for line in response.lines() {
         let listing: Value = serde_json::from_str(line).map_err(|error| {
             let (what, reason) = (format!("response for ZIP {zip}"), error.to_string());
             Error::Malformed { what, reason }
@@ -271,12 +275,12 @@ mod tests {
         let row = |id: &str| format!("{{\"ListingKey\":\"{id}\"}}");
         let expected: BTreeMap<String, String> =
             ["a", "b"].into_iter().map(|id| (id.to_string(), row(id))).collect();
-        let result = |answer: &[String]| {
-            compare("98101", &expected, &answer.join("\n")).map_err(|error| error.to_string())
+        let result = |response: &[String]| {
+            compare("98101", &expected, &response.join("\n")).map_err(|error| error.to_string())
         };
         assert_eq!(result(&[row("a"), row("b")]), Ok(()));
-        let says = |answer: &[String], word: &str| {
-            let error = result(answer).expect_err(word);
+        let says = |response: &[String], word: &str| {
+            let error = result(response).expect_err(word);
             assert!(error.contains(word), "{error}");
         };
         says(&[row("a")], "b is missing");

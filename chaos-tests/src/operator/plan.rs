@@ -71,7 +71,7 @@ const LATER_MAX: u64 = 3_000;
 /// Generates all events for `sales`.
 pub(crate) fn plan(sales: &[Sale], seed: u64) -> Vec<MarketEvent> {
     let mut planner = Planner {
-        chance: Chance::new(seed, "plan"),
+        rng: Chance::new(seed, "plan"),
         zips: sales.iter().map(|sale| sale.zip.as_str()).collect::<BTreeSet<_>>(),
         events: BTreeMap::new(),
     };
@@ -83,7 +83,7 @@ pub(crate) fn plan(sales: &[Sale], seed: u64) -> Vec<MarketEvent> {
 }
 
 struct Planner<'a> {
-    chance: Chance,
+    rng: Chance,
     zips: BTreeSet<&'a str>,
     /// Events, keyed by the number of sales that precede them.
     events: BTreeMap<usize, Vec<MarketEvent>>,
@@ -95,35 +95,35 @@ impl Planner<'_> {
     }
 
     fn later(&mut self, time: usize) -> usize {
-        time + 1 + self.chance.below(LATER_MAX) as usize
+        time + 1 + self.rng.below(LATER_MAX) as usize
     }
 
     fn sale(&mut self, sales: &[Sale], at: usize) {
         let sale = &sales[at];
         let upsert = |place, price| MarketEvent::Upsert { sale: at, edition: 0, place, price };
         let mut time = at;
-        if self.chance.happens(MISTYPED) {
+        if self.rng.happens(MISTYPED) {
             let zips: Vec<&str> = self.zips.iter().copied().filter(|z| *z != sale.zip).collect();
             if !zips.is_empty() {
-                let wrong = self.chance.pick(&zips).to_string();
+                let wrong = self.rng.pick(&zips).to_string();
                 self.at(time, upsert(PostalCode::Mistyped(wrong), sale.price));
                 time = self.later(time);
             }
         }
-        let place = match self.chance.below(1000) {
+        let place = match self.rng.below(1000) {
             draw if draw < PLUS_FOUR => PostalCode::PlusFour,
             draw if draw < PLUS_FOUR + MISSING => PostalCode::Missing,
             _ => PostalCode::True,
         };
         self.at(time, upsert(place.clone(), sale.price));
-        if self.chance.happens(REPRICED) {
+        if self.rng.happens(REPRICED) {
             time = self.later(time);
             self.at(time, upsert(place.clone(), sale.price / 100 * 97));
         }
-        if self.chance.happens(DELETED) {
+        if self.rng.happens(DELETED) {
             time = self.later(time);
             self.at(time, MarketEvent::Delete { sale: at });
-            if self.chance.happens(RECREATED_OF_DELETED) {
+            if self.rng.happens(RECREATED_OF_DELETED) {
                 time = self.later(time);
                 self.at(time, upsert(place, sale.price));
             }

@@ -27,11 +27,11 @@ impl Queue {
         let entry =
             |(at, body): (usize, &String)| json!({"Id": at.to_string(), "MessageBody": body});
         let entries: Vec<Value> = bodies.iter().enumerate().map(entry).collect();
-        let answer = self.call("SendMessageBatch", json!({"Entries": entries})).await?;
-        let failed = answer.get("Failed").and_then(Value::as_array).map_or(0, Vec::len);
+        let response = self.call("SendMessageBatch", json!({"Entries": entries})).await?;
+        let failed = response.get("Failed").and_then(Value::as_array).map_or(0, Vec::len);
         match failed {
             0 => Ok(()),
-            _ => Err(self.failed(format!("{failed} messages were refused: {answer}"))),
+            _ => Err(self.failed(format!("{failed} messages were refused: {response}"))),
         }
     }
 
@@ -42,10 +42,10 @@ impl Queue {
             "ApproximateNumberOfMessagesNotVisible",
             "ApproximateNumberOfMessagesDelayed",
         ];
-        let answer = self.call("GetQueueAttributes", json!({"AttributeNames": COUNTS})).await?;
+        let response = self.call("GetQueueAttributes", json!({"AttributeNames": COUNTS})).await?;
         let count = |name: &str| {
-            let text = answer["Attributes"][name].as_str().unwrap_or_default();
-            text.parse::<u64>().map_err(|_| self.failed(format!("{name} is missing: {answer}")))
+            let text = response["Attributes"][name].as_str().unwrap_or_default();
+            text.parse::<u64>().map_err(|_| self.failed(format!("{name} is missing: {response}")))
         };
         COUNTS.into_iter().map(count).sum()
     }
@@ -55,11 +55,11 @@ impl Queue {
         let target = format!("AmazonSQS.{action}");
         let headers =
             [("content-type", "application/x-amz-json-1.0"), ("x-amz-target", target.as_str())];
-        let answer = http::post(&self.address, "/", &headers, request.to_string()).await?;
-        if answer.status != 200 {
-            return Err(self.failed(format!("{action}: {} {}", answer.status, answer.text())));
+        let response = http::post(&self.address, "/", &headers, request.to_string()).await?;
+        if response.status != 200 {
+            return Err(self.failed(format!("{action}: {} {}", response.status, response.text())));
         }
-        serde_json::from_slice(&answer.body)
+        serde_json::from_slice(&response.body)
             .map_err(|error| self.failed(format!("{action}: invalid response: {error}")))
     }
 

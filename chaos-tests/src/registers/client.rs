@@ -76,17 +76,17 @@ impl Shared {
 
 /// Sends requests, at least `pause` apart, until `stop` is set.
 pub(super) async fn run(shared: Arc<Shared>, number: u32, seed: u64, pause: Duration) {
-    let mut chance = Chance::new(seed, &format!("register client {number}"));
+    let mut rng = Chance::new(seed, &format!("register client {number}"));
     let router = shared.routers[number as usize % shared.routers.len()].clone();
     let mut client = Client { shared, number, connection: Connection::to(&router) };
     let mut ticks = tokio::time::interval(pause);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     while !client.shared.stop.load(Ordering::Relaxed) {
         ticks.tick().await;
-        let at = chance.below(client.shared.listings.len() as u64) as usize;
-        match chance.below(100) {
-            roll if roll < READS => client.read(at).await,
-            roll => client.write(at, roll < READS + DELETES, chance.below(2) as usize).await,
+        let at = rng.below(client.shared.listings.len() as u64) as usize;
+        match rng.below(100) {
+            draw if draw < READS => client.read(at).await,
+            draw => client.write(at, draw < READS + DELETES, rng.below(2) as usize).await,
         }
     }
 }
@@ -101,8 +101,8 @@ impl Client {
     async fn read(&mut self, at: usize) {
         let path = self.path(at);
         let began = self.shared.now();
-        let answer = self.connection.get(&path, &[("x-deadline-ms", DEADLINE_MS)]).await;
-        let seen = answer.ok().and_then(|answer| seen(&answer));
+        let response = self.connection.get(&path, &[("x-deadline-ms", DEADLINE_MS)]).await;
+        let seen = response.ok().and_then(|response| seen(&response));
         self.record(
             began,
             false,
@@ -122,7 +122,7 @@ impl Client {
         let stamp = self.shared.stamp();
         let sent = stamp.to_string();
         let mut headers = vec![("platbook-sent", sent.as_str()), ("x-deadline-ms", DEADLINE_MS)];
-        let answer = if deletes {
+        let response = if deletes {
             self.connection.delete(&path, &headers).await
         } else {
             let (id, zips) = &self.shared.listings[at];
@@ -136,23 +136,23 @@ impl Client {
             headers.push(("content-type", "application/json"));
             self.connection.put(&path, &headers, body.to_string()).await
         };
-        let answered = write_answer(&answer);
-        let outcome = match answered {
+        let responded = write_answer(&response);
+        let outcome = match responded {
             WriteAnswer::Refused { .. } => CallOutcome::Refused,
             WriteAnswer::Nothing => CallOutcome::Unknown,
             WriteAnswer::Done { .. } | WriteAnswer::Stale => CallOutcome::Done,
         };
         self.record(began, true, outcome);
-        let is_answered = answered != WriteAnswer::Nothing;
-        self.note(at, began, is_answered, Operation::Write { stamp, deletes, answer: answered });
+        let has_response = responded != WriteAnswer::Nothing;
+        self.note(at, began, has_response, Operation::Write { stamp, deletes, answer: responded });
     }
 
     fn path(&self, at: usize) -> String {
         format!("/v1/listings/{}", self.shared.listings[at].0)
     }
 
-    fn note(&self, at: usize, began: u64, is_answered: bool, what: Operation) {
-        let ended = is_answered.then(|| self.shared.now());
+    fn note(&self, at: usize, began: u64, has_response: bool, what: Operation) {
+        let ended = has_response.then(|| self.shared.now());
         let call = Call { client: self.number, began, ended, what };
         Shared::lock(&self.shared.calls[at]).push(call);
     }
@@ -164,11 +164,11 @@ impl Client {
 }
 
 /// Classifies the response to a write. A transport error means that the outcome is unknown.
-pub fn write_answer<E>(answer: &Result<Answer, E>) -> WriteAnswer {
-    let Ok(answer) = answer else { return WriteAnswer::Nothing };
-    let said = answer.json();
+pub fn write_answer<E>(response: &Result<Answer, E>) -> WriteAnswer {
+    let Ok(response) = response else { return WriteAnswer::Nothing };
+    let said = response.json();
     let revision = said["revision"].as_str().and_then(|revision| revision.parse().ok());
-    match (answer.status, said["outcome"].as_str(), revision) {
+    match (response.status, said["outcome"].as_str(), revision) {
         (200, Some("applied"), Some(revision)) => WriteAnswer::Done { revision },
         // An earlier attempt was applied, but the response has the latest write's revision, which
         // may not be this one's.
@@ -181,12 +181,12 @@ pub fn write_answer<E>(answer: &Result<Answer, E>) -> WriteAnswer {
 
 /// Parses the response to a read. Returns `None` if it failed, and `Some(None)` if the listing was
 /// not found.
-pub fn seen(answer: &Answer) -> Option<Option<ObservedVersion>> {
-    let said = answer.json();
-    match answer.status {
+pub fn seen(response: &Answer) -> Option<Option<ObservedVersion>> {
+    let said = response.json();
+    match response.status {
         404 if said["code"] == "listing_not_found" => Some(None),
         200 => {
-            let revision = answer.header("platbook-revision")?.parse().ok()?;
+            let revision = response.header("platbook-revision")?.parse().ok()?;
             Some(Some(ObservedVersion { stamp: said["ListPrice"].as_u64()?, revision }))
         }
         _ => None,
@@ -198,28 +198,28 @@ mod tests {
     use super::*;
     use crate::Error;
 
-    fn answer(status: u16, body: &str) -> Answer {
+    fn respond(status: u16, body: &str) -> Answer {
         Answer { status, headers: Default::default(), body: body.to_string().into() }
     }
 
     #[test]
     fn only_an_explicit_rejection_counts_as_refused() {
-        let answer_of = |status, body| write_answer(&Ok::<_, Error>(answer(status, body)));
-        let done = answer_of(200, r#"{"outcome":"applied","revision":"7"}"#);
+        let response_of = |status, body| write_answer(&Ok::<_, Error>(respond(status, body)));
+        let done = response_of(200, r#"{"outcome":"applied","revision":"7"}"#);
         assert_eq!(done, WriteAnswer::Done { revision: 7 });
-        assert_eq!(answer_of(200, r#"{"outcome":"stale","revision":"9"}"#), WriteAnswer::Stale);
-        assert_eq!(answer_of(503, "{}"), WriteAnswer::Refused { status: 503 });
-        assert_eq!(answer_of(429, "{}"), WriteAnswer::Refused { status: 429 });
-        assert_eq!(answer_of(504, "{}"), WriteAnswer::Nothing);
-        assert_eq!(answer_of(200, "{}"), WriteAnswer::Nothing);
+        assert_eq!(response_of(200, r#"{"outcome":"stale","revision":"9"}"#), WriteAnswer::Stale);
+        assert_eq!(response_of(503, "{}"), WriteAnswer::Refused { status: 503 });
+        assert_eq!(response_of(429, "{}"), WriteAnswer::Refused { status: 429 });
+        assert_eq!(response_of(504, "{}"), WriteAnswer::Nothing);
+        assert_eq!(response_of(200, "{}"), WriteAnswer::Nothing);
         let error = Error::Http { url: "x".into(), reason: "reset".into() };
         assert_eq!(write_answer(&Err(error)), WriteAnswer::Nothing);
     }
 
     #[test]
     fn a_failed_read_yields_no_observation() {
-        assert_eq!(seen(&answer(404, r#"{"code":"listing_not_found"}"#)), Some(None));
-        assert_eq!(seen(&answer(404, "{}")), None);
-        assert_eq!(seen(&answer(503, "{}")), None);
+        assert_eq!(seen(&respond(404, r#"{"code":"listing_not_found"}"#)), Some(None));
+        assert_eq!(seen(&respond(404, "{}")), None);
+        assert_eq!(seen(&respond(503, "{}")), None);
     }
 }

@@ -15,6 +15,6 @@ pub type Judgement = HistoryCheck;
 
 #[deprecated(note = "use `write_answer`")]
 #[doc(hidden)]
-pub fn told<E>(answer: &Result<crate::http::Answer, E>) -> crate::history::WriteAnswer {
-    write_answer(answer)
+pub fn told<E>(response: &Result<crate::http::Answer, E>) -> crate::history::WriteAnswer {
+    write_answer(response)
 }

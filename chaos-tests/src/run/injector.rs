@@ -34,7 +34,7 @@ const CLOCK_LASTS: Duration = Duration::from_secs(8);
 /// Injects and undoes faults.
 #[derive(Debug)]
 pub(super) struct Injector {
-    chance: Chance,
+    rng: Chance,
     watchdog: Watchdog,
     /// Faults that are still to be drawn before any is repeated.
     deck: Vec<Fault>,
@@ -53,7 +53,7 @@ pub fn can_trace() -> bool {
 
 impl Injector {
     pub(super) fn new(seed: u64, watchdog: Watchdog) -> Injector {
-        Injector { chance: Chance::new(seed, "faults"), watchdog, deck: Vec::new() }
+        Injector { rng: Chance::new(seed, "faults"), watchdog, deck: Vec::new() }
     }
 
     /// Picks the next fault and the delay before it. Every fault is picked once before any repeats.
@@ -61,8 +61,8 @@ impl Injector {
         if self.deck.is_empty() {
             self.deck.extend_from_slice(faults);
         }
-        let fault = self.deck.swap_remove(self.chance.below(self.deck.len() as u64) as usize);
-        (fault, Duration::from_millis(200 + self.chance.below(pause_ms_max)))
+        let fault = self.deck.swap_remove(self.rng.below(self.deck.len() as u64) as usize);
+        (fault, Duration::from_millis(200 + self.rng.below(pause_ms_max)))
     }
 
     /// Injects a fault, waits, and reverts it. Returns a description of its target without waiting
@@ -73,10 +73,10 @@ impl Injector {
         fault: Fault,
     ) -> Result<String, Error> {
         let nodes = target.nodes();
-        let at = self.chance.below(nodes as u64) as usize;
-        let lasts = LASTS_MS_MIN + self.chance.below(LASTS_MS_MAX - LASTS_MS_MIN);
+        let at = self.rng.below(nodes as u64) as usize;
+        let lasts = LASTS_MS_MIN + self.rng.below(LASTS_MS_MAX - LASTS_MS_MIN);
         let lasts = Duration::from_millis(lasts);
-        let (is_ahead, which) = (self.chance.below(2) == 0, self.chance.below(1 << 20));
+        let (is_ahead, which) = (self.rng.below(2) == 0, self.rng.below(1 << 20));
         let node = format!("node {}", at + 1);
         match fault {
             Fault::Kill => {

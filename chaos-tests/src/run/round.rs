@@ -138,9 +138,9 @@ async fn clear(router: &str, ids: &[String]) -> Result<(), Error> {
     let mut connection = http::Connection::to(router);
     for id in ids {
         let path = format!("/v1/listings/{id}");
-        let answer = connection.delete(&path, &[]).await?;
-        if !matches!(answer.status, 200 | 404) {
-            let what = format!("DELETE {path}: {} {}", answer.status, answer.text());
+        let response = connection.delete(&path, &[]).await?;
+        if !matches!(response.status, 200 | 404) {
+            let what = format!("DELETE {path}: {} {}", response.status, response.text());
             return Err(Error::Violated { what });
         }
     }

@@ -216,8 +216,8 @@ impl Target {
                     let what = format!("{address} is ready");
                     wait::until(&what, READY_WITHIN, async || {
                         match http::get(address, "/readyz", &[]).await {
-                            Ok(answer) if answer.status == 200 => Ok(()),
-                            Ok(answer) => Err(format!("{} {}", answer.status, answer.text())),
+                            Ok(response) if response.status == 200 => Ok(()),
+                            Ok(response) => Err(format!("{} {}", response.status, response.text())),
                             Err(error) => Err(error.to_string()),
                         }
                     })

@@ -283,9 +283,9 @@ impl Coordination {
     }
 
     /// Advances with the result of the current step.
-    pub fn on(&mut self, answer: Answer) -> Result<(), UnexpectedAnswer> {
+    pub fn on(&mut self, response: Answer) -> Result<(), UnexpectedAnswer> {
         let stage = std::mem::replace(&mut self.stage, Stage::Admit);
-        self.stage = match (stage, answer) {
+        self.stage = match (stage, response) {
             (Stage::Admit, Answer::Admitted(admitted)) => self.on_admitted(admitted)?,
             (Stage::Admit, Answer::Delivered { label, verdict }) => {
                 self.label.get_or_insert(label);

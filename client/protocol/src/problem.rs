@@ -21,7 +21,7 @@ pub enum ErrorClass {
 macro_rules! codes {
     ($(
         $(#[$doc:meta])*
-        $name:ident = $text:literal, $status:literal, $blame:ident, $title:literal;
+        $name:ident = $text:literal, $status:literal, $class:ident, $title:literal;
     )*) => {
         /// A stable problem code.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -44,8 +44,14 @@ macro_rules! codes {
             }
 
             /// Returns the error class.
+            pub const fn class(self) -> ErrorClass {
+                match self { $(Code::$name => ErrorClass::$class,)* }
+            }
+
+            #[deprecated(note = "use `class`")]
+            #[doc(hidden)]
             pub const fn blame(self) -> ErrorClass {
-                match self { $(Code::$name => ErrorClass::$blame,)* }
+                self.class()
             }
 
             /// Returns a short description that is the same for every occurrence.
@@ -295,7 +301,7 @@ mod tests {
     #[test]
     fn message_errors_are_not_retryable() {
         for &code in Code::ALL {
-            assert!(!(code.retryable() && code.blame() != ErrorClass::Service), "{code}");
+            assert!(!(code.retryable() && code.class() != ErrorClass::Service), "{code}");
         }
         assert!(!Code::OutcomeUnknown.retryable(), "unknown is not refused");
     }

@@ -227,8 +227,8 @@ impl<'a> Record<'a> {
 
 impl<'a> RecordChange<'a> {
     fn push(&self, out: &mut Vec<u8>) {
-        let passage = self.passage.map_or(0, |passage| passage as u8);
-        out.extend_from_slice(&[self.op as u8, self.reason as u8, passage]);
+        let transition = self.passage.map_or(0, |transition| transition as u8);
+        out.extend_from_slice(&[self.op as u8, self.reason as u8, transition]);
         out.extend_from_slice(&self.shard.0.to_le_bytes());
         for number in [self.seq.0, self.prev.0, self.revision.0, self.at.0] {
             out.extend_from_slice(&number.to_le_bytes());
@@ -258,7 +258,7 @@ impl<'a> RecordChange<'a> {
             3 => RecordReason::State,
             found => return Err(RecordError::Word { what: "reason", found }),
         };
-        let passage = match reader.u8()? {
+        let transition = match reader.u8()? {
             0 => None,
             1 => Some(RecordPassage::Enter),
             2 => Some(RecordPassage::Update),
@@ -275,7 +275,7 @@ impl<'a> RecordChange<'a> {
         Ok(RecordChange {
             op,
             reason,
-            passage,
+            passage: transition,
             shard,
             seq,
             prev,

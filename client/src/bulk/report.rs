@@ -46,13 +46,13 @@ impl BulkReport {
 pub(super) struct SharedReport(Mutex<BulkReport>);
 
 impl SharedReport {
-    pub(super) fn on_answer(&self, answer: &BulkAnswer) {
+    pub(super) fn on_response(&self, response: &BulkAnswer) {
         let mut report = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        report.applied += answer.applied;
-        report.unchanged += answer.unchanged;
-        report.duplicate += answer.duplicate;
-        report.stale += answer.stale;
-        report.suspect += answer.suspect;
+        report.applied += response.applied;
+        report.unchanged += response.unchanged;
+        report.duplicate += response.duplicate;
+        report.stale += response.stale;
+        report.suspect += response.suspect;
     }
 
     pub(super) fn on_failure(&self, is_unknown: bool) {

@@ -27,13 +27,13 @@ pub(super) struct Entry {
     /// Reports the message's outcome. The receiver may have been dropped.
     pub(super) ended: oneshot::Sender<Result<(), WriteError>>,
     /// Its share of the limit on held bytes.
-    pub(super) room: OwnedSemaphorePermit,
+    pub(super) permit: OwnedSemaphorePermit,
 }
 
 /// An entry, and whether any attempt may have applied it.
 struct Line {
     entry: Entry,
-    maybe_done: bool,
+    may_have_applied: bool,
 }
 
 /// Sends batches until the channel closes, then returns the report.
@@ -66,21 +66,23 @@ pub(super) async fn run(bulk: BulkBuilder, mut entries: mpsc::Receiver<Entry>) -
 }
 
 async fn send(bulk: &BulkBuilder, report: &SharedReport, batch: Vec<Entry>) {
-    let unsent = |entry| Line { entry, maybe_done: false };
+    let unsent = |entry| Line { entry, may_have_applied: false };
     let mut lines: Vec<Line> = batch.into_iter().map(unsent).collect();
     let mut retry = Retry::new(bulk.deadline);
     loop {
         let failure = match attempt(bulk, &lines, &retry).await {
-            Ok(answer) => {
-                report.on_answer(&answer);
-                lines = settle(report, lines, &answer);
+            Ok(response) => {
+                report.on_response(&response);
+                lines = settle(report, lines, &response);
                 if lines.is_empty() {
                     return;
                 }
                 Failure::again(AttemptError::Unfinished { lines: lines.len() })
             }
             Err(failure) => {
-                lines.iter_mut().for_each(|line| line.maybe_done |= failure.maybe_done());
+                lines
+                    .iter_mut()
+                    .for_each(|line| line.may_have_applied |= failure.may_have_applied());
                 failure
             }
         };
@@ -94,26 +96,26 @@ async fn attempt(bulk: &BulkBuilder, lines: &[Line], retry: &Retry) -> Result<Bu
     let parts: Vec<&[u8]> = lines.iter().map(|line| &line.entry.line[..]).collect();
     let call = post::call(Bytes::from(parts.concat()), None, bulk.is_resent);
     let attempts = bulk.client.transport.attempts();
-    let answer = attempts.whole(&call, retry.until()).instrument(span(&call)).await?;
+    let response = attempts.whole(&call, retry.until()).instrument(span(&call)).await?;
     let bad = |source| Failure::in_doubt(AttemptError::BadAnswer { source });
-    let answer: BulkAnswer =
-        serde_json::from_slice(&answer.body).map_err(|error| bad(source(error)))?;
-    match answer.covers(lines.len()) {
-        true => Ok(answer),
+    let response: BulkAnswer =
+        serde_json::from_slice(&response.body).map_err(|error| bad(source(error)))?;
+    match response.covers(lines.len()) {
+        true => Ok(response),
         false => Err(bad(source("the response does not account for every line"))),
     }
 }
 
 /// Reports the lines that have a final outcome and returns those to retry.
-fn settle(report: &SharedReport, lines: Vec<Line>, answer: &BulkAnswer) -> Vec<Line> {
-    let verdicts = verdicts(answer, lines.len());
+fn settle(report: &SharedReport, lines: Vec<Line>, response: &BulkAnswer) -> Vec<Line> {
+    let verdicts = verdicts(response, lines.len());
     let mut left = Vec::new();
     for (mut line, verdict) in lines.into_iter().zip(verdicts) {
         match verdict {
             // If the caller dropped the `Ack`, it reads the failure from the report instead.
             Verdict::Done => drop(line.entry.ended.send(Ok(()))),
-            Verdict::Again { maybe_done } => {
-                line.maybe_done |= maybe_done;
+            Verdict::Retry { may_have_applied } => {
+                line.may_have_applied |= may_have_applied;
                 left.push(line);
             }
             Verdict::Refused(problem) => {
@@ -129,11 +131,11 @@ fn give_up(report: &SharedReport, lines: Vec<Line>, stopped: &Stopped) {
 }
 
 fn fail(report: &SharedReport, line: Line, stopped: &Stopped) {
-    let error = stopped.of_one(line.maybe_done);
+    let error = stopped.of_one(line.may_have_applied);
     report.on_failure(error.is_unknown());
-    let Entry { number, ended, room, .. } = line.entry;
+    let Entry { number, ended, permit, .. } = line.entry;
     if let Err(Err(error)) = ended.send(Err(error)) {
         report.on_unawaited(number, error);
     }
-    drop(room);
+    drop(permit);
 }

@@ -10,16 +10,16 @@ use crate::problem::Problem;
 pub(super) enum Verdict {
     Done,
     /// Send it again.
-    Again {
+    Retry {
         /// Whether the line may have been applied.
-        maybe_done: bool,
+        may_have_applied: bool,
     },
     /// The line was permanently rejected.
     Refused(Problem),
 }
 
 /// Verdicts on `count` lines, in their order.
-pub(super) fn verdicts(answer: &BulkAnswer, count: usize) -> Vec<Verdict> {
+pub(super) fn verdicts(response: &BulkAnswer, count: usize) -> Vec<Verdict> {
     let mut verdicts = vec![Verdict::Done; count];
     let mut put = |line: u64, verdict: Verdict| {
         let index = line.checked_sub(1).and_then(|index| usize::try_from(index).ok());
@@ -28,8 +28,8 @@ pub(super) fn verdicts(answer: &BulkAnswer, count: usize) -> Vec<Verdict> {
         }
     };
     // The message is recorded and its row may exist. Only the newer message is unfinished.
-    answer.busy.iter().for_each(|line| put(*line, Verdict::Again { maybe_done: true }));
-    answer.rejected.iter().for_each(|rejection| put(rejection.line, of_rejection(rejection)));
+    response.busy.iter().for_each(|line| put(*line, Verdict::Retry { may_have_applied: true }));
+    response.rejected.iter().for_each(|rejection| put(rejection.line, of_rejection(rejection)));
     verdicts
 }
 
@@ -37,8 +37,8 @@ fn of_rejection(rejection: &Rejection) -> Verdict {
     let Rejection { code, detail, .. } = rejection;
     let known = Code::try_parse(code);
     match known {
-        Some(code) if code.retryable() => Verdict::Again { maybe_done: false },
-        Some(Code::OutcomeUnknown | Code::Internal) => Verdict::Again { maybe_done: true },
+        Some(code) if code.retryable() => Verdict::Retry { may_have_applied: false },
+        Some(Code::OutcomeUnknown | Code::Internal) => Verdict::Retry { may_have_applied: true },
         Some(_) | None => {
             Verdict::Refused(Problem::new(known.map_or(0, Code::status), code, detail))
         }
@@ -58,14 +58,14 @@ mod tests {
     #[test]
     fn each_line_gets_its_own_verdict() {
         let codes = ["no_id", "shard_unavailable", "outcome_unknown", "code_of_a_later_version"];
-        let answer = BulkAnswer {
+        let response = BulkAnswer {
             applied: 2,
             busy: vec![2, 0, 99],
             rejected: codes.iter().zip(3..).map(|(code, line)| rejection(line, code)).collect(),
             ..BulkAnswer::default()
         };
-        let verdicts = verdicts(&answer, 7);
-        let again = |maybe_done| Verdict::Again { maybe_done };
+        let verdicts = verdicts(&response, 7);
+        let again = |may_have_applied| Verdict::Retry { may_have_applied };
         assert_eq!(verdicts[..2], [Verdict::Done, again(true)]);
         assert!(matches!(&verdicts[2], Verdict::Refused(problem) if problem.is(Code::NoId)));
         assert_eq!(verdicts[3..5], [again(false), again(true)]);
@@ -78,7 +78,7 @@ mod tests {
         for &code in Code::ALL {
             let verdict = of_rejection(&rejection(1, code.as_str()));
             let is_refused = matches!(verdict, Verdict::Refused(_));
-            assert!(is_refused || code.blame() == ErrorClass::Service, "{code}");
+            assert!(is_refused || code.class() == ErrorClass::Service, "{code}");
         }
     }
 }

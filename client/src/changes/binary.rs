@@ -90,7 +90,7 @@ impl Records {
             after: after.map(ListingSummary::from),
             changed: changed.into_iter().map(str::to_string).collect(),
             prev: record.prev,
-            passage: record.passage.map(|passage| match passage {
+            passage: record.passage.map(|transition| match transition {
                 RecordPassage::Enter => FilterTransition::Enter,
                 RecordPassage::Update => FilterTransition::Update,
                 RecordPassage::Leave => FilterTransition::Leave,

@@ -70,7 +70,7 @@ pub struct ChangesBuilder {
     is_lazy: bool,
     is_live: bool,
     heartbeat: Option<Duration>,
-    patience: Option<Duration>,
+    timeout: Option<Duration>,
 }
 
 impl Client {
@@ -92,7 +92,7 @@ impl ChangesBuilder {
             is_lazy: false,
             is_live: true,
             heartbeat: None,
-            patience: None,
+            timeout: None,
         }
     }
 
@@ -141,8 +141,8 @@ impl ChangesBuilder {
     }
 
     /// Fails the stream if no router is available for this long. By default, it retries forever.
-    pub fn give_up_after(self, patience: Duration) -> ChangesBuilder {
-        ChangesBuilder { patience: Some(patience), ..self }
+    pub fn give_up_after(self, timeout: Duration) -> ChangesBuilder {
+        ChangesBuilder { timeout: Some(timeout), ..self }
     }
 
     /// Creates the stream, which connects when first polled and reconnects automatically.
@@ -181,9 +181,9 @@ impl ChangesBuilder {
             true => GapDetection::Chained,
             false => GapDetection::Numbered,
         };
-        let ChangesBuilder { client, start, is_history, is_lazy, patience, .. } = self;
+        let ChangesBuilder { client, start, is_history, is_lazy, timeout, .. } = self;
         let transport = client.transport.apart();
-        let settings = Settings { transport, call, start, proof, is_history, is_lazy, patience };
+        let settings = Settings { transport, call, start, proof, is_history, is_lazy, timeout };
         Ok(Changes::new(settings))
     }
 }

@@ -9,7 +9,7 @@ use super::follower::{Follower, GapDetection};
 use super::stream::connect;
 use super::wire::{Control, Line};
 use crate::error::{Error, Source, source};
-use crate::limits::CHANGES_PATIENCE;
+use crate::limits::CHANGES_RETRY_TIMEOUT;
 use crate::token::Token;
 use crate::transport::{Call, Retry, Transport};
 
@@ -32,7 +32,7 @@ pub(crate) struct Deliveries {
 impl Deliveries {
     /// Opens a connection, retrying indefinitely unless the request is permanently rejected.
     pub(crate) async fn open(transport: &Transport, call: &Call) -> Result<Deliveries, Error> {
-        let retry = Retry::new(CHANGES_PATIENCE);
+        let retry = Retry::new(CHANGES_RETRY_TIMEOUT);
         let opened = connect(transport.clone(), call.clone(), retry, None).await;
         let response: Response<Incoming> = opened.map_err(|stopped| stopped.of_read())?;
         let body = Body::new(response, false);

@@ -74,9 +74,9 @@ impl<T> Mirror<T> {
     }
 
     fn on_change(&mut self, change: &Change, make: impl FnOnce(&Listing) -> T) -> BTreeSet<Zip> {
-        let Change { id, zip, revision, what, passage, .. } = change;
+        let Change { id, zip, revision, what, passage: transition, .. } = change;
         let known = self.rows.get(id).map(|row| row.revision);
-        let is_gone = *passage == Some(FilterTransition::Leave);
+        let is_gone = *transition == Some(FilterTransition::Leave);
         let decoded;
         let what = match what {
             ChangeOp::LazyUpsert(listing) => {

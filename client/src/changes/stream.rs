@@ -16,7 +16,7 @@ use super::event::Event;
 use super::follower::{Follower, GapDetection};
 use super::wire::{Control, Line};
 use crate::error::{AttemptError, Error, Source, source};
-use crate::limits::{BACKOFF_MIN, CHANGES_GAPS_MAX, CHANGES_PATIENCE};
+use crate::limits::{BACKOFF_MIN, CHANGES_GAPS_MAX, CHANGES_RETRY_TIMEOUT};
 use crate::token::Token;
 use crate::transport::{Call, Failure, Retry, Stopped, Transport, escape};
 
@@ -49,7 +49,7 @@ pub(super) struct Settings {
     pub(super) is_history: bool,
     pub(super) is_lazy: bool,
     /// How long to keep reconnecting while no router is available.
-    pub(super) patience: Option<Duration>,
+    pub(super) timeout: Option<Duration>,
 }
 
 type Opening = BoxFuture<'static, Result<Response<Incoming>, Stopped>>;
@@ -86,7 +86,7 @@ impl Changes {
 
     /// Opens a connection at the current position.
     fn open(&self, failure: Option<Failure>) -> Opening {
-        let Settings { transport, call, start, patience, .. } = &self.settings;
+        let Settings { transport, call, start, timeout, .. } = &self.settings;
         let from = match (self.follower.token(), start) {
             (Some(token), _) => token.to_string(),
             (None, Start::Now) => "now".to_string(),
@@ -94,7 +94,7 @@ impl Changes {
         };
         let mut call = call.clone();
         call.path.push_str(&format!("&from={}", escape(&from)));
-        let retry = Retry::new(patience.unwrap_or(CHANGES_PATIENCE));
+        let retry = Retry::new(timeout.unwrap_or(CHANGES_RETRY_TIMEOUT));
         Box::pin(connect(transport.clone(), call, retry, failure))
     }
 
@@ -145,7 +145,7 @@ impl Changes {
         let endpoint = self.settings.transport.attempts().endpoint().to_string();
         let broken = |source| {
             let last = AttemptError::Broken { endpoint, source };
-            Link::Closed(Some(Failure::Again { last, maybe_done: false, after }))
+            Link::Closed(Some(Failure::Retry { last, may_have_applied: false, after }))
         };
         match ended {
             Ended::Complete => Ok(Link::Over),

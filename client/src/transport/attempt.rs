@@ -22,7 +22,7 @@ use crate::problem::Problem;
 
 /// A fully read response with a status below 400.
 #[derive(Clone, Debug)]
-pub(crate) struct Answer {
+pub(crate) struct RawResponse {
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
 }
@@ -61,11 +61,11 @@ impl Attempts {
     }
 
     /// Makes one attempt and reads the entire response.
-    pub(crate) async fn whole(&self, call: &Call, until: Instant) -> Result<Answer, Failure> {
+    pub(crate) async fn whole(&self, call: &Call, until: Instant) -> Result<RawResponse, Failure> {
         let endpoint = self.endpoints.current().to_string();
         let (parts, body) = self.send(&endpoint, call, until).await?.into_parts();
-        let last = match timeout_at(until, collect(body, limits::ANSWER_BYTES_MAX)).await {
-            Ok(Ok(body)) => return Ok(Answer { headers: parts.headers, body }),
+        let last = match timeout_at(until, collect(body, limits::RESPONSE_BYTES_MAX)).await {
+            Ok(Ok(body)) => return Ok(RawResponse { headers: parts.headers, body }),
             Ok(Err(source)) => AttemptError::Broken { endpoint: endpoint.clone(), source },
             Err(_) => AttemptError::Late { endpoint: endpoint.clone() },
         };
@@ -136,7 +136,7 @@ fn request(
     token: Option<HeaderValue>,
     until: Instant,
 ) -> Result<Request<Full<Bytes>>, Failure> {
-    let left = until.saturating_duration_since(Instant::now() + limits::ANSWER_GRACE);
+    let left = until.saturating_duration_since(Instant::now() + limits::RESPONSE_GRACE);
     let mut request = Request::builder()
         .method(call.method.clone())
         .uri(format!("{endpoint}{}", call.path))
@@ -145,7 +145,7 @@ fn request(
         .map_err(|e| {
             let (url, reason) = (format!("{endpoint}{}", call.path), e.to_string());
             let error = Error::Argument(ArgumentError::Url { url, reason });
-            Failure::Final { error, maybe_done: false }
+            Failure::Final { error, may_have_applied: false }
         })?;
     request.headers_mut().extend(call.headers.clone());
     if let Some(token) = token {
@@ -180,24 +180,24 @@ fn sort(status: StatusCode, headers: &HeaderMap, text: &[u8]) -> Failure {
     if let (true, Some(place)) = (status.is_redirection(), header(LOCATION.as_str())) {
         problem.detail = format!("the response is not from a router; it redirects to {place}");
     }
-    let maybe_done = problem.lines.maybe_done();
+    let may_have_applied = problem.lines.may_have_applied();
     // A router's errors always have a code. An error without one comes from a proxy, and the router
     // behind it may have applied the request before failing.
     let is_from_proxy = problem.known_code().is_none();
-    let (is_final, maybe_done) = match status {
+    let (is_final, may_have_applied) = match status {
         StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => {
-            (false, maybe_done || is_from_proxy)
+            (false, may_have_applied || is_from_proxy)
         }
-        StatusCode::INSUFFICIENT_STORAGE => (true, maybe_done || is_from_proxy),
+        StatusCode::INSUFFICIENT_STORAGE => (true, may_have_applied || is_from_proxy),
         // The router may have carried out the part of the body that arrived.
         StatusCode::REQUEST_TIMEOUT => (false, true),
         status if status.is_server_error() => (false, true),
-        _ => (true, maybe_done),
+        _ => (true, may_have_applied),
     };
     let problem = Box::new(problem);
     match is_final {
-        true => Failure::Final { error: Error::Refused(problem), maybe_done },
-        false => Failure::Again { last: AttemptError::Answered(problem), maybe_done, after },
+        true => Failure::Final { error: Error::Refused(problem), may_have_applied },
+        false => Failure::Retry { last: AttemptError::Answered(problem), may_have_applied, after },
     }
 }
 
@@ -213,8 +213,8 @@ mod tests {
     fn sorted(status: u16, text: &str) -> (bool, bool) {
         let status = StatusCode::from_u16(status).expect("a status");
         match sort(status, &HeaderMap::new(), text.as_bytes()) {
-            Failure::Final { maybe_done, .. } => (true, maybe_done),
-            Failure::Again { maybe_done, .. } => (false, maybe_done),
+            Failure::Final { may_have_applied, .. } => (true, may_have_applied),
+            Failure::Retry { may_have_applied, .. } => (false, may_have_applied),
         }
     }
 
@@ -234,7 +234,7 @@ mod tests {
 
     #[test]
     fn only_definite_rejections_count_as_having_no_effect() {
-        for (status, is_final, maybe_done) in [
+        for (status, is_final, may_have_applied) in [
             (301, true, false),
             (400, true, false),
             (401, true, false),
@@ -248,7 +248,7 @@ mod tests {
             (507, true, false),
         ] {
             let said = r#"{"code":"unauthorized"}"#;
-            assert_eq!(sorted(status, said), (is_final, maybe_done), "{status}");
+            assert_eq!(sorted(status, said), (is_final, may_have_applied), "{status}");
         }
     }
 

@@ -18,7 +18,7 @@ use http::Response;
 use hyper::body::Incoming;
 use tracing::Instrument;
 
-pub(crate) use self::attempt::{Answer, Attempts};
+pub(crate) use self::attempt::{Attempts, RawResponse};
 pub(crate) use self::call::{Call, escape};
 use self::connect::Connections;
 pub(crate) use self::connect::{Protocol, Tls};
@@ -67,13 +67,13 @@ impl Transport {
     }
 
     /// Sends a read with retries and buffers the response.
-    pub(crate) async fn read(&self, call: &Call) -> Result<Answer, Error> {
+    pub(crate) async fn read(&self, call: &Call) -> Result<RawResponse, Error> {
         self.whole(call).await.map_err(Stopped::of_read)
     }
 
     /// Sends a write with retries. Every attempt has the same content and timestamp, so the store
     /// can deduplicate them.
-    pub(crate) async fn write(&self, call: &Call) -> Result<Answer, WriteError> {
+    pub(crate) async fn write(&self, call: &Call) -> Result<RawResponse, WriteError> {
         self.whole(call).await.map_err(Stopped::of_write)
     }
 
@@ -91,12 +91,12 @@ impl Transport {
         opening.instrument(span(call)).await
     }
 
-    async fn whole(&self, call: &Call) -> Result<Answer, Stopped> {
+    async fn whole(&self, call: &Call) -> Result<RawResponse, Stopped> {
         let sending = async {
             let mut retry = Retry::new(self.deadline);
             loop {
                 match self.attempts.whole(call, retry.until()).await {
-                    Ok(answer) => return Ok(answer),
+                    Ok(response) => return Ok(response),
                     Err(failure) => retry.pause(failure).await?,
                 }
             }

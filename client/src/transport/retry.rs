@@ -19,13 +19,13 @@ pub(crate) enum Failure {
     Final {
         error: Error,
         /// Whether a part of it may have been carried out.
-        maybe_done: bool,
+        may_have_applied: bool,
     },
     /// Another attempt may succeed.
-    Again {
+    Retry {
         last: AttemptError,
         /// Whether this one may have been carried out.
-        maybe_done: bool,
+        may_have_applied: bool,
         /// The router's `Retry-After` delay.
         after: Option<Duration>,
     },
@@ -34,18 +34,20 @@ pub(crate) enum Failure {
 impl Failure {
     /// The attempt had no effect; another one may succeed.
     pub(crate) fn again(last: AttemptError) -> Failure {
-        Failure::Again { last, maybe_done: false, after: None }
+        Failure::Retry { last, may_have_applied: false, after: None }
     }
 
     /// The attempt may have been carried out; another one may succeed.
     pub(crate) fn in_doubt(last: AttemptError) -> Failure {
-        Failure::Again { last, maybe_done: true, after: None }
+        Failure::Retry { last, may_have_applied: true, after: None }
     }
 
     /// Whether it may have been carried out.
-    pub(crate) fn maybe_done(&self) -> bool {
+    pub(crate) fn may_have_applied(&self) -> bool {
         match self {
-            Failure::Final { maybe_done, .. } | Failure::Again { maybe_done, .. } => *maybe_done,
+            Failure::Final { may_have_applied, .. } | Failure::Retry { may_have_applied, .. } => {
+                *may_have_applied
+            }
         }
     }
 }
@@ -56,7 +58,7 @@ pub(crate) struct Stopped {
     end: End,
     attempts: u32,
     /// Whether some attempt may have been carried out.
-    maybe_done: bool,
+    may_have_applied: bool,
     deadline: Duration,
 }
 
@@ -70,7 +72,7 @@ impl Stopped {
     /// Creates the state of a call that was rejected on its first attempt.
     pub(crate) fn by_refusal(problem: Problem) -> Stopped {
         let end = End::Final(Error::Refused(Box::new(problem)));
-        Stopped { end, attempts: 1, maybe_done: false, deadline: Duration::ZERO }
+        Stopped { end, attempts: 1, may_have_applied: false, deadline: Duration::ZERO }
     }
 
     /// Converts to the error of a read.
@@ -85,21 +87,21 @@ impl Stopped {
     /// Converts to the error of a write.
     pub(crate) fn of_write(self) -> WriteError {
         let attempts = self.attempts;
-        match (self.maybe_done, self.end) {
+        match (self.may_have_applied, self.end) {
             (true, End::OutOfTime(last)) => UnknownOutcome { attempts, last, write: None }.into(),
             // This rejection does not rule out that an earlier attempt was applied.
             (true, End::Final(Error::Refused(problem))) => {
                 let last = AttemptError::Answered(problem);
                 UnknownOutcome { attempts, last, write: None }.into()
             }
-            (maybe_done, end) => Stopped { maybe_done, end, ..self }.of_read().into(),
+            (may_have_applied, end) => Stopped { may_have_applied, end, ..self }.of_read().into(),
         }
     }
 
     /// Converts to the error of one write in a batch. `maybe_done` refers to that write.
-    pub(crate) fn of_one(&self, maybe_done: bool) -> WriteError {
+    pub(crate) fn of_one(&self, may_have_applied: bool) -> WriteError {
         let Stopped { end, attempts, deadline, .. } = self.clone();
-        Stopped { end, attempts, deadline, maybe_done }.of_write()
+        Stopped { end, attempts, deadline, may_have_applied }.of_write()
     }
 }
 
@@ -117,18 +119,18 @@ impl Backoff {
 
     /// Returns the next delay.
     pub(crate) fn pause(&mut self) -> Duration {
-        self.decide(None, roll())
+        self.decide(None, jitter())
     }
 
     /// Computes the next delay from `Retry-After`, if any, and a jitter factor from 0.5 to 1.
-    fn decide(&mut self, after: Option<Duration>, roll: f64) -> Duration {
-        let pause = after.unwrap_or(self.next).min(self.max).mul_f64(roll);
+    fn decide(&mut self, after: Option<Duration>, jitter: f64) -> Duration {
+        let pause = after.unwrap_or(self.next).min(self.max).mul_f64(jitter);
         self.next = (self.next * 2).min(self.max);
         pause
     }
 }
 
-fn roll() -> f64 {
+fn jitter() -> f64 {
     rand::rng().random_range(0.5..1.0)
 }
 
@@ -140,42 +142,42 @@ pub(crate) struct Retry {
     ends: Instant,
     attempts: u32,
     backoff: Backoff,
-    maybe_done: bool,
+    may_have_applied: bool,
 }
 
 impl Retry {
     pub(crate) fn new(deadline: Duration) -> Retry {
         let ends = Instant::now() + deadline;
         let backoff = Backoff::new(limits::BACKOFF_MAX);
-        Retry { deadline, ends, attempts: 0, backoff, maybe_done: false }
+        Retry { deadline, ends, attempts: 0, backoff, may_have_applied: false }
     }
 
     /// Returns the time at which a running attempt times out.
     pub(crate) fn until(&self) -> Instant {
-        self.ends + limits::ANSWER_GRACE
+        self.ends + limits::RESPONSE_GRACE
     }
 
     /// Sleeps until the next attempt, or returns the final error if there will be none.
     pub(crate) async fn pause(&mut self, failure: Failure) -> Result<(), Stopped> {
-        let pause = self.decide(failure, Instant::now(), roll())?;
+        let pause = self.decide(failure, Instant::now(), jitter())?;
         sleep(pause).await;
         Ok(())
     }
 
     /// Returns the delay before the next attempt. `roll` is a jitter factor from 0.5 to 1.
-    fn decide(&mut self, failure: Failure, now: Instant, roll: f64) -> Result<Duration, Stopped> {
+    fn decide(&mut self, failure: Failure, now: Instant, jitter: f64) -> Result<Duration, Stopped> {
         self.attempts += 1;
         let (last, after) = match failure {
-            Failure::Final { error, maybe_done } => {
-                self.maybe_done |= maybe_done;
+            Failure::Final { error, may_have_applied } => {
+                self.may_have_applied |= may_have_applied;
                 return Err(self.stopped(End::Final(error)));
             }
-            Failure::Again { last, maybe_done, after } => {
-                self.maybe_done |= maybe_done;
+            Failure::Retry { last, may_have_applied, after } => {
+                self.may_have_applied |= may_have_applied;
                 (last, after)
             }
         };
-        let pause = self.backoff.decide(after, roll);
+        let pause = self.backoff.decide(after, jitter);
         if now + pause >= self.ends {
             return Err(self.stopped(End::OutOfTime(last)));
         }
@@ -185,8 +187,8 @@ impl Retry {
     }
 
     fn stopped(&self, end: End) -> Stopped {
-        let Retry { deadline, attempts, maybe_done, .. } = *self;
-        Stopped { end, attempts, maybe_done, deadline }
+        let Retry { deadline, attempts, may_have_applied, .. } = *self;
+        Stopped { end, attempts, may_have_applied, deadline }
     }
 }
 
@@ -200,7 +202,7 @@ mod tests {
 
     fn refused() -> Failure {
         let error = Error::Refused(Box::default());
-        Failure::Final { error, maybe_done: false }
+        Failure::Final { error, may_have_applied: false }
     }
 
     #[tokio::test(start_paused = true)]
@@ -208,7 +210,7 @@ mod tests {
         let mut retry = Retry::new(Duration::from_secs(3_600));
         let now = Instant::now();
         let mut pause =
-            |roll| retry.decide(Failure::again(late()), now, roll).expect("no final error");
+            |jitter| retry.decide(Failure::again(late()), now, jitter).expect("no final error");
         assert_eq!(pause(1.0), limits::BACKOFF_MIN);
         assert_eq!(pause(0.5), limits::BACKOFF_MIN);
         assert_eq!(pause(1.0), limits::BACKOFF_MIN * 4);
@@ -220,7 +222,7 @@ mod tests {
         let mut retry = Retry::new(Duration::from_secs(3_600));
         let mut pause = |seconds| {
             let after = Some(Duration::from_secs(seconds));
-            let failure = Failure::Again { last: late(), maybe_done: false, after };
+            let failure = Failure::Retry { last: late(), may_have_applied: false, after };
             retry.decide(failure, Instant::now(), 1.0).expect("no final error")
         };
         assert_eq!(pause(1), Duration::from_secs(1));

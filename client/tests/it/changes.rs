@@ -187,8 +187,8 @@ async fn a_persistent_gap_is_an_error() {
 #[tokio::test]
 async fn a_reader_that_gives_up_gets_the_last_error() {
     let router = Scripted::start(|_| async { problem(503, "not_ready") }).await;
-    let patience = std::time::Duration::from_millis(200);
-    let changes = client(&router).changes().give_up_after(patience).follow();
+    let timeout = std::time::Duration::from_millis(200);
+    let changes = client(&router).changes().give_up_after(timeout).follow();
     let error = changes.expect("valid").try_next().await.expect_err("no router is ready");
     assert!(matches!(error, Error::Unavailable { .. }) && error.retryable(), "{error}");
 }
@@ -207,12 +207,12 @@ async fn stalled_streams_do_not_block_other_calls() {
         }
     })
     .await;
-    let patience = std::time::Duration::from_secs(5);
-    let client = client(&router).with_deadline(patience);
+    let timeout = std::time::Duration::from_secs(5);
+    let client = client(&router).with_deadline(timeout);
     let mut stalled = Vec::new();
     for _ in 0..6 {
         let mut changes = client.changes().follow().expect("valid");
-        let first = tokio::time::timeout(patience, ids(&mut changes, 1)).await;
+        let first = tokio::time::timeout(timeout, ids(&mut changes, 1)).await;
         assert_eq!(first.expect("it is not held up by the others"), ["a"]);
         stalled.push(changes);
     }
@@ -287,9 +287,9 @@ async fn parallel_decoding_preserves_the_order_of_events_and_errors() {
     assert!(binary.len() > 1 << 20, "{} bytes are too few for several parts", binary.len());
     binary.extend_from_slice(b"\x02\0\0\0\x02\x09");
     let router = Scripted::start(move |_| {
-        let answer = http::Response::builder().header("content-type", MEDIA_TYPE);
-        let answer = answer.body(Full::from(binary.clone())).expect("an answer");
-        async move { Ok(answer) }
+        let response = http::Response::builder().header("content-type", MEDIA_TYPE);
+        let response = response.body(Full::from(binary.clone())).expect("an answer");
+        async move { Ok(response) }
     })
     .await;
     let mut changes = client(&router).changes().from(Start::Now).follow().expect("valid");

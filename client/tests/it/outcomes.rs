@@ -25,9 +25,9 @@ async fn an_interrupted_write_is_retried_with_the_same_timestamp() {
         }
     })
     .await;
-    let answer = client(&router).put("a/b", "{}").await.expect("the call succeeds");
-    assert_eq!(answer.outcome, Outcome::Duplicate);
-    assert_eq!(answer.revision, Some(Revision(9_007_199_254_740_993)));
+    let response = client(&router).put("a/b", "{}").await.expect("the call succeeds");
+    assert_eq!(response.outcome, Outcome::Duplicate);
+    assert_eq!(response.revision, Some(Revision(9_007_199_254_740_993)));
     let calls = router.calls();
     assert_eq!(calls.len(), 3);
     assert_eq!(calls[0].path, "/v1/listings/a%2Fb");
@@ -145,8 +145,8 @@ async fn a_zip_streams_over_both_http_versions_and_truncation_is_an_error() {
     for http1 in [false, true] {
         let router = Scripted::start(|call| async move {
             let body = if call.path.contains("limit=1") { "{\"a\":1}\n{\"b\"" } else { "{}\n[]\n" };
-            let answer = http::Response::builder().header("platbook-count", "2");
-            Ok(answer.body(http_body_util::Full::from(body)).expect("valid"))
+            let response = http::Response::builder().header("platbook-count", "2");
+            Ok(response.body(http_body_util::Full::from(body)).expect("valid"))
         })
         .await;
         let builder = Client::builder(&router.url);
@@ -170,8 +170,8 @@ async fn an_unchanged_zip_is_not_read_again() {
     let router = Scripted::start(|call| async move {
         let is_known = call.headers.get("if-none-match").is_some_and(|tag| tag == "W/\"7\"");
         let status = if is_known { 304 } else { 200 };
-        let answer = http::Response::builder().status(status).header("etag", "W/\"7\"");
-        Ok(answer.body(http_body_util::Full::default()).expect("valid"))
+        let response = http::Response::builder().status(status).header("etag", "W/\"7\"");
+        Ok(response.body(http_body_util::Full::default()).expect("valid"))
     })
     .await;
     let client = client(&router);
@@ -186,9 +186,9 @@ async fn an_unchanged_zip_is_not_read_again() {
 async fn lists_are_paginated() {
     let router = Scripted::start(|call| async move {
         let last = call.path.ends_with("cursor=n%2F2");
-        let answer = http::Response::builder();
-        let answer = if last { answer } else { answer.header("platbook-next", "n/2") };
-        Ok(answer.body(http_body_util::Full::from("{\"id\":1}\n{\"id\":2}\n")).expect("valid"))
+        let response = http::Response::builder();
+        let response = if last { response } else { response.header("platbook-next", "n/2") };
+        Ok(response.body(http_body_util::Full::from("{\"id\":1}\n{\"id\":2}\n")).expect("valid"))
     })
     .await;
     let admin = client(&router).admin();

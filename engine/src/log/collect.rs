@@ -96,11 +96,11 @@ impl SharedLog {
         if live_bytes > bytes / LIVE_PARTS {
             return Ok(0);
         }
-        let mut room = core.config.reappend_bytes_max;
+        let mut capacity = core.config.reappend_bytes_max;
         let mut moved = 0;
         for group in groups.iter().filter(|group| live(group).is_some()) {
             // A read error in one group pins this segment but must not abort the collection.
-            moved += self.reappend_group(group, *oldest, &mut room).unwrap_or_else(|error| {
+            moved += self.reappend_group(group, *oldest, &mut capacity).unwrap_or_else(|error| {
                 tracing::warn!(replica = %group.replica, %error, "failed to re-append log entries");
                 0
             });
@@ -114,7 +114,7 @@ impl SharedLog {
         &self,
         group: &Arc<Group>,
         segment: u32,
-        room: &mut usize,
+        capacity: &mut usize,
     ) -> Result<usize, LogError> {
         let handle = self.handle_of(group.clone());
         let indexes: Vec<u64> = {
@@ -131,11 +131,11 @@ impl SharedLog {
                 Err(error) => return Err(error),
             };
             let Some(record) = found.into_iter().find(|r| r.index == index) else { continue };
-            if record.payload.len() > *room {
-                *room = 0;
+            if record.payload.len() > *capacity {
+                *capacity = 0;
                 break;
             }
-            *room -= record.payload.len();
+            *capacity -= record.payload.len();
             records.push(record);
         }
         self.queue_moved(group, records)
@@ -152,7 +152,7 @@ impl SharedLog {
         let bytes_max = core.config.record_bytes_max();
         for records in super::group::split(records, bytes_max) {
             let mut work = Work::Entries { records, moved: true };
-            let Some(room) = core.queue.try_room(work.body_bytes()) else { break };
+            let Some(capacity) = core.queue.try_acquire(work.body_bytes()) else { break };
             let inner = group.inner();
             if let Work::Entries { records, .. } = &mut work {
                 // The group may have purged or truncated since the read. This lock orders its
@@ -160,7 +160,7 @@ impl SharedLog {
                 records.retain(|record| inner.is_live((record.term, record.index)));
                 moved += records.len();
             }
-            let op = Op { group: group.clone(), work, done: None, room: Some(room) };
+            let op = Op { group: group.clone(), work, done: None, permit: Some(capacity) };
             let pushed = core.queue.push(vec![op]);
             drop(inner);
             pushed.map_err(|(error, _)| error)?;

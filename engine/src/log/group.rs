@@ -248,8 +248,8 @@ impl GroupLog {
             works.push(Work::Entries { records, moved: false });
         }
         let bytes = works.iter().map(Work::body_bytes).sum();
-        let room = match self.handle.core.queue.room(bytes).await {
-            Ok(room) => room,
+        let permit = match self.handle.core.queue.acquire(bytes).await {
+            Ok(permit) => permit,
             Err(error) => return Err((error, flushed)),
         };
         let mut inner = self.group.inner();
@@ -269,7 +269,7 @@ impl GroupLog {
         }
         let mut ops: Vec<Op> = works.into_iter().map(|work| self.op(work)).collect();
         let last = ops.last_mut().expect("there is at least one part");
-        last.room = Some(room);
+        last.permit = Some(permit);
         last.done = Some(flushed);
         let pushed = self.handle.core.queue.push(ops);
         drop(inner);
@@ -283,7 +283,7 @@ impl GroupLog {
     }
 
     fn op(&self, work: Work) -> Op {
-        Op { group: self.group.clone(), work, done: None, room: None }
+        Op { group: self.group.clone(), work, done: None, permit: None }
     }
 
     fn check_next(&self, inner: &Inner, works: &[Work]) -> Result<(), LogError> {
@@ -324,8 +324,8 @@ impl GroupLog {
     /// A snapshot may be installed next, and the replica could not restart with both that snapshot
     /// and the conflicting entries on disk.
     pub async fn truncate_after(&self, keep: Option<u64>) -> Result<(), LogError> {
-        let room = self.handle.core.queue.room(Work::Truncate(None).body_bytes()).await?;
-        match self.truncate(keep, room)? {
+        let permit = self.handle.core.queue.acquire(Work::Truncate(None).body_bytes()).await?;
+        match self.truncate(keep, permit)? {
             Some(synced) => synced.await.unwrap_or(Err(LogError::Closed)),
             None => Ok(()),
         }
@@ -336,7 +336,7 @@ impl GroupLog {
     fn truncate(
         &self,
         keep: Option<u64>,
-        room: OwnedSemaphorePermit,
+        permit: OwnedSemaphorePermit,
     ) -> Result<Option<Synced>, LogError> {
         let replica = self.group.replica;
         let mut inner = self.group.inner();
@@ -361,7 +361,7 @@ impl GroupLog {
         });
         let (done, synced) = synced();
         let mut op = self.op(Work::Truncate(last));
-        (op.room, op.done) = (Some(room), Some(done));
+        (op.permit, op.done) = (Some(permit), Some(done));
         self.handle.core.queue.push(vec![op]).map_err(|(error, _)| error)?;
         Ok(Some(synced))
     }
@@ -390,7 +390,7 @@ impl GroupLog {
         done: Option<Flushed>,
         change: impl FnOnce(&mut Inner),
     ) -> Result<(), LogError> {
-        let room = self.handle.core.queue.room(work.body_bytes()).await?;
+        let permit = self.handle.core.queue.acquire(work.body_bytes()).await?;
         let mut inner = self.group.inner();
         if inner.removed {
             return Err(LogError::Removed { replica: self.group.replica });
@@ -398,7 +398,7 @@ impl GroupLog {
         change(&mut inner);
         let mut op = self.op(work);
         op.done = done;
-        op.room = Some(room);
+        op.permit = Some(permit);
         self.handle.core.queue.push(vec![op]).map_err(|(error, _)| error)
     }
 

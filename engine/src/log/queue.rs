@@ -56,13 +56,13 @@ pub(crate) struct Op {
     pub(crate) work: Work,
     pub(crate) done: Option<Flushed>,
     /// Queue capacity, released once the work is synced.
-    pub(crate) room: Option<OwnedSemaphorePermit>,
+    pub(crate) capacity: Option<OwnedSemaphorePermit>,
 }
 
 impl Op {
     /// Releases the queue capacity and invokes the completion callback.
     pub(crate) fn finish(self, result: Result<(), LogError>) {
-        drop(self.room);
+        drop(self.capacity);
         if let Some(done) = self.done {
             done(result);
         }
@@ -88,18 +88,18 @@ struct State {
 pub(crate) struct Queue {
     state: Mutex<State>,
     wake: Notify,
-    room: Arc<Semaphore>,
-    room_bytes: u32,
+    capacity: Arc<Semaphore>,
+    capacity_bytes: u32,
 }
 
 impl Queue {
     pub(crate) fn new(bytes_max: usize) -> Queue {
-        let room_bytes = u32::try_from(bytes_max).expect("checked by the configuration");
+        let capacity_bytes = u32::try_from(bytes_max).expect("checked by the configuration");
         Queue {
             state: Mutex::new(State { ops: VecDeque::new(), closed: None, marked: false }),
             wake: Notify::new(),
-            room: Arc::new(Semaphore::new(bytes_max)),
-            room_bytes,
+            capacity: Arc::new(Semaphore::new(bytes_max)),
+            capacity_bytes,
         }
     }
 
@@ -112,15 +112,15 @@ impl Queue {
     }
 
     /// Waits for capacity. Work that is larger than the queue reserves all of it.
-    pub(crate) async fn room(&self, bytes: usize) -> Result<OwnedSemaphorePermit, LogError> {
-        let wanted = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.room_bytes);
-        self.room.clone().acquire_many_owned(wanted).await.map_err(|_| self.closed())
+    pub(crate) async fn acquire(&self, bytes: usize) -> Result<OwnedSemaphorePermit, LogError> {
+        let wanted = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.capacity_bytes);
+        self.capacity.clone().acquire_many_owned(wanted).await.map_err(|_| self.closed())
     }
 
     /// Reserves capacity if it is available immediately.
-    pub(crate) fn try_room(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        let wanted = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.room_bytes);
-        self.room.clone().try_acquire_many_owned(wanted).ok()
+    pub(crate) fn try_acquire(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        let wanted = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.capacity_bytes);
+        self.capacity.clone().try_acquire_many_owned(wanted).ok()
     }
 
     /// Enqueues work, or returns it with an error if the queue is closed.
@@ -169,7 +169,7 @@ impl Queue {
             state.marked = marked;
         }
         drop(state);
-        self.room.close();
+        self.capacity.close();
         self.wake.notify_one();
     }
 
@@ -180,7 +180,7 @@ impl Queue {
         state.marked = false;
         let ops = state.ops.drain(..).collect();
         drop(state);
-        self.room.close();
+        self.capacity.close();
         self.wake.notify_one();
         ops
     }

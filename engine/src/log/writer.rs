@@ -106,16 +106,16 @@ impl Writer {
         while !queued.is_empty() {
             let mut written = Vec::new();
             let result = self.write_round(&mut queued, &mut written).await;
-            let answer = match &result {
+            let response = match &result {
                 Ok(()) => Ok(()),
                 Err(error) => Err(self.core.poison(error)),
             };
             for (op, _) in written {
-                op.finish(answer.clone());
+                op.finish(response.clone());
             }
             if let Err(error) = result {
                 for op in queued {
-                    op.finish(answer.clone());
+                    op.finish(response.clone());
                 }
                 return Err(error);
             }
@@ -131,7 +131,7 @@ impl Writer {
         written: &mut Vec<Written>,
     ) -> Result<(), LogError> {
         if let Some(op) = queued.front() {
-            self.make_room(op.work.body_bytes(), op.work.footer_bytes()).await?;
+            self.ensure_capacity(op.work.body_bytes(), op.work.footer_bytes()).await?;
         }
         self.begin_round();
         let mut footer = 0;
@@ -163,7 +163,7 @@ impl Writer {
 
     /// Rolls over to the next segment if the work does not fit, and extends an empty segment if
     /// necessary.
-    async fn make_room(&mut self, body: usize, footer: usize) -> Result<(), LogError> {
+    async fn ensure_capacity(&mut self, body: usize, footer: usize) -> Result<(), LogError> {
         if self.open.bytes_with(body, footer) <= self.open.capacity {
             return Ok(());
         }

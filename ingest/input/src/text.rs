@@ -123,8 +123,8 @@ fn recognise(chunks: &Chunks, given: Option<Encoding>) -> Option<(Encoding, usiz
 }
 
 fn decode(decoder: &mut Decoder, mut piece: &[u8], is_last: bool) -> Bytes {
-    let room = decoder.max_utf8_buffer_length_without_replacement(piece.len());
-    let mut text = vec![0; room.expect("the chunk size is bounded") + piece.len() + 1];
+    let capacity = decoder.max_utf8_buffer_length_without_replacement(piece.len());
+    let mut text = vec![0; capacity.expect("the chunk size is bounded") + piece.len() + 1];
     let mut filled = 0;
     loop {
         let (result, read, written) =

@@ -84,15 +84,15 @@ async fn post(ingest: &Ingest, outlets: &Downstream, batch: Vec<Pending>) {
         let sent = batch.iter().map(|pending| pending.message.sent).min().unwrap_or(TimeMs(0));
         let span = span_of(ingest, &batch);
         let headers = span.iter().flat_map(|span| span.traces().headers());
-        let answer = ingest.router.post(lines).at(sent).will_resend().traced(headers).await;
+        let response = ingest.router.post(lines).at(sent).will_resend().traced(headers).await;
         if let Some(span) = span {
-            span.finish(answer.is_err());
+            span.finish(response.is_err());
         }
-        let error = match answer {
-            Ok(answer) => {
-                if let Some(verdicts) = verdict::of_answer(&answer, batch.len()) {
+        let error = match response {
+            Ok(response) => {
+                if let Some(verdicts) = verdict::from_response(&response, batch.len()) {
                     backoff = BACKOFF_MIN;
-                    ingest.stats.on_answer(&answer);
+                    ingest.stats.on_response(&response);
                     settle(ingest, outlets, batch, verdicts).await;
                 } else {
                     warn!(
@@ -118,7 +118,7 @@ async fn post(ingest: &Ingest, outlets: &Downstream, batch: Vec<Pending>) {
             continue;
         }
         match verdict::of_error(&error) {
-            Failure::Again => {
+            Failure::Retry => {
                 let error = chain(&error);
                 warn!(error, messages = batch.len(), "sending a batch failed; retrying");
                 ingest.stats.on_router_unavailable();

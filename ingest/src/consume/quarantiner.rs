@@ -67,7 +67,7 @@ async fn put(ingest: &Ingest, settled: &mpsc::Sender<Settled>, batch: Vec<Refuse
         let is_full = error.problem().is_some_and(|problem| problem.code == "quarantine_full");
         match verdict::of_error(&error) {
             // Limit the retries, because later messages may belong to available shards.
-            Failure::Again if !is_full && backoff < BACKOFF_MAX => {
+            Failure::Retry if !is_full && backoff < BACKOFF_MAX => {
                 let error = chain(&error);
                 warn!(error, messages = batch.len(), "quarantining failed; retrying");
                 work.push(batch);
@@ -77,7 +77,7 @@ async fn put(ingest: &Ingest, settled: &mpsc::Sender<Settled>, batch: Vec<Refuse
                 work.extend([tail, batch]);
                 continue;
             }
-            Failure::Again | Failure::Suspicious { .. } => {
+            Failure::Retry | Failure::Suspicious { .. } => {
                 let error = chain(&error);
                 error!(error, messages = batch.len(), "failed to quarantine messages");
                 ingest.stats.quarantine_refused.add(batch.len() as u64);

@@ -40,7 +40,7 @@ pub(super) struct Stats {
     /// has none.
     receives_max: Gauge,
     has_polled: AtomicBool,
-    is_router_away: AtomicBool,
+    is_router_unavailable: AtomicBool,
 }
 
 impl Stats {
@@ -50,18 +50,18 @@ impl Stats {
     }
 
     /// Records the router's response to a batch.
-    pub(super) fn on_answer(&self, answer: &BulkAnswer) {
-        self.is_router_away.store(false, Ordering::Relaxed);
-        self.applied.add(answer.applied);
-        self.unchanged.add(answer.unchanged);
-        self.duplicate.add(answer.duplicate);
-        self.stale.add(answer.stale);
-        self.suspect.add(answer.suspect);
+    pub(super) fn on_response(&self, response: &BulkAnswer) {
+        self.is_router_unavailable.store(false, Ordering::Relaxed);
+        self.applied.add(response.applied);
+        self.unchanged.add(response.unchanged);
+        self.duplicate.add(response.duplicate);
+        self.stale.add(response.stale);
+        self.suspect.add(response.suspect);
     }
 
     /// Records that the router is unavailable.
     pub(super) fn on_router_unavailable(&self) {
-        self.is_router_away.store(true, Ordering::Relaxed);
+        self.is_router_unavailable.store(true, Ordering::Relaxed);
     }
 
     /// Records the queue's depth.
@@ -86,7 +86,8 @@ impl Stats {
 
     /// Returns whether a poll has succeeded and the router is available.
     pub(super) fn is_ready(&self) -> bool {
-        self.has_polled.load(Ordering::Relaxed) && !self.is_router_away.load(Ordering::Relaxed)
+        self.has_polled.load(Ordering::Relaxed)
+            && !self.is_router_unavailable.load(Ordering::Relaxed)
     }
 
     /// Renders the page served at `GET /metrics`.

@@ -81,7 +81,7 @@ impl Status for Ingest {
     fn metrics(&self) -> FullResponse {
         let mut page = self.stats.page(&self.in_flight, self.retries.len(), self.clock.steady());
         self.security.write_metrics(&mut page);
-        page.into_answer()
+        page.into_response()
     }
 }
 

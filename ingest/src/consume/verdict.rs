@@ -23,11 +23,11 @@ pub(super) enum Verdict {
 }
 
 /// Returns verdicts for `count` lines in order, or `None` if the response is not from a router.
-pub(super) fn of_answer(answer: &BulkAnswer, count: usize) -> Option<Vec<Verdict>> {
-    answer.covers(count).then(|| verdicts(answer, count))
+pub(super) fn from_response(response: &BulkAnswer, count: usize) -> Option<Vec<Verdict>> {
+    response.covers(count).then(|| verdicts(response, count))
 }
 
-fn verdicts(answer: &BulkAnswer, count: usize) -> Vec<Verdict> {
+fn verdicts(response: &BulkAnswer, count: usize) -> Vec<Verdict> {
     let mut verdicts = vec![Verdict::Done; count];
     let mut put = |line: u64, verdict: Verdict| {
         let index = line.checked_sub(1).and_then(|index| usize::try_from(index).ok());
@@ -35,8 +35,8 @@ fn verdicts(answer: &BulkAnswer, count: usize) -> Vec<Verdict> {
             *place = verdict;
         }
     };
-    answer.busy.iter().for_each(|line| put(*line, Verdict::Busy));
-    answer.rejected.iter().for_each(|rejection| put(rejection.line, of_rejection(rejection)));
+    response.busy.iter().for_each(|line| put(*line, Verdict::Busy));
+    response.rejected.iter().for_each(|rejection| put(rejection.line, of_rejection(rejection)));
     verdicts
 }
 
@@ -47,7 +47,7 @@ fn of_rejection(rejection: &Rejection) -> Verdict {
         Some(Code::Internal) | None => Verdict::Failed { code, detail },
         // The timestamp comes from the queue, so it is the router's clock that is wrong.
         Some(Code::SentInFuture) => Verdict::Later,
-        Some(known) => match known.blame() {
+        Some(known) => match known.class() {
             ErrorClass::Message => Verdict::Refused { code, detail },
             ErrorClass::Service => Verdict::Later,
             ErrorClass::Request | ErrorClass::State => Verdict::Failed { code, detail },
@@ -59,17 +59,17 @@ fn of_rejection(rejection: &Rejection) -> Verdict {
 /// router is available and perhaps only one shard is not, so the batch must not block messages for
 /// other shards.
 pub(super) fn of_each_line(error: &WriteError, count: usize) -> Option<Vec<Verdict>> {
-    let answer = &error.problem()?.lines;
+    let response = &error.problem()?.lines;
     let lines: BTreeSet<u64> =
-        answer.rejected.iter().map(|one| one.line).chain(answer.busy.iter().copied()).collect();
-    (count > 0 && lines.into_iter().eq(1..=count as u64)).then(|| verdicts(answer, count))
+        response.rejected.iter().map(|one| one.line).chain(response.busy.iter().copied()).collect();
+    (count > 0 && lines.into_iter().eq(1..=count as u64)).then(|| verdicts(response, count))
 }
 
 /// How to handle a batch whose request failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Failure {
     /// Its messages are not the cause: send the same batch again.
-    Again,
+    Retry,
     /// One of them may be the cause: send smaller batches.
     Suspicious { code: String, detail: String },
 }
@@ -82,11 +82,11 @@ pub(super) fn of_error(error: &WriteError) -> Failure {
     };
     match error {
         WriteError::NotDone(Error::Refused(problem)) => {
-            match Code::try_parse(&problem.code).map(Code::blame) {
-                Some(ErrorClass::Service) => Failure::Again,
+            match Code::try_parse(&problem.code).map(Code::class) {
+                Some(ErrorClass::Service) => Failure::Retry,
                 // Credentials, redirects and a router's clock are independent of the messages.
-                _ if matches!(problem.status, 300..=399 | 401 | 403) => Failure::Again,
-                _ if problem.is(Code::SentInFuture) => Failure::Again,
+                _ if matches!(problem.status, 300..=399 | 401 | 403) => Failure::Retry,
+                _ if problem.is(Code::SentInFuture) => Failure::Retry,
                 Some(ErrorClass::Message | ErrorClass::Request | ErrorClass::State) | None => {
                     suspicious(&problem.code)
                 }
@@ -96,9 +96,9 @@ pub(super) fn of_error(error: &WriteError) -> Failure {
             Some(problem) if problem.status == 500 => suspicious(&problem.code),
             // The router has refused the batch after it may have applied a part.
             Some(problem) if matches!(problem.status, 400 | 413) => suspicious(&problem.code),
-            Some(_) | None => Failure::Again,
+            Some(_) | None => Failure::Retry,
         },
-        WriteError::NotDone(_) => Failure::Again,
+        WriteError::NotDone(_) => Failure::Retry,
     }
 }
 
@@ -116,13 +116,13 @@ mod tests {
     fn each_line_gets_its_own_verdict() {
         let rejected = ["too_old", "shard_unavailable", "internal", "sent_in_future", "new_code"];
         let rejected = rejected.iter().zip(3..).map(|(code, line)| rejection(line, code));
-        let answer = BulkAnswer {
+        let response = BulkAnswer {
             applied: 1,
             busy: vec![2],
             rejected: rejected.collect(),
             ..BulkAnswer::default()
         };
-        let names: Vec<&str> = of_answer(&answer, 7)
+        let names: Vec<&str> = from_response(&response, 7)
             .expect("it accounts for all lines")
             .iter()
             .map(|verdict| match verdict {
@@ -139,13 +139,13 @@ mod tests {
     /// Regression test: any success status counted as done, and the messages were deleted.
     #[test]
     fn an_answer_that_does_not_account_for_every_line_is_not_from_a_router() {
-        let answer = |applied, busy: &[u64]| {
+        let response = |applied, busy: &[u64]| {
             let busy = busy.to_vec();
-            of_answer(&BulkAnswer { applied, busy, ..BulkAnswer::default() }, 3)
+            from_response(&BulkAnswer { applied, busy, ..BulkAnswer::default() }, 3)
         };
-        assert_eq!(answer(0, &[]), None);
-        assert_eq!(answer(3, &[]), Some(vec![Verdict::Done; 3]));
-        assert!(answer(1, &[0, 99]).is_some(), "unknown line numbers are ignored");
+        assert_eq!(response(0, &[]), None);
+        assert_eq!(response(3, &[]), Some(vec![Verdict::Done; 3]));
+        assert!(response(1, &[0, 99]).is_some(), "unknown line numbers are ignored");
     }
 
     #[test]
@@ -168,14 +168,14 @@ mod tests {
             let last = AttemptError::Answered(Box::new(problem(status, code)));
             WriteError::Unknown(UnknownOutcome::new(1, last))
         };
-        assert_eq!(of_error(&unknown(504, "outcome_unknown")), Failure::Again);
+        assert_eq!(of_error(&unknown(504, "outcome_unknown")), Failure::Retry);
         assert!(matches!(of_error(&unknown(500, "internal")), Failure::Suspicious { .. }));
         assert!(matches!(of_error(&unknown(413, "body_too_large")), Failure::Suspicious { .. }));
         let refused = |status, code: &str| WriteError::NotDone(Error::from(problem(status, code)));
-        assert_eq!(of_error(&refused(507, "disk_full")), Failure::Again);
-        assert_eq!(of_error(&refused(403, "forbidden")), Failure::Again);
-        assert_eq!(of_error(&refused(301, "")), Failure::Again);
-        assert_eq!(of_error(&refused(400, "sent_in_future")), Failure::Again);
+        assert_eq!(of_error(&refused(507, "disk_full")), Failure::Retry);
+        assert_eq!(of_error(&refused(403, "forbidden")), Failure::Retry);
+        assert_eq!(of_error(&refused(301, "")), Failure::Retry);
+        assert_eq!(of_error(&refused(400, "sent_in_future")), Failure::Retry);
         assert!(matches!(of_error(&refused(400, "bad_json")), Failure::Suspicious { .. }));
     }
 }

@@ -8,7 +8,7 @@ use super::queue::{Deleted, VisibilityError};
 use super::receive_message::VISIBILITY_MAX;
 use super::record::Record;
 use super::send_message::check_batch;
-use super::service::{Answer, OpenQueue, Service};
+use super::service::{OpenQueue, Service, ServiceResult};
 use super::service_error::{Code, ServiceError};
 
 #[derive(Debug, Default, Deserialize)]
@@ -42,35 +42,35 @@ struct Entry {
 }
 
 impl Service {
-    pub(super) async fn delete_message(&self, request: DeleteMessage) -> Answer {
+    pub(super) async fn delete_message(&self, request: DeleteMessage) -> ServiceResult {
         let open = self.by_url(&request.queue_url)?;
         let gone = self.delete(&open, &request.receipt_handle, false)?;
         self.store.append_lazily(gone.into_iter().collect()).await?;
         Ok(b"{}".to_vec())
     }
 
-    pub(super) async fn delete_message_batch(&self, request: Batch) -> Answer {
+    pub(super) async fn delete_message_batch(&self, request: Batch) -> ServiceResult {
         let open = self.by_url(&request.queue_url)?;
         let mut gone = Vec::new();
-        let answer = answer_batch(&request.entries, |entry| {
+        let response = respond_to_batch(&request.entries, |entry| {
             gone.extend(self.delete(&open, &entry.receipt_handle, true)?);
             Ok(())
         })?;
         if !gone.is_empty() {
             self.store.append_lazily(gone).await?;
         }
-        Ok(answer)
+        Ok(response)
     }
 
-    pub(super) fn change_visibility(&self, request: ChangeVisibility) -> Answer {
+    pub(super) fn change_visibility(&self, request: ChangeVisibility) -> ServiceResult {
         let open = self.by_url(&request.queue_url)?;
         self.hide(&open, &request.receipt_handle, request.visibility_timeout)?;
         Ok(b"{}".to_vec())
     }
 
-    pub(super) fn change_visibility_batch(&self, request: Batch) -> Answer {
+    pub(super) fn change_visibility_batch(&self, request: Batch) -> ServiceResult {
         let open = self.by_url(&request.queue_url)?;
-        answer_batch(&request.entries, |entry| {
+        respond_to_batch(&request.entries, |entry| {
             self.hide(&open, &entry.receipt_handle, entry.visibility_timeout)
         })
     }
@@ -136,10 +136,10 @@ impl Service {
 }
 
 /// Performs every entry separately; the batch succeeds even if entries fail.
-fn answer_batch(
+fn respond_to_batch(
     entries: &[Entry],
     mut act: impl FnMut(&Entry) -> Result<(), ServiceError>,
-) -> Answer {
+) -> ServiceResult {
     check_batch(entries.iter().map(|entry| entry.id.as_str()))?;
     let (mut successful, mut failed) = (Vec::new(), Vec::new());
     for entry in entries {
@@ -148,9 +148,9 @@ fn answer_batch(
             Err(error) => failed.push(error.failed_entry(&entry.id)),
         }
     }
-    let mut answer = json!({ "Successful": successful });
+    let mut response = json!({ "Successful": successful });
     if !failed.is_empty() {
-        answer["Failed"] = Value::from(failed);
+        response["Failed"] = Value::from(failed);
     }
-    Ok(answer.to_string().into_bytes())
+    Ok(response.to_string().into_bytes())
 }

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::record::{Key, Record};
-use super::service::{Answer, OpenQueue, Service, attributes_text};
+use super::service::{OpenQueue, Service, ServiceResult, attributes_text};
 use super::service_error::{Code, ServiceError};
 use super::settings::{RawAttributes, Settings};
 
@@ -72,7 +72,7 @@ impl Service {
         base: &str,
         name: String,
         attributes: RawAttributes,
-    ) -> Answer {
+    ) -> ServiceResult {
         let settings = Settings::default().try_with(&attributes)?;
         check_name(&name)?;
         let mut next = self.next_queue.lock().await;
@@ -82,7 +82,7 @@ impl Service {
                 let message = "A queue already exists with the same name and other attributes";
                 return Err(ServiceError::new(Code::QueueNameExists, message));
             }
-            return Ok(url_answer(base, &name));
+            return Ok(url_response(base, &name));
         }
         let created = self.clock.steady();
         let attributes = attributes_text(settings, created);
@@ -90,22 +90,22 @@ impl Service {
         self.store.append(vec![record]).await?;
         self.open(*next, name.clone(), created, settings);
         *next += 1;
-        Ok(url_answer(base, &name))
+        Ok(url_response(base, &name))
     }
 
-    pub(super) fn get_queue_url(&self, base: &str, request: GetQueueUrl) -> Answer {
-        Ok(url_answer(base, &self.by_name(&request.queue_name)?.name))
+    pub(super) fn get_queue_url(&self, base: &str, request: GetQueueUrl) -> ServiceResult {
+        Ok(url_response(base, &self.by_name(&request.queue_name)?.name))
     }
 
-    pub(super) fn list_queues(&self, base: &str, request: ListQueues) -> Answer {
+    pub(super) fn list_queues(&self, base: &str, request: ListQueues) -> ServiceResult {
         let queues = self.all();
         let wanted = queues.iter().filter(|q| q.name.starts_with(&request.queue_name_prefix));
         let urls: Vec<String> = wanted.take(LIST_MAX).map(|q| url_of(base, &q.name)).collect();
-        let answer = if urls.is_empty() { json!({}) } else { json!({ "QueueUrls": urls }) };
-        Ok(answer.to_string().into_bytes())
+        let response = if urls.is_empty() { json!({}) } else { json!({ "QueueUrls": urls }) };
+        Ok(response.to_string().into_bytes())
     }
 
-    pub(super) fn get_queue_attributes(&self, request: GetQueueAttributes) -> Answer {
+    pub(super) fn get_queue_attributes(&self, request: GetQueueAttributes) -> ServiceResult {
         let open = self.by_url(&request.queue_url)?;
         let all = attributes_of(&open, self.clock.steady());
         let wants_all = request.attribute_names.iter().any(|name| name == "All");
@@ -121,11 +121,11 @@ impl Service {
             wanted.insert(name, value.clone());
         }
         let wanted = if wants_all { all } else { wanted };
-        let answer = if wanted.is_empty() { json!({}) } else { json!({ "Attributes": wanted }) };
-        Ok(answer.to_string().into_bytes())
+        let response = if wanted.is_empty() { json!({}) } else { json!({ "Attributes": wanted }) };
+        Ok(response.to_string().into_bytes())
     }
 
-    pub(super) async fn set_queue_attributes(&self, request: SetQueueAttributes) -> Answer {
+    pub(super) async fn set_queue_attributes(&self, request: SetQueueAttributes) -> ServiceResult {
         let _admin = self.next_queue.lock().await;
         let open = self.by_url(&request.queue_url)?;
         let settings = open.lock().settings.try_with(&request.attributes)?;
@@ -136,13 +136,13 @@ impl Service {
         Ok(b"{}".to_vec())
     }
 
-    pub(super) async fn purge_queue(&self, request: OnQueue) -> Answer {
+    pub(super) async fn purge_queue(&self, request: OnQueue) -> ServiceResult {
         let open = self.by_url(&request.queue_url)?;
         self.purge(&open).await?;
         Ok(b"{}".to_vec())
     }
 
-    pub(super) async fn delete_queue(&self, request: OnQueue) -> Answer {
+    pub(super) async fn delete_queue(&self, request: OnQueue) -> ServiceResult {
         let _admin = self.next_queue.lock().await;
         let open = self.by_url(&request.queue_url)?;
         self.close(&open.name);
@@ -196,6 +196,6 @@ fn url_of(base: &str, name: &str) -> String {
     format!("{base}/{ACCOUNT}/{name}")
 }
 
-fn url_answer(base: &str, name: &str) -> Vec<u8> {
+fn url_response(base: &str, name: &str) -> Vec<u8> {
     json!({ "QueueUrl": url_of(base, name) }).to_string().into_bytes()
 }

@@ -12,7 +12,7 @@ use super::journal::uuid;
 use super::queue::{Delivery, Received};
 use super::record::{Message, Record};
 use super::send_message::BATCH_ENTRIES_MAX;
-use super::service::{Answer, OpenQueue, Service};
+use super::service::{OpenQueue, Service, ServiceResult};
 use super::service_error::{Code, ServiceError};
 
 /// Longest visibility timeout, in seconds.
@@ -34,7 +34,7 @@ pub(super) struct ReceiveMessage {
 }
 
 impl Service {
-    pub(super) async fn receive_message(&self, request: ReceiveMessage) -> Answer {
+    pub(super) async fn receive_message(&self, request: ReceiveMessage) -> ServiceResult {
         let open = self.by_url(&request.queue_url)?;
         let settings = open.lock().settings;
         let max = in_range("MaxNumberOfMessages", request.max_number_of_messages, 1, 1, 10)?;
@@ -65,9 +65,9 @@ impl Service {
                 open.arrivals.notify_one();
             }
             if !deliveries.is_empty() {
-                let answer = self.hand_out(&open, &request, deliveries, now).await?;
-                if let Some(answer) = answer {
-                    return Ok(answer);
+                let response = self.hand_out(&open, &request, deliveries, now).await?;
+                if let Some(response) = response {
+                    return Ok(response);
                 }
                 continue;
             }

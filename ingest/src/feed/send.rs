@@ -69,7 +69,7 @@ pub async fn send(
     let bytes_total = Lines::total_bytes(&config.files);
     let start = Instant::now();
     let (mut batches, reader) = read(config.files.clone(), Arc::clone(&totals.bytes_read))?;
-    let room = Arc::new(Semaphore::new(config.concurrency.max(1)));
+    let capacity = Arc::new(Semaphore::new(config.concurrency.max(1)));
     let mut requests: JoinSet<Result<(), SendError>> = JoinSet::new();
     let mut ticks = tokio::time::interval(PROGRESS_EVERY);
     let mut due = start;
@@ -85,7 +85,7 @@ pub async fn send(
     while !(is_at_end && requests.is_empty()) {
         let next = async {
             sleep_until(due).await;
-            let permit = Arc::clone(&room).acquire_owned().await;
+            let permit = Arc::clone(&capacity).acquire_owned().await;
             (permit.expect("the semaphore is never closed"), batches.recv().await)
         };
         tokio::select! {

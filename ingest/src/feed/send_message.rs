@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::attributes::{self, Attributes};
 use super::journal::uuid;
 use super::record::{Copy, Key, Location, Message, Record};
-use super::service::{Answer, OpenQueue, Service};
+use super::service::{OpenQueue, Service, ServiceResult};
 use super::service_error::{Code, ServiceError};
 use super::settings::{MESSAGE_BYTES_MAX, Settings};
 
@@ -53,21 +53,21 @@ struct Entry<'a> {
 /// A validated message, its response and its size for the batch limit.
 struct Prepared {
     message: Message,
-    answer: Value,
+    response: Value,
     bytes: usize,
 }
 
 impl Service {
-    pub(super) async fn send_message(&self, body: &Bytes) -> Answer {
+    pub(super) async fn send_message(&self, body: &Bytes) -> ServiceResult {
         let entry: Entry<'_> = serde_json::from_slice(body)?;
         let open = self.by_url(&entry.queue_url)?;
         let settings = open.lock().settings;
         let prepared = self.prepare(&open, settings, &entry, body)?;
         self.accept(&open, vec![prepared.message]).await?;
-        Ok(prepared.answer.to_string().into_bytes())
+        Ok(prepared.response.to_string().into_bytes())
     }
 
-    pub(super) async fn send_message_batch(&self, body: &Bytes) -> Answer {
+    pub(super) async fn send_message_batch(&self, body: &Bytes) -> ServiceResult {
         let request: SendBatch<'_> = serde_json::from_slice(body)?;
         let open = self.by_url(&request.queue_url)?;
         check_batch(request.entries.iter().map(|entry| entry.id.as_str()))?;
@@ -78,9 +78,9 @@ impl Service {
             match self.prepare(&open, settings, entry, body) {
                 Ok(prepared) => {
                     bytes += prepared.bytes;
-                    let mut answer = prepared.answer;
-                    answer["Id"] = Value::from(entry.id.as_str());
-                    successful.push(answer);
+                    let mut response = prepared.response;
+                    response["Id"] = Value::from(entry.id.as_str());
+                    successful.push(response);
                     messages.push(prepared.message);
                 }
                 Err(error) => failed.push(error.failed_entry(&entry.id)),
@@ -94,11 +94,11 @@ impl Service {
             return Err(ServiceError::new(Code::BatchRequestTooLong, message));
         }
         self.accept(&open, messages).await?;
-        let mut answer = json!({ "Successful": successful });
+        let mut response = json!({ "Successful": successful });
         if !failed.is_empty() {
-            answer["Failed"] = Value::from(failed);
+            response["Failed"] = Value::from(failed);
         }
-        Ok(answer.to_string().into_bytes())
+        Ok(response.to_string().into_bytes())
     }
 
     /// Stores messages, and adds them to the queue.
@@ -152,14 +152,14 @@ impl Service {
         let sent = self.clock.steady();
         let body_md5 = attributes::md5(text.as_bytes());
         let id = new_id();
-        let mut answer =
+        let mut response =
             json!({ "MessageId": uuid(id), "MD5OfMessageBody": attributes::hex(&body_md5) });
         if !entry.message_attributes.is_empty() {
-            answer["MD5OfMessageAttributes"] = Value::from(attributes::hex(&attributes_md5));
+            response["MD5OfMessageAttributes"] = Value::from(attributes::hex(&attributes_md5));
         }
         if !entry.message_system_attributes.is_empty() {
             let (md5, _) = attributes::check(&entry.message_system_attributes)?;
-            answer["MD5OfMessageSystemAttributes"] = Value::from(attributes::hex(&md5));
+            response["MD5OfMessageSystemAttributes"] = Value::from(attributes::hex(&md5));
         }
         let trace = entry.message_system_attributes.get("AWSTraceHeader");
         let trace = trace.and_then(|a| a.string_value.clone()).unwrap_or_default();
@@ -176,7 +176,7 @@ impl Service {
             attributes: to_json(&entry.message_attributes),
             body: request.slice_ref(literal.as_bytes()),
         };
-        Ok(Prepared { message, answer, bytes })
+        Ok(Prepared { message, response, bytes })
     }
 }
 

@@ -86,8 +86,8 @@ impl Server {
         info!(%address, queues = service.all().len(), "feed is serving");
         let stopping = service.stopping.clone();
         let queues = Arc::clone(&service);
-        let answers = tower::service_fn(move |request| answer(queues.clone(), address, request));
-        let serving = server.serve(WithStatus::new(service, answers), stopping.clone());
+        let responses = tower::service_fn(move |request| respond(queues.clone(), address, request));
+        let serving = server.serve(WithStatus::new(service, responses), stopping.clone());
         let ending = async {
             let ended = tokio::select! {
                 () = shutdown.cancelled() => None,
@@ -144,11 +144,11 @@ impl Status for Service {
 
     fn metrics(&self) -> FullResponse {
         let (queues, now) = (self.all(), self.clock.steady());
-        self.metrics.page(queues.iter().map(AsRef::as_ref), now).into_answer()
+        self.metrics.page(queues.iter().map(AsRef::as_ref), now).into_response()
     }
 }
 
-async fn answer(
+async fn respond(
     service: Arc<Service>,
     address: SocketAddr,
     request: Request<Incoming>,
@@ -171,20 +171,20 @@ async fn act(service: &Service, address: SocketAddr, request: Request<Incoming>)
         Ok(body) => service.act(target, &base, &body.to_bytes()).await,
         Err(error) => Err(ServiceError::new(Code::Malformed, error.to_string())),
     };
-    let answer = Response::builder()
+    let response = Response::builder()
         .header(CONTENT_TYPE, "application/x-amz-json-1.0")
         .header("x-amzn-requestid", super::journal::uuid(rand::random()));
-    let answer = match outcome {
-        Ok(body) => answer.body(Full::new(Bytes::from(body))),
+    let response = match outcome {
+        Ok(body) => response.body(Full::new(Bytes::from(body))),
         Err(refusal) => {
-            let (status, query_error, body) = refusal.answer();
+            let (status, query_error, body) = refusal.respond();
             match status < 500 {
                 true => debug!(target, code = ?refusal.code, "refused"),
                 false => error!(target, error = refusal.message, "request failed"),
             }
-            let answer = answer.status(status).header("x-amzn-query-error", query_error);
-            answer.body(Full::new(Bytes::from(body)))
+            let response = response.status(status).header("x-amzn-query-error", query_error);
+            response.body(Full::new(Bytes::from(body)))
         }
     };
-    answer.expect("all header values are valid")
+    response.expect("all header values are valid")
 }

@@ -20,7 +20,7 @@ use super::settings::{RawAttributes, Settings};
 use super::store::{Recovered, Store};
 
 /// The JSON response to an action, or its error.
-pub(super) type Answer = Result<Vec<u8>, ServiceError>;
+pub(super) type ServiceResult = Result<Vec<u8>, ServiceError>;
 
 /// Attribute with the creation time of a queue.
 const CREATED: &str = "CreatedTimestamp";
@@ -96,7 +96,7 @@ impl Service {
     }
 
     /// Performs the action `target`; `base` is the URL of the request.
-    pub(super) async fn act(&self, target: &str, base: &str, body: &Bytes) -> Answer {
+    pub(super) async fn act(&self, target: &str, base: &str, body: &Bytes) -> ServiceResult {
         let action = target.strip_prefix("AmazonSQS.").unwrap_or_default();
         match action {
             "CreateQueue" => {

@@ -47,7 +47,7 @@ impl ServiceError {
     }
 
     /// HTTP status, the header `x-amzn-query-error`, and the body.
-    pub(super) fn answer(&self) -> (u16, String, Vec<u8>) {
+    pub(super) fn respond(&self) -> (u16, String, Vec<u8>) {
         let (shape, query, status) = self.code.names();
         let fault = if status < 500 { "Sender" } else { "Receiver" };
         let body = json!({ "__type": shape, "message": self.message });

@@ -170,10 +170,10 @@ impl Store {
 
     /// Writes records and waits until they are durable. On error, some may still have been written.
     pub(super) async fn append(&self, records: Vec<Record>) -> Result<Vec<Location>, StoreError> {
-        let (done, answer) = oneshot::channel();
+        let (done, response) = oneshot::channel();
         let request = Request { records, done: Some(done) };
         self.requests.send(request).await.map_err(|_| StoreError::Stopped)?;
-        answer.await.map_err(|_| StoreError::Stopped)?
+        response.await.map_err(|_| StoreError::Stopped)?
     }
 
     /// Writes records without waiting; a crash may lose them.
@@ -220,29 +220,29 @@ impl Writer {
     }
 
     fn commit(&mut self, round: Vec<Request>) -> Result<(), StoreError> {
-        let mut answers = Vec::with_capacity(round.len());
+        let mut responses = Vec::with_capacity(round.len());
         let mut must_sync = false;
         for request in &round {
             must_sync |= request.done.is_some();
-            answers.push(match self.medium.append(&request.records) {
+            responses.push(match self.medium.append(&request.records) {
                 // After a failed write the state of the file is unknown: stop, never retry.
                 Err(error) if !error.retryable() => return Err(error),
-                answer => answer,
+                response => response,
             });
         }
         self.medium.finish_round(must_sync)?;
         if let Some(journal) = &mut self.journal {
-            for (request, answer) in round.iter().zip(&answers) {
-                if answer.is_ok() {
+            for (request, response) in round.iter().zip(&responses) {
+                if response.is_ok() {
                     request.records.iter().for_each(|record| journal.push(record));
                 }
             }
             journal.write()?;
         }
-        for (request, answer) in round.into_iter().zip(answers) {
-            match (request.done, answer) {
+        for (request, response) in round.into_iter().zip(responses) {
+            match (request.done, response) {
                 // The caller may have stopped waiting. The records are durable regardless.
-                (Some(done), answer) => drop(done.send(answer)),
+                (Some(done), response) => drop(done.send(response)),
                 (None, Ok(_)) => {}
                 (None, Err(error)) => return Err(error),
             }

@@ -91,9 +91,9 @@ impl QueueError {
         E: ProvideErrorMetadata + std::error::Error + 'static,
     {
         let (code, is_transient) = match error {
-            SdkError::ServiceError(answer) => {
+            SdkError::ServiceError(reply) => {
                 let code = error.code().unwrap_or("no code");
-                let is_server_side = answer.raw().status().is_server_error();
+                let is_server_side = reply.raw().status().is_server_error();
                 (code.to_string(), is_server_side || TRANSIENT_CODES.contains(&code))
             }
             SdkError::TimeoutError(_) => ("timeout".to_string(), true),
@@ -121,7 +121,7 @@ impl QueueError {
         QueueError::Call { action: "a batch", code, reason, is_transient: false }
     }
 
-    pub(super) fn bad_answer(action: &'static str, reason: &str) -> QueueError {
+    pub(super) fn bad_response(action: &'static str, reason: &str) -> QueueError {
         QueueError::BadAnswer { action, reason: reason.to_string() }
     }
 }

@@ -157,8 +157,8 @@ impl QueueClient {
                 .receipt_handle(*handle);
             call = call.entries(entry.build().map_err(|e| QueueError::entry(&e))?);
         }
-        let answer = call.send().await.map_err(|e| QueueError::call("DeleteMessageBatch", &e))?;
-        failed(answer.failed())
+        let response = call.send().await.map_err(|e| QueueError::call("DeleteMessageBatch", &e))?;
+        failed(response.failed())
     }
 
     /// Sets the visibility timeout of up to ten messages to `seconds` from now and returns the
@@ -176,9 +176,9 @@ impl QueueClient {
                 .visibility_timeout(seconds as i32);
             call = call.entries(entry.build().map_err(|e| QueueError::entry(&e))?);
         }
-        let answer =
+        let response =
             call.send().await.map_err(|e| QueueError::call("ChangeMessageVisibilityBatch", &e))?;
-        failed(answer.failed())
+        failed(response.failed())
     }
 
     /// Sends up to ten messages, totalling at most 1 MiB, and returns the failed entries.
@@ -189,17 +189,17 @@ impl QueueClient {
                 SendMessageBatchRequestEntry::builder().id(index.to_string()).message_body(*body);
             call = call.entries(entry.build().map_err(|e| QueueError::entry(&e))?);
         }
-        let answer = call.send().await.map_err(|e| QueueError::call("SendMessageBatch", &e))?;
-        failed(answer.failed())
+        let response = call.send().await.map_err(|e| QueueError::call("SendMessageBatch", &e))?;
+        failed(response.failed())
     }
 
     /// Returns the redrive policy's `maxReceiveCount`, or `None` without a dead-letter queue.
     pub async fn receives_max(&self) -> Result<Option<u32>, QueueError> {
         let policy = QueueAttributeName::RedrivePolicy;
         let call = self.calls.get_queue_attributes().queue_url(&self.url);
-        let answer = call.attribute_names(policy.clone()).send().await;
-        let answer = answer.map_err(|e| QueueError::call("GetQueueAttributes", &e))?;
-        let text = answer.attributes().and_then(|all| all.get(&policy));
+        let response = call.attribute_names(policy.clone()).send().await;
+        let response = response.map_err(|e| QueueError::call("GetQueueAttributes", &e))?;
+        let text = response.attributes().and_then(|all| all.get(&policy));
         Ok(text.and_then(|text| receives_max_of(text)))
     }
 
@@ -207,7 +207,7 @@ impl QueueClient {
     pub async fn depth(&self) -> Result<Depth, QueueError> {
         let waiting = QueueAttributeName::ApproximateNumberOfMessages;
         let in_flight = QueueAttributeName::ApproximateNumberOfMessagesNotVisible;
-        let answer = self
+        let response = self
             .calls
             .get_queue_attributes()
             .queue_url(&self.url)
@@ -217,13 +217,13 @@ impl QueueClient {
             .await
             .map_err(|e| QueueError::call("GetQueueAttributes", &e))?;
         let number = |name| {
-            let text = answer.attributes().and_then(|all| all.get(&name));
+            let text = response.attributes().and_then(|all| all.get(&name));
             text.and_then(|text| text.parse().ok())
         };
         match (number(waiting), number(in_flight)) {
             (Some(waiting), Some(in_flight)) => Ok(Depth { waiting, in_flight }),
             (_, _) => {
-                Err(QueueError::bad_answer("GetQueueAttributes", "message counts are missing"))
+                Err(QueueError::bad_response("GetQueueAttributes", "message counts are missing"))
             }
         }
     }
@@ -241,7 +241,7 @@ fn failed(entries: &[BatchResultErrorEntry]) -> Result<Vec<FailedEntry>, QueueEr
     let convert = |entry: &BatchResultErrorEntry| {
         let index = entry.id().parse::<usize>();
         Ok(FailedEntry {
-            index: index.map_err(|_| QueueError::bad_answer("a batch", "unknown entry ID"))?,
+            index: index.map_err(|_| QueueError::bad_response("a batch", "unknown entry ID"))?,
             code: entry.code().to_string(),
             message: entry.message().unwrap_or_default().to_string(),
             is_senders_fault: entry.sender_fault(),

@@ -141,7 +141,7 @@ impl From<&SdkConfig> for Access {
 }
 
 /// A response from S3.
-enum Answer {
+enum ObjectResponse {
     Body(Vec<u8>),
     /// The bucket is in this region.
     Elsewhere(String),
@@ -194,13 +194,13 @@ impl S3 {
         let known = lock(&self.regions).get(bucket).cloned();
         let region = known.unwrap_or_else(|| access.region.clone());
         let there = match self.ask(access, &region, bucket, key).await? {
-            Answer::Body(body) => return Ok(body),
-            Answer::Elsewhere(there) => there,
+            ObjectResponse::Body(body) => return Ok(body),
+            ObjectResponse::Elsewhere(there) => there,
         };
         self.remember(bucket, &there);
         match self.ask(access, &there, bucket, key).await? {
-            Answer::Body(body) => Ok(body),
-            Answer::Elsewhere(third) => {
+            ObjectResponse::Body(body) => Ok(body),
+            ObjectResponse::Elsewhere(third) => {
                 let reason =
                     format!("bucket was redirected from {region} to {there}, then to {third}");
                 Err(FetchError::Refused { status: 301, reason })
@@ -223,26 +223,26 @@ impl S3 {
         region: &str,
         bucket: &str,
         key: &str,
-    ) -> Result<Answer, FetchError> {
+    ) -> Result<ObjectResponse, FetchError> {
         let credentials = self.credentials(access).await?;
         let endpoint = access.endpoint.clone().unwrap_or_else(|| aws_endpoint(region));
         let uri = format!("{endpoint}/{}/{}", escape(bucket, false), escape(key, true));
         let request = self.signed(&uri, region, credentials)?;
-        let answer = self.http.call(request).await;
-        let answer = answer.map_err(|e| unavailable(format!("{endpoint}: {}", chain(&e))))?;
-        let status = answer.status().as_u16();
-        let bucket_region = answer.headers().get("x-amz-bucket-region").map(ToString::to_string);
+        let response = self.http.call(request).await;
+        let response = response.map_err(|e| unavailable(format!("{endpoint}: {}", chain(&e))))?;
+        let status = response.status().as_u16();
+        let bucket_region = response.headers().get("x-amz-bucket-region").map(ToString::to_string);
         let limit = if status == 200 { MESSAGE_BYTES_MAX } else { 64 << 10 };
-        let body = match Limited::new(answer.into_body(), limit).collect().await {
+        let body = match Limited::new(response.into_body(), limit).collect().await {
             Ok(body) => body.to_bytes().to_vec(),
             Err(error) if error.is::<LengthLimitError>() => return Err(FetchError::TooLarge),
             Err(error) => return Err(unavailable(error.to_string())),
         };
         if status == 200 {
-            return Ok(Answer::Body(body));
+            return Ok(ObjectResponse::Body(body));
         }
         match s3_response::read(status, bucket_region.as_deref(), &body, region) {
-            Refusal::Elsewhere(region) => Ok(Answer::Elsewhere(region)),
+            Refusal::Elsewhere(region) => Ok(ObjectResponse::Elsewhere(region)),
             Refusal::Keys(error) => {
                 *lock(&self.credentials) = None;
                 Err(error)
@@ -364,13 +364,15 @@ mod tests {
             let host = uri.split('/').nth(2).unwrap_or_default().to_string();
             lock(&self.calls).push([uri, region.clone(), header("x-amz-date")]);
             let (status, bucket_region, body) = (self.script)(&host, &region);
-            let answer = http::Response::builder()
+            let response = http::Response::builder()
                 .status(status)
                 .header("x-amz-bucket-region", bucket_region)
                 .header("location", "https://evil.example.com/bucket/key")
                 .body(SdkBody::from(body))
                 .expect("a valid answer");
-            HttpConnectorFuture::ready(Ok(HttpResponse::try_from(answer).expect("a valid answer")))
+            HttpConnectorFuture::ready(
+                Ok(HttpResponse::try_from(response).expect("a valid answer")),
+            )
         }
     }
 

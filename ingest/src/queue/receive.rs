@@ -53,7 +53,7 @@ impl Intercept for TakeBody {
 impl TakeBody {
     pub(super) fn into_response(self) -> Result<PollResponse, QueueError> {
         let body = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
-        body.map(PollResponse).ok_or_else(|| QueueError::bad_answer(ACTION, "it has no body"))
+        body.map(PollResponse).ok_or_else(|| QueueError::bad_response(ACTION, "it has no body"))
     }
 }
 
@@ -82,14 +82,14 @@ impl PollResponse {
                     &chunk.map_err(|error| failed("connection", chain(&error)))?,
                 );
                 if json.len() > RESPONSE_BYTES_MAX {
-                    return Err(QueueError::bad_answer(ACTION, "it is larger than 64 MiB"));
+                    return Err(QueueError::bad_response(ACTION, "it is larger than 64 MiB"));
                 }
             }
             Ok(())
         };
         let stalled = |_| failed("timeout", "the response body stalled".to_string());
         tokio::time::timeout(POLL_TIMEOUT, read).await.map_err(stalled)??;
-        decode(&json).map_err(|reason| QueueError::bad_answer(ACTION, reason))
+        decode(&json).map_err(|reason| QueueError::bad_response(ACTION, reason))
     }
 }
 

@@ -86,8 +86,8 @@ impl Feed {
 
     async fn attribute(&self, name: QueueAttributeName) -> String {
         let call = self.client.get_queue_attributes().queue_url(&self.url);
-        let answer = call.attribute_names(name.clone()).send().await.expect("answers");
-        answer.attributes().expect("are there")[&name].clone()
+        let response = call.attribute_names(name.clone()).send().await.expect("answers");
+        response.attributes().expect("are there")[&name].clone()
     }
 }
 
@@ -187,9 +187,9 @@ async fn a_failing_delete_fails_by_entry_and_the_message_stays() {
     let entry = entry.receipt_handle(message.receipt_handle().expect("has a handle"));
     let call = feed.client.delete_message_batch().queue_url(&feed.url);
     let call = call.entries(entry.build().expect("valid"));
-    let answer = call.send().await.expect("the batch itself succeeds");
-    assert_eq!(answer.failed().len(), 1);
-    assert!(answer.successful().is_empty() && !answer.failed()[0].sender_fault());
+    let response = call.send().await.expect("the batch itself succeeds");
+    assert_eq!(response.failed().len(), 1);
+    assert!(response.successful().is_empty() && !response.failed()[0].sender_fault());
     let in_flight = QueueAttributeName::ApproximateNumberOfMessagesNotVisible;
     assert_eq!(feed.attribute(in_flight).await, "1");
     feed.stop().await;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::scripted::{Call, json, problem};
 use crate::setup;
 use crate::setup::{
-    PATIENCE, Setup, all_done, any_port, key_of, keys, lines_of, quarantined, queue_config, upsert,
+    Setup, TIMEOUT, all_done, any_port, key_of, keys, lines_of, quarantined, queue_config, upsert,
 };
 use platbook_ingest::Ingester;
 use platbook_ingest::config::{IngestConfig, ServeConfig};
@@ -207,7 +207,7 @@ async fn visibility_is_extended_for_slow_messages() {
         // Each extension is half a visibility timeout after the one before.
         while running.metric("platbook_ingest_visibility_extensions_total").await < 3.0 {}
     };
-    tokio::time::timeout(PATIENCE, extended).await.expect("is extended");
+    tokio::time::timeout(TIMEOUT, extended).await.expect("is extended");
     opened.add_permits(100);
     setup.until_empty().await;
     assert_eq!(running.metric("platbook_ingest_messages_received_total").await, 1.0);
@@ -235,7 +235,7 @@ async fn a_hung_router_stops_polling_and_a_drain_returns_all_messages() {
     // Wait for all polls to complete. Messages still in transit return only by timeout.
     let received =
         async { while running.metric("platbook_ingest_messages_received_total").await < 20.0 {} };
-    tokio::time::timeout(setup::PATIENCE, received).await.expect("they arrive");
+    tokio::time::timeout(setup::TIMEOUT, received).await.expect("they arrive");
     running.stop.cancel();
     running.task.await.expect("no panic").expect("no failure");
     assert!(*held.lock().expect("no panic") <= 20);

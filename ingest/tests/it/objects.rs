@@ -23,12 +23,12 @@ fn object(call: &Call) -> Reply {
 fn refusal(call: &Call, status: u16, code: &str) -> Reply {
     let host = call.headers["host"].to_str().expect("text");
     let body = format!("<Error><Code>{code}</Code><Endpoint>{host}/elsewhere</Endpoint></Error>");
-    let answer = Response::builder()
+    let response = Response::builder()
         .status(status)
         .header("x-amz-bucket-region", "eu-west-1")
         .header("location", format!("http://{host}/elsewhere/bucket/1"))
         .body(Full::new(Bytes::from(body)));
-    Ok(answer.expect("a valid answer"))
+    Ok(response.expect("a valid answer"))
 }
 
 /// A bucket in another region, on a machine whose clock is wrong at first.

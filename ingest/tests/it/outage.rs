@@ -1,7 +1,7 @@
 //! Tests how a store outage affects the messages in the queue.
 
 use crate::scripted::{Call, Reply, json};
-use crate::setup::{PATIENCE, Setup, key_of, keys, lines_of, upsert};
+use crate::setup::{Setup, TIMEOUT, key_of, keys, lines_of, upsert};
 use platbook_ingest::config::ServeConfig;
 use serde_json::{Value, json as value};
 
@@ -26,7 +26,7 @@ async fn an_outage_of_many_visibility_timeouts_costs_a_message_one_receive() {
         // Each extension is half a visibility timeout after the one before.
         while running.metric("platbook_ingest_visibility_extensions_total").await < 8.0 {}
     };
-    tokio::time::timeout(PATIENCE, outage).await.expect("the visibility timeout is extended");
+    tokio::time::timeout(TIMEOUT, outage).await.expect("the visibility timeout is extended");
     assert!(setup.lines("/v1/listings").len() > 1, "it is tried again meanwhile");
     assert_eq!(running.metric("platbook_ingest_messages_retrying").await, 1.0);
     running.stop.cancel();
@@ -50,7 +50,7 @@ async fn an_unavailable_shard_does_not_block_messages_for_other_shards() {
     setup.until(|depth| depth.waiting + depth.in_flight == 30).await;
     let given_back =
         async { while running.metric("platbook_ingest_messages_given_back_total").await < 20.0 {} };
-    tokio::time::timeout(PATIENCE, given_back).await.expect("excess messages are returned");
+    tokio::time::timeout(TIMEOUT, given_back).await.expect("excess messages are returned");
     assert!(running.metric("platbook_ingest_messages_retrying").await <= 10.0);
     assert_eq!(keys(&setup.lines("/v1/listings")).len(), 60);
     setup.end(running).await;

@@ -17,7 +17,7 @@ use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio_util::sync::CancellationToken;
 
 /// A generous timeout, because moto is slow.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn python(script: &str) -> Command {
     let python = std::env::var("PLATBOOK_PYTHON").unwrap_or_else(|_| "python3".to_string());
@@ -36,7 +36,7 @@ async fn the_feed_is_compatible_with_boto3() {
     let stop = CancellationToken::new();
     let serving = tokio::spawn(server.run(stop.clone()));
     let ended = python("feed.py").arg(endpoint).output();
-    let ended = tokio::time::timeout(PATIENCE, ended).await.expect("ends").expect("runs");
+    let ended = tokio::time::timeout(TIMEOUT, ended).await.expect("ends").expect("runs");
     let output = String::from_utf8_lossy(&ended.stdout).into_owned()
         + &String::from_utf8_lossy(&ended.stderr);
     assert!(ended.status.success(), "{output}");
@@ -52,7 +52,7 @@ struct Cloud {
     topic_queue_url: String,
     child: Child,
     commands: ChildStdin,
-    answers: Lines<BufReader<ChildStdout>>,
+    responses: Lines<BufReader<ChildStdout>>,
 }
 
 impl Cloud {
@@ -63,20 +63,20 @@ impl Cloud {
             .spawn()
             .expect("PLATBOOK_PYTHON is a Python");
         let commands = child.stdin.take().expect("is piped");
-        let mut answers = BufReader::new(child.stdout.take().expect("is piped")).lines();
-        let line = tokio::time::timeout(PATIENCE, answers.next_line()).await.expect("is up");
+        let mut responses = BufReader::new(child.stdout.take().expect("is piped")).lines();
+        let line = tokio::time::timeout(TIMEOUT, responses.next_line()).await.expect("is up");
         let line = line.expect("is read").expect("moto is installed");
         let up: Value = serde_json::from_str(&line).expect("JSON");
         let text = |name: &str| up[name].as_str().expect("a text").to_string();
         let (endpoint, queue_url) = (text("endpoint"), text("queue_url"));
         let topic_queue_url = text("topic_queue_url");
-        Cloud { endpoint, queue_url, topic_queue_url, child, commands, answers }
+        Cloud { endpoint, queue_url, topic_queue_url, child, commands, responses }
     }
 
     async fn depth(&mut self, queue_url: &str) -> (u64, u64) {
         let command = format!("depth {queue_url}\n");
         self.commands.write_all(command.as_bytes()).await.expect("is there");
-        let line = self.answers.next_line().await.expect("is read").expect("is answered");
+        let line = self.responses.next_line().await.expect("is read").expect("is answered");
         serde_json::from_str(&line).expect("two numbers")
     }
 
@@ -86,14 +86,14 @@ impl Cloud {
         let stop = CancellationToken::new();
         let running = tokio::spawn(run(config, stop.clone()));
         let empty = async { while self.depth(&queue_url).await != (0, 0) {} };
-        tokio::time::timeout(PATIENCE, empty).await.expect("the queue runs empty");
+        tokio::time::timeout(TIMEOUT, empty).await.expect("the queue runs empty");
         stop.cancel();
         running.await.expect("no panic").expect("no failure");
     }
 
     async fn end(mut self) {
         self.commands.write_all(b"end\n").await.expect("is there");
-        let ended = tokio::time::timeout(PATIENCE, self.child.wait()).await.expect("ends");
+        let ended = tokio::time::timeout(TIMEOUT, self.child.wait()).await.expect("ends");
         assert!(ended.expect("is waited for").success());
     }
 }

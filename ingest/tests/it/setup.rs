@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 /// Longest wait for anything that a test expects.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(40);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(40);
 
 pub(crate) fn any_port() -> SocketAddr {
     "127.0.0.1:0".parse().expect("an address")
@@ -76,7 +76,7 @@ impl Setup {
                 }
             }
         };
-        tokio::time::timeout(PATIENCE, look).await.expect("the queue reaches the expected depth")
+        tokio::time::timeout(TIMEOUT, look).await.expect("the queue reaches the expected depth")
     }
 
     pub(crate) async fn until_empty(&self) {

@@ -21,7 +21,7 @@ pub(crate) fn due(model: &Model<'_>) -> Option<PlannedChange> {
     let may_split = |shard: &&Shard| {
         shard.slots.is_some_and(|slots| slots.first < slots.last)
             && !model.is_changing(shard)
-            && shard.replicas.iter().all(|r| model.has_room(r.node))
+            && shard.replicas.iter().all(|r| model.has_capacity(r.node))
     };
     let planned = |shard: &Shard, reason| {
         Some(PlannedChange { change: Change::Split { shard: shard.id }, reason })

@@ -136,7 +136,7 @@ impl<'a> Model<'a> {
     }
 
     /// Whether a node may have one more replica.
-    pub(crate) fn has_room(&self, id: NodeId) -> bool {
+    pub(crate) fn has_capacity(&self, id: NodeId) -> bool {
         self.nodes.get(&id).is_some_and(|node| node.shards.len() < REPLICAS_PER_NODE_MAX)
     }
 
@@ -220,7 +220,7 @@ impl<'a> Model<'a> {
         let used = node.disk_bytes.saturating_sub(node.free_bytes);
         let used = used + carried.incoming_bytes + self.bytes(shard);
         self.receivers.contains(&id)
-            && self.has_room(id)
+            && self.has_capacity(id)
             && used <= node.disk_bytes / 100 * DISK_USED_PERCENT_MAX
     }
 

@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tracing::debug;
 
-use super::link::{Channel, Link, LinkError, answer_of};
+use super::link::{Channel, Link, LinkError, response_of};
 use super::message::Kind;
 
 /// Maximum queued queries per peer. Further queries are dropped.
@@ -47,13 +47,13 @@ pub(super) async fn run(link: Link, mut queue: mpsc::Receiver<PendingQuery>) {
     while queue.recv_many(&mut asked, QUESTIONS_MAX).await > 0 {
         let questions: Vec<TermQuery> = asked.iter().map(|asked| asked.question).collect();
         let began = Instant::now();
-        let answers = ask(&link, &mut channel, &questions).await.unwrap_or_else(|error| {
+        let responses = ask(&link, &mut channel, &questions).await.unwrap_or_else(|error| {
             debug!(%error, "leadership not confirmed");
             Vec::new()
         });
-        link.note_prompt(!answers.is_empty() && began.elapsed() <= PROMPT);
+        link.note_prompt(!responses.is_empty() && began.elapsed() <= PROMPT);
         // Dropping the sender without a message signals a negative result.
-        for (PendingQuery { question, yes }, is_so) in asked.drain(..).zip(answers) {
+        for (PendingQuery { question, yes }, is_so) in asked.drain(..).zip(responses) {
             if is_so {
                 // The reader drops the receiver once it has a quorum.
                 let _ = yes.try_send(question.replica);
@@ -67,17 +67,17 @@ async fn ask(
     open: &mut Option<Channel>,
     questions: &[TermQuery],
 ) -> Result<Vec<bool>, Box<dyn std::error::Error + Send + Sync>> {
-    let mut channel = match open.take().filter(|channel| !channel.answers.is_closed()) {
+    let mut channel = match open.take().filter(|channel| !channel.responses.is_closed()) {
         Some(channel) => channel,
         None => link.open(ShardId::SYSTEM, ReplicaId(0))?,
     };
     channel.sender.send(Kind::Confirm, vec![codec::encode(&questions).into()]).await?;
     let peer = link.peer();
-    let answer = tokio::time::timeout(TIMEOUT, channel.answers.recv()).await;
-    let answer = answer.map_err(|_| LinkError::Timeout { peer, after: TIMEOUT })?;
-    let answers = codec::decode(&answer_of(answer, peer)?)?;
+    let response = tokio::time::timeout(TIMEOUT, channel.responses.recv()).await;
+    let response = response.map_err(|_| LinkError::Timeout { peer, after: TIMEOUT })?;
+    let responses = codec::decode(&response_of(response, peer)?)?;
     *open = Some(channel);
-    Ok(answers)
+    Ok(responses)
 }
 
 /// Reads a message of [`Kind::Confirm`].

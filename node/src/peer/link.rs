@@ -33,7 +33,7 @@ const RENEWAL_PAUSE: Duration = Duration::from_secs(10);
 /// Maximum messages queued for one peer, across all groups.
 const OUTGOING_MAX: usize = 256;
 /// Maximum unread responses per channel. Callers keep fewer requests than this in flight.
-const ANSWERS_MAX: usize = 128;
+const RESPONSES_MAX: usize = 128;
 /// Small messages are coalesced into writes of about this size.
 const GATHER_BYTES: usize = 64 << 10;
 const STREAM_WINDOW_BYTES: u32 = 16 << 20;
@@ -73,7 +73,7 @@ struct Connection {
 /// A link that the peer has accepted.
 struct Open {
     connection: Connection,
-    answers: Incoming,
+    responses: Incoming,
     driver: AbortOnDrop,
 }
 
@@ -107,7 +107,7 @@ pub(crate) enum LinkError {
 /// An ordered stream of requests to one replica and their responses.
 pub(crate) struct Channel {
     pub(crate) sender: ChannelSender,
-    pub(crate) answers: mpsc::Receiver<Message>,
+    pub(crate) responses: mpsc::Receiver<Message>,
 }
 
 /// The sending half of a channel; dropping it closes the channel.
@@ -172,10 +172,10 @@ impl Link {
         let connection = self.shared.connection.lock().expect("never poisoned").clone();
         let connection = connection.ok_or(LinkError::Down { peer })?;
         let id = self.shared.next_channel.fetch_add(1, Ordering::Relaxed);
-        let (tx, answers) = mpsc::channel(ANSWERS_MAX);
+        let (tx, responses) = mpsc::channel(RESPONSES_MAX);
         connection.channels.lock().expect("never poisoned").insert(id, tx);
         let sender = ChannelSender { id, shard, replica, peer, connection };
-        Ok(Channel { sender, answers })
+        Ok(Channel { sender, responses })
     }
 
     /// Sends one request and waits for its response.
@@ -188,12 +188,12 @@ impl Link {
     ) -> Result<Bytes, LinkError> {
         let peer = self.shared.peer;
         let mut channel = self.open(shard, replica)?;
-        let answer = async {
+        let response = async {
             channel.sender.send(kind, vec![body]).await?;
-            answer_of(channel.answers.recv().await, peer)
+            response_of(channel.responses.recv().await, peer)
         };
-        let answered = tokio::time::timeout(timeout, answer).await;
-        answered.unwrap_or(Err(LinkError::Timeout { peer, after: timeout }))
+        let responded = tokio::time::timeout(timeout, response).await;
+        responded.unwrap_or(Err(LinkError::Timeout { peer, after: timeout }))
     }
 
     async fn keep_connected(self, cluster_view: ClusterView, shutdown: CancellationToken) {
@@ -245,10 +245,10 @@ impl Link {
         let mut open = self.connect(cluster_view, said).await?;
         info!(%peer, "link established");
         loop {
-            let Open { connection, answers, driver } = open;
+            let Open { connection, responses, driver } = open;
             self.replace(connection.clone());
             tokio::select! {
-                ended = read_answers(answers, &connection) => {
+                ended = read_responses(responses, &connection) => {
                     if let Err(error) = ended {
                         debug!(%peer, %error, "link ended");
                     }
@@ -318,7 +318,7 @@ impl Link {
         }
         *said = None;
         let connection = Connection { outgoing, channels: Arc::default() };
-        Ok(Open { connection, answers: response.into_body(), driver })
+        Ok(Open { connection, responses: response.into_body(), driver })
     }
 }
 
@@ -346,7 +346,7 @@ impl Drop for ChannelSender {
 }
 
 /// Returns the response body, or an error for a rejection or a lost link.
-pub(crate) fn answer_of(message: Option<Message>, peer: NodeId) -> Result<Bytes, LinkError> {
+pub(crate) fn response_of(message: Option<Message>, peer: NodeId) -> Result<Bytes, LinkError> {
     match message {
         None => Err(LinkError::Down { peer }),
         Some(Message { kind: Kind::Answer, body, .. }) => Ok(body.into_bytes()),
@@ -357,7 +357,7 @@ pub(crate) fn answer_of(message: Option<Message>, peer: NodeId) -> Result<Bytes,
     }
 }
 
-async fn read_answers(mut body: Incoming, connection: &Connection) -> Result<(), Failure> {
+async fn read_responses(mut body: Incoming, connection: &Connection) -> Result<(), Failure> {
     let mut reassembler = Reassembler::default();
     while let Some(frame) = body.frame().await {
         if let Ok(chunk) = frame?.into_data() {
@@ -366,7 +366,7 @@ async fn read_answers(mut body: Incoming, connection: &Connection) -> Result<(),
         while let Some(message) = reassembler.next()? {
             let mut channels = connection.channels.lock().expect("never poisoned");
             let id = message.channel;
-            let accepted = channels.get(&id).map(|answers| answers.try_send(message).is_ok());
+            let accepted = channels.get(&id).map(|responses| responses.try_send(message).is_ok());
             if accepted == Some(false) {
                 // The caller is gone or has stopped reading, so close its channel.
                 channels.remove(&id);

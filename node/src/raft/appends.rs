@@ -28,14 +28,14 @@ pub(crate) struct LocalReplica {
 }
 
 /// Processes appends and yields their responses in order. The first rejection ends the stream.
-pub(crate) fn answers(
+pub(crate) fn responses(
     raft: &Raft<Types, Machine>,
     own: LocalReplica,
     queue: mpsc::Receiver<Pieces>,
 ) -> BoxStream<'static, Result<Bytes, String>> {
-    let answers = raft.stream_append(Box::pin(requests(own, queue)));
-    Box::pin(answers.map(|answer| match answer {
-        Ok(answer) => Ok(wire::encode_append_answer(&answer)),
+    let responses = raft.stream_append(Box::pin(requests(own, queue)));
+    Box::pin(responses.map(|response| match response {
+        Ok(response) => Ok(wire::encode_append_response(&response)),
         Err(fatal) => Err(fatal.to_string()),
     }))
 }

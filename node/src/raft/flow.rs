@@ -23,7 +23,7 @@ pub(super) struct Flow {
     /// Notified when a request is sent or the stream ends.
     changed: Notify,
     /// Notified when a response arrives.
-    answered: Notify,
+    responded: Notify,
 }
 
 /// The term and send time of an outstanding request.
@@ -35,14 +35,14 @@ pub(super) struct Sent {
 
 impl Flow {
     /// Waits until another request may be sent. Only the sending half waits.
-    pub(super) async fn room(&self) {
+    pub(super) async fn acquire(&self) {
         let is_full = || {
             let waiting = self.waiting();
             let bytes: usize = waiting.iter().map(|(_, bytes)| bytes).sum();
             waiting.len() >= APPENDS_IN_FLIGHT_MAX || bytes >= BYTES_IN_FLIGHT
         };
         while is_full() {
-            self.answered.notified().await;
+            self.responded.notified().await;
         }
     }
 
@@ -73,9 +73,9 @@ impl Flow {
     }
 
     /// Removes and returns the oldest outstanding request when its response arrives.
-    pub(super) fn answered(&self) -> Option<Sent> {
+    pub(super) fn responded(&self) -> Option<Sent> {
         let sent = self.waiting().pop_front();
-        self.answered.notify_one();
+        self.responded.notify_one();
         sent.map(|(sent, _)| sent)
     }
 
@@ -98,12 +98,12 @@ mod tests {
         for (bytes, most) in [(100, APPENDS_IN_FLIGHT_MAX), (BYTES_IN_FLIGHT / 2, 2)] {
             let flow = Flow::default();
             for _ in 0..most {
-                assert!(flow.room().now_or_never().is_some(), "{bytes}");
+                assert!(flow.acquire().now_or_never().is_some(), "{bytes}");
                 flow.sent(Sent { term: 1, at }, bytes);
             }
-            assert!(flow.room().now_or_never().is_none(), "{bytes}");
-            assert!(flow.answered().is_some());
-            assert!(flow.room().now_or_never().is_some(), "{bytes}");
+            assert!(flow.acquire().now_or_never().is_none(), "{bytes}");
+            assert!(flow.responded().is_some());
+            assert!(flow.acquire().now_or_never().is_some(), "{bytes}");
         }
     }
 }

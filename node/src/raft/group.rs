@@ -51,7 +51,7 @@ pub(crate) struct RaftGroup {
     pub(super) store: ShardStore,
     health: Health,
     recovery: Arc<Recovery>,
-    patience: QuorumTimeout,
+    timeout: QuorumTimeout,
     pub(super) peers: Peers,
     pub(super) announced: AnnouncedCommit,
     pub(super) lease: Lease,
@@ -131,7 +131,7 @@ impl RaftGroup {
         if observer.is_observed() {
             tokio::spawn(watch_leadership(raft.clone(), observer.clone()));
         }
-        let patience = QuorumTimeout::new(timing.election_ms);
+        let timeout = QuorumTimeout::new(timing.election_ms);
         let group = RaftGroup {
             shard,
             replica,
@@ -204,13 +204,13 @@ impl RaftGroup {
 
     /// Proposes a command in submission order. The result is available once it is applied locally.
     pub(crate) async fn propose(&self, command: Bytes) -> Result<Pending, RpcError> {
-        if self.patience.is_over(&self.raft) {
+        if self.timeout.is_over(&self.raft) {
             return Err(self.unavailable(SILENT.into()));
         }
-        let (responder, answer) = openraft::impls::ProgressResponder::complete_only();
+        let (responder, response) = openraft::impls::ProgressResponder::complete_only();
         let submitted = self.raft.client_write_ff(Command(command), Some(responder)).await;
         submitted.map_err(|e| self.unavailable(e.to_string()))?;
-        Ok(Pending { group: self.clone(), answer })
+        Ok(Pending { group: self.clone(), response })
     }
 
     /// Waits until a local read satisfies `consistency`. Except for `Applied`, this means that all
@@ -220,11 +220,11 @@ impl RaftGroup {
             Consistency::Linearizable | Consistency::Lease => Bug::StaleRead.is_planted_for_test(),
             Consistency::Applied => true,
         };
-        let may_answer = match needs_leader_only {
+        let may_respond = match needs_leader_only {
             true => self.raft.is_leader(),
             false => self.is_fresh().await,
         };
-        if may_answer {
+        if may_respond {
             return Ok(());
         }
         // Fall back to ReadIndex, which also identifies the leader if this replica is a follower.
@@ -251,7 +251,7 @@ impl RaftGroup {
         let leader =
             metrics.current_leader.and_then(|id| membership.get_node(&id).map(|node| (id, *node)));
         // A leader that has lost its quorum must not report itself as leader.
-        let leader = leader.filter(|_| !self.patience.is_over(&self.raft));
+        let leader = leader.filter(|_| !self.timeout.is_over(&self.raft));
         let fault = metrics.running_state.as_ref().err().map(ToString::to_string);
         RaftState {
             role: if fault.is_some() { Role::Stopped } else { role },
@@ -340,13 +340,13 @@ impl RaftGroup {
         if !is_handed_over && !self.lease.may_vote() {
             return Err(PROMISED.into());
         }
-        let answer = self.raft.vote(request).await.map_err(|e| e.to_string())?;
+        let response = self.raft.vote(request).await.map_err(|e| e.to_string())?;
         // A leader's message may have arrived in the meantime. Withholding the response keeps the
         // promise, because the candidate cannot count a vote that it does not receive.
         if !is_handed_over && !self.lease.may_vote() {
             return Err(PROMISED.into());
         }
-        Ok(wire::encode_vote_answer(&answer))
+        Ok(wire::encode_vote_response(&response))
     }
 
     pub(crate) async fn on_pre_vote(&self, body: &[u8]) -> Result<Bytes, String> {
@@ -354,8 +354,8 @@ impl RaftGroup {
         if !self.lease.may_vote() {
             return Err(PROMISED.into());
         }
-        let answer = self.raft.pre_vote(request).await.map_err(|e| e.to_string())?;
-        Ok(wire::encode_vote_answer(&answer))
+        let response = self.raft.pre_vote(request).await.map_err(|e| e.to_string())?;
+        Ok(wire::encode_vote_response(&response))
     }
 
     pub(crate) async fn on_transfer(&self, body: &[u8]) -> Result<Bytes, String> {
@@ -384,7 +384,7 @@ impl RaftGroup {
         let (log, store, health) = (self.log.clone(), self.store.clone(), self.health.clone());
         let (lease, is_split) = (self.lease.clone(), self.is_split);
         let own = LocalReplica { log, store, health, lease, is_split };
-        appends::answers(&self.raft, own, queue)
+        appends::responses(&self.raft, own, queue)
     }
 
     /// Installs a fully received snapshot and returns this replica's vote.
@@ -398,8 +398,8 @@ impl RaftGroup {
             meta,
             snapshot: SnapshotData::Incoming(Box::new(installer)),
         };
-        let answer = self.raft.install_full_snapshot(vote, snapshot).await;
-        answer.map(|a| wire::encode_vote(&a.vote)).map_err(|e| e.to_string())
+        let response = self.raft.install_full_snapshot(vote, snapshot).await;
+        response.map(|a| wire::encode_vote(&a.vote)).map_err(|e| e.to_string())
     }
 
     pub(super) fn refusal_of(&self, error: ClientWriteError<Types>) -> RpcError {
@@ -445,7 +445,7 @@ async fn watch_leadership(raft: Raft<Types, Machine>, observer: ObservedReplica)
 /// A proposed command. Dropping this handle does not cancel the command.
 pub(crate) struct Pending {
     group: RaftGroup,
-    answer: openraft::alias::OneshotReceiverOf<Types, ClientWriteResult<Types>>,
+    response: openraft::alias::OneshotReceiverOf<Types, ClientWriteResult<Types>>,
 }
 
 impl Pending {
@@ -455,9 +455,9 @@ impl Pending {
 
     /// Waits until the command is applied, and records the log sync as a child of `span`.
     pub(crate) async fn outcome(self, span: Option<Span>) -> Result<Applied, RpcError> {
-        let Pending { group, answer } = self;
+        let Pending { group, response: reply } = self;
         tokio::select! {
-            answer = answer => match answer {
+            reply = reply => match reply {
                 Ok(Ok(response)) => {
                     if let Some(span) = span {
                         group.syncs.trace(response.log_id.index, &span);
@@ -467,7 +467,7 @@ impl Pending {
                 Ok(Err(error)) => Err(group.refusal_of(error)),
                 Err(_) => Err(group.unknown("the group stopped")),
             },
-            () = group.patience.over(&group.raft) => Err(group.unknown(SILENT)),
+            () = group.timeout.over(&group.raft) => Err(group.unknown(SILENT)),
         }
     }
 }

@@ -194,7 +194,7 @@ mod tests {
         None,
         PromiseIsForgotten,
         LeaseIsAsLongAsThePromise,
-        LeaseBeginsWithTheAnswer,
+        LeaseBeginsWithTheResponse,
     }
 
     /// A leader and one voter. Times are in steps, and 0 means never.
@@ -205,7 +205,7 @@ mod tests {
         has_voted: bool,
         /// The send times of the request in flight and of the request whose response is in flight.
         request: u64,
-        answer: u64,
+        response: u64,
         acknowledged: u64,
     }
 
@@ -221,15 +221,15 @@ mod tests {
         fn next(self, mistake: Mistake) -> Vec<World> {
             let now = self.now;
             let sends = World { request: now, ..self };
-            let (heard, answer) = match self.has_voted {
-                true => (self.heard, self.answer),
+            let (heard, response) = match self.has_voted {
+                true => (self.heard, self.response),
                 false => (now, self.request),
             };
-            let hears = World { request: 0, heard, answer, ..self };
-            let is_late = mistake == Mistake::LeaseBeginsWithTheAnswer;
-            let begins = if is_late { now } else { self.answer };
+            let hears = World { request: 0, heard, response, ..self };
+            let is_late = mistake == Mistake::LeaseBeginsWithTheResponse;
+            let begins = if is_late { now } else { self.response };
             let acknowledged = self.acknowledged.max(begins);
-            let is_answered = World { answer: 0, acknowledged, ..self };
+            let has_response = World { response: 0, acknowledged, ..self };
             let forgets = mistake == Mistake::PromiseIsForgotten;
             let restarts = World { heard: if forgets { 0 } else { now }, ..self };
             let is_free =
@@ -237,7 +237,7 @@ mod tests {
             let votes = World { has_voted: self.has_voted || is_free, ..self };
             let mut next = vec![sends, restarts, votes];
             next.extend((self.request > 0).then_some(hears));
-            next.extend((self.answer > 0).then_some(is_answered));
+            next.extend((self.response > 0).then_some(has_response));
             next.extend((now < STEPS).then_some(World { now: now + 1, ..self }));
             next
         }
@@ -263,7 +263,7 @@ mod tests {
         for mistake in [
             Mistake::PromiseIsForgotten,
             Mistake::LeaseIsAsLongAsThePromise,
-            Mistake::LeaseBeginsWithTheAnswer,
+            Mistake::LeaseBeginsWithTheResponse,
         ] {
             assert!(explore(mistake).1, "{mistake:?} does no harm");
         }

@@ -17,7 +17,7 @@ use platbook_engine::store::{
 use platbook_protocol::planted::Bug;
 use platbook_server::blocking::blocking;
 
-use super::types::{self, Answer, Entry, LogId, SnapshotMeta, StoredMembership, Types};
+use super::types::{self, Entry, LogId, RaftResponse, SnapshotMeta, StoredMembership, Types};
 use super::wire;
 
 use crate::observer::ObservedReplica;
@@ -169,10 +169,10 @@ impl RaftStateMachine<Types> for Machine {
             self.await_durable(last.position.index).await?;
             self.observer.applies(&batch.entries);
             let Batch { entries, responders, bytes } = batch;
-            let answers = self.apply_batch(entries, bytes).await?;
-            for (responder, answer) in responders.into_iter().zip(answers) {
+            let responses = self.apply_batch(entries, bytes).await?;
+            for (responder, response) in responders.into_iter().zip(responses) {
                 if let Some(responder) = responder {
-                    responder.send(Answer(answer));
+                    responder.send(RaftResponse(response));
                 }
             }
         }

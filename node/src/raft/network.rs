@@ -28,7 +28,7 @@ use super::machine::SnapshotData;
 use super::reads::AnnouncedCommit;
 use super::types::{LogId, Types, Vote};
 use super::wire;
-use crate::peer::link::{Channel, ChannelSender, Link, LinkError, answer_of};
+use crate::peer::link::{Channel, ChannelSender, Link, LinkError, response_of};
 use crate::peer::message::{Kind, Message};
 use crate::peer::{Peers, snapshot};
 
@@ -104,7 +104,7 @@ impl Client {
     /// Sends one request and waits for the response. Cancellation drops the channel, which discards
     /// a late response.
     async fn append_one(&mut self, request: AppendEntriesRequest<Types>) -> Appended {
-        let open = self.single.take().filter(|channel| !channel.answers.is_closed());
+        let open = self.single.take().filter(|channel| !channel.responses.is_closed());
         let mut channel = match open {
             Some(channel) => channel,
             None => self.link.open(self.shard, self.target.replica).map_err(rpc_error)?,
@@ -112,17 +112,17 @@ impl Client {
         let sent = self.target.sent(&request);
         let message = self.target.message(request);
         channel.sender.send(Kind::Append, message).await.map_err(rpc_error)?;
-        let answer = tokio::time::timeout(STALL_TIMEOUT, channel.answers.recv()).await;
-        let answer = answer.map_err(|_| stalled(self.target.node))?;
-        let answer = self.target.on_answer(Some(sent), answer)?;
-        if answer.is_ok() {
+        let response = tokio::time::timeout(STALL_TIMEOUT, channel.responses.recv()).await;
+        let response = response.map_err(|_| stalled(self.target.node))?;
+        let response = self.target.on_response(Some(sent), response)?;
+        if response.is_ok() {
             self.single = Some(channel);
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Pipelines the requests from `input` without waiting for responses.
-    fn append_many<S>(&self, input: S) -> Result<Answers, RaftRpcError>
+    fn append_many<S>(&self, input: S) -> Result<Responses, RaftRpcError>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
@@ -130,9 +130,9 @@ impl Client {
         let flow = Arc::new(Flow::default());
         let follower = self.target.clone();
         let sending = tokio::spawn(forward(input, channel.sender, flow.clone(), follower.clone()));
-        Ok(Answers {
+        Ok(Responses {
             follower,
-            queue: channel.answers,
+            queue: channel.responses,
             flow,
             progress: Instant::now(),
             _sending: AbortOnDrop(sending.abort_handle()),
@@ -147,7 +147,7 @@ type Appended = Result<StreamAppendResult<Types>, RaftRpcError>;
 /// entries reuse an open channel instead of setting up a pipeline.
 enum Appends<'a, S> {
     Single(&'a mut Client, S),
-    Many(Answers),
+    Many(Responses),
 }
 
 impl<'a, S> Appends<'a, S>
@@ -156,26 +156,26 @@ where
 {
     /// Returns the next response and the rest of the stream.
     async fn next(self) -> Option<(Appended, Option<Appends<'a, S>>)> {
-        let mut answers = match self {
-            Appends::Many(answers) => answers,
+        let mut responses = match self {
+            Appends::Many(responses) => responses,
             Appends::Single(client, mut input) => {
                 let request = input.next().await?;
                 if Bug::QuorumOffByOne.is_planted_for_test() && !client.link.stands() {
                     return Some((Ok(Ok(last_of(&request))), None));
                 }
                 if request.entries.is_empty() {
-                    let answer = client.append_one(request).await;
-                    return Some((answer, Some(Appends::Single(client, input))));
+                    let response = client.append_one(request).await;
+                    return Some((response, Some(Appends::Single(client, input))));
                 }
                 let input = futures_util::stream::iter([request]).chain(input);
                 match client.append_many(input) {
-                    Ok(answers) => answers,
+                    Ok(responses) => responses,
                     Err(error) => return Some((Err(error), None)),
                 }
             }
         };
-        let answer = answers.next().await?;
-        Some((answer, Some(Appends::Many(answers))))
+        let response = responses.next().await?;
+        Some((response, Some(Appends::Many(responses))))
     }
 }
 
@@ -188,9 +188,9 @@ impl RaftNetworkV2<Types> for Client {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RaftRpcError> {
         let once = futures_util::stream::iter([rpc]);
-        let mut answers = RaftNetworkV2::stream_append(self, once, option).await?;
-        match answers.next().await {
-            Some(answer) => answer.map(AppendEntriesResponse::from),
+        let mut responses = RaftNetworkV2::stream_append(self, once, option).await?;
+        match responses.next().await {
+            Some(response) => response.map(AppendEntriesResponse::from),
             None => Err(RPCError::Network(NetworkError::from_string("no response to an append"))),
         }
     }
@@ -208,15 +208,15 @@ impl RaftNetworkV2<Types> for Client {
     {
         // openraft applies its backoff inside `input`. Failing before taking a request from it
         // would cause a busy retry loop.
-        let answers = futures_util::stream::unfold(
+        let responses = futures_util::stream::unfold(
             Some(Appends::Single(self, input)),
             |appends| async move {
-                let (answer, appends) = appends?.next().await?;
-                let goes_on = matches!(answer, Ok(Ok(_)));
-                Some((answer, appends.filter(|_| goes_on)))
+                let (response, appends) = appends?.next().await?;
+                let goes_on = matches!(response, Ok(Ok(_)));
+                Some((response, appends.filter(|_| goes_on)))
             },
         );
-        Box::pin(std::future::ready(Ok(Box::pin(answers) as BoxStream<'s, _>)))
+        Box::pin(std::future::ready(Ok(Box::pin(responses) as BoxStream<'s, _>)))
     }
 
     /// Uses a short backoff, because checking a disconnected link is cheap and writes may be
@@ -234,8 +234,8 @@ impl RaftNetworkV2<Types> for Client {
         if !rpc.leadership_transfer {
             self.target.check_promise()?;
         }
-        let answer = self.call(Kind::Vote, wire::encode_vote_request(&rpc), &option).await?;
-        wire::decode_vote_answer(&answer).map_err(malformed)
+        let response = self.call(Kind::Vote, wire::encode_vote_request(&rpc), &option).await?;
+        wire::decode_vote_response(&response).map_err(malformed)
     }
 
     async fn pre_vote(
@@ -244,8 +244,8 @@ impl RaftNetworkV2<Types> for Client {
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RaftRpcError> {
         self.target.check_promise()?;
-        let answer = self.call(Kind::PreVote, wire::encode_vote_request(&rpc), &option).await?;
-        wire::decode_vote_answer(&answer).map_err(malformed)
+        let response = self.call(Kind::PreVote, wire::encode_vote_request(&rpc), &option).await?;
+        wire::decode_vote_response(&response).map_err(malformed)
     }
 
     async fn full_snapshot(
@@ -266,8 +266,8 @@ impl RaftNetworkV2<Types> for Client {
             closed = cancel => return Err(closed.into()),
             sent = sending => sent,
         };
-        let answer = sent.map_err(|e| Unreachable::from_string(e.to_string()))?;
-        let vote = wire::decode_vote(&answer).map_err(|e| NetworkError::new(&e))?;
+        let response = sent.map_err(|e| Unreachable::from_string(e.to_string()))?;
+        let vote = wire::decode_vote(&response).map_err(|e| NetworkError::new(&e))?;
         Ok(SnapshotResponse::new(vote))
     }
 
@@ -324,14 +324,14 @@ impl Follower {
         wire::encode_append(request, acked)
     }
 
-    fn on_answer(&self, sent: Option<Sent>, message: Option<Message>) -> Appended {
-        let body = answer_of(message, self.node).map_err(rpc_error)?;
-        let answer = wire::decode_append_answer(&body).map_err(malformed)?;
-        if let (Some(sent), Ok(matched)) = (sent, &answer) {
+    fn on_response(&self, sent: Option<Sent>, message: Option<Message>) -> Appended {
+        let body = response_of(message, self.node).map_err(rpc_error)?;
+        let response = wire::decode_append_response(&body).map_err(malformed)?;
+        if let (Some(sent), Ok(matched)) = (sent, &response) {
             let end = matched.map_or(0, |matched| matched.index + 1);
             self.lease.on_acknowledged(sent.term, self.replica, end, sent.at);
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 
@@ -344,7 +344,7 @@ where
     S: Stream<Item = AppendEntriesRequest<Types>> + Unpin,
 {
     loop {
-        flow.room().await;
+        flow.acquire().await;
         let Some(request) = input.next().await else { break };
         let sent = follower.sent(&request);
         let message = follower.message(request);
@@ -358,7 +358,7 @@ where
     std::future::pending::<()>().await;
 }
 
-struct Answers {
+struct Responses {
     follower: Follower,
     queue: mpsc::Receiver<Message>,
     flow: Arc<Flow>,
@@ -367,7 +367,7 @@ struct Answers {
     _sending: AbortOnDrop,
 }
 
-impl Answers {
+impl Responses {
     async fn next(&mut self) -> Option<Appended> {
         loop {
             let ended = self.flow.is_ended();
@@ -390,9 +390,9 @@ impl Answers {
     }
 
     fn on_message(&mut self, message: Option<Message>) -> Appended {
-        let answer = self.follower.on_answer(self.flow.answered(), message)?;
+        let response = self.follower.on_response(self.flow.responded(), message)?;
         self.progress = Instant::now();
-        Ok(answer)
+        Ok(response)
     }
 }
 
@@ -432,9 +432,9 @@ mod tests {
         let input = futures_util::stream::iter([request(), request()])
             .inspect(move |_| _ = counted.fetch_add(1, Ordering::Relaxed));
         let option = RPCOption::new(Duration::from_millis(10));
-        let answers = RaftNetworkV2::stream_append(&mut client, input, option).await;
-        let answers: Vec<_> = answers.expect("a stream").collect().await;
-        assert!(matches!(answers[..], [Err(RPCError::Unreachable(_))]), "{answers:?}");
+        let responses = RaftNetworkV2::stream_append(&mut client, input, option).await;
+        let responses: Vec<_> = responses.expect("a stream").collect().await;
+        assert!(matches!(responses[..], [Err(RPCError::Unreachable(_))]), "{responses:?}");
         assert_eq!(taken.load(Ordering::Relaxed), 1);
     }
 }

@@ -131,7 +131,7 @@ impl RaftGroup {
     /// Queries just enough voters for a majority, and the rest only if confirmation is slow.
     async fn is_confirmed(&self, voters: &Voters) -> bool {
         let (term, others) = (voters.term, &voters.others);
-        let (yes, mut answers) = mpsc::channel(others.len().max(1));
+        let (yes, mut responses) = mpsc::channel(others.len().max(1));
         let ask = |others: &[(ReplicaId, Link)], yes: &mpsc::Sender<ReplicaId>| {
             for (replica, link) in others {
                 let question = TermQuery { shard: self.shard, replica: *replica, term };
@@ -143,14 +143,14 @@ impl RaftGroup {
         let (first, rest) = others.split_at(enough);
         let mut confirmed = BTreeSet::from([self.replica]);
         ask(first, &yes);
-        let heard = majorities(&voters.majorities_of, &mut confirmed, &mut answers);
+        let heard = majorities(&voters.majorities_of, &mut confirmed, &mut responses);
         if tokio::time::timeout(confirm::PROMPT, heard).await == Ok(true) {
             return true;
         }
         first.iter().for_each(|(_, link)| link.note_prompt(false));
         ask(rest, &yes);
         drop(yes);
-        majorities(&voters.majorities_of, &mut confirmed, &mut answers).await
+        majorities(&voters.majorities_of, &mut confirmed, &mut responses).await
     }
 }
 
@@ -158,10 +158,10 @@ impl RaftGroup {
 async fn majorities(
     of: &[BTreeSet<ReplicaId>],
     confirmed: &mut BTreeSet<ReplicaId>,
-    answers: &mut mpsc::Receiver<ReplicaId>,
+    responses: &mut mpsc::Receiver<ReplicaId>,
 ) -> bool {
     while !quorum::has_majorities(of, |id| confirmed.contains(id)) {
-        match answers.recv().await {
+        match responses.recv().await {
             Some(replica) => confirmed.insert(replica),
             None => return false,
         };

@@ -17,7 +17,7 @@ use crate::peer::{Incoming as IncomingLink, confirm};
 use crate::rejections::{Caller, RejectionKind, RejectionLog};
 
 /// Maximum responses queued for one peer.
-const ANSWERS_MAX: usize = 256;
+const RESPONSES_MAX: usize = 256;
 /// Maximum appends queued per channel. Callers keep fewer than this in flight.
 const APPENDS_MAX: usize = 64;
 /// Maximum concurrent vote and leadership transfer requests per link.
@@ -31,10 +31,10 @@ pub(crate) fn serve(
     rejections: RejectionLog,
     held: Option<IncomingLink>,
 ) -> mpsc::Receiver<Outgoing> {
-    let (answers, queue) = mpsc::channel(ANSWERS_MAX);
+    let (responses, queue) = mpsc::channel(RESPONSES_MAX);
     let session = Session {
         groups,
-        answers,
+        responses,
         channels: HashMap::new(),
         calls: Arc::new(Semaphore::new(CALLS_MAX)),
     };
@@ -49,7 +49,7 @@ pub(crate) fn serve(
 
 struct Session {
     groups: RaftGroups,
-    answers: mpsc::Sender<Outgoing>,
+    responses: mpsc::Sender<Outgoing>,
     channels: HashMap<u64, mpsc::Sender<Pieces>>,
     calls: Arc<Semaphore>,
 }
@@ -85,9 +85,9 @@ impl Session {
             Kind::Close => drop(self.channels.remove(&message.channel)),
             Kind::Vote | Kind::PreVote | Kind::Transfer => self.on_call(message).await,
             Kind::Confirm => {
-                let back = ReplySender { answers: self.answers.clone(), to: head_of(&message) };
-                let answer = confirmed(&self.groups, &message.body.into_bytes());
-                back.send(answer.map_err(|error| error.to_string())).await;
+                let back = ReplySender { responses: self.responses.clone(), to: head_of(&message) };
+                let response = confirmed(&self.groups, &message.body.into_bytes());
+                back.send(response.map_err(|error| error.to_string())).await;
             }
             // Only the server side sends responses, so ignore these.
             Kind::Answer | Kind::Refused => {}
@@ -101,8 +101,8 @@ impl Session {
                 return self.refuse(&message, "replica not found on this node").await;
             };
             let (appends, queue) = mpsc::channel(APPENDS_MAX);
-            let back = ReplySender { answers: self.answers.clone(), to: head_of(&message) };
-            tokio::spawn(async move { answer_appends(group, queue, back).await });
+            let back = ReplySender { responses: self.responses.clone(), to: head_of(&message) };
+            tokio::spawn(async move { respond_to_appends(group, queue, back).await });
             self.channels.insert(id, appends);
         }
         let taken = self.channels[&id].try_send(std::mem::take(&mut message.body));
@@ -120,10 +120,10 @@ impl Session {
         let Ok(permit) = self.calls.clone().try_acquire_owned() else {
             return self.refuse(&message, "too many calls").await;
         };
-        let back = ReplySender { answers: self.answers.clone(), to: head_of(&message) };
+        let back = ReplySender { responses: self.responses.clone(), to: head_of(&message) };
         tokio::spawn(async move {
             let body = message.body.into_bytes();
-            let answer = match message.kind {
+            let response = match message.kind {
                 Kind::Vote => group.on_vote(&body).await,
                 Kind::PreVote => group.on_pre_vote(&body).await,
                 Kind::Transfer => group.on_transfer(&body).await,
@@ -131,13 +131,13 @@ impl Session {
                     unreachable!("only calls are handled here")
                 }
             };
-            back.send(answer).await;
+            back.send(response).await;
             drop(permit);
         });
     }
 
     async fn refuse(&self, message: &Message, reason: &'static str) {
-        let back = ReplySender { answers: self.answers.clone(), to: head_of(message) };
+        let back = ReplySender { responses: self.responses.clone(), to: head_of(message) };
         back.send(Err(reason.to_string())).await;
     }
 }
@@ -146,11 +146,11 @@ impl Session {
 /// on this node does not confirm.
 fn confirmed(groups: &RaftGroups, questions: &[u8]) -> Result<Bytes, CodecError> {
     let questions = confirm::decode(questions)?;
-    let answers = questions.iter().map(|asked| {
+    let responses = questions.iter().map(|asked| {
         let voted = groups.voted_term(asked.shard, asked.replica);
         voted.is_some_and(|voted| voted <= asked.term)
     });
-    Ok(codec::encode(&answers.collect::<Vec<bool>>()).into())
+    Ok(codec::encode(&responses.collect::<Vec<bool>>()).into())
 }
 
 fn head_of(message: &Message) -> Outgoing {
@@ -165,30 +165,30 @@ fn head_of(message: &Message) -> Outgoing {
 
 /// Sends responses to the caller of one message or channel.
 struct ReplySender {
-    answers: mpsc::Sender<Outgoing>,
+    responses: mpsc::Sender<Outgoing>,
     to: Outgoing,
 }
 
 impl ReplySender {
     /// Sends a response, or a rejection that closes the channel. Ignores a disconnected caller.
-    async fn send(&self, answer: Result<Bytes, String>) {
+    async fn send(&self, response: Result<Bytes, String>) {
         let mut message = self.to.clone();
-        match answer {
+        match response {
             Ok(body) => message.parts.push(body),
             Err(reason) => {
                 message.kind = Kind::Refused;
                 message.parts.push(reason.into());
             }
         }
-        let _ = self.answers.send(message).await;
+        let _ = self.responses.send(message).await;
     }
 }
 
-async fn answer_appends(group: RaftGroup, queue: mpsc::Receiver<Pieces>, back: ReplySender) {
-    let mut answers = std::pin::pin!(group.on_appends(queue));
-    while let Some(answer) = futures_util::StreamExt::next(&mut answers).await {
-        let ends = answer.is_err();
-        back.send(answer).await;
+async fn respond_to_appends(group: RaftGroup, queue: mpsc::Receiver<Pieces>, back: ReplySender) {
+    let mut responses = std::pin::pin!(group.on_appends(queue));
+    while let Some(response) = futures_util::StreamExt::next(&mut responses).await {
+        let ends = response.is_err();
+        back.send(response).await;
         if ends {
             break;
         }
@@ -205,9 +205,9 @@ mod tests {
     #[test]
     fn a_replica_that_is_not_here_confirms_nothing() {
         let question = TermQuery { shard: ShardId(1), replica: ReplicaId(2), term: u64::MAX };
-        let answers =
+        let responses =
             confirmed(&RaftGroups::default(), &codec::encode(&vec![question; 2])).unwrap();
-        assert_eq!(codec::decode::<Vec<bool>>(&answers), Ok(vec![false, false]));
+        assert_eq!(codec::decode::<Vec<bool>>(&responses), Ok(vec![false, false]));
         assert!(confirmed(&RaftGroups::default(), b"?").is_err());
     }
 }

@@ -13,7 +13,7 @@ openraft::declare_raft_types!(
     /// One shard's Raft group.
     pub(crate) Types:
         D = Command,
-        R = Answer,
+        R = RaftResponse,
         NodeId = ReplicaId,
         Node = NodeId,
         Term = u64,
@@ -48,9 +48,9 @@ impl fmt::Display for Command {
 
 /// The result of applying one entry.
 #[derive(Debug)]
-pub(crate) struct Answer(pub(crate) Applied);
+pub(crate) struct RaftResponse(pub(crate) Applied);
 
-impl fmt::Display for Answer {
+impl fmt::Display for RaftResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("answer")
     }

@@ -185,31 +185,33 @@ pub(crate) fn decode_append(
 }
 
 #[derive(Encode, Decode)]
-enum AppendAnswer {
+enum AppendResponse {
     Matched(LogIdBytes),
     Conflict(LogIdBytes),
     HigherVote(VoteBytes),
 }
 
-pub(crate) fn encode_append_answer(answer: &StreamAppendResult<Types>) -> Bytes {
-    let answer = match answer {
-        Ok(matched) => AppendAnswer::Matched(log_id_out(matched.as_ref())),
-        Err(StreamAppendError::Conflict(at)) => AppendAnswer::Conflict(log_id_out(Some(at))),
-        Err(StreamAppendError::HigherVote(vote)) => AppendAnswer::HigherVote(vote.into()),
+pub(crate) fn encode_append_response(response: &StreamAppendResult<Types>) -> Bytes {
+    let response = match response {
+        Ok(matched) => AppendResponse::Matched(log_id_out(matched.as_ref())),
+        Err(StreamAppendError::Conflict(at)) => AppendResponse::Conflict(log_id_out(Some(at))),
+        Err(StreamAppendError::HigherVote(vote)) => AppendResponse::HigherVote(vote.into()),
     };
-    codec::encode(&answer).into()
+    codec::encode(&response).into()
 }
 
-pub(crate) fn decode_append_answer(bytes: &[u8]) -> Result<StreamAppendResult<Types>, CodecError> {
-    match codec::decode::<AppendAnswer>(bytes)? {
-        AppendAnswer::Matched(id) => Ok(Ok(log_id_in(id))),
-        AppendAnswer::Conflict(Some(id)) => {
+pub(crate) fn decode_append_response(
+    bytes: &[u8],
+) -> Result<StreamAppendResult<Types>, CodecError> {
+    match codec::decode::<AppendResponse>(bytes)? {
+        AppendResponse::Matched(id) => Ok(Ok(log_id_in(id))),
+        AppendResponse::Conflict(Some(id)) => {
             Ok(Err(StreamAppendError::Conflict(types::log_id(id.0, id.1))))
         }
-        AppendAnswer::Conflict(None) => {
+        AppendResponse::Conflict(None) => {
             Err(CodecError::Malformed { reason: "conflict without a log id".into() })
         }
-        AppendAnswer::HigherVote(vote) => Ok(Err(StreamAppendError::HigherVote(vote.vote()))),
+        AppendResponse::HigherVote(vote) => Ok(Err(StreamAppendError::HigherVote(vote.vote()))),
     }
 }
 
@@ -237,23 +239,23 @@ pub(crate) fn decode_vote_request(bytes: &[u8]) -> Result<VoteRequest<Types>, Co
 }
 
 #[derive(Encode, Decode)]
-struct VoteAnswerBytes {
+struct VoteResponseBytes {
     vote: VoteBytes,
     granted: bool,
     last: LogIdBytes,
 }
 
-pub(crate) fn encode_vote_answer(answer: &VoteResponse<Types>) -> Bytes {
-    let bytes = VoteAnswerBytes {
-        vote: (&answer.vote).into(),
-        granted: answer.vote_granted,
-        last: log_id_out(answer.last_log_id.as_ref()),
+pub(crate) fn encode_vote_response(response: &VoteResponse<Types>) -> Bytes {
+    let bytes = VoteResponseBytes {
+        vote: (&response.vote).into(),
+        granted: response.vote_granted,
+        last: log_id_out(response.last_log_id.as_ref()),
     };
     codec::encode(&bytes).into()
 }
 
-pub(crate) fn decode_vote_answer(bytes: &[u8]) -> Result<VoteResponse<Types>, CodecError> {
-    let found: VoteAnswerBytes = codec::decode(bytes)?;
+pub(crate) fn decode_vote_response(bytes: &[u8]) -> Result<VoteResponse<Types>, CodecError> {
+    let found: VoteResponseBytes = codec::decode(bytes)?;
     Ok(VoteResponse::new(found.vote.vote(), log_id_in(found.last), found.granted))
 }
 

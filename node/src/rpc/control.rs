@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::data::{read, shard_of};
-use super::service::{Answer, bad_request, bytes, text};
+use super::service::{RpcResponse, bad_request, bytes, text};
 use crate::node::Node;
 use crate::peer::snapshot::{Failure, Parts};
 use crate::raft::{RaftGroup, Role};
@@ -287,7 +287,7 @@ pub(super) async fn replace_replica(node: &Arc<Node>, body: Bytes) -> Result<Rep
 }
 
 /// Receives a snapshot into a separate file and passes it to the group once it is complete.
-pub(super) async fn receive_snapshot(node: &Arc<Node>, request: Request<Incoming>) -> Answer {
+pub(super) async fn receive_snapshot(node: &Arc<Node>, request: Request<Incoming>) -> RpcResponse {
     let query = request.uri().query().unwrap_or_default().to_string();
     let number = |name: &str| {
         let pairs = query.split('&').filter_map(|pair| pair.split_once('='));

@@ -33,7 +33,7 @@ use tokio::time::Instant;
 
 use super::data::shard_of;
 use super::rows::{Rows, RowsError};
-use super::service::{Answer, bad_request, bytes, deadline, note_bad};
+use super::service::{RpcResponse, bad_request, bytes, deadline, note_bad};
 use super::trimming::Warning;
 use crate::node::Node;
 use crate::rejections::Caller;
@@ -57,7 +57,7 @@ pub(super) async fn newest_change(node: &Arc<Node>, body: Bytes) -> Result<Seq, 
 }
 
 /// Handles a [`Follow`] request.
-pub(super) async fn follow(node: &Arc<Node>, caller: Caller, body: Bytes) -> Answer {
+pub(super) async fn follow(node: &Arc<Node>, caller: Caller, body: Bytes) -> RpcResponse {
     let opened = open(node, body).await;
     let mut first = Vec::new();
     let reader = match opened {

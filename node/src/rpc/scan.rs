@@ -16,7 +16,7 @@ use platbook_protocol::{Slot, codec};
 use platbook_server::blocking::blocking;
 
 use super::data::{check_slots, check_whole, if_present, shard_of};
-use super::service::{Answer, bad_request, bytes, deadline, note_bad};
+use super::service::{RpcResponse, bad_request, bytes, deadline, note_bad};
 use crate::node::Node;
 use crate::raft::RaftGroup;
 use crate::rejections::Caller;
@@ -28,12 +28,12 @@ const FIRST_CHUNK_BYTES: usize = 16 << 10;
 const CHUNK_BYTES: usize = 256 << 10;
 
 /// Handles a [`Scan`] request by streaming a header, the rows and an end marker.
-pub(super) async fn scan(node: &Arc<Node>, caller: Caller, body: Bytes) -> Answer {
+pub(super) async fn scan(node: &Arc<Node>, caller: Caller, body: Bytes) -> RpcResponse {
     stream(node, caller, open_zip(node, body).await)
 }
 
 /// Handles a [`ScanShard`] request, with the same response format.
-pub(super) async fn scan_shard(node: &Arc<Node>, caller: Caller, body: Bytes) -> Answer {
+pub(super) async fn scan_shard(node: &Arc<Node>, caller: Caller, body: Bytes) -> RpcResponse {
     let opened = match codec::decode(&body) {
         Ok(request) => open_shard(node, request, None).await,
         Err(error) => Err(bad_request(error)),
@@ -42,7 +42,7 @@ pub(super) async fn scan_shard(node: &Arc<Node>, caller: Caller, body: Bytes) ->
 }
 
 /// Handles a [`ResumeScan`] request.
-pub(super) async fn resume_scan(node: &Arc<Node>, caller: Caller, body: Bytes) -> Answer {
+pub(super) async fn resume_scan(node: &Arc<Node>, caller: Caller, body: Bytes) -> RpcResponse {
     let opened = match codec::decode(&body) {
         Ok(ResumeScan { cursor, scan }) => open_shard(node, scan, Some(cursor)).await,
         Err(error) => Err(bad_request(error)),
@@ -50,7 +50,7 @@ pub(super) async fn resume_scan(node: &Arc<Node>, caller: Caller, body: Bytes) -
     stream(node, caller, opened)
 }
 
-fn stream(node: &Node, caller: Caller, opened: Result<Rows, RpcError>) -> Answer {
+fn stream(node: &Node, caller: Caller, opened: Result<Rows, RpcError>) -> RpcResponse {
     match opened {
         Err(refusal) => {
             note_bad(node, caller, &refusal);
@@ -65,8 +65,8 @@ fn stream(node: &Node, caller: Caller, opened: Result<Rows, RpcError>) -> Answer
     }
 }
 
-fn head(answer: Result<ZipState, RpcError>) -> Vec<u8> {
-    let encoded = codec::encode(&answer);
+fn head(response: Result<ZipState, RpcError>) -> Vec<u8> {
+    let encoded = codec::encode(&response);
     let mut head = (encoded.len() as u32).to_le_bytes().to_vec();
     head.extend_from_slice(&encoded);
     head

@@ -29,7 +29,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 /// An HTTP response with a streaming body.
-pub(crate) type Answer = Response<UnsyncBoxBody<Bytes, Infallible>>;
+pub(crate) type RpcResponse = Response<UnsyncBoxBody<Bytes, Infallible>>;
 
 /// Largest request body, in bytes: a full batch, or one operation with a listing of 1 MiB.
 const REQUEST_BYTES_MAX: usize = 4 << 20;
@@ -43,7 +43,7 @@ const RETRY_AFTER_MS: u32 = 100;
 const MEMORY_UNIT: u64 = 1024;
 
 /// The name of the node's trace span.
-const ANSWER: &str = "answer a call";
+const RESPONSE: &str = "answer a call";
 
 /// The RPC service of a node. Clones share the same state.
 #[derive(Clone)]
@@ -60,7 +60,7 @@ impl Service {
     }
 
     /// Handles a request. Invalid input produces an error response and never fails the node.
-    pub(crate) async fn handle(self, from: IpAddr, request: Request<Incoming>) -> Answer {
+    pub(crate) async fn handle(self, from: IpAddr, request: Request<Incoming>) -> RpcResponse {
         let path = request.uri().path().to_string();
         match (request.method(), path.as_str()) {
             (&Method::POST, path) if path.starts_with("/rpc/") || path.starts_with("/raft/") => {
@@ -87,7 +87,7 @@ impl Service {
         self.node.rejections().note(caller, RejectionKind::Credentials, why);
     }
 
-    async fn dispatch(self, from: IpAddr, request: Request<Incoming>) -> Answer {
+    async fn dispatch(self, from: IpAddr, request: Request<Incoming>) -> RpcResponse {
         let path = request.uri().path().to_string();
         let caller = Caller { address: from, node: peer_of(request.headers()) };
         let objection = self.node.cluster_view().objection(&path, request.headers());
@@ -100,18 +100,19 @@ impl Service {
                 let (groups, rejections) = (self.node.raft_groups(), self.node.rejections());
                 let body = request.into_body();
                 let held = caller.node.and_then(|node| self.node.peers().on_incoming(node));
-                let answers = serve::serve(caller, body, groups.clone(), rejections.clone(), held);
-                Response::new(link::body_of(answers))
+                let responses =
+                    serve::serve(caller, body, groups.clone(), rejections.clone(), held);
+                Response::new(link::body_of(responses))
             }
             snapshot::SNAPSHOT_PATH => control::receive_snapshot(&self.node, request).await,
             _ => self.call(caller, &path, request).await,
         }
     }
 
-    async fn call(&self, caller: Caller, path: &str, request: Request<Incoming>) -> Answer {
+    async fn call(&self, caller: Caller, path: &str, request: Request<Incoming>) -> RpcResponse {
         let node = &self.node;
         let levels = levels_of(request.headers()).unwrap_or(Levels::FIRST);
-        let span = Span::of_call(ANSWER, request.headers());
+        let span = Span::of_call(RESPONSE, request.headers());
         let (body, _memory) = match self.read_body(request).await {
             Ok(read) => read,
             Err(refusal) => {
@@ -124,15 +125,15 @@ impl Service {
             "scan-shard" => scan::scan_shard(node, caller, body).await,
             "resume-scan" => scan::resume_scan(node, caller, body).await,
             "follow" => follow::follow(node, caller, body).await,
-            _ => match traced(span, name, self.answer_to(caller, levels, name, body)).await {
-                Some(answer) => bytes(StatusCode::OK, answer),
+            _ => match traced(span, name, self.response_to(caller, levels, name, body)).await {
+                Some(response) => bytes(StatusCode::OK, response),
                 None => text(StatusCode::NOT_FOUND, format!("unknown RPC: {path}")),
             },
         }
     }
 
     /// Runs a non-streaming RPC and returns its encoded response, or `None` if `name` is unknown.
-    async fn answer_to(
+    async fn response_to(
         &self,
         caller: Caller,
         levels: Levels,
@@ -178,11 +179,11 @@ impl Service {
     }
 
     /// Encodes an RPC response.
-    fn encoded<T: Encode>(&self, caller: Caller, answer: Result<T, RpcError>) -> Bytes {
-        if let Err(refusal) = &answer {
+    fn encoded<T: Encode>(&self, caller: Caller, response: Result<T, RpcError>) -> Bytes {
+        if let Err(refusal) = &response {
             note_bad(&self.node, caller, refusal);
         }
-        codec::encode(&answer).into()
+        codec::encode(&response).into()
     }
 
     /// Reserves memory for a request, or fails with `Overloaded`.
@@ -224,22 +225,22 @@ impl AnswerCalls for Service {
     fn answer(&self, name: &str, request: Bytes) -> BoxFuture<'static, Option<Bytes>> {
         let (service, name) = (self.clone(), name.to_string());
         let caller = Caller { address: Ipv4Addr::LOCALHOST.into(), node: None };
-        let span = Traces::current().map(|traces| Span::begin(ANSWER, &traces));
+        let span = Traces::current().map(|traces| Span::begin(RESPONSE, &traces));
         Box::pin(async move {
             let _memory = match service.reserve(request.len() as u64) {
                 Ok(permit) => permit,
                 Err(refusal) => return Some(service.encoded::<()>(caller, Err(refusal))),
             };
-            traced(span, &name, service.answer_to(caller, Levels::OWN, &name, request)).await
+            traced(span, &name, service.response_to(caller, Levels::OWN, &name, request)).await
         })
     }
 }
 
 /// Runs a handler within the caller's trace.
-async fn traced<T>(span: Option<Span>, name: &str, answering: impl Future<Output = T>) -> T {
-    let Some(mut span) = span else { return answering.await };
+async fn traced<T>(span: Option<Span>, name: &str, responding: impl Future<Output = T>) -> T {
+    let Some(mut span) = span else { return responding.await };
     span.note("rpc.method", name);
-    within(Some(span.traces()), answering).await
+    within(Some(span.traces()), responding).await
 }
 
 /// Records a request that a compatible cluster member would never send.
@@ -253,14 +254,14 @@ fn peer_of(headers: &HeaderMap) -> Option<NodeId> {
     headers.get(NODE_HEADER)?.to_str().ok()?.parse().ok().map(NodeId)
 }
 
-pub(super) fn bytes(status: StatusCode, body: Bytes) -> Answer {
-    let mut answer = Response::new(Full::new(body).boxed_unsync());
-    *answer.status_mut() = status;
-    answer
+pub(super) fn bytes(status: StatusCode, body: Bytes) -> RpcResponse {
+    let mut response = Response::new(Full::new(body).boxed_unsync());
+    *response.status_mut() = status;
+    response
 }
 
 /// Builds a plain-text response.
-pub(super) fn text(status: StatusCode, body: impl Into<String>) -> Answer {
+pub(super) fn text(status: StatusCode, body: impl Into<String>) -> RpcResponse {
     platbook_server::text(status.as_u16(), body).map(BodyExt::boxed_unsync)
 }
 

@@ -46,8 +46,8 @@ impl ShardClient {
     ) -> Result<Vec<OpOutcome>, RpcError> {
         let deadline_ms = TIMEOUT.as_millis() as u32;
         let request = Propose { shard, deadline_ms, count: ops.count() as u32, ops: ops.bytes() };
-        let answer: Proposed = self.ask(shard, "/rpc/propose", &request).await?;
-        Ok(answer.outcomes)
+        let response: Proposed = self.ask(shard, "/rpc/propose", &request).await?;
+        Ok(response.outcomes)
     }
 
     /// Reads rows linearizably, without their bodies.
@@ -63,8 +63,8 @@ impl ShardClient {
             with_bodies: false,
             rows,
         };
-        let answer: Vec<Option<RowView>> = self.ask(shard, "/rpc/rows", &request).await?;
-        Ok(answer.into_iter().map(|view| view.map(|view| view.row)).collect())
+        let response: Vec<Option<RowView>> = self.ask(shard, "/rpc/rows", &request).await?;
+        Ok(response.into_iter().map(|view| view.map(|view| view.row)).collect())
     }
 
     /// Returns the current consumer groups.
@@ -99,9 +99,9 @@ impl ShardClient {
         for replica in replicas {
             let Some(address) = self.cluster_view.address(replica.node) else { continue };
             match client::call(&self.cluster_view, &address, path, request, TIMEOUT).await {
-                Ok(answer) => {
+                Ok(response) => {
                     self.leaders.lock().expect("never poisoned").insert(shard, replica.node);
-                    return Ok(answer);
+                    return Ok(response);
                 }
                 Err(client::CallError::Refused(refusal)) => last = refusal,
                 Err(error) => last = lost(error.to_string()),

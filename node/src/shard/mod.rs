@@ -130,9 +130,9 @@ impl Shard {
         count: usize,
         deadline: Instant,
     ) -> Result<Vec<OpOutcome>, RpcError> {
-        let (answer, answered) = oneshot::channel();
+        let (response, responded) = oneshot::channel();
         let queued = proposer::Queued::now();
-        let proposal = proposer::Proposal { ops, count, deadline, answer, queued };
+        let proposal = proposer::Proposal { ops, count, deadline, response, queued };
         let late = |_| self.refusal("the proposal queue stayed full until the deadline");
         tokio::time::timeout_at(deadline, self.proposals.send(proposal))
             .await
@@ -140,7 +140,7 @@ impl Shard {
             .map_err(|_| self.refusal("the shard stopped"))?;
         // A queued proposal may reach the log, so a missing result now means an unknown outcome.
         let unknown = |reason: &str| RpcError::Unknown { shard: self.id(), reason: reason.into() };
-        match tokio::time::timeout_at(deadline, answered).await {
+        match tokio::time::timeout_at(deadline, responded).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) => Err(unknown("the shard stopped")),
             Err(_) => Err(unknown("not applied within the deadline")),
@@ -156,7 +156,7 @@ impl Shard {
         let unknown = |reason: &str| RpcError::Unknown { shard: self.id(), reason: reason.into() };
         let pending = self.group.propose(command::system(command)).await?;
         match tokio::time::timeout(timeout, pending.outcome(None)).await {
-            Ok(Ok(Applied::System(answer))) => Ok(*answer),
+            Ok(Ok(Applied::System(response))) => Ok(*response),
             Ok(Ok(Applied::Blank | Applied::Ops(_) | Applied::Split(_))) => {
                 Err(unknown("unexpected response type"))
             }

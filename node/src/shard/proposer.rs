@@ -32,7 +32,7 @@ pub(crate) struct Proposal {
     pub(super) ops: Bytes,
     pub(super) count: usize,
     pub(super) deadline: Instant,
-    pub(super) answer: oneshot::Sender<Outcome>,
+    pub(super) response: oneshot::Sender<Outcome>,
     pub(super) queued: Queued,
 }
 
@@ -53,7 +53,7 @@ pub(super) async fn run(
     client: ShardClient,
     mut queue: mpsc::Receiver<Proposal>,
 ) {
-    let room = Arc::new(Semaphore::new(ENTRIES_IN_FLIGHT_MAX));
+    let capacity = Arc::new(Semaphore::new(ENTRIES_IN_FLIGHT_MAX));
     let mut carried: Option<Proposal> = None;
     loop {
         let first = match carried.take() {
@@ -64,11 +64,11 @@ pub(super) async fn run(
             },
         };
         // More proposals accumulate in the queue during this wait.
-        let permit = room.clone().acquire_owned().await.expect("the semaphore is never closed");
+        let permit = capacity.clone().acquire_owned().await.expect("the semaphore is never closed");
         let mut batch = Batch::default();
         batch.push(first);
         while let Ok(next) = queue.try_recv() {
-            if !batch.has_room_for(&next) {
+            if !batch.has_capacity_for(&next) {
                 carried = Some(next);
                 break;
             }
@@ -87,10 +87,10 @@ pub(super) async fn run(
         let sections: Vec<&[u8]> = batch.proposals.iter().map(|p| p.ops.as_ref()).collect();
         let span = batch.on_proposed();
         match group.propose(payload(client.level(), stamp, &sections)).await {
-            Err(refusal) => batch.answer(Err(refusal)),
+            Err(refusal) => batch.respond(Err(refusal)),
             Ok(pending) => {
                 tokio::spawn(async move {
-                    batch.answer(outcomes_of(pending, span).await);
+                    batch.respond(outcomes_of(pending, span).await);
                     drop(permit);
                 });
             }
@@ -133,7 +133,7 @@ impl Batch {
         self.proposals.push(proposal);
     }
 
-    fn has_room_for(&self, next: &Proposal) -> bool {
+    fn has_capacity_for(&self, next: &Proposal) -> bool {
         self.ops + next.count <= BATCH_OPS_MAX && self.bytes + next.ops.len() <= BATCH_BYTES_MAX
     }
 
@@ -154,23 +154,23 @@ impl Batch {
         let shard = group.shard();
         for proposal in self.proposals.extract_if(.., |p| p.deadline <= now) {
             let reason = "deadline passed in the queue".into();
-            let _ = proposal.answer.send(Err(RpcError::Unavailable { shard, reason }));
+            let _ = proposal.response.send(Err(RpcError::Unavailable { shard, reason }));
         }
     }
 
     /// Sends each caller its results, ignoring callers that have stopped waiting.
-    fn answer(self, outcome: Outcome) {
+    fn respond(self, outcome: Outcome) {
         match outcome {
             Err(refusal) => {
                 for proposal in self.proposals {
-                    let _ = proposal.answer.send(Err(refusal.clone()));
+                    let _ = proposal.response.send(Err(refusal.clone()));
                 }
             }
             Ok(outcomes) => {
                 let mut outcomes = outcomes.into_iter();
                 for proposal in self.proposals {
                     let share = outcomes.by_ref().take(proposal.count).collect();
-                    let _ = proposal.answer.send(Ok(share));
+                    let _ = proposal.response.send(Ok(share));
                 }
             }
         }

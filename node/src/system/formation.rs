@@ -57,11 +57,11 @@ async fn form(node: &Arc<Node>) -> Result<(), NodeError> {
     };
     let mut round = 0;
     while node.cluster_view().cluster().is_none() {
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         let mut missing = Vec::new();
         for peer in &others {
             match ask(node, peer, &hello).await {
-                Ok(answer) => answers.push(answer),
+                Ok(response) => responses.push(response),
                 Err(error) => {
                     debug!(peer = %peer.id, %error, "peer is not responding");
                     missing.push(peer.id.0);
@@ -71,8 +71,8 @@ async fn form(node: &Arc<Node>) -> Result<(), NodeError> {
         if node.cluster_view().cluster().is_some() {
             break;
         }
-        match verdict(config.node(), &others, &answers)? {
-            Verdict::Found => match first_map(node, &answers).await {
+        match verdict(config.node(), &others, &responses)? {
+            Verdict::Found => match first_map(node, &responses).await {
                 Ok(first_map) => {
                     let nodes = first_map.nodes.len();
                     info!(cluster = %first_map.cluster, nodes, "forming a cluster");
@@ -109,30 +109,30 @@ enum Verdict {
 }
 
 /// Decides from the peers' responses whether to form the cluster. Performs no I/O.
-fn verdict(own: NodeId, peers: &[&Peer], answers: &[HelloAnswer]) -> Result<Verdict, NodeError> {
-    for answer in answers {
-        let peer = answer.node;
-        if let Some(reason) = answer.objection.clone() {
+fn verdict(own: NodeId, peers: &[&Peer], responses: &[HelloAnswer]) -> Result<Verdict, NodeError> {
+    for response in responses {
+        let peer = response.node;
+        if let Some(reason) = response.objection.clone() {
             return Err(NodeError::Objection { peer, reason });
         }
     }
     // Only the founder knows whether it has yet to send this node the map. Other peers may simply
     // have received it first.
     let founder = peers.iter().map(|peer| peer.id).min().filter(|first| *first < own);
-    let decisive = |answer: &&HelloAnswer| founder.is_none_or(|founder| answer.node == founder);
-    for answer in answers.iter().filter(decisive).filter(|answer| !answer.invites) {
-        if let Some(cluster) = answer.cluster {
-            return Err(NodeError::Wiped { peer: answer.node, cluster });
+    let decisive = |response: &&HelloAnswer| founder.is_none_or(|founder| response.node == founder);
+    for response in responses.iter().filter(decisive).filter(|response| !response.invites) {
+        if let Some(cluster) = response.cluster {
+            return Err(NodeError::Wiped { peer: response.node, cluster });
         }
     }
     for peer in peers {
-        if let Some(wrong) = answers.iter().find(|a| a.node == own) {
+        if let Some(wrong) = responses.iter().find(|a| a.node == own) {
             let reason = format!("{} has the same node ID as this node", wrong.address);
             return Err(NodeError::Objection { peer: peer.id, reason });
         }
     }
-    let all_here = peers.iter().all(|peer| answers.iter().any(|a| a.node == peer.id));
-    let nobody_formed = answers.iter().all(|a| a.cluster.is_none());
+    let all_here = peers.iter().all(|peer| responses.iter().any(|a| a.node == peer.id));
+    let nobody_formed = responses.iter().all(|a| a.cluster.is_none());
     let first = peers.iter().all(|peer| own < peer.id);
     Ok(if all_here && nobody_formed && first { Verdict::Found } else { Verdict::Wait })
 }
@@ -141,29 +141,29 @@ fn verdict(own: NodeId, peers: &[&Peer], answers: &[HelloAnswer]) -> Result<Verd
 /// that suits their resources.
 async fn first_map(
     node: &Arc<Node>,
-    answers: &[HelloAnswer],
+    responses: &[HelloAnswer],
 ) -> Result<ShardMap, (NodeId, CallError)> {
     let config = node.config();
     let own =
         map::Node { id: config.node(), address: config.advertised(), zone: config.zone.clone() };
-    let others = answers.iter().map(|answer| map::Node {
-        id: answer.node,
-        address: answer.address.clone(),
-        zone: answer.zone.clone(),
+    let others = responses.iter().map(|response| map::Node {
+        id: response.node,
+        address: response.address.clone(),
+        zone: response.zone.clone(),
     });
     let mut nodes: Vec<map::Node> = std::iter::once(own).chain(others).collect();
     nodes.sort_by_key(|node| node.id);
     let mut resources = vec![config.resources()];
-    for answer in answers {
-        let brought = resources_of(node, &answer.address).await;
-        resources.push(brought.map_err(|error| (answer.node, error))?);
+    for response in responses {
+        let brought = resources_of(node, &response.address).await;
+        resources.push(brought.map_err(|error| (response.node, error))?);
     }
     let shards = Resources::shards(&resources);
     let mut first_map = ShardMap::initial(ClusterId(rand::random()), nodes, shards);
-    for answer in answers {
-        first_map.level = first_map
-            .level
-            .min(newest_level(node, &answer.address).await.map_err(|error| (answer.node, error))?);
+    for response in responses {
+        first_map.level = first_map.level.min(
+            newest_level(node, &response.address).await.map_err(|error| (response.node, error))?,
+        );
     }
     Ok(first_map)
 }
@@ -188,7 +188,7 @@ async fn ask_newer<Q: Encode, A: Decode<()>>(
     question: &Q,
 ) -> Result<Option<A>, CallError> {
     match client::call(node.cluster_view(), address, path, question, CALL_TIMEOUT).await {
-        Ok(answer) => Ok(Some(answer)),
+        Ok(response) => Ok(Some(response)),
         Err(CallError::Status { status: StatusCode::NOT_FOUND, .. }) => Ok(None),
         Err(error) => Err(error),
     }
@@ -317,7 +317,7 @@ mod tests {
         Peer { id: NodeId(id), address: format!("127.0.0.1:{}", 7000 + id) }
     }
 
-    fn answer(id: u64) -> HelloAnswer {
+    fn respond(id: u64) -> HelloAnswer {
         HelloAnswer {
             node: NodeId(id),
             zone: String::new(),
@@ -332,22 +332,22 @@ mod tests {
     fn the_lowest_id_forms_the_cluster_once_all_peers_respond() {
         let (two, three) = (peer(2), peer(3));
         let peers = [&two, &three];
-        let all = [answer(2), answer(3)];
+        let all = [respond(2), respond(3)];
         assert_eq!(verdict(NodeId(1), &peers, &all).expect("no objection"), Verdict::Found);
         assert_eq!(verdict(NodeId(1), &peers, &all[..1]).expect("no objection"), Verdict::Wait);
         let (one, three) = (peer(1), peer(3));
-        let all = [answer(1), answer(3)];
+        let all = [respond(1), respond(3)];
         assert_eq!(verdict(NodeId(2), &[&one, &three], &all).expect("none"), Verdict::Wait);
     }
 
     #[test]
     fn a_wiped_node_gives_up_but_an_invited_one_waits() {
         let two = peer(2);
-        let mut formed = answer(2);
+        let mut formed = respond(2);
         formed.cluster = Some(ClusterId(9));
         let refused = verdict(NodeId(1), &[&two], std::slice::from_ref(&formed));
         assert!(matches!(refused, Err(NodeError::Wiped { .. })));
-        let (one, mut founder) = (peer(1), answer(1));
+        let (one, mut founder) = (peer(1), respond(1));
         founder.cluster = Some(ClusterId(9));
         let refused = verdict(NodeId(3), &[&one, &two], &[founder.clone(), formed.clone()]);
         assert!(matches!(refused, Err(NodeError::Wiped { peer: NodeId(1), .. })));
@@ -359,7 +359,7 @@ mod tests {
     #[test]
     fn a_member_that_was_invited_earlier_does_not_make_us_give_up() {
         let (one, two) = (peer(1), peer(2));
-        let mut member = answer(2);
+        let mut member = respond(2);
         member.cluster = Some(ClusterId(9));
         let waits = verdict(NodeId(3), &[&one, &two], &[member]);
         assert_eq!(waits.expect("the founder is silent"), Verdict::Wait);
@@ -368,7 +368,7 @@ mod tests {
     #[test]
     fn conflicting_flags_are_reported() {
         let two = peer(2);
-        let mut objecting = answer(2);
+        let mut objecting = respond(2);
         objecting.objection = Some("it was started with 8 shards, this node with 16".into());
         let refused = verdict(NodeId(1), &[&two], &[objecting]).expect_err("objection");
         assert!(refused.to_string().contains("8 shards"), "{refused}");

@@ -27,13 +27,13 @@ pub(crate) async fn put(node: &Node, request: &PutMap) -> Result<MapPut, RpcErro
     for member in members {
         let Some(address) = cluster_view.address(member.node) else { continue };
         let asked = client::call(cluster_view, &address, "/rpc/put-map", request, TIMEOUT);
-        let answer: Result<MapPut, _> = asked.await;
-        match answer {
-            Ok(answer) => {
-                if let Some(map) = &answer.map {
+        let response: Result<MapPut, _> = asked.await;
+        match response {
+            Ok(response) => {
+                if let Some(map) = &response.map {
                     cluster_view.learn(map.clone());
                 }
-                return Ok(answer);
+                return Ok(response);
             }
             Err(client::CallError::Refused(refusal)) => last = refusal,
             Err(error) => last = unavailable(error.to_string()),

@@ -66,20 +66,20 @@ async fn follow_remote(node: &Node, wait_ms: u32) {
     let own = node.config().node();
     let members: Vec<NodeId> =
         system.replicas.iter().map(|replica| replica.node).filter(|node| *node != own).collect();
-    let mut is_answered = false;
+    let mut has_response = false;
     for member in &members {
-        let Some(answer) = fetch(node, *member, &ask).await else { continue };
-        is_answered = true;
-        if learn_newer(node, answer, map.epoch) {
+        let Some(response) = fetch(node, *member, &ask).await else { continue };
+        has_response = true;
+        if learn_newer(node, response, map.epoch) {
             return;
         }
     }
     // The system shard may have moved to nodes that this map does not name.
     let others = map.nodes.iter().map(|other| other.id);
-    let others = others.filter(|id| !is_answered && *id != own && !members.contains(id));
+    let others = others.filter(|id| !has_response && *id != own && !members.contains(id));
     for other in others {
-        let answer = fetch(node, other, &GetMap { wait_ms: 0, ..ask }).await;
-        if answer.is_some_and(|answer| learn_newer(node, answer, map.epoch)) {
+        let response = fetch(node, other, &GetMap { wait_ms: 0, ..ask }).await;
+        if response.is_some_and(|response| learn_newer(node, response, map.epoch)) {
             return;
         }
     }
@@ -89,12 +89,12 @@ async fn follow_remote(node: &Node, wait_ms: u32) {
 async fn fetch(node: &Node, from: NodeId, ask: &GetMap) -> Option<MapAnswer> {
     let address = node.cluster_view().address(from)?;
     let asked = client::call(node.cluster_view(), &address, "/rpc/map", ask, CALL_TIMEOUT);
-    let answer: Result<MapAnswer, _> = node.shutdown().run_until_cancelled(asked).await?;
-    answer.inspect_err(|error| debug!(%error, "failed to fetch the shard map")).ok()
+    let response: Result<MapAnswer, _> = node.shutdown().run_until_cancelled(asked).await?;
+    response.inspect_err(|error| debug!(%error, "failed to fetch the shard map")).ok()
 }
 
-fn learn_newer(node: &Node, answer: MapAnswer, epoch: u64) -> bool {
-    let newer = answer.map.filter(|map| map.epoch > epoch);
+fn learn_newer(node: &Node, response: MapAnswer, epoch: u64) -> bool {
+    let newer = response.map.filter(|map| map.epoch > epoch);
     let is_newer = newer.is_some();
     newer.into_iter().for_each(|map| learn(node, map));
     is_newer

@@ -69,26 +69,26 @@ impl Survey {
     /// Queries all nodes, using the last known report for those that do not respond.
     pub(crate) async fn take(&self, node: &Arc<Node>, map: &ShardMap) -> Measures {
         let asked = map.nodes.iter().map(|other| async move {
-            let answer = match other.id == node.config().node() {
+            let response = match other.id == node.config().node() {
                 true => report(node).await.ok(),
                 false => {
                     let (view, ask) = (node.cluster_view(), GetMeasures {});
                     client::call(view, &other.address, "/rpc/measures", &ask, TIMEOUT).await.ok()
                 }
             };
-            (other.id, answer)
+            (other.id, response)
         });
-        let answers = join_all(asked).await;
+        let responses = join_all(asked).await;
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        known.on_answers(map, answers, node.config().away_max(), Instant::now())
+        known.on_responses(map, responses, node.config().away_max(), Instant::now())
     }
 }
 
 impl SurveyState {
-    fn on_answers(
+    fn on_responses(
         &mut self,
         map: &ShardMap,
-        answers: Vec<(NodeId, Option<NodeReport>)>,
+        responses: Vec<(NodeId, Option<NodeReport>)>,
         away_max: Duration,
         now: Instant,
     ) -> Measures {
@@ -96,9 +96,9 @@ impl SurveyState {
         self.nodes.retain(|id, _| map.node(*id).is_some());
         self.changes.retain(|id, _| map.shard(*id).is_some());
         let mut measures = Measures::default();
-        for (id, answer) in answers {
-            let is_here = answer.is_some();
-            if let Some(report) = answer {
+        for (id, response) in responses {
+            let is_here = response.is_some();
+            if let Some(report) = response {
                 self.nodes.insert(id, (now, report));
             }
             let heard = self.nodes.get(&id).map_or(began, |(at, _)| *at);
@@ -201,9 +201,9 @@ mod tests {
         let (mut known, start, max) =
             (SurveyState::default(), Instant::now(), Duration::from_secs(60));
         let mut look = |second: u64, newest: u64| {
-            let answers = vec![(NodeId(1), Some(report(newest))), (NodeId(2), None)];
+            let responses = vec![(NodeId(1), Some(report(newest))), (NodeId(2), None)];
             let now = start + Duration::from_secs(second);
-            let measures = known.on_answers(&map, answers, max, now);
+            let measures = known.on_responses(&map, responses, max, now);
             (measures.nodes[&NodeId(2)].presence, measures.shards[&ShardId(1)].changes_per_s)
         };
         assert_eq!(look(0, 100), (Presence::Away, 0.0));

@@ -39,11 +39,13 @@ async fn a_leader_without_a_quorum_serves_no_reads_or_writes() {
     ops.push(&admit("alone", ZIP, now_ms()));
     let (count, ops) = (ops.count() as u32, ops.bytes());
     let request = Propose { shard, deadline_ms: 1_000, count, ops };
-    let answer: Result<Proposed, String> = cluster.try_call(leader, "/rpc/propose", &request).await;
-    assert!(answer.is_err(), "a write that one of three nodes has: {answer:?}");
+    let response: Result<Proposed, String> =
+        cluster.try_call(leader, "/rpc/propose", &request).await;
+    assert!(response.is_err(), "a write that one of three nodes has: {response:?}");
 
-    let answer: Result<ZipState, String> = cluster.try_call(leader, "/rpc/zip-state", &read).await;
-    assert!(answer.is_err(), "a read that nobody confirmed: {answer:?}");
+    let response: Result<ZipState, String> =
+        cluster.try_call(leader, "/rpc/zip-state", &read).await;
+    assert!(response.is_err(), "a read that nobody confirmed: {response:?}");
 
     for node in others {
         cluster.start_node(node);

@@ -11,7 +11,7 @@ use serde_json::json;
 const ZIP: Zip = Zip::Code(*b"98103");
 const MARK: &[u8] = b"a body that can be found in the log";
 /// Maximum wait for an election or for a replica to fail.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_cannot_read_its_log_is_fenced_and_rebuilt_while_others_lead() {
@@ -91,5 +91,5 @@ async fn fault_of(cluster: &mut Cluster, node: NodeId, shard: ShardId) -> String
             poll.tick().await;
         }
     };
-    tokio::time::timeout(PATIENCE, fenced).await.expect("the replica meets its fault")
+    tokio::time::timeout(TIMEOUT, fenced).await.expect("the replica meets its fault")
 }

@@ -14,7 +14,7 @@ use platbook_protocol::{NodeId, Seq, ShardId, TimeMs, Zip, codec};
 use tokio::net::TcpStream;
 
 const ZIP: Zip = Zip::Code(*b"98103");
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A change stream from one shard on one node.
 struct Stream {
@@ -92,7 +92,7 @@ async fn a_reader_that_has_caught_up_gets_growing_timestamps_during_writes() {
             }
         }
     };
-    tokio::time::timeout(PATIENCE, followed).await.expect("moments come while it is written");
+    tokio::time::timeout(TIMEOUT, followed).await.expect("moments come while it is written");
     assert!(moments.is_sorted(), "{moments:?}");
     cluster.stop_all().await;
 }

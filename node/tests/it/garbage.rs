@@ -98,8 +98,8 @@ async fn send_raw(address: SocketAddr, bytes: &[u8]) {
         // The node may close before it has read everything.
         let _ = tcp.write_all(bytes).await;
         let _ = tcp.shutdown().await;
-        let mut answer = Vec::new();
-        let _ = tcp.read_to_end(&mut answer).await;
+        let mut response = Vec::new();
+        let _ = tcp.read_to_end(&mut response).await;
     };
     tokio::time::timeout(SOON, exchange).await.expect("the node lets go of the connection");
 }
@@ -158,9 +158,9 @@ impl Caller {
                 request = request.header(*name, value);
             }
             let request = request.body(body).expect("a request");
-            let answer = client.send_request(request).await.expect("an answer");
-            let status = answer.status().as_u16();
-            let body = answer.into_body().collect().await;
+            let response = client.send_request(request).await.expect("an answer");
+            let status = response.status().as_u16();
+            let body = response.into_body().collect().await;
             driver.abort();
             (status, body.map(|body| body.to_bytes()).unwrap_or_default())
         };

@@ -79,8 +79,8 @@ async fn corruption_found_by_a_read_blocks_leadership_until_a_rebuild() {
         filter: Default::default(),
     };
     let asked = cluster.exchange(victim, "POST", "/rpc/scan", codec::encode(&wanted)).await;
-    if let Ok((_, answer)) = asked {
-        assert!(!answer.ends_with(&[scan::END, 0]), "it ends as if it were whole");
+    if let Ok((_, response)) = asked {
+        assert!(!response.ends_with(&[scan::END, 0]), "it ends as if it were whole");
     }
     // The node transfers leadership, or stops if a compaction also encounters the corruption.
     cluster.leads_no_more(victim, shard).await;

@@ -126,8 +126,8 @@ pub(super) struct Watch {
 impl Watch {
     /// Returns the ids in the next watch response, which may contain no events.
     pub(super) async fn next(&mut self) -> anyhow::Result<Vec<String>> {
-        let answer = self.stream.next().await?;
-        let (mut rest, mut ids) = (&answer[..], Vec::new());
+        let response = self.stream.next().await?;
+        let (mut rest, mut ids) = (&response[..], Vec::new());
         while let Some(field) = grpc::take_field(&mut rest) {
             match field {
                 Field::Number(4, canceled) => ensure!(canceled == 0, "etcd cancelled the watch"),
@@ -160,8 +160,8 @@ async fn healthy(node: &mut Process, address: &str) -> anyhow::Result<()> {
             return Ok(Err(ended));
         }
         match http::get(address, "/health", &[]).await {
-            Ok(answer) if answer.text().contains("true") => Ok(Ok(())),
-            Ok(answer) => Err(answer.text()),
+            Ok(response) if response.text().contains("true") => Ok(Ok(())),
+            Ok(response) => Err(response.text()),
             Err(error) => Err(error.to_string()),
         }
     })
@@ -224,9 +224,9 @@ impl EtcdSink {
         seen: &mut ReadProgress,
     ) -> anyhow::Result<Page> {
         let channel = &self.channels[reader % self.channels.len()];
-        let answer = channel.call("/etcdserverpb.KV/Range", grpc::message(range)).await?;
+        let response = channel.call("/etcdserverpb.KV/Range", grpc::message(range)).await?;
         let mut page = Page::default();
-        let mut rest = &answer[..];
+        let mut rest = &response[..];
         while let Some(field) = grpc::take_field(&mut rest) {
             match field {
                 Field::Bytes(1, header) => page.revision = revision(header),

@@ -49,10 +49,10 @@ impl Channel {
         let status = body.trailers().and_then(|trailers| trailers.get("grpc-status"));
         let status = status.or_else(|| head.headers.get("grpc-status"));
         ensure!(status.is_some_and(|status| status == "0"), "{path}: status {status:?}");
-        let mut answer = body.to_bytes();
-        ensure!(answer.len() >= FRAME_BYTES, "{path}: the response contains no message");
-        answer.advance(FRAME_BYTES);
-        Ok(answer)
+        let mut reply = body.to_bytes();
+        ensure!(reply.len() >= FRAME_BYTES, "{path}: the response contains no message");
+        reply.advance(FRAME_BYTES);
+        Ok(reply)
     }
 }
 

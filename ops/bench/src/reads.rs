@@ -172,10 +172,10 @@ impl HttpReader {
 
     /// Reads one listing by id.
     pub(super) async fn listing(&self, reader: usize, id: &str) -> anyhow::Result<ReadProgress> {
-        let answer = self.get(reader, &format!("/v1/listings/{id}"), None).await?;
-        ensure!(answer.status == StatusCode::OK, "{id}: {}", answer.status);
+        let response = self.get(reader, &format!("/v1/listings/{id}"), None).await?;
+        ensure!(response.status == StatusCode::OK, "{id}: {}", response.status);
         // A body without a line feed counts as one row.
-        Ok(ReadProgress { rows: 1, ..answer.seen })
+        Ok(ReadProgress { rows: 1, ..response.seen })
     }
 
     /// Reads the listings of a ZIP, filtered by `query` (`?...`) if it is not empty.
@@ -185,9 +185,9 @@ impl HttpReader {
         zip: &str,
         query: &str,
     ) -> anyhow::Result<ReadProgress> {
-        let answer = self.get(reader, &format!("/v1/zips/{zip}/listings{query}"), None).await?;
-        match answer.status {
-            StatusCode::OK => Ok(answer.seen),
+        let response = self.get(reader, &format!("/v1/zips/{zip}/listings{query}"), None).await?;
+        match response.status {
+            StatusCode::OK => Ok(response.seen),
             other => bail!("{zip}{query}: {other}"),
         }
     }

@@ -127,10 +127,10 @@ async fn look(client: &Client, address: &str, number: usize) -> anyhow::Result<D
     let acknowledged = Instant::now();
     let query = format!("/v1/search?q={word}&body=false");
     loop {
-        let answer = http::get(address, &query, &[]).await?;
-        ensure!(answer.status == 200, "search request failed: {}", answer.text());
+        let response = http::get(address, &query, &[]).await?;
+        ensure!(response.status == 200, "search request failed: {}", response.text());
         let took = acknowledged.elapsed();
-        if answer.json()["total"].as_u64().is_some_and(|total| total > 0) {
+        if response.json()["total"].as_u64().is_some_and(|total| total > 0) {
             return Ok(took);
         }
         ensure!(took < WITHIN, "search did not find {word} within {took:?}");

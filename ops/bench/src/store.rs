@@ -254,9 +254,9 @@ impl Sink for StoreSink {
 
     async fn send(&self, client: usize, (count, lines): (u64, Bytes)) -> anyhow::Result<()> {
         let client = &self.clients[client % self.clients.len()];
-        let answer = client.post(lines).will_resend().await?;
-        let done = answer.applied + answer.unchanged + answer.duplicate;
-        ensure!(done == count, "only {done} of {count} listings were written: {answer:?}");
+        let response = client.post(lines).will_resend().await?;
+        let done = response.applied + response.unchanged + response.duplicate;
+        ensure!(done == count, "only {done} of {count} listings were written: {response:?}");
         Ok(())
     }
 }

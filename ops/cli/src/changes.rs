@@ -287,8 +287,8 @@ fn object(change: &Change) -> anyhow::Result<String> {
     if let ChangeOp::MovedTo(zip) = &change.what {
         head["moved_to"] = zip.to_string().into();
     }
-    if let Some(passage) = change.passage {
-        head["filter"] = match passage {
+    if let Some(transition) = change.passage {
+        head["filter"] = match transition {
             FilterTransition::Enter => "enter",
             FilterTransition::Update => "update",
             _ => "leave",

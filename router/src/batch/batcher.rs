@@ -67,11 +67,11 @@ pub(crate) trait Kind: Sized + Send + Sync + 'static {
     /// Converts a response into the item's result. `is_lost` is true if an earlier attempt received
     /// no response and may already have been applied.
     fn conclude(
-        answer: Self::Output,
+        response: Self::Output,
         _shard: ShardId,
         _is_lost: bool,
     ) -> Result<Self::Output, Failure> {
-        Ok(answer)
+        Ok(response)
     }
 
     /// The metrics of the kind.
@@ -94,7 +94,7 @@ pub(crate) struct QueueLimits {
 pub(crate) struct Batcher<K: Kind> {
     shard: ShardId,
     inbox: mpsc::Sender<Submitted<K>>,
-    room: Arc<Semaphore>,
+    permit: Arc<Semaphore>,
     limits: QueueLimits,
 }
 
@@ -103,7 +103,7 @@ impl<K: Kind> Clone for Batcher<K> {
         Batcher {
             shard: self.shard,
             inbox: self.inbox.clone(),
-            room: self.room.clone(),
+            permit: self.permit.clone(),
             limits: self.limits,
         }
     }
@@ -119,11 +119,11 @@ impl<K: Kind> Batcher<K> {
         metrics: Arc<Metrics>,
     ) -> Batcher<K> {
         let (inbox, submitted) = mpsc::channel(INBOX_MAX);
-        let room = Arc::new(Semaphore::new(limits.bytes_max));
+        let permit = Arc::new(Semaphore::new(limits.bytes_max));
         let (queue, in_flight) = (FairQueue::new(), JoinSet::new());
         let task = BatcherTask { kind, shard, queue, in_flight, limiter, metrics };
         tokio::spawn(task.run(submitted));
-        Batcher { shard, inbox, room, limits }
+        Batcher { shard, inbox, permit, limits }
     }
 
     /// Submits `items` and returns their results in order, waiting no longer than `deadline`.
@@ -140,12 +140,12 @@ impl<K: Kind> Batcher<K> {
         // A submission larger than the queue waits until the queue is empty.
         let weight = sizes.iter().sum::<usize>().min(self.limits.bytes_max);
         let weight = u32::try_from(weight).unwrap_or(u32::MAX);
-        let patience = deadline.min(Instant::now() + self.limits.wait);
-        let room = self.room.clone().acquire_many_owned(weight);
-        let Ok(Ok(room)) = tokio::time::timeout_at(patience, room).await else {
+        let timeout = deadline.min(Instant::now() + self.limits.wait);
+        let permit = self.permit.clone().acquire_many_owned(weight);
+        let Ok(Ok(permit)) = tokio::time::timeout_at(timeout, permit).await else {
             return all(Failure::Overloaded { shard, retry_after_ms: RETRY_AFTER_MS });
         };
-        let submission = Arc::new(Submission::new(shard, items, deadline, room));
+        let submission = Arc::new(Submission::new(shard, items, deadline, permit));
         if self.inbox.send((request, submission.clone(), sizes)).await.is_err() {
             return all(Failure::Unavailable { shard, reason: "the router is stopping".into() });
         }
@@ -245,26 +245,26 @@ impl<K: Kind> BatcherTask<K> {
                 span.finish(result.is_err());
             }
             K::metrics(&metrics).on_batch(asked.len(), started.elapsed(), result.is_ok());
-            hand_out_answers(shard, &asked, result, &effect);
+            dispatch_responses(shard, &asked, result, &effect);
         });
     }
 }
 
-fn hand_out_answers<K: Kind>(
+fn dispatch_responses<K: Kind>(
     shard: ShardId,
     asked: &[QueuedItem<K>],
     result: Result<Vec<K::Output>, Failure>,
     effect: &PossibleEffect,
 ) {
     let count = match &result {
-        Ok(answers) => answers.len(),
+        Ok(responses) => responses.len(),
         Err(_) => asked.len(),
     };
     let failure = match result {
-        Ok(answers) if count == asked.len() => {
-            for (waiting, answer) in asked.iter().zip(answers) {
-                let answer = K::conclude(answer, shard, effect.is_lost());
-                waiting.submission.finish(waiting.index, answer);
+        Ok(responses) if count == asked.len() => {
+            for (waiting, response) in asked.iter().zip(responses) {
+                let response = K::conclude(response, shard, effect.is_lost());
+                waiting.submission.finish(waiting.index, response);
             }
             return;
         }
@@ -339,8 +339,8 @@ mod tests {
         };
         let mut small = [submit(1, 1), submit(2, 1)];
         for small in &mut small {
-            let answer = tokio::time::timeout(Duration::from_millis(10), small).await;
-            assert!(answer.is_err(), "there is no permit");
+            let response = tokio::time::timeout(Duration::from_millis(10), small).await;
+            assert!(response.is_err(), "there is no permit");
         }
         permits.pop();
         for small in small {

@@ -19,7 +19,7 @@ const ALONE: usize = 32;
 /// The highest limit, which is effectively unlimited.
 const LIMIT_MAX: f64 = 256.0;
 /// Latency above this multiple of the recent minimum indicates contention.
-const PATIENCE: f64 = 2.0;
+const LATENCY_RATIO_MAX: f64 = 2.0;
 /// Lower bound on the minimum latency, because a disk sync takes at least this long.
 const FASTEST_MIN: Duration = Duration::from_millis(1);
 /// How much one call moves the limit towards its target.
@@ -132,7 +132,7 @@ impl CallPermit {
         }
         drop(self);
         match in_time {
-            Ok(answer) => answer,
+            Ok(response) => response,
             Err(_) => call.await,
         }
     }
@@ -151,7 +151,7 @@ impl Drop for CallPermit {
 /// The new limit after a call of this duration.
 fn next_limit(limit: f64, fastest: Duration, took: Duration) -> f64 {
     let (fastest, took) = (fastest.max(FASTEST_MIN), took.max(FASTEST_MIN));
-    let free = PATIENCE * fastest.as_secs_f64() / took.as_secs_f64();
+    let free = LATENCY_RATIO_MAX * fastest.as_secs_f64() / took.as_secs_f64();
     // Add one to probe for spare capacity.
     let target = limit * free.clamp(0.5, 1.0) + 1.0;
     (limit + STEP * (target - limit)).clamp(LIMIT_MIN, LIMIT_MAX)

@@ -76,16 +76,16 @@ impl Kind for Proposals {
 
     /// Reports a failed precondition as unknown after a lost response, because the first attempt
     /// may have succeeded and then been overwritten.
-    fn conclude(answer: OpOutcome, shard: ShardId, is_lost: bool) -> Result<OpOutcome, Failure> {
+    fn conclude(response: OpOutcome, shard: ShardId, is_lost: bool) -> Result<OpOutcome, Failure> {
         let is_refused = matches!(
-            &answer,
+            &response,
             OpOutcome::Admitted(Admitted { decision: Decision::PreconditionFailed { .. }, .. })
                 | OpOutcome::Delivered { verdict: Verdict::PreconditionFailed { .. }, .. }
         );
-        match (is_lost && is_refused, &answer) {
+        match (is_lost && is_refused, &response) {
             (true, _) => Err(Failure::Unknown { shard, reason: LOST.into() }),
             (false, OpOutcome::WrongShard) => Err(Failure::Split { shard, is_lost }),
-            (false, _) => Ok(answer),
+            (false, _) => Ok(response),
         }
     }
 
@@ -143,7 +143,7 @@ pub(crate) struct Ids<A> {
     /// The read consistency level.
     pub(crate) consistency: Consistency,
     /// The response type.
-    pub(crate) answer: PhantomData<fn() -> A>,
+    pub(crate) response: PhantomData<fn() -> A>,
 }
 
 impl<A: AnswerById> Kind for Ids<A> {

@@ -202,7 +202,7 @@ fn by_id<A: AnswerById>(
     metrics: &Arc<Metrics>,
 ) -> [BatcherPool<Ids<A>>; 2] {
     CONSISTENCIES.map(|consistency| {
-        let kind = Ids { leaders: leaders.clone(), consistency, answer: PhantomData };
+        let kind = Ids { leaders: leaders.clone(), consistency, response: PhantomData };
         BatcherPool::new(kind, limits, metrics.clone())
     })
 }

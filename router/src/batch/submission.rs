@@ -28,12 +28,12 @@ struct State<I, A> {
 /// Items for one shard, shared by the request and the batcher.
 pub(crate) struct Submission<I, A> {
     state: Mutex<State<I, A>>,
-    answered: Notify,
+    responded: Notify,
     deadline: Instant,
     shard: ShardId,
     traces: Option<Traces>,
     /// Reserved queue capacity, released when the submission is dropped.
-    _room: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl<I, A> Submission<I, A> {
@@ -42,13 +42,13 @@ impl<I, A> Submission<I, A> {
         shard: ShardId,
         items: Vec<I>,
         deadline: Instant,
-        room: OwnedSemaphorePermit,
+        permit: OwnedSemaphorePermit,
     ) -> Submission<I, A> {
         let open = items.len();
         let slots = items.into_iter().map(Slot::Queued).collect();
         let state = Mutex::new(State { slots, open });
         let traces = Traces::current();
-        Submission { state, answered: Notify::new(), deadline, shard, traces, _room: room }
+        Submission { state, responded: Notify::new(), deadline, shard, traces, _permit: permit }
     }
 
     /// The traces of the request.
@@ -86,7 +86,7 @@ impl<I, A> Submission<I, A> {
             *slot = Slot::Done(result);
             state.open -= 1;
             if state.open == 0 {
-                self.answered.notify_one();
+                self.responded.notify_one();
             }
         }
     }
@@ -95,7 +95,7 @@ impl<I, A> Submission<I, A> {
     pub(crate) async fn wait(&self) -> Vec<Result<A, Failure>> {
         let ended = CancelGuard(self);
         // On timeout, `give_up` produces a result for each outstanding item.
-        let _elapsed = tokio::time::timeout_at(self.deadline, self.answered.notified()).await;
+        let _elapsed = tokio::time::timeout_at(self.deadline, self.responded.notified()).await;
         ended.0.give_up()
     }
 
@@ -146,8 +146,8 @@ mod tests {
     const SHARD: ShardId = ShardId(1);
 
     fn submission(items: Vec<u32>) -> Submission<u32, u32> {
-        let room = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
-        Submission::new(SHARD, items, Instant::now() + Duration::from_millis(1), room)
+        let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
+        Submission::new(SHARD, items, Instant::now() + Duration::from_millis(1), permit)
     }
 
     #[tokio::test(start_paused = true)]

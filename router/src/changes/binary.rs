@@ -11,10 +11,10 @@ use super::select::FilterTransition;
 pub(super) fn with_record<'a, T>(
     shard: ShardId,
     message: &FollowMessage<'a>,
-    passage: Option<FilterTransition>,
+    transition: Option<FilterTransition>,
     write: impl FnOnce(&RecordChange<'_>) -> T,
 ) -> Option<T> {
-    let passage = passage.map(|passage| match passage {
+    let transition = transition.map(|transition| match transition {
         FilterTransition::Enter => RecordPassage::Enter,
         FilterTransition::Update => RecordPassage::Update,
         FilterTransition::Leave => RecordPassage::Leave,
@@ -29,7 +29,7 @@ pub(super) fn with_record<'a, T>(
     let nothing = RecordChange {
         op: RecordOp::Delete,
         reason: RecordReason::State,
-        passage,
+        passage: transition,
         shard,
         seq: Seq(0),
         prev: Seq(0),

@@ -167,16 +167,16 @@ impl Encoder {
         out: &mut Vec<u8>,
         shard: ShardId,
         message: &FollowMessage<'_>,
-        passage: Option<FilterTransition>,
+        transition: Option<FilterTransition>,
         token: Option<&str>,
     ) -> Result<(), FrameError> {
         if self.format == Format::Binary {
-            binary::with_record(shard, message, passage, |change| {
+            binary::with_record(shard, message, transition, |change| {
                 Record::Change(*change).push(out)
             });
             return Ok(());
         }
-        let Some(head) = head_of(shard, message, passage) else { return Ok(()) };
+        let Some(head) = head_of(shard, message, transition) else { return Ok(()) };
         let listing = body_of(message).map(|body| body.frame).filter(|frame| !frame.is_empty());
         if let Some(frame) = listing {
             self.open(frame)?;
@@ -275,9 +275,9 @@ struct Head<'a> {
 fn head_of<'a>(
     shard: ShardId,
     message: &FollowMessage<'a>,
-    passage: Option<FilterTransition>,
+    transition: Option<FilterTransition>,
 ) -> Option<Head<'a>> {
-    let filter = passage.map(FilterTransition::as_str);
+    let filter = transition.map(FilterTransition::as_str);
     match *message {
         FollowMessage::Row { zip, id, revision, seq, .. } => Some(Head {
             shard: shard.0,

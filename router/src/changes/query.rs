@@ -105,7 +105,7 @@ impl ChangesQuery {
             }
         }
         match (&mut query.live, wait) {
-            (Live::Poll(patience), Some(wait)) => *patience = wait,
+            (Live::Poll(timeout), Some(wait)) => *timeout = wait,
             // Generated clients send the default value of every parameter.
             (_, Some(wait)) if wait.as_secs() == WAIT_S => {}
             (_, Some(_)) => return Err(bad("`wait` requires live=long-poll".into())),

@@ -132,7 +132,7 @@ mod tests {
     #[test]
     fn a_filter_delivers_listings_that_enter_change_in_or_leave_its_set() {
         let filter = Filter { max_price: Some(10), ..Filter::default() };
-        let tell = |passage| Choice::Deliver(Some(passage));
+        let tell = |transition| Choice::Deliver(Some(transition));
         assert_eq!(choose(&filter, None, Some(9)), tell(FilterTransition::Enter));
         assert_eq!(choose(&filter, Some(11), Some(9)), tell(FilterTransition::Enter));
         assert_eq!(choose(&filter, Some(8), Some(9)), tell(FilterTransition::Update));

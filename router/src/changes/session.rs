@@ -213,7 +213,7 @@ impl Session {
         let first = Instant::now() + TOKEN_INTERVAL;
         let mut ticks = tokio::time::interval_at(first, TOKEN_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let patience = match self.query.live {
+        let timeout = match self.query.live {
             Live::Poll(wait) => Some(Instant::now() + wait),
             Live::Yes | Live::No => None,
         };
@@ -234,9 +234,9 @@ impl Session {
                 // Poll ticks first, or a consumer with a large backlog would starve them.
                 _ = ticks.tick() => self.on_tick(&mut last_token)?,
                 message = self.sources.next() => self.take(message).await?,
-                () = until(patience) => self.is_over = true,
+                () = until(timeout) => self.is_over = true,
             }
-            if patience.is_some() && self.events > 0 {
+            if timeout.is_some() && self.events > 0 {
                 self.is_over = true;
             }
             self.flush(&pump).await?;
@@ -282,7 +282,7 @@ impl Session {
                 FollowMessage::Row { .. }
                 | FollowMessage::Erased { .. }
                 | FollowMessage::Change { .. },
-                Choice::Deliver(passage),
+                Choice::Deliver(transition),
             ) => {
                 self.write_skipped(shard);
                 self.add_dictionary(&message).await?;
@@ -292,7 +292,7 @@ impl Session {
                     Format::Ndjson | Format::Binary => None,
                 };
                 let token = token.as_deref();
-                self.encoder.event(&mut self.out, shard, &message, passage, token)?;
+                self.encoder.event(&mut self.out, shard, &message, transition, token)?;
                 (self.since_token, self.events) = (self.since_token + 1, self.events + 1);
                 self.is_over |= self.query.limit.is_some_and(|limit| self.events >= limit);
             }
@@ -405,8 +405,8 @@ impl Session {
     }
 }
 
-async fn until(patience: Option<Instant>) {
-    match patience {
+async fn until(timeout: Option<Instant>) {
+    match timeout {
         Some(at) => tokio::time::sleep_until(at).await,
         None => std::future::pending().await,
     }

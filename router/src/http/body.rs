@@ -25,8 +25,8 @@ const RETRY_AFTER_MS: u32 = 1_000;
 pub(crate) struct BodyReader {
     body: Body,
     deadline: Instant,
-    room: Arc<Semaphore>,
-    room_wait: Duration,
+    permit: Arc<Semaphore>,
+    permit_timeout: Duration,
     read_bytes: usize,
     bytes_max: usize,
 }
@@ -67,17 +67,17 @@ impl BodyReader {
         if announced.is_some_and(|bytes| bytes > bytes_max as u64) {
             return Err(too_large(bytes_max));
         }
-        let room = app.body_bytes.clone();
-        let room_wait = Duration::from_millis(app.limits.queue_wait_ms_max);
-        Ok(BodyReader { body, deadline, room, room_wait, read_bytes: 0, bytes_max })
+        let permit = app.body_bytes.clone();
+        let permit_timeout = Duration::from_millis(app.limits.queue_wait_ms_max);
+        Ok(BodyReader { body, deadline, permit, permit_timeout, read_bytes: 0, bytes_max })
     }
 
     /// Returns the next chunk, or `None` at the end of the body.
     pub(crate) async fn next(&mut self) -> Result<Option<Piece>, ApiError> {
         loop {
             let pause = Instant::now() + Duration::from_millis(PAUSE_MS_MAX);
-            let patience = pause.min(self.deadline);
-            let frame = match tokio::time::timeout_at(patience, self.body.frame()).await {
+            let timeout = pause.min(self.deadline);
+            let frame = match tokio::time::timeout_at(timeout, self.body.frame()).await {
                 Ok(Some(Ok(frame))) => frame,
                 Ok(None) => return Ok(None),
                 Ok(Some(Err(error))) => {
@@ -100,17 +100,17 @@ impl BodyReader {
             }
             let weight = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
             // Apply backpressure until other requests complete and release their memory.
-            let room = self.room.clone().acquire_many_owned(weight);
-            let Ok(Ok(room)) = tokio::time::timeout(self.room_wait, room).await else {
+            let permit = self.permit.clone().acquire_many_owned(weight);
+            let Ok(Ok(permit)) = tokio::time::timeout(self.permit_timeout, permit).await else {
                 return Err(out_of_memory());
             };
-            return Ok(Some((bytes, room)));
+            return Ok(Some((bytes, permit)));
         }
     }
 
     /// Reads the entire body into one buffer.
     pub(crate) async fn whole(mut self) -> Result<(Bytes, Option<OwnedSemaphorePermit>), ApiError> {
-        let Some((first, mut room)) = self.next().await? else { return Ok((Bytes::new(), None)) };
+        let Some((first, mut permit)) = self.next().await? else { return Ok((Bytes::new(), None)) };
         let mut all = BytesMut::new();
         let mut whole = first;
         while let Some((bytes, more)) = self.next().await? {
@@ -118,12 +118,12 @@ impl BodyReader {
                 all.extend_from_slice(&whole);
             }
             all.extend_from_slice(&bytes);
-            room.merge(more);
+            permit.merge(more);
         }
         if !all.is_empty() {
             whole = all.freeze();
         }
-        Ok((whole, Some(room)))
+        Ok((whole, Some(permit)))
     }
 }
 

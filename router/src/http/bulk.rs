@@ -75,16 +75,16 @@ pub(crate) async fn post(
     // Earlier records may have been written, so include the counts in an error.
     let read = read.map_err(|error| error.with_members(tally.fields()));
     let response = match read.and_then(|()| tally.response(params::is_own_client(&headers))) {
-        Ok(mut answer) => {
-            if let Value::Object(members) = &mut answer {
+        Ok(mut reply) => {
+            if let Value::Object(members) = &mut reply {
                 warned.add_to(members);
             }
-            (Extension(messages), axum::Json(answer)).into_response()
+            (Extension(messages), axum::Json(reply)).into_response()
         }
         Err(error) => error.into_response(),
     };
-    let patience = Duration::from_millis(app.limits.stalled_reader_ms);
-    Ok(holding(tally.rejected.insert_into(response).await, tally_memory, patience))
+    let timeout = Duration::from_millis(app.limits.stalled_reader_ms);
+    Ok(holding(tally.rejected.insert_into(response).await, tally_memory, timeout))
 }
 
 /// Parses `Platbook-Time-Zone` as an IANA time zone name.
@@ -110,7 +110,7 @@ struct Request {
     count: usize,
     batch: Vec<Record>,
     batch_bytes: usize,
-    room: Option<OwnedSemaphorePermit>,
+    permit: Option<OwnedSemaphorePermit>,
     batches: JoinSet<BatchResult>,
     tally: Tally,
     /// The share of the router's request memory that the rejected lines use.
@@ -144,7 +144,7 @@ impl Request {
             count: 0,
             batch: Vec::new(),
             batch_bytes: 0,
-            room: None,
+            permit: None,
             batches: JoinSet::new(),
             tally: Tally::default(),
             tally_memory: Vec::new(),
@@ -153,10 +153,10 @@ impl Request {
     }
 
     async fn read(&mut self, reader: &mut BodyReader) -> Result<(), ApiError> {
-        while let Some((bytes, room)) = reader.next().await? {
-            match &mut self.room {
-                Some(held) => held.merge(room),
-                None => self.room = Some(room),
+        while let Some((bytes, permit)) = reader.next().await? {
+            match &mut self.permit {
+                Some(held) => held.merge(permit),
+                None => self.permit = Some(permit),
             }
             self.input.push(bytes);
             self.process_records().await?;
@@ -211,9 +211,9 @@ impl Request {
         }
         let batch = std::mem::take(&mut self.batch);
         self.batch_bytes = 0;
-        let room = self.room.take();
+        let permit = self.permit.take();
         let (app, plan) = (self.app.clone(), self.plan.clone());
-        let writing = async move { write_records(&app, plan, batch, room).await };
+        let writing = async move { write_records(&app, plan, batch, permit).await };
         self.batches.spawn(within(Traces::current(), writing));
     }
 
@@ -281,7 +281,7 @@ async fn write_records(
     app: &Arc<App>,
     plan: Plan,
     records: Vec<Record>,
-    room: Option<OwnedSemaphorePermit>,
+    permit: Option<OwnedSemaphorePermit>,
 ) -> BatchResult {
     let numbers: Vec<u64> = records.iter().map(|(number, _)| *number).collect();
     let all = |numbers: Vec<u64>, error: ApiError| -> Vec<Settled> {
@@ -311,7 +311,7 @@ async fn write_records(
             Err(error) => done.settled.push((number, Err(error))),
         }
     }
-    match write_in_own_task(app, deliveries, room, plan.deadline).await {
+    match write_in_own_task(app, deliveries, permit, plan.deadline).await {
         Ok(results) => {
             app.reloads.observe(&results);
             done.settled.extend(carried.into_iter().zip(results.into_iter().map(Ok)));

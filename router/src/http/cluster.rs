@@ -69,7 +69,7 @@ pub(crate) async fn status(
     });
     let shards: Vec<Value> = shards.collect();
     let ordering = app.ordering.mode().await;
-    let answer = json!({
+    let response = json!({
         "cluster": map.cluster.to_string(),
         "incarnation": map.incarnation,
         "epoch": map.epoch,
@@ -82,7 +82,7 @@ pub(crate) async fn status(
         "nodes": nodes,
         "shards": shards,
     });
-    Ok(axum::Json(answer).into_response())
+    Ok(axum::Json(response).into_response())
 }
 
 fn of_node(map: &ShardMap, node: &Node, reports: &NodeReports) -> Value {
@@ -235,8 +235,8 @@ pub(crate) async fn replace_replica(
     let leaders = app.shards.leaders();
     let replaced = leaders.once(shard, "replace-replica", deadline, encode).await;
     let fresh: ReplicaId = replaced.map_err(of_order)?;
-    let answer = json!({"shard": shard.0, "replaced": replica.0, "replica": fresh.0});
-    Ok(axum::Json(answer).into_response())
+    let response = json!({"shard": shard.0, "replaced": replica.0, "replica": fresh.0});
+    Ok(axum::Json(response).into_response())
 }
 
 /// `POST /v1/cluster/finish-upgrade`: returns the new format level as `{"format":n}`.

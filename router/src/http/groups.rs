@@ -69,10 +69,10 @@ pub(crate) async fn show(
     Deadline(deadline): Deadline,
 ) -> Result<Response, ApiError> {
     let group = app.groups.get(&name, deadline).await?;
-    answer(&app, &name, &group, StatusCode::OK, deadline).await
+    respond(&app, &name, &group, StatusCode::OK, deadline).await
 }
 
-async fn answer(
+async fn respond(
     app: &App,
     name: &str,
     group: &ConsumerGroup,
@@ -148,7 +148,7 @@ pub(crate) async fn create(
         }
     };
     create_offsets(&app, &name, &group, deadline).await?;
-    answer(&app, &name, &group, status, deadline).await
+    respond(&app, &name, &group, status, deadline).await
 }
 
 /// Creates the offsets of a new or repositioned group, so that the shards retain its changes. The
@@ -221,13 +221,13 @@ pub(crate) async fn seek(
         group = app.groups.change_present(&name, GroupChange::Seek { start }, deadline).await?;
         create_offsets(&app, &name, &group, deadline).await?;
     }
-    let answer = json!({
+    let response = json!({
         "name": name,
         "dry_run": is_dry,
         "generation": group.generation.to_string(),
         "shards": moves,
     });
-    Ok(axum::Json(answer).into_response())
+    Ok(axum::Json(response).into_response())
 }
 
 /// Converts a member's sealed token to a plain token. Shards that it does not cover keep the
@@ -295,7 +295,7 @@ async fn set_paused(
     check_name(name)?;
     let change = GroupChange::Pause { is_paused };
     let group = app.groups.change_present(name, change, deadline).await?;
-    answer(app, name, &group, StatusCode::OK, deadline).await
+    respond(app, name, &group, StatusCode::OK, deadline).await
 }
 
 /// `DELETE /v1/groups/{name}`. Deleting a group that does not exist succeeds.

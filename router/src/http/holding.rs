@@ -19,12 +19,12 @@ use tokio::time::Instant;
 pub(super) fn holding(
     response: Response,
     held: impl Send + 'static,
-    patience: Duration,
+    timeout: Duration,
 ) -> Response {
     response.map(|body| {
         let shared =
             Arc::new(Shared(Mutex::new(Content { left: Some((body, held)), given: None })));
-        Body::new(GuardedBody { shared, patience, is_watched: false })
+        Body::new(GuardedBody { shared, timeout, is_watched: false })
     })
 }
 
@@ -45,7 +45,7 @@ impl<T> Shared<T> {
 
 struct GuardedBody<T> {
     shared: Arc<Shared<T>>,
-    patience: Duration,
+    timeout: Duration,
     is_watched: bool,
 }
 
@@ -56,11 +56,11 @@ impl<T> Drop for GuardedBody<T> {
 }
 
 /// Drops body and resource once the client has read nothing for too long.
-async fn watch<T>(shared: Arc<Shared<T>>, patience: Duration) {
+async fn watch<T>(shared: Arc<Shared<T>>, timeout: Duration) {
     loop {
-        tokio::time::sleep(patience).await;
+        tokio::time::sleep(timeout).await;
         let mut content = shared.lock();
-        if content.given.is_some_and(|at| at.elapsed() >= patience) {
+        if content.given.is_some_and(|at| at.elapsed() >= timeout) {
             content.left = None;
         }
         if content.left.is_none() {
@@ -94,7 +94,7 @@ impl<T: Send + 'static> http_body::Body for GuardedBody<T> {
         };
         if goes_on && !self.is_watched {
             self.is_watched = true;
-            tokio::spawn(watch(self.shared.clone(), self.patience));
+            tokio::spawn(watch(self.shared.clone(), self.timeout));
         }
         polled
     }
@@ -118,7 +118,7 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(30);
+    const TIMEOUT: Duration = Duration::from_secs(30);
 
     /// Returns a channel-fed response body and the semaphore from which it holds a permit.
     fn response() -> (mpsc::Sender<Bytes>, Body, Arc<Semaphore>) {
@@ -128,7 +128,7 @@ mod tests {
         });
         let places = Arc::new(Semaphore::new(1));
         let place = places.clone().try_acquire_owned().expect("a free permit");
-        let response = holding(Response::new(Body::from_stream(pieces)), place, PATIENCE);
+        let response = holding(Response::new(Body::from_stream(pieces)), place, TIMEOUT);
         (sender, response.into_body(), places)
     }
 
@@ -139,7 +139,7 @@ mod tests {
             sender.send(Bytes::from_static(b"piece")).await.expect("the peer is reading");
         }
         body.frame().await.expect("a frame").expect("the frame is valid");
-        let given_back = tokio::time::timeout(PATIENCE * 3, places.acquire()).await;
+        let given_back = tokio::time::timeout(TIMEOUT * 3, places.acquire()).await;
         given_back.expect("in time").expect("it is open").forget();
         let next = body.frame().await.expect("an error frame");
         assert!(next.is_err(), "an aborted response must not look complete");
@@ -150,7 +150,7 @@ mod tests {
         let (sender, mut body, places) = response();
         sender.send(Bytes::from_static(b"piece")).await.expect("the peer is reading");
         body.frame().await.expect("a frame").expect("the frame is valid");
-        let next = tokio::time::timeout(PATIENCE * 10, body.frame()).await;
+        let next = tokio::time::timeout(TIMEOUT * 10, body.frame()).await;
         assert!(next.is_err(), "there is none yet");
         assert_eq!(places.available_permits(), 0);
         sender.send(Bytes::from_static(b"piece")).await.expect("the peer is reading");

@@ -182,7 +182,7 @@ pub(crate) async fn put(
 ) -> Result<Response, ApiError> {
     let deadline = params::deadline(&headers, &app.limits)?;
     let reader = BodyReader::try_new(&app, &headers, body, app.limits.body_bytes_max, deadline)?;
-    let (bytes, _room) = reader.whole().await?;
+    let (bytes, _permit) = reader.whole().await?;
     let mut lines = Lines::new(LINE_BYTES_MAX);
     if serde_json::from_slice::<serde::de::IgnoredAny>(&bytes).is_ok() {
         // A single document may be pretty-printed.
@@ -228,7 +228,7 @@ pub(crate) async fn retry(
 ) -> Result<Response, ApiError> {
     let deadline = params::deadline(&headers, &app.limits)?;
     let reader = BodyReader::try_new(&app, &headers, body, MESSAGE_BYTES_MAX, deadline)?;
-    let (corrected, _room) = reader.whole().await?;
+    let (corrected, _permit) = reader.whole().await?;
     app.shard_map(deadline).await?;
     let leaders = app.shards.leaders();
     let found = find_quarantined(leaders, &message_id, deadline).await?;

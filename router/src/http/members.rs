@@ -289,13 +289,13 @@ pub(crate) async fn attend(
     let MemberRequest { member, .. } = MemberRequest::parse(group, pairs)?;
     let group = app.groups.change_present(&member.group, member.join(), deadline).await?;
     let shards: Vec<u32> = group.share_of(&member.name).iter().map(|shard| shard.0).collect();
-    let answer = json!({
+    let response = json!({
         "member": member.name,
         "generation": group.generation.to_string(),
         "shards": shards,
         "session": member.session_ms / 1_000,
     });
-    Ok(axum::Json(answer).into_response())
+    Ok(axum::Json(response).into_response())
 }
 
 /// `DELETE /v1/groups/{name}/members/{member}`: leaves the group and frees its shards immediately.

@@ -69,10 +69,10 @@ pub(crate) async fn limit_in_flight(
             .with_retry_after_ms(RETRY_AFTER_MS)
             .into_response();
     };
-    let patience = Duration::from_millis(app.limits.stalled_reader_ms);
+    let timeout = Duration::from_millis(app.limits.stalled_reader_ms);
     let in_flight = InFlight::new(app);
     let response = next.run(request).await;
-    holding(response, (place, in_flight), patience)
+    holding(response, (place, in_flight), timeout)
 }
 
 /// Returns the combined size of the request target and all header names and values.

@@ -150,8 +150,8 @@ pub(crate) async fn plan(
     let asked = leaders.read(ShardId::SYSTEM, "plan", deadline, |_| request.clone().into());
     let Plan { running, next } = asked.await?;
     let steps = |steps: Vec<PlannedStep>| steps.into_iter().map(of_step).collect::<Vec<Value>>();
-    let answer = json!({"running": steps(running), "next": steps(next)});
-    Ok(axum::Json(answer).into_response())
+    let response = json!({"running": steps(running), "next": steps(next)});
+    Ok(axum::Json(response).into_response())
 }
 
 fn of_step(step: PlannedStep) -> Value {

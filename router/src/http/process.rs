@@ -37,7 +37,7 @@ pub(crate) async fn ready(State(app): State<Arc<App>>) -> Response {
 pub(crate) async fn metrics(State(app): State<Arc<App>>) -> FullResponse {
     let mut page = app.metrics.page();
     app.security.write_metrics(&mut page);
-    page.into_answer()
+    page.into_response()
 }
 
 /// `GET /v1/version`: build, protocol and format of the data.

@@ -78,7 +78,7 @@ async fn gathered(app: &App, response: Response) -> Result<Response, ApiError> {
         return Err(ApiError::new(Code::HttpVersion, detail));
     }
     let (head, mut body) = response.into_parts();
-    let (mut chunks, mut bytes, mut room) = (Vec::new(), 0, None::<OwnedSemaphorePermit>);
+    let (mut chunks, mut bytes, mut permit) = (Vec::new(), 0, None::<OwnedSemaphorePermit>);
     while let Some(frame) = body.frame().await {
         let broken = |error| ApiError::new(Code::ShardUnavailable, format!("{error}"));
         let Ok(chunk) = frame.map_err(broken)?.into_data() else { continue };
@@ -95,12 +95,12 @@ async fn gathered(app: &App, response: Response) -> Result<Response, ApiError> {
             return Err(ApiError::new(Code::Overloaded, "too many bytes are in flight")
                 .with_retry_after_ms(RETRY_AFTER_MS));
         };
-        match &mut room {
+        match &mut permit {
             Some(held) => held.merge(more),
-            None => room = Some(more),
+            None => permit = Some(more),
         }
         chunks.push(chunk);
     }
-    let patience = Duration::from_millis(app.limits.stalled_reader_ms);
-    Ok(holding(Response::from_parts(head, Body::new(BufferedBody::new(&chunks))), room, patience))
+    let timeout = Duration::from_millis(app.limits.stalled_reader_ms);
+    Ok(holding(Response::from_parts(head, Body::new(BufferedBody::new(&chunks))), permit, timeout))
 }

@@ -46,10 +46,10 @@ pub(crate) async fn put(
     let clocks = app.preparer.clocks(times(&app, &headers)?)?;
     let reader = BodyReader::try_new(&app, &headers, body, app.limits.listing_bytes_max, deadline)
         .map_err(as_listing)?;
-    let (bytes, room) = reader.whole().await.map_err(as_listing)?;
+    let (bytes, permit) = reader.whole().await.map_err(as_listing)?;
     let PreparedMessage { prepared, warnings, .. } =
         app.preparer.listing(id, bytes, clocks, time_zone(&headers)?).await?;
-    drop(room);
+    drop(permit);
     let mut response = write_if(&app, prepared, condition, deadline).await?;
     if let Some(warnings) = warnings_header(&warnings) {
         response.headers_mut().insert("platbook-warnings", warnings);
@@ -131,7 +131,7 @@ async fn write_if(
         };
         match verdict(app, delivery, deadline).await? {
             Verdict::PreconditionFailed { revision } => condition.on_refusal(revision),
-            verdict => return answer(verdict),
+            verdict => return respond(verdict),
         }
     }
     write_one(
@@ -148,7 +148,7 @@ pub(crate) async fn write_one(
     delivery: Delivery,
     deadline: Instant,
 ) -> Result<Response, ApiError> {
-    answer(verdict(app, delivery, deadline).await?)
+    respond(verdict(app, delivery, deadline).await?)
 }
 
 async fn verdict(
@@ -165,7 +165,7 @@ async fn verdict(
     }
 }
 
-fn answer(verdict: Verdict) -> Result<Response, ApiError> {
+fn respond(verdict: Verdict) -> Result<Response, ApiError> {
     match verdict {
         Verdict::Acknowledge { label, revision, is_own } => {
             let outcome = Outcome::from(label).as_str();

@@ -60,7 +60,7 @@ pub(crate) async fn get(
     let if_none_match = params::text(&headers, header::IF_NONE_MATCH.as_str())?;
     let map = app.shard_map(deadline).await?;
     let read = ZipRead::new(app, map, zip, query, deadline)?;
-    read.answer(if_none_match, method == Method::HEAD).await
+    read.respond(if_none_match, method == Method::HEAD).await
 }
 
 fn shard_of(map: &ShardMap, zip: &Zip) -> Result<ShardId, ApiError> {
@@ -91,7 +91,7 @@ impl ZipRead {
         Ok(ZipRead { app, map, shard, zip, query, spelling, deadline })
     }
 
-    async fn answer(
+    async fn respond(
         mut self,
         if_none_match: Option<&str>,
         is_head: bool,
@@ -122,8 +122,8 @@ impl ZipRead {
         }
         match self.query.limit {
             Some(_) => {
-                let patience = Duration::from_millis(self.app.limits.stalled_reader_ms);
-                Ok(holding(self.page(scan, &state).await?, permit, patience))
+                let timeout = Duration::from_millis(self.app.limits.stalled_reader_ms);
+                Ok(holding(self.page(scan, &state).await?, permit, timeout))
             }
             None => self.streamed(scan, &state, permit),
         }
@@ -151,7 +151,7 @@ impl ZipRead {
             let leaders = self.app.shards.leaders();
             match leaders.read(shard, "zip-state", self.deadline, encode).await {
                 Err(split @ Failure::Split { .. }) => self.follow(split).await?,
-                answer => return Ok(answer?),
+                response => return Ok(response?),
             }
         }
     }
@@ -288,8 +288,8 @@ impl ZipRead {
         permit: ScanPermit,
     ) -> Result<Response, ApiError> {
         let rendering = self.rendering()?;
-        let patience = Duration::from_millis(self.app.limits.stalled_reader_ms);
-        let (pump, body) = stream(patience);
+        let timeout = Duration::from_millis(self.app.limits.stalled_reader_ms);
+        let (pump, body) = stream(timeout);
         let response =
             self.status_and_headers(StatusCode::OK, state, None).map(|_| Body::new(body));
         let version = self.version(state);

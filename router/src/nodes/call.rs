@@ -63,9 +63,9 @@ pub(crate) async fn call<A: Decode<()>>(
     request: Bytes,
     deadline: Instant,
 ) -> Result<A, CallError> {
-    if let Some(answering) = link.local().and_then(|local| local.call(name, request.clone())) {
-        return match tokio::time::timeout_at(deadline, answering).await {
-            Ok(Some(answer)) => decode(&answer),
+    if let Some(responding) = link.local().and_then(|local| local.call(name, request.clone())) {
+        return match tokio::time::timeout_at(deadline, responding).await {
+            Ok(Some(reply)) => decode(&reply),
             Ok(None) => Err(CallError::NoSuchCall(name.into())),
             Err(_) => Err(CallError::Broken(LATE.into())),
         };
@@ -85,9 +85,9 @@ pub(crate) async fn call<A: Decode<()>>(
     decode(&bytes)
 }
 
-fn decode<A: Decode<()>>(answer: &[u8]) -> Result<A, CallError> {
-    match codec::decode::<Result<A, RpcError>>(answer) {
-        Ok(answer) => answer.map_err(CallError::Node),
+fn decode<A: Decode<()>>(response: &[u8]) -> Result<A, CallError> {
+    match codec::decode::<Result<A, RpcError>>(response) {
+        Ok(response) => response.map_err(CallError::Node),
         Err(error) => Err(CallError::Broken(error.to_string().into())),
     }
 }
@@ -144,8 +144,8 @@ mod tests {
         while let Ok((stream, _)) = listener.accept().await {
             let left = left.clone();
             let service = service_fn(move |request: Request<Incoming>| {
-                let answer = answer(request.uri().path(), left.clone());
-                async move { Ok::<_, Infallible>(Response::new(answer)) }
+                let response = respond(request.uri().path(), left.clone());
+                async move { Ok::<_, Infallible>(Response::new(response)) }
             });
             let mut server = http2::Builder::new(TokioExecutor::new());
             // Avoid counting bytes that are blocked by flow control.
@@ -154,10 +154,10 @@ mod tests {
         }
     }
 
-    fn answer(path: &str, left: watch::Sender<usize>) -> UnsyncBoxBody<Bytes, Infallible> {
+    fn respond(path: &str, left: watch::Sender<usize>) -> UnsyncBoxBody<Bytes, Infallible> {
         if path == "/rpc/answer" {
-            let answer = codec::encode(&Ok::<u32, RpcError>(7));
-            return Full::new(answer.into()).boxed_unsync();
+            let response = codec::encode(&Ok::<u32, RpcError>(7));
+            return Full::new(response.into()).boxed_unsync();
         }
         let chunks = futures_util::stream::repeat_with(move || {
             left.send_modify(|left| *left += CHUNK_BYTES);
@@ -187,7 +187,7 @@ mod tests {
             let full = tokio::time::timeout_at(deadline, left.wait_for(|left| *left >= wanted));
             full.await.expect("streams do not block each other").expect("the node is running");
         }
-        let answer = call::<u32>(&link, "answer", None, Bytes::new(), deadline).await;
-        assert_eq!(answer, Ok(7));
+        let response = call::<u32>(&link, "answer", None, Bytes::new(), deadline).await;
+        assert_eq!(response, Ok(7));
     }
 }

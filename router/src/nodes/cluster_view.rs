@@ -200,15 +200,15 @@ impl ClusterView {
     }
 
     /// Merges a node's response into the view. Returns `false` if it is from another cluster.
-    pub(crate) fn learn(&self, answer: MapAnswer) -> bool {
-        let Some(map) = answer.map else { return true };
+    pub(crate) fn learn(&self, response: MapAnswer) -> bool {
+        let Some(map) = response.map else { return true };
         let known = self.map();
         if known.as_ref().is_some_and(|known| known.cluster != map.cluster) {
             error!(cluster = %map.cluster, "a node belongs to another cluster");
             return false;
         }
-        self.learn_dictionary(answer.dictionary);
-        for (shard, leader) in answer.leaders {
+        self.learn_dictionary(response.dictionary);
+        for (shard, leader) in response.leaders {
             // Keep a known leader even if this node does not know of one.
             if self.leader(shard).is_none() || leader.is_some() {
                 self.set_leader(shard, leader);

@@ -149,7 +149,7 @@ impl Leaders {
             async move {
                 let Attempt { link, cluster, deadline } = attempt;
                 match call(&link, name, Some(cluster), request, deadline).await {
-                    Ok(answer) => Ok(Ok(answer)),
+                    Ok(response) => Ok(Ok(response)),
                     Err(CallError::Broken(reason)) => Ok(Err(reason)),
                     Err(CallError::Node(RpcError::Unknown { reason, .. })) => {
                         Ok(Err(reason.into()))
@@ -162,8 +162,8 @@ impl Leaders {
                 }
             }
         };
-        let answer = self.ask(shard, deadline, None, attempt).await?;
-        answer.map_err(|reason| Failure::Unknown { shard, reason })
+        let response = self.ask(shard, deadline, None, attempt).await?;
+        response.map_err(|reason| Failure::Unknown { shard, reason })
     }
 
     /// Runs `attempt` against the leader of `shard` until it has a final result or times out.
@@ -184,9 +184,9 @@ impl Leaders {
                 // An earlier attempt's outcome stays unknown even if this one is rejected.
                 effect.inspect(|effect| effect.set(true));
                 match attempt(Attempt { link, cluster, deadline }).await {
-                    Ok(answer) => {
+                    Ok(response) => {
                         self.cluster_view.set_leader(shard, Some(node));
-                        return Ok(answer);
+                        return Ok(response);
                     }
                     Err(error) => {
                         debug!(%shard, %node, %error, "attempt failed");

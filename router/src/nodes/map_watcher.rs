@@ -85,9 +85,9 @@ async fn ask(cluster_view: &ClusterView, link: &Link, wait_ms: u32) -> bool {
     let deadline = Instant::now() + Duration::from_millis(u64::from(wait_ms) + GRACE_MS);
     let cluster = map.map(|map| map.cluster);
     match call::<MapAnswer>(link, "map", cluster, request.into(), deadline).await {
-        Ok(answer) => {
-            let formed = answer.map.is_some();
-            cluster_view.learn(answer) && formed
+        Ok(response) => {
+            let formed = response.map.is_some();
+            cluster_view.learn(response) && formed
         }
         Err(error) => {
             debug!(node = link.address(), %error, "failed to fetch the shard map");

@@ -20,7 +20,7 @@ where
             Err(Failure::Split { .. }) if Instant::now() + SPLIT_PAUSE < deadline => {
                 tokio::time::sleep(SPLIT_PAUSE).await;
             }
-            answer => return answer,
+            response => return response,
         }
     }
 }

@@ -166,10 +166,10 @@ impl Cache {
         let size = kept.bytes();
         // Locked until the end, so that no writer reserves memory meanwhile.
         let writers = self.writers();
-        let Some(room) = (self.bytes_max - writers.bytes).checked_sub(size) else { return };
+        let Some(capacity) = (self.bytes_max - writers.bytes).checked_sub(size) else { return };
         let mut lru = self.lru();
         lru.drop_entry(&key, &self.kept_bytes);
-        lru.shrink(room, &self.kept_bytes);
+        lru.shrink(capacity, &self.kept_bytes);
         lru.clock += 1;
         let clock = lru.clock;
         lru.order.insert(clock, key.clone());

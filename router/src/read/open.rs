@@ -116,8 +116,8 @@ impl OpenScan {
                 (true, Some(_)) => return Ok(None),
                 (true, None) => {}
             }
-            let patience = Duration::from_millis(NODE_PAUSE_MS_MAX);
-            match tokio::time::timeout(patience, self.body.frame()).await {
+            let timeout = Duration::from_millis(NODE_PAUSE_MS_MAX);
+            match tokio::time::timeout(timeout, self.body.frame()).await {
                 Ok(Some(Ok(frame))) => {
                     if let Ok(chunk) = frame.into_data() {
                         self.decoder.push(&chunk);

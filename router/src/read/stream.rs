@@ -36,7 +36,7 @@ enum Piece {
 /// The sending half of a streamed body.
 pub(crate) struct Pump {
     pieces: mpsc::Sender<Piece>,
-    patience: Duration,
+    timeout: Duration,
 }
 
 /// The receiving half, which is used as the response body.
@@ -46,9 +46,9 @@ pub(crate) struct Streamed {
 }
 
 /// Creates a streamed body. A client that reads nothing for `patience` is disconnected.
-pub(crate) fn stream(patience: Duration) -> (Pump, Streamed) {
+pub(crate) fn stream(timeout: Duration) -> (Pump, Streamed) {
     let (sender, receiver) = mpsc::channel(CHUNKS_MAX);
-    (Pump { pieces: sender, patience }, Streamed { pieces: receiver, is_ended: false })
+    (Pump { pieces: sender, timeout }, Streamed { pieces: receiver, is_ended: false })
 }
 
 impl Pump {
@@ -71,7 +71,7 @@ impl Pump {
     }
 
     async fn put(&self, piece: Piece) -> Result<(), StreamError> {
-        match self.pieces.send_timeout(piece, self.patience).await {
+        match self.pieces.send_timeout(piece, self.timeout).await {
             Ok(()) => Ok(()),
             Err(mpsc::error::SendTimeoutError::Timeout(_)) => Err(StreamError::Stalled),
             Err(mpsc::error::SendTimeoutError::Closed(_)) => Err(StreamError::Gone),
@@ -115,11 +115,11 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(3);
+    const TIMEOUT: Duration = Duration::from_secs(3);
 
     #[tokio::test]
     async fn dropping_the_pump_aborts_the_response() {
-        let (pump, body) = stream(PATIENCE);
+        let (pump, body) = stream(TIMEOUT);
         pump.send(Bytes::from_static(b"a")).await.unwrap();
         drop(pump);
         assert_eq!(body.collect().await.unwrap_err(), StreamError::Cut);
@@ -127,7 +127,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_ended_response_is_complete() {
-        let (pump, body) = stream(PATIENCE);
+        let (pump, body) = stream(TIMEOUT);
         pump.send(Bytes::from_static(b"a")).await.unwrap();
         pump.send(Bytes::new()).await.unwrap();
         let (_, collected) = tokio::join!(pump.end(), body.collect());
@@ -136,7 +136,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_idle_pump_detects_a_disconnect() {
-        let (pump, body) = stream(PATIENCE);
+        let (pump, body) = stream(TIMEOUT);
         assert_eq!(futures_util::FutureExt::now_or_never(pump.gone()), None);
         drop(body);
         pump.gone().await;
@@ -145,13 +145,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_stalled_client_times_out_with_bounded_buffering() {
-        let (pump, _body) = stream(PATIENCE);
+        let (pump, _body) = stream(TIMEOUT);
         let started = tokio::time::Instant::now();
         let mut sent = 0;
         while pump.send(Bytes::from_static(b"a")).await.is_ok() {
             sent += 1;
         }
         assert_eq!(sent, CHUNKS_MAX);
-        assert_eq!(started.elapsed(), PATIENCE);
+        assert_eq!(started.elapsed(), TIMEOUT);
     }
 }

@@ -18,14 +18,14 @@ pub(crate) struct BatchStep {
     /// Groups in flight, including those of earlier steps.
     open: usize,
     go: Vec<usize>,
-    answered: Vec<usize>,
+    responded: Vec<usize>,
     until: Option<Instant>,
 }
 
 impl BatchStep {
     /// A step without calls.
     pub(crate) fn new(now: Instant) -> BatchStep {
-        BatchStep { began: now, open: 0, go: Vec::new(), answered: Vec::new(), until: None }
+        BatchStep { began: now, open: 0, go: Vec::new(), responded: Vec::new(), until: None }
     }
 
     /// Returns when the next step starts regardless of outstanding responses, if any message waits.
@@ -40,9 +40,9 @@ impl BatchStep {
 
     /// Records a group's response; the messages in `go` need another step. Returns `true` if no
     /// groups remain in flight.
-    pub(crate) fn on_group(&mut self, answered: &[usize], go: Vec<usize>, now: Instant) -> bool {
+    pub(crate) fn on_group(&mut self, responded: &[usize], go: Vec<usize>, now: Instant) -> bool {
         self.open -= 1;
-        self.answered.extend(answered);
+        self.responded.extend(responded);
         self.go.extend(go);
         self.until.get_or_insert(now + (now - self.began).min(LINGER_MAX));
         self.open == 0
@@ -51,8 +51,8 @@ impl BatchStep {
     /// Starts the next step. Returns the messages that continue and all that received a response.
     pub(crate) fn next(&mut self, now: Instant) -> (Vec<usize>, Vec<usize>) {
         let next = BatchStep { open: self.open, ..BatchStep::new(now) };
-        let BatchStep { go, answered, .. } = std::mem::replace(self, next);
-        (go, answered)
+        let BatchStep { go, responded, .. } = std::mem::replace(self, next);
+        (go, responded)
     }
 }
 

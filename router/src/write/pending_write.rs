@@ -212,7 +212,7 @@ impl PendingWrite {
     pub(crate) fn on_op(&mut self, shard: ShardId, result: Result<OpOutcome, Failure>) -> Progress {
         match result {
             Ok(outcome) => match Answer::from_outcome(outcome) {
-                Some(answer) => self.on_answer(shard, answer),
+                Some(response) => self.on_response(shard, response),
                 None => self.fail(unexpected(shard)),
             },
             Err(failure) => self.on_failure(failure),
@@ -226,7 +226,7 @@ impl PendingWrite {
         result: Result<Option<RowView>, Failure>,
     ) -> Progress {
         match result {
-            Ok(view) => self.on_answer(shard, Answer::Row(view.map(|view| view.row))),
+            Ok(view) => self.on_response(shard, Answer::Row(view.map(|view| view.row))),
             Err(failure) => self.on_failure(failure),
         }
     }
@@ -266,8 +266,8 @@ impl PendingWrite {
         self.result.expect("giving up sets a result")
     }
 
-    fn on_answer(&mut self, shard: ShardId, answer: Answer) -> Progress {
-        if self.coordination.on(answer).is_err() {
+    fn on_response(&mut self, shard: ShardId, response: Answer) -> Progress {
+        if self.coordination.on(response).is_err() {
             return self.fail(unexpected(shard));
         }
         self.last_failure = None;

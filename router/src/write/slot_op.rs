@@ -42,11 +42,11 @@ pub(crate) async fn propose_each(
     let mut left: Vec<usize> = (0..ops.len()).collect();
     loop {
         let asked = left.iter().map(|index| ops[*index].clone()).collect();
-        let answers = propose_once(&shards, request, asked, deadline).await;
+        let responses = propose_once(&shards, request, asked, deadline).await;
         if results.is_empty() {
-            results = answers;
+            results = responses;
         } else {
-            left.iter().zip(answers).for_each(|(index, answer)| results[*index] = answer);
+            left.iter().zip(responses).for_each(|(index, response)| results[*index] = response);
         }
         // Retry operations whose shard was split, using the next map.
         left.retain(|index| matches!(results[*index], Err(Failure::Split { .. })));

@@ -98,7 +98,7 @@ impl Tally {
 
     /// Returns the fields of the response body. [`Rejections::insert_into`] fills `rejected`.
     pub(crate) fn fields(&self) -> Map<String, Value> {
-        let answer = json!({
+        let response = json!({
             "applied": self.applied,
             "unchanged": self.unchanged,
             "stale": self.stale,
@@ -107,7 +107,7 @@ impl Tally {
             "busy": self.busy,
             "rejected": [],
         });
-        match answer {
+        match response {
             Value::Object(members) => members,
             Value::Null
             | Value::Bool(_)
@@ -160,9 +160,9 @@ mod tests {
         );
         tally.on_result(1, done());
         tally.on_result(3, WriteResult::Verdict(Verdict::Busy));
-        let answer = tally.response(false).expect("something was done");
-        assert_eq!(answer["applied"], 1);
-        assert_eq!(answer["busy"], json!([3]));
+        let response = tally.response(false).expect("something was done");
+        assert_eq!(response["applied"], 1);
+        assert_eq!(response["busy"], json!([3]));
         assert!(matches!(tally.rejected.iter().next(), Some((2, Code::OutcomeUnknown, _))));
     }
 

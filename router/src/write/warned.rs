@@ -26,7 +26,7 @@ impl WarningReport {
 
     /// Adds two response fields: `warnings`, with a count per kind, and `warned`, with the first
     /// examples.
-    pub(crate) fn add_to(mut self, answer: &mut Map<String, Value>) {
+    pub(crate) fn add_to(mut self, response: &mut Map<String, Value>) {
         self.named.sort_by_key(|(number, _)| *number);
         let counts = WarningKind::ALL.iter().zip(self.counts);
         let counts: Map<String, Value> =
@@ -37,8 +37,8 @@ impl WarningReport {
             })
         });
         let named: Vec<Value> = named.collect();
-        answer.insert("warnings".to_string(), counts.into());
-        answer.insert("warned".to_string(), named.into());
+        response.insert("warnings".to_string(), counts.into());
+        response.insert("warned".to_string(), named.into());
     }
 }
 
@@ -53,11 +53,11 @@ mod tests {
         for number in (1..=200).rev() {
             warned.note(number, vec![warning(WarningKind::UnknownZip)]);
         }
-        let mut answer = Map::new();
-        warned.add_to(&mut answer);
-        assert_eq!(answer["warnings"]["unknown_zip"], 200);
-        assert_eq!(answer["warnings"]["unreadable_price"], 0);
-        assert_eq!(answer["warned"].as_array().map(Vec::len), Some(NAMED_MAX));
-        assert_eq!(answer["warned"][0]["code"], "unknown_zip");
+        let mut response = Map::new();
+        warned.add_to(&mut response);
+        assert_eq!(response["warnings"]["unknown_zip"], 200);
+        assert_eq!(response["warnings"]["unreadable_price"], 0);
+        assert_eq!(response["warned"].as_array().map(Vec::len), Some(NAMED_MAX));
+        assert_eq!(response["warned"][0]["code"], "unknown_zip");
     }
 }

@@ -51,12 +51,12 @@ pub(crate) async fn write_all(
     batch.dispatch((0..batch.writes.len()).collect());
     loop {
         let next = batch.groups.next();
-        let answered = match batch.step.until() {
+        let responded = match batch.step.until() {
             Some(until) => tokio::time::timeout_at(until, next).await,
             None => Ok(next.await),
         };
-        match answered {
-            Ok(Some(answered)) => batch.on_answered(answered),
+        match responded {
+            Ok(Some(responded)) => batch.on_responded(responded),
             Ok(None) => break,
             Err(_) => batch.begin_step(),
         }
@@ -85,7 +85,7 @@ struct WriteBatch {
 }
 
 impl WriteBatch {
-    fn on_answered(&mut self, answered: Completed) {
+    fn on_responded(&mut self, responded: Completed) {
         let mut go = Vec::new();
         let mut pause = Vec::new();
         let mut sort = |index: usize, then: Progress| match then {
@@ -93,7 +93,7 @@ impl WriteBatch {
             Progress::Pause => pause.push(index),
             Progress::Done => {}
         };
-        let indices = match answered {
+        let indices = match responded {
             Completed::Ops(shard, indices, results) => {
                 for (index, result) in indices.iter().copied().zip(results) {
                     sort(index, self.writes[index].on_op(shard, result));
@@ -123,9 +123,9 @@ impl WriteBatch {
     /// Starts the next step of every message that received a response, and releases the bodies of
     /// the completed ones.
     fn begin_step(&mut self) {
-        let (go, answered) = self.step.next(Instant::now());
+        let (go, responded) = self.step.next(Instant::now());
         self.dispatch(go);
-        self.release(&answered);
+        self.release(&responded);
     }
 
     /// Submits the next call of each of these messages.

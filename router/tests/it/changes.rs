@@ -36,8 +36,8 @@ impl Cluster {
 }
 
 /// Returns a string field of an error response.
-fn member(answer: &TestResponse, name: &str) -> String {
-    let problem = answer.json();
+fn member(response: &TestResponse, name: &str) -> String {
+    let problem = response.json();
     problem[name].as_str().unwrap_or_else(|| panic!("no {name} in {problem}")).to_string()
 }
 
@@ -46,11 +46,11 @@ fn behind(seq: u64) -> Position {
 }
 
 /// Number of skipped changes, of all shards.
-fn skipped(answer: &TestResponse) -> u64 {
+fn skipped(response: &TestResponse) -> u64 {
     let number = |line: &Value, name: &str| -> u64 {
         line[name].as_str().expect("a text").parse().expect("a number")
     };
-    let lines = answer.text().lines().map(|line| serde_json::from_str(line).expect("JSON"));
+    let lines = response.text().lines().map(|line| serde_json::from_str(line).expect("JSON"));
     let skips = lines.filter(|line: &Value| line["control"] == "skip");
     skips.map(|line| number(&line, "last") + 1 - number(&line, "first")).sum()
 }
@@ -82,8 +82,8 @@ async fn a_router_does_not_drop_a_shard_that_only_the_token_knows() {
     let mut token = Token::decode(&cluster.token(&behind(0))).expect("a token");
     token.shards.insert(ShardId(5), behind(0));
     let path = format!("/v1/changes?live=false&from={}", token.encode().expect("it is short"));
-    let answer = cluster.client.ask(Method::GET, &path, &[("x-deadline-ms", "300")], "").await;
-    assert_eq!(answer.problem(), (503, "shard_unavailable".to_string()), "{}", answer.text());
+    let response = cluster.client.ask(Method::GET, &path, &[("x-deadline-ms", "300")], "").await;
+    assert_eq!(response.problem(), (503, "shard_unavailable".to_string()), "{}", response.text());
 }
 
 #[tokio::test]
@@ -99,8 +99,13 @@ async fn a_refusal_has_a_new_position_for_every_shard() {
             ("6".into(), "9".into())
         );
         let earliest = member(&refused, "earliest");
-        let answer = cluster.changes(&format!("mode={mode}&from={earliest}")).await;
-        assert_eq!((answer.status.as_u16(), skipped(&answer)), (200, 4 * 4), "{}", answer.text());
+        let response = cluster.changes(&format!("mode={mode}&from={earliest}")).await;
+        assert_eq!(
+            (response.status.as_u16(), skipped(&response)),
+            (200, 4 * 4),
+            "{}",
+            response.text()
+        );
         let resync = cluster.changes(&format!("from={}", member(&refused, "resync"))).await;
         assert!(resync.text().contains("resync-begin"), "{}", resync.text());
     }
@@ -111,8 +116,8 @@ async fn a_reader_is_not_refused_while_markers_replace_the_deleted_changes() {
     let cluster =
         Cluster::with_histories(&[NodeHistory { trimmed: 5, newest: 9, ..NodeHistory::default() }])
             .await;
-    let answer = cluster.changes(&format!("from={}", cluster.token(&behind(2)))).await;
-    assert_eq!(answer.text().matches("\"catch-up\"").count(), 4, "{}", answer.text());
+    let response = cluster.changes(&format!("from={}", cluster.token(&behind(2)))).await;
+    assert_eq!(response.text().matches("\"catch-up\"").count(), 4, "{}", response.text());
 }
 
 #[tokio::test]
@@ -123,8 +128,8 @@ async fn a_time_before_the_oldest_change_is_refused_in_the_same_way() {
     let refused = cluster.changes("from=2026-12-01T00:00:00Z").await;
     assert_eq!(refused.problem(), (410, "token_too_old".to_string()));
     assert_eq!((member(&refused, "oldest"), member(&refused, "newest")), ("6".into(), "9".into()));
-    let answer = cluster.changes(&format!("from={}", member(&refused, "earliest"))).await;
-    assert_eq!((answer.status.as_u16(), skipped(&answer)), (200, 4 * 4), "{}", answer.text());
+    let response = cluster.changes(&format!("from={}", member(&refused, "earliest"))).await;
+    assert_eq!((response.status.as_u16(), skipped(&response)), (200, 4 * 4), "{}", response.text());
     let resync = cluster.changes(&format!("from={}", member(&refused, "resync"))).await;
     assert_eq!(resync.status, 200);
 }

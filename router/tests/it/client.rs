@@ -119,8 +119,8 @@ impl Client {
 
     /// The ids in a ZIP.
     pub(crate) async fn ids(&self, zip: &str) -> Vec<String> {
-        let answer = self.get(&format!("/v1/zips/{zip}/listings")).await;
-        let listings = answer.json();
+        let response = self.get(&format!("/v1/zips/{zip}/listings")).await;
+        let listings = response.json();
         let listings = listings.as_array().expect("an array");
         listings.iter().map(|l| l["ListingKey"].as_str().expect("a key").to_string()).collect()
     }

@@ -64,7 +64,7 @@ async fn if_match_with_an_asterisk_replaces_a_listing_and_never_creates_one() {
 async fn any_listed_tag_matches_and_a_retry_succeeds() {
     let cluster = Cluster::start().await;
     let client = &cluster.client;
-    let tag = |answer: &TestResponse| answer.header("etag").expect("an entity tag").to_string();
+    let tag = |response: &TestResponse| response.header("etag").expect("an entity tag").to_string();
     let old = tag(&client.put("a", "94110", 1, 1_000).await);
     let current = tag(&client.put("a", "94110", 2, 2_000).await);
     let either = format!("{old}, \"of,another\" ,W/\"7\",{current}");
@@ -137,11 +137,11 @@ async fn a_write_returns_an_entity_tag_only_if_its_body_is_stored() {
         (put(2, now - 9_500_000, now - 7_000).await, "stale", false),
     ];
     let stored = client.get(PATH).await;
-    for (answer, outcome, has_tag) in cases {
-        let json = answer.json();
+    for (response, outcome, has_tag) in cases {
+        let json = response.json();
         assert_eq!((&json["outcome"], json["revision"].is_string()), (&json!(outcome), true));
         let wanted = stored.header("etag").filter(|_| has_tag);
-        assert_eq!(answer.header("etag"), wanted, "{outcome}");
+        assert_eq!(response.header("etag"), wanted, "{outcome}");
     }
     let deleted = delete_if(client, now - 5_000, ("x-deadline-ms", "10000")).await;
     assert_eq!((&deleted.json()["outcome"], deleted.header("etag")), (&json!("applied"), None));
@@ -149,7 +149,7 @@ async fn a_write_returns_an_entity_tag_only_if_its_body_is_stored() {
         (put(1, now - 9_000_000, now - 9_000).await, "duplicate"),
         (put(3, now - 8_000_000, now - 1_000).await, "suspect"),
     ];
-    for (answer, outcome) in cases {
-        assert_eq!((&answer.json()["outcome"], answer.header("etag")), (&json!(outcome), None));
+    for (response, outcome) in cases {
+        assert_eq!((&response.json()["outcome"], response.header("etag")), (&json!(outcome), None));
     }
 }

@@ -56,8 +56,8 @@ async fn a_listing_is_read_even_if_the_early_read_of_its_row_fails() {
 async fn a_write_without_a_response_has_an_unknown_outcome() {
     let cluster = Cluster::start().await;
     cluster.fail("propose", [Fault::Hang]);
-    let answer = put_soon(&cluster.client).await;
-    assert_eq!(answer.problem(), (504, "outcome_unknown".to_string()));
+    let response = put_soon(&cluster.client).await;
+    assert_eq!(response.problem(), (504, "outcome_unknown".to_string()));
 }
 
 #[tokio::test]
@@ -151,9 +151,9 @@ async fn a_refused_write_is_not_repeated_together_with_another_requests_write() 
     let last = ids.next().unwrap();
     let done = put(last.clone(), "20000");
     let mut refused = Vec::new();
-    for (id, answer) in early {
+    for (id, response) in early {
         // An attempt in flight at the deadline has an unknown outcome, and is reported so.
-        match answer.await.unwrap().problem() {
+        match response.await.unwrap().problem() {
             (503, code) if code == "shard_unavailable" => refused.push(id),
             unknown => assert_eq!(unknown, (504, "outcome_unknown".to_string())),
         }
@@ -200,9 +200,9 @@ async fn overload_is_answered_with_retry_after() {
     let cluster = Cluster::start().await;
     let overloaded = RpcError::Overloaded { retry_after_ms: 2_500 };
     cluster.fail("propose", vec![Fault::Refuse(overloaded); 50]);
-    let answer = put_soon(&cluster.client).await;
-    assert_eq!(answer.problem(), (429, "overloaded".to_string()));
-    assert_eq!(answer.header("retry-after"), Some("3"));
+    let response = put_soon(&cluster.client).await;
+    assert_eq!(response.problem(), (429, "overloaded".to_string()));
+    assert_eq!(response.header("retry-after"), Some("3"));
 }
 
 #[tokio::test]
@@ -231,8 +231,8 @@ async fn failed_lines_are_reported_separately_from_lines_that_were_done() {
     let line = |i: usize| listing(&format!("id{i}"), &format!("941{i:02}"), 1, 1_000);
     let lines: Vec<String> = (0..40).map(line).collect();
     cluster.fail("propose", [Fault::Refuse(RpcError::DiskFull { shard: SHARD })]);
-    let answer = client.ask(Method::POST, "/v1/listings", &[], &lines.join("\n")).await;
-    let json = answer.json();
+    let response = client.ask(Method::POST, "/v1/listings", &[], &lines.join("\n")).await;
+    let json = response.json();
     let rejected = json["rejected"].as_array().unwrap();
     assert!(!rejected.is_empty() && rejected.len() < 40, "{json}");
     assert_eq!(json["applied"].as_u64().unwrap() as usize + rejected.len(), 40);
@@ -250,9 +250,9 @@ async fn a_completely_failed_bulk_request_has_an_error_status() {
     let full = Fault::Refuse(RpcError::DiskFull { shard: SHARD });
     cluster.fail("propose", vec![full; 10]);
     let body = listing("a", "94110", 1, 1_000);
-    let answer = client.ask(Method::POST, "/v1/listings", &[], &body).await;
-    assert_eq!(answer.problem(), (507, "disk_full".to_string()));
-    assert_eq!(answer.json()["rejected"][0]["line"], json!(1));
+    let response = client.ask(Method::POST, "/v1/listings", &[], &body).await;
+    assert_eq!(response.problem(), (507, "disk_full".to_string()));
+    assert_eq!(response.json()["rejected"][0]["line"], json!(1));
 }
 
 #[tokio::test]
@@ -302,8 +302,8 @@ async fn an_oversized_document_returns_a_problem_response() {
     let cluster = Cluster::start().await;
     let long = " ".repeat(3 << 20);
     for path in ["/v1/changes", "/v1/groups/a", "/v1/cluster/transfer-leader"] {
-        let answer = cluster.client.ask(Method::POST, path, &[], &long).await;
-        assert_eq!(answer.problem(), (413, "body_too_large".to_string()), "{path}");
+        let response = cluster.client.ask(Method::POST, path, &[], &long).await;
+        assert_eq!(response.problem(), (413, "body_too_large".to_string()), "{path}");
     }
 }
 
@@ -314,8 +314,8 @@ async fn replacing_an_unknown_replica_is_a_client_error() {
     cluster.fail("replace-replica", [Fault::Refuse(RpcError::BadRequest { reason })]);
     let path = "/v1/cluster/replace-replica";
     for order in [r#"{"shard":1,"replica":4711,"on":1}"#, r#"{"shard":4711,"replica":1,"on":1}"#] {
-        let answer = cluster.client.ask(Method::POST, path, &[SOON], order).await;
-        assert_eq!(answer.problem(), (400, "bad_field".to_string()), "{order}");
+        let response = cluster.client.ask(Method::POST, path, &[SOON], order).await;
+        assert_eq!(response.problem(), (400, "bad_field".to_string()), "{order}");
     }
 }
 

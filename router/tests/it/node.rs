@@ -152,7 +152,7 @@ async fn serve(
         stream.set_nodelay(true).expect("the socket is open");
         let (shared, stop) = (shared.clone(), stop.clone());
         tokio::spawn(async move {
-            let service = service_fn(move |request| answer(request, me, shared.clone()));
+            let service = service_fn(move |request| respond(request, me, shared.clone()));
             let connection = http2::Builder::new(TokioExecutor::new())
                 .serve_connection(TokioIo::new(stream), service);
             tokio::select! {
@@ -169,7 +169,7 @@ async fn serve(
 #[error("injected fault")]
 struct Broken;
 
-async fn answer(
+async fn respond(
     request: Request<Incoming>,
     me: NodeId,
     shared: Arc<Mutex<Shared>>,
@@ -341,15 +341,15 @@ fn refused(name: &str, refusal: RpcError) -> Response<Body> {
     }
 }
 
-fn head(answer: &Result<platbook_protocol::rpc::ZipState, RpcError>) -> Vec<u8> {
-    let encoded = codec::encode(answer);
+fn head(response: &Result<platbook_protocol::rpc::ZipState, RpcError>) -> Vec<u8> {
+    let encoded = codec::encode(response);
     let mut head = (encoded.len() as u32).to_le_bytes().to_vec();
     head.extend_from_slice(&encoded);
     head
 }
 
-fn encoded<T: Encode>(answer: &Result<T, RpcError>) -> Response<Body> {
-    let mut response = Response::new(Full::new(codec::encode(answer).into()).boxed_unsync());
+fn encoded<T: Encode>(reply: &Result<T, RpcError>) -> Response<Body> {
+    let mut response = Response::new(Full::new(codec::encode(reply).into()).boxed_unsync());
     *response.status_mut() = StatusCode::OK;
     response
 }

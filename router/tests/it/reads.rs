@@ -125,10 +125,11 @@ async fn one_connection_carries_any_number_of_responses() {
     for accepted in ["application/json", "application/x-ndjson"] {
         for path in paths {
             for number in 0..150 {
-                let answer =
+                let response =
                     client.try_request(Method::GET, path, &[("accept", accepted)], "").await;
-                let answer = answer.unwrap_or_else(|e| panic!("{accepted} {path} {number}: {e}"));
-                assert_eq!(answer.status, StatusCode::OK);
+                let response =
+                    response.unwrap_or_else(|e| panic!("{accepted} {path} {number}: {e}"));
+                assert_eq!(response.status, StatusCode::OK);
             }
         }
     }

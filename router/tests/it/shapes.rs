@@ -22,8 +22,8 @@ async fn odata_pages_arrays_and_csv_are_accepted() {
         table.to_string(),
     ];
     for body in bodies {
-        let answer = client.ask(Method::POST, BULK, &[], &body).await;
-        assert_eq!(answer.json()["applied"], 2, "{body}: {}", answer.text());
+        let response = client.ask(Method::POST, BULK, &[], &body).await;
+        assert_eq!(response.json()["applied"], 2, "{body}: {}", response.text());
     }
     assert_eq!(client.ids("94110").await, ["l1", "l2", "p1", "p2", "t1", "t2"]);
     let workbook = client.ask(Method::POST, BULK, &[], "PK\u{3}\u{4}xl/workbook.xml").await;
@@ -42,8 +42,8 @@ async fn a_list_of_keys_deletes_nothing() {
         "{\n  \"ListingKey\": \"a\"\n}\n",
         "ListingKey\na\n",
     ] {
-        let answer = client.ask(Method::POST, BULK, &[], body).await;
-        assert_eq!(answer.problem(), (400, "no_listing".to_string()), "{body}");
+        let response = client.ask(Method::POST, BULK, &[], body).await;
+        assert_eq!(response.problem(), (400, "no_listing".to_string()), "{body}");
     }
     assert_eq!(client.ids("94110").await, ["a"]);
     let line = client.ask(Method::POST, BULK, &[], r#"{"ListingKey":"a"}"#).await;
@@ -60,12 +60,12 @@ async fn uninterpretable_values_are_counted_and_listed() {
         "ModificationTimestamp": "2025-06-15T12:00:00",
     });
     let body = format!("{odd}\n{}\n", listing("b", "94110", 1, 1_750_000_000_000));
-    let answer = client.ask(Method::POST, BULK, &[], &body).await.json();
+    let response = client.ask(Method::POST, BULK, &[], &body).await.json();
     let expected = json!({
         "unknown_zip": 1, "unreadable_price": 1, "time_without_zone": 1, "unreadable_time": 0,
     });
-    assert_eq!(answer["warnings"], expected);
-    let named: Vec<(u64, &str)> = answer["warned"]
+    assert_eq!(response["warnings"], expected);
+    let named: Vec<(u64, &str)> = response["warned"]
         .as_array()
         .into_iter()
         .flatten()

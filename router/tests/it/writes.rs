@@ -79,9 +79,9 @@ async fn each_message_of_a_bulk_request_gets_its_outcome() {
         r#"{"op":"explode"}"#.to_string(),
         r#"{"op":"delete","id":"c","sent":1000}"#.to_string(),
     ];
-    let answer = client.ask(Method::POST, BULK, &[], &first.join("\n")).await;
-    let json = answer.json();
-    assert_eq!((answer.status, &json["applied"]), (StatusCode::OK, &json!(3)), "{json}");
+    let response = client.ask(Method::POST, BULK, &[], &first.join("\n")).await;
+    let json = response.json();
+    assert_eq!((response.status, &json["applied"]), (StatusCode::OK, &json!(3)), "{json}");
     let rejected: Vec<_> = json["rejected"]
         .as_array()
         .unwrap()
@@ -123,9 +123,9 @@ async fn a_fully_rejected_bulk_request_is_an_error_except_for_platbook_clients()
     );
     // The client's bulk writer sends only the second header.
     for header in [("platbook-sent", "1000"), ("x-deadline-ms", "10000")] {
-        let answer = client.ask(Method::POST, BULK, &[header], bad).await;
-        assert_eq!(answer.status, StatusCode::OK, "{header:?}");
-        assert_eq!(answer.json()["rejected"], json["rejected"]);
+        let response = client.ask(Method::POST, BULK, &[header], bad).await;
+        assert_eq!(response.status, StatusCode::OK, "{header:?}");
+        assert_eq!(response.json()["rejected"], json["rejected"]);
     }
     let one_good = format!("{bad}{}", listing("a", "94110", 1, 1_000));
     assert_eq!(client.ask(Method::POST, BULK, &[], &one_good).await.status, StatusCode::OK);
@@ -381,6 +381,6 @@ async fn sequenced_ordering_ignores_timestamps() {
 async fn clocked_ordering_rejects_sequence_numbers() {
     let cluster = Cluster::start().await;
     let line = r#"{"op":"delete","id":"a","sent":1000,"sequence":7}"#;
-    let answer = cluster.client.ask(Method::POST, BULK, &[], line).await.json();
-    assert_eq!(answer["rejected"][0]["code"], "bad_field", "{answer}");
+    let response = cluster.client.ask(Method::POST, BULK, &[], line).await.json();
+    assert_eq!(response["rejected"][0]["code"], "bad_field", "{response}");
 }

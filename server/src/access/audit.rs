@@ -53,15 +53,15 @@ impl AuditRecord {
 
     /// Logs the record once the response headers are ready. Permitted reads are logged only if
     /// `with_reads` is set.
-    pub(crate) fn write<B>(self, peer: &Peer, answer: &Response<B>, with_reads: bool) {
+    pub(crate) fn write<B>(self, peer: &Peer, response: &Response<B>, with_reads: bool) {
         let AuditRecord { method, path, is_change, subject, refused } = self;
         if refused.is_none() && !is_change && !with_reads {
             return;
         }
-        let request = answer.headers().get("x-request-id").and_then(|id| id.to_str().ok());
-        let messages = answer.extensions().get().map(|Messages(count)| *count);
+        let request = response.headers().get("x-request-id").and_then(|id| id.to_str().ok());
+        let messages = response.extensions().get().map(|Messages(count)| *count);
         let refused = refused.map(Reason::as_str);
-        let (from, status) = (peer.address.ip(), answer.status().as_u16());
+        let (from, status) = (peer.address.ip(), response.status().as_u16());
         info!(target: TARGET, %subject, %from, %method, path, status, messages, request, refused);
     }
 }

@@ -78,7 +78,7 @@ impl Caller {
         if !is_allowed {
             return Err(Reason::Forbidden);
         }
-        let has_room = self.rate.as_ref().is_none_or(|rate| rate.take());
-        if has_room { Ok(()) } else { Err(Reason::Rate) }
+        let has_capacity = self.rate.as_ref().is_none_or(|rate| rate.take());
+        if has_capacity { Ok(()) } else { Err(Reason::Rate) }
     }
 }

@@ -36,11 +36,11 @@ impl Rate {
     fn take_at(&self, now: Instant) -> bool {
         let mut paid = self.paid.lock().expect("never poisoned");
         let next = (*paid).max(now) + self.each;
-        let has_room = next <= now + BURST;
-        if has_room {
+        let has_capacity = next <= now + BURST;
+        if has_capacity {
             *paid = next;
         }
-        has_room
+        has_capacity
     }
 
     /// Charges the duration of completed work against the limit.

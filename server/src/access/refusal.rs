@@ -81,18 +81,18 @@ impl Refusal {
         self.detail.as_deref().unwrap_or(self.reason.detail())
     }
 
-    pub(crate) fn into_answer(self) -> FullResponse {
+    pub(crate) fn into_response(self) -> FullResponse {
         let code = self.reason.code();
         let mut problem = Problem::new(code, self.detail()).to_value();
         if code == Code::Unauthorized {
             problem["reason"] = self.reason.as_str().into();
         }
-        let mut answer = Response::builder()
+        let mut response = Response::builder()
             .status(code.status())
             .header(CONTENT_TYPE, Problem::MEDIA_TYPE)
             .body(Full::new(Bytes::from(problem.to_string())))
             .expect("status and header are valid");
-        let headers = answer.headers_mut();
+        let headers = response.headers_mut();
         match code {
             Code::Unauthorized => {
                 let challenge = match self.reason {
@@ -106,7 +106,7 @@ impl Refusal {
             }
             _ => {}
         }
-        answer
+        response
     }
 }
 

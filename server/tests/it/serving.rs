@@ -27,7 +27,7 @@ struct Slow {
 }
 
 impl Slow {
-    async fn answer(self, request: Request<Incoming>) -> Result<FullResponse, Infallible> {
+    async fn respond(self, request: Request<Incoming>) -> Result<FullResponse, Infallible> {
         let peer = request.extensions().get::<Peer>().expect("every request has its peer");
         self.arrived.send(peer.clone()).await.expect("the test waits for it");
         self.go.notified().await;
@@ -43,7 +43,7 @@ impl Status for Slow {
     fn metrics(&self) -> FullResponse {
         let mut page = Page::default();
         page.put("slow_seconds", 1.5);
-        page.into_answer()
+        page.into_response()
     }
 }
 
@@ -71,8 +71,8 @@ impl Running {
             .on_malformed(move |_, error| noted.lock().unwrap().push(error.to_string()));
         let (sender, arrived) = mpsc::channel(16);
         let slow = Slow { arrived: sender, go: go.clone() };
-        let answers = slow.clone();
-        let routes = tower::service_fn(move |request| answers.clone().answer(request));
+        let responses = slow.clone();
+        let routes = tower::service_fn(move |request| responses.clone().respond(request));
         let stop = CancellationToken::new();
         let serving = tokio::spawn(server.serve(WithStatus::new(slow, routes), stop.clone()));
         Running { address, arrived, go, open, malformed, stop, serving }

@@ -39,9 +39,9 @@ pub(crate) fn revision(version: u64) -> Revision {
 impl Entry {
     /// Converts a change to an index operation. Returns `None` for an upsert without a body.
     pub(crate) fn of(change: &Change, counts_warnings: bool) -> Option<Entry> {
-        let Change { id, zip, revision, passage, .. } = change;
+        let Change { id, zip, revision, passage: transition, .. } = change;
         match &change.what {
-            ChangeOp::Upsert(Some(listing)) if *passage != Some(FilterTransition::Leave) => {
+            ChangeOp::Upsert(Some(listing)) if *transition != Some(FilterTransition::Leave) => {
                 let listing = platbook_listing::read(listing.body());
                 if counts_warnings {
                     listing.count_warnings();

@@ -76,16 +76,16 @@ impl Feed {
         oracle::expected(&lines.join("\n")).expect("the feed has no two bodies at one time")
     }
 
-    fn send(&self, chance: &mut Chance) {
+    fn send(&self, rng: &mut Chance) {
         let now = world::now_ms();
         let mut messages = self.messages.borrow_mut();
         let sent = (world::BEGINS_MS + now).max(messages.last().map_or(0, |(_, sent)| sent + 1));
-        let id = format!("feed-{}", chance.below(self.listings));
-        let body = match chance.below(5) {
+        let id = format!("feed-{}", rng.below(self.listings));
+        let body = match rng.below(5) {
             0 => format!("{{\"op\":\"delete\",\"id\":\"{id}\""),
             _ => {
-                let zip = FIRST_ZIP + chance.below(ZIPS);
-                let modified = sent - chance.below(2_000);
+                let zip = FIRST_ZIP + rng.below(ZIPS);
+                let modified = sent - rng.below(2_000);
                 let listing = json!({
                     "ListingKey": id,
                     "PostalCode": zip.to_string(),
@@ -95,29 +95,29 @@ impl Feed {
                 format!("{{\"op\":\"upsert\",\"listing\":{listing}")
             }
         };
-        self.queue.borrow_mut().insert(messages.len(), now + chance.below(3_000));
+        self.queue.borrow_mut().insert(messages.len(), now + rng.below(3_000));
         messages.push((body, sent));
         self.to_send.set(self.to_send.get() - 1);
     }
 
     /// Receives up to `most` visible messages in random order.
-    fn receive(&self, chance: &mut Chance, most: u64) -> Vec<usize> {
+    fn receive(&self, rng: &mut Chance, most: u64) -> Vec<usize> {
         let now = world::now_ms();
         let mut queue = self.queue.borrow_mut();
         let mut visible: Vec<usize> =
             queue.iter().filter(|(_, from)| **from <= now).map(|(number, _)| *number).collect();
         let mut taken = Vec::new();
         while !visible.is_empty() && (taken.len() as u64) < most {
-            let number = visible.swap_remove(chance.below(visible.len() as u64) as usize);
+            let number = visible.swap_remove(rng.below(visible.len() as u64) as usize);
             queue.insert(number, now + VISIBLE_AFTER_MS);
             taken.push(number);
         }
         taken
     }
 
-    fn delete(&self, chance: &mut Chance, number: usize) {
+    fn delete(&self, rng: &mut Chance, number: usize) {
         // A standard queue may deliver a deleted message again.
-        if !chance.happens(REDELIVERY_PER_MILLE) {
+        if !rng.happens(REDELIVERY_PER_MILLE) {
             self.queue.borrow_mut().remove(&number);
         }
     }
@@ -125,31 +125,31 @@ impl Feed {
 
 /// Simulates the MLS provider, which sends messages throughout the run.
 pub(crate) async fn send(feed: Rc<Feed>, plan: Plan) {
-    let mut chance = Chance::new(plan.seed, "operator");
+    let mut rng = Chance::new(plan.seed, "operator");
     let pause = (plan.fault_phase_ms / plan.messages).max(1);
     while feed.to_send.get() > 0 {
-        feed.send(&mut chance);
-        sleep(Duration::from_millis(1 + chance.below(2 * pause))).await;
+        feed.send(&mut rng);
+        sleep(Duration::from_millis(1 + rng.below(2 * pause))).await;
     }
 }
 
 /// Runs one ingester until the workload finishes.
 pub(crate) async fn ingest(feed: Rc<Feed>, phase: Phase, plan: Plan, number: u64, router: String) {
-    let mut chance = Chance::new(plan.seed, &format!("ingester {number}"));
+    let mut rng = Chance::new(plan.seed, &format!("ingester {number}"));
     let mut http = Http::to(router);
     while !phase.is_finished() {
-        let batch = feed.receive(&mut chance, plan.batch_max);
+        let batch = feed.receive(&mut rng, plan.batch_max);
         if batch.is_empty() {
             sleep(Duration::from_millis(20)).await;
             continue;
         }
-        if chance.happens(CRASH_PER_MILLE) {
+        if rng.happens(CRASH_PER_MILLE) {
             feed.recorder.reached("ingester died");
-            http = Http::to(format!("router{}:8080", 1 + chance.below(plan.routers)));
+            http = Http::to(format!("router{}:8080", 1 + rng.below(plan.routers)));
             continue;
         }
         let done = post(&feed, &mut http, &batch).await;
-        done.iter().for_each(|number| feed.delete(&mut chance, *number));
+        done.iter().for_each(|number| feed.delete(&mut rng, *number));
         if done.is_empty() {
             sleep(Duration::from_millis(100)).await;
         }
@@ -168,13 +168,14 @@ async fn post(feed: &Feed, http: &mut Http, batch: &[usize]) -> Vec<usize> {
         ("platbook-resend", "promised"),
         ("x-deadline-ms", DEADLINE_MS),
     ];
-    let Ok(answer) = http.call(Method::POST, "/v1/listings", &headers, body, REQUEST_TIMEOUT).await
+    let Ok(response) =
+        http.call(Method::POST, "/v1/listings", &headers, body, REQUEST_TIMEOUT).await
     else {
         return Vec::new();
     };
-    let said = answer.json();
-    if answer.status != 200 {
-        let (client, what) = ("ingester".to_string(), format!("{} {said}", answer.status));
+    let said = response.json();
+    if response.status != 200 {
+        let (client, what) = ("ingester".to_string(), format!("{} {said}", response.status));
         feed.recorder.take(&TraceEvent::Answered { client, what });
         return Vec::new();
     }

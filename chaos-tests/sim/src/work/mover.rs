@@ -26,12 +26,12 @@ pub(crate) async fn run(phase: Phase, plan: Plan, recorder: Recorder) {
     if !plan.has_moves {
         return;
     }
-    let mut chance = Chance::new(plan.seed, "orders");
+    let mut rng = Chance::new(plan.seed, "orders");
     let mut http = Http::to(router_address("router1"));
     let mut drained = None;
     while !phase.is_healed() {
-        sleep(Duration::from_millis(100 + chance.below(PAUSE_MS_MAX))).await;
-        let is_drain = plan.nodes >= NODES_TO_DRAIN && chance.below(3) == 0;
+        sleep(Duration::from_millis(100 + rng.below(PAUSE_MS_MAX))).await;
+        let is_drain = plan.nodes >= NODES_TO_DRAIN && rng.below(3) == 0;
         match drained.take() {
             Some(node) if is_drain => {
                 let stop = json!({"node": node, "stop": true});
@@ -39,22 +39,22 @@ pub(crate) async fn run(phase: Phase, plan: Plan, recorder: Recorder) {
                 drained = Some(node).filter(|_| !stopped);
             }
             None if is_drain => {
-                let node = 1 + chance.below(plan.nodes);
+                let node = 1 + rng.below(plan.nodes);
                 if order(&mut http, "drain", &json!({"node": node})).await {
                     recorder.reached("node drained");
                 }
                 // The command may have taken effect even if the request failed.
                 drained = Some(node);
             }
-            known if chance.below(3) == 0 => {
+            known if rng.below(3) == 0 => {
                 drained = known;
-                if split(&mut http, &mut chance).await.is_some() {
+                if split(&mut http, &mut rng).await.is_some() {
                     recorder.reached("shard split");
                 }
             }
             known => {
                 drained = known;
-                if rebuild(&mut http, &mut chance).await.is_some() {
+                if rebuild(&mut http, &mut rng).await.is_some() {
                     recorder.reached("replica rebuilt");
                 }
             }
@@ -69,26 +69,26 @@ pub(crate) async fn run(phase: Phase, plan: Plan, recorder: Recorder) {
 }
 
 /// Rebuilds a random follower replica on the same node.
-async fn rebuild(http: &mut Http, chance: &mut Chance) -> Option<()> {
-    let answer = http.call(Method::GET, "/v1/cluster", &[], "", REQUEST_TIMEOUT).await.ok()?;
-    let status: Value = serde_json::from_slice(&answer.body).ok()?;
+async fn rebuild(http: &mut Http, rng: &mut Chance) -> Option<()> {
+    let response = http.call(Method::GET, "/v1/cluster", &[], "", REQUEST_TIMEOUT).await.ok()?;
+    let status: Value = serde_json::from_slice(&response.body).ok()?;
     let shards = status["shards"].as_array()?;
-    let shard = shards.get(chance.below(shards.len().max(1) as u64) as usize)?;
+    let shard = shards.get(rng.below(shards.len().max(1) as u64) as usize)?;
     let replicas = shard["replicas"].as_array()?;
     let followers: Vec<&Value> = replicas.iter().filter(|r| r["node"] != shard["leader"]).collect();
-    let follower = followers.get(chance.below(followers.len().max(1) as u64) as usize)?;
+    let follower = followers.get(rng.below(followers.len().max(1) as u64) as usize)?;
     let (replica, on) = (&follower["replica"], &follower["node"]);
     let body = json!({"shard": shard["id"], "replica": replica, "on": on});
     order(http, "replace-replica", &body).await.then_some(())
 }
 
 /// Splits a random shard, unless there are already `SHARDS_MAX` shards.
-async fn split(http: &mut Http, chance: &mut Chance) -> Option<()> {
-    let answer = http.call(Method::GET, "/v1/cluster", &[], "", REQUEST_TIMEOUT).await.ok()?;
-    let status: Value = serde_json::from_slice(&answer.body).ok()?;
+async fn split(http: &mut Http, rng: &mut Chance) -> Option<()> {
+    let response = http.call(Method::GET, "/v1/cluster", &[], "", REQUEST_TIMEOUT).await.ok()?;
+    let status: Value = serde_json::from_slice(&response.body).ok()?;
     let shards = status["shards"].as_array()?;
     let data: Vec<&Value> = shards.iter().filter(|shard| !shard["slots"].is_null()).collect();
-    let shard = data.get(chance.below(data.len().max(1) as u64) as usize)?;
+    let shard = data.get(rng.below(data.len().max(1) as u64) as usize)?;
     let body = json!({"shard": shard["id"], "new": shards.len()});
     let may_split = data.len() < SHARDS_MAX;
     (may_split && order(http, "split", &body).await).then_some(())
@@ -96,6 +96,6 @@ async fn split(http: &mut Http, chance: &mut Chance) -> Option<()> {
 
 async fn order(http: &mut Http, name: &str, body: &Value) -> bool {
     let path = format!("/v1/cluster/{name}");
-    let answer = http.call(Method::POST, &path, &[], body.to_string(), REQUEST_TIMEOUT).await;
-    answer.is_ok_and(|answer| answer.status == 200)
+    let response = http.call(Method::POST, &path, &[], body.to_string(), REQUEST_TIMEOUT).await;
+    response.is_ok_and(|response| response.status == 200)
 }

@@ -40,7 +40,7 @@ pub(crate) struct Registers {
     /// The last stamp issued. Every write gets a unique stamp.
     last_stamp: Cell<u64>,
     /// Number of successful writes and reads.
-    pub(crate) answered: Cell<u64>,
+    pub(crate) responded: Cell<u64>,
     /// Clients that were served after the end of all faults.
     healed: Cell<u64>,
     ended: Cell<u64>,
@@ -55,7 +55,7 @@ impl Registers {
             listings: plan.listings,
             histories: (0..plan.listings).map(|_| RefCell::default()).collect(),
             last_stamp: Cell::new(0),
-            answered: Cell::new(0),
+            responded: Cell::new(0),
             healed: Cell::new(0),
             ended: Cell::new(0),
         })
@@ -114,20 +114,20 @@ fn zip(at: u64, which: u64) -> String {
 
 /// Runs one client until the workload finishes.
 pub(crate) async fn run(shared: Rc<Registers>, number: u64, plan: Plan, router: String) {
-    let chance = Chance::new(plan.seed, &format!("register client {number}"));
+    let rng = Chance::new(plan.seed, &format!("register client {number}"));
     let http = Http::to(router);
-    let mut client = Client { shared: shared.clone(), number, chance, http };
-    let mut answered_since = 0;
+    let mut client = Client { shared: shared.clone(), number, rng, http };
+    let mut responded_since = 0;
     while !shared.phase.is_finished() {
-        sleep(Duration::from_millis(1 + client.chance.below(plan.pause_ms))).await;
+        sleep(Duration::from_millis(1 + client.rng.below(plan.pause_ms))).await;
         let healed = shared.phase.is_healed();
-        let is_answered = client.call().await;
-        if is_answered {
-            shared.answered.set(shared.answered.get() + 1);
+        let has_response = client.call().await;
+        if has_response {
+            shared.responded.set(shared.responded.get() + 1);
         }
-        if healed && is_answered && answered_since < HEALED_CALLS {
-            answered_since += 1;
-            if answered_since == HEALED_CALLS {
+        if healed && has_response && responded_since < HEALED_CALLS {
+            responded_since += 1;
+            if responded_since == HEALED_CALLS {
                 shared.healed.set(shared.healed.get() + 1);
             }
         }
@@ -138,19 +138,19 @@ pub(crate) async fn run(shared: Rc<Registers>, number: u64, plan: Plan, router: 
 struct Client {
     shared: Rc<Registers>,
     number: u64,
-    chance: Chance,
+    rng: Chance,
     http: Http,
 }
 
 impl Client {
     /// Sends one request and returns whether it succeeded.
     async fn call(&mut self) -> bool {
-        let at = self.chance.below(self.shared.listings);
-        match self.chance.below(100) {
-            roll if roll < READS => self.read(at).await,
-            roll => {
-                let which = self.chance.below(2);
-                self.write(at, roll < READS + DELETES, which).await
+        let at = self.rng.below(self.shared.listings);
+        match self.rng.below(100) {
+            draw if draw < READS => self.read(at).await,
+            draw => {
+                let which = self.rng.below(2);
+                self.write(at, draw < READS + DELETES, which).await
             }
         }
     }
@@ -158,9 +158,9 @@ impl Client {
     async fn read(&mut self, at: u64) -> bool {
         let (path, began) = (format!("/v1/listings/{}", id(at)), now_us());
         let headers = [("x-deadline-ms", DEADLINE_MS)];
-        let answer = self.http.call(Method::GET, &path, &headers, "", REQUEST_TIMEOUT).await;
+        let response = self.http.call(Method::GET, &path, &headers, "", REQUEST_TIMEOUT).await;
         // A failed read has no effect, so it is omitted from the history.
-        let Some(seen) = answer.ok().and_then(|answer| seen(&answer)) else { return false };
+        let Some(seen) = response.ok().and_then(|response| seen(&response)) else { return false };
         self.note(at, began, true, Operation::Read { seen });
         true
     }
@@ -183,23 +183,23 @@ impl Client {
                 (Method::PUT, listing.to_string())
             }
         };
-        let answer = self.http.call(method, &path, &headers, body, REQUEST_TIMEOUT).await;
-        let answered = write_answer(&answer);
+        let response = self.http.call(method, &path, &headers, body, REQUEST_TIMEOUT).await;
+        let responded = write_answer(&response);
         self.note(
             at,
             began,
-            answered != WriteAnswer::Nothing,
-            Operation::Write { stamp, deletes, answer: answered },
+            responded != WriteAnswer::Nothing,
+            Operation::Write { stamp, deletes, answer: responded },
         );
-        matches!(answered, WriteAnswer::Done { .. } | WriteAnswer::Stale)
+        matches!(responded, WriteAnswer::Done { .. } | WriteAnswer::Stale)
     }
 
-    fn note(&self, at: u64, began: u64, is_answered: bool, what: Operation) {
+    fn note(&self, at: u64, began: u64, has_response: bool, what: Operation) {
         let client = format!("client {}", self.number);
         self.shared
             .recorder
             .take(&TraceEvent::Answered { client, what: format!("{} {what:?}", id(at)) });
-        let ended = is_answered.then(now_us);
+        let ended = has_response.then(now_us);
         let call = Call { client: self.number as u32, began, ended, what };
         self.shared.histories[at as usize].borrow_mut().push(call);
     }

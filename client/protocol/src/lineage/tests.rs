@@ -66,9 +66,9 @@ impl Cluster {
     }
 
     /// Purges a random prefix of a shard's changes.
-    fn trim(&mut self, shard: ShardId, chance: &mut XorShift) {
+    fn trim(&mut self, shard: ShardId, rng: &mut XorShift) {
         let (before, newest) = (self.logs[&shard].1.0, self.newest(shard).0);
-        let until = Seq(before + chance.below((newest - before) as usize + 1) as u64);
+        let until = Seq(before + rng.below((newest - before) as usize + 1) as u64);
         let trimmed = self.trimmed.entry(shard).or_default();
         *trimmed = until.max(*trimmed);
     }
@@ -193,31 +193,31 @@ impl Reader {
 #[test]
 fn a_reader_that_reconnects_gets_every_change_over_any_splits() {
     for seed in 1..=RUNS {
-        let (mut chance, mut cluster) =
+        let (mut rng, mut cluster) =
             (XorShift(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15)), Cluster::new());
         let gives_up = seed % 2 == 0;
-        (0..chance.below(6)).for_each(|at| cluster.write(at));
+        (0..rng.below(6)).for_each(|at| cluster.write(at));
         let mut readers = vec![
             Reader::new(&cluster, &cluster.map, true),
             Reader::new(&cluster, &cluster.map, false),
         ];
         for _ in 0..60 {
-            let shard = ShardId(1 + chance.below(cluster.map.shards.len() - 1) as u32);
-            match chance.below(14) {
+            let shard = ShardId(1 + rng.below(cluster.map.shards.len() - 1) as u32);
+            match rng.below(14) {
                 0 => cluster.split(shard),
-                12 if gives_up => cluster.trim(shard, &mut chance),
-                1..=4 => cluster.write(chance.below(SLOTS.len())),
+                12 if gives_up => cluster.trim(shard, &mut rng),
+                1..=4 => cluster.write(rng.below(SLOTS.len())),
                 5 => {
-                    let at = chance.below(readers.len());
+                    let at = rng.below(readers.len());
                     readers[at].reconnect(&cluster);
                 }
-                6 if readers.len() < 5 => readers.push(match chance.below(3) {
+                6 if readers.len() < 5 => readers.push(match rng.below(3) {
                     0 => Reader::new(&cluster, &cluster.map, true),
                     1 => Reader::new(&cluster, &cluster.map, false),
                     _ => Reader::new(&cluster, &cluster.old, false),
                 }),
                 _ => {
-                    let at = chance.below(readers.len());
+                    let at = rng.below(readers.len());
                     if readers[at].at.contains_key(&shard) {
                         readers[at].step(&cluster, shard);
                     }

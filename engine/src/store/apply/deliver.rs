@@ -35,13 +35,13 @@ impl<'a> ApplyBatch<'a> {
         let admitted = self.take(&scope.stamp, id, decided, None)?;
         let label = admitted.label;
         let mut coordination = Coordination::new(at_once);
-        let mut answer = Answer::Admitted(admitted);
+        let mut response = Answer::Admitted(admitted);
         loop {
-            coordination.on(answer).expect("the result matches the current step");
+            coordination.on(response).expect("the result matches the current step");
             let outcome = match coordination.next() {
                 Step::Finished(verdict) => return Ok(OpOutcome::Delivered { label, verdict }),
                 Step::CheckRow { zip } => {
-                    answer = Answer::Row(self.overlay.row(zip, id)?.map(|known| known.row));
+                    response = Answer::Row(self.overlay.row(zip, id)?.map(|known| known.row));
                     continue;
                 }
                 Step::Write { zip, revision, digest } => {
@@ -56,7 +56,7 @@ impl<'a> ApplyBatch<'a> {
                 }
                 Step::Admit(admission) => self.admit(&scope.stamp, id, admission, None)?,
             };
-            answer = Answer::from_outcome(outcome).expect("the outcome matches the current step");
+            response = Answer::from_outcome(outcome).expect("the outcome matches the current step");
         }
     }
 }

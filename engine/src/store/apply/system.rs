@@ -33,11 +33,11 @@ impl ApplyBatch<'_> {
                         && map.level >= present.level
                         && map.cluster == present.cluster =>
                 {
-                    let (before, answer) = (present.epoch, self.put_map(map, Some(present)));
-                    if let SystemAnswer::Map(map) = &answer {
+                    let (before, response) = (present.epoch, self.put_map(map, Some(present)));
+                    if let SystemAnswer::Map(map) = &response {
                         self.extend_groups(map, before, index)?;
                     }
-                    Ok(answer)
+                    Ok(response)
                 }
                 present => Ok(SystemAnswer::MapRefused(present)),
             },

@@ -31,7 +31,7 @@ impl Fixture {
         let (name, now) = (name.to_string(), TimeMs(NOW));
         let command = SystemCommand::ChangeGroup { name, now, change };
         match self.push(EntryBody::Command(command::system(&command))) {
-            Applied::System(answer) => match *answer {
+            Applied::System(response) => match *response {
                 SystemAnswer::Group(outcome) => outcome,
                 other => panic!("a change of a group answered by {other:?}"),
             },

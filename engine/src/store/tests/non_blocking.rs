@@ -20,14 +20,14 @@ fn blocking_and_non_blocking_apply_give_the_same_result() {
         let message = upsert(zip, NOW + index, body.as_bytes());
         let ops = [admit(&id, message), write(&id, zip, at(NOW + index), body.as_bytes())];
         let entries = vec![entry(index, &ops)];
-        let answers = match hasty.shard.apply_at_once(&entries) {
+        let responses = match hasty.shard.apply_at_once(&entries) {
             Err(StoreError::WouldBlock) => hasty.shard.apply(entries.clone()).unwrap(),
-            answers => {
+            responses => {
                 at_once += 1;
-                answers.unwrap()
+                responses.unwrap()
             }
         };
-        assert_eq!(patient.shard.apply(entries).unwrap(), answers);
+        assert_eq!(patient.shard.apply(entries).unwrap(), responses);
     }
     assert_eq!(patient.hash(), hasty.hash());
     assert!(at_once > 150, "only {at_once} of 200 were applied at once");

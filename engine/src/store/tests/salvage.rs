@@ -86,7 +86,7 @@ impl Sharded {
         let mut coordination = Coordination::new(Admission { keep_body, ..admission });
         let body = Body { summary: b"summary", frame };
         loop {
-            let answer = match coordination.next() {
+            let response = match coordination.next() {
                 Step::Admit(admission) => {
                     self.op(Slot::of_id(id), Op::Admit { id, admission, body: Some(body) })
                 }
@@ -103,7 +103,7 @@ impl Sharded {
                 Step::Finished(Verdict::Acknowledge { .. }) => return,
                 Step::Finished(verdict) => panic!("{id}: {verdict:?}"),
             };
-            coordination.on(answer).unwrap();
+            coordination.on(response).unwrap();
         }
     }
 

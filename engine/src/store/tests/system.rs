@@ -14,7 +14,7 @@ fn map(cluster: u128, epoch: u64) -> ShardMap {
 impl Fixture {
     fn system(&mut self, command: &SystemCommand) -> SystemAnswer {
         match self.push(EntryBody::Command(command::system(command))) {
-            Applied::System(answer) => *answer,
+            Applied::System(response) => *response,
             other => panic!("a system command answered by {other:?}"),
         }
     }
@@ -40,8 +40,8 @@ fn dictionaries_are_numbered_and_settings_replaced() {
     assert_eq!(f.shard.latest_dictionary(), 0);
     for id in 1..=3 {
         let bytes = vec![id as u8];
-        let answer = f.system(&SystemCommand::PutDictionary { bytes });
-        assert_eq!(answer, SystemAnswer::Dictionary(id));
+        let response = f.system(&SystemCommand::PutDictionary { bytes });
+        assert_eq!(response, SystemAnswer::Dictionary(id));
     }
     assert_eq!(f.shard.latest_dictionary(), 3);
     assert_eq!(f.shard.dictionary(2).unwrap(), Some(vec![2]));
@@ -61,7 +61,7 @@ fn dictionaries_are_numbered_and_settings_replaced() {
 #[test]
 fn a_data_shard_rejects_system_commands() {
     let mut f = Fixture::new();
-    let answer = f.system(&SystemCommand::Form { map: map(1, 1) });
-    assert_eq!(answer, SystemAnswer::WrongShard);
+    let response = f.system(&SystemCommand::Form { map: map(1, 1) });
+    assert_eq!(response, SystemAnswer::WrongShard);
     assert_eq!(f.shard.map().unwrap(), None);
 }

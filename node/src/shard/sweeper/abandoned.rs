@@ -236,8 +236,9 @@ impl Sweep {
             };
             for (mut write, outcome) in batch.proposing.into_iter().zip(outcomes) {
                 // After a split, an operation can miss its shard. A revisit uses the new map.
-                let answer = Answer::from_outcome(outcome);
-                let continues = answer.is_some_and(|answer| write.coordination.on(answer).is_ok());
+                let response = Answer::from_outcome(outcome);
+                let continues =
+                    response.is_some_and(|response| write.coordination.on(response).is_ok());
                 advanced.extend(continues.then_some(write));
             }
         }

@@ -19,7 +19,7 @@ impl Cluster {
         let (_, map) = self.exchange(NodeId(1), "POST", "/rpc/map", ask).await.expect("a map");
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("an address");
-        let answer = service_fn(move |request: http::Request<hyper::body::Incoming>| {
+        let response = service_fn(move |request: http::Request<hyper::body::Incoming>| {
             let map = (request.uri().path() == "/rpc/map").then(|| map.clone());
             let status = if map.is_some() { 200 } else { 503 };
             let body = Full::new(map.unwrap_or_default());
@@ -28,7 +28,7 @@ impl Cluster {
         tokio::spawn(async move {
             while let Ok((tcp, _)) = listener.accept().await {
                 let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
-                tokio::spawn(server.serve_connection(TokioIo::new(tcp), answer.clone()));
+                tokio::spawn(server.serve_connection(TokioIo::new(tcp), response.clone()));
             }
         });
         address

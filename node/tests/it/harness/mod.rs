@@ -36,7 +36,7 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::ops::{admit, now_ms, write_op};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(20);
 
 struct Running {
@@ -148,8 +148,8 @@ impl Cluster {
     }
 
     async fn try_metric(&self, id: NodeId, name: &str) -> Option<f64> {
-        let answered = self.exchange(id, "GET", "/metrics", Vec::new()).await.ok()?;
-        let text = String::from_utf8_lossy(&answered.1).into_owned();
+        let responded = self.exchange(id, "GET", "/metrics", Vec::new()).await.ok()?;
+        let text = String::from_utf8_lossy(&responded.1).into_owned();
         let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         let value = line.unwrap_or_else(|| panic!("no metric {name}: {text}"));
         Some(value.parse().expect("a number"))
@@ -168,7 +168,7 @@ impl Cluster {
                 poll.tick().await;
             }
         };
-        let reached = tokio::time::timeout(PATIENCE, reached).await;
+        let reached = tokio::time::timeout(TIMEOUT, reached).await;
         assert!(reached.is_ok(), "{name} of node {id} stays at {last}");
     }
 
@@ -233,7 +233,7 @@ impl Cluster {
 
     pub(crate) async fn ended(&mut self, id: NodeId) -> Result<(), String> {
         let running = self.running.remove(&id).expect("it was started");
-        let ended = tokio::time::timeout(PATIENCE, running.task).await.expect("ends in time");
+        let ended = tokio::time::timeout(TIMEOUT, running.task).await.expect("ends in time");
         ended.expect("no panic")
     }
 
@@ -252,7 +252,7 @@ impl Cluster {
                     poll.tick().await;
                 }
             };
-            let ready = tokio::time::timeout(PATIENCE, ready).await;
+            let ready = tokio::time::timeout(TIMEOUT, ready).await;
             if running.is_finished() {
                 panic!("node {id} ended: {:?}", self.ended(id).await);
             }
@@ -267,8 +267,8 @@ impl Cluster {
         // A node may have stopped itself, so use the map from any node that responds.
         for id in self.running.keys().copied() {
             match self.try_call::<_, MapAnswer>(id, "/rpc/map", &ask).await {
-                Ok(answer) => {
-                    let map = answer.map.expect("a formed cluster has a map");
+                Ok(response) => {
+                    let map = response.map.expect("a formed cluster has a map");
                     self.map = Some(map.clone());
                     return map;
                 }
@@ -307,7 +307,7 @@ impl Cluster {
                 poll.tick().await;
             }
         };
-        let leader = tokio::time::timeout(PATIENCE, found).await.expect("a leader is found");
+        let leader = tokio::time::timeout(TIMEOUT, found).await.expect("a leader is found");
         (leader, replicas.iter().map(|r| (r.id, r.node)).collect())
     }
 
@@ -376,8 +376,8 @@ impl Cluster {
     pub(crate) async fn propose(&mut self, shard: ShardId, ops: &OpList) -> Vec<OpOutcome> {
         let (count, ops) = (ops.count() as u32, ops.bytes());
         let request = Propose { shard, deadline_ms: 5_000, count, ops };
-        let answer: Proposed = self.call_leader(shard, "/rpc/propose", &request).await;
-        answer.outcomes
+        let response: Proposed = self.call_leader(shard, "/rpc/propose", &request).await;
+        response.outcomes
     }
 
     pub(crate) async fn call_leader<Q: Encode, A: Decode<()>>(
@@ -391,13 +391,13 @@ impl Cluster {
             loop {
                 let (leader, _) = self.placement(shard).await;
                 match self.try_call(leader, path, request).await {
-                    Ok(answer) => return answer,
+                    Ok(response) => return response,
                     Err(refusal) => tracing::debug!(%refusal, "again"),
                 }
                 poll.tick().await;
             }
         };
-        tokio::time::timeout(PATIENCE, asked).await.expect("answered in time")
+        tokio::time::timeout(TIMEOUT, asked).await.expect("answered in time")
     }
 
     pub(crate) async fn call<Q: Encode, A: Decode<()>>(
@@ -415,12 +415,12 @@ impl Cluster {
         path: &str,
         request: &Q,
     ) -> Result<A, String> {
-        let (status, answer) = self.exchange(id, "POST", path, codec::encode(request)).await?;
+        let (status, response) = self.exchange(id, "POST", path, codec::encode(request)).await?;
         if status != 200 {
-            return Err(format!("{status}: {}", String::from_utf8_lossy(&answer)));
+            return Err(format!("{status}: {}", String::from_utf8_lossy(&response)));
         }
-        let answer: Result<A, RpcError> = codec::decode(&answer).map_err(|e| e.to_string())?;
-        answer.map_err(|e| e.to_string())
+        let response: Result<A, RpcError> = codec::decode(&response).map_err(|e| e.to_string())?;
+        response.map_err(|e| e.to_string())
     }
 
     /// Scans on the leader, checks that the stream is complete and returns the IDs.
@@ -432,8 +432,8 @@ impl Cluster {
                 let (leader, _) = self.placement(shard).await;
                 let exchanged = self.exchange(leader, "POST", "/rpc/scan", body.clone()).await;
                 // A node that finds its disk broken stops.
-                let Ok((_, answer)) = exchanged else { continue };
-                let (head, rest) = answer.split_at(4);
+                let Ok((_, response)) = exchanged else { continue };
+                let (head, rest) = response.split_at(4);
                 let head = u32::from_le_bytes(head.try_into().expect("four bytes")) as usize;
                 match codec::decode(&rest[..head]).expect("a head") {
                     Ok::<ZipState, RpcError>(_) => return rest[head..].to_vec(),
@@ -443,7 +443,7 @@ impl Cluster {
                 }
             }
         };
-        let rows = tokio::time::timeout(PATIENCE, asked).await.expect("answered in time");
+        let rows = tokio::time::timeout(TIMEOUT, asked).await.expect("answered in time");
         let mut rest = &rows[..];
         let mut ids = Vec::new();
         while rest[0] == scan::ROW {

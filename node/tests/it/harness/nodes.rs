@@ -7,7 +7,7 @@ use platbook_protocol::placement::{GetPlan, Order, Plan};
 use platbook_protocol::rpc::{Consistency, ReadZipState, ZipState};
 use platbook_protocol::{NodeId, ShardId, Zip};
 
-use super::{Cluster, PATIENCE, POLL, ports};
+use super::{Cluster, POLL, TIMEOUT, ports};
 
 impl Cluster {
     /// Adds a node and starts it.
@@ -93,7 +93,7 @@ impl Cluster {
                 poll.tick().await;
             }
         };
-        let reached = tokio::time::timeout(PATIENCE * 2, reached).await;
+        let reached = tokio::time::timeout(TIMEOUT * 2, reached).await;
         reached.unwrap_or_else(|_| panic!("the map stays {last:?}"))
     }
 

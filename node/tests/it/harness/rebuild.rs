@@ -6,7 +6,7 @@ use platbook_engine::log::{LogConfig, OsFiles, SharedLog};
 use platbook_protocol::rpc::{GetMap, MapAnswer, ReplaceReplica};
 use platbook_protocol::{NodeId, ReplicaId, ShardId};
 
-use super::{Cluster, PATIENCE, POLL};
+use super::{Cluster, POLL, TIMEOUT};
 
 impl Cluster {
     /// Simulates a crash of a stopped node before its replicas received their first entries.
@@ -47,7 +47,7 @@ impl Cluster {
                 poll.tick().await;
             }
         };
-        tokio::time::timeout(PATIENCE, moved).await.expect("another node leads");
+        tokio::time::timeout(TIMEOUT, moved).await.expect("another node leads");
     }
 
     /// Waits until a node that came back with an empty disk has the map.
@@ -56,13 +56,13 @@ impl Cluster {
         let ask = GetMap { known_epoch: 0, wait_ms: 0 };
         let learnt = async {
             loop {
-                let answer: Result<MapAnswer, String> = self.try_call(id, "/rpc/map", &ask).await;
-                if answer.is_ok_and(|answer| answer.map.is_some()) {
+                let response: Result<MapAnswer, String> = self.try_call(id, "/rpc/map", &ask).await;
+                if response.is_ok_and(|response| response.map.is_some()) {
                     return;
                 }
                 poll.tick().await;
             }
         };
-        tokio::time::timeout(PATIENCE, learnt).await.expect("the others send the map");
+        tokio::time::timeout(TIMEOUT, learnt).await.expect("the others send the map");
     }
 }

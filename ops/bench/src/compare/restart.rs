@@ -102,13 +102,13 @@ async fn of_store(store: &mut Store) -> anyhow::Result<Restart> {
         if let Err(ended) = node.check() {
             return Ok(Err(ended));
         }
-        let answer = http::get(&address, "/readyz", &[]).await.map_err(|e| e.to_string())?;
-        let says = answer.text();
+        let response = http::get(&address, "/readyz", &[]).await.map_err(|e| e.to_string())?;
+        let says = response.text();
         // The readiness check reports these two conditions before leaders and log replay.
         if !says.contains("not formed") && !says.contains("replicas do not run") {
             votes.get_or_insert_with(|| began.elapsed());
         }
-        if answer.status == 200 { Ok(Ok(())) } else { Err(says) }
+        if response.status == 200 { Ok(Ok(())) } else { Err(says) }
     })
     .await??;
     Ok(Restart { votes, serves: began.elapsed() })

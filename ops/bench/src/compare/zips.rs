@@ -155,8 +155,8 @@ async fn fill(running: &Running, listings: &[Listing]) -> anyhow::Result<Source>
             let reader = HttpReader::new(&store.router_address, READERS_MAX);
             let mut etags = Vec::new();
             for (zip, _) in ZIPS {
-                let answer = reader.get(0, &format!("/v1/zips/{zip}/listings"), None).await?;
-                etags.push(answer.etag.context("the ZIP response has no ETag")?);
+                let response = reader.get(0, &format!("/v1/zips/{zip}/listings"), None).await?;
+                etags.push(response.etag.context("the ZIP response has no ETag")?);
             }
             Source::Platbook { reader, etags: etags.into() }
         }
@@ -262,9 +262,9 @@ impl Source {
             (Source::Platbook { reader: http, .. }, Case::One) => http.listing(reader, id).await,
             (Source::Platbook { reader: http, etags }, Case::NotModified) => {
                 let path = format!("/v1/zips/{zip}/listings");
-                let answer = http.get(reader, &path, Some(&etags[which.at])).await?;
-                ensure!(answer.status == StatusCode::NOT_MODIFIED, "{}", answer.status);
-                Ok(answer.seen)
+                let response = http.get(reader, &path, Some(&etags[which.at])).await?;
+                ensure!(response.status == StatusCode::NOT_MODIFIED, "{}", response.status);
+                Ok(response.seen)
             }
             (Source::Platbook { reader: http, .. }, _) => http.zip(reader, zip, "").await,
             (Source::Etcd(etcd), Case::One) => etcd.get(reader, &which.listing.zip, id).await,

@@ -30,19 +30,19 @@ impl Consumer {
         let (buffer, early) = (BytesMut::new(), Vec::new());
         let mut consumer = Consumer { stream: connection, buffer, early };
         let inbox = format!("_INBOX.platbookfollows{}", std::process::id());
-        let (deliver, answer) = (format!("{inbox}.messages"), format!("{inbox}.answer"));
+        let (deliver, response) = (format!("{inbox}.messages"), format!("{inbox}.answer"));
         let wanted = json!({"stream_name": stream, "config": {
             "deliver_subject": deliver, "deliver_policy": "all", "ack_policy": "none",
             "replay_policy": "instant", "flow_control": true, "idle_heartbeat": HEARTBEAT_NS,
             "mem_storage": true, "num_replicas": 1,
         }});
-        let mut hello = format!("{CONNECT}SUB {answer} 1\r\nSUB {deliver} 2\r\n").into_bytes();
+        let mut hello = format!("{CONNECT}SUB {response} 1\r\nSUB {deliver} 2\r\n").into_bytes();
         let create = format!("$JS.API.CONSUMER.CREATE.{stream}");
-        wire::put(&mut hello, &create, &answer, wanted.to_string().as_bytes());
+        wire::put(&mut hello, &create, &response, wanted.to_string().as_bytes());
         consumer.stream.write_all(&hello).await?;
         let made = loop {
             match consumer.incoming().await? {
-                Incoming::Message(message) if message.subject == answer => break message,
+                Incoming::Message(message) if message.subject == response => break message,
                 other => {
                     let id = consumer.changed(other).await?;
                     consumer.early.extend(id);
@@ -76,8 +76,8 @@ impl Consumer {
         match incoming {
             Incoming::Message(message) if message.status == Some(CONTROL) => {
                 if !message.reply.is_empty() {
-                    let answer = format!("PUB {} 0\r\n\r\n", message.reply);
-                    self.stream.write_all(answer.as_bytes()).await?;
+                    let response = format!("PUB {} 0\r\n\r\n", message.reply);
+                    self.stream.write_all(response.as_bytes()).await?;
                 }
                 Ok(None)
             }
@@ -114,9 +114,9 @@ mod tests {
         let address = listener.local_addr().unwrap().to_string();
         let server = tokio::spawn(async move {
             let (mut connection, _) = listener.accept().await.unwrap();
-            let answer = format!("_INBOX.platbookfollows{}.answer", std::process::id());
+            let response = format!("_INBOX.platbookfollows{}.answer", std::process::id());
             let sent = format!(
-                "MSG $KV.b.98101.L1 2 2\r\n{{}}\r\nMSG {answer} 1 12\r\n{{\"name\":\"a\"}}\r\n\
+                "MSG $KV.b.98101.L1 2 2\r\n{{}}\r\nMSG {response} 1 12\r\n{{\"name\":\"a\"}}\r\n\
                  MSG $KV.b.98101.L2 2 2\r\n{{}}\r\n"
             );
             connection.write_all(sent.as_bytes()).await.unwrap();

@@ -108,11 +108,12 @@ impl Nats {
         .await?;
         let info = format!("$JS.API.STREAM.INFO.{STREAM}");
         wait::until("every replica of the bucket is current", READY_WITHIN, async || {
-            let answer = self.ask(&info, &json!({})).await.map_err(|error| format!("{error:#}"))?;
-            let replicas = answer["cluster"]["replicas"].as_array().cloned().unwrap_or_default();
+            let response =
+                self.ask(&info, &json!({})).await.map_err(|error| format!("{error:#}"))?;
+            let replicas = response["cluster"]["replicas"].as_array().cloned().unwrap_or_default();
             let current = replicas.iter().filter(|replica| replica["current"] == true).count();
-            let has_leader = answer["cluster"]["leader"].is_string();
-            if has_leader && current == NODES - 1 { Ok(()) } else { Err(answer.to_string()) }
+            let has_leader = response["cluster"]["leader"].is_string();
+            if has_leader && current == NODES - 1 { Ok(()) } else { Err(response.to_string()) }
         })
         .await?;
         Ok(())

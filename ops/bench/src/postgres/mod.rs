@@ -117,7 +117,7 @@ impl Postgres {
             let server = server(bin, &data, at, wal, &running.addresses)?;
             running.servers.push(Process::start(server)?);
             running.data.push(data);
-            running.answers(at).await?;
+            running.responses(at).await?;
         }
         Ok(running)
     }
@@ -195,7 +195,7 @@ impl Postgres {
     }
 
     /// Waits until a server accepts connections.
-    async fn answers(&mut self, at: usize) -> anyhow::Result<()> {
+    async fn responses(&mut self, at: usize) -> anyhow::Result<()> {
         let (server, address) = (&mut self.servers[at], &self.addresses[at]);
         let what = format!("{} accepts connections", server.name());
         wait::until(&what, READY_WITHIN, async || {

@@ -122,16 +122,16 @@ pub(crate) async fn run(args: WarehouseArgs) -> anyhow::Result<()> {
     let mut asks = Command::new(&warehouse);
     let status = took(asks.args(["status", "-o", "json", "--at"]).arg(&tables))?.said;
     let status: Value = serde_json::from_str(&status).context("parsing the warehouse status")?;
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for _ in 0..args.questions {
         let zip = &listings[random.random_range(0..listings.len())].zip;
         let at = FIRST_MS + random.random_range(0..=u64::from(args.copies)) * APART_MS;
         let mut asks = Command::new(&sql);
         asks.args(["@market", zip, &timestamp(at), "-o", "csv", "--at"]).arg(&tables);
-        answers.push(took(&mut asks)?.wall);
+        responses.push(took(&mut asks)?.wall);
     }
-    answers.sort_unstable();
-    let report = report(&args, &copies, &status, &compacted, &answers, peers);
+    responses.sort_unstable();
+    let report = report(&args, &copies, &status, &compacted, &responses, peers);
     match args.output.format() {
         Format::Ndjson => output::line(&report.to_string()),
         _ => output::line(&serde_json::to_string_pretty(&report)?),
@@ -143,7 +143,7 @@ fn report(
     copies: &[Imported],
     status: &Value,
     compacted: &ChildUsage,
-    answers: &[Duration],
+    responses: &[Duration],
     peers: Value,
 ) -> Value {
     let first = &copies[0];
@@ -165,8 +165,8 @@ fn report(
         "compact_seconds": compacted.wall.as_secs_f64(),
         "compact_cpu_seconds": compacted.cpu.as_secs_f64(),
         "versions": number(status, "rows"),
-        "market_at_ms_p50": ms(answers.get(answers.len() / 2)),
-        "market_at_ms_max": ms(answers.last()),
+        "market_at_ms_p50": ms(responses.get(responses.len() / 2)),
+        "market_at_ms_max": ms(responses.last()),
         "peers": peers,
     })
 }

@@ -128,8 +128,8 @@ fn host(url: &str) -> &str {
 
 async fn ready(url: &str) -> anyhow::Result<()> {
     let poll = async || match http::get(host(url), "/readyz", &[]).await {
-        Ok(answer) if answer.status == 200 => Ok(()),
-        Ok(answer) => Err(answer.text()),
+        Ok(response) if response.status == 200 => Ok(()),
+        Ok(response) => Err(response.text()),
         Err(error) => Err(error.to_string()),
     };
     Ok(wait::until(&format!("{url} is ready"), READY_TIMEOUT, poll).await?)
@@ -138,9 +138,9 @@ async fn ready(url: &str) -> anyhow::Result<()> {
 async fn find(search: &str) -> anyhow::Result<Value> {
     ready(search).await?;
     let path = format!("/v1/search?q={WORD}&zip={ZIP}&status=Active&limit=1");
-    let answer = http::get(host(search), &path, &[]).await?;
-    ensure!(answer.status == 200, "search: {}", answer.text());
-    Ok(answer.json())
+    let response = http::get(host(search), &path, &[]).await?;
+    ensure!(response.status == 200, "search: {}", response.text());
+    Ok(response.json())
 }
 
 /// Saves a search, cuts the listing's price, and returns the subject of the resulting email.
@@ -158,8 +158,8 @@ async fn trigger_alert(router: &str, alerts: &str, id: &str) -> anyhow::Result<S
     listing["ModificationTimestamp"] = timestamp(now_ms()).into();
     store.put(id, listing.to_string()).await?;
     let subject = wait::until("the email alert is sent", READY_TIMEOUT, async || {
-        let answer = http::get(host(alerts), "/v1/users/console/mails", &[]).await;
-        let mails = answer.map_err(|error| error.to_string())?.json();
+        let response = http::get(host(alerts), "/v1/users/console/mails", &[]).await;
+        let mails = response.map_err(|error| error.to_string())?.json();
         let subject = mails["mails"][0]["subject"].as_str().map(str::to_string);
         subject.ok_or_else(|| "no email has been sent".to_string())
     });

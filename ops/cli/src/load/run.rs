@@ -100,7 +100,7 @@ pub(crate) struct Sending {
     /// The time zone for timestamps without an offset.
     pub(crate) zone: Option<Zone>,
     /// The maximum time to retry without completing a line.
-    pub(crate) patience: Duration,
+    pub(crate) timeout: Duration,
 }
 
 /// Runs `platbook load`.
@@ -192,8 +192,8 @@ impl Load {
         let (skip, batch) = (self.first_line, self.args.batch as usize);
         let plan = Plan { parser, skip, batch, wins_at: self.args.copy_wins.then_some(sent) };
         let (mut batches, ended) = read::start(records, plan)?;
-        let patience = Duration::from_secs(self.args.patience);
-        let sending = Sending { sent, zone, patience };
+        let timeout = Duration::from_secs(self.args.patience);
+        let sending = Sending { sent, zone, timeout };
         let mut running: JoinSet<anyhow::Result<(u64, usize, Loaded)>> = JoinSet::new();
         let (mut number, mut is_at_end) = (0, false);
         while !(is_at_end && running.is_empty()) {
@@ -231,8 +231,8 @@ impl Load {
     }
 
     fn on_loaded(&mut self, number: u64, lines: usize, loaded: Loaded) -> anyhow::Result<()> {
-        let Loaded { answer, rejected, warnings, warned } = loaded;
-        self.tally.add_counts(&answer);
+        let Loaded { answer: response, rejected, warnings, warned } = loaded;
+        self.tally.add_counts(&response);
         add(&mut self.warnings, &warnings);
         for ((file, line), Rejection { code, detail, .. }) in warned {
             if self.warned_shown < WARNED_SHOWN {
@@ -357,7 +357,9 @@ pub(crate) async fn load_batch(
     loop {
         let post = client.post(left.body()).at(sending.sent).in_zone(sending.zone.clone());
         let failure = match post.will_resend().explained().await {
-            Ok(BulkResponseWithWarnings { answer, .. }) if !answer.covers(left.lines.len()) => {
+            Ok(BulkResponseWithWarnings { answer: response, .. })
+                if !response.covers(left.lines.len()) =>
+            {
                 anyhow::anyhow!(
                     "the response does not account for every line: it is not from a router"
                 )
@@ -381,7 +383,7 @@ pub(crate) async fn load_batch(
             Err(error) if is_transient(&error) => error.into(),
             Err(error) => return Err(error.into()),
         };
-        if last_progress.elapsed() >= sending.patience {
+        if last_progress.elapsed() >= sending.timeout {
             return Err(failure.context("the load timed out without progress; rerun it to resume"));
         }
         tracing::debug!(error = %failure, "retrying batch");
@@ -412,18 +414,18 @@ impl Loaded {
 
     /// Records the response to a batch and returns the numbers of the lines to retry.
     fn add(&mut self, batch: &Batch, explained: BulkResponseWithWarnings) -> Vec<u64> {
-        let BulkResponseWithWarnings { answer, warnings, warned, .. } = explained;
-        self.answer.add_counts(&answer);
+        let BulkResponseWithWarnings { answer: response, warnings, warned, .. } = explained;
+        self.answer.add_counts(&response);
         add(&mut self.warnings, &warnings);
         let place_of = |rejection: &Rejection| {
             let at = usize::try_from(rejection.line).ok().and_then(|line| line.checked_sub(1));
             at.and_then(|at| batch.places.get(at).copied()).unwrap_or_default()
         };
         self.warned.extend(warned.into_iter().map(|warning| (place_of(&warning), warning)));
-        let mut again = answer.busy;
-        for rejection in answer.rejected {
+        let mut again = response.busy;
+        for rejection in response.rejected {
             let place = place_of(&rejection);
-            match Code::try_parse(&rejection.code).map(Code::blame) {
+            match Code::try_parse(&rejection.code).map(Code::class) {
                 // The failure is on the server side, so the line can be retried.
                 Some(ErrorClass::Service) => again.push(rejection.line),
                 Some(ErrorClass::Message | ErrorClass::Request | ErrorClass::State) | None => {
@@ -453,7 +455,7 @@ mod tests {
             batch.push(place, b"{}");
         }
         let rejected = |line, code: &str| Rejection { line, code: code.into(), detail: "d".into() };
-        let answer = BulkAnswer {
+        let response = BulkAnswer {
             applied: 1,
             busy: vec![2],
             rejected: vec![rejected(3, "shard_unavailable"), rejected(4, "no_id")],
@@ -461,7 +463,7 @@ mod tests {
         };
         let mut loaded = Loaded::default();
         let mut explained = BulkResponseWithWarnings::default();
-        explained.answer = answer;
+        explained.answer = response;
         assert_eq!(loaded.add(&batch, explained), [2, 3]);
         assert_eq!(loaded.answer.applied, 1);
         assert_eq!(loaded.rejected, [((1, 7), rejected(4, "no_id"))]);

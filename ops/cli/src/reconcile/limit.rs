@@ -25,10 +25,10 @@ pub(super) fn check(
     if std::io::stdin().is_terminal() && stderr.is_terminal() {
         write!(stderr, "{summary}. If the copy is complete, type {deletes} to delete them: ")?;
         stderr.flush()?;
-        let mut answer = String::new();
-        std::io::stdin().read_line(&mut answer).context("reading the confirmation")?;
+        let mut response = String::new();
+        std::io::stdin().read_line(&mut response).context("reading the confirmation")?;
         ensure!(
-            answer.trim() == deletes.to_string(),
+            response.trim() == deletes.to_string(),
             "nothing was changed: the deletes were not confirmed"
         );
         return Ok(());

@@ -336,7 +336,7 @@ async fn repair(
     let undo = args.undo_file(sent);
     undo::write(client, changes, &undo, sent, screen).await?;
     screen.say(&format!("to undo the repair: platbook load {}", undo.display()));
-    let sending = Sending { sent, zone: args.input.time_zone.clone(), patience: RETRY_TIMEOUT };
+    let sending = Sending { sent, zone: args.input.time_zone.clone(), timeout: RETRY_TIMEOUT };
     let write = &comparison.write;
     let repair = Repair { args, client, parser, sending, write, changes, count };
     let loaded = repair.run(screen).await?;
@@ -358,10 +358,10 @@ fn print(
     if comparison.keys > 0 {
         report["keys_only"] = comparison.keys.into();
     }
-    if let Some(Repaired { loaded: Loaded { answer, rejected, .. }, undo }) = repaired {
+    if let Some(Repaired { loaded: Loaded { answer: response, rejected, .. }, undo }) = repaired {
         report["repaired"] = json!({
-            "applied": answer.applied, "unchanged": answer.unchanged, "stale": answer.stale,
-            "duplicate": answer.duplicate, "suspect": answer.suspect, "rejected": rejected.len(),
+            "applied": response.applied, "unchanged": response.unchanged, "stale": response.stale,
+            "duplicate": response.duplicate, "suspect": response.suspect, "rejected": rejected.len(),
         });
         if let Some(undo) = undo {
             report["undo"] = undo.display().to_string().into();

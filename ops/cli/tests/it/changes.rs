@@ -15,9 +15,9 @@ use serde_json::{Value, json};
 /// Returns the events and control lines of a request with `live=false`.
 async fn lines(cluster: &Cluster, query: &str) -> Vec<Value> {
     let path = format!("/v1/changes?live=false&{query}");
-    let answer = http::get(&cluster.router_address, &path, &[]).await.expect("a response");
-    assert_eq!(answer.status, 200, "{query}: {}", answer.text());
-    let text = answer.text();
+    let response = http::get(&cluster.router_address, &path, &[]).await.expect("a response");
+    assert_eq!(response.status, 200, "{query}: {}", response.text());
+    let text = response.text();
     text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
 }
 
@@ -37,9 +37,9 @@ fn token(lines: &[Value]) -> String {
 
 async fn put(cluster: &Cluster, listing: &str) {
     let body = format!("{{\"op\":\"upsert\",\"listing\":{listing}}}");
-    let answer = http::post(&cluster.router_address, "/v1/listings", &[], body).await;
-    let answer = answer.expect("a response");
-    assert!(answer.text().contains("\"applied\":1"), "{}", answer.text());
+    let response = http::post(&cluster.router_address, "/v1/listings", &[], body).await;
+    let response = response.expect("a response");
+    assert!(response.text().contains("\"applied\":1"), "{}", response.text());
 }
 
 /// Applies events to a map of listings keyed by ZIP and ID.
@@ -59,8 +59,8 @@ async fn stored(cluster: &Cluster) -> BTreeMap<(String, String), Value> {
     let mut state = BTreeMap::new();
     for zip in ZIPS {
         let path = format!("/v1/zips/{zip}/listings");
-        let answer = http::get(&cluster.router_address, &path, &[]).await.expect("a response");
-        let listings: Vec<Value> = serde_json::from_slice(&answer.body).expect("listings");
+        let response = http::get(&cluster.router_address, &path, &[]).await.expect("a response");
+        let listings: Vec<Value> = serde_json::from_slice(&response.body).expect("listings");
         for listing in listings {
             let id = listing["ListingKey"].as_str().expect("an id").to_string();
             state.insert((zip.to_string(), id), listing);
@@ -154,9 +154,9 @@ async fn filters_report_transitions_and_skipped_changes() {
     }
     put(&cluster, &listing(1, 10)).await;
     let received = lines(&cluster, &format!("from={at}&zip={}&max_price=150", ZIPS[0])).await;
-    let passages: Vec<&str> =
+    let transitions: Vec<&str> =
         events(&received).iter().map(|event| event["filter"].as_str().expect("a string")).collect();
-    assert_eq!(passages, ["enter", "leave", "enter", "leave"]);
+    assert_eq!(transitions, ["enter", "leave", "enter", "leave"]);
     let cheap = lines(&cluster, &format!("from={at}&zip={}&max_price=60&op=upsert", ZIPS[0])).await;
     let seqs: Vec<&str> =
         events(&cheap).iter().map(|event| event["seq"].as_str().expect("a string")).collect();
@@ -230,9 +230,9 @@ async fn a_snapshot_completes_even_if_its_rows_are_sparse() {
         json!({"op": "upsert", "listing": {"ListingKey": key, "PostalCode": ZIPS[0]}}).to_string()
     };
     let body = (0..6_000).map(line).collect::<Vec<_>>().join("\n");
-    let answer = http::post(&cluster.router_address, "/v1/listings", &[], body).await;
-    let answer = answer.expect("a response");
-    assert!(answer.text().contains("\"applied\":6000"), "{}", answer.text());
+    let response = http::post(&cluster.router_address, "/v1/listings", &[], body).await;
+    let response = response.expect("a response");
+    assert!(response.text().contains("\"applied\":6000"), "{}", response.text());
     let client = Client::new(format!("http://{}", cluster.router_address)).expect("a valid url");
     let mut changes = client.changes().without_bodies().follow().expect("valid");
     let ends = async { while !matches!(changes.next().await, Some(Ok(Event::StateEnd { .. }))) {} };
@@ -249,9 +249,9 @@ fn follow(cluster: &Cluster, args: &[&str]) -> String {
 /// Requests changes and returns the status and error code.
 async fn refused(cluster: &Cluster, query: &str) -> (u16, String) {
     let path = format!("/v1/changes?{query}");
-    let answer = http::get(&cluster.router_address, &path, &[]).await.expect("a response");
-    let problem: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-    (answer.status, problem["code"].as_str().unwrap_or_default().to_string())
+    let response = http::get(&cluster.router_address, &path, &[]).await.expect("a response");
+    let problem: Value = serde_json::from_slice(&response.body).unwrap_or_default();
+    (response.status, problem["code"].as_str().unwrap_or_default().to_string())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -287,8 +287,8 @@ async fn each_invalid_token_is_rejected_with_its_error_code() {
         (nowhere, 400, "token_scope"),
     ];
     for (token, status, code) in cases {
-        let answered = refused(&cluster, &format!("live=false&from={token}")).await;
-        assert_eq!(answered, (status, code.to_string()), "{token:.40}");
+        let responded = refused(&cluster, &format!("live=false&from={token}")).await;
+        assert_eq!(responded, (status, code.to_string()), "{token:.40}");
     }
     // Corruption is detected anywhere in the token.
     for at in (0..good.len()).step_by(7) {
@@ -312,12 +312,12 @@ async fn each_invalid_token_is_rejected_with_its_error_code() {
     }
     let large = "A".repeat(1 << 20);
     let body = format!("{{\"from\":\"{large}\"}}");
-    let answer = http::post(&cluster.router_address, "/v1/changes", &[], body).await;
-    let problem: Value = serde_json::from_slice(&answer.expect("a response").body).expect("JSON");
+    let response = http::post(&cluster.router_address, "/v1/changes", &[], body).await;
+    let problem: Value = serde_json::from_slice(&response.expect("a response").body).expect("JSON");
     assert_eq!(problem["code"], "token_too_long");
     let large = format!("from={large}");
-    let answer = http::get(&cluster.router_address, &format!("/v1/changes?{large}"), &[]).await;
-    let status = answer.map(|answer| answer.status);
+    let response = http::get(&cluster.router_address, &format!("/v1/changes?{large}"), &[]).await;
+    let status = response.map(|response| response.status);
     assert!(matches!(status, Err(_) | Ok(400..=499)), "{status:?}");
     assert_eq!(refused(&cluster, &format!("live=false&from={good}")).await.0, 200);
 }
@@ -331,11 +331,11 @@ async fn a_consumer_with_a_small_limit_makes_progress() {
     }
     let (mut state, mut sizes, mut from) = (BTreeMap::new(), Vec::new(), "beginning".to_string());
     loop {
-        let answer = lines(&cluster, &format!("limit=7&from={from}")).await;
-        apply(&mut state, &answer);
-        sizes.push(events(&answer).len());
-        from = token(&answer);
-        match controls(&answer).last() {
+        let response = lines(&cluster, &format!("limit=7&from={from}")).await;
+        apply(&mut state, &response);
+        sizes.push(events(&response).len());
+        from = token(&response);
+        match controls(&response).last() {
             Some(&"end") => break,
             _ => assert!(sizes.len() < 10, "too many pages: {sizes:?}"),
         }

@@ -93,8 +93,8 @@ fn free_address() -> String {
 
 async fn ready(address: &str) {
     let look = async || match http::get(address, "/readyz", &[]).await {
-        Ok(answer) if answer.status == 200 => Ok(()),
-        Ok(answer) => Err(answer.text()),
+        Ok(response) if response.status == 200 => Ok(()),
+        Ok(response) => Err(response.text()),
         Err(error) => Err(error.to_string()),
     };
     wait::until("the feed is ready", TIMEOUT, look).await.expect("the server becomes ready");
@@ -143,7 +143,7 @@ async fn a_child_process_exits_with_its_parent() {
     parent.kill().expect("sh is killed");
     parent.wait().expect("sh is gone");
     let look = async || match http::get(&address, "/readyz", &[]).await {
-        Ok(answer) => Err(format!("still responding with {}", answer.status)),
+        Ok(response) => Err(format!("still responding with {}", response.status)),
         Err(_) => Ok(()),
     };
     wait::until("the child exits", TIMEOUT, look).await.expect("no timeout");

@@ -21,9 +21,9 @@ fn url(cluster: &Cluster) -> String {
 
 async fn put(cluster: &Cluster, listing: &str) {
     let body = format!("{{\"op\":\"upsert\",\"listing\":{listing}}}");
-    let answer = http::post(&cluster.router_address, "/v1/listings", &[], body).await;
-    let answer = answer.expect("a response");
-    assert!(answer.text().contains("\"applied\":1"), "{}", answer.text());
+    let response = http::post(&cluster.router_address, "/v1/listings", &[], body).await;
+    let response = response.expect("a response");
+    assert!(response.text().contains("\"applied\":1"), "{}", response.text());
 }
 
 /// Returns the stored prices by ZIP and ID.
@@ -31,8 +31,8 @@ async fn prices(cluster: &Cluster) -> BTreeMap<String, u64> {
     let mut prices = BTreeMap::new();
     for zip in ZIPS {
         let path = format!("/v1/zips/{zip}/listings");
-        let answer = http::get(&cluster.router_address, &path, &[]).await.expect("a response");
-        let listings: Vec<Value> = serde_json::from_slice(&answer.body).expect("listings");
+        let response = http::get(&cluster.router_address, &path, &[]).await.expect("a response");
+        let listings: Vec<Value> = serde_json::from_slice(&response.body).expect("listings");
         for listing in listings {
             let id = listing["ListingKey"].as_str().expect("an id");
             prices.insert(format!("{zip} {id}"), listing["ListPrice"].as_u64().expect("a price"));

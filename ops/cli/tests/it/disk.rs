@@ -76,21 +76,21 @@ async fn until(cluster: &Cluster, at: usize, name: &str, wanted: f64) {
 
 /// Writes listings to every shard and returns the status and body of each response.
 async fn put_all(cluster: &Cluster, price: usize) -> Vec<(u16, String)> {
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for number in 0..24 {
         let body = format!("{{\"op\":\"upsert\",\"listing\":{}}}", listing(number, price));
-        let answer = http::post(&cluster.router_address, "/v1/listings", &[], body).await;
-        let answer = answer.expect("a response");
-        answers.push((answer.status, answer.text()));
+        let response = http::post(&cluster.router_address, "/v1/listings", &[], body).await;
+        let response = response.expect("a response");
+        responses.push((response.status, response.text()));
     }
-    answers
+    responses
 }
 
 async fn count(cluster: &Cluster) -> usize {
     let path = "/v1/zips/98103/listings";
-    let answer = http::get(&cluster.router_address, path, &[]).await.expect("a response");
-    assert_eq!(answer.status, 200, "{}", answer.text());
-    serde_json::from_slice::<Vec<serde_json::Value>>(&answer.body).expect("listings").len()
+    let response = http::get(&cluster.router_address, path, &[]).await.expect("a response");
+    assert_eq!(response.status, 200, "{}", response.text());
+    serde_json::from_slice::<Vec<serde_json::Value>>(&response.body).expect("listings").len()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -99,8 +99,8 @@ async fn nodes_are_read_only_while_their_disks_are_nearly_full() {
     let dir = tempfile::tempdir().expect("a directory");
     let disks = Disks::mount(dir.path()).expect("permission to mount file systems");
     let cluster = cluster(dir.path()).await;
-    let applied = |answers: Vec<(u16, String)>| {
-        for (status, text) in answers {
+    let applied = |responses: Vec<(u16, String)>| {
+        for (status, text) in responses {
             assert_eq!(status, 200, "{text}");
             assert!(text.contains("\"applied\":1"), "{text}");
         }
@@ -143,9 +143,9 @@ async fn put_noise(cluster: &Cluster, batch: u64) -> (u16, u64) {
         format!("{{\"ListingKey\":\"{id}\",\"PostalCode\":\"10001\",\"Noise\":\"{noise}\"}}\n")
     });
     let body: String = lines.collect();
-    let answer = http::post(&cluster.router_address, "/v1/listings", &[], body).await;
-    let answer = answer.expect("a response");
-    (answer.status, answer.json()["applied"].as_u64().unwrap_or(0))
+    let response = http::post(&cluster.router_address, "/v1/listings", &[], body).await;
+    let response = response.expect("a response");
+    (response.status, response.json()["applied"].as_u64().unwrap_or(0))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -213,8 +213,8 @@ fn fail_next_sync(pid: u32) -> Option<Child> {
 async fn a_node_whose_disk_does_not_sync_stops_and_the_others_lose_nothing() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut cluster = cluster(dir.path()).await;
-    let applied = |answers: Vec<(u16, String)>| {
-        for (status, text) in answers {
+    let applied = |responses: Vec<(u16, String)>| {
+        for (status, text) in responses {
             assert_eq!(status, 200, "{text}");
         }
     };

@@ -226,18 +226,18 @@ async fn storing_positions_with_results_gives_exactly_once_processing() {
 async fn call(cluster: &Cluster, method: &str, path: &str, body: &str) -> (u16, Value) {
     let path = format!("/v1/groups{path}");
     let mut connection = Connection::to(&cluster.router_address);
-    let answer = match method {
+    let response = match method {
         "GET" => connection.get(&path, &[]).await,
         "DELETE" => connection.delete(&path, &[]).await,
         _ => http::post(&cluster.router_address, &path, &[], body.to_string()).await,
     };
-    let answer = answer.expect("a response");
-    (answer.status, answer.json())
+    let response = response.expect("a response");
+    (response.status, response.json())
 }
 
 async fn code(cluster: &Cluster, method: &str, path: &str, body: &str) -> (u16, String) {
-    let (status, answer) = call(cluster, method, path, body).await;
-    (status, answer["code"].as_str().unwrap_or_default().to_string())
+    let (status, response) = call(cluster, method, path, body).await;
+    (status, response["code"].as_str().unwrap_or_default().to_string())
 }
 
 fn refused(status: u16, code: &str) -> (u16, String) {
@@ -247,9 +247,9 @@ fn refused(status: u16, code: &str) -> (u16, String) {
 /// Returns the changes that are currently available to a member.
 async fn deliveries(cluster: &Cluster, name: &str, member: &str) -> Vec<Value> {
     let path = format!("/v1/groups/{name}/changes?live=false&body=false&member={member}");
-    let answer = http::get(&cluster.router_address, &path, &[]).await.expect("a response");
-    assert_eq!(answer.status, 200, "{}", answer.text());
-    answer.text().lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
+    let response = http::get(&cluster.router_address, &path, &[]).await.expect("a response");
+    assert_eq!(response.status, 200, "{}", response.text());
+    response.text().lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
 }
 
 fn changes(lines: &[Value]) -> usize {
@@ -332,9 +332,9 @@ async fn only_the_current_owner_can_acknowledge_delivered_changes() {
     let (_, joined) = call(&cluster, "POST", "/g/members/b?session=60", "").await;
     assert_eq!(joined["shards"].as_array().map(Vec::len), Some(2), "{joined}");
     let of_b = deliveries(&cluster, "g", "b").await;
-    let (status, answer) = call(&cluster, "POST", "/g/ack", &ack(&before)).await;
-    assert_eq!((status, &answer["code"]), (409, &"stale_generation".into()), "{answer}");
-    assert_eq!(answer["shards"], joined["shards"], "only reassigned shards are rejected");
+    let (status, response) = call(&cluster, "POST", "/g/ack", &ack(&before)).await;
+    assert_eq!((status, &response["code"]), (409, &"stale_generation".into()), "{response}");
+    assert_eq!(response["shards"], joined["shards"], "only reassigned shards are rejected");
     assert_eq!(call(&cluster, "POST", "/g/ack", &ack(&of_b)).await.0, 200);
     assert_eq!(changes(&of_b) + changes(&deliveries(&cluster, "g", "b").await), changes(&of_b));
     assert_eq!(progress(&client, "g").await.1, 0, "both halves are acknowledged");
@@ -370,8 +370,8 @@ async fn each_invalid_group_request_is_rejected_with_its_error_code() {
         ("POST", "/none/ack", garbage, 400, "bad_token"),
         ("POST", "/g/ack", "{}", 400, "bad_json"),
     ] {
-        let answered = code(&cluster, method, path, body).await;
-        assert_eq!(answered, refused(status, code_), "{method} {path} {body}");
+        let responded = code(&cluster, method, path, body).await;
+        assert_eq!(responded, refused(status, code_), "{method} {path} {body}");
     }
 }
 

@@ -115,9 +115,9 @@ pub(crate) fn split(cluster: &Cluster, shard: u64) -> u64 {
     let router = format!("http://{}", cluster.router_address);
     let args = ["cluster", "split", &shard.to_string(), "--router", &router];
     let output = Command::new(BINARY).args(args).output().expect("the command runs");
-    let answer = report(&output);
-    assert_eq!(answer["shard"], shard, "{answer}");
-    answer["new"].as_u64().expect("a number")
+    let response = report(&output);
+    assert_eq!(response["shard"], shard, "{response}");
+    response["new"].as_u64().expect("a number")
 }
 
 /// Starts every sink that needs no external server. Returns each process with its address.

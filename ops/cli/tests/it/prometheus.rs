@@ -66,19 +66,19 @@ fn prometheus(dir: &Path, targets: &[(&str, &str)]) -> (Process, String) {
 
 /// Returns the `data` field of a Prometheus API response.
 async fn api_get(prometheus: &str, path: &str) -> Result<Value, String> {
-    let answer = http::get(prometheus, path, &[]).await.map_err(|error| error.to_string())?;
-    match answer.status {
-        200 => Ok(answer.json()["data"].clone()),
-        _ => Err(answer.text()),
+    let response = http::get(prometheus, path, &[]).await.map_err(|error| error.to_string())?;
+    match response.status {
+        200 => Ok(response.json()["data"].clone()),
+        _ => Err(response.text()),
     }
 }
 
 /// Evaluates a PromQL expression and returns its value for each instance.
 async fn query(prometheus: &str, expression: &str) -> Result<Vec<(String, String)>, String> {
     let expression: String = expression.bytes().map(|byte| format!("%{byte:02X}")).collect();
-    let answer = api_get(prometheus, &format!("/api/v1/query?query={expression}")).await?;
+    let response = api_get(prometheus, &format!("/api/v1/query?query={expression}")).await?;
     let text = |value: &Value| value.as_str().unwrap_or_default().to_string();
-    let found = answer["result"].as_array().cloned().unwrap_or_default();
+    let found = response["result"].as_array().cloned().unwrap_or_default();
     let value = |one: &Value| (text(&one["metric"]["instance"]), text(&one["value"][1]));
     Ok(found.iter().map(value).collect())
 }
@@ -86,8 +86,8 @@ async fn query(prometheus: &str, expression: &str) -> Result<Vec<(String, String
 /// Checks that `promtool` parses `/metrics`, and that the response has a content type, without
 /// which Prometheus 3 fails the scrape.
 async fn check_metrics(server: &str) {
-    let answer = http::get(server, "/metrics", &[]).await.expect("a response");
-    let media_type = answer.header("content-type").unwrap_or_default();
+    let response = http::get(server, "/metrics", &[]).await.expect("a response");
+    let media_type = response.header("content-type").unwrap_or_default();
     assert!(media_type.starts_with("text/plain; "), "{server}: `{media_type}`");
     let mut promtool = Command::new("promtool")
         .args(["check", "metrics"])
@@ -97,7 +97,7 @@ async fn check_metrics(server: &str) {
         .spawn()
         .expect("`promtool` is in PATH: run `make setup`");
     let mut input = promtool.stdin.take().expect("stdin is piped");
-    input.write_all(&answer.body).expect("promtool reads");
+    input.write_all(&response.body).expect("promtool reads");
     drop(input);
     let output = promtool.wait_with_output().expect("the process exits");
     let is_readable = output.status.success() || output.status.code() == Some(LINT_EXIT_CODE);
@@ -173,10 +173,10 @@ async fn alert_rules_match_the_guide_and_every_dashboard_panel_has_data() {
     let cluster = cluster(dir.path()).await;
     let sinks = sinks(&cluster, dir.path()).await;
     let (_process, address) = prometheus(dir.path(), &servers(&cluster, &sinks));
-    let answers = wait::until("Prometheus", SCRAPED_WITHIN, async || {
+    let responses = wait::until("Prometheus", SCRAPED_WITHIN, async || {
         api_get(&address, "/api/v1/rules").await
     });
-    answers.await.expect("the server responds");
+    responses.await.expect("the server responds");
     check_alarms(&address).await;
     let dashboard = std::fs::read(monitoring("dashboard.json")).expect("a dashboard");
     let dashboard: Value = serde_json::from_slice(&dashboard).expect("JSON");

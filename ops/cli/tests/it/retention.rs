@@ -100,9 +100,9 @@ async fn metric(cluster: &Cluster, name: &str) -> f64 {
 /// Returns the response status, and the NDJSON lines or the problem details.
 async fn request_changes(cluster: &Cluster, query: &str) -> (u16, Vec<Value>) {
     let path = format!("/v1/changes?live=false&body=false&{query}");
-    let answer = http::get(&cluster.router_address, &path, &[]).await.expect("a response");
-    let text = answer.text();
-    (answer.status, text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect())
+    let response = http::get(&cluster.router_address, &path, &[]).await.expect("a response");
+    let text = response.text();
+    (response.status, text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect())
 }
 
 fn controls<'a>(lines: &'a [Value], name: &str) -> Vec<&'a Value> {

@@ -53,8 +53,8 @@ impl Node {
     async fn ready(&self) {
         wait::until("the node is ready", TIMEOUT, async || {
             match http::get(&self.listen.to_string(), "/readyz", &[]).await {
-                Ok(answer) if answer.status == 200 => Ok(()),
-                Ok(answer) => Err(answer.text()),
+                Ok(response) if response.status == 200 => Ok(()),
+                Ok(response) => Err(response.text()),
                 Err(error) => Err(error.to_string()),
             }
         })
@@ -182,8 +182,8 @@ async fn a_node_serves_requests_through_its_embedded_router() {
     node.ready().await;
     let asked = wait::until("the router answers", TIMEOUT, async || {
         match http::get(&router, "/v1/listings/nobody", &[]).await {
-            Ok(answer) if answer.status == 404 => Ok(()),
-            Ok(answer) => Err(answer.text()),
+            Ok(response) if response.status == 404 => Ok(()),
+            Ok(response) => Err(response.text()),
             Err(error) => Err(error.to_string()),
         }
     });

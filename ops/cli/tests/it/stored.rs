@@ -93,17 +93,17 @@ async fn ready(address: &str) {
     let what = format!("{address} is ready");
     let ready =
         wait::until(&what, TIMEOUT, async || match http::get(address, "/readyz", &[]).await {
-            Ok(answer) if answer.status == 200 => Ok(()),
-            Ok(answer) => Err(answer.text()),
+            Ok(response) if response.status == 200 => Ok(()),
+            Ok(response) => Err(response.text()),
             Err(error) => Err(error.to_string()),
         });
     ready.await.expect("the server becomes ready");
 }
 
 async fn get(path: &str) -> String {
-    let answer = http::get(ROUTER, path, &[]).await.expect("a response");
-    assert_eq!(answer.status, 200, "{path}: {}", answer.text());
-    answer.text()
+    let response = http::get(ROUTER, path, &[]).await.expect("a response");
+    assert_eq!(response.status, 200, "{path}: {}", response.text());
+    response.text()
 }
 
 /// Returns a stream's changes sorted, because shards interleave arbitrarily.
@@ -194,8 +194,9 @@ async fn queued_messages_are_ingested(stored: &Stored) {
     let ingest = words(&[&["ingest", "--listen", "127.0.0.87:6112"][..], &flags].concat());
     let _ingest = start(&stored.dir, &ingest);
     let taken = wait::until("the message is ingested", TIMEOUT, async || {
-        let answer = http::get(ROUTER, "/v1/listings/F1", &[]).await.map_err(|e| e.to_string())?;
-        (answer.status == 200).then_some(()).ok_or_else(|| answer.text())
+        let response =
+            http::get(ROUTER, "/v1/listings/F1", &[]).await.map_err(|e| e.to_string())?;
+        (response.status == 200).then_some(()).ok_or_else(|| response.text())
     });
     taken.await.expect("the feed had a message");
 }
@@ -234,8 +235,8 @@ async fn the_upgrade_is_finished_and_survives_a_restart(stored: &mut Stored) {
     }
     let created =
         wait::until("the router sees the upgrade", TIMEOUT, async || match create().await {
-            answer if answer.status == 400 => Err(answer.text()),
-            answer => Ok(answer.status),
+            response if response.status == 400 => Err(response.text()),
+            response => Ok(response.status),
         });
     assert_eq!(created.await.expect("a response"), 200);
     assert_eq!(create().await.status, 412, "it is there");

@@ -113,8 +113,8 @@ async fn installation(dir: &Path) -> (Process, String, String) {
     wait::until("the installation is ready", READY_WITHIN, async || {
         dev.check().map_err(|e| e.to_string())?;
         match http::get(router, "/readyz", &[]).await {
-            Ok(answer) if answer.status == 200 => Ok(()),
-            Ok(answer) => Err(answer.text()),
+            Ok(response) if response.status == 200 => Ok(()),
+            Ok(response) => Err(response.text()),
             Err(error) => Err(error.to_string()),
         }
     })

@@ -129,7 +129,7 @@ impl Status for Probes {
         self.service.write_metrics(&mut page);
         self.monitor.write_metrics(&mut page);
         self.security.write_metrics(&mut page);
-        page.into_answer()
+        page.into_response()
     }
 }
 

@@ -21,7 +21,7 @@ impl World {
         let mut coordination = Coordination::new(admission);
         loop {
             let step = coordination.next();
-            let answer = match step {
+            let response = match step {
                 Step::Finished(verdict) => {
                     return match is_heard {
                         true => self.conclude(usize::from(message), verdict),
@@ -38,7 +38,7 @@ impl World {
                 | Step::Settle { .. }
                 | Step::Release { .. } => self.carry_out(config, step)?,
             };
-            if let Answer::Admitted(admitted) = &answer {
+            if let Answer::Admitted(admitted) = &response {
                 let horizon = self
                     .register
                     .zip
@@ -49,7 +49,7 @@ impl World {
                     return Ok(());
                 }
             }
-            coordination.on(answer).expect("the world answers what was asked");
+            coordination.on(response).expect("the world answers what was asked");
         }
     }
 }

@@ -318,13 +318,13 @@ impl World {
             self.routers[router] = Some(carrier);
             return Ok(());
         }
-        let answer = if let Step::CheckRow { zip } = step {
+        let response = if let Step::CheckRow { zip } = step {
             let message = config.sendings[usize::from(carrier.message)].message;
             Answer::Row(self.checked_row(config, zip, message))
         } else {
             self.carry_out(config, step)?
         };
-        let superseded = answer == Answer::Written(WriteOutcome::Superseded);
+        let superseded = response == Answer::Written(WriteOutcome::Superseded);
         if config.has(Mutation::SupersededIsNotErased) && superseded {
             self.deliveries[usize::from(carrier.message)] = DeliveryState::Acknowledged;
             return Ok(());
@@ -332,7 +332,7 @@ impl World {
         if config.has(Mutation::EraseBeforeWrite) && matches!(step, Step::Admit(_)) {
             carrier.early = self.register.old.iter().copied().collect();
         }
-        carrier.coordination.on(answer).expect("the world answers what was asked");
+        carrier.coordination.on(response).expect("the world answers what was asked");
         let message = usize::from(carrier.message);
         match carrier.coordination.next() {
             // The verdict was already reported.
@@ -387,8 +387,8 @@ impl World {
             // The listing is half-written until a message with the body is redelivered.
             return Ok(());
         }
-        let answer = self.carry_out(config, step)?;
-        sweeper.coordination.on(answer).expect("the world answers what was asked");
+        let response = self.carry_out(config, step)?;
+        sweeper.coordination.on(response).expect("the world answers what was asked");
         let finished = matches!(sweeper.coordination.next(), Step::Finished(_));
         self.sweeper = (!finished).then_some(sweeper);
         Ok(())

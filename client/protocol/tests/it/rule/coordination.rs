@@ -212,12 +212,12 @@ fn a_superseded_message_waits_for_the_winner() {
     let row = |revision| Answer::Row(Some(Row::Live { revision, digest }));
     let revision = register.revision;
     let earlier = Revision(revision.0 - 1);
-    for (answer, acknowledged) in
+    for (response, acknowledged) in
         [(Answer::Row(None), false), (row(earlier), false), (row(revision), true)]
     {
         let mut stale = started(&mut register, upsert(10, 10, 0, 1));
         assert_eq!(stale.next(), Step::CheckRow { zip: numbered(0) });
-        stale.on(answer).expect("a look was due");
+        stale.on(response).expect("a look was due");
         let Step::Finished(verdict) = stale.next() else { panic!("it has its verdict") };
         let label = Label::Stale;
         let expected = match acknowledged {

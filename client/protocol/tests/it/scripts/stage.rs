@@ -185,7 +185,7 @@ impl Stage {
     }
 
     fn step(&mut self, carried: &mut Coordination, trace: &mut String) {
-        let answer = match carried.next() {
+        let response = match carried.next() {
             Step::Admit(admission) => self.admit(admission, trace),
             Step::CheckRow { zip } => {
                 let row = self.rows.get(&zip).copied();
@@ -223,7 +223,7 @@ impl Stage {
                 return put(trace, format_args!("{}", show_verdict(verdict)));
             }
         };
-        carried.on(answer).expect("the stage answers what was asked");
+        carried.on(response).expect("the stage answers what was asked");
     }
 
     fn admit(&mut self, admission: Admission, trace: &mut String) -> Answer {

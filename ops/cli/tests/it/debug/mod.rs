@@ -30,8 +30,8 @@ async fn debug_inspects_a_stopped_node_and_refuses_a_running_one() {
     let lines = (0..20).map(|number| format!("{}\n", listing(number, 1))).collect::<String>();
     let gone = "{\"op\":\"delete\",\"id\":\"L00003\"}\n";
     for body in [lines.as_str(), gone] {
-        let answer = http::post(&cluster.router_address, "/v1/listings", &[], body.to_string());
-        assert_eq!(answer.await.expect("a response").status, 200);
+        let response = http::post(&cluster.router_address, "/v1/listings", &[], body.to_string());
+        assert_eq!(response.await.expect("a response").status, 200);
     }
     for what in [vec!["log"], vec!["keys"], vec!["register", "L00003"]] {
         let text = error(&debug(&data, &what));

@@ -45,8 +45,8 @@ async fn states(cluster: &Cluster) -> Vec<(String, String)> {
     let mut states = Vec::new();
     for zip in ZIPS {
         let path = format!("/v1/zips/{zip}/listings");
-        let answer = http::get(&cluster.router_address, &path, &[]).await.expect("a response");
-        let header = |name| answer.headers[name].to_str().expect("text").to_string();
+        let response = http::get(&cluster.router_address, &path, &[]).await.expect("a response");
+        let header = |name| response.headers[name].to_str().expect("text").to_string();
         states.push((header("etag"), header("platbook-count")));
     }
     states

@@ -27,7 +27,7 @@ pub(crate) struct Server {
 
 /// A fully buffered response.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct HttpResponse {
     asked: String,
     pub(crate) status: u16,
     headers: HeaderMap,
@@ -47,7 +47,7 @@ impl Server {
         line: &str,
         headers: &[(&str, &str)],
         body: impl Into<Bytes>,
-    ) -> Answer {
+    ) -> HttpResponse {
         let (method, path) = line.split_once(' ').expect("a method and a path");
         let mut request =
             Request::builder().method(method).uri(format!("http://{}{path}", self.address));
@@ -55,20 +55,20 @@ impl Server {
             request = request.header(*name, *value);
         }
         let request = request.body(Full::new(body.into())).expect("a request");
-        let answer = self.http.request(request).await.unwrap_or_else(|e| panic!("{line}: {e:?}"));
-        let (head, body) = answer.into_parts();
+        let response = self.http.request(request).await.unwrap_or_else(|e| panic!("{line}: {e:?}"));
+        let (head, body) = response.into_parts();
         let body = body.collect().await.unwrap_or_else(|e| panic!("{line}: {e:?}")).to_bytes();
         let asked = line.chars().take(200).collect();
-        Answer { asked, status: head.status.as_u16(), headers: head.headers, body }
+        HttpResponse { asked, status: head.status.as_u16(), headers: head.headers, body }
     }
 
     /// Sends a GET request without extra headers.
-    pub(crate) async fn get(&self, path: &str) -> Answer {
+    pub(crate) async fn get(&self, path: &str) -> HttpResponse {
         self.ask(&format!("GET {path}"), &[], "").await
     }
 }
 
-impl Answer {
+impl HttpResponse {
     /// Returns a header, panicking if it is missing.
     pub(crate) fn header(&self, name: &str) -> &str {
         let value = self.headers.get(name).and_then(|value| value.to_str().ok());

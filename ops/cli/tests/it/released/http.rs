@@ -6,7 +6,7 @@ use platbook_chaos_tests::Cluster;
 use serde_json::{Value, json};
 
 use crate::installation::{ZIPS, cluster, listing};
-use crate::released::contract::{ANY, Answer, DECIMAL, NUMBER, Server, TEXT, TRUTH};
+use crate::released::contract::{ANY, DECIMAL, HttpResponse, NUMBER, Server, TEXT, TRUTH};
 
 const LINES: (&str, &str) = ("accept", "application/x-ndjson");
 
@@ -39,8 +39,8 @@ async fn processes(cluster: &Cluster, router: &Server) {
     for address in [node, &cluster.router_address, ingest, feed] {
         let server = Server::at(address);
         for (path, text) in [("/healthz", "ok\n"), ("/readyz", "ready\n")] {
-            let answer = server.get(path).await;
-            assert_eq!((answer.status, answer.text()), (200, text), "{address}{path}");
+            let response = server.get(path).await;
+            assert_eq!((response.status, response.text()), (200, text), "{address}{path}");
         }
         let metrics = server.get("/metrics").await;
         assert!(metrics.status == 200 && metrics.text().contains("# TYPE "), "{address}");
@@ -88,15 +88,15 @@ async fn bulk(router: &Server) {
         r#"{"op":"merge","id":"L00009"}"#.to_string(),
     ];
     let headers = [("platbook-resend", "promised"), ("content-type", "application/x-ndjson")];
-    let answer = router.ask("POST /v1/listings", &headers, lines.join("\n")).await;
+    let response = router.ask("POST /v1/listings", &headers, lines.join("\n")).await;
     let counts = ["applied", "unchanged", "stale", "duplicate", "suspect"];
     let mut promised = json!({
         "busy": [], "rejected": [{"line": 6, "code": "unknown_op", "detail": TEXT}],
     });
     counts.iter().for_each(|count| promised[count] = json!(NUMBER));
-    let answer = answer.is(200, promised);
-    let done: u64 = counts.iter().filter_map(|count| answer[count].as_u64()).sum();
-    assert_eq!(done, 5, "a key-only line is a delete: {answer}");
+    let response = response.is(200, promised);
+    let done: u64 = counts.iter().filter_map(|count| response[count].as_u64()).sum();
+    assert_eq!(done, 5, "a key-only line is a delete: {response}");
 }
 
 async fn by_id(router: &Server) {
@@ -167,29 +167,29 @@ async fn changes(router: &Server) -> String {
     router.ask("PUT /v1/listings/L00003", &[], listing(3, 301)).await;
     router.ask("PUT /v1/listings/L00003", &[], listing(3, 301).replace(ZIPS[0], ZIPS[1])).await;
     let path = format!("/v1/changes?from={token}&mode=state&live=false");
-    let answer = router.get(&format!("{path}&zip={}", ZIPS[0])).await;
-    let changes = events(&answer, &["heartbeat", "end"]);
+    let response = router.get(&format!("{path}&zip={}", ZIPS[0])).await;
+    let changes = events(&response, &["heartbeat", "end"]);
     let change = json!({
         "shard": NUMBER, "seq": DECIMAL, "prev": DECIMAL, "id": "L00003", "zip": ZIPS[0],
         "revision": DECIMAL, "at": NUMBER, "before": {"price": NUMBER},
     });
-    changes.iter().for_each(|found| answer.has(found, &change));
+    changes.iter().for_each(|found| response.has(found, &change));
     let update = json!({
         "op": "upsert", "reason": "feed", "changed": ["price"], "listing": {"ListPrice": 301},
     });
-    answer.has(&changes[0], &update);
-    answer.has(&changes[1], &json!({"op": "delete", "reason": "moved", "moved_to": ZIPS[1]}));
+    response.has(&changes[0], &update);
+    response.has(&changes[1], &json!({"op": "delete", "reason": "moved", "moved_to": ZIPS[1]}));
     path
 }
 
 /// Returns a response's events, asserting that it includes the control lines `controls`.
-fn events(answer: &Answer, controls: &[&str]) -> Vec<Value> {
+fn events(response: &HttpResponse, controls: &[&str]) -> Vec<Value> {
     let (found, events): (Vec<Value>, Vec<Value>) =
-        answer.lines().into_iter().partition(|line| line["control"].is_string());
+        response.lines().into_iter().partition(|line| line["control"].is_string());
     for control in controls {
         let line = found.iter().find(|line| line["control"] == *control);
-        let line = line.unwrap_or_else(|| panic!("no {control}: {answer:?}"));
-        answer.has(line, &json!({"token": TEXT}));
+        let line = line.unwrap_or_else(|| panic!("no {control}: {response:?}"));
+        response.has(line, &json!({"token": TEXT}));
     }
     events
 }
@@ -197,9 +197,9 @@ fn events(answer: &Answer, controls: &[&str]) -> Vec<Value> {
 /// Requests the same changes with every format and option.
 async fn formats_of_changes(router: &Server, path: &str) {
     let count = async |line: &str, body: &str| {
-        let answer = router.ask(line, &[], body.to_string()).await;
-        assert_eq!(answer.status, 200, "{answer:?}");
-        answer.lines().iter().filter(|line| line["op"].is_string()).count()
+        let response = router.ask(line, &[], body.to_string()).await;
+        assert_eq!(response.status, 200, "{response:?}");
+        response.lines().iter().filter(|line| line["op"].is_string()).count()
     };
     for (choice, changes) in [
         ("", 3),
@@ -212,9 +212,9 @@ async fn formats_of_changes(router: &Server, path: &str) {
         assert_eq!(count(&format!("GET {path}{choice}"), "").await, changes, "{choice}");
     }
     let filtered = router.get(&format!("{path}&min_price=301&zip={}", ZIPS[0])).await;
-    let passages: Vec<Value> =
+    let transitions: Vec<Value> =
         events(&filtered, &[]).iter().map(|change| change["filter"].clone()).collect();
-    assert_eq!(passages, ["enter", "leave"]);
+    assert_eq!(transitions, ["enter", "leave"]);
     let poll = path.replace("live=false", "live=long-poll&wait=5");
     assert!(count(&format!("GET {poll}"), "").await > 0);
     let shards = json!({

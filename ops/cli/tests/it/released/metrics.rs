@@ -134,9 +134,9 @@ struct Page {
 
 impl Page {
     async fn of(address: &str) -> Page {
-        let answer = Server::at(address).get("/metrics").await;
+        let response = Server::at(address).get("/metrics").await;
         let (mut types, mut series) = (BTreeMap::new(), BTreeSet::new());
-        for line in answer.text().lines() {
+        for line in response.text().lines() {
             let words: Vec<&str> = line.split(' ').collect();
             match words[..] {
                 ["#", "TYPE", name, kind] => drop(types.insert(name.into(), kind.into())),

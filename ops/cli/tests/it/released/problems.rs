@@ -11,7 +11,7 @@ use platbook_protocol::problem::Code;
 use serde_json::{Value, json};
 
 use crate::installation::{ZIPS, cluster, listing};
-use crate::released::contract::{Answer, Server, TEXT};
+use crate::released::contract::{HttpResponse, Server, TEXT};
 
 const CODES: [(&str, u16); 55] = [
     ("bad_json", 400),
@@ -110,14 +110,14 @@ fn every_code_keeps_its_name_and_status() {
 }
 
 /// Asserts the error code and status, and returns the problem details.
-fn refused(answer: &Answer, code: &str) -> Value {
+fn refused(response: &HttpResponse, code: &str) -> Value {
     let (_, status) = CODES.iter().find(|(name, _)| *name == code).expect("a code of the list");
-    assert_eq!(answer.header("content-type"), "application/problem+json", "{answer:?}");
+    assert_eq!(response.header("content-type"), "application/problem+json", "{response:?}");
     let (title, detail) = (TEXT, TEXT);
     let problem = json!({
         "type": "about:blank", "title": title, "status": status, "code": code, "detail": detail,
     });
-    answer.is(*status, problem)
+    response.is(*status, problem)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -144,9 +144,9 @@ async fn each_invalid_request_is_rejected_with_its_error_code() {
 
     let mut old = TcpStream::connect(&cluster.router_address).expect("it listens");
     old.write_all(b"GET /v1/changes HTTP/1.0\r\n\r\n").expect("is sent");
-    let mut answer = String::new();
-    old.read_to_string(&mut answer).expect("the request succeeds");
-    assert!(answer.contains(" 505 ") && answer.contains("http_version"), "{answer}");
+    let mut response = String::new();
+    old.read_to_string(&mut response).expect("the request succeeds");
+    assert!(response.contains(" 505 ") && response.contains("http_version"), "{response}");
 }
 
 async fn bodies(router: &Server) {
@@ -176,8 +176,8 @@ async fn lines(router: &Server) {
     let body: Vec<&str> = cases.iter().map(|(line, _)| *line).collect();
     // This header signals that the sender reads per-line results.
     let sent = [("platbook-sent", "1793491200000")];
-    let answer = router.ask("POST /v1/listings", &sent, body.join("\n")).await.is(200, json!({}));
-    let rejected = answer["rejected"].as_array().expect("a list");
+    let response = router.ask("POST /v1/listings", &sent, body.join("\n")).await.is(200, json!({}));
+    let rejected = response["rejected"].as_array().expect("a list");
     let found: Vec<&str> = rejected.iter().filter_map(|line| line["code"].as_str()).collect();
     assert_eq!(found, cases.map(|(_, code)| code));
 }

@@ -17,7 +17,7 @@ use platbook_tls::{Identity, IdentityUsage, Source};
 use serde_json::json;
 use tempfile::TempDir;
 
-pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(90);
 const GUARD: &str = "--auth --access access.toml";
 
 /// The processes and their working directory. Dropping it kills them.
@@ -112,7 +112,7 @@ impl Site {
             logs: dir.join("logs"),
         })
         .expect("the process starts");
-        let started = wait::until(name, PATIENCE, async || {
+        let started = wait::until(name, TIMEOUT, async || {
             process.check().expect("the process is running");
             let response = platbook_chaos_tests::http::get(&address, probe, &[]).await;
             let response = response.map_err(|error| error.to_string())?;
@@ -213,7 +213,7 @@ impl User {
             request = request.header("authorization", format!("Bearer {token}"));
         }
         let request = request.body(body.to_string()).expect("a valid request");
-        self.http.stream(request, PATIENCE, PATIENCE).await.expect("a response")
+        self.http.stream(request, TIMEOUT, TIMEOUT).await.expect("a response")
     }
 
     pub(crate) async fn call(&self, method: &str, url: &str, body: &str) -> (u16, String) {
@@ -224,7 +224,7 @@ impl User {
 
 /// Reads a body until it contains `needle`, or to its end if `needle` is `None`.
 pub(crate) async fn read_until(body: &mut StreamingBody, needle: Option<&str>) -> String {
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     let mut text = String::new();
     while !needle.is_some_and(|needle| text.contains(needle)) {
         match tokio::time::timeout_at(deadline, body.frame()).await {

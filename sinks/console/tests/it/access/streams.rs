@@ -2,7 +2,7 @@
 
 use platbook_chaos_tests::wait;
 
-use crate::access::site::{PATIENCE, Site};
+use crate::access::site::{Site, TIMEOUT};
 
 /// Asserts that `service` accepts exactly `limit` streams and still serves its liveness probe.
 async fn check_limit(site: &Site, service: &str, path: &str, limit: usize) {
@@ -19,7 +19,7 @@ async fn check_limit(site: &Site, service: &str, path: &str, limit: usize) {
     assert!(rejected.headers().contains_key("retry-after"));
     assert_eq!(user.call("GET", &(site.url(service) + "/healthz"), "").await.0, 200);
     streams.pop();
-    let reopened = wait::until("a closed stream frees its slot", PATIENCE, async || {
+    let reopened = wait::until("a closed stream frees its slot", TIMEOUT, async || {
         let status = user.open("GET", &url, "").await.status();
         if status == 200 { Ok(()) } else { Err(status) }
     });

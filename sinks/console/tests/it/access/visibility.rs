@@ -3,7 +3,7 @@
 use platbook_chaos_tests::wait;
 use serde_json::{Value, json};
 
-use crate::access::site::{PATIENCE, Site, User, read_until};
+use crate::access::site::{Site, TIMEOUT, User, read_until};
 
 const HIDDEN: &str = "InternetEntireListingDisplayYN";
 
@@ -168,7 +168,7 @@ impl Fixture {
         }
         let path = "alerts/users/partner/mails";
         let markers = ["98115@", "10001@", "/c/"];
-        let logged = wait::until("both confirmations are logged", PATIENCE, async || {
+        let logged = wait::until("both confirmations are logged", TIMEOUT, async || {
             let log = self.get(&self.back_end, path).await.to_string();
             if markers.iter().all(|marker| log.contains(marker)) { Ok(()) } else { Err(log) }
         });

@@ -8,7 +8,7 @@ use platbook_kafka::message::Message;
 use serde_json::Value;
 
 use crate::bridge::proxy::Proxy;
-use crate::bridge::{PATIENCE, Setting, TOPIC, logged, setting};
+use crate::bridge::{Setting, TIMEOUT, TOPIC, logged, setting};
 
 const INTERRUPTION_MAX: Duration = Duration::from_secs(20);
 
@@ -27,7 +27,7 @@ async fn race(fencing: &str, parts: &[&str]) -> Race {
     let mut proxy = Proxy::start(&mut setting, false);
     setting.put("home", "98103", 1).await;
     let mut old = setting.start("old", &["--fencing", fencing]);
-    setting.published("home", PATIENCE).await;
+    setting.published("home", TIMEOUT).await;
     proxy.command("hold");
     setting.put("home", "98103", 2).await;
     proxy.until("a message is in flight", |state| state["held"] == true).await;
@@ -37,7 +37,7 @@ async fn race(fencing: &str, parts: &[&str]) -> Race {
         setting.start(&format!("new-{at}"), &["--fencing", fencing, "--part", part])
     };
     let successors = parts.iter().enumerate().map(start).collect();
-    setting.published("home", PATIENCE).await;
+    setting.published("home", TIMEOUT).await;
     proxy.command("release");
     old.resume().expect("it resumes");
     Race { old, successors, setting, _proxy: proxy }
@@ -55,7 +55,7 @@ async fn a_fenced_process_stands_by_and_either_process_can_be_killed() {
     let setting = &race.setting;
     logged(&mut race.old, "standing by").await;
     setting.put("home", "98103", 4).await;
-    setting.published("home", PATIENCE).await;
+    setting.published("home", TIMEOUT).await;
 
     let killed = Instant::now();
     race.successors[0].kill().expect("it is killed");
@@ -91,7 +91,7 @@ async fn verify_does_not_wait_for_a_replaced_part_that_renewed_its_session_last(
     setting.put("home", "98103", 2).await;
     let _parts = [("first", "0/2"), ("second", "1/2")]
         .map(|(name, part)| setting.start(name, &["--part", part]));
-    setting.published("home", PATIENCE).await;
+    setting.published("home", TIMEOUT).await;
     let renewal = format!("/v1/groups/kafka-{TOPIC}/members/bridge?session=14");
     setting.client.admin().post_json(&renewal, &Value::Null).await.expect("it is renewed");
     setting.succeed(&["verify"], &[]);
@@ -110,7 +110,7 @@ async fn only_a_topic_that_was_never_fenced_is_written_without_transactions() {
         assert!(!output.status.success() && log.contains("--fencing off"), "{log}");
     }
     assert!(setting.succeed(&[], &["--until-now"]).contains("continuing without fencing"));
-    setting.published("home", PATIENCE).await;
+    setting.published("home", TIMEOUT).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -120,14 +120,14 @@ async fn a_repair_by_verify_fences_the_bridge_only_while_it_runs() {
     let _proxy = Proxy::start(&mut setting, false);
     setting.put("home", "98103", 1).await;
     let mut bridge = setting.start("bridge", &[]);
-    setting.published("home", PATIENCE).await;
+    setting.published("home", TIMEOUT).await;
     let brokers = Some(setting.address.clone());
     let args = TopicArgs { brokers, topic: TOPIC.into(), properties: None };
     let foreign = [Message { key: "home".into(), value: None, headers: Vec::new() }];
     Producer::open(&args).await.expect("it connects").send(&foreign).await.expect("it is sent");
     setting.succeed(&["verify"], &["--apply"]);
-    setting.published("home", PATIENCE).await;
+    setting.published("home", TIMEOUT).await;
     setting.put("home", "98103", 2).await;
     logged(&mut bridge, "standing by").await;
-    setting.published("home", PATIENCE).await;
+    setting.published("home", TIMEOUT).await;
 }

@@ -27,7 +27,7 @@ const LISTINGS: usize = 40;
 const KILLS: usize = 4;
 const TOPIC: &str = "homes";
 /// The deadline for steps whose duration is not under test.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 type Brokers = MockCluster<'static, DefaultProducerContext>;
 
@@ -56,7 +56,7 @@ fn read_log(path: &Path) -> String {
 }
 
 async fn logged(process: &mut Process, text: &str) {
-    wait::until(text, PATIENCE, async || {
+    wait::until(text, TIMEOUT, async || {
         let log = read_log(&process.log());
         if log.contains(text) { Ok(()) } else { Err(log) }
     })

@@ -10,7 +10,7 @@ use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 use serde_json::json;
 
 use crate::bridge::proxy::Proxy;
-use crate::bridge::{Brokers, PATIENCE, TOPIC, setting};
+use crate::bridge::{Brokers, TIMEOUT, TOPIC, setting};
 
 const PARTS: [&str; 3] = ["0/3", "1/3", "2/3"];
 const LISTINGS: usize = 24;
@@ -44,7 +44,7 @@ async fn parts_that_are_killed_keep_every_key_ordered_in_its_java_partition() {
         part.kill().expect("it is killed");
         part.start_again().expect("it restarts");
         setting.put("last", "98103", round).await;
-        setting.published("last", PATIENCE).await;
+        setting.published("last", TIMEOUT).await;
     }
     setting.succeed(&["verify"], &[]);
     assert_eq!(setting.regressions(), [] as [&str; 0]);
@@ -88,7 +88,7 @@ async fn a_part_repairs_an_older_copy_but_not_a_topic_that_only_other_parts_chan
     setting.succeed(&[], &flags);
     setting.address = address;
     assert!(setting.succeed(&[], &flags).contains("rolled_back"));
-    setting.published(&owned[0], PATIENCE).await;
+    setting.published(&owned[0], TIMEOUT).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,7 +8,7 @@ use platbook_chaos_tests::beside::package_path;
 use platbook_chaos_tests::wait;
 use serde_json::Value;
 
-use crate::bridge::{PATIENCE, Setting};
+use crate::bridge::{Setting, TIMEOUT};
 
 pub(crate) struct Proxy {
     child: Child,
@@ -41,7 +41,7 @@ impl Proxy {
     }
 
     pub(crate) async fn until(&mut self, what: &str, holds: impl Fn(&Value) -> bool) {
-        wait::until(what, PATIENCE, async || {
+        wait::until(what, TIMEOUT, async || {
             let state = self.command("state");
             if holds(&state) { Ok(()) } else { Err(state) }
         })

@@ -5,7 +5,7 @@ use std::process::{Command, Output};
 use serde_json::json;
 
 use crate::bridge::proxy::Proxy;
-use crate::bridge::{BINARY, PATIENCE, Setting, TOPIC, logged, setting};
+use crate::bridge::{BINARY, Setting, TIMEOUT, TOPIC, logged, setting};
 
 const OAUTH: &str = "security.protocol=SASL_SSL\nsasl.mechanism=OAUTHBEARER\n";
 /// The number of zstd in the attributes of a record batch.
@@ -44,7 +44,7 @@ async fn oidc_tokens_are_refreshed_with_a_rotated_secret_and_zstd_is_read_back()
     let listing = json!({"PostalCode": "98103", "PublicRemarks": "Bright. ".repeat(200)});
     setting.client.put("home", listing.to_string()).await.expect("it is written");
     let _bridge = setting.start("bridge", &["--properties", &file]);
-    setting.published("home", PATIENCE).await;
+    setting.published("home", TIMEOUT).await;
     configure("valid-rotated");
     let is_rotated = |state: &serde_json::Value| state["secrets"].to_string().contains("rotated");
     proxy.until("the token is refreshed", is_rotated).await;
@@ -75,7 +75,7 @@ async fn msk_tokens_have_the_signature_that_botocore_computes() {
         .output()
         .expect("the bridge runs");
     assert!(output.status.success(), "{output:?}");
-    setting.published("home", PATIENCE).await;
+    setting.published("home", TIMEOUT).await;
     assert!(proxy.command("state")["msk_tokens"].as_u64() > Some(0));
 
     // The system's CAs do not include the proxy's certificate.
