@@ -94,8 +94,13 @@ fn every_service_has_replicas_spreading_a_budget_and_probes() {
 }
 
 #[test]
-fn an_upgrade_from_2d7497f_keeps_volumes_and_immutable_fields() {
+fn an_upgrade_from_each_release_keeps_volumes_and_immutable_fields() {
     passes("upgrade");
+}
+
+#[test]
+fn the_values_of_release_eae539f_affect_the_same_resources() {
+    passes("effects");
 }
 
 #[test]

@@ -1,11 +1,13 @@
 """Checks the structure of the rendered chart, and its agreement with the AWS example.
 
-usage: chart.py redundancy|upgrade|agreement VALUES
+usage: chart.py redundancy|upgrade|effects|agreement VALUES
+       chart.py record COMMIT CHART
 
-VALUES enables and replicates every service. `chart.py record CHART` prints the immutable fields of a
-released chart.
+VALUES enables and replicates every service. `record` takes the chart of a released commit and
+`released/values-COMMIT.yaml`, and writes `immutable-COMMIT.json` and `effects-COMMIT.json` beside it.
 """
 
+import functools
 import json
 import pathlib
 import re
@@ -28,14 +30,32 @@ IMMUTABLE = {
     "Deployment": ("selector",),
     "Service": ("clusterIP",),
 }
+EMBEDDED = "search.engine.url=,alerts.database.secret=,alerts.replicas=1,kafka.parts=1,routers.autoscaling.enabled=false"
+# The installations of each release: a Helm release name, and overrides of the recorded values.
+# `None` selects the chart's own defaults instead, which include the immutable volume sizes.
+INSTALLATIONS: dict[str, dict[str, str | None]] = {
+    "2d7497f": {"platbook": ""},
+    "eae539f": {"platbook": "", "embedded": EMBEDDED, "defaults": None},
+}
+MARKER = re.compile(r"pin-[a-z-]+|\b11\d\d(?=\b|Gi|h)")
+# Alternatives for the values that are neither markers nor booleans.
+CHOICES = """image.pullPolicy=Always tls.source=secret tls.issuer.kind=Issuer zoneSpread=preferred
+nodes.replicas=1 nodes.drain=always routers.autoscaling.cpuPercent=61 routers.service.type=LoadBalancer
+kafka.parts=3""".split()
 
 Manifest = dict[str, Any]
+
+
+@functools.cache
+def parse(document: str) -> Any:
+    """Parses one manifest. Most are identical between renderings, so callers must not modify the result."""
+    return yaml.load(document, getattr(yaml, "CSafeLoader", yaml.SafeLoader))
 
 
 def render(*words: object, chart: pathlib.Path = CHART, release: str = "platbook") -> list[Manifest]:
     done = subprocess.run(["helm", "template", release, chart, *map(str, words)], capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
-    return [each for each in yaml.load_all(done.stdout, getattr(yaml, "CSafeLoader", yaml.SafeLoader)) if each]
+    return [each for each in map(parse, re.split(r"^---\n", done.stdout, flags=re.M)) if each]
 
 
 def of_kind(documents: list[Manifest], *kinds: str) -> list[Manifest]:
@@ -93,8 +113,18 @@ def redundancy(values: str) -> None:
         assert flags in commands[name], commands[name]
 
 
-def immutable(chart: pathlib.Path) -> dict[str, Any]:
-    documents = render("--values", RELEASED / "values-2d7497f.yaml", chart=chart)
+def render_release(commit: str, chart: pathlib.Path, defaults: pathlib.Path | None = None) -> list[Manifest]:
+    """Renders every installation of a release. `defaults` is the chart for the one that sets no sizes."""
+    documents = []
+    for name, overrides in INSTALLATIONS[commit].items():
+        if overrides is None:
+            documents += render("--set", "alerts.enabled=true,comps.enabled=true", chart=defaults or chart, release=name)
+        else:
+            documents += render("--values", RELEASED / f"values-{commit}.yaml", "--set", overrides, chart=chart, release=name)
+    return documents
+
+
+def immutable(documents: list[Manifest]) -> dict[str, Any]:
     found = {f"{each['kind']}/{each['metadata']['name']}": {field: each["spec"].get(field) for field in IMMUTABLE[each["kind"]]}
              for each in of_kind(documents, *IMMUTABLE)}
     # A process that looked for its data elsewhere would start empty.
@@ -108,14 +138,67 @@ def immutable(chart: pathlib.Path) -> dict[str, Any]:
 
 
 def upgrade(_values: str) -> None:
-    released = json.loads((RELEASED / "immutable-2d7497f.json").read_text())
     with tempfile.TemporaryDirectory() as directory:
         # With --reuse-values, Helm ignores the defaults of the new chart.
         reused = pathlib.Path(shutil.copytree(CHART, f"{directory}/platbook"))
         (reused / "values.yaml").write_text("")
-        for current in (immutable(CHART), immutable(reused)):
-            for name, fields in released.items():
-                assert current.get(name) == fields, f"{name} changed from {fields} to {current.get(name)}"
+        for commit in INSTALLATIONS:
+            released = json.loads((RELEASED / f"immutable-{commit}.json").read_text())
+            for current in (immutable(render_release(commit, CHART)), immutable(render_release(commit, reused, defaults=CHART))):
+                for name, fields in released.items():
+                    assert current.get(name) == fields, f"{name} of {commit} changed from {fields} to {current.get(name)}"
+
+
+def leaves(values: dict[str, Any], prefix: str = "") -> Iterator[tuple[str, Any]]:
+    for key, value in values.items():
+        if isinstance(value, dict) and value:
+            yield from leaves(value, f"{prefix}{key}.")
+        else:
+            yield f"{prefix}{key}", value
+
+
+def observe_effects(commit: str, chart: pathlib.Path) -> dict[str, list[str]]:
+    """Returns the markers in each resource, and the resources that each other value changes."""
+    def by_name(documents: list[Manifest]) -> dict[str, Manifest]:
+        return {f"{each['kind']}/{each['metadata']['name']}": each for each in documents}
+
+    found = {name: sorted(set(MARKER.findall(json.dumps(each)))) for name, each in by_name(render_release(commit, chart)).items()}
+    file = RELEASED / f"values-{commit}.yaml"
+    switches = [f"{path}={str(not value).lower()}" for path, value in leaves(yaml.safe_load(file.read_text()))
+                if isinstance(value, bool)]
+    words = ["--is-upgrade", "--values", file]
+    before = by_name(render(*words, chart=chart))
+    for change in switches + CHOICES:
+        # Sign-in requires alerts.
+        required = ",console.signIn.email=false,console.signIn.oidcIssuer=" if change == "alerts.enabled=false" else ""
+        after = by_name(render(*words, "--set", change + required, chart=chart))
+        found[change] = sorted(name for name in before | after if before.get(name) != after.get(name))
+        assert found[change], f"{change} has no effect"
+    return found
+
+
+def effects(_values: str) -> None:
+    for file in RELEASED.glob("effects-*.json"):
+        current = observe_effects(file.stem.removeprefix("effects-"), CHART)
+        for name, released in json.loads(file.read_text()).items():
+            assert name in current, f"{file.name}: {name} is no longer rendered"
+            missing = set(released) - set(current[name])
+            assert not missing, f"{file.name}: {name} lacks {sorted(missing)}"
+
+
+def record(commit: str, chart: pathlib.Path) -> None:
+    text = (RELEASED / f"values-{commit}.yaml").read_text()
+    given = dict(leaves(yaml.safe_load(text)))
+    for path, _ in leaves(yaml.safe_load((chart / "values.yaml").read_text())):
+        # The keys below these values belong to Kubernetes.
+        path = re.sub(r"(\.resources|\.podSelector)\..*", r"\1", path)
+        assert any(f"{each}.".startswith(f"{path}.") for each in given), f"values-{commit}.yaml lacks {path}"
+    found = observe_effects(commit, chart)
+    unused = set(MARKER.findall(json.dumps(given))).difference(*found.values())
+    assert not unused, f"{sorted(unused)} have no effect"
+    for kind, facts in (("immutable", immutable(render_release(commit, chart))), ("effects", found)):
+        lines = [f"{json.dumps(name)}: {json.dumps(fact)}" for name, fact in facts.items()]
+        (RELEASED / f"{kind}-{commit}.json").write_text("{\n" + ",\n".join(lines) + "\n}\n")
 
 
 def option(words: list[str], name: str) -> str:
@@ -197,7 +280,6 @@ def check_cluster(documents: list[Manifest], embedded: list[Manifest], prepare: 
 
 
 if sys.argv[1] == "record":
-    lines = [f"{json.dumps(name)}: {json.dumps(fields)}" for name, fields in immutable(pathlib.Path(sys.argv[2])).items()]
-    print("{\n" + ",\n".join(lines) + "\n}")
+    record(sys.argv[2], pathlib.Path(sys.argv[3]))
 else:
-    {"redundancy": redundancy, "upgrade": upgrade, "agreement": agreement}[sys.argv[1]](sys.argv[2])
+    {"redundancy": redundancy, "upgrade": upgrade, "effects": effects, "agreement": agreement}[sys.argv[1]](sys.argv[2])
