@@ -82,6 +82,8 @@ struct Running {
     service: Service,
     /// `http://HOST:PORT`, or the output directory.
     place: String,
+    /// The address of the probes and metrics, as `host:port`.
+    address: String,
     process: Child,
     log: PathBuf,
 }
@@ -139,7 +141,11 @@ impl Services {
         let mut command = Command::new(program);
         command.arg(format!("--router=http://{}", plan.router));
         command.envs(plan.config.map(|path| ("PLATBOOK_CONFIG", path)));
+        let mut own_address = String::new();
         for (peer, address) in addresses {
+            if *peer == service {
+                own_address.clone_from(address);
+            }
             command.args(peer_flags(service, *peer, address, plan.dir));
             if *peer == service && !matches!(service, Service::Warehouse | Service::Backup) {
                 place = format!("http://{address}");
@@ -167,7 +173,7 @@ impl Services {
             .process_group(0)
             .kill_on_drop(true)
             .spawn()?;
-        Ok(Running { service, place, process, log })
+        Ok(Running { service, place, address: own_address, process, log })
     }
 
     /// Returns an error with the last log line if a service has exited.
@@ -186,6 +192,11 @@ impl Services {
     pub(crate) fn place(&self, service: Service) -> Option<&str> {
         let running = self.running.iter().find(|running| running.service == service);
         running.map(|running| running.place.as_str())
+    }
+
+    /// Returns the address at which each running service serves its metrics.
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = &str> {
+        self.running.iter().map(|running| running.address.as_str())
     }
 
     /// Returns one line per service with its name and its URL or directory.

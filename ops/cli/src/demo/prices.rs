@@ -50,7 +50,6 @@ pub(super) async fn show(
             return Ok(());
         }
     };
-    screen.say("writing every change into the warehouse's tables");
     let tables = dir.join("warehouse").display().to_string();
     let router = format!("http://{router}");
     run(&warehouse, &["--to", &tables, "--until-now", "--router", &router], "").await?;

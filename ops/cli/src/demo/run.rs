@@ -11,6 +11,8 @@ use platbook_chaos_tests::operator::sales::SOURCES;
 use platbook_chaos_tests::operator::{Messages, Queue, now_ms};
 use platbook_chaos_tests::{Cluster, Layout, Scrape};
 
+use super::build::Build;
+use super::progress::Steps;
 use super::{live, prices, tour};
 use crate::certs::Installation;
 use crate::output;
@@ -20,6 +22,8 @@ use crate::screen::Screen;
 use crate::services::{Service, Services};
 
 const NODES: usize = 3;
+/// The number of steps that the demo announces, not counting the wait for a build.
+const STEPS: u32 = 5;
 /// The node to kill. The two thresholds below are percentages of the messages sent.
 const VICTIM: usize = 1;
 const KILL_AT: u64 = 45;
@@ -83,24 +87,28 @@ pub(crate) async fn run(args: DemoArgs) -> anyhow::Result<()> {
     let dir = Scratch::make("platbook-demo-", args.data.as_deref())?;
     let journal = dir.path().join("journal.ndjson");
 
-    screen.say(&format!(
-        "starting {NODES} nodes, a router, a feed and an ingester on loopback, encrypted"
-    ));
+    let build = Build::start(dir.path())?;
+    let mut steps = Steps::new(STEPS + u32::from(build.is_some()));
+    let parts = format!("{NODES} nodes, a router, a feed and an ingester");
+    steps.next(&mut screen, &format!("starting {parts} on loopback, encrypted"));
     let from = Instant::now();
     let keys = Installation::new(NODES)?;
     let layout =
         Layout { tls: Some(keys.path().to_owned()), ..layout(&args, dir.path(), &journal)? };
     let mut cluster = Cluster::start(&layout).await?;
     let queue = Queue::of(&cluster);
+    let router = cluster.router_address.clone();
     screen.say(&format!("ready after {:.1} s; data and logs: {}", seconds(from), dir.describe()));
+    screen.say(&format!("the store is serving at http://{router}"));
 
+    steps.next(&mut screen, "replaying the sales through the queue, and killing a node");
     let from = Instant::now();
     let sent = replay(&args, messages, &mut cluster, &queue, &mut screen).await?;
     drain(sent, &mut cluster, &queue, &mut screen).await?;
     cluster.ready().await?;
     let took = from.elapsed();
 
-    screen.say("computing the expected listings independently, from the queue's journal");
+    steps.next(&mut screen, "comparing every ZIP with a result computed from the queue's journal");
     let expected = tokio::task::block_in_place(|| answers::expected(&journal))?;
     ensure!(
         expected.messages as u64 == sent,
@@ -111,27 +119,48 @@ pub(crate) async fn run(args: DemoArgs) -> anyhow::Result<()> {
     let counts = counts(&cluster.ingest_address).await?;
     print(&Summary { sent, kills: 1, compared, took, counts })?;
 
-    let router = cluster.router_address.clone();
     if !args.once {
-        let path = format!("{router}/v1/zips/98103/listings?limit=2");
-        output::line(&format!(
-            "\ntry:  curl -s 'http://{path}'\nor:   curl -s --cacert {} 'https://{path}'",
-            keys.authority().display()
-        ))?;
+        print_requests(&router, &keys.authority())?;
     }
-    match tour::build(&mut screen).await {
-        // The store is still useful without the services.
-        Err(error) if !args.once => screen.say(&format!("{error:#}")),
-        result => result?,
+    if let Some(build) = build {
+        steps.next(&mut screen, "waiting for the services to compile (minutes, the first time)");
+        let result = build.finish(&mut screen).await;
+        tolerate(result, &args, &mut screen)?;
     }
+    steps.next(&mut screen, "writing every change into the warehouse's tables");
     prices::show(&router, dir.path(), &expected, !args.once, &mut screen).await?;
-    let services = tour::show(&router, &cluster.ingest_address, dir.path(), &mut screen).await?;
+    steps.next(&mut screen, "starting the services");
+    let mut services = tour::start(&router, &cluster.ingest_address, dir.path(), &mut screen)?;
+    let result = tour::show(&router, &mut services, &mut screen).await;
+    // A service that exited explains a failure better than the resulting connection error.
+    services.check()?;
+    tolerate(result, &args, &mut screen)?;
     if !args.once {
         print_addresses(&services, dir.path())?;
         return live::serve(cluster, services, market, &mut screen).await;
     }
     drop(services);
     Ok(cluster.stop().await?)
+}
+
+/// Reports the failure of a step without ending an interactive demo, in which whatever is already
+/// running is still useful.
+fn tolerate(
+    result: anyhow::Result<()>,
+    args: &DemoArgs,
+    screen: &mut Screen,
+) -> anyhow::Result<()> {
+    match result {
+        Err(error) if !args.once => screen.say(&format!("{error:#}")),
+        result => result?,
+    }
+    Ok(())
+}
+
+fn print_requests(router: &str, authority: &Path) -> anyhow::Result<()> {
+    let path = format!("{router}/v1/zips/98103/listings?limit=2");
+    output::line(&format!("\ntry:  curl -s 'http://{path}'"))?;
+    output::line(&format!("or:   curl -s --cacert {} 'https://{path}'", authority.display()))
 }
 
 fn print_addresses(services: &Services, dir: &Path) -> anyhow::Result<()> {

@@ -1,103 +1,91 @@
-//! Builds and starts the services, then follows one price cut through them: search finds a home,
+//! Starts the services, then follows one price cut through them: search finds a home,
 //! alerts sends an email, and the console reads the new price from the warehouse. The tour ends
 //! with the top opportunities.
 
 use std::path::Path;
-use std::process::Stdio;
-use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use platbook_chaos_tests::http;
 use platbook_chaos_tests::operator::{now_ms, timestamp};
-use platbook_chaos_tests::{http, wait};
 use platbook_client::Client;
 use platbook_program::sibling;
 use serde_json::{Value, json};
-use tokio::process::Command;
 
-use super::prices;
+use super::{prices, progress};
 use crate::output;
 use crate::program::{COMPS, SQL};
 use crate::screen::Screen;
 use crate::services::{Plan, Service, Services};
 
-/// The variable in which `make demo` passes the command that builds the services.
-const BUILD: &str = "PLATBOOK_BUILD_SERVICES";
 const WORD: &str = "garden";
 const ZIP: &str = "98103";
-const READY_TIMEOUT: Duration = Duration::from_secs(180);
 /// Seconds for which alerts coalesces changes; the default of a minute is too slow for a demo.
 const WAIT: u64 = 1;
 
-/// Builds the services when run by `make demo`. Existing programs may be stale, so cargo always
-/// runs.
-pub(super) async fn build(screen: &mut Screen) -> anyhow::Result<()> {
-    let Ok(command) = std::env::var(BUILD) else { return Ok(()) };
-    screen.say("the store is serving; building the services (several minutes the first time)");
-    let mut shell = Command::new("sh");
-    shell.args(["-c", &command]).stdin(Stdio::null()).kill_on_drop(true);
-    let status = shell.status().await.context("building the services")?;
-    ensure!(status.success(), "building the services failed ({status}): {command}");
-    Ok(())
-}
-
-/// Starts the installed services and demonstrates them.
-pub(super) async fn show(
+/// Starts the installed services.
+pub(super) fn start(
     router: &str,
     ingest: &str,
     dir: &Path,
     screen: &mut Screen,
 ) -> anyhow::Result<Services> {
-    let mut services = Services::start(&Plan {
-        router,
-        ingest,
-        dir,
-        without: &[],
-        wait: Some(WAIT),
-        config: None,
-    })?;
+    let plan = Plan { router, ingest, dir, without: &[], wait: Some(WAIT), config: None };
+    let services = Services::start(&plan)?;
     if let Some(missing) = &services.missing {
         screen.say(&format!("some services were not started: {missing}"));
     }
-    let result = async {
-        follow_price_cut(router, &services, screen).await?;
-        print_opportunities(&services, screen).await
-    }
-    .await;
-    // A service that exited explains a failure better than the resulting timeout.
-    services.check()?;
-    result.map(|()| services)
+    Ok(services)
+}
+
+/// Demonstrates the running services.
+pub(super) async fn show(
+    router: &str,
+    services: &mut Services,
+    screen: &mut Screen,
+) -> anyhow::Result<()> {
+    follow_price_cut(router, services, screen).await?;
+    print_opportunities(services, screen).await
+}
+
+fn url(services: &Services, service: Service) -> Option<String> {
+    services.place(service).map(str::to_string)
 }
 
 async fn follow_price_cut(
     router: &str,
-    services: &Services,
+    services: &mut Services,
     screen: &mut Screen,
 ) -> anyhow::Result<()> {
-    let Some(search) = services.place(Service::Search) else { return Ok(()) };
-    let Some(alerts) = services.place(Service::Alerts) else { return Ok(()) };
+    let Some(search) = &url(services, Service::Search) else { return Ok(()) };
+    let Some(alerts) = &url(services, Service::Alerts) else { return Ok(()) };
     screen.say("searching for a home, cutting its price and waiting for the email alert");
+    progress::until("search is ready", services, screen, async || ready(search).await).await?;
     let found = find(search).await?;
     let Some(id) = found["hits"][0]["id"].as_str() else {
         screen.say(&format!("no active listing in {ZIP} mentions `{WORD}`; replay more sales"));
         return Ok(());
     };
-    let subject = trigger_alert(router, alerts, id).await?;
+    progress::until("alerts is ready", services, screen, async || ready(alerts).await).await?;
+    cut_price(router, alerts, id).await?;
+    let email = async || first_subject(alerts).await;
+    let subject = progress::until("the email alert is sent", services, screen, email).await?;
     output::line(&format!("\n{} homes have the word `{WORD}`", found["total"]))?;
     output::line(&format!("email to console@localhost: {subject}"))?;
-    if let Some(console) = services.place(Service::Console)
+    if let Some(console) = &url(services, Service::Console)
         && services.place(Service::Warehouse).is_some()
         && sibling::find(SQL.name, SQL.package).is_ok()
     {
-        wait_for_history(console, id).await?;
+        let history = async || has_history(console, id).await;
+        progress::until("the console shows the price history", services, screen, history).await?;
         output::line(&format!("price history: {console}/listing/{id}"))?;
     }
     Ok(())
 }
 
-async fn print_opportunities(services: &Services, screen: &mut Screen) -> anyhow::Result<()> {
-    let Some(comps) = services.place(Service::Comps) else { return Ok(()) };
+async fn print_opportunities(services: &mut Services, screen: &mut Screen) -> anyhow::Result<()> {
+    let Some(comps) = &url(services, Service::Comps) else { return Ok(()) };
     screen.say("valuing the active listings from comparable sales");
-    wait::until("every market is valued", READY_TIMEOUT, async || {
+    progress::until("every market is valued", services, screen, async || {
         let response = http::get(host(comps), "/v1/comps/status", &[]).await;
         let status = response.map_err(|error| error.to_string())?.json();
         let is_done = status["ready"] == true && status["pending_markets"] == 0;
@@ -111,41 +99,34 @@ async fn print_opportunities(services: &Services, screen: &mut Screen) -> anyhow
     output::line("sales are real; addresses and asking prices are synthetic (see --sources)")
 }
 
-/// Waits until the console reports more than one version of the listing.
-async fn wait_for_history(console: &str, id: &str) -> anyhow::Result<()> {
-    let path = format!("/api/history/{id}");
-    let poll = async || {
-        let response = http::get(host(console), &path, &[]).await;
-        let response = response.map_err(|error| error.to_string())?;
-        response.json().get(1).map(drop).ok_or_else(|| response.text())
-    };
-    Ok(wait::until("the console shows the price history", READY_TIMEOUT, poll).await?)
+/// Succeeds if the console reports more than one version of the listing.
+async fn has_history(console: &str, id: &str) -> Result<(), String> {
+    let response = http::get(host(console), &format!("/api/history/{id}"), &[]).await;
+    let response = response.map_err(|error| error.to_string())?;
+    response.json().get(1).map(drop).ok_or_else(|| response.text())
 }
 
 fn host(url: &str) -> &str {
     url.trim_start_matches("http://")
 }
 
-async fn ready(url: &str) -> anyhow::Result<()> {
-    let poll = async || match http::get(host(url), "/readyz", &[]).await {
+async fn ready(url: &str) -> Result<(), String> {
+    match http::get(host(url), "/readyz", &[]).await {
         Ok(response) if response.status == 200 => Ok(()),
         Ok(response) => Err(response.text()),
         Err(error) => Err(error.to_string()),
-    };
-    Ok(wait::until(&format!("{url} is ready"), READY_TIMEOUT, poll).await?)
+    }
 }
 
 async fn find(search: &str) -> anyhow::Result<Value> {
-    ready(search).await?;
     let path = format!("/v1/search?q={WORD}&zip={ZIP}&status=Active&limit=1");
     let response = http::get(host(search), &path, &[]).await?;
     ensure!(response.status == 200, "search: {}", response.text());
     Ok(response.json())
 }
 
-/// Saves a search, cuts the listing's price, and returns the subject of the resulting email.
-async fn trigger_alert(router: &str, alerts: &str, id: &str) -> anyhow::Result<String> {
-    ready(alerts).await?;
+/// Saves a search that matches the listing, and cuts its price.
+async fn cut_price(router: &str, alerts: &str, id: &str) -> anyhow::Result<()> {
     let criteria = json!({"email": "console@localhost", "zip": ZIP}).to_string();
     let path = "/v1/users/console/searches/Fremont";
     let saved = http::Connection::to(host(alerts)).put(path, &[], criteria).await?;
@@ -157,11 +138,13 @@ async fn trigger_alert(router: &str, alerts: &str, id: &str) -> anyhow::Result<S
     listing["ListPrice"] = (price / 10 * 9).into();
     listing["ModificationTimestamp"] = timestamp(now_ms()).into();
     store.put(id, listing.to_string()).await?;
-    let subject = wait::until("the email alert is sent", READY_TIMEOUT, async || {
-        let response = http::get(host(alerts), "/v1/users/console/mails", &[]).await;
-        let mails = response.map_err(|error| error.to_string())?.json();
-        let subject = mails["mails"][0]["subject"].as_str().map(str::to_string);
-        subject.ok_or_else(|| "no email has been sent".to_string())
-    });
-    Ok(subject.await?)
+    Ok(())
+}
+
+/// Returns the subject of the first email that the saved search produced.
+async fn first_subject(alerts: &str) -> Result<String, String> {
+    let response = http::get(host(alerts), "/v1/users/console/mails", &[]).await;
+    let mails = response.map_err(|error| error.to_string())?.json();
+    let subject = mails["mails"][0]["subject"].as_str().map(str::to_string);
+    subject.ok_or_else(|| "no email has been sent".to_string())
 }

@@ -14,11 +14,16 @@ const PARTS: usize = 6;
 
 #[test]
 fn a_small_demo_prints_every_count_and_succeeds() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let journal = dir.path().join("journal.ndjson").display().to_string();
+    // This build succeeds only if it starts before the replay and is still running during it.
+    let build = format!("! test -s {journal} && until test -s {journal}; do sleep 0.1; done");
     let output = Command::new(BINARY)
-        .args(["demo", "--once", "--limit", "1500", "--rate", "1500"])
+        .args(["demo", "--once", "--limit", "1500", "--rate", "1500", "--data"])
+        .arg(dir.path())
         // If the test is killed, the kernel also kills the demo and its cluster.
         .env("PLATBOOK_PARENT", std::process::id().to_string())
-        .env("PLATBOOK_BUILD_SERVICES", "echo services built")
+        .env("PLATBOOK_BUILD_SERVICES", build)
         .stdin(Stdio::null())
         .output()
         .expect("the binary runs");
@@ -48,8 +53,8 @@ fn a_small_demo_prints_every_count_and_succeeds() {
     // The programs of the warehouse are built with the tests, and DuckDB is installed for them.
     let agreed = "median price of sales (platbook sql and DuckDB agree)";
     assert!(stdout.contains(agreed) && stdout.contains("\n2014-05 "), "{stdout}\n{stderr}");
-    let (before, after) = stdout.split_once("services built").expect("the build command ran");
-    assert!(before.contains("ZIPs checked") && after.contains(agreed), "{stdout}");
+    assert!((1..=6).all(|step| stderr.contains(&format!("step {step} of 6: "))), "{stderr}");
+    let (_, after) = stdout.split_once(agreed).expect("the medians are printed");
     assert!(after.contains("\nprice history: http://"), "{stdout}\n{stderr}");
     assert!(stdout.contains("\nemail to console@localhost: Price cut: $"), "{stdout}\n{stderr}");
     let (_, opportunities) = stdout.split_once("top opportunities").expect("the last section");
