@@ -25,6 +25,8 @@ jobs:
           - {runner: ubuntu-24.04-arm, arch: arm64}
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 180
+    outputs:
+      tag: ${{ steps.image.outputs.tag }}
     permissions:
       contents: read
       packages: write
@@ -55,6 +57,7 @@ jobs:
           docker tag "$built" "${IMAGE,,}:$GITHUB_SHA-$ARCH"
           docker push "${IMAGE,,}:$GITHUB_SHA-$ARCH"
           digest=$(docker inspect --format '{{index .RepoDigests 0}}' "${IMAGE,,}:$GITHUB_SHA-$ARCH")
+          echo "tag=${built##*:}" >>"$GITHUB_OUTPUT"
           echo "name=${IMAGE,,}" >>"$GITHUB_OUTPUT"
           echo "digest=${digest#*@}" >>"$GITHUB_OUTPUT"
       - name: Sign the image
@@ -76,10 +79,11 @@ jobs:
     steps:
       - name: Create the multi-architecture manifest
         env:
+          TAG: ${{ needs.build.outputs.tag }}
           GITHUB_TOKEN: ${{ secrets.GITHUB_TOKEN }}
         run: |
           echo "$GITHUB_TOKEN" | docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
-          docker buildx imagetools create --tag "${IMAGE,,}:$GITHUB_SHA" \
+          docker buildx imagetools create --tag "${IMAGE,,}:$GITHUB_SHA" --tag "${IMAGE,,}:$TAG" \
               "${IMAGE,,}:$GITHUB_SHA-amd64" "${IMAGE,,}:$GITHUB_SHA-arm64"
 
   kind:

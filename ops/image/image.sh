@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Builds the container image NAME:VERSION from compiled programs, with Docker, Podman or Buildah.
+# Builds the container image NAME:VERSION-COMMIT from compiled programs, with Docker, Podman or Buildah.
+# It is also tagged NAME:VERSION, which the Helm chart uses by default.
 #
 #   ops/image/image.sh PROGRAMS NAME
 #
@@ -7,10 +8,12 @@
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
-version=$("$1/platbook" --version | cut --delimiter=' ' --fields=2)
+identity=$("$here/../package/identity.sh" "$1")
+read -r version commit <<<"$identity"
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git -C "$here" log -1 --format=%ct 2>/dev/null || echo 0)}
 export SOURCE_DATE_EPOCH
-name=$2:$version
+name=$2:$version${commit:+-$commit}
+tags=(--tag "$name" --tag "$2:$version")
 
 root=$(mktemp -d)
 trap 'rm -rf "$root"' EXIT
@@ -23,10 +26,10 @@ for builder in ${BUILDER:-docker podman buildah}; do
     case $builder in
     docker)
         docker info >/dev/null 2>&1 || continue # the daemon is not running
-        docker build --quiet --file "$here/Dockerfile" --tag "$name" "$root" >&2
+        docker build --quiet --file "$here/Dockerfile" "${tags[@]}" "$root" >&2
         ;;
     podman | buildah)
-        "$builder" build --quiet --timestamp "$SOURCE_DATE_EPOCH" --file "$here/Dockerfile" --tag "$name" "$root" >&2
+        "$builder" build --quiet --timestamp "$SOURCE_DATE_EPOCH" --file "$here/Dockerfile" "${tags[@]}" "$root" >&2
         ;;
     esac
     echo "$name"

@@ -11,11 +11,14 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 programs=$(realpath "$1")
 mkdir -p "$2"
 out=$(realpath "$2")
-version=$("$programs/platbook" --version | cut --delimiter=' ' --fields=2)
-arch=$(dpkg --print-architecture)
-name="platbook-$version-$arch"
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git -C "$here" log -1 --format=%ct 2>/dev/null || echo 0)}
 export SOURCE_DATE_EPOCH
+identity=$("$here/identity.sh" "$programs")
+read -r version commit <<<"$identity"
+# The commit's time comes first, because apt orders versions and hashes have no order.
+version+=${commit:+"+git$(date --utc --date="@$SOURCE_DATE_EPOCH" +%Y%m%d%H%M%S).$commit"}
+arch=$(dpkg --print-architecture)
+name="platbook-$version-$arch"
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

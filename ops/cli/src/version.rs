@@ -7,6 +7,9 @@ use crate::output::{self, Format};
 
 /// A build identifier, such as a commit hash, set by release builds.
 const BUILD: Option<&str> = option_env!("PLATBOOK_BUILD");
+/// The commit that make built, followed by `.dirty` if files had been changed. It is separate from
+/// [`BUILD`], which the router also reads, so that a commit recompiles only this crate.
+const COMMIT: Option<&str> = option_env!("PLATBOOK_COMMIT");
 
 /// Arguments of `platbook version`.
 #[derive(Debug, clap::Args)]
@@ -20,9 +23,11 @@ pub(crate) fn run(args: &VersionArgs) -> anyhow::Result<()> {
     let Levels { oldest, newest } = Levels::OWN;
     let version = env!("CARGO_PKG_VERSION");
     let build = BUILD.unwrap_or("development");
+    let commit = COMMIT.filter(|commit| !commit.is_empty());
     match args.output.format() {
         Format::Table => {
             output::line(&format!("platbook  {version} ({build})"))?;
+            output::line(&format!("commit    {}", commit.unwrap_or("unknown")))?;
             output::line(&format!("protocol  {PROTOCOL_VERSION}"))?;
             output::line(&format!("format    {newest} (reads {})", Levels::OWN))
         }
@@ -30,6 +35,7 @@ pub(crate) fn run(args: &VersionArgs) -> anyhow::Result<()> {
             &serde_json::json!({
                 "version": version,
                 "build": build,
+                "commit": commit,
                 "protocol": PROTOCOL_VERSION,
                 "format": newest.0,
                 "oldest_format": oldest.0,

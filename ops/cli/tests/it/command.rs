@@ -24,6 +24,9 @@ fn data_goes_to_stdout_and_is_json_in_a_pipe() {
     assert_eq!(output.status.code(), Some(0));
     let version: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
     assert_eq!(version["version"], env!("CARGO_PKG_VERSION"));
+    // make sets the variable for both the build and the test.
+    let commit = std::env::var("PLATBOOK_COMMIT").ok().filter(|commit| !commit.is_empty());
+    assert_eq!(version["commit"].as_str(), commit.as_deref());
     assert_eq!(stderr(&output), "");
 }
 

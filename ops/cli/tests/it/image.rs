@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 use std::process::Command;
 
 use platbook_chaos_tests::beside::{package_path, package_text};
@@ -15,7 +14,8 @@ const BUILDER: &str = "#!/bin/bash\n[ $1 != build ] || cp -a \"${@: -1}\" \"$CON
 fn the_build_prints_only_the_name_and_gives_openssl_the_system_cas() {
     let dir = tempfile::tempdir().expect("a directory");
     let dir = dir.path();
-    let source = "int puts(const char *); int main(void) { return puts(\"platbook 1.2.3\") < 0; }";
+    let source = r#"int puts(const char *);
+        int main(void) { return puts("platbook  1.2.3 (release)\ncommit    0123abcd") < 0; }"#;
     fs::write(dir.join("main.c"), source).expect("the source is written");
     let compiled = Command::new("cc").current_dir(dir).arg("main.c").status();
     assert!(compiled.expect("a C compiler is installed").success());
@@ -36,7 +36,7 @@ fn the_build_prints_only_the_name_and_gives_openssl_the_system_cas() {
             .output()
             .expect("the script runs");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        assert_eq!(String::from_utf8_lossy(&output.stdout), "example/platbook:1.2.3\n");
+        assert_eq!(String::from_utf8_lossy(&output.stdout), "example/platbook:1.2.3-0123abcd\n");
 
         let resolve = |path: &str| context.join(path).canonicalize().expect(path);
         let bundle = resolve("usr/lib/ssl/cert.pem");

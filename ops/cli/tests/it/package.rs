@@ -55,6 +55,10 @@ fn build_and_unpack(dir: &Path) -> PathBuf {
     assert!(listed.lines().any(|file| file.ends_with("/bin/platbook-sql")), "{listed}");
     let depends = stdout(Command::new("dpkg-deb").args(["--field", deb, "Depends"]));
     assert!(depends.contains("libc6 (>= "), "{depends}");
+    let version = stdout(Command::new("dpkg-deb").args(["--field", deb, "Version"]));
+    let commit = std::env::var("PLATBOOK_COMMIT").unwrap_or_default();
+    assert!(version.starts_with(env!("CARGO_PKG_VERSION")), "{version}");
+    assert!(version.trim_end().ends_with(&commit), "{version} does not name {commit}");
 
     let root = dir.join("root");
     stdout(Command::new("dpkg-deb").arg("--extract").arg(deb).arg(&root));
@@ -160,7 +164,8 @@ fn the_package_and_the_documented_cargo_install_cover_every_binary() {
     let mut binaries = BTreeSet::new();
     for package in metadata["packages"].as_array().unwrap() {
         for target in package["targets"].as_array().unwrap() {
-            if target["kind"][0] == "bin" {
+            // The simulator needs a feature, and is not distributed.
+            if target["kind"][0] == "bin" && target["required-features"].is_null() {
                 packages.insert(package["name"].as_str().unwrap());
                 binaries.insert(target["name"].as_str().unwrap());
             }
