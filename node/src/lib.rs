@@ -12,7 +12,7 @@
 //!    disk latency and corruption.
 //! 8. `stopping`: coordinated shutdown, one node at a time.
 //! 9. `rejections`: rate-limited logging of rejected requests.
-//! 10. `environment`, `observer`: hooks for simulation.
+//! 10. `environment`, `observer`, `tuning`: hooks for tests and simulation.
 //! 11. [`recovery`], `fencing`: replacing a cluster that lost its quorum.
 //!
 //! The public HTTP API, JSON parsing and queue ingestion belong to other crates.
@@ -46,6 +46,7 @@ mod slow_disk;
 mod space;
 mod stopping;
 mod system;
+mod tuning;
 
 pub use config::NodeConfig;
 pub use environment::{Environment, Simulated};
@@ -53,7 +54,8 @@ pub use error::NodeError;
 pub use observer::RaftObserver;
 pub use platbook_engine::store::Compaction;
 pub use retention::default_log_bytes;
-pub use run::{run, run_in, run_with_compaction};
+pub use run::{run, run_in, run_tuned, run_with_compaction};
+pub use tuning::Tuning;
 
 #[deprecated(note = "use `platbook_server::Clock`")]
 #[doc(hidden)]

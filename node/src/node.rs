@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use platbook_engine::log::{Files, LogConfig, OsFiles, SharedLog, WriterKind};
-use platbook_engine::store::{Compaction, Store, StoreConfig};
+use platbook_engine::store::{Store, StoreConfig};
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::planted::Bug;
 use platbook_protocol::{NodeId, ReplicaId, ShardId};
@@ -33,6 +33,7 @@ use crate::scrub::Scrub;
 use crate::shard::Shards;
 use crate::space::DiskBudget;
 use crate::system::survey::Survey;
+use crate::tuning::Tuning;
 use crate::{health, replicas};
 
 /// Time allowed for leadership transfers during shutdown.
@@ -44,7 +45,7 @@ const TASKS_TIMEOUT: Duration = Duration::from_secs(2);
 /// One running node.
 pub(crate) struct Node {
     config: NodeConfig,
-    compaction: Compaction,
+    tuning: Tuning,
     clock: Clock,
     log_files: Option<Arc<dyn Files>>,
     simulated: Option<Simulated>,
@@ -81,7 +82,7 @@ impl Node {
     pub(crate) fn open(
         environment: Environment,
         config: NodeConfig,
-        compaction: Compaction,
+        tuning: Tuning,
         security: Security,
     ) -> Result<Arc<Node>, NodeError> {
         let data = DataDir::open(&config.data)?;
@@ -118,7 +119,7 @@ impl Node {
             stopped_for: Mutex::default(),
             data,
             config,
-            compaction,
+            tuning,
         });
         match identity {
             Some(identity) => {
@@ -168,7 +169,7 @@ impl Node {
         }
         let space = health::disk_space(self.data.path()).filter(|_| !self.is_simulated());
         let budget = DiskBudget::new(&self.config, self.memory.memtable_bytes, space)
-            .with_compaction(self.compaction);
+            .with_compaction(self.tuning.compaction);
         let config = LogConfig {
             identity: identity_hash(&identity),
             segment_bytes: match &self.simulated {
@@ -193,7 +194,8 @@ impl Node {
             simulated_flushes: self.simulated.as_ref().map(|simulated| simulated.flush_every),
             ..StoreConfig::at(self.data.db())
         };
-        let store = Store::open_with_compaction(config, self.compaction, budget.starts_paused)?;
+        let store =
+            Store::open_with_compaction(config, self.tuning.compaction, budget.starts_paused)?;
         Ok(Disk { identity, log, store, budget })
     }
 
@@ -434,6 +436,10 @@ impl Node {
     pub(crate) fn stopped_for(&self) -> Option<NodeError> {
         self.stopped_for.lock().expect("never poisoned").take()
     }
+    pub(crate) fn tuning(&self) -> &Tuning {
+        &self.tuning
+    }
+
     /// Returns whether the node runs in a deterministic simulation.
     pub(crate) fn is_simulated(&self) -> bool {
         self.simulated.is_some()

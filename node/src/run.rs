@@ -12,6 +12,7 @@ use crate::environment::Environment;
 use crate::error::NodeError;
 use crate::node::Node;
 use crate::rpc::Service;
+use crate::tuning::Tuning;
 use crate::{fencing, health, replicas, scrub, server, stopping, system};
 
 /// Runs a node until `stop`, then drains it.
@@ -35,20 +36,30 @@ pub fn run_with_compaction(
     compaction: Compaction,
     stop: CancellationToken,
 ) -> BoxFuture<'static, Result<(), NodeError>> {
+    run_tuned(environment, config, Tuning { compaction, ..Tuning::default() }, stop)
+}
+
+/// Like [`run_in`], with the given tuning.
+pub fn run_tuned(
+    environment: Environment,
+    config: NodeConfig,
+    tuning: Tuning,
+    stop: CancellationToken,
+) -> BoxFuture<'static, Result<(), NodeError>> {
     // Boxing compiles the future once here instead of in every program and test that awaits it.
-    Box::pin(live(environment, config, compaction, stop))
+    Box::pin(live(environment, config, tuning, stop))
 }
 
 async fn live(
     environment: Environment,
     config: NodeConfig,
-    compaction: Compaction,
+    tuning: Tuning,
     stop: CancellationToken,
 ) -> Result<(), NodeError> {
     config.check().map_err(NodeError::Config)?;
     let local_calls = environment.local_calls.clone();
     let security = config.security().open(environment.clock.clone())?;
-    let node = Node::open(environment, config, compaction, security.clone())?;
+    let node = Node::open(environment, config, tuning, security.clone())?;
     fencing::check_peers(&node).await?;
     let server = server::bind(node.config(), security).await?;
     let service = Service::new(node.clone(), node.request_bytes());

@@ -51,7 +51,7 @@ pub(crate) struct RaftGroup {
     pub(super) store: ShardStore,
     health: Health,
     recovery: Arc<Recovery>,
-    timeout: QuorumTimeout,
+    quorum_timeout: QuorumTimeout,
     pub(super) peers: Peers,
     pub(super) announced: AnnouncedCommit,
     pub(super) lease: Lease,
@@ -131,7 +131,7 @@ impl RaftGroup {
         if observer.is_observed() {
             tokio::spawn(watch_leadership(raft.clone(), observer.clone()));
         }
-        let timeout = QuorumTimeout::new(timing.election_ms);
+        let quorum_timeout = QuorumTimeout::new(timing.election_ms);
         let group = RaftGroup {
             shard,
             replica,
@@ -140,7 +140,7 @@ impl RaftGroup {
             store,
             health,
             recovery,
-            patience,
+            quorum_timeout,
             peers,
             announced,
             lease,
@@ -204,7 +204,7 @@ impl RaftGroup {
 
     /// Proposes a command in submission order. The result is available once it is applied locally.
     pub(crate) async fn propose(&self, command: Bytes) -> Result<Pending, RpcError> {
-        if self.timeout.is_over(&self.raft) {
+        if self.quorum_timeout.is_over(&self.raft) {
             return Err(self.unavailable(SILENT.into()));
         }
         let (responder, response) = openraft::impls::ProgressResponder::complete_only();
@@ -251,7 +251,7 @@ impl RaftGroup {
         let leader =
             metrics.current_leader.and_then(|id| membership.get_node(&id).map(|node| (id, *node)));
         // A leader that has lost its quorum must not report itself as leader.
-        let leader = leader.filter(|_| !self.timeout.is_over(&self.raft));
+        let leader = leader.filter(|_| !self.quorum_timeout.is_over(&self.raft));
         let fault = metrics.running_state.as_ref().err().map(ToString::to_string);
         RaftState {
             role: if fault.is_some() { Role::Stopped } else { role },
@@ -467,7 +467,7 @@ impl Pending {
                 Ok(Err(error)) => Err(group.refusal_of(error)),
                 Err(_) => Err(group.unknown("the group stopped")),
             },
-            () = group.timeout.over(&group.raft) => Err(group.unknown(SILENT)),
+            () = group.quorum_timeout.over(&group.raft) => Err(group.unknown(SILENT)),
         }
     }
 }

@@ -17,7 +17,6 @@ use tracing::{debug, info};
 use super::{map_changes, splits};
 use crate::node::Node;
 
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 /// The shorter planning interval used while replicas are moving, because further moves wait for
 /// them.
 const NEXT_INTERVAL: Duration = Duration::from_secs(1);
@@ -28,13 +27,14 @@ const PLAN_STEPS_MAX: u32 = 1_000;
 
 /// Runs until shutdown, planning whenever this node leads the system shard.
 pub(crate) async fn run(node: Arc<Node>) {
-    let (mut uneven_looks, mut pause) = (0, LOOK_INTERVAL);
+    let interval = node.tuning().planner_interval;
+    let (mut uneven_looks, mut pause) = (0, interval);
     loop {
         let ordered = tokio::time::timeout(pause, node.orders().notified());
         if node.shutdown().run_until_cancelled(ordered).await.is_none() {
             return;
         }
-        pause = LOOK_INTERVAL;
+        pause = interval;
         let Some(map) = planned_here(&node) else {
             uneven_looks = 0;
             continue;

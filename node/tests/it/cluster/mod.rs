@@ -85,10 +85,11 @@ async fn a_replica_is_replaced_while_its_shard_serves() {
         cluster.put(&format!("listing-{i}"), ZIP, b"{}").await;
     }
     let shard = ShardId(1);
-    let (leader, replicas) = cluster.placement(shard).await;
-    let (old, on) = replicas.into_iter().find(|(_, node)| *node != leader).expect("a follower");
+    // A leader cannot be replaced. Leadership returns to the first replica whoever leads now, so
+    // the request for another one eventually succeeds.
+    let (old, on) = cluster.placement(shard).await.1[1];
     let request = ReplaceReplica { shard, replica: old, on };
-    let fresh: ReplicaId = cluster.call(leader, "/rpc/replace-replica", &request).await;
+    let fresh: ReplicaId = cluster.call_leader(shard, "/rpc/replace-replica", &request).await;
     assert!(fresh > old);
     cluster.put("after", ZIP, b"{}").await;
     cluster.same_content().await;
@@ -104,9 +105,10 @@ async fn a_node_knows_after_a_restart_which_of_its_replicas_were_replaced() {
     let mut cluster = Cluster::start(3, 1).await;
     cluster.ready().await;
     cluster.put("before", ZIP, b"{}").await;
-    // A leader cannot be replaced, so pick a node that leads neither shard.
+    // A leader cannot be replaced, so pick a node that is the preferred leader of neither shard.
     let shards = [ShardId::SYSTEM, ShardId(1)];
-    let leaders = [cluster.placement(shards[0]).await.0, cluster.placement(shards[1]).await.0];
+    let map = cluster.learn_map().await;
+    let leaders = shards.map(|id| map.shard(id).expect("in the map").replicas[0].node);
     let node = (1..=3).map(NodeId).find(|node| !leaders.contains(node)).expect("a follower");
     for shard in shards {
         let (_, replicas) = cluster.placement(shard).await;
@@ -130,16 +132,17 @@ async fn a_wiped_node_is_refused_and_comes_back_only_with_rejoin() {
     cluster.ready().await;
     cluster.put("listing", ZIP, b"{}").await;
     let lost = cluster.replica_ids(NodeId(3)).await;
+    // The replica is looked up first, because the planner may replace it once the node is back.
+    let (_, replicas) = cluster.placement(ShardId(1)).await;
+    let (old, on) = replicas.into_iter().find(|(_, n)| *n == NodeId(3)).expect("in the map");
     cluster.stop(NodeId(3)).await;
     cluster.wipe(NodeId(3));
     cluster.start_node(NodeId(3));
     let refused = cluster.ended(NodeId(3)).await.expect_err("a wiped node does not start");
     assert!(refused.contains("wiped node"), "{refused}");
     cluster.rejoin(NodeId(3));
-    let (leader, replicas) = cluster.placement(ShardId(1)).await;
-    let (old, on) = replicas.into_iter().find(|(_, n)| *n == NodeId(3)).expect("still in the map");
     let request = ReplaceReplica { shard: ShardId(1), replica: old, on };
-    let fresh: ReplicaId = cluster.call(leader, "/rpc/replace-replica", &request).await;
+    let fresh: ReplicaId = cluster.call_leader(ShardId(1), "/rpc/replace-replica", &request).await;
     cluster.same_content_of(ShardId(1), 3).await;
     // Lost replicas may have voted, so they never restart. The cluster may already have replaced
     // the system replica under a new ID.

@@ -1,5 +1,4 @@
 //! A cluster in this process: real nodes on loopback ports, with data in a temporary directory.
-#![allow(dead_code, reason = "each test uses its own part")]
 
 mod behind;
 pub(crate) mod nodes;
@@ -18,7 +17,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use platbook_engine::store::Inspection;
-use platbook_node::{Environment, NodeConfig};
+use platbook_node::{Environment, NodeConfig, Tuning};
 use platbook_protocol::codec;
 use platbook_protocol::level::{LEVELS_HEADER, Levels};
 use platbook_protocol::map::ShardMap;
@@ -37,6 +36,7 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use self::ops::{admit, now_ms, write_op};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
+const PLANNER_INTERVAL: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(20);
 
 struct Running {
@@ -117,9 +117,10 @@ impl Cluster {
         let stopped = stop.clone();
         let (clock, log_files) = (self.clock(id), self.power.files(id));
         let environment = Environment { clock, log_files, ..Environment::default() };
-        let run = async move {
-            platbook_node::run_in(environment, config, stopped).await.map_err(|e| e.to_string())
-        };
+        let mut tuning = Tuning::default();
+        tuning.planner_interval = PLANNER_INTERVAL;
+        let node = platbook_node::run_tuned(environment, config, tuning, stopped);
+        let run = async move { node.await.map_err(|e| e.to_string()) };
         let machine = self.power.machine();
         let task = match &machine {
             Some(machine) => machine.spawn(run),

@@ -1,0 +1,22 @@
+//! Settings that are not part of a node's configuration file.
+
+use std::time::Duration;
+
+use platbook_engine::store::Compaction;
+
+/// Settings for [`run_tuned`](crate::run_tuned). Start from the default and change single fields.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Tuning {
+    /// The store's compaction strategy.
+    pub compaction: Compaction,
+    /// How often the leader of the system shard examines the placement of replicas. An imbalance
+    /// is corrected once it has persisted for three intervals.
+    pub planner_interval: Duration,
+}
+
+impl Default for Tuning {
+    fn default() -> Tuning {
+        Tuning { compaction: Compaction::Leveled, planner_interval: Duration::from_secs(5) }
+    }
+}
