@@ -87,14 +87,14 @@ impl Cluster {
     }
 
     /// Rebuilds a follower replica on the same node, and returns its description. The random number
-    /// `chance` selects the shard.
-    pub async fn rebuild_replica(&self, rng: u64) -> Result<String, Error> {
+    /// `draw` selects the shard.
+    pub async fn rebuild_replica(&self, draw: u64) -> Result<String, Error> {
         let what = "a replica rebuild is accepted";
         wait::until(what, MOVED_WITHIN, async || {
             let status = http::get(&self.router_address, "/v1/cluster", &[]).await;
             let status = status.map_err(|error| error.to_string())?.json();
             let shards = status["shards"].as_array().ok_or("no status")?;
-            let shard = &shards[rng as usize % shards.len().max(1)];
+            let shard = &shards[draw as usize % shards.len().max(1)];
             let replicas = shard["replicas"].as_array().ok_or("no replicas")?;
             let follower = replicas.iter().find(|replica| replica["node"] != shard["leader"]);
             let follower = follower.ok_or("no follower")?;
@@ -121,13 +121,13 @@ impl Cluster {
         Ok(2 * data.len())
     }
 
-    /// Splits the shard selected by the random number `chance`, and returns a description of the
+    /// Splits the shard selected by the random number `draw`, and returns a description of the
     /// split.
-    pub async fn split_any(&self, rng: u64) -> Result<String, Error> {
+    pub async fn split_any(&self, draw: u64) -> Result<String, Error> {
         let status = Status::of(&self.router_address).await?;
         let data: Vec<u32> =
             status.shards.iter().filter(|s| s.slots.is_some()).map(|s| s.id).collect();
-        let shard = data[rng as usize % data.len()];
+        let shard = data[draw as usize % data.len()];
         let new = self.split_shard(shard).await?;
         Ok(format!("shard {shard}, half of which is shard {new}"))
     }

@@ -73,30 +73,30 @@ impl Linearization {
         at < self.prefix || self.others.binary_search(&at).is_ok()
     }
 
-    fn with(&self, at: usize, responded: usize, state: State) -> Linearization {
+    fn with(&self, at: usize, completed: usize, state: State) -> Linearization {
         let mut next = Linearization { state, ..self.clone() };
         if let Err(place) = next.others.binary_search(&at) {
             next.others.insert(place, at);
         }
-        while next.prefix < responded && next.others.first() == Some(&next.prefix) {
+        while next.prefix < completed && next.others.first() == Some(&next.prefix) {
             next.others.remove(0);
             next.prefix += 1;
         }
         next
     }
 
-    fn completed_taken(&self, responded: usize) -> usize {
-        self.prefix + self.others.iter().filter(|at| **at < responded).count()
+    fn completed_taken(&self, completed: usize) -> usize {
+        self.prefix + self.others.iter().filter(|at| **at < completed).count()
     }
 }
 
 /// Checks whether the history of one initially absent listing is linearizable.
 pub fn check(calls: &[Call]) -> Verdict {
-    let (mut responded, incomplete): (Vec<Call>, Vec<Call>) =
+    let (mut completed, incomplete): (Vec<Call>, Vec<Call>) =
         calls.iter().partition(|call| call.ended.is_some());
-    responded.sort_by_key(|call| call.began);
-    let count = responded.len();
-    let mut all = responded;
+    completed.sort_by_key(|call| call.began);
+    let count = completed.len();
+    let mut all = completed;
     all.extend(incomplete.into_iter().filter(|call| matters(call, calls)));
 
     if let Some(stuck) = calls.iter().find(|call| is_wrongly_stale(call, calls)) {
@@ -150,20 +150,20 @@ fn is_wrongly_stale(call: &Call, calls: &[Call]) -> bool {
 /// completed. The earliest to complete is tried first, since it is usually correct.
 fn candidates<'a>(
     all: &'a [Call],
-    responded: usize,
+    completed: usize,
     taken: &Linearization,
 ) -> Vec<(usize, &'a Call)> {
     let left = |at: &usize| !taken.has(*at);
-    let first_end = (taken.prefix..responded)
+    let first_end = (taken.prefix..completed)
         .filter(left)
         .filter_map(|at| all[at].ended)
         .min()
         .unwrap_or(u64::MAX);
-    let begun = (taken.prefix..responded)
+    let begun = (taken.prefix..completed)
         .take_while(|at| all[*at].began <= first_end)
         .filter(left)
         .map(|at| (at, &all[at]));
-    let incomplete = (responded..all.len())
+    let incomplete = (completed..all.len())
         .filter(left)
         .map(|at| (at, &all[at]))
         .filter(|(_, call)| call.began <= first_end);

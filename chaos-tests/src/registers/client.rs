@@ -136,15 +136,15 @@ impl Client {
             headers.push(("content-type", "application/json"));
             self.connection.put(&path, &headers, body.to_string()).await
         };
-        let responded = write_answer(&response);
-        let outcome = match responded {
+        let result = write_answer(&response);
+        let outcome = match result {
             WriteAnswer::Refused { .. } => CallOutcome::Refused,
             WriteAnswer::Nothing => CallOutcome::Unknown,
             WriteAnswer::Done { .. } | WriteAnswer::Stale => CallOutcome::Done,
         };
         self.record(began, true, outcome);
-        let has_response = responded != WriteAnswer::Nothing;
-        self.note(at, began, has_response, Operation::Write { stamp, deletes, answer: responded });
+        let has_response = result != WriteAnswer::Nothing;
+        self.note(at, began, has_response, Operation::Write { stamp, deletes, answer: result });
     }
 
     fn path(&self, at: usize) -> String {

@@ -1,11 +1,9 @@
 //! Deliberate bugs for mutation testing. `make bite` verifies that a test catches each one, which
 //! shows that the test can fail.
 //!
-//! The bugs exist only with the `planted-bugs` feature, which release builds reject. `PLATBOOK_BUG`
-//! selects one at run time. Without the feature, every check is the constant `false`.
-
-#[cfg(all(feature = "planted-bugs", not(debug_assertions)))]
-compile_error!("planted bugs are for tests and cannot be enabled in an optimised build");
+//! The bugs exist only in debug builds with the `planted-bugs` feature. The workspace's tests enable
+//! it, so that `make bite` needs no build of its own. `PLATBOOK_BUG` selects one bug at run time. In
+//! any other build, every check is the constant `false`.
 
 /// A bug that can be injected. Most have occurred in other systems.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,13 +94,13 @@ impl Bug {
     }
 }
 
-#[cfg(not(feature = "planted-bugs"))]
+#[cfg(not(all(feature = "planted-bugs", debug_assertions)))]
 #[inline]
 fn chosen() -> Option<Bug> {
     None
 }
 
-#[cfg(feature = "planted-bugs")]
+#[cfg(all(feature = "planted-bugs", debug_assertions))]
 fn chosen() -> Option<Bug> {
     static CHOSEN: std::sync::OnceLock<Option<Bug>> = std::sync::OnceLock::new();
     *CHOSEN.get_or_init(|| {
@@ -123,9 +121,8 @@ mod tests {
         assert!(names.windows(2).all(|pair| pair[0] != pair[1]));
     }
 
-    #[cfg(not(feature = "planted-bugs"))]
     #[test]
-    fn without_the_feature_nothing_is_planted() {
+    fn nothing_is_planted_by_default() {
         assert!(Bug::ALL.into_iter().all(|bug| !bug.is_planted_for_test()));
     }
 }

@@ -96,10 +96,10 @@ impl BulkBuilder {
     pub fn start(self) -> Bulk {
         let bytes = self.held_bytes_max.clamp(BULK_MESSAGE_BYTES_MIN, Semaphore::MAX_PERMITS);
         let bytes_max = u32::try_from(bytes).unwrap_or(u32::MAX);
-        let permit = Arc::new(Semaphore::new(bytes_max as usize));
+        let capacity = Arc::new(Semaphore::new(bytes_max as usize));
         let (entries, entries_out) = mpsc::channel(BULK_QUEUE_MESSAGES);
         let sending = tokio::spawn(sender::run(self, entries_out));
-        Bulk { entries, permit, bytes_max, pushed: AtomicU64::new(0), sending }
+        Bulk { entries, capacity, bytes_max, pushed: AtomicU64::new(0), sending }
     }
 }
 
@@ -129,7 +129,7 @@ impl BulkBuilder {
 #[derive(Debug)]
 pub struct Bulk {
     entries: mpsc::Sender<Entry>,
-    permit: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
     bytes_max: u32,
     pushed: AtomicU64,
     sending: JoinHandle<BulkReport>,
@@ -156,7 +156,7 @@ impl Bulk {
         let bytes = line.len().max(BULK_MESSAGE_BYTES_MIN);
         // A message larger than the limit takes the entire budget.
         let share = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.bytes_max);
-        let permit = self.permit.clone().acquire_many_owned(share).await;
+        let permit = self.capacity.clone().acquire_many_owned(share).await;
         let permit = permit.expect("the semaphore is never closed");
         let (ended, ack) = oneshot::channel();
         // The receiver closes earlier only if the runtime shuts down; the ack then reports that.

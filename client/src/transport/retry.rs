@@ -98,7 +98,7 @@ impl Stopped {
         }
     }
 
-    /// Converts to the error of one write in a batch. `maybe_done` refers to that write.
+    /// Converts to the error of one write in a batch. `may_have_applied` refers to that write.
     pub(crate) fn of_one(&self, may_have_applied: bool) -> WriteError {
         let Stopped { end, attempts, deadline, .. } = self.clone();
         Stopped { end, attempts, deadline, may_have_applied }.of_write()
@@ -164,7 +164,7 @@ impl Retry {
         Ok(())
     }
 
-    /// Returns the delay before the next attempt. `roll` is a jitter factor from 0.5 to 1.
+    /// Returns the delay before the next attempt. `jitter` is a factor from 0.5 to 1.
     fn decide(&mut self, failure: Failure, now: Instant, jitter: f64) -> Result<Duration, Stopped> {
         self.attempts += 1;
         let (last, after) = match failure {

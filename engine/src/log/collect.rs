@@ -109,7 +109,7 @@ impl SharedLog {
         Ok(moved)
     }
 
-    /// Queues copies of the group's entries in `segment`, up to a budget of `room` bytes.
+    /// Queues copies of the group's entries in `segment`, up to a budget of `capacity` bytes.
     fn reappend_group(
         &self,
         group: &Arc<Group>,

@@ -56,13 +56,13 @@ pub(crate) struct Op {
     pub(crate) work: Work,
     pub(crate) done: Option<Flushed>,
     /// Queue capacity, released once the work is synced.
-    pub(crate) capacity: Option<OwnedSemaphorePermit>,
+    pub(crate) permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Op {
     /// Releases the queue capacity and invokes the completion callback.
     pub(crate) fn finish(self, result: Result<(), LogError>) {
-        drop(self.capacity);
+        drop(self.permit);
         if let Some(done) = self.done {
             done(result);
         }

@@ -2,7 +2,6 @@
 //! and S3 (moto). `PLATBOOK_PYTHON` names a Python that has both; `make test` sets it.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 

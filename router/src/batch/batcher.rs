@@ -94,7 +94,7 @@ pub(crate) struct QueueLimits {
 pub(crate) struct Batcher<K: Kind> {
     shard: ShardId,
     inbox: mpsc::Sender<Submitted<K>>,
-    permit: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
     limits: QueueLimits,
 }
 
@@ -103,7 +103,7 @@ impl<K: Kind> Clone for Batcher<K> {
         Batcher {
             shard: self.shard,
             inbox: self.inbox.clone(),
-            permit: self.permit.clone(),
+            capacity: self.capacity.clone(),
             limits: self.limits,
         }
     }
@@ -119,11 +119,11 @@ impl<K: Kind> Batcher<K> {
         metrics: Arc<Metrics>,
     ) -> Batcher<K> {
         let (inbox, submitted) = mpsc::channel(INBOX_MAX);
-        let permit = Arc::new(Semaphore::new(limits.bytes_max));
+        let capacity = Arc::new(Semaphore::new(limits.bytes_max));
         let (queue, in_flight) = (FairQueue::new(), JoinSet::new());
         let task = BatcherTask { kind, shard, queue, in_flight, limiter, metrics };
         tokio::spawn(task.run(submitted));
-        Batcher { shard, inbox, permit, limits }
+        Batcher { shard, inbox, capacity, limits }
     }
 
     /// Submits `items` and returns their results in order, waiting no longer than `deadline`.
@@ -141,7 +141,7 @@ impl<K: Kind> Batcher<K> {
         let weight = sizes.iter().sum::<usize>().min(self.limits.bytes_max);
         let weight = u32::try_from(weight).unwrap_or(u32::MAX);
         let timeout = deadline.min(Instant::now() + self.limits.wait);
-        let permit = self.permit.clone().acquire_many_owned(weight);
+        let permit = self.capacity.clone().acquire_many_owned(weight);
         let Ok(Ok(permit)) = tokio::time::timeout_at(timeout, permit).await else {
             return all(Failure::Overloaded { shard, retry_after_ms: RETRY_AFTER_MS });
         };

@@ -25,7 +25,7 @@ const RETRY_AFTER_MS: u32 = 1_000;
 pub(crate) struct BodyReader {
     body: Body,
     deadline: Instant,
-    permit: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
     permit_timeout: Duration,
     read_bytes: usize,
     bytes_max: usize,
@@ -67,9 +67,9 @@ impl BodyReader {
         if announced.is_some_and(|bytes| bytes > bytes_max as u64) {
             return Err(too_large(bytes_max));
         }
-        let permit = app.body_bytes.clone();
+        let capacity = app.body_bytes.clone();
         let permit_timeout = Duration::from_millis(app.limits.queue_wait_ms_max);
-        Ok(BodyReader { body, deadline, permit, permit_timeout, read_bytes: 0, bytes_max })
+        Ok(BodyReader { body, deadline, capacity, permit_timeout, read_bytes: 0, bytes_max })
     }
 
     /// Returns the next chunk, or `None` at the end of the body.
@@ -100,7 +100,7 @@ impl BodyReader {
             }
             let weight = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
             // Apply backpressure until other requests complete and release their memory.
-            let permit = self.permit.clone().acquire_many_owned(weight);
+            let permit = self.capacity.clone().acquire_many_owned(weight);
             let Ok(Ok(permit)) = tokio::time::timeout(self.permit_timeout, permit).await else {
                 return Err(out_of_memory());
             };

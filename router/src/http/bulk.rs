@@ -276,7 +276,7 @@ fn bad_record(bad: BadRecord) -> ApiError {
     ApiError::new(Code::try_parse(bad.code).unwrap_or(Code::BadJson), bad.detail)
 }
 
-/// Writes a batch while holding its memory reservation, `room`.
+/// Writes a batch while holding its memory reservation, `permit`.
 async fn write_records(
     app: &Arc<App>,
     plan: Plan,

@@ -15,7 +15,7 @@ use http_body::{Frame, SizeHint};
 use tokio::time::Instant;
 
 /// Wraps a response so that it owns `held` until it is sent or dropped. The response is aborted if
-/// the client stops reading for `patience`.
+/// the client stops reading for `timeout`.
 pub(super) fn holding(
     response: Response,
     held: impl Send + 'static,

@@ -45,7 +45,7 @@ pub(crate) struct Streamed {
     is_ended: bool,
 }
 
-/// Creates a streamed body. A client that reads nothing for `patience` is disconnected.
+/// Creates a streamed body. A client that reads nothing for `timeout` is disconnected.
 pub(crate) fn stream(timeout: Duration) -> (Pump, Streamed) {
     let (sender, receiver) = mpsc::channel(CHUNKS_MAX);
     (Pump { pieces: sender, timeout }, Streamed { pieces: receiver, is_ended: false })

@@ -184,14 +184,14 @@ impl Client {
             }
         };
         let response = self.http.call(method, &path, &headers, body, REQUEST_TIMEOUT).await;
-        let responded = write_answer(&response);
+        let result = write_answer(&response);
         self.note(
             at,
             began,
-            responded != WriteAnswer::Nothing,
-            Operation::Write { stamp, deletes, answer: responded },
+            result != WriteAnswer::Nothing,
+            Operation::Write { stamp, deletes, answer: result },
         );
-        matches!(responded, WriteAnswer::Done { .. } | WriteAnswer::Stale)
+        matches!(result, WriteAnswer::Done { .. } | WriteAnswer::Stale)
     }
 
     fn note(&self, at: u64, began: u64, has_response: bool, what: Operation) {

@@ -83,7 +83,7 @@ pub(crate) struct LoadArgs {
 #[derive(Default)]
 pub(crate) struct Loaded {
     /// The number of completed records by outcome.
-    pub(crate) answer: BulkAnswer,
+    pub(crate) counts: BulkAnswer,
     /// Rejected records and their locations.
     pub(crate) rejected: Vec<(Place, Rejection)>,
     /// The number of warnings by kind.
@@ -231,7 +231,7 @@ impl Load {
     }
 
     fn on_loaded(&mut self, number: u64, lines: usize, loaded: Loaded) -> anyhow::Result<()> {
-        let Loaded { answer: response, rejected, warnings, warned } = loaded;
+        let Loaded { counts: response, rejected, warnings, warned } = loaded;
         self.tally.add_counts(&response);
         add(&mut self.warnings, &warnings);
         for ((file, line), Rejection { code, detail, .. }) in warned {
@@ -401,7 +401,7 @@ fn is_transient(error: &WriteError) -> bool {
 impl Loaded {
     /// Adds the results of other lines.
     pub(crate) fn merge(&mut self, other: Loaded) {
-        self.answer.add_counts(&other.answer);
+        self.counts.add_counts(&other.counts);
         self.rejected.extend(other.rejected);
         add(&mut self.warnings, &other.warnings);
         self.warned.extend(other.warned);
@@ -409,13 +409,13 @@ impl Loaded {
 
     /// The number of lines.
     pub(crate) fn lines(&self) -> u64 {
-        self.answer.done() + self.rejected.len() as u64
+        self.counts.done() + self.rejected.len() as u64
     }
 
     /// Records the response to a batch and returns the numbers of the lines to retry.
     fn add(&mut self, batch: &Batch, explained: BulkResponseWithWarnings) -> Vec<u64> {
         let BulkResponseWithWarnings { answer: response, warnings, warned, .. } = explained;
-        self.answer.add_counts(&response);
+        self.counts.add_counts(&response);
         add(&mut self.warnings, &warnings);
         let place_of = |rejection: &Rejection| {
             let at = usize::try_from(rejection.line).ok().and_then(|line| line.checked_sub(1));
@@ -465,7 +465,7 @@ mod tests {
         let mut explained = BulkResponseWithWarnings::default();
         explained.answer = response;
         assert_eq!(loaded.add(&batch, explained), [2, 3]);
-        assert_eq!(loaded.answer.applied, 1);
+        assert_eq!(loaded.counts.applied, 1);
         assert_eq!(loaded.rejected, [((1, 7), rejected(4, "no_id"))]);
     }
 }

@@ -358,7 +358,7 @@ fn print(
     if comparison.keys > 0 {
         report["keys_only"] = comparison.keys.into();
     }
-    if let Some(Repaired { loaded: Loaded { answer: response, rejected, .. }, undo }) = repaired {
+    if let Some(Repaired { loaded: Loaded { counts: response, rejected, .. }, undo }) = repaired {
         report["repaired"] = json!({
             "applied": response.applied, "unchanged": response.unchanged, "stale": response.stale,
             "duplicate": response.duplicate, "suspect": response.suspect, "rejected": rejected.len(),
@@ -391,7 +391,7 @@ fn print(
         "cannot restore {lost} missing listings: the copy contains only their keys"
     );
     let failed =
-        repaired.map_or(0, |all| all.loaded.answer.suspect + all.loaded.rejected.len() as u64);
+        repaired.map_or(0, |all| all.loaded.counts.suspect + all.loaded.rejected.len() as u64);
     ensure!(failed == 0, "{failed} repairs failed: see `platbook suspects`");
     Ok(())
 }

@@ -1,7 +1,6 @@
 //! Checks the OpenAPI document against the router's routes and real responses.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::process::Command;
 
 use crate::installation::cluster;

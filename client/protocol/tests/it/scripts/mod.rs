@@ -7,7 +7,7 @@
 mod script;
 mod stage;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use script::Script;
 use stage::Stage;

@@ -1,6 +1,5 @@
 //! Loads of real-world inputs: portal exports, mapped fields and copies with repeated listings.
 
-use std::path::Path;
 use std::process::{Command, Output};
 
 use platbook_chaos_tests::beside::package_path;

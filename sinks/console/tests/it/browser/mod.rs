@@ -1,6 +1,5 @@
 //! Runs the tests that are written in JavaScript. `site.mjs` starts the processes that they use.
 
-use std::path::Path;
 use std::process::Command;
 
 use platbook_chaos_tests::beside::package_path;

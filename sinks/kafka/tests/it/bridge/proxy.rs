@@ -1,7 +1,6 @@
 //! Controls `proxy.py`, which adds fencing, TLS and SASL to the mock broker.
 
 use std::io::{BufRead, BufReader, Write};
-use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
 use platbook_chaos_tests::beside::package_path;

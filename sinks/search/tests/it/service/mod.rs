@@ -1,5 +1,4 @@
 //! Runs the search service against a test cluster.
-#![allow(dead_code, reason = "each test uses its own part")]
 
 pub(crate) mod naive;
 

@@ -1,7 +1,5 @@
 //! A restored cluster decides later messages as the original does.
 
-use std::path::Path;
-
 use platbook_chaos_tests::beside::package_path;
 use platbook_chaos_tests::http;
 use platbook_client::TimeMs;

@@ -10,7 +10,6 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use platbook_chaos_tests::beside::package_file;
 use platbook_chaos_tests::beside::{self, program};
 use platbook_chaos_tests::operator::now_ms;
 use platbook_chaos_tests::{Cluster, Process, Program, cluster, http, wait};
