@@ -7,11 +7,38 @@ SHELL := /bin/bash
 
 export PLATBOOK_CACHE ?= $(HOME)/.cache/platbook
 export CARGO_TARGET_DIR ?= $(PLATBOOK_CACHE)/target
-export ROCKSDB_LIB_DIR ?= $(shell ops/setup/rocksdb.sh --where)
 export ROCKSDB_STATIC := 1
 export PLATBOOK_PYTHON ?= $(PLATBOOK_CACHE)/venv/bin/python
 export PLATBOOK_BROWSER_TOOLS ?= $(PLATBOOK_CACHE)/browser
 export PATH := $(PLATBOOK_CACHE)/bin:$(PATH)
+# The commit that `platbook version`, the package and the image tag report.
+export PLATBOOK_COMMIT := $(shell git describe --always --abbrev=8 --exclude='*' --dirty=.dirty 2>/dev/null)
+# Development builds compile the workspace with clippy, so that linting needs no pass of its own.
+# Lints are warnings here, which cannot break the demo; `make test` fails on any warning.
+export RUSTC_WORKSPACE_WRAPPER := clippy-driver
+export CLIPPY_ARGS := --cap-lints=warn
+export CLIPPY_CONF_DIR := $(PLATBOOK_CACHE)/clippy
+
+# These targets build optimised programs. They omit clippy, which disables some optimisations.
+OPTIMISED := package image bench bench-feed bench-alerts bench-growth flames sim
+$(OPTIMISED): export RUSTC_WORKSPACE_WRAPPER :=
+$(OPTIMISED): export PLATBOOK_BUILD ?= $(or $(PLATBOOK_COMMIT),release)
+# Unless the caller supplies its own RocksDB, packages and benchmarks link the one built from source.
+ifeq ($(filter-out $(PLATBOOK_CACHE)/rocksdb/%,$(ROCKSDB_LIB_DIR)),)
+SCRIPT_ENV := PLATBOOK_CACHE='$(PLATBOOK_CACHE)' PLATBOOK_ROCKSDB='$(PLATBOOK_ROCKSDB)'
+export ROCKSDB_LIB_DIR := $(shell $(SCRIPT_ENV) ops/setup/rocksdb.sh --where)
+$(filter-out sim,$(OPTIMISED)): export ROCKSDB_LIB_DIR = $(shell $(SCRIPT_ENV) ops/setup/rocksdb/compile.sh --where)
+endif
+
+# Cargo selects features by the packages and kinds of target in a command. Naming the workspace and
+# one small test gives every build the features of `make test`, so that nothing is compiled twice.
+BUILD := cargo build --locked --workspace --test tls
+TEST := cargo test --locked --workspace
+NEXTEST := cargo nextest run --locked --workspace
+# The simulator shares its dependencies with that build. Only openraft, whose checks it enables, and
+# the crates that use the simulated network are compiled for it.
+SIM_TARGET := --bin platbook-sim --features platbook-sim/simulation --config chaos-tests/sim/assertions.toml
+SIM := $(CARGO_TARGET_DIR)/debug/platbook-sim
 
 CARGO_DENY := 0.20.2
 # `make chaos`: the number of faults, the random seed and the duration.
@@ -23,7 +50,6 @@ CHAOS_FOR ?= 2m
 SEEDS ?= 200
 START ?= 1
 TWICE ?= 5
-SIM := cd chaos-tests/sim && cargo build --locked --quiet && "$(CARGO_TARGET_DIR)/debug/platbook-sim"
 # `make fuzz`: seconds per target, and the targets (default: all).
 FUZZ_SECONDS ?= 300
 TARGETS ?=
@@ -40,15 +66,32 @@ SERVICES := $(addprefix --bin platbook-,search comps alerts console warehouse sq
 # The programs in the package and the image.
 PACKED := $(addprefix --bin ,$(shell cat ops/package/programs.txt))
 # The released commits that `make compat` upgrades from.
-RELEASES ?= 21cce93 2d7497f
+RELEASES ?= 21cce93 2d7497f eae539f
 IMAGE ?= platbook
-# Prefer cargo-nextest, which runs each test in its own process and reports slow tests.
-RUN_TESTS := $(if $(shell command -v cargo-nextest),cargo nextest run,cargo test)
-# Most integration tests wait for timers and other processes, so one test per core leaves cores idle.
-export NEXTEST_TEST_THREADS ?= $(shell echo $$(($$(nproc) + 1)))
+# Most tests wait for timers and other processes, so one test per core would leave the cores idle.
+export NEXTEST_TEST_THREADS ?= $(shell echo $$(($$(nproc) * 4)))
+
+# Steps that several targets share.
+LINT_STEPS := \
+    "formatting" "cargo fmt --all --check" \
+    "web"        "sinks/console/check-web.sh" \
+    "python"     "$(PLATBOOK_PYTHON) -m ruff check --no-cache; \
+                  $(PLATBOOK_PYTHON) -m mypy --strict --cache-dir=$(PLATBOOK_CACHE)/mypy ops/ci"
+# The test tools are installed while the compiler runs.
+BUILD_STEP := "build and clippy" \
+    'ops/setup/setup.sh tools & status=0; ops/ci/lint-build.sh $(TEST) --no-run || status=$$?; \
+     wait $$!; exit $$status'
+RECORD_SOURCES := ops/setup/checkout.sh "$(CARGO_TARGET_DIR)" --record
+PRIVILEGED := $(TEST) --test cli -- --ignored --test-threads 2 disk:: start:: chaos::
+SMOKE = $(CARGO_TARGET_DIR)/debug/platbook bench compare --etcd $$(ops/setup/etcd.sh) --quick \
+    --rounds $(if $(RECORD),3,2) --without live,restart \
+    $(if $(RECORD),-o json >docs/benchmarks/smoke.json,--against docs/benchmarks/smoke.json -o table)
+# Runs the tier named $(1) in .config/nextest.toml, and reports its slowest tests even if one fails.
+TIER = rm -f target/nextest/$(1)/junit.xml; status=0; $(NEXTEST) --profile $(1) $(2) || status=$$?; \
+    python3 ops/ci/slowest.py target/nextest/$(1)/junit.xml; exit $$status
 
 # Every documented target is phony.
-.PHONY: setup-build setup-package $(shell sed -n 's/^\([a-z-]*\):.*\#\# .*/\1/p' Makefile)
+.PHONY: setup-build setup-programs setup-package $(shell sed -n 's/^\([a-z-]*\):.*\#\# .*/\1/p' Makefile)
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 22
@@ -56,55 +99,49 @@ help: ## List the targets
 setup: ## Install missing system packages, RocksDB and test tools
 	@ops/setup/setup.sh
 
-# A separate target: make computes the environment of a recipe once, and the name of RocksDB's
-# directory depends on the compiler that this installs.
-setup-build:
-	@ops/setup/setup.sh build
+# Separate targets: make computes the environment of a recipe once, and the name of the directory of
+# RocksDB's source build depends on the compiler that `setup-package` installs.
+setup-build setup-programs setup-package:
+	@ops/setup/setup.sh $(@:setup-%=%)
 
-setup-package:
-	@ops/setup/setup.sh package
+env: ## Print the variables for running Cargo directly: eval "$(make env)"
+	@for name in PLATBOOK_{CACHE,COMMIT,PYTHON,BROWSER_TOOLS} CARGO_TARGET_DIR ROCKSDB_{LIB_DIR,STATIC} \
+	    RUSTC_WORKSPACE_WRAPPER CLIPPY_{ARGS,CONF_DIR} NEXTEST_TEST_THREADS PATH; do \
+	    printf 'export %s=%q\n' $$name "$${!name}"; \
+	done
 
-# Selecting the workspace and one test target gives the same Cargo features as `make test`, which
-# avoids compiling every dependency twice.
 build: setup-build ## Build the `platbook` command
-	@cargo build --locked --workspace --bin platbook --test serving
+	@$(BUILD) --bin platbook
 
-test: setup ## Run everything that CI runs
-	@ops/setup/steps.sh "make test" \
-	    "formatting"   "cargo fmt --all --check" \
-	    "web"          "sinks/console/check-web.sh" \
-	    "python"       "$(PLATBOOK_PYTHON) -m ruff check --no-cache" \
-	    "clippy"       "cargo clippy --workspace --all-targets --locked -- -D warnings" \
-	    "tests"        "$(RUN_TESTS) --workspace --locked" \
-	    "privileged"   "ops/setup/privileged.sh --if-permitted" \
-	    "doc tests"    "cargo test --workspace --doc --locked --quiet" \
-	    "simulator"    "cd chaos-tests/sim && cargo fmt --check && cargo test --locked --quiet" \
-	    "simulation"   "$(SIM) swarm --seeds 24 --twice 2" \
-	    "speed"        "$(MAKE) --no-print-directory smoke"
+test: setup-programs ## Run every lint, and the tests of every crate and service
+	@trap '$(RECORD_SOURCES)' EXIT; ops/ci/steps.sh "make test" $(BUILD_STEP) $(LINT_STEPS) \
+	    "tiers"      "python3 ops/ci/orphans.py" \
+	    "doc tests"  "$(TEST) --doc --quiet" \
+	    "tests"      '$(call TIER,quick)'
 
-test-long: setup ## Run the long test variants that `make test` omits (needs cargo-nextest)
-	@cargo nextest run --workspace --locked --ignore-default-filter -E 'not default()'
+test-long: setup-programs ## Run the remaining tests: scenarios, faults, browser, package, simulator, speed
+	@trap '$(RECORD_SOURCES)' EXIT; ops/ci/steps.sh "make test-long" $(BUILD_STEP) \
+	    "tests"      '$(call TIER,long,--ignore-default-filter -E "not default()")' \
+	    "privileged" "ops/ci/privileged.sh --if-permitted $(PRIVILEGED)" \
+	    "simulator"  "ops/ci/lint-build.sh $(BUILD) $(SIM_TARGET); \
+	                  ops/ci/lint-build.sh $(TEST) $(SIM_TARGET) --no-run; $(TEST) $(SIM_TARGET) --quiet" \
+	    "simulation" "$(SIM) swarm --seeds 24 --twice 2" \
+	    "speed"      '$(SMOKE)'
 
 test-privileged: setup ## Run the disk-full, fsync-failure and power-loss tests (needs root)
-	@ops/setup/privileged.sh
+	@ops/ci/privileged.sh $(PRIVILEGED)
 
 test-model: setup ## Model-check large configurations of the write protocol (slow)
-	@cargo test --locked --workspace --test model -- --ignored
+	@$(TEST) --test protocol -- --ignored model::
 
 test-postgres: setup ## Run all alerts tests on PostgreSQL, and random faults with replicas (KILLS=20)
-	@cargo build --locked --workspace $(PACKED) --test serving
-	@ALERTS_BACKEND=postgres $(RUN_TESTS) --locked $(if $(findstring nextest,$(RUN_TESTS)),\
-	    --workspace --ignore-default-filter -E 'package(platbook-alerts)',--package platbook-alerts)
-	@KILLS=$(KILLS) cargo test --locked --workspace --test postgres -- --ignored random_faults
+	@ALERTS_BACKEND=postgres $(NEXTEST) -E 'package(platbook-alerts)'
+	@KILLS=$(KILLS) $(TEST) --test alerts -- --ignored random_faults
 
 check: setup ## Check formatting, lints, licences, advisories and rustdoc
 	@ops/setup/cargo-deny.sh $(CARGO_DENY)
-	@ops/setup/steps.sh "make check" \
-	    "formatting"   "cargo fmt --all --check" \
-	    "web"          "sinks/console/check-web.sh" \
-	    "python"       "$(PLATBOOK_PYTHON) -m ruff check --no-cache" \
-	    "clippy"       "cargo clippy --workspace --all-targets --locked -- -D warnings" \
-	    "simulator"    "cd chaos-tests/sim && cargo clippy --all-targets --locked -- -D warnings" \
+	@ops/ci/steps.sh "make check" $(BUILD_STEP) $(LINT_STEPS) \
+	    "simulator"    "ops/ci/lint-build.sh $(TEST) $(SIM_TARGET) --no-run" \
 	    "dependencies" "cargo deny --locked check" \
 	    "docs"         "RUSTDOCFLAGS='-D warnings -A rustdoc::private-intra-doc-links' \
 	                        cargo doc --workspace --no-deps --locked --document-private-items"
@@ -114,11 +151,12 @@ fix: setup ## Apply formatting and lint fixes
 	@cargo fmt --all
 	@cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged -- -D warnings
 	@cargo fmt --all
-	@cd chaos-tests/sim && cargo fmt
 
 # The demo compiles the services itself, so that the store can be used in the meantime.
-demo: build ## Replay real sales, then build and start the services (ARGS=--once to exit)
-	@export PLATBOOK_BUILD_SERVICES="nice cargo build --locked --quiet --workspace $(SERVICES) --test serving"; \
+demo: setup-build ## Replay real sales, and build and start the services (ARGS=--once to exit)
+	@echo "demo: compiling the platbook command (minutes, the first time)" >&2
+	@$(BUILD) --bin platbook
+	@export PLATBOOK_BUILD_SERVICES="exec nice $(BUILD) $(SERVICES)"; \
 	    exec "$(CARGO_TARGET_DIR)/debug/platbook" demo $(ARGS)
 
 package: setup-package ## Build all programs, optimised, as a .deb and a .tar.gz (DIST=...)
@@ -129,23 +167,23 @@ image: package ## Build the container image with Docker, Podman or Buildah (IMAG
 	@ops/image/image.sh "$(CARGO_TARGET_DIR)/dist" "$(IMAGE)"
 
 rehearsal: setup ## Test the Helm chart's pods as local containers (needs root and runc)
-	@cargo build --locked --workspace $(PACKED) --test serving
+	@$(BUILD) $(PACKED)
 	@chaos-tests/kubernetes/rehearse.sh "$(CARGO_TARGET_DIR)/debug"
 
 rehearsal-failover: setup ## Kill each pod of a chart with two replicas of every service (needs root and runc)
-	@cargo build --locked --workspace $(PACKED) --test serving
+	@$(BUILD) $(PACKED)
 	@chaos-tests/kubernetes/rehearse.sh "$(CARGO_TARGET_DIR)/debug" --failover
 
 terraform: ## Validate the AWS example and the workflows offline (needs micromamba)
 	@ops/terraform/check.sh
 
 cluster: setup ## Test the Helm chart on a local Kubernetes cluster (needs root and micromamba)
-	@cargo build --locked --workspace $(PACKED) --test serving
+	@$(BUILD) $(PACKED)
 	@chaos-tests/kubernetes/cluster.sh "$(CARGO_TARGET_DIR)/debug"
 
 reference: setup ## Regenerate the CLI and configuration references in docs/reference
-	@cargo build --locked --workspace $(PACKED) --test serving
-	@PLATBOOK_UPDATE_REFERENCE=1 cargo test --locked --workspace --test operating reference
+	@$(BUILD) $(PACKED)
+	@PLATBOOK_UPDATE_REFERENCE=1 $(TEST) --test cli operating::reference
 
 report: setup ## Build the architecture report as a PDF (DIST=...)
 	@ops/report/report.sh "$(DIST)/platbook.pdf"
@@ -167,50 +205,54 @@ chaos: setup build ## Run the fault-injection scenarios (ROUNDS=20, KILLS=20, CH
 	    "$$platbook" chaos encrypt --seed $(SEED)
 
 kills: setup ## Test the services while they, routers and nodes are killed (KILLS=20)
-	@KILLS=$(KILLS) cargo test --locked --workspace --test kills -- --nocapture
+	@$(BUILD) $(PACKED)
+	@KILLS=$(KILLS) $(TEST) --test search --test alerts --test warehouse -- --nocapture kills::
 
 availability: setup ## Kill each process of an installation with two replicas of everything (ARGS=...)
-	@cargo build --locked --workspace $(PACKED) --test serving
+	@$(BUILD) $(PACKED)
 	@ops/setup/opensearch.sh "$(PLATBOOK_PYTHON)" -B chaos-tests/availability/main.py \
 	    --platbook "$(CARGO_TARGET_DIR)/debug/platbook" --postgres "$$(ops/setup/postgresql.sh)" $(ARGS)
 
-streams: setup ## Measure the console's memory with 10,000 live streams
-	@cargo build --locked --workspace $(PACKED) --test serving
-	@cargo test --locked --workspace --test browser -- --ignored --nocapture
+streams: bench-streams ## The same as bench-streams
+
+bench-streams: setup ## Measure the console's memory with 10,000 live streams
+	@$(BUILD) $(PACKED)
+	@$(TEST) --test console -- --ignored --nocapture browser::
 
 screenshots: setup ## Capture every console page in DIST, and update the README's screenshot
-	@cargo build --locked --workspace $(PACKED) --test serving
-	@SHOTS="$(abspath $(DIST))/screenshots" cargo test --locked --workspace --test browser
+	@$(BUILD) $(PACKED)
+	@SHOTS="$(abspath $(DIST))/screenshots" $(TEST) --test console browser::
 	@PLATBOOK_BIN="$(CARGO_TARGET_DIR)/debug/platbook" node sinks/console/tests/browser/readme.mjs
 
 engines: setup ## Run the search tests against OpenSearch (SEARCHES=500)
+	@$(BUILD) $(PACKED)
 	@export SEARCHES="$${SEARCHES:-500}"; ops/setup/opensearch.sh sh -ec '\
-	    cargo test --locked --workspace --test interface --test same_ids --test kills -- --nocapture; \
-	    cargo test --locked --workspace --test conformance -- search:: engine:: --include-ignored --skip replicas --skip costs; \
-	    RECOVERY_SECONDS=20 cargo test --locked --workspace --test conformance -- engine::replicas --nocapture'
+	    $(TEST) --test search -- --nocapture interface:: same_ids:: kills::; \
+	    $(TEST) --test search -- conformance:: --include-ignored --skip replicas --skip costs; \
+	    RECOVERY_SECONDS=20 $(TEST) --test search -- engine::replicas --nocapture'
 
 bench-search: setup ## Measure the CPU time and index size of search on OpenSearch
-	@ops/setup/opensearch.sh cargo test --locked --workspace --test conformance -- engine::scale::costs --ignored --nocapture
+	@ops/setup/opensearch.sh $(TEST) --test search -- engine::scale::costs --ignored --nocapture
 
 trino: setup ## Check that Trino returns the same rows as `platbook sql` (needs micromamba)
-	@cargo build --locked --workspace --bin platbook --bin platbook-warehouse --test trino
-	@ops/setup/trino.sh cargo test --locked --workspace --test trino -- --ignored
+	@$(BUILD) --bin platbook --bin platbook-warehouse
+	@ops/setup/trino.sh $(TEST) --test sql -- --ignored trino::
 
 flink: build ## Read the Kafka bridge's Debezium events with Flink (needs a JDK, version 17 or newer)
-	@FLINK_LIB=$$(ops/setup/flink.sh) cargo test --locked --workspace --test bridge -- --ignored flink
+	@FLINK_LIB=$$(ops/setup/flink.sh) $(TEST) --test kafka -- --ignored flink
 
 bench-kafka: build ## Measure the Kafka bridge's CPU time per change
-	@cargo test --locked --workspace --test bridge -- --ignored --nocapture cpu_time
+	@$(TEST) --test kafka -- --ignored --nocapture cpu_time
 
 sim: setup ## Run deterministic cluster simulations (SEEDS=200, START=1, TWICE=5)
-	@cd chaos-tests/sim && cargo build --locked --quiet --profile swarm; \
-	    "$(CARGO_TARGET_DIR)/swarm/platbook-sim" swarm --seeds $(SEEDS) --start $(START) --twice $(TWICE)
+	@cargo build --locked --quiet --profile swarm --package platbook-sim --features simulation
+	@"$(CARGO_TARGET_DIR)/swarm/platbook-sim" swarm --seeds $(SEEDS) --start $(START) --twice $(TWICE)
 
 replay: setup ## Replay one simulation with logs and an event trace (SEED=1, TRACE=sim.trace)
-	@TRACE="$$(realpath "$${TRACE:-sim.trace}")"; export RUST_LOG="$${RUST_LOG:-info,openraft=warn}"; \
-	    $(SIM) run --seed $(SEED) --trace "$$TRACE"
+	@$(BUILD) $(SIM_TARGET) --quiet
+	@RUST_LOG="$${RUST_LOG:-info,openraft=warn}" "$(SIM)" run --seed $(SEED) --trace "$${TRACE:-sim.trace}"
 
-bench: setup ## Compare with etcd, NATS and PostgreSQL; update docs/benchmarks (QUICK=1, ARGS=...)
+bench: setup setup-package ## Compare with etcd, NATS and PostgreSQL; update docs/benchmarks (QUICK=1, ARGS=...)
 	@cargo build --locked --release --workspace $(BENCH_PROGRAMS)
 	@platbook="$(CARGO_TARGET_DIR)/release/platbook"; \
 	    etcd=$$(ops/setup/etcd.sh); nats=$$(ops/setup/nats.sh); postgres=$$(ops/setup/postgresql.sh); \
@@ -218,49 +260,47 @@ bench: setup ## Compare with etcd, NATS and PostgreSQL; update docs/benchmarks (
 	        $(if $(QUICK),--quick,--docs docs) $(ARGS); \
 	    $(if $(QUICK),:,"$$platbook" bench readers --check -o table)
 
-bench-feed: setup ## Measure updates from a queue against PostgreSQL; update docs/benchmarks (ARGS=...)
+bench-feed: setup setup-package ## Measure updates from a queue against PostgreSQL; update docs/benchmarks (ARGS=...)
 	@cargo build --locked --profile dist --workspace $(BENCH_PROGRAMS)
 	@report=$$("$(CARGO_TARGET_DIR)/dist/platbook" bench feed --postgres "$$(ops/setup/postgresql.sh)" -o json $(ARGS)); \
 	    tee docs/benchmarks/feed.json <<<"$$report"
 
 bench-compaction: setup ## Measure write amplification in a scale model of a 59 GB node
-	@cargo test --locked --workspace --lib -- --ignored --nocapture compaction_benchmark
+	@$(TEST) --lib -- --ignored --nocapture compaction_benchmark
 
-bench-alerts: setup ## Measure alerts with a million searches on PostgreSQL (SEARCHES=1000000)
-	@cargo build --locked --release --workspace --bin platbook --bin platbook-alerts --test postgres
-	@cargo test --locked --release --workspace --test postgres -- --ignored --nocapture alerts_benchmark
+bench-alerts: setup setup-package ## Measure alerts with a million searches on PostgreSQL (SEARCHES=1000000)
+	@cargo build --locked --release --workspace --bin platbook --bin platbook-alerts --test alerts
+	@cargo test --locked --release --workspace --test alerts -- --ignored --nocapture alerts_benchmark
 
 bench-comps: build ## Measure the CPU time, memory and latency of comps
-	@cargo test --locked --workspace --bin platbook-comps --test conformance -- --ignored --nocapture comps_benchmark
+	@$(TEST) --bin platbook-comps --test comps -- --ignored --nocapture comps_benchmark
 
 bench-warehouse: build ## Measure the warehouse's cost per round and its compaction backlog
-	@cargo test --locked --workspace --lib --test kills -- --ignored --nocapture warehouse_benchmark
+	@$(TEST) --lib --test warehouse -- --ignored --nocapture warehouse_benchmark
 
-bench-growth: setup ## Measure scaling by listings, shards and nodes; update docs/benchmarks (ARGS=...)
+bench-growth: setup setup-package ## Measure scaling by listings, shards and nodes; update docs/benchmarks (ARGS=...)
 	@cargo build --locked --release --workspace $(BENCH_PROGRAMS)
 	@"$(CARGO_TARGET_DIR)/release/platbook" bench growth --docs docs -o table $(ARGS)
 
-flames: setup ## Record flame graphs of the write path in docs/benchmarks
+flames: setup setup-package ## Record flame graphs of the write path in docs/benchmarks
 	@cargo build --locked --release --workspace $(BENCH_PROGRAMS)
 	@ops/setup/flames.sh "$(CARGO_TARGET_DIR)/release/platbook" docs/benchmarks
 
 smoke: setup ## Run a short benchmark; fail on a 25% regression relative to etcd
-	@cargo build --locked --workspace $(BENCH_PROGRAMS) --test serving
-	@"$(CARGO_TARGET_DIR)/debug/platbook" bench compare --etcd "$$(ops/setup/etcd.sh)" --quick \
-	    --rounds $(if $(RECORD),3,2) --without live,restart \
-	    $(if $(RECORD),-o json >docs/benchmarks/smoke.json,--against docs/benchmarks/smoke.json -o table)
+	@$(BUILD) $(BENCH_PROGRAMS)
+	@$(SMOKE)
 
 fuzz: setup ## Fuzz the parsers (FUZZ_SECONDS=300 each, TARGETS=...; needs nightly Rust)
 	@ops/setup/fuzz.sh $(FUZZ_SECONDS) $(TARGETS)
 
 compat: setup ## Check compatibility with each release, including a live upgrade (RELEASES=...)
-	@cargo build --locked --workspace $(PACKED) --test serving
-	@cargo test --locked --package platbook-compat
-	@cargo test --locked --workspace --test released --test stored --test chart
+	@$(BUILD) $(PACKED)
+	@$(NEXTEST) -E 'package(platbook-compat) | binary_id(platbook::cli) & test(/^(released|stored|chart)::/)'
 	@for commit in $(RELEASES); do \
 	    old=$$(ops/setup/released.sh $$commit); \
 	    "$(CARGO_TARGET_DIR)/debug/platbook" chaos upgrade --from "$$old" --seed $(SEED); \
 	done
 
 bite: setup ## Inject known bugs and show which check detects each
-	@chaos-tests/bite.sh
+	@$(BUILD) $(SIM_TARGET) --quiet
+	@chaos-tests/bite.sh "$(SIM)"

@@ -2,10 +2,13 @@
 # Mutation testing: enables one planted bug at a time and runs the test that must detect it. The
 # bugs are compiled once and selected at run time. This script fails if a test passes with its bug
 # enabled. The simulator then searches, seed by seed, for the bugs that are visible in a cluster.
+#
+#   chaos-tests/bite.sh SIMULATOR
 set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 cd "$root"
+simulator=$1
 seconds_max=${BITE_SECONDS_MAX:-600}
 
 # bug | target of `cargo test --workspace` | test
@@ -13,17 +16,17 @@ checks=$(
     cat <<'END'
 ack-before-sync         --lib           log::tests::model::any_crash_leaves_a_prefix_that_holds_everything_acknowledged
 volatile-vote           --lib           raft::tests::the_storage_suite_of_openraft_passes_on_the_real_store
-stale-read              --test=cut_off  a_leader_without_a_quorum_serves_no_reads_or_writes
-endless-lease           --test=cut_off  a_leader_without_a_quorum_serves_no_reads_or_writes
+stale-read              --test=node     cut_off::a_leader_without_a_quorum_serves_no_reads_or_writes
+endless-lease           --test=node     cut_off::a_leader_without_a_quorum_serves_no_reads_or_writes
 forgotten-promise       --lib           raft::lease::tests::a_lease_needs_recent_acknowledgements_from_a_majority
 sync-error-dropped      --lib           log::tests::disk_faults::a_failed_sync_poisons_the_whole_log_for_good
 applied-apart           --lib           store::tests::recovery::after_a_crash_at_any_entry_the_log_from_the_flushed_position_gives_the_same_state
 apply-ahead-of-sync     --lib           raft::tests::nothing_is_applied_before_this_replicas_own_log_has_it
-quorum-off-by-one       --test=cut_off  a_leader_without_a_quorum_serves_no_reads_or_writes
+quorum-off-by-one       --test=node     cut_off::a_leader_without_a_quorum_serves_no_reads_or_writes
 retry-under-new-key     --lib           write::tests::every_attempt_of_a_write_carries_the_time_of_the_first
 seq-off-by-one          --lib           store::tests::model::random_operations_match_the_reference_model
 snapshot-of-two-states  --lib           store::tests::snapshot::a_snapshot_excludes_later_writes
-replica-id-reused       --test=cluster  a_wiped_node_is_refused_and_comes_back_only_with_rejoin
+replica-id-reused       --test=node     cluster::a_wiped_node_is_refused_and_comes_back_only_with_rejoin
 checksum-ignored        --lib           log::tests::damage::corruption_before_the_last_round_fails_recovery
 foreign-token           --lib           token::tests::each_fault_has_its_own_code
 END
@@ -34,16 +37,14 @@ simulated="ack-before-sync volatile-vote stale-read endless-lease sync-error-dro
     apply-ahead-of-sync quorum-off-by-one seq-off-by-one"
 seeds_max=${BITE_SEEDS_MAX:-40}
 
-build() { cargo test --locked --workspace --features platbook-protocol/planted-bugs "$@"; }
-
-echo "bite: compiling once, with all planted bugs disabled"
-build --lib --test cut_off --test cluster --no-run --quiet
+# Test builds contain the bugs, so this compiles nothing after `make test`.
+cargo test --locked --workspace --lib --test node --no-run --quiet
 now() { date +%s.%N; }
 # Runs exactly one test with the given bug enabled.
 check() {
     local bug=$1 target=$2 test=$3
     PLATBOOK_BUG=$bug timeout "$seconds_max" \
-        cargo test --locked --workspace --features platbook-protocol/planted-bugs "$target" --quiet \
+        cargo test --locked --workspace "$target" --quiet \
         -- --exact "$test" 2>&1
 }
 
@@ -73,14 +74,10 @@ while read -r bug target test; do
     printf '%-24s %-9s %7s  %s\n' "$bug" "$result" "$took" "$test"
 done <<<"$checks"
 
-work=$(mktemp -d)
-trap 'rm -rf "$work"' EXIT
-(cd chaos-tests/sim && cargo build --locked --quiet --features planted-bugs)
-cp "$CARGO_TARGET_DIR/debug/platbook-sim" "$work/" # `make sim` overwrites the original
 simulation() { # BUG SEED FAULTS: prints the result and fails on a violation
     # shellcheck disable=SC2086 # word splitting is intended
     PLATBOOK_BUG=$1 RUST_LOG=off timeout "$seconds_max" \
-        "$work/platbook-sim" run --json --seed "$2" $3 2>/dev/null
+        "$simulator" run --json --seed "$2" $3 2>/dev/null
 }
 # Restricts the injected faults for bugs that other faults would mask.
 faults_for() { if [ "$1" = endless-lease ]; then echo "--fault cut-from-nodes"; fi; }

@@ -40,6 +40,7 @@ echo "released: building the command of $commit; this happens once, and takes mi
 setup=$here
 cmp -s "$here/rocksdb/Cargo.lock" "$work/source/ops/setup/rocksdb/Cargo.lock" || setup=$work/source/ops/setup
 ROCKSDB_LIB_DIR=$("$setup/rocksdb.sh") || exit 1
+unset RUSTC_WORKSPACE_WRAPPER
 export ROCKSDB_LIB_DIR ROCKSDB_STATIC=1 CARGO_TARGET_DIR="$work/target"
 # Disabling optimisation halves the build time. Debug assertions would slow the result further.
 export CARGO_PROFILE_DEV_OPT_LEVEL=0 CARGO_PROFILE_DEV_DEBUG_ASSERTIONS=false CARGO_INCREMENTAL=0

@@ -1,100 +1,73 @@
 #!/usr/bin/env bash
-# Compiles RocksDB once and keeps the archive outside the checkout.
+# Provides RocksDB as a static archive outside the checkout, and prints its directory.
 #
-#   ops/setup/rocksdb.sh            builds the archive if it is missing, prints its directory
-#   ops/setup/rocksdb.sh --where    prints the directory only
+#   ops/setup/rocksdb.sh [--where]
 #
-# RocksDB's 340 C++ files take many minutes to compile on two cores, and Cargo would recompile them
-# for every profile, target directory and checkout. With ROCKSDB_LIB_DIR and ROCKSDB_STATIC=1,
-# `librocksdb-sys` links this archive instead. The directory name includes a hash of all build
-# inputs, so checkouts with different versions do not conflict.
+# This is the archive for development builds: conda-forge's build of the version that the `rocksdb`
+# crate bundles, or else the result of rocksdb/compile.sh, which packages and benchmarks always use.
+# PLATBOOK_ROCKSDB=source selects the latter. --where prints the directory without installing.
 set -euo pipefail
+
+# The crate's release that bundles this version. A test compares it with Cargo.toml.
+crate=0.25.0
+version=11.8.1
+packages=("rocksdb=$version=h5280e37_1_default" libstdcxx-devel_linux-64=14.4.0=ha5b54cb_107)
+checksums="\
+8fede0587dfe3c34d9de2c511440970501919d27f2f97b1f19a3e169078fa39b  lib/librocksdb.a
+dbbbf9936b4630a2f88c6bf3d30bd5a3aa3ef04cfce4b3b6c6adb4d2d8a1ce49  lib/gcc/x86_64-conda-linux-gnu/14.4.0/libstdc++.a"
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 cache=${PLATBOOK_CACHE:-$HOME/.cache/platbook}
-version=$(sed -n 's/^rocksdb = { version = "=\([0-9.]*\)".*/\1/p' "$here/rocksdb/Cargo.toml")
-inputs=$(
-    cat "$here/rocksdb/Cargo.toml" "$here/rocksdb/Cargo.lock" "$here/rocksdb/clang.sh"
-    echo "clang $(clang++ -dumpversion 2>/dev/null || true)"
-    echo "${CFLAGS:-} ${CXXFLAGS:-} ${RUSTFLAGS:-} ${CARGO_ENCODED_RUSTFLAGS:-}"
-)
-key="$version-$(uname -m)-$(printf '%s' "$inputs" | sha256sum | cut -c1-12)"
-lib="$cache/rocksdb/$key/lib"
-
-if [ "${1:-}" = "--where" ]; then
-    echo "$lib"
-    exit 0
-fi
-
+origin=${PLATBOOK_ROCKSDB:-auto}
 say() { echo "setup: $*" >&2; }
+case $origin in
+auto | source) ;;
+*) say "PLATBOOK_ROCKSDB is '$origin'; use 'auto' or 'source'" && exit 2 ;;
+esac
 
-# Maintains a stable symlink to the newest archive, for running Cargo without make.
-point_short_name_here() {
-    ln -sfn "$key/lib" "$cache/rocksdb/lib.$$"
-    mv -T "$cache/rocksdb/lib.$$" "$cache/rocksdb/lib"
-}
-
-if [ -f "$lib/librocksdb.a" ]; then
-    [ -e "$cache/rocksdb/lib" ] || point_short_name_here
+# The name does not depend on whether the download succeeds, because make needs it beforehand.
+key=$(cat "$here"/rocksdb/{Cargo.lock,clang.sh} <(echo "$checksums") | sha256sum | cut -c1-12)
+lib="$cache/rocksdb/$crate-$origin-$key"
+if [ "${1:-}" = --where ] || [ -f "$lib/librocksdb.a" ]; then
     echo "$lib"
     exit 0
 fi
 
-mkdir -p "$cache/rocksdb"
-exec 9>"$cache/rocksdb/lock"
-if ! flock --nonblock 9; then
-    say "another process is compiling RocksDB, waiting for it"
-    flock 9
-fi
-if [ -f "$lib/librocksdb.a" ]; then # the other process was building the same archive
-    echo "$lib"
-    exit 0
-fi
-
-cores=$(nproc)
-say "compiling RocksDB $version once, about $(((15 + cores - 1) / cores)) minutes on $cores cores"
-build="$cache/rocksdb-build"
-messages=$(mktemp)
-trap 'rm -f "$messages"' EXIT
-
-# Smaller object files are the empty placeholders that rocksdb/clang.sh writes.
-own_object_kib=9
-
-progress() {
-    local waited=0
-    while sleep 2; do # a short interval, so that no sleep outlives the build for long
-        waited=$((waited + 2))
-        [ $((waited % 20)) -eq 0 ] || continue
-        parts=$(find "$build" -path '*librocksdb-sys-*' -name '*.o' -size "+${own_object_kib}k" 2>/dev/null | wc -l)
-        say "compiling RocksDB: $parts of about 22 parts"
-    done
+# Writes conda-forge's archive to $1. It is merged with the libraries that it was compiled against,
+# so that the programs need no additional shared library.
+download() {
+    local place archives=() name
+    "$here/apt.sh" libsnappy-dev zlib1g-dev || return 1
+    place=$("$here/from-conda.sh" rocksdb "$version" --no-deps "${packages[@]}") || return 1
+    if ! (cd "$place" && sha256sum --check --quiet <<<"$checksums" >&2); then
+        rm -rf "$place"
+        return 1
+    fi
+    while read -r _ name; do archives+=("$place/$name"); done <<<"$checksums"
+    for name in libsnappy.a libz.a; do archives+=("$(c++ -print-file-name=$name)"); done
+    # The script language of `ar` cannot quote paths, so it is given links with plain names.
+    for name in "${!archives[@]}"; do ln -s "${archives[name]}" "$1/$name.a" || return 1; done
+    (cd "$1" && printf '%s\n' "create librocksdb.a" "addlib "{0..3}.a save end | ar -M >&2)
 }
-progress 9>&- >/dev/null &
-reporter=$!
-trap 'rm -f "$messages"; kill "$reporter" 2>/dev/null || true' EXIT
 
-mkdir -p "$build"
-# The caller's Cargo settings apply to the workspace, not to this build.
-(
-    cd "$here/rocksdb"
-    env -u ROCKSDB_LIB_DIR -u ROCKSDB_STATIC -u CARGO_TARGET_DIR \
-        CXX="$here/rocksdb/clang.sh" \
-        cargo build --release --locked --quiet --target-dir "$build" \
-        --message-format=json-render-diagnostics
-) 9>&- >"$messages"
-
-out=$(sed -n 's/.*#librocksdb-sys@.*"out_dir":"\([^"]*\)".*/\1/p' "$messages" | tail -n 1)
-if [ ! -f "$out/librocksdb.a" ]; then
-    say "cargo built no librocksdb.a (looked in '$out')"
-    exit 1
-fi
-
-# Rename into place, so that a crash never leaves a partial archive.
 mkdir -p "$lib"
-cp "$out/librocksdb.a" "$lib/librocksdb.a.$$"
-sync "$lib/librocksdb.a.$$"
-mv "$lib/librocksdb.a.$$" "$lib/librocksdb.a"
-point_short_name_here
-rm -rf "$build"
-say "RocksDB $version is ready in $lib"
+work=$(mktemp -d "$lib/work.XXXXXX")
+trap 'rm -rf "$work"' EXIT
+if [ "$origin" = source ]; then
+    reason="PLATBOOK_ROCKSDB is source"
+elif [ "$(uname -sm)" != "Linux x86_64" ]; then
+    reason="no prebuilt archive is pinned for $(uname -sm)"
+elif ! command -v micromamba >/dev/null; then
+    reason="micromamba, which would download it in seconds, is not installed"
+elif ! download "$work"; then
+    reason="conda-forge's build could not be installed"
+fi
+if [ -n "${reason:-}" ]; then
+    say "using RocksDB from source: $reason"
+    compiled=$("$here/rocksdb/compile.sh")
+    ln -sf "$compiled/librocksdb.a" "$work/librocksdb.a"
+fi
+# Rename into place, so that a crash never leaves a partial archive.
+sync "$work/librocksdb.a"
+mv "$work/librocksdb.a" "$lib/librocksdb.a"
 echo "$lib"

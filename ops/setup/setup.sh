@@ -2,9 +2,11 @@
 # Installs the build and test dependencies on Debian 12 or later. Rust must already be installed. If
 # nothing is missing, the script finishes in under a second.
 #
-#   ops/setup/setup.sh          everything
-#   ops/setup/setup.sh build    only the dependencies of `platbook` and the demo
-#   ops/setup/setup.sh package  the build dependencies of all packaged programs
+#   ops/setup/setup.sh           everything
+#   ops/setup/setup.sh build     the build dependencies of `platbook` and the demo
+#   ops/setup/setup.sh programs  the build dependencies of all programs
+#   ops/setup/setup.sh package   the same, with RocksDB compiled from source
+#   ops/setup/setup.sh tools     the test tools, which can be installed during a build
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -57,25 +59,10 @@ packages_of_tests() {
 system_packages() {
     local missing=()
     have c++ || missing+=(g++)
-    have clang++ || missing+=(clang) # compiles RocksDB
     have_libclang || missing+=(libclang-dev)
     [ "$what" = build ] || packages_of_kafka
-    [ "$what" != everything ] || packages_of_tests
-    [ ${#missing[@]} -gt 0 ] || return 0
-
-    local install="apt-get install --yes --no-install-recommends ${missing[*]}"
-    have apt-get || die "missing: ${missing[*]} (names of Debian packages); please install them"
-    if [ "$(id -u)" -eq 0 ]; then
-        say "installing ${missing[*]}"
-        apt-get update --quiet=2
-        DEBIAN_FRONTEND=noninteractive $install --quiet=2
-    elif have sudo && sudo -n true 2>/dev/null; then
-        say "installing ${missing[*]} with sudo"
-        sudo apt-get update --quiet=2
-        sudo DEBIAN_FRONTEND=noninteractive $install --quiet=2
-    else
-        die "missing: ${missing[*]}; please run: sudo $install"
-    fi
+    [ "$what" != tools ] || packages_of_tests
+    "$here/apt.sh" "${missing[@]}"
 }
 
 rust() {
@@ -134,14 +121,28 @@ browser_tools() {
     echo "$wanted" >"$place/installed.txt"
 }
 
-system_packages
-rust
-if [ "$what" = everything ]; then
+case $what in
+everything)
+    "$here/setup.sh" programs
+    "$here/setup.sh" tools
+    ;;
+tools)
+    system_packages
     python_tools
     browser_tools
     "$here/postgresql.sh" >/dev/null
     "$here/prometheus.sh"
     "$here/helm.sh"
-fi
-"$here/rocksdb.sh" >/dev/null
-"$here/checkout.sh" "${CARGO_TARGET_DIR:-$cache/target}"
+    "$here/nextest.sh"
+    ;;
+build | programs | package)
+    system_packages
+    rust
+    if [ "$what" = package ]; then "$here/rocksdb/compile.sh"; else "$here/rocksdb.sh"; fi >/dev/null
+    # Cargo tracks clippy's configuration by absolute path, so all checkouts use one copy.
+    cmp -s "$here/../../clippy.toml" "$cache/clippy/clippy.toml" ||
+        install -D --mode=644 "$here/../../clippy.toml" "$cache/clippy/clippy.toml"
+    "$here/checkout.sh" "${CARGO_TARGET_DIR:-$cache/target}"
+    ;;
+*) die "unknown argument '$what'" ;;
+esac

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Stands for the C++ compiler while ops/setup/rocksdb.sh compiles RocksDB.
+# Stands for the C++ compiler while compile.sh compiles RocksDB.
 #
 # Most of RocksDB's files include the same few hundred headers, and reading those takes longer than
 # compiling what a file itself says. So this compiles 16 files at a time as if they were one: the call

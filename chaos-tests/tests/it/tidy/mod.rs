@@ -68,4 +68,8 @@ fn the_archive_and_the_workspace_name_the_same_rocksdb() {
         line.expect("it names rocksdb").to_string()
     };
     assert_eq!(named("Cargo.toml"), named("ops/setup/rocksdb/Cargo.toml"));
+    let script = std::fs::read_to_string(root().join("ops/setup/rocksdb.sh")).expect("the script");
+    let pinned = script.lines().find_map(|line| line.strip_prefix("crate=")).expect("a version");
+    let is_same = named("Cargo.toml").contains(&format!("\"={pinned}\""));
+    assert!(is_same, "pin the prebuilt archive of the new version in ops/setup/rocksdb.sh");
 }

@@ -29,7 +29,8 @@ const BINCODE_DERIVES: [&str; 3] = ["BorrowDecode", "Decode", "Encode"];
 
 /// Applies every rule to one file.
 pub(crate) fn check(file: &Source) -> Vec<Finding> {
-    let rules = [sizes, function_lengths, file_name, imports, leftovers, sleeps, panics];
+    let rules =
+        [sizes, function_lengths, file_name, imports, leftovers, sleeps, panics, checkout_paths];
     rules.iter().flat_map(|rule| rule(file)).collect()
 }
 
@@ -199,6 +200,24 @@ fn panics(file: &Source) -> Vec<Finding> {
     found
 }
 
+/// Finds paths that tie an artifact to the checkout that built it; see `ops/setup/checkout.sh`.
+fn checkout_paths(file: &Source) -> Vec<Finding> {
+    // The number of directories between the file and its package's root.
+    let inside = ["/src/", "/tests/", "/examples/"].iter().filter_map(|dir| file.path.find(dir));
+    let Some(at) = inside.min() else { return Vec::new() };
+    let outside = format!("\"{}", "../".repeat(file.path[at..].matches('/').count()));
+    let mut found = Vec::new();
+    for (at, (code, text)) in file.code.lines().zip(file.text.lines()).enumerate() {
+        let includes = code.contains("include_str!") || code.contains("include_bytes!");
+        let names_checkout = code.contains("env!") && text.contains("CARGO_MANIFEST_DIR");
+        if names_checkout || (includes && text.contains(&outside)) {
+            let broken = "a path in this checkout is fixed at compile time".to_string();
+            found.push(finding(file, at + 1, broken, "use `beside::package_path` at run time"));
+        }
+    }
+    found
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -263,6 +282,10 @@ mod tests {
             ("a/src/b.rs", "fn f() { tokio::time::sleep(d).await }", false),
             ("a/tests/b.rs", "fn f() { thread::sleep(d) }", true),
             ("a/src/b.rs", "#[cfg(test)]\nmod t { fn f() { sleep(d) } }", true),
+            ("a/src/b.rs", "env!(\"CARGO_MANIFEST_DIR\")", true),
+            ("a/src/b.rs", "include_str!(\"../README.md\")", false),
+            ("a/src/b.rs", "include_str!(\"../../README.md\")", true),
+            ("a/tests/it/b.rs", "include_bytes!(\"../../data\")", false),
             ("a/src/helpers.rs", "", true),
             ("a/src/common/mod.rs", "", true),
             ("a/src/common_prefix.rs", "", false),

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs named steps in order and stops at the first failure. The last line summarises the result.
 #
-#   ops/setup/steps.sh TITLE NAME COMMAND [NAME COMMAND]...
+#   ops/ci/steps.sh TITLE NAME COMMAND [NAME COMMAND]...
 set -uo pipefail
 
 title=$1

@@ -1,0 +1,42 @@
+# Tests that are too slow for every change, or that need another server. ops/ci/orphans.py reads the
+# make targets from this file.
+name: nightly
+
+on:
+  schedule:
+    - cron: "17 3 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    strategy:
+      fail-fast: false
+      matrix:
+        command:
+          - make test-model
+          - make test-postgres
+          - make engines
+          - make trino
+          - make flink
+          - make sim
+          - make bite
+          - make chaos
+          - make compat
+          - make check
+          # The fallback for machines without micromamba, and the RocksDB that packages link.
+          - PLATBOOK_ROCKSDB=source make test
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
+        with:
+          persist-credentials: false
+          fetch-depth: 0 # the compatibility checks build earlier releases
+      - name: Install micromamba
+        run: |
+          conda create --yes --quiet --prefix "$RUNNER_TEMP/micromamba" --override-channels --channel conda-forge micromamba=2.9.0
+          sudo ln --symbolic "$RUNNER_TEMP/micromamba/bin/micromamba" /usr/local/bin
+      - run: ${{ matrix.command }}
