@@ -3,8 +3,8 @@
     python3 flags.py "$(../../../setup/released.sh --all COMMIT)" >flags-COMMIT.txt
 
 A line is `COMMAND: ARGUMENT VALUE... (VARIABLE)`: all choices where there are some, else the first
-sample that the binary's own parser accepts, and no value for a switch. A comma joins the short and
-the long name of an argument.
+sample that the binary's own parser accepts, and no value for a switch. A comma joins the short
+name, the long name and the aliases of an argument.
 """
 
 import re
@@ -12,9 +12,11 @@ import subprocess
 import sys
 
 HIDDEN = {"": ["demo"]}
+# Aliases do not appear in the help. Each is recorded if the binary accepts it.
+ALIASES = {"backup verify": {"--from": "--to"}, "comps": {"--comps": "--url"}}
 SAMPLES = """1 3 98103 127.0.0.1:1 http://127.0.0.1:1 1=127.0.0.1:1 a=1 /dev/null
 2026-01-01T00:00:00Z UTC client read a@example.com
-smtp://127.0.0.1:1 http://127.0.0.1:1/{id} 1x1 .""".split()
+smtp://127.0.0.1:1 http://127.0.0.1:1/{id} 1x1 . utf-8 point""".split()
 
 
 def run(words):
@@ -39,6 +41,11 @@ def sample(command, name, block):
     sys.exit(f"{command} {name}: SAMPLES has no value that it takes")
 
 
+def aliases(command: list[str], name: str, values: list[str]) -> list[str]:
+    found = [each[name] for key, each in ALIASES.items() if " ".join(command).startswith(key) and name in each]
+    return [alias for alias in found if run([*command, alias, *values[:1]]).returncode == 0]
+
+
 def show(command, known):
     text = run(command).stdout
     before, shown = [], []
@@ -55,7 +62,7 @@ def show(command, known):
             values = sample(command + before, names[-1], block) if placeholder else []
             before += values[:1] if title == "Arguments" else []
             variables = [f"({name})" for name in re.findall(r"\[env:\s+(\w+)", block)]
-            name = ",".join(names)
+            name = ",".join(names + aliases(command, names[-1], values))
             print(" ".join(["platbook", *command]) + ":", name, *values, *variables, flush=True)
     if not shown:
         print(" ".join(["platbook", *command]) + ":", "--help")

@@ -6,29 +6,38 @@ use std::net::TcpListener;
 use std::process::{Command, Output, Stdio};
 
 /// The arguments of each release, in the format that `flags.py` describes.
-const RELEASES: [&str; 2] = [
+const RELEASES: [&str; 3] = [
     include_str!("../../released/flags-21cce93.txt"),
     include_str!("../../released/flags-2d7497f.txt"),
+    include_str!("../../released/flags-eae539f.txt"),
 ];
 /// The flags that every program accepts.
 const GLOBAL: [&str; 3] = ["--config", "--log-format", "--log"];
 
 /// An argument, the values that it takes, and its environment variable.
 struct Argument {
-    /// The argument's name, or its short and long names.
+    /// The argument's name, or its short name, long name and aliases.
     names: Vec<&'static str>,
     values: Vec<&'static str>,
     variable: Option<&'static str>,
 }
 
 impl Argument {
-    /// Formats the argument with its value at index `turn`, or returns `None` if there is none.
+    /// Returns the number of runs that use every name and every value.
+    fn turns(&self) -> usize {
+        self.names.len().max(self.values.len())
+    }
+
+    /// Formats the argument for the run `turn`, or returns `None` after its last one.
     fn word(&self, turn: usize) -> Option<String> {
+        if turn >= self.turns() {
+            return None;
+        }
         let name = self.names[turn % self.names.len()];
-        match self.values.get(turn) {
+        match self.values.iter().cycle().nth(turn) {
             Some(value) if name.starts_with('<') => Some((*value).to_string()),
             Some(value) => Some(format!("{name}={value}")),
-            None => (self.values.is_empty() && turn == 0).then(|| name.to_string()),
+            None => Some(name.to_string()),
         }
     }
 }
@@ -58,14 +67,25 @@ pub(crate) fn platbook(
     command.output().expect("the binary runs")
 }
 
+/// Returns whether the latest release repeats every line that an earlier one has for `command`.
+fn is_repeated(release: &str, command: &str) -> bool {
+    let [.., latest] = RELEASES;
+    let prefix = format!("{command}: ");
+    let mut lines = release.lines().filter(|line| line.starts_with(&prefix));
+    release != latest && lines.all(|line| latest.lines().any(|later| later == line))
+}
+
 /// Checks the commands that `is_wanted` chooses.
 fn check(release: &'static str, is_wanted: impl Fn(&str) -> bool) {
     let commands = commands(release);
     let everywhere = &commands["platbook"];
     for (command, arguments) in commands.iter().filter(|(command, _)| is_wanted(command)) {
+        if is_repeated(release, command) {
+            continue;
+        }
         let names: Vec<&str> = command.split(' ').skip(1).collect();
-        let turns = arguments.iter().map(|argument| argument.values.len()).max().unwrap_or(0);
-        for turn in 0..turns.max(1) {
+        let turns = arguments.iter().map(Argument::turns).max().unwrap_or(1);
+        for turn in 0..turns {
             // `--help` validates the preceding arguments without running the command.
             let global = everywhere
                 .iter()
@@ -151,6 +171,20 @@ followers_max = 1_024
 cache_bytes_max = 134_217_728
 cache_entry_bytes_max = 33_554_432
 "#;
+const FIELDS: &str = r#"
+[fields]
+id = "/Ref"
+zip = "/Location/Postcode"
+modified = "/Changed"
+price = "/Offer/Amount"
+status = "/State"
+type = "/Kind"
+beds = "/Rooms/Beds"
+baths = "/Rooms/Baths"
+area = "/Size"
+year = "/Built"
+InternetEntireListingDisplayYN = "/ShowOnWeb"
+"#;
 const INGEST: &str = r#"
 [ingest.fields]
 id = "/ListingKey"
@@ -179,6 +213,7 @@ fn a_settings_file_keeps_its_tables() {
     // A server that accepts its configuration then exits because its port is in use.
     for (text, server, code, refused) in [
         (ROUTER.to_string(), router, 1, "in use"),
+        (FIELDS.to_string(), router, 1, "in use"),
         (INGEST.to_string(), ingest, 1, "in use"),
         (format!("{ROUTER}speed = 1"), router, 2, "router.limits"),
         ("log_format = \"json\"\n[router]\nspeed = 1".to_string(), router, 2, "unknown key"),
