@@ -1,5 +1,6 @@
 //! The current programs open the data of each release, continue from it and upgrade it.
-//! `stored/make.sh` creates the sample of 21cce93, and `stored/format_2.py` that of 2d7497f.
+//! `stored/make.sh` creates the sample of 21cce93, `stored/format_2.py` that of 2d7497f, and
+//! `stored/release_eae539f.py` that of eae539f.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -118,12 +119,22 @@ fn platbook(args: &[&str]) -> Output {
     Command::new(BINARY).args(args).output().expect("the command runs")
 }
 
-#[test]
-fn the_data_and_interfaces_of_the_second_release_keep_working() {
-    let script = &package_file("tests/stored/format_2.py");
+/// Runs the script of a sample against the programs of this build.
+fn check_sample(script: &str) {
+    let script = &package_file(script);
     let programs = Path::new(BINARY).parent().expect("a directory");
     let status = Command::new("python3").args(["-B", script, "check"]).arg(programs).status();
     assert!(status.expect("Python is installed").success());
+}
+
+#[test]
+fn the_data_and_interfaces_of_the_second_release_keep_working() {
+    check_sample("tests/stored/format_2.py");
+}
+
+#[test]
+fn the_data_and_interfaces_of_the_third_release_keep_working() {
+    check_sample("tests/stored/release_eae539f.py");
 }
 
 #[tokio::test]

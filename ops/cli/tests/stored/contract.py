@@ -1,13 +1,13 @@
 """Describes the machine-readable interfaces of a running installation, one fact per line.
 
 A release's facts must remain a subset of the current ones. They cover status codes, JSON fields and
-their types, metrics with their labels, and table columns. The router is described by its OpenAPI
-document, which `openapi.rs` checks against real responses.
+their types, metrics with their labels, and table columns. The router and the services are also
+described by their OpenAPI documents, which other tests check against real responses.
 """
 
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from installation import TABLES, Installation, address, call, request, wait
@@ -18,7 +18,8 @@ FILTERS = (
     "&min_beds=1&max_beds=9&min_area=1&max_area=9000&near=47.6,-122.3&km=5&min_at=1&sort=-price"
 )
 BOUNCE = "Final-Recipient: rfc822; u3@example.com\nAction: failed\nStatus: 5.1.1\n"
-# Each request is a server, a method and a path, optionally followed by a body.
+# Each request is a server, a method and a path, optionally followed by a body and headers.
+# These requests and commands exist since 2d7497f.
 REQUESTS: list[tuple[Any, ...]] = [
     ("search", "GET", f"/v1/search?{FILTERS}&facets=true&limit=1"),
     ("search", "POST", "/v1/search", {"polygon": "47,-123,48,-123,48,-121", "body": False}),
@@ -114,10 +115,11 @@ def metrics(server: str) -> Iterator[str]:
                 yield f"{server} series {sample[0]} {label}"
 
 
-def start_remaining_servers(site: Installation) -> None:
+def start_remaining_servers(site: Installation, console_flags: str) -> None:
     (site.data / "run.html").write_text("<p>Report</p>")
     services = f"--search http://{address('search')} --alerts http://{address('alerts')}"
-    site.start("console", f"console {services} --warehouse warehouse --reports . --operator")
+    flags = f"--warehouse warehouse --reports . --operator {console_flags}"
+    site.start("console", f"console {services} {flags}")
     site.start("feed", "feed serve")
     queue = f"http://{address('feed')}/000000000000/listings"
     site.start("ingest", f"ingest --no-sign-request --queue-url {queue}")
@@ -150,23 +152,44 @@ def security_metrics(site: Installation) -> Iterator[str]:
     site.kill("tls-router")
 
 
-def observe(site: Installation) -> Iterator[str]:
-    yield from security_metrics(site)
-    start_remaining_servers(site)
-    document = call("router", "GET", "/v1/openapi.json")
+def document(server: str) -> Iterator[str]:
+    found = call(server, "GET", "/v1/openapi.json")
     for section in ["paths", "components"]:
-        yield from openapi(f"router {section}", document[section])
-    for command in COMMANDS:
+        yield from openapi(f"{server} {section}", found[section])
+
+
+def outputs(site: Installation, commands: Iterable[str]) -> Iterator[str]:
+    for command in commands:
         yield from shape(f"platbook {command} $", site.run(*command.split()))
-    for table in [*TABLES, "warehouse_gaps"]:
+
+
+def columns(site: Installation, tables: Iterable[str]) -> Iterator[str]:
+    for table in tables:
         for column in site.sql(f"DESCRIBE {table}"):
             yield f"table {table} {column['column_name']} {column['data_type']}"
+
+
+def responses(requests: Iterable[tuple[Any, ...]]) -> Iterator[str]:
+    for server, method, path, *rest in requests:
+        response = request(server, method, path, *rest)
+        route = f"{server} {method} {path.split('?')[0]}"
+        media_type = "" if response.status == 204 else response.media_type
+        yield f"{route} {response.status} {media_type}".strip()
+        if media_type.endswith(("/json", "+json")):
+            body = json.loads(response.text)
+            yield from shape(f"{route} $", body)
+            if media_type == "application/problem+json":
+                yield f"{route} {response.status} code {body['code']}"
+
+
+def observe(site: Installation, console_flags: str = "") -> Iterator[str]:
+    """Yields the interfaces that exist since 2d7497f, and the metrics of every running server."""
+    yield from security_metrics(site)
+    start_remaining_servers(site, console_flags)
+    yield from document("router")
+    yield from outputs(site, COMMANDS)
+    yield from columns(site, [*TABLES, "warehouse_gaps"])
     for server in site.processes:
         yield f"{server} GET /healthz {request(server, 'GET', '/healthz').status}"
         yield from metrics(server)
-    for server, method, path, *body in REQUESTS:
-        response = request(server, method, path, *body)
-        route = f"{server} {method} {path.split('?')[0]}"
-        yield f"{route} {response.status} {response.media_type}".strip()
-        if response.media_type.endswith("json"):
-            yield from shape(f"{route} $", json.loads(response.text))
+    yield from responses(REQUESTS)

@@ -13,19 +13,12 @@ from its stored position. `expected.json` holds the release's own responses.
 import email
 import json
 import re
-import shutil
-import subprocess
-import sys
-import tempfile
-import time
-from pathlib import Path
 from typing import Any
 
 import contract
 from installation import (
     TABLES,
     Installation,
-    address,
     call,
     changes,
     emails,
@@ -36,13 +29,12 @@ from installation import (
     stream,
     wait,
 )
+from sample import Sample, check_restore, check_upgrade, has, includes
 
-ARCHIVE = Path(__file__).with_name("format-2.tar.gz")
-CONTRACT = Path(__file__).with_name("format-2-contract.txt")
 SEARCHES = "/v1/users/u1/searches"
 
 
-def create(site: Installation) -> None:
+def create(site: Installation) -> dict[str, Any]:
     site.start_store()
     for number in range(48):
         put(number, 500_000 + number)
@@ -76,24 +68,9 @@ def create(site: Installation) -> None:
     put(15, 400_000)
     put(48, 400_000)
     call("router", "DELETE", "/v1/listings/S21")
-    expected |= {"state": changes(), "later": changes(expected["token"]), "time": time.time()}
+    expected |= {"state": changes(), "later": changes(expected["token"])}
     site.kill_store()
-    (site.data / "expected.json").write_text(json.dumps(expected))
-    options = ["--sparse", "--sort=name", "--owner=0", "--group=0"]
-    subprocess.run(["tar", "-czf", ARCHIVE, *options, "-C", site.data, "."], check=True)
-
-
-def includes(found: Any, released: Any) -> bool:
-    """Compares JSON values, allowing new fields and any order of list elements."""
-    if isinstance(released, dict):
-        return all(key in found and includes(found[key], released[key]) for key in released)
-    if isinstance(released, list):
-        return len(found) == len(released) and all(has(found, item) for item in released)
-    return bool(found == released)
-
-
-def has(rows: list[Any], released: Any) -> bool:
-    return any(includes(row, released) for row in rows)
+    return expected
 
 
 def check_store(expected: Any) -> None:
@@ -102,16 +79,6 @@ def check_store(expected: Any) -> None:
     assert (cluster["format"], len(cluster["shards"])) == (2, 4), cluster
     assert changes() == expected["state"]
     assert changes(expected["token"]) == expected["later"]
-
-
-def check_restore(site: Installation, expected: dict[str, Any]) -> None:
-    reports = site.run("backup", "verify", "--from", "backup")
-    assert [report["faults"] for report in reports] == [[]], reports
-    site.start_store("empty-")
-    site.run("restore", "--from", "backup", "--router", f"http://{address('empty-router')}")
-    assert listings("empty-router") == expected
-    site.kill_store("empty-")
-    shutil.rmtree(site.data / "empty-node")
 
 
 def check_warehouse_and_backup(site: Installation, expected: Any) -> None:
@@ -153,53 +120,17 @@ def check_search_and_alerts(site: Installation, expected: Any) -> None:
     assert "u1@example.com" in request("alerts", "GET", link).text, "the old link is invalid"
 
 
-def check_upgrade(site: Installation) -> None:
-    [upgraded] = site.run("cluster", "finish-upgrade")
-    assert upgraded["format"] == site.run("version")[0]["format"]
-    put(49, 300_000)
-    state = changes()
-    site.kill_store()
-    site.start_store()
-    assert changes() == state
-    site.catch_up()
-    site.run("warehouse", "verify", "--at", "warehouse")
-    wait("search has caught up", lambda: search_ids() == set(listings()))
-
-
-def check(site: Installation) -> set[str]:
-    """Continues from the sample and returns the observed contract."""
-    subprocess.run(["tar", "-xzf", ARCHIVE, "-C", site.data], check=True)
-    expected = json.loads((site.data / "expected.json").read_text())
-    # The programs run a minute after the sample was created, so no retention period has expired.
-    libraries = list(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
-    assert libraries, "libfaketime is missing; run `make setup`"
-    site.env |= {
-        "LD_PRELOAD": str(libraries[0]),
-        "FAKETIME": f"{expected['time'] + 60 - time.time():+.0f}",
-        "FAKETIME_DONT_FAKE_MONOTONIC": "1",
-        "NO_FAKE_STAT": "1",
-    }
+def check(site: Installation, expected: Any) -> set[str]:
     site.start_store()
     check_store(expected)
     check_warehouse_and_backup(site, expected)
     check_search_and_alerts(site, expected)
     check_upgrade(site)
+    site.catch_up()
+    site.run("warehouse", "verify", "--at", "warehouse")
+    wait("search has caught up", lambda: search_ids() == set(listings()))
     return set(contract.observe(site))
 
 
-def main(action: str, programs: Path) -> None:
-    if action == "create":
-        with tempfile.TemporaryDirectory() as data, Installation(programs, Path(data)) as site:
-            create(site)
-    with tempfile.TemporaryDirectory() as data, Installation(programs, Path(data)) as site:
-        observed = check(site)
-    if action == "create":
-        CONTRACT.write_text("".join(f"{line}\n" for line in sorted(observed)))
-    missing = [line for line in CONTRACT.read_text().splitlines() if line not in observed]
-    assert not missing, "released interfaces are missing or changed:\n" + "\n".join(missing)
-
-
 if __name__ == "__main__":
-    if len(sys.argv) != 3 or sys.argv[1] not in ("create", "check"):
-        sys.exit(__doc__)
-    main(sys.argv[1], Path(sys.argv[2]))
+    Sample("format-2", "127.0.0.88", create, check).main(__doc__)

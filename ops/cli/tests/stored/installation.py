@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import time
 from collections.abc import Callable
@@ -9,10 +10,14 @@ from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any, NamedTuple
 
-# The node's address is part of the sample, because the cluster map stores it.
-HOST = "127.0.0.88"
-SERVERS = "node router search alerts console ingest feed tls-router empty-node empty-router".split()
+# The node's address is part of a sample, because the cluster map stores it. Each sample has its own
+# host, so that their tests can run concurrently; `Installation` selects it.
+host = ""
+SERVERS = """node router search alerts console ingest feed tls-router empty-node empty-router
+comps warehouse backup public-console postgres postgres-alerts restored-alerts relay""".split()
 TABLES = ["listing_changes", "listing_history", "zip_days"]
+# The tables store the member's name, which would otherwise be the host name.
+WAREHOUSE = "warehouse --to warehouse --member one"
 TIMEOUT = 120
 
 
@@ -20,29 +25,37 @@ class Response(NamedTuple):
     status: int
     media_type: str
     text: str
+    cookie: str
+
+
+def endpoint(server: str) -> tuple[str, int]:
+    return host, 25600 + SERVERS.index(server)
 
 
 def address(server: str) -> str:
-    return f"{HOST}:{25600 + SERVERS.index(server)}"
+    return "{}:{}".format(*endpoint(server))
 
 
-def request(server: str, method: str, path: str, body: Any = None) -> Response:
+def request(
+    server: str, method: str, path: str, body: Any = None, headers: dict[str, str] | None = None
+) -> Response:
     connection = HTTPConnection(address(server), timeout=TIMEOUT)
     if body is not None and not isinstance(body, str):
         body = json.dumps(body)
     try:
-        connection.request(method, path, body)
+        connection.request(method, path, body, headers or {})
         response = connection.getresponse()
         media_type = response.getheader("Content-Type", "").split(";")[0]
         content = b"" if media_type == "text/event-stream" else response.read()
-        return Response(response.status, media_type, content.decode(errors="replace"))
+        cookie = response.getheader("Set-Cookie", "").split(";")[0]
+        return Response(response.status, media_type, content.decode(errors="replace"), cookie)
     finally:
         connection.close()
 
 
-def call(server: str, method: str, path: str, body: Any = None) -> Any:
+def call(server: str, method: str, path: str, body: Any = None, status: int = 200) -> Any:
     response = request(server, method, path, body)
-    assert response.status == 200, f"{method} {path}: {response}"
+    assert response.status == status, f"{method} {path}: {response}"
     return json.loads(response.text)
 
 
@@ -58,8 +71,16 @@ def wait(description: str, condition: Callable[[], object]) -> None:
     raise TimeoutError(f"timed out waiting until {description}")
 
 
-def put(number: int, price: int) -> None:
-    listing = {
+def metric(server: str, name: str) -> float:
+    """Returns the sum of a metric's series."""
+    lines = request(server, "GET", "/metrics").text.splitlines()
+    values = [float(line.split()[-1]) for line in lines if re.match(rf"{name}\b", line)]
+    assert values, f"{server} does not export {name}"
+    return sum(values)
+
+
+def listing(number: int, price: int) -> dict[str, Any]:
+    return {
         "ListingKey": f"S{number}",
         "PostalCode": f"981{number % 12:02}",
         "ListPrice": price,
@@ -74,7 +95,10 @@ def put(number: int, price: int) -> None:
         "OnMarketDate": time.strftime("%Y-%m-%d", time.gmtime()),
         "PublicRemarks": "Bright corner house with a garden.",
     }
-    call("router", "PUT", f"/v1/listings/S{number}", listing)
+
+
+def put(number: int, price: int) -> None:
+    call("router", "PUT", f"/v1/listings/S{number}", listing(number, price))
 
 
 def stream(start: str, router: str = "router") -> list[Any]:
@@ -92,8 +116,8 @@ def listings(router: str = "router") -> dict[str, Any]:
     return {key: row["listing"] for key, row in rows if row["op"] == "upsert"}
 
 
-def emails() -> Any:
-    return call("alerts", "GET", "/v1/users/u1/mails")["mails"]
+def emails(server: str = "alerts") -> Any:
+    return call(server, "GET", "/v1/users/u1/mails")["mails"]
 
 
 def search_ids(query: str = "q=garden") -> set[str]:
@@ -104,13 +128,20 @@ def search_ids(query: str = "q=garden") -> set[str]:
 class Installation:
     """The processes that use one data directory. Leaving the context kills them."""
 
-    def __init__(self, programs: Path, data: Path) -> None:
+    def __init__(self, programs: Path, data: Path, sample_host: str) -> None:
+        global host
+        host = sample_host
         self.binary = programs.resolve() / "platbook"
         self.data = data
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
         self.env = {
             "PLATBOOK_ROUTER": f"http://{address('router')}",
             "PLATBOOK_LOG": "warn,openraft=off",
+            # These keep the AWS SDK from searching for credentials and a region.
+            "AWS_ACCESS_KEY_ID": "local",
+            "AWS_SECRET_ACCESS_KEY": "local",
+            "AWS_REGION": "us-east-1",
+            "AWS_EC2_METADATA_DISABLED": "true",
         }
 
     def __enter__(self) -> "Installation":
@@ -119,6 +150,17 @@ class Installation:
     def __exit__(self, *_: object) -> None:
         for server in reversed(list(self.processes)):
             self.kill(server)
+
+    def set_clock(self, now: float) -> None:
+        """Sets the time, in Unix seconds, for the programs that start after this call."""
+        libraries = list(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
+        assert libraries, "libfaketime is missing; run `make setup`"
+        self.env |= {
+            "LD_PRELOAD": str(libraries[0]),
+            "FAKETIME": f"{now - time.time():+.0f}",
+            "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+            "NO_FAKE_STAT": "1",
+        }
 
     def run(self, *args: str) -> list[Any]:
         """Runs a command and returns the JSON objects that it prints."""
@@ -165,8 +207,8 @@ class Installation:
         self.start("alerts", "alerts --data alerts --wait 1")
 
     def catch_up(self) -> None:
-        for sink in ["warehouse", "backup"]:
-            self.run(sink, "--to", sink, "--until-now")
+        self.run(*WAREHOUSE.split(), "--until-now")
+        self.run("backup", "--to", "backup", "--until-now")
 
     def sql(self, query: str) -> list[Any]:
         return self.run("sql", "--at", "warehouse", query)

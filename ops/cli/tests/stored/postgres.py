@@ -1,0 +1,65 @@
+"""Runs a private PostgreSQL server, which `ops/setup/postgresql.sh` installs."""
+
+import os
+import shutil
+import signal
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from installation import TIMEOUT, Installation, endpoint, wait
+
+SETUP = Path(__file__).resolve().parents[3] / "setup/postgresql.sh"
+
+
+class Database(NamedTuple):
+    programs: Path
+    url: str
+
+    def run(self, program: str, *args: str, script: str = "") -> str:
+        line = [self.programs / program, f"--dbname={self.url}", *args]
+        return subprocess.check_output(line, input=script, text=True, timeout=TIMEOUT)
+
+    def dump(self) -> str:
+        lines = self.run("pg_dump", "--no-owner", "--inserts").splitlines(keepends=True)
+        # Older versions of psql reject the meta-commands of newer ones.
+        return "".join(line for line in lines if not line.startswith("\\"))
+
+    def restore(self, dump: str) -> None:
+        self.run("psql", "--no-psqlrc", "--set=ON_ERROR_STOP=1", script=dump)
+
+
+@contextmanager
+def postgres(site: Installation) -> Iterator[Database]:
+    """Yields an empty database. The server has the installation's clock, which its leases use."""
+    programs = Path(subprocess.check_output([SETUP], text=True).strip())
+    host, port = endpoint("postgres")
+    with tempfile.TemporaryDirectory() as data:
+        options: dict[str, Any] = {"cwd": "/", "stdout": subprocess.DEVNULL}
+        # The server refuses to run as root.
+        if os.getuid() == 0:
+            shutil.chown(data, "postgres", "postgres")
+            options |= {"user": "postgres", "group": "postgres", "extra_groups": []}
+        flags = "--no-sync --encoding=UTF8 --locale=C --username=postgres --auth=trust".split()
+        subprocess.run([programs / "initdb", "-D", data, *flags], check=True, **options)
+        Path(data, "pg_hba.conf").write_text("host all postgres 127.0.0.0/8 trust\n")
+        flags = f"""--listen_addresses={host} --port={port} --unix_socket_directories= --fsync=off
+            --shared_buffers=16MB --log_min_messages=fatal""".split()
+        line = [programs / "postgres", "-D", data, *flags]
+        server = subprocess.Popen(line, env=site.env, **options)
+        url = f"postgres://postgres@{host}:{port}/postgres"
+
+        def is_ready() -> bool:
+            assert server.poll() is None, f"PostgreSQL exited with {server.returncode}"
+            return subprocess.call([programs / "pg_isready", "--quiet", f"--dbname={url}"]) == 0
+
+        try:
+            wait("PostgreSQL is ready", is_ready)
+            yield Database(programs, url)
+        finally:
+            # Unlike SIGKILL, this lets the server remove its shared memory.
+            server.send_signal(signal.SIGQUIT)
+            server.wait()
