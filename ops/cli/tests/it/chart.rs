@@ -2,7 +2,6 @@
 //! would lose data are rejected. `make setup` installs the required tools.
 
 use std::io::Write;
-use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
 use platbook_chaos_tests::beside::{package_file, package_path};

@@ -1,5 +1,4 @@
 //! Test fixtures: a small cluster and sample listings.
-#![allow(dead_code, reason = "each test uses its own part")]
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};

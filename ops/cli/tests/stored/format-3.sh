@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Creates the format 3 sample that `ops/cli/tests/retention.rs` opens.
+# Creates the format 3 sample that `ops/cli/tests/it/retention.rs` opens.
 #
 #   ops/cli/tests/stored/format-3.sh PLATBOOK ops/cli/tests/stored/format-3.tar.gz
 #

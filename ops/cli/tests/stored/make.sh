@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Creates the sample that `ops/cli/tests/stored.rs` opens, using the released binary.
+# Creates the sample that `ops/cli/tests/it/stored.rs` opens, using the released binary.
 #
 #   ops/cli/tests/stored/make.sh "$(ops/setup/released.sh)" ops/cli/tests/stored/format-1.tar.gz
 #

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use crate::installation::{ZIPS, cluster, listing};
 use crate::released::contract::{HttpResponse, Server, TEXT};
 
-const CODES: [(&str, u16); 55] = [
+const CODES: [(&str, u16); 57] = [
     ("bad_json", 400),
     ("bad_utf8", 400),
     ("no_id", 400),
@@ -69,6 +69,8 @@ const CODES: [(&str, u16); 55] = [
     ("disk_full", 507),
     ("quarantine_full", 507),
     ("internal", 500),
+    ("tls_required", 400),
+    ("earlier_release", 409),
 ];
 
 /// Invalid requests without a body, and their error codes.
