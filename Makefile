@@ -20,14 +20,14 @@ export CLIPPY_ARGS := --cap-lints=warn
 export CLIPPY_CONF_DIR := $(PLATBOOK_CACHE)/clippy
 
 # These targets build optimised programs. They omit clippy, which disables some optimisations.
-OPTIMISED := package image bench bench-feed bench-alerts bench-growth flames sim
+OPTIMISED := package image bench bench-feed bench-alerts bench-growth flames sim fuzz
 $(OPTIMISED): export RUSTC_WORKSPACE_WRAPPER :=
 $(OPTIMISED): export PLATBOOK_BUILD ?= $(or $(PLATBOOK_COMMIT),release)
 # Unless the caller supplies its own RocksDB, packages and benchmarks link the one built from source.
 ifeq ($(filter-out $(PLATBOOK_CACHE)/rocksdb/%,$(ROCKSDB_LIB_DIR)),)
 SCRIPT_ENV := PLATBOOK_CACHE='$(PLATBOOK_CACHE)' PLATBOOK_ROCKSDB='$(PLATBOOK_ROCKSDB)'
 export ROCKSDB_LIB_DIR := $(shell $(SCRIPT_ENV) ops/setup/rocksdb.sh --where)
-$(filter-out sim,$(OPTIMISED)): export ROCKSDB_LIB_DIR = $(shell $(SCRIPT_ENV) ops/setup/rocksdb/compile.sh --where)
+$(filter-out sim fuzz,$(OPTIMISED)): export ROCKSDB_LIB_DIR = $(shell $(SCRIPT_ENV) ops/setup/rocksdb/compile.sh --where)
 endif
 
 # Cargo selects features by the packages and kinds of target in a command. Naming the workspace and

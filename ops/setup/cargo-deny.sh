@@ -9,4 +9,4 @@ if [ "$(cargo deny --version 2>/dev/null)" = "cargo-deny $version" ]; then
     exit 0
 fi
 echo "setup: installing cargo-deny $version (takes a few minutes)" >&2
-cargo install cargo-deny --quiet --locked --version "$version" --root "$cache"
+env -u RUSTC_WORKSPACE_WRAPPER cargo install cargo-deny --quiet --locked --version "$version" --root "$cache"

@@ -1,9 +1,9 @@
 //! Deliberate bugs for mutation testing. `make bite` verifies that a test catches each one, which
 //! shows that the test can fail.
 //!
-//! The bugs exist only in debug builds with the `planted-bugs` feature. The workspace's tests enable
-//! it, so that `make bite` needs no build of its own. `PLATBOOK_BUG` selects one bug at run time. In
-//! any other build, every check is the constant `false`.
+//! The bugs exist only in debug builds with the `planted-bugs` feature. The workspace's tests
+//! enable it, so that `make bite` needs no build of its own. `PLATBOOK_BUG` selects one bug at run
+//! time. In any other build, every check is the constant `false`.
 
 /// A bug that can be injected. Most have occurred in other systems.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! Consumer groups, whose members divide the shards' change streams among themselves.
 //!
-//! These rules perform no I/O. They are model-checked in `tests/group`, and
+//! These rules perform no I/O. They are model-checked in `tests/it/group`, and
 //! `docs/adr/0005-groups.md` gives the rationale.
 //!
 //! 1. [`roster`]: membership and shard assignment, stored in the system shard.

@@ -231,8 +231,8 @@ impl Load {
     }
 
     fn on_loaded(&mut self, number: u64, lines: usize, loaded: Loaded) -> anyhow::Result<()> {
-        let Loaded { counts: response, rejected, warnings, warned } = loaded;
-        self.tally.add_counts(&response);
+        let Loaded { counts, rejected, warnings, warned } = loaded;
+        self.tally.add_counts(&counts);
         add(&mut self.warnings, &warnings);
         for ((file, line), Rejection { code, detail, .. }) in warned {
             if self.warned_shown < WARNED_SHOWN {

@@ -358,10 +358,10 @@ fn print(
     if comparison.keys > 0 {
         report["keys_only"] = comparison.keys.into();
     }
-    if let Some(Repaired { loaded: Loaded { counts: response, rejected, .. }, undo }) = repaired {
+    if let Some(Repaired { loaded: Loaded { counts, rejected, .. }, undo }) = repaired {
         report["repaired"] = json!({
-            "applied": response.applied, "unchanged": response.unchanged, "stale": response.stale,
-            "duplicate": response.duplicate, "suspect": response.suspect, "rejected": rejected.len(),
+            "applied": counts.applied, "unchanged": counts.unchanged, "stale": counts.stale,
+            "duplicate": counts.duplicate, "suspect": counts.suspect, "rejected": rejected.len(),
         });
         if let Some(undo) = undo {
             report["undo"] = undo.display().to_string().into();

@@ -4,7 +4,7 @@
 //! failure, and then requires that the destination equals the store or that the sink reports the
 //! gap. The expected contents come from a model of the writes, not from the change stream.
 //!
-//! A sink implements [`Subject`] in its `tests/conformance.rs` and invokes [`suite!`], which
+//! A sink implements [`Subject`] in `tests/it/conformance.rs` and invokes [`suite!`], which
 //! defines one test per scenario.
 
 mod proxy;

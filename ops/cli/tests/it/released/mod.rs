@@ -4,7 +4,7 @@
 //!
 //! Change these tests only if a released result was wrong. A renamed item keeps its old name too.
 //!
-//! 1. [`client`]: every call of the library; offline checks are in `client/tests/released.rs`.
+//! 1. [`client`]: every call of the library; offline checks are in `client/tests/it/released.rs`.
 //! 2. [`flags`]: the command line; [`commands`]: output and exit codes.
 //! 3. [`http`]: every route; [`problems`]: every error code; [`metrics`]: every metric.
 //! 4. [`contract`]: an HTTP client with assertions about responses.
