@@ -76,7 +76,7 @@ LINT_STEPS := \
     "formatting" "cargo fmt --all --check" \
     "web"        "sinks/console/check-web.sh" \
     "python"     "$(PLATBOOK_PYTHON) -m ruff check --no-cache; \
-                  $(PLATBOOK_PYTHON) -m mypy --strict --cache-dir=$(PLATBOOK_CACHE)/mypy ops/ci"
+                  $(PLATBOOK_PYTHON) -m mypy --config-file=.config/mypy.ini --cache-dir=$(PLATBOOK_CACHE)/mypy"
 # The test tools are installed while the compiler runs.
 BUILD_STEP := "build and clippy" \
     'ops/setup/setup.sh tools & status=0; ops/ci/lint-build.sh $(TEST) --no-run || status=$$?; \

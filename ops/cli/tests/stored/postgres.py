@@ -20,7 +20,7 @@ class Database(NamedTuple):
     url: str
 
     def run(self, program: str, *args: str, script: str = "") -> str:
-        line = [self.programs / program, f"--dbname={self.url}", *args]
+        line = [str(self.programs / program), f"--dbname={self.url}", *args]
         return subprocess.check_output(line, input=script, text=True, timeout=TIMEOUT)
 
     def dump(self) -> str:
@@ -48,7 +48,7 @@ def postgres(site: Installation) -> Iterator[Database]:
         Path(data, "pg_hba.conf").write_text("host all postgres 127.0.0.0/8 trust\n")
         flags = f"""--listen_addresses={host} --port={port} --unix_socket_directories= --fsync=off
             --shared_buffers=16MB --log_min_messages=fatal""".split()
-        line = [programs / "postgres", "-D", data, *flags]
+        line = [str(programs / "postgres"), "-D", str(data), *flags]
         server = subprocess.Popen(line, env=site.env, **options)
         url = f"postgres://postgres@{host}:{port}/postgres"
 

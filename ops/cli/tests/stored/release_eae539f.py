@@ -169,7 +169,8 @@ def create(site: Installation) -> dict[str, Any]:
     load([sale(number) for number in range(100, 260)])
     # A modification time in the future makes a listing a suspect.
     load([listing(50, 500_000) | {"ModificationTimestamp": "2100-01-01T00:00:00Z"}])
-    message = {"message_id": "Q0", "code": "bad_json", "detail": "", "attributes": {"a": "b"}}
+    message: dict[str, object] = {"message_id": "Q0", "code": "bad_json", "detail": ""}
+    message |= {"attributes": {"a": "b"}}
     message |= {"sent": int(time.time() * 1000), "body": '{"ListingKey":"Q0"}'}
     call("router", "POST", "/v1/quarantine", message)
     site.run(*WAREHOUSE.split(), "--until-now", "--time-zone", "America/Chicago")
