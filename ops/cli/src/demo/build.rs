@@ -45,7 +45,7 @@ impl Build {
                 break status.context("building the services")?;
             }
             let seconds = self.started.elapsed().as_secs();
-            screen.progress(0, 0, &format!("{seconds} s: {}", describe(&self.output())));
+            screen.progress(0, 0, &format!("{} ({seconds} s so far)", describe(&self.output())));
         };
         let output = self.output();
         let lines: Vec<&str> = output.lines().collect();

@@ -51,7 +51,7 @@ pub(super) async fn until<T>(
     let work_done = async || {
         services.check()?;
         let seconds = started.elapsed().as_secs();
-        screen.progress(0, 0, &format!("{seconds} s: waiting until {condition}"));
+        screen.progress(0, 0, &format!("waiting until {condition} ({seconds} s so far)"));
         let mut work = Vec::new();
         for address in services.addresses() {
             // A service that is starting or overloaded may not respond, which is not progress.

@@ -90,7 +90,7 @@ pub(crate) async fn run(args: DemoArgs) -> anyhow::Result<()> {
     let build = Build::start(dir.path())?;
     let mut steps = Steps::new(STEPS + u32::from(build.is_some()));
     let parts = format!("{NODES} nodes, a router, a feed and an ingester");
-    steps.next(&mut screen, &format!("starting {parts} on loopback, encrypted"));
+    steps.next(&mut screen, &format!("starting {parts} on loopback, with TLS between them"));
     let from = Instant::now();
     let keys = Installation::new(NODES)?;
     let layout =
@@ -99,7 +99,7 @@ pub(crate) async fn run(args: DemoArgs) -> anyhow::Result<()> {
     let queue = Queue::of(&cluster);
     let router = cluster.router_address.clone();
     screen.say(&format!("ready after {:.1} s; data and logs: {}", seconds(from), dir.describe()));
-    screen.say(&format!("the store is serving at http://{router}"));
+    screen.say(&format!("the store is serving HTTP and HTTPS at {router}"));
 
     steps.next(&mut screen, "replaying the sales through the queue, and killing a node");
     let from = Instant::now();
@@ -123,7 +123,7 @@ pub(crate) async fn run(args: DemoArgs) -> anyhow::Result<()> {
         print_requests(&router, &keys.authority())?;
     }
     if let Some(build) = build {
-        steps.next(&mut screen, "waiting for the services to compile (minutes, the first time)");
+        steps.next(&mut screen, "waiting for the build of the services");
         let result = build.finish(&mut screen).await;
         tolerate(result, &args, &mut screen)?;
     }
@@ -171,7 +171,12 @@ fn print_addresses(services: &Services, dir: &Path) -> anyhow::Result<()> {
     }
     if let Some(tables) = services.place(Service::Warehouse) {
         let query = "SELECT zip, count(*) FROM listings_at(now()) GROUP BY zip";
-        output::line(&format!("\ntry:  platbook sql --at '{tables}' '{query}'"))?;
+        // After `make demo`, the command is not on the user's PATH.
+        let program = std::env::current_exe().context("locating the current executable")?;
+        output::line(&format!("\ntry:  '{}' sql --at '{tables}' '{query}'", program.display()))?;
+    }
+    if let Some(console) = services.place(Service::Console) {
+        output::line(&format!("\nopen the web application at {console}\n"))?;
     }
     Ok(())
 }
@@ -293,6 +298,7 @@ fn remark(name: &str) -> &'static str {
         "received" => " (including redeliveries)",
         "duplicate" => " (dropped: seen before)",
         "stale" => " (dropped: a newer message came first)",
+        "suspect" => " (flagged for review: the message's timestamps conflict)",
         _ => "",
     }
 }

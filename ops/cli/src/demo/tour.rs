@@ -96,7 +96,7 @@ async fn print_opportunities(services: &mut Services, screen: &mut Screen) -> an
     let args = ["opportunities", "--comps", comps, "--limit", "5", "-o", "table"];
     output::line("\ntop opportunities")?;
     output::text(&prices::run(program, &args, "").await?)?;
-    output::line("sales are real; addresses and asking prices are synthetic (see --sources)")
+    output::line("sales are real; addresses and asking prices are synthetic (see demo --sources)")
 }
 
 /// Succeeds if the console reports more than one version of the listing.
