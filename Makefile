@@ -104,14 +104,16 @@ setup: ## Install missing system packages, RocksDB and test tools
 setup-build setup-programs setup-package:
 	@ops/setup/setup.sh $(@:setup-%=%)
 
-env: ## Print the variables for running Cargo directly: eval "$(make env)"
-	@for name in PLATBOOK_{CACHE,COMMIT,PYTHON,BROWSER_TOOLS} CARGO_TARGET_DIR ROCKSDB_{LIB_DIR,STATIC} \
+env: ## Print the variables for running Cargo and platbook directly: eval "$(make env)"
+	@PATH="$(CARGO_TARGET_DIR)/debug:$$PATH"; \
+	for name in PLATBOOK_{CACHE,COMMIT,PYTHON,BROWSER_TOOLS} CARGO_TARGET_DIR ROCKSDB_{LIB_DIR,STATIC} \
 	    RUSTC_WORKSPACE_WRAPPER CLIPPY_{ARGS,CONF_DIR} NEXTEST_TEST_THREADS PATH; do \
 	    printf 'export %s=%q\n' $$name "$${!name}"; \
 	done
 
 build: setup-build ## Build the `platbook` command
 	@$(BUILD) --bin platbook
+	@echo "built $(CARGO_TARGET_DIR)/debug/platbook" >&2
 
 test: setup-programs ## Run every lint, and the tests of every crate and service
 	@trap '$(RECORD_SOURCES)' EXIT; ops/ci/steps.sh "make test" $(BUILD_STEP) $(LINT_STEPS) \
@@ -153,8 +155,8 @@ fix: setup ## Apply formatting and lint fixes
 	@cargo fmt --all
 
 # The demo compiles the services itself, so that the store can be used in the meantime.
-demo: setup-build ## Replay real sales, and build and start the services (ARGS=--once to exit)
-	@echo "demo: compiling the platbook command (minutes, the first time)" >&2
+demo: setup-build ## Replay real sales, and build and start the services (ARGS="--once --limit N", ARGS=--help)
+	@echo "demo: compiling the platbook command; the first time, platbook-node alone takes two minutes" >&2
 	@$(BUILD) --bin platbook
 	@export PLATBOOK_BUILD_SERVICES="exec nice $(BUILD) $(SERVICES)"; \
 	    exec "$(CARGO_TARGET_DIR)/debug/platbook" demo $(ARGS)

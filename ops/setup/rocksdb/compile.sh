@@ -38,7 +38,7 @@ fi
 mkdir -p "$cache/rocksdb"
 exec 9>"$cache/rocksdb/lock"
 if ! flock --nonblock 9; then
-    say "another process is compiling RocksDB, waiting for it"
+    say "another process is compiling RocksDB, which takes minutes; waiting for it"
     flock 9
 fi
 if [ -f "$lib/librocksdb.a" ]; then # the other process was building the same archive
