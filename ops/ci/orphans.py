@@ -51,7 +51,8 @@ def targets() -> list[str]:
     """Returns the tiers, the targets of scheduled workflows, and the benchmarks."""
     workflows = [path.read_text() for path in Path(".github/workflows").glob("*.yml")]
     scheduled = [text for text in workflows if re.search(r"^  schedule:", text, re.MULTILINE)]
-    named = [name for text in scheduled for name in re.findall(r"\bmake ([a-z-]+)", text)]
+    commands = re.sub(r"#.*", "", "\n".join(scheduled))
+    named = re.findall(r"\bmake ([a-z-]+)", commands)
     return TIERS + named + re.findall(r"^(bench-[a-z]+):", Path("Makefile").read_text(), re.MULTILINE)
 
 
