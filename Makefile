@@ -86,9 +86,11 @@ PRIVILEGED := $(TEST) --test cli -- --ignored --test-threads 2 disk:: start:: ch
 SMOKE = $(CARGO_TARGET_DIR)/debug/platbook bench compare --etcd $$(ops/setup/etcd.sh) --quick \
     --rounds $(if $(RECORD),3,2) --without live,restart \
     $(if $(RECORD),-o json >docs/benchmarks/smoke.json,--against docs/benchmarks/smoke.json -o table)
-# Runs the tier named $(1) in .config/nextest.toml, and reports its slowest tests even if one fails.
-TIER = rm -f target/nextest/$(1)/junit.xml; status=0; $(NEXTEST) --profile $(1) $(2) || status=$$?; \
-    python3 ops/ci/slowest.py target/nextest/$(1)/junit.xml; exit $$status
+# Runs the tier named $(1), and reports its slowest tests even if one fails. Both tiers use one profile
+# of .config/nextest.toml; the arguments $(2) can invert its filter.
+TIER = status=0; $(NEXTEST) --profile quick $(2) || status=$$?; \
+    mv target/nextest/quick/junit.xml target/nextest/$(1).xml; \
+    python3 ops/ci/slowest.py target/nextest/$(1).xml; exit $$status
 
 # Every documented target is phony.
 .PHONY: setup-build setup-programs setup-package $(shell sed -n 's/^\([a-z-]*\):.*\#\# .*/\1/p' Makefile)
