@@ -29,16 +29,23 @@ snapshot-of-two-states  --lib           store::tests::snapshot::a_snapshot_exclu
 replica-id-reused       --test=node     cluster::a_wiped_node_is_refused_and_comes_back_only_with_rejoin
 checksum-ignored        --lib           log::tests::damage::corruption_before_the_last_round_fails_recovery
 foreign-token           --lib           token::tests::each_fault_has_its_own_code
+silent-revision         --lib           store::tests::repairs::a_new_revision_of_the_same_body_is_a_change_from_level_5_on
+own-clock               --test=cli      clocks::the_process_with_the_wrong_clock_is_named_and_writes_keep_the_true_time
+never-reordered         --test=router   conditions::a_write_without_a_send_time_follows_one_from_a_clock_that_is_ahead
+early-refusal           --test=cli      repairs::abandoned_writes_are_reported_and_never_make_a_condition_fail_early
+any-repeat              --test=router   conditions::only_a_retry_of_the_same_write_succeeds_twice
+never-confirmed         --lib           store::tests::repairs::a_decision_without_a_held_body_is_tracked_until_its_row_is_confirmed
 END
 )
 
 # The bugs that the simulator must find within `seeds_max` seeds.
 simulated="ack-before-sync volatile-vote stale-read endless-lease sync-error-dropped applied-apart
-    apply-ahead-of-sync quorum-off-by-one seq-off-by-one"
+    apply-ahead-of-sync quorum-off-by-one seq-off-by-one silent-revision own-clock never-reordered
+    early-refusal any-repeat never-confirmed"
 seeds_max=${BITE_SEEDS_MAX:-40}
 
 # Test builds contain the bugs, so this compiles nothing after `make test`.
-cargo test --locked --workspace --lib --test node --no-run --quiet
+cargo test --locked --workspace --lib --test node --test router --test cli --no-run --quiet
 now() { date +%s.%N; }
 # Runs exactly one test with the given bug enabled.
 check() {
@@ -80,7 +87,12 @@ simulation() { # BUG SEED FAULTS: prints the result and fails on a violation
         "$simulator" run --json --seed "$2" $3 2>/dev/null
 }
 # Restricts the injected faults for bugs that other faults would mask.
-faults_for() { if [ "$1" = endless-lease ]; then echo "--fault cut-from-nodes"; fi; }
+faults_for() {
+    case $1 in
+    endless-lease) echo "--fault cut-from-nodes" ;;
+    own-clock) echo "--fault clock" ;;
+    esac
+}
 # Prints the first violation, truncated. Prints nothing if the run produced no result.
 first_violation() { sed -n 's/.*"violations":\["\([^"]*\).*/\1/p' <<<"$1" | cut -c1-100; }
 

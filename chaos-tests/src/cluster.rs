@@ -36,7 +36,8 @@ pub struct Layout {
     pub links: Option<Links>,
     /// A directory with one certificate subdirectory per process name, or `None` to disable TLS.
     pub tls: Option<PathBuf>,
-    /// Additional environment variables, by node index.
+    /// Additional environment variables, by node index. An entry after the last node's applies to
+    /// the router.
     pub node_env: Vec<Vec<(String, String)>>,
 }
 
@@ -352,7 +353,9 @@ fn node(layout: &Layout, at: usize, listen: &str, advertised: &[String]) -> Prog
 fn router(layout: &Layout, address: &str, nodes: &[String]) -> Program {
     let mut args = words(&["router", "--listen", address, "--nodes", &nodes.join(",")]);
     args.extend(tls(layout, "router"));
-    program(layout, "router".to_string(), args)
+    let mut program = program(layout, "router".to_string(), args);
+    program.env.extend(layout.node_env.get(layout.nodes).into_iter().flatten().cloned());
+    program
 }
 
 fn feed(layout: &Layout, address: &str) -> Program {

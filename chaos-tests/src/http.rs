@@ -115,7 +115,7 @@ impl Connection {
         self.send(Method::DELETE, path, headers, Bytes::new()).await
     }
 
-    async fn send(
+    pub(crate) async fn send(
         &mut self,
         method: Method,
         path: &str,

@@ -10,6 +10,7 @@
 //!   condition, and [`quantiles`] summarises latencies.
 //! - Workloads: [`operator`] simulates an MLS feed, [`load`] runs single-writer clients, and
 //!   [`registers`] runs concurrent writers whose [`history`] must be linearizable.
+//!   [`ordering`] adds conditional writes, writes without timestamps and abandoned reloads.
 //! - Faults: [`links`] partitions the network, and [`undo`] reverts faults even if this process
 //!   dies.
 //! - Scenarios: [`restart`], [`failover`], [`rolling`], [`upgrade`], [`grow`], [`changes`],
@@ -31,6 +32,7 @@ pub mod links;
 pub mod load;
 pub mod members;
 pub mod operator;
+pub mod ordering;
 pub mod process;
 pub mod quantiles;
 pub mod registers;

@@ -18,6 +18,8 @@ pub struct Write {
     pub(crate) body: Option<Bytes>,
     pub(crate) sent: TimeMs,
     pub(crate) if_match: Option<Revision>,
+    /// Tells this write from an identical one that another client creates in the same millisecond.
+    pub(crate) nonce: Option<u64>,
     /// Whether an earlier call may have applied the write.
     is_in_doubt: bool,
     /// The time zone for listing timestamps without an offset.
@@ -46,13 +48,15 @@ impl Write {
         I: TryInto<ListingId, Error: Into<ArgumentError>>,
     {
         let id = id.try_into().map_err(Into::into)?;
-        Ok(Write { id, body, sent: clock::now(), if_match: None, is_in_doubt: false, zone: None })
+        let (sent, nonce) = (clock::now(), Some(rand::random()));
+        Ok(Write { id, body, sent, if_match: None, nonce, is_in_doubt: false, zone: None })
     }
 
-    /// Overrides the default timestamp (now), for changes that already have one.
+    /// Overrides the default timestamp (now), for changes that already have one. Equal writes with
+    /// the same explicit timestamp count as retries of one write.
     #[must_use]
     pub fn at(self, sent: TimeMs) -> Write {
-        Write { sent, ..self }
+        Write { sent, nonce: None, ..self }
     }
 
     /// Makes the write conditional on `revision` being the listing's current revision.

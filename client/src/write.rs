@@ -22,6 +22,9 @@ use crate::transport::Call;
 /// Header with the time of the first attempt.
 pub(crate) const SENT: HeaderName = HeaderName::from_static("platbook-sent");
 
+/// The header that identifies a conditional write.
+const WRITE_ID: HeaderName = HeaderName::from_static("platbook-write-id");
+
 /// The header that sets the time zone for timestamps without an offset.
 pub(crate) const TIME_ZONE: HeaderName = HeaderName::from_static("platbook-time-zone");
 
@@ -40,6 +43,7 @@ impl Write {
             let value =
                 HeaderValue::try_from(tag).expect("digits and quotes are valid in a header value");
             headers.insert(IF_MATCH, value);
+            headers.extend(self.nonce.map(|nonce| (WRITE_ID, HeaderValue::from(nonce))));
         }
         if let Some(zone) = &self.zone {
             headers.insert(TIME_ZONE, zone_header(zone));
@@ -134,6 +138,8 @@ mod tests {
         assert_eq!(first[SENT], again[SENT]);
         assert_eq!(first[SENT], write.sent().to_string().as_str());
         assert_eq!(first[IF_MATCH], "\"9\"");
+        let other = Write::delete("a").expect("an id").if_match(Revision(9)).call().headers;
+        assert!(first[WRITE_ID] == again[WRITE_ID] && first[WRITE_ID] != other[WRITE_ID]);
     }
 
     #[test]

@@ -8,6 +8,8 @@
 //!   kind 3, split:      an encoded `SplitShard`
 //!   kind 4, operations: as kind 1, with marker retention u64 (LE, ms) before the `OpList`
 //!   kind 5, operations: as kind 4; rows that they write also get metadata keys
+//!   kind 6, operations: as kind 5; from this entry on, the shard applies the rules of level 5
+//!   kind 7, repairs:    the header of kind 6, then an encoded `Vec<Repair>`
 //! ```
 
 use bincode::{Decode, Encode};
@@ -17,6 +19,7 @@ use platbook_protocol::group::{self, Claim};
 use platbook_protocol::id::{BadListingId, check_listing_id};
 use platbook_protocol::op::{Body, Op, OpIter, Stamp};
 use platbook_protocol::register::{Message, Recreate};
+use platbook_protocol::repair::Repair;
 use platbook_protocol::row::MARKER_RETENTION_MS;
 use platbook_protocol::rpc::QuarantineRecord;
 use platbook_protocol::token::{CURSOR_BYTES_MAX, Position};
@@ -30,6 +33,8 @@ const KIND_SYSTEM: u8 = 2;
 const KIND_SPLIT: u8 = 3;
 const KIND_OPS_WITH_RETENTION: u8 = 4;
 const KIND_OPS_WITH_ROW_METADATA: u8 = 5;
+const KIND_OPS_FENCED: u8 = 6;
+const KIND_REPAIRS: u8 = 7;
 const RECREATE_BOTH_CLOCKS: u8 = 0;
 const RECREATE_QUEUE_TIME: u8 = 1;
 
@@ -159,6 +164,30 @@ pub fn ops_with_row_metadata(stamp: Stamp, marker_retention_ms: u64, sections: &
     encode_ops(KIND_OPS_WITH_ROW_METADATA, stamp, &marker_retention_ms.to_le_bytes(), sections)
 }
 
+/// Like [`ops_with_row_metadata`], but switches the shard to the rules of format level 5.
+///
+/// Requires format level 5: a replica of an earlier release stops at such an entry.
+pub fn ops_fenced(stamp: Stamp, marker_retention_ms: u64, sections: &[&[u8]]) -> Bytes {
+    encode_ops(KIND_OPS_FENCED, stamp, &marker_retention_ms.to_le_bytes(), sections)
+}
+
+/// Encodes repair commands. [`decode`] returns such an entry as a batch without operations.
+///
+/// Requires format level 5: a replica of an earlier release stops at such an entry.
+pub fn repairs(stamp: Stamp, repairs: &[Repair]) -> Bytes {
+    let retention = MARKER_RETENTION_MS.to_le_bytes();
+    encode_ops(KIND_REPAIRS, stamp, &retention, &[&codec::encode(&repairs)])
+}
+
+/// Decodes the repair commands of a payload, of which other kinds have none.
+pub(crate) fn decode_repairs(payload: &[u8]) -> Result<Vec<Repair>, CommandError> {
+    if !is_repairs(payload) {
+        return Ok(Vec::new());
+    }
+    let truncated = CommandError::Truncated { bytes: payload.len() };
+    decode_part(0, payload.get(OPS_HEAD_BYTES + 8..).ok_or(truncated)?)
+}
+
 fn encode_ops(kind: u8, stamp: Stamp, extension: &[u8], sections: &[&[u8]]) -> Bytes {
     let bytes: usize = sections.iter().map(|section| section.len()).sum();
     let mut out = Vec::with_capacity(OPS_HEAD_BYTES + extension.len() + bytes);
@@ -196,6 +225,11 @@ pub(crate) fn is_split(payload: &[u8]) -> bool {
     payload.starts_with(&[VERSION, KIND_SPLIT])
 }
 
+/// Returns whether a payload holds repair commands.
+pub(crate) fn is_repairs(payload: &[u8]) -> bool {
+    payload.starts_with(&[VERSION, KIND_REPAIRS])
+}
+
 /// Returns whether a payload proves that the cluster has reached format level 3.
 pub(crate) fn is_level_3(payload: &[u8]) -> bool {
     payload.starts_with(&[VERSION, KIND_OPS_WITH_RETENTION]) || is_level_4(payload)
@@ -203,7 +237,12 @@ pub(crate) fn is_level_3(payload: &[u8]) -> bool {
 
 /// Returns whether a payload proves that the cluster has reached format level 4.
 pub(crate) fn is_level_4(payload: &[u8]) -> bool {
-    payload.starts_with(&[VERSION, KIND_OPS_WITH_ROW_METADATA])
+    payload.starts_with(&[VERSION, KIND_OPS_WITH_ROW_METADATA]) || is_level_5(payload)
+}
+
+/// Returns whether a payload proves that the cluster has reached format level 5.
+pub(crate) fn is_level_5(payload: &[u8]) -> bool {
+    matches!(payload, [VERSION, KIND_OPS_FENCED | KIND_REPAIRS, ..])
 }
 
 /// Decodes a payload.
@@ -220,13 +259,13 @@ pub(crate) fn decode_with_retention(payload: &[u8]) -> Result<(Command<'_>, u64)
     }
     let mut marker_retention_ms = MARKER_RETENTION_MS;
     let command = match *kind {
-        KIND_OPS | KIND_OPS_WITH_RETENTION | KIND_OPS_WITH_ROW_METADATA => {
+        KIND_OPS | KIND_OPS_WITH_RETENTION..=KIND_REPAIRS => {
             let (head, mut ops) =
                 rest.split_first_chunk::<{ OPS_HEAD_BYTES - 2 }>().ok_or_else(truncated)?;
             if *kind != KIND_OPS {
                 let (retention, rest) = ops.split_first_chunk::<8>().ok_or_else(truncated)?;
                 marker_retention_ms = u64::from_le_bytes(*retention);
-                ops = rest;
+                ops = if *kind == KIND_REPAIRS { &[] } else { rest };
             }
             Ok(Command::Ops { stamp: decode_stamp(head)?, ops: OpIter::new(ops) })
         }
@@ -369,6 +408,24 @@ mod tests {
     }
 
     #[test]
+    fn repairs_match_their_golden_bytes() {
+        let revision = platbook_protocol::Revision(9);
+        let all = [
+            Repair::Fence { zip: Zip::Code(*b"94110"), revision },
+            Repair::HalfWritten { id: "a".to_string(), revision },
+            Repair::Confirmed { through: 8 },
+            Repair::ResetHorizons,
+        ];
+        let payload = repairs(STAMP, &all);
+        let head = &ops_fenced(STAMP, MARKER_RETENTION_MS, &[])[2..];
+        let commands = b"\x01\x04\x00\x0094110\x09\x01\x01a\x09\x02\x08\x03";
+        assert_eq!(payload, [&[1, 7], head, commands].concat());
+        assert_eq!(decode_repairs(&payload).as_deref(), Ok(&all[..]));
+        let Ok(Command::Ops { ops, .. }) = decode(&payload) else { panic!("not operations") };
+        assert_eq!(ops.count(), 0);
+    }
+
+    #[test]
     fn truncated_or_unknown_payloads_are_rejected() {
         let payload = ops(STAMP, &[]);
         for cut in 0..OPS_HEAD_BYTES {
@@ -402,6 +459,8 @@ mod tests {
         assert_eq!(ops_with_retention(STAMP, 604_800_000, &[list.bytes()]), golden);
         let level_4 = ops_with_row_metadata(STAMP, 604_800_000, &[list.bytes()]);
         assert_eq!(level_4, [&[1, 5], &golden[2..]].concat());
+        let level_5 = ops_fenced(STAMP, 604_800_000, &[list.bytes()]);
+        assert_eq!(level_5, [&[1, 6], &golden[2..]].concat());
         let Ok((Command::Ops { stamp, ops }, retention)) = decode_with_retention(&golden) else {
             panic!("not operations")
         };

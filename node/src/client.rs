@@ -1,17 +1,77 @@
-//! The client for control RPCs between nodes. These are rare, so each opens a new connection.
+//! The client for RPCs between nodes. Control RPCs are rare, so each opens a new connection. The
+//! sweepers call every shard regularly, and share a [`Pool`].
 
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
+use hyper::client::conn::http2::SendRequest;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use platbook_protocol::codec;
 use platbook_protocol::rpc::RpcError;
+use tokio::task::AbortHandle;
+use tokio::time::Instant;
 
 use crate::cluster_view::ClusterView;
 
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
+/// Pooled connections are replaced after this long, so that they pick up renewed certificates.
+const POOLED_AGE_MAX: Duration = Duration::from_secs(60);
+
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+/// A connection to a node, which closes when it is dropped.
+struct Connection {
+    sender: SendRequest<Full<Bytes>>,
+    driver: AbortHandle,
+    opened: Instant,
+}
+
+impl Connection {
+    async fn open(cluster_view: &ClusterView, address: &str) -> Result<Connection, BoxError> {
+        let stream = TokioIo::new(cluster_view.connect(address).await?);
+        let (sender, connection) =
+            hyper::client::conn::http2::handshake(TokioExecutor::new(), stream).await?;
+        let driver = tokio::spawn(connection).abort_handle();
+        Ok(Connection { sender, driver, opened: Instant::now() })
+    }
+
+    async fn send(
+        &self,
+        request: http::request::Builder,
+        body: Bytes,
+    ) -> Result<(http::StatusCode, Bytes), BoxError> {
+        let response = self.sender.clone().send_request(request.body(Full::new(body))?).await?;
+        let status = response.status();
+        let reply = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await?;
+        Ok((status, reply.to_bytes()))
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.driver.abort();
+    }
+}
+
+/// At most one open connection per node. Clones share the connections.
+#[derive(Clone, Default)]
+pub(crate) struct Pool(Arc<Mutex<BTreeMap<String, Arc<Connection>>>>);
+
+impl Pool {
+    fn get(&self, address: &str) -> Option<Arc<Connection>> {
+        let mut open = self.open();
+        open.retain(|_, one| one.opened.elapsed() < POOLED_AGE_MAX && !one.sender.is_closed());
+        open.get(address).cloned()
+    }
+
+    fn open(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Connection>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
 
 /// An error from a control RPC.
 #[derive(Debug, thiserror::Error)]
@@ -48,8 +108,41 @@ pub(crate) async fn call<Q: Encode, A: Decode<()>>(
     timeout: Duration,
 ) -> Result<A, CallError> {
     let body = Bytes::from(codec::encode(request));
-    let transport = |reason: String| CallError::Transport { address: address.to_string(), reason };
     let exchange = exchange(cluster_view, address, cluster_view.request(address, path), body);
+    finish(address, exchange, timeout).await
+}
+
+/// Like [`call`], but reuses the connection until a call on it fails.
+pub(crate) async fn call_pooled<Q: Encode, A: Decode<()>>(
+    cluster_view: &ClusterView,
+    address: &str,
+    path: &str,
+    request: &Q,
+    timeout: Duration,
+) -> Result<A, CallError> {
+    let (pool, body) = (cluster_view.pool(), Bytes::from(codec::encode(request)));
+    let exchange = async {
+        let connection = match pool.get(address) {
+            Some(connection) => connection,
+            None => Arc::new(Connection::open(cluster_view, address).await?),
+        };
+        pool.open().insert(address.to_string(), connection.clone());
+        connection.send(cluster_view.request(address, path), body).await
+    };
+    let response = finish(address, exchange, timeout).await;
+    if matches!(response, Err(CallError::Transport { .. })) {
+        pool.open().remove(address);
+    }
+    response
+}
+
+/// Waits for an exchange and decodes its response.
+async fn finish<A: Decode<()>>(
+    address: &str,
+    exchange: impl Future<Output = Result<(http::StatusCode, Bytes), BoxError>>,
+    timeout: Duration,
+) -> Result<A, CallError> {
+    let transport = |reason: String| CallError::Transport { address: address.to_string(), reason };
     let (status, response) = tokio::time::timeout(timeout, exchange)
         .await
         .map_err(|_| transport(format!("no response within {} ms", timeout.as_millis())))?
@@ -76,15 +169,6 @@ async fn exchange(
     address: &str,
     request: http::request::Builder,
     body: Bytes,
-) -> Result<(http::StatusCode, Bytes), Box<dyn std::error::Error + Send + Sync>> {
-    let stream = cluster_view.connect(address).await?;
-    let (mut client, connection) =
-        hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
-    let driver = tokio::spawn(connection);
-    let request = request.body(Full::new(body))?;
-    let response = client.send_request(request).await?;
-    let status = response.status();
-    let reply = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await?.to_bytes();
-    driver.abort();
-    Ok((status, reply))
+) -> Result<(http::StatusCode, Bytes), BoxError> {
+    Connection::open(cluster_view, address).await?.send(request, body).await
 }

@@ -10,6 +10,7 @@ use platbook_server::net::TcpStream;
 use platbook_tls::{Dialer, Stream};
 use tokio::sync::watch;
 
+use crate::client::Pool;
 use crate::rejections::RejectionKind;
 
 /// Header that names the cluster of the caller, in hexadecimal.
@@ -22,12 +23,19 @@ pub(crate) const NODE_HEADER: &str = "platbook-node";
 pub(crate) struct ClusterView {
     own: NodeId,
     dialer: Dialer,
+    pool: Pool,
     map: Arc<watch::Sender<Option<Arc<ShardMap>>>>,
 }
 
 impl ClusterView {
     pub(crate) fn new(own: NodeId, dialer: Dialer) -> ClusterView {
-        ClusterView { own, dialer, map: Arc::new(watch::Sender::new(None)) }
+        let map = Arc::new(watch::Sender::new(None));
+        ClusterView { own, dialer, pool: Pool::default(), map }
+    }
+
+    /// Returns the open connections for frequent calls.
+    pub(crate) fn pool(&self) -> &Pool {
+        &self.pool
     }
 
     /// Opens a connection to another node.

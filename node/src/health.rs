@@ -1,33 +1,28 @@
-//! Monitors the node's disk space, log health and clock offset.
+//! Monitors the node's disk and log, and decides whether it is fit to lead.
 
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
-use platbook_protocol::rpc::{Clock as ClockCall, ClockAnswer};
 use platbook_server::blocking::blocking;
 use tokio::sync::SetOnce;
 use tokio::time::Instant;
-use tracing::{debug, error, warn};
+use tracing::{error, warn};
 
-use crate::client;
 use crate::config::NodeConfig;
 use crate::error::NodeError;
-use crate::fencing::check_rejection;
 use crate::identity::DataDir;
 use crate::node::Node;
 use crate::retention::WriteRate;
 use crate::space::{self, Space};
-use crate::{memory, replicas, slow_disk};
+use crate::{clocks, memory, replicas, slow_disk};
 
 const DISK_INTERVAL: Duration = Duration::from_secs(1);
-const CLOCK_INTERVAL: Duration = Duration::from_secs(5);
-const CLOCK_TIMEOUT: Duration = Duration::from_secs(1);
 const TRIM_INTERVAL: Duration = Duration::from_secs(2);
 /// A node transfers leadership away if its clock is further than this from the cluster median.
-const CLOCK_OFFSET_MS_MAX: i64 = 10_000;
-const LEADERSHIP_TIMEOUT: Duration = Duration::from_secs(2);
+const CLOCK_OFFSET_MS_MAX: u64 = 10_000;
+pub(crate) const LEADERSHIP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Health flags shared with the rest of the node.
 #[derive(Clone, Default)]
@@ -62,6 +57,15 @@ impl Health {
 
     pub(crate) fn clock_offset_ms(&self) -> i64 {
         self.clock_offset_ms.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_clock_offset_ms(&self, offset_ms: i64) {
+        self.clock_offset_ms.store(offset_ms, Ordering::Relaxed);
+    }
+
+    /// Returns whether the local clock is too far off for a leader.
+    pub(crate) fn is_clock_wrong(&self) -> bool {
+        self.clock_offset_ms().unsigned_abs() > CLOCK_OFFSET_MS_MAX
     }
 
     /// Whether the log's disk is too slow for a leader.
@@ -140,7 +144,7 @@ impl Health {
             && !self.is_draining()
             && self.damage().is_none()
             && !self.is_disk_slow()
-            && self.clock_offset_ms().abs() <= CLOCK_OFFSET_MS_MAX
+            && !self.is_clock_wrong()
     }
 }
 
@@ -168,7 +172,7 @@ pub(crate) fn start(node: &Arc<Node>) {
     node.spawn(space::watch(node.clone()));
     node.spawn(slow_disk::watch(node.clone()));
     node.spawn(memory::watch(node.clone()));
-    node.spawn(watch_clocks(node.clone()));
+    node.spawn(clocks::watch(node.clone()));
     node.spawn(trim(node.clone()));
 }
 
@@ -217,6 +221,10 @@ async fn watch_disk(node: Arc<Node>) {
         if let Some(reason) = node.disk().store.background_error() {
             return node.poison(format!("store: {reason}"));
         }
+        let store = node.disk().store.clone();
+        if let Ok(Err(error)) = blocking(move || store.restore_write_limits()).await {
+            warn!(%error, "failed to record the write limits");
+        }
         let mut leads = false;
         if node.is_read_only() || node.health().damage().is_some() {
             replicas::transfer_all_leaderships(&node, Instant::now() + LEADERSHIP_TIMEOUT).await;
@@ -224,55 +232,6 @@ async fn watch_disk(node: Arc<Node>) {
         }
         node.health().has_no_successor.store(leads, Ordering::Relaxed);
     }
-}
-
-/// Measures the clock offset from the peers and transfers leadership away if it is too large.
-async fn watch_clocks(node: Arc<Node>) {
-    let mut ticks = tokio::time::interval(CLOCK_INTERVAL);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    while node.shutdown().run_until_cancelled(ticks.tick()).await.is_some() {
-        let Some(map) = node.cluster_view().map() else { continue };
-        let mut offsets = vec![0];
-        for peer in map.nodes.iter().filter(|peer| peer.id != node.config().node()) {
-            match offset_to(&node, &peer.address).await {
-                Ok(offset) => offsets.push(offset),
-                Err(error) => {
-                    debug!(peer = %peer.id, %error, "failed to compare clocks");
-                    if let Err(fenced) = check_rejection(&node, &peer.address, &error).await {
-                        return node.stop_for(fenced);
-                    }
-                }
-            }
-        }
-        let own = distance_to_median(&mut offsets);
-        node.health().clock_offset_ms.store(own, Ordering::Relaxed);
-        if own.abs() > CLOCK_OFFSET_MS_MAX {
-            warn!(offset_ms = own, "clock offset is too large: transferring leadership");
-            replicas::transfer_all_leaderships(&node, Instant::now() + LEADERSHIP_TIMEOUT).await;
-        }
-    }
-}
-
-/// Estimates how far the peer's clock is ahead of the local one, assuming symmetric latency.
-async fn offset_to(node: &Node, address: &str) -> Result<i64, client::CallError> {
-    let before = node.clock().wall();
-    let asked =
-        client::call(node.cluster_view(), address, "/rpc/clock", &ClockCall {}, CLOCK_TIMEOUT);
-    let response: ClockAnswer = asked.await?;
-    let after = node.clock().wall();
-    Ok(response.now.0 as i64 - (before.0 / 2 + after.0 / 2) as i64)
-}
-
-/// Returns the offset of the local clock (0) from the median of all clocks, including itself.
-fn distance_to_median(offsets: &mut [i64]) -> i64 {
-    offsets.sort_unstable();
-    let median = match offsets {
-        [] => 0,
-        // With two clocks either could be wrong, so use the midpoint.
-        [a, b] => (*a + *b) / 2,
-        many => many[many.len() / 2],
-    };
-    -median
 }
 
 /// Periodically purges log entries that are applied, flushed and beyond the retention limits.
@@ -285,7 +244,7 @@ async fn trim(node: Arc<Node>) {
         let rate = write_rate.sample(node.disk().log.counters().bytes, sampled_at.elapsed());
         sampled_at = Instant::now();
         node.health().log_bytes_per_second.store(rate, Ordering::Relaxed);
-        let (log, now) = (node.disk().log.clone(), node.clock().now());
+        let (log, now) = (node.disk().log.clone(), clocks::retention_time(&node));
         let collected = blocking(move || log.collect(now)).await;
         let held_back = match collected {
             Ok(Ok(collected)) => collected.held_back,
@@ -299,17 +258,5 @@ async fn trim(node: Arc<Node>) {
             continue;
         }
         replicas::purge(&node, &held_back).await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_skewed_clock_of_three_reports_an_offset() {
-        assert_eq!(distance_to_median(&mut [0, -30_000, -30_001]), 30_000);
-        assert_eq!(distance_to_median(&mut [0, 30_000, 2]), -2);
-        assert_eq!(distance_to_median(&mut [0]), 0);
     }
 }

@@ -8,8 +8,8 @@
 //! 4. `raft`, `peer`: the openraft integration and its transport.
 //! 5. `shard`, `replicas`: serving one shard, and starting and stopping local replicas.
 //! 6. `rpc`, `client`, `server`: RPC handlers, outgoing RPCs and the listener.
-//! 7. `health`, `memory`, `space`, `slow_disk`, `scrub`: monitoring of clocks, memory, disk space,
-//!    disk latency and corruption.
+//! 7. `health`, `clocks`, `memory`, `space`, `slow_disk`, `scrub`: monitoring of clocks, memory,
+//!    disk space, disk latency and corruption.
 //! 8. `stopping`: coordinated shutdown, one node at a time.
 //! 9. `rejections`: rate-limited logging of rejected requests.
 //! 10. `environment`, `observer`, `tuning`: hooks for tests and simulation.
@@ -18,6 +18,7 @@
 //! The public HTTP API, JSON parsing and queue ingestion belong to other crates.
 
 mod client;
+mod clocks;
 mod cluster_view;
 pub mod config;
 mod environment;

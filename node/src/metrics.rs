@@ -52,11 +52,8 @@ fn page(node: &Node) -> Page {
     let scrub = node.scrub().progress();
     put("platbook_node_scrub_bytes_total", "Bytes verified by scrubbing.", scrub.bytes as f64);
     put("platbook_node_scrub_passes_total", "Completed scrub passes.", scrub.passes as f64);
-    put(
-        "platbook_node_clock_offset_ms",
-        "Offset of this node's clock from the cluster median.",
-        node.clock_offset_ms() as f64,
-    );
+    let offset_ms = node.clock_offset_ms() as f64;
+    put("platbook_node_clock_offset_ms", "Offset of this clock from the cluster time.", offset_ms);
     put(
         "platbook_node_leaderships_received_total",
         "Leadership transfers to replicas on this node.",
@@ -70,6 +67,12 @@ fn page(node: &Node) -> Page {
     put_lag(&shards, &mut put);
     if let Some(disk) = node.opened() {
         put_disk(disk, &mut put);
+        let now = node.clocks().cluster().local().wall();
+        put(
+            "platbook_store_oldest_snapshot_seconds",
+            "Age of the oldest snapshot that a reader holds open.",
+            disk.store.oldest_snapshot().map_or(0, |at| now.0.saturating_sub(at.0) / 1_000) as f64,
+        );
         put_retention(node, disk, &shards, &mut put);
         let syncs = "platbook_log_sync_duration_seconds";
         page.help(syncs, "Histogram of fdatasync latency.");

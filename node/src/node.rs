@@ -11,13 +11,14 @@ use platbook_engine::store::{Store, StoreConfig};
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::planted::Bug;
 use platbook_protocol::{NodeId, ReplicaId, ShardId};
+use platbook_server::Security;
 use platbook_server::blocking::blocking;
-use platbook_server::{Clock, Security};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{error, info, warn};
 
+use crate::clocks::Clocks;
 use crate::cluster_view::ClusterView;
 use crate::config::NodeConfig;
 use crate::environment::{Environment, Simulated};
@@ -46,7 +47,7 @@ const TASKS_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct Node {
     config: NodeConfig,
     tuning: Tuning,
-    clock: Clock,
+    clocks: Clocks,
     log_files: Option<Arc<dyn Files>>,
     simulated: Option<Simulated>,
     data: DataDir,
@@ -98,7 +99,7 @@ impl Node {
         let shutdown = CancellationToken::new();
         let peers = Peers::new(cluster_view.clone(), shutdown.child_token());
         let node = Arc::new(Node {
-            clock: environment.clock,
+            clocks: Clocks::new(environment.clock),
             log_files: environment.log_files,
             simulated: environment.simulated,
             memory,
@@ -450,8 +451,8 @@ impl Node {
     pub(crate) fn orders(&self) -> &Notify {
         &self.orders
     }
-    pub(crate) fn clock(&self) -> &Clock {
-        &self.clock
+    pub(crate) fn clocks(&self) -> &Clocks {
+        &self.clocks
     }
     pub(crate) fn data(&self) -> &DataDir {
         &self.data

@@ -238,7 +238,7 @@ async fn start(
     let store = opened.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
     let pristine = log.state().last.is_none() && store.applied().position.is_none();
     let ids = (shard.id, replica.id);
-    let lease = Lease::start(node.clock().clone(), log.state().vote.is_some());
+    let lease = Lease::start(node.clocks().cluster().local().clone(), log.state().vote.is_some());
     let is_newborn = log.state().last.is_none() && store.last_split().is_some();
     let is_split = map.is_split(shard.id);
     let own = LocalReplica { log, store, health: node.health().clone(), lease, is_split };
@@ -248,7 +248,7 @@ async fn start(
     node.shards().insert(Shard::start(
         group.clone(),
         node.config().rules(),
-        node.clock().clone(),
+        node.clocks().cluster().clone(),
         ShardClient::new(node.cluster_view().clone()),
         node.health().clone(),
     ));
@@ -328,7 +328,7 @@ async fn give_up(node: &Arc<Node>, shard: &Shard) {
 /// Purges the entries, and their effects, of groups that hold the log above its size or age limit.
 /// Only applied and flushed entries are purged, because recovery needs the rest.
 pub(crate) async fn purge(node: &Node, held_back: &[HeldBack]) {
-    let (log, now) = (node.disk().log.clone(), node.clock().now());
+    let (log, now) = (node.disk().log.clone(), crate::clocks::retention_time(node));
     for held in held_back {
         let Some(shard) = node.shards().get(held.shard) else { continue };
         if shard.group().replica() != held.replica {

@@ -69,7 +69,7 @@ pub(crate) async fn run(node: Arc<Node>) {
         }
         node.scrub().change(|progress| {
             progress.passes += 1;
-            progress.finished = Some(node.clock().now());
+            progress.finished = Some(node.clocks().cluster().estimate());
         });
         info!(took_s = begun.elapsed().as_secs(), "scrub found no corruption");
         let rest = tokio::time::sleep_until(begun + period);

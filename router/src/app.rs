@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use platbook_protocol::ShardId;
 use platbook_protocol::listing::Parser;
 use platbook_protocol::listing::model::Mapping;
 use platbook_protocol::map::ShardMap;
+use platbook_protocol::{ShardId, TimeMs};
 use platbook_server::blocking::CpuPool;
-use platbook_server::{Clock, Security};
+use platbook_server::{Clock, ClusterClock, Security};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -20,6 +20,7 @@ use crate::dictionaries::Dictionaries;
 use crate::error::{Failure, RouterError};
 use crate::groups::registry::Registry;
 use crate::metrics::Metrics;
+use crate::nodes::clock_watcher::ClockWatcher;
 use crate::nodes::{ClusterView, Leaders, LocalNode, map_watcher::watch_map};
 use crate::read::cache::Cache;
 use crate::read::scan_limiter::ScanLimiter;
@@ -33,8 +34,10 @@ use crate::write::trainer::Trainer;
 pub(crate) struct App {
     /// The configured limits.
     pub(crate) limits: Limits,
-    /// The wall clock.
-    pub(crate) clock: Clock,
+    /// The cluster time. Writes must use [`App::time`].
+    pub(crate) clock: ClusterClock,
+    /// Asks the nodes about clocks.
+    pub(crate) clock_watcher: ClockWatcher,
     /// TLS, authentication and authorization settings.
     pub(crate) security: Security,
     /// The router's metrics.
@@ -75,7 +78,7 @@ pub(crate) struct App {
 }
 
 impl App {
-    /// Creates the shared state and spawns the shard map watcher.
+    /// Creates the shared state and spawns the watchers of the shard map and the time.
     pub(crate) fn start(
         config: Config,
         clock: Clock,
@@ -83,7 +86,7 @@ impl App {
         local_node: Option<LocalNode>,
         mapping: Mapping,
     ) -> Result<Arc<App>, RouterError> {
-        let Config { nodes, limits, fields, ordering, time_zone, .. } = config;
+        let Config { listen, nodes, limits, fields, ordering, time_zone, .. } = config;
         let parser = Parser::try_new(fields)?.with_mapping(mapping);
         let metrics = Arc::new(Metrics::default());
         let cluster_view = Arc::new(ClusterView::new(&nodes, security.dialer(), local_node));
@@ -103,6 +106,13 @@ impl App {
         let cache = Cache::new(cache_bytes_max, cache_entry_bytes_max, metrics.cache_bytes.clone());
         let stop = CancellationToken::new();
         tokio::spawn(watch_map(cluster_view.clone(), stop.clone()));
+        let clock = ClusterClock::new(clock);
+        let clock_watcher = ClockWatcher {
+            cluster_view: cluster_view.clone(),
+            clock: clock.clone(),
+            address: listen,
+        };
+        tokio::spawn(stop.clone().run_until_cancelled_owned(clock_watcher.clone().run()));
         Ok(Arc::new(App {
             preparer,
             reloads: ReloadDetector::default(),
@@ -119,6 +129,7 @@ impl App {
             body_bytes: Arc::new(Semaphore::new(limits.request_bytes_in_flight_max)),
             limits,
             clock,
+            clock_watcher,
             security,
             metrics,
             cluster_view,
@@ -140,6 +151,16 @@ impl App {
             reason: "no storage node has returned a shard map".into(),
         };
         formed.ok().and_then(|()| self.cluster_view.map()).ok_or_else(unavailable)
+    }
+
+    /// Returns the cluster time, waiting until `deadline` if no node has told it yet.
+    pub(crate) async fn time(&self, deadline: Instant) -> Result<TimeMs, Failure> {
+        self.shard_map(deadline).await?;
+        let unavailable = |_| Failure::Unavailable {
+            shard: ShardId::SYSTEM,
+            reason: "no storage node has returned the cluster time".into(),
+        };
+        tokio::time::timeout_at(deadline, self.clock.agreed()).await.map_err(unavailable)
     }
 
     /// Returns the shard map once no split is in progress. The first sequence number of a new shard

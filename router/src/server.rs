@@ -78,7 +78,13 @@ impl Server {
         };
         let security = security.open(clock.clone())?;
         let server = platbook_server::Server::bind(config.listen, security.clone(), limits).await?;
-        let app = App::start(config, clock, security, local_node, mapping)?;
+        let app = App::start(
+            Config { listen: server.address(), ..config },
+            clock,
+            security,
+            local_node,
+            mapping,
+        )?;
         let server = server
             .needs(http::permissions::needs)
             .count_connections(app.metrics.connections.clone());

@@ -5,7 +5,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use http::Method;
+use platbook_chaos_tests::changes::check::StreamCheck;
 use platbook_chaos_tests::operator::oracle;
+use platbook_chaos_tests::ordering::{self, Workloads};
 use platbook_protocol::ShardId;
 use platbook_protocol::codec;
 use platbook_protocol::rpc::{GetStatus, NodeStatus, RpcError};
@@ -16,6 +18,7 @@ use crate::machines::{node_address, router_address};
 use crate::recorder::Recorder;
 use crate::work::feed::Feed;
 use crate::work::follower::Journal;
+use crate::work::ordering::SimulatedRouters;
 use crate::work::registers::Registers;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -30,6 +33,8 @@ pub(crate) struct Audit {
     pub(crate) registers: Rc<Registers>,
     pub(crate) feed: Rc<Feed>,
     pub(crate) journal: Rc<Journal>,
+    pub(crate) ordering: Rc<Workloads>,
+    pub(crate) routers: SimulatedRouters,
 }
 
 type Listings = BTreeMap<(String, String), String>;
@@ -43,6 +48,7 @@ impl Audit {
     }
 
     async fn look(&self) -> Result<(), String> {
+        self.check_ordering().await?;
         let mut http = Http::to(router_address("router1"));
         let expected = self.feed.expected();
         let mut found = Listings::new();
@@ -57,7 +63,7 @@ impl Audit {
         }
         self.registers.verify();
         self.replicas_are_equal().await?;
-        self.check_change_stream(&found).await
+        self.check_change_stream(&mut http, found).await
     }
 
     /// Checks that a listing appears in at most one ZIP and matches the result of a read by id.
@@ -121,12 +127,23 @@ impl Audit {
         Ok(contents)
     }
 
-    /// Checks that replaying the change stream produces the stored listings.
-    async fn check_change_stream(&self, found: &Listings) -> Result<(), String> {
-        let mut followed = Listings::new();
+    /// Checks that replaying the change stream produces the stored listings, both ZIP by ZIP and by
+    /// keeping the highest version of each ID.
+    async fn check_change_stream(
+        &self,
+        http: &mut Http,
+        mut found: Listings,
+    ) -> Result<(), String> {
+        let mut differences = Vec::new();
         for _ in 0..POLLS_MAX {
-            followed = self.journal.verify(&self.recorder);
-            if followed == *found {
+            // A leader may still be completing a write whose outcome was unknown.
+            found.retain(|(zip, _), _| !ordering::ZIPS.contains(&zip.as_str()));
+            for zip in ordering::ZIPS {
+                gather(&mut found, zip, &list(http, zip).await?)?;
+            }
+            let check = self.journal.verify(&self.recorder);
+            differences = compare(http, &check, &found).await?;
+            if differences.is_empty() {
                 self.recorder.reached("change stream matches the store");
                 return Ok(());
             }
@@ -135,10 +152,48 @@ impl Audit {
             }
             sleep(POLL).await;
         }
-        let missing: Vec<_> = found.iter().filter(|(k, v)| followed.get(*k) != Some(v)).collect();
-        let wrong: Vec<_> = followed.iter().filter(|(k, v)| found.get(*k) != Some(v)).collect();
-        Err(format!("change stream differs from the store: missing {missing:?}, wrong {wrong:?}"))
+        Err(format!("change stream differs from the store: {differences:?}"))
     }
+
+    async fn check_ordering(&self) -> Result<(), String> {
+        let found = self.ordering.check(&self.routers).await;
+        for (count, what) in [
+            (found.increments, "conditional write applied"),
+            (found.refusals, "conditional write refused"),
+            (found.in_order, "write without a timestamp read back"),
+            (found.half_written, "abandoned write reported and replaced"),
+        ] {
+            (0..count).for_each(|_| self.recorder.reached(what));
+        }
+        found.violations.into_iter().next().map_or(Ok(()), Err)
+    }
+}
+
+/// Returns the differences between a consumer and the stored listings.
+async fn compare(
+    http: &mut Http,
+    check: &StreamCheck,
+    found: &Listings,
+) -> Result<Vec<String>, String> {
+    let followed = |key| check.listings.get(key).map(|listing| listing.get());
+    let keys = found.keys().chain(check.listings.keys());
+    let wrong = keys.filter(|key| followed(*key) != found.get(*key).map(String::as_str));
+    let mut differences: Vec<String> = wrong
+        .map(|key| format!("{key:?}: {:?}, not {:?}", followed(key), found.get(key)))
+        .collect();
+    differences.extend(check.fold_differences());
+    if !differences.is_empty() {
+        return Ok(differences);
+    }
+    for (_, id) in found.keys() {
+        let path = format!("/v1/listings/{id}");
+        let response = http.call(Method::GET, &path, &[], "", REQUEST_TIMEOUT).await?;
+        let stored = response.header("platbook-revision").and_then(|text| text.parse().ok());
+        if stored != check.revision_of(id) {
+            differences.push(format!("{id}: revision {:?}, not {stored:?}", check.revision_of(id)));
+        }
+    }
+    Ok(differences)
 }
 
 async fn list(http: &mut Http, zip: &str) -> Result<String, String> {

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
+use platbook_chaos_tests::ordering::Workloads;
 use turmoil::{Builder, Sim};
 
 use crate::audit::Audit;
@@ -19,6 +20,7 @@ use crate::work::Phase;
 use crate::work::feed::{self, Feed};
 use crate::work::follower::{self, Journal};
 use crate::work::mover;
+use crate::work::ordering::SimulatedRouters;
 use crate::work::registers::{self, Registers};
 use crate::world;
 
@@ -26,7 +28,9 @@ use crate::world;
 /// the final checks.
 const FORMS_WITHIN_MS: u64 = 30_000;
 const FINISHES_WITHIN_MS: u64 = 60_000;
-const AUDIT_WITHIN_MS: u64 = 60_000;
+const AUDIT_WITHIN_MS: u64 = 120_000;
+/// Keeps the ordering workloads from dominating the cost of a run.
+const ORDERING_PAUSE_MS_MIN: u64 = 150;
 /// Number of TCP segments buffered in each direction of a connection.
 const TCP_SEGMENTS: usize = 4_096;
 
@@ -76,6 +80,9 @@ struct Work {
     registers: Rc<Registers>,
     feed: Rc<Feed>,
     journal: Rc<Journal>,
+    ordering: Rc<Workloads>,
+    routers: SimulatedRouters,
+    ordering_has_ended: Rc<Cell<bool>>,
 }
 
 impl Work {
@@ -99,7 +106,17 @@ impl Work {
             follower::run(journal.clone(), phase.clone(), plan.clone(), recorder.clone());
         sim.client("follower", ended(follower));
         sim.client("mover", ended(mover::run(phase.clone(), plan.clone(), recorder.clone())));
-        Work { phase, registers, feed, journal }
+        let pause = Duration::from_millis(plan.pause_ms.max(ORDERING_PAUSE_MS_MIN));
+        let ordering = Rc::new(Workloads::new("ordering", plan.seed, pause));
+        let routers = SimulatedRouters { count: plan.routers, recorder: recorder.clone() };
+        let ordering_has_ended = Rc::new(Cell::new(false));
+        let (own, to, has_ended) = (ordering.clone(), routers.clone(), ordering_has_ended.clone());
+        sim.client("ordering", async move {
+            own.run(&to).await;
+            has_ended.set(true);
+            Ok(())
+        });
+        Work { phase, registers, feed, journal, ordering, routers, ordering_has_ended }
     }
 }
 
@@ -132,7 +149,10 @@ impl Run<'_> {
             return;
         }
         self.work.phase.finish();
-        if !self.until("clients end", FINISHES_WITHIN_MS, || registers.have_ended()) {
+        self.work.ordering.stop();
+        let ordering = self.work.ordering_has_ended.clone();
+        let have_ended = || registers.have_ended() && ordering.get();
+        if !self.until("clients end", FINISHES_WITHIN_MS, have_ended) {
             return;
         }
         self.audit();
@@ -159,6 +179,8 @@ impl Run<'_> {
             registers: self.work.registers.clone(),
             feed: self.work.feed.clone(),
             journal: self.work.journal.clone(),
+            ordering: self.work.ordering.clone(),
+            routers: self.work.routers.clone(),
         };
         let is_done = Rc::new(Cell::new(false));
         let done = is_done.clone();

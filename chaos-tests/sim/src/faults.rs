@@ -12,6 +12,11 @@ use crate::recorder::Recorder;
 use crate::trace_event::TraceEvent;
 use crate::world;
 
+const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+/// The bounds of a clock's error. The first [`SMALL_CLOCK_ERRORS`] may affect several at once.
+const CLOCK_ERRORS_MS: [u64; 6] = [200, 3_000, 60_000, 2 * DAY_MS, 180 * DAY_MS, 7_000 * DAY_MS];
+const SMALL_CLOCK_ERRORS: usize = 2;
+
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub(crate) enum Fault {
@@ -47,7 +52,7 @@ pub(crate) enum Fault {
     DiskStops,
     /// The log's disk is full.
     DiskFull,
-    /// A node's clock is skewed.
+    /// The clock of a node or a router is wrong, by anything from milliseconds to years.
     Clock,
 }
 
@@ -101,6 +106,8 @@ pub(crate) struct Injector {
     undo: BTreeMap<(u64, u64), Undo>,
     done: u64,
     down: Vec<bool>,
+    /// The machine whose clock has a large error.
+    far_off: Option<usize>,
 }
 
 impl Injector {
@@ -113,6 +120,7 @@ impl Injector {
             undo: BTreeMap::new(),
             done: 0,
             down: vec![false; nodes],
+            far_off: None,
         }
     }
 
@@ -142,7 +150,7 @@ impl Injector {
             | Fault::WriteError
             | Fault::DiskStops
             | Fault::DiskFull => self.disk(machines, node, fault),
-            Fault::Clock => self.clock(machines, node),
+            Fault::Clock => self.clock(machines),
         }
     }
 
@@ -279,14 +287,18 @@ impl Injector {
         self.later(most_ms, if stops { Undo::Power(node) } else { Undo::Disk(node) });
     }
 
-    fn clock(&mut self, machines: &Machines, node: usize) {
-        let most = [200, 3_000, 60_000][self.rng.below(3) as usize];
+    fn clock(&mut self, machines: &Machines) {
+        let at = self.rng.below((machines.nodes.len() + machines.routers.len()) as u64) as usize;
+        // The guarantees hold while a single clock is far off.
+        let sizes = if self.far_off.is_some() { SMALL_CLOCK_ERRORS } else { CLOCK_ERRORS_MS.len() };
+        let size = self.rng.below(sizes as u64) as usize;
+        self.far_off = self.far_off.or((size >= SMALL_CLOCK_ERRORS).then_some(at));
+        let most = CLOCK_ERRORS_MS[size];
         let ahead = self.rng.below(2 * most) as i64 - most as i64;
-        let machine = machines.nodes[node].borrow();
-        machine.clock.set_ahead(ahead);
-        let whom = format!("{} {ahead} ms", machine.name);
-        self.note("clock", &whom);
-        self.later(8_000, Undo::Clock(node));
+        let (name, clock) = machines.clock(at);
+        clock.set_ahead(ahead);
+        self.note("clock", &format!("{name} {ahead} ms"));
+        self.later(8_000, Undo::Clock(at));
     }
 
     /// Schedules restarts for nodes that exited after a disk fault, and runs undo actions that are
@@ -331,7 +343,10 @@ impl Injector {
             // It restarts like any other machine after a power loss.
             Undo::Power(at) => self.kill(sim, machines, &[at], true),
             Undo::Disk(at) => machines.nodes[at].borrow().files.set_faults(machines.no_faults()),
-            Undo::Clock(at) => machines.nodes[at].borrow().clock.set_ahead(0),
+            Undo::Clock(at) => {
+                machines.clock(at).1.set_ahead(0);
+                self.far_off.take_if(|far_off| *far_off == at);
+            }
         }
     }
 

@@ -52,6 +52,7 @@ pub(crate) struct Machine {
 pub(crate) struct Machines {
     pub(crate) nodes: Vec<Rc<RefCell<Machine>>>,
     pub(crate) routers: Vec<String>,
+    router_clocks: Vec<Clock>,
     sync_delay: Duration,
 }
 
@@ -97,10 +98,20 @@ impl Machines {
             host_node(sim, machine.clone(), plan.clone(), recorder.clone());
         }
         let routers: Vec<String> = (1..=plan.routers).map(|at| format!("router{at}")).collect();
-        for router in &routers {
-            host_router(sim, router.clone(), plan.nodes);
+        let mut clock = |_| Clock::default().with_drift(drift() - DRIFT_PER_MILLE_MAX as i64);
+        let router_clocks: Vec<Clock> = routers.iter().map(&mut clock).collect();
+        for (router, clock) in routers.iter().zip(&router_clocks) {
+            host_router(sim, router.clone(), plan.nodes, clock.clone());
         }
-        Machines { nodes, routers, sync_delay }
+        Machines { nodes, routers, router_clocks, sync_delay }
+    }
+
+    /// Returns the name and clock of a machine. The routers are numbered after the nodes.
+    pub(crate) fn clock(&self, at: usize) -> (String, Clock) {
+        match at.checked_sub(self.nodes.len()) {
+            Some(router) => (self.routers[router].clone(), self.router_clocks[router].clone()),
+            None => (self.nodes[at].borrow().name.clone(), self.nodes[at].borrow().clock.clone()),
+        }
     }
 
     /// The settings of a disk without faults.
@@ -201,18 +212,19 @@ fn config(plan: &Plan, machine: &Machine) -> NodeConfig {
     serde_json::from_value(config).expect("a configuration")
 }
 
-fn host_router(sim: &mut Sim<'_>, name: String, nodes: u64) {
-    sim.host(name, move || async move {
+fn host_router(sim: &mut Sim<'_>, name: String, nodes: u64, clock: Clock) {
+    let serve = move |clock| async move {
         let config = platbook_router::Config {
             listen: SocketAddr::from((Ipv4Addr::UNSPECIFIED, ROUTER_PORT)),
             nodes: (1..=nodes).map(|id| node_address(&format!("node{id}"))).collect(),
             insecure: true,
             ..platbook_router::Config::default()
         };
-        let server = platbook_router::Server::bind(config, Clock::system()).await?;
+        let server = platbook_router::Server::bind(config, clock).await?;
         server.serve(CancellationToken::new()).await;
         Ok(())
-    });
+    };
+    sim.host(name, move || serve(clock.clone()));
 }
 
 fn copy(from: &Path, to: &Path) {

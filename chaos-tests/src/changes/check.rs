@@ -37,6 +37,8 @@ pub struct StreamCheck {
     by: BTreeMap<(String, String), u32>,
     /// Shards that are catching up from current rows, and may therefore repeat known listings.
     catching_up: BTreeSet<u32>,
+    /// Each listing's event with the highest version: its revision and, for an upsert, its ZIP.
+    folded: BTreeMap<String, (u64, Option<String>)>,
 }
 
 #[derive(Deserialize)]
@@ -51,6 +53,7 @@ struct Line<'a> {
     id: Option<String>,
     zip: Option<&'a str>,
     at: Option<u64>,
+    revision: Option<&'a str>,
     #[serde(borrow)]
     listing: Option<&'a RawValue>,
 }
@@ -72,6 +75,24 @@ impl StreamCheck {
             self.violated(format!("line {}: {what}: {}", self.lines, entry.event));
             None
         })
+    }
+
+    /// Returns the revision of a listing for a consumer that keeps the highest version of each ID.
+    pub fn revision_of(&self, id: &str) -> Option<u64> {
+        self.folded.get(id).filter(|(_, zip)| zip.is_some()).map(|(revision, _)| *revision)
+    }
+
+    /// Returns where that consumer differs from [`StreamCheck::listings`], which replays each ZIP in
+    /// order. They must agree whenever no listing is moving.
+    pub fn fold_differences(&self) -> Vec<String> {
+        let live = self.folded.iter().filter_map(|(id, (_, zip))| Some((zip.as_ref()?, id)));
+        let replayed: BTreeSet<_> = self.listings.keys().map(|(zip, id)| (zip, id)).collect();
+        let describe = |(zip, id): &(&String, &String)| {
+            let is_there = if replayed.contains(&(zip, id)) { "is" } else { "is not" };
+            let last = self.folded.get(*id);
+            format!("{id} {is_there} in ZIP {zip}, but its highest revision and ZIP are {last:?}")
+        };
+        replayed.symmetric_difference(&live.collect()).take(KEPT_MAX).map(describe).collect()
     }
 
     fn violated(&mut self, what: String) {
@@ -106,6 +127,10 @@ impl StreamCheck {
             line.zip.ok_or("missing field `zip`")?.to_string(),
             line.id.clone().ok_or("missing field `id`")?,
         );
+        let revision = number(line.revision).ok_or("missing field `revision`")?;
+        let event = (revision, (line.op == Some("upsert")).then(|| key.0.clone()));
+        let folded = self.folded.entry(key.1.clone()).or_default();
+        *folded = event.max(std::mem::take(folded));
         if line.reason == Some("state") {
             self.rows += 1;
             // After a split, the new shard may repeat a row that its parent already delivered.

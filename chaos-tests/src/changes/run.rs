@@ -192,7 +192,7 @@ pub(crate) async fn compare(
     zips: &[String],
     check: &StreamCheck,
 ) -> Result<Vec<String>, Error> {
-    let mut differences = Vec::new();
+    let mut differences = check.fold_differences();
     for zip in zips {
         let path = format!("/v1/zips/{zip}/listings");
         let response = http::get(router, &path, &[]).await?;

@@ -30,6 +30,11 @@ impl Clocks {
         Ok(Some(clocks))
     }
 
+    /// Returns the number of clocks. One that follows those of the nodes belongs to the router.
+    pub(super) fn count(&self) -> usize {
+        self.files.len()
+    }
+
     /// Returns the environment variables that make a node use its simulated clock.
     pub fn env(&self, at: usize) -> Vec<(String, String)> {
         let file = self.files[at].display().to_string();

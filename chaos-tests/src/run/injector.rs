@@ -24,8 +24,8 @@ const LOST_PERCENT: u32 = 20;
 const NOTICED_WITHIN: Duration = Duration::from_secs(20);
 /// Timeout for `strace` to detach.
 const TRACER_ENDS_WITHIN: Duration = Duration::from_secs(5);
-/// The injected clock skew, in seconds.
-const CLOCK_OFF_S: i64 = 30;
+/// The injected clock errors: seconds, a day, more than the tombstone retention, and years.
+const CLOCK_ERRORS_S: [i64; 5] = [5, 30, 86_400, 90 * 86_400, 10 * 365 * 86_400];
 /// The interval between clock jumps. A node rereads its offset once per second.
 const STROBE_EVERY: Duration = Duration::from_millis(1_500);
 /// The duration of a clock fault. It exceeds the 5 s interval at which nodes compare clocks.
@@ -120,7 +120,7 @@ impl Injector {
                 self.fill(target, &(0..nodes).collect::<Vec<_>>(), lasts).await?;
                 return Ok("all nodes".to_string());
             }
-            Fault::Clock | Fault::Strobe => set_clock(target, at, fault, is_ahead).await?,
+            Fault::Clock | Fault::Strobe => return set_clock(target, fault, is_ahead, which).await,
             Fault::Drain => return exchange(target, at).await,
             Fault::Move => return target.own()?.cluster.rebuild_replica(which).await,
             Fault::Split => return target.own()?.cluster.split_any(which).await,
@@ -222,10 +222,16 @@ async fn notices(address: &str, is_full: bool) -> Result<(), Error> {
     .await
 }
 
-/// Skews a clock, steadily or intermittently, and then restores it.
-async fn set_clock(target: &Target, at: usize, fault: Fault, is_ahead: bool) -> Result<(), Error> {
-    let clocks = target.own()?.clocks()?;
-    let off = if is_ahead { CLOCK_OFF_S } else { -CLOCK_OFF_S };
+/// Skews the clock of a node or of the router, steadily or intermittently, and then restores it.
+async fn set_clock(
+    target: &Target,
+    fault: Fault,
+    is_ahead: bool,
+    which: u64,
+) -> Result<String, Error> {
+    let (clocks, which) = (target.own()?.clocks()?, which as usize);
+    let at = which / CLOCK_ERRORS_S.len() % clocks.count();
+    let off = CLOCK_ERRORS_S[which % CLOCK_ERRORS_S.len()] * if is_ahead { 1 } else { -1 };
     let jumps = CLOCK_LASTS.as_millis() / STROBE_EVERY.as_millis();
     match fault {
         Fault::Strobe => {
@@ -239,7 +245,9 @@ async fn set_clock(target: &Target, at: usize, fault: Fault, is_ahead: bool) -> 
             tokio::time::sleep(CLOCK_LASTS).await;
         }
     }
-    clocks.set(at, 0)
+    clocks.set(at, 0)?;
+    let whom = if at < target.nodes() { format!("node {}", at + 1) } else { "router".to_string() };
+    Ok(format!("{whom} by {off:+} s"))
 }
 
 /// Cuts or delays the links of one node, and heals them.

@@ -1,7 +1,7 @@
 //! Drives a run: starts the workload, injects one fault at a time, waits for each recovery, and
 //! checks the results.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -16,6 +16,7 @@ use super::target::Target;
 use crate::load::shard_keys::shard_keys;
 use crate::load::{Load, Outcome};
 use crate::operator::now_ms;
+use crate::ordering::{self, Workloads};
 use crate::registers::{Registers, run as registers};
 use crate::status::Status;
 use crate::undo::Watchdog;
@@ -78,6 +79,8 @@ pub async fn run(
     });
     zips.extend(clients.listings().iter().flat_map(|(_, zips)| zips.clone()));
     ids.extend(clients.listings().iter().map(|(id, _)| id.clone()));
+    let ordering = OrderingTask::start(&router, &format!("chaos-{began_ms}"), plan);
+    zips.extend(ordering::ZIPS.map(String::from));
     let began = clients.origin();
     let feed = match target {
         Target::Own(own) => feed.map(|feed| FeedTask::start(&own.cluster, feed, plan.length)),
@@ -102,6 +105,7 @@ pub async fn run(
         tokio::time::sleep(pause).await;
         run.round(target, &clients, fault, progress).await?;
     }
+    ids.extend(ordering.end(&mut run.report).await);
     let report = run.verify(target, Workload { load, clients, feed, zips }, progress).await;
     if let Target::Running(_) = target {
         clear(&router, &ids).await?;
@@ -154,6 +158,42 @@ struct Workload {
     feed: Option<FeedTask>,
     /// ZIPs with listings of `load` and `clients`.
     zips: Vec<String>,
+}
+
+/// The running [`ordering`] workloads, which are aborted on drop.
+struct OrderingTask {
+    workloads: Arc<Workloads>,
+    routers: Vec<String>,
+    task: JoinHandle<()>,
+}
+
+impl OrderingTask {
+    fn start(router: &str, name: &str, plan: &Plan) -> OrderingTask {
+        let workloads = Arc::new(Workloads::new(name, plan.seed, plan.pause * 4));
+        let routers = vec![router.to_string()];
+        let (own, to) = (workloads.clone(), routers.clone());
+        OrderingTask { workloads, routers, task: tokio::spawn(async move { own.run(&to).await }) }
+    }
+
+    /// Stops the workloads, reports their findings and returns their listing IDs.
+    async fn end(mut self, report: &mut Report) -> BTreeSet<String> {
+        self.workloads.stop();
+        report.violations.extend((&mut self.task).await.err().map(|panic| panic.to_string()));
+        let found = self.workloads.check(&self.routers).await;
+        report.violations.extend(found.violations);
+        report.checked.push(format!(
+            "conditional writes: {} applied, {} refused; {} writes without a timestamp read back; \
+             {} abandoned writes reported and replaced",
+            found.increments, found.refusals, found.in_order, found.half_written
+        ));
+        found.ids
+    }
+}
+
+impl Drop for OrderingTask {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
 }
 
 struct Run {

@@ -39,7 +39,7 @@ pub struct ManagedCluster {
     pub links: Links,
     /// The disks of the nodes, if file systems can be mounted.
     pub disks: Option<Disks>,
-    /// The nodes' clocks, if `libfaketime` is installed.
+    /// The clocks of the nodes and the router, if `libfaketime` is installed.
     pub clocks: Option<Clocks>,
     /// The packet filter, if the run has a private network namespace.
     pub packets: Option<Packets>,
@@ -252,11 +252,12 @@ impl ManagedCluster {
         let needs_disks = faults.iter().any(|fault| fault.needs_disks());
         let disks = if needs_disks { Disks::mount(&layout.dir, nodes, watchdog)? } else { None };
         let needs_clocks = faults.iter().any(|fault| fault.needs_clocks());
-        let clocks = if needs_clocks { Clocks::find(&layout.dir, nodes)? } else { None };
+        // The last clock is the router's.
+        let clocks = if needs_clocks { Clocks::find(&layout.dir, nodes + 1)? } else { None };
         let links = Links::default();
         layout.links = Some(links.clone());
         if let Some(clocks) = &clocks {
-            layout.node_env = (0..nodes).map(|at| clocks.env(at)).collect();
+            layout.node_env = (0..=nodes).map(|at| clocks.env(at)).collect();
         }
         let cluster = Cluster::start(&layout).await?;
         Ok(ManagedCluster { cluster, links, disks, clocks, packets: Packets::find() })

@@ -24,6 +24,7 @@
 
 use bincode::{Decode, Encode};
 
+use crate::conditional::{Tag, WriteKey};
 use crate::op::OpOutcome;
 use crate::register::{Admission, Admitted, Decision, Label, Message, Register, Settled};
 use crate::row::{Row, WriteOutcome};
@@ -156,6 +157,8 @@ pub struct Coordination {
     /// The label from the first admission. Later admissions would report a duplicate.
     label: Option<Label>,
     readmits: u8,
+    /// The key of an accepted conditional upsert, until a row shows that it was not fenced.
+    unproven: Option<WriteKey>,
     stage: Stage,
 }
 
@@ -218,7 +221,13 @@ impl Work {
 impl Coordination {
     /// Starts a delivery.
     pub fn new(admission: Admission) -> Coordination {
-        Coordination { admission, label: None, readmits: 0, stage: Stage::Admit }
+        Coordination { admission, label: None, readmits: 0, unproven: None, stage: Stage::Admit }
+    }
+
+    /// Returns whether the verdict must be reported as an unknown outcome, because another
+    /// conditional write may have succeeded in place of this one.
+    pub fn is_in_doubt(&self) -> bool {
+        self.unproven.is_some()
     }
 
     /// Returns the message being delivered.
@@ -263,7 +272,7 @@ impl Coordination {
     /// Returns the current step, which stays the same until its result is supplied.
     pub fn next(&self) -> Step {
         match &self.stage {
-            Stage::Admit => Step::Admit(self.admission),
+            Stage::Admit => Step::Admit(self.next_admission()),
             Stage::CheckWinner { zip, .. } => Step::CheckRow { zip: *zip },
             Stage::CheckTarget(_, target) => Step::CheckRow { zip: target.zip },
             Stage::Write(work, Target { zip, digest }) => {
@@ -284,6 +293,7 @@ impl Coordination {
 
     /// Advances with the result of the current step.
     pub fn on(&mut self, response: Answer) -> Result<(), UnexpectedAnswer> {
+        self.unproven = self.unproven_after(&response);
         let stage = std::mem::replace(&mut self.stage, Stage::Admit);
         self.stage = match (stage, response) {
             (Stage::Admit, Answer::Admitted(admitted)) => self.on_admitted(admitted)?,
@@ -330,6 +340,38 @@ impl Coordination {
         Ok(())
     }
 
+    fn unproven_after(&self, response: &Answer) -> Option<WriteKey> {
+        let key = match (self.admission.tag(), self.admission.message) {
+            (Some(Tag::Key(key)), Message::Upsert(_)) => Some(key),
+            _ => self.unproven,
+        };
+        let is_at = |row: &Option<Row>, revision| row.is_some_and(|row| row.revision() == revision);
+        match (&self.stage, response) {
+            (_, Answer::Admitted(admitted)) => match admitted.decision {
+                Decision::Do { target: Some(_), .. } | Decision::CheckRow { .. } => key,
+                Decision::Busy => key,
+                Decision::TooOld | Decision::PreconditionFailed { .. } => self.unproven,
+                Decision::Do { target: None, .. } | Decision::Settled { .. } => None,
+            },
+            (_, Answer::Delivered { verdict: Verdict::Busy, .. }) => key,
+            (_, Answer::Delivered { verdict: Verdict::Acknowledge { .. }, .. })
+            | (_, Answer::Written(WriteOutcome::Done | WriteOutcome::Superseded)) => None,
+            (
+                Stage::CheckTarget(Work { revision, .. }, _) | Stage::CheckWinner { revision, .. },
+                Answer::Row(row),
+            ) if is_at(row, *revision) => None,
+            _ => self.unproven,
+        }
+    }
+
+    fn next_admission(&self) -> Admission {
+        match self.unproven {
+            // No register has this revision, so only the key can let the admission succeed.
+            Some(key) => Admission { if_match: Some(Revision(0)), ..self.admission }.with_key(key),
+            None => self.admission,
+        }
+    }
+
     fn on_admitted(&mut self, admitted: Admitted) -> Result<Stage, UnexpectedAnswer> {
         let known = admitted.label != Label::Applied;
         self.label.get_or_insert(admitted.label);
@@ -365,6 +407,9 @@ impl Coordination {
 
     /// Drops the precondition and `keep_body`, which apply only to the first admission.
     fn forget_first_admission(&mut self) {
+        if self.admission.tag().is_some() {
+            self.admission.queued_at = self.admission.message.sent();
+        }
         self.admission.if_match = None;
         self.admission.keep_body = false;
     }

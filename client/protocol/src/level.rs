@@ -45,8 +45,15 @@ impl Level {
     pub const ROW_METADATA: Level = Level(4);
     /// Compression dictionaries that are retrained when the feed changes.
     pub const RETRAINED_DICTIONARIES: Level = Level(4);
+    /// Rows that report every new revision as a change, and whose horizon also applies while they
+    /// are live.
+    pub const FENCED_ROWS: Level = Level(5);
+    /// Admissions that carry a [`WriteKey`](crate::conditional::WriteKey) or reorder a write.
+    pub const WRITE_KEYS: Level = Level(5);
+    /// [`Repair`](crate::repair::Repair) commands, and the records of unconfirmed decisions.
+    pub const REPAIRS: Level = Level(5);
     /// The newest level that this release reads and writes.
-    pub const NEWEST: Level = Level(4);
+    pub const NEWEST: Level = Level(5);
 }
 
 impl fmt::Display for Level {

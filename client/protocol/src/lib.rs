@@ -5,7 +5,8 @@
 //! 1. [`id`], [`zip`], [`slot`]: identifiers and hash partitioning.
 //! 2. [`register`], [`version`], [`row`]: conflict resolution for a listing and its rows.
 //! 3. [`op`], [`codec`]: shard operations, their results and their encoding.
-//! 4. [`coordination`], [`read_by_id`]: the write and read protocols.
+//! 4. [`coordination`], [`read_by_id`], [`conditional`]: the write and read protocols.
+//!    [`time`], [`repair`]: the limits on wrong clocks, and the commands that repair a shard.
 //! 5. [`map`], [`placement`], [`level`], [`lineage`]: the shard map, placement RPCs, format levels
 //!    and split history.
 //! 6. [`listing`], [`frame`]: JSON parsing and compression.
@@ -18,6 +19,7 @@
 
 pub mod backup;
 pub mod codec;
+pub mod conditional;
 pub mod coordination;
 pub mod follow;
 pub mod frame;
@@ -38,9 +40,11 @@ pub mod problem;
 pub mod read_by_id;
 pub mod records;
 pub mod register;
+pub mod repair;
 pub mod row;
 pub mod rpc;
 pub mod slot;
+pub mod time;
 pub mod token;
 pub mod trace;
 pub mod version;

@@ -84,7 +84,7 @@ impl Bug {
     /// Whether this process has the bug.
     #[inline]
     pub fn is_planted_for_test(self) -> bool {
-        chosen() == Some(self)
+        chosen().is_some_and(|name| name == self.name())
     }
 
     #[deprecated(note = "use `is_planted_for_test`")]
@@ -94,18 +94,71 @@ impl Bug {
     }
 }
 
+/// An injectable bug in the rules that order writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum OrderingBug {
+    /// A row that keeps its body gets a new revision without a change event.
+    SilentRevision,
+    /// A process stamps writes with its own wall clock.
+    OwnClock,
+    /// A write without a timestamp loses to an earlier write with a later one.
+    NeverReordered,
+    /// A condition is refused because of a write that readers cannot see yet.
+    EarlyRefusal,
+    /// Any conditional write with the same body counts as a retry.
+    AnyRepeat,
+    /// A decision whose body is not held is never checked against its row.
+    NeverConfirmed,
+}
+
+impl OrderingBug {
+    /// Every bug.
+    pub const ALL: &[OrderingBug] = &[
+        OrderingBug::SilentRevision,
+        OrderingBug::OwnClock,
+        OrderingBug::NeverReordered,
+        OrderingBug::EarlyRefusal,
+        OrderingBug::AnyRepeat,
+        OrderingBug::NeverConfirmed,
+    ];
+
+    /// Returns the value of `PLATBOOK_BUG` that selects this bug.
+    pub fn name(self) -> &'static str {
+        match self {
+            OrderingBug::SilentRevision => "silent-revision",
+            OrderingBug::OwnClock => "own-clock",
+            OrderingBug::NeverReordered => "never-reordered",
+            OrderingBug::EarlyRefusal => "early-refusal",
+            OrderingBug::AnyRepeat => "any-repeat",
+            OrderingBug::NeverConfirmed => "never-confirmed",
+        }
+    }
+
+    /// Whether this process has the bug.
+    #[inline]
+    pub fn is_planted_for_test(self) -> bool {
+        chosen().is_some_and(|name| name == self.name())
+    }
+}
+
+#[cfg(any(test, all(feature = "planted-bugs", debug_assertions)))]
+fn names() -> impl Iterator<Item = &'static str> {
+    Bug::ALL.into_iter().map(Bug::name).chain(OrderingBug::ALL.iter().map(|bug| bug.name()))
+}
+
 #[cfg(not(all(feature = "planted-bugs", debug_assertions)))]
 #[inline]
-fn chosen() -> Option<Bug> {
+fn chosen() -> Option<&'static str> {
     None
 }
 
 #[cfg(all(feature = "planted-bugs", debug_assertions))]
-fn chosen() -> Option<Bug> {
-    static CHOSEN: std::sync::OnceLock<Option<Bug>> = std::sync::OnceLock::new();
+fn chosen() -> Option<&'static str> {
+    static CHOSEN: std::sync::OnceLock<Option<&'static str>> = std::sync::OnceLock::new();
     *CHOSEN.get_or_init(|| {
         let name = std::env::var("PLATBOOK_BUG").ok().filter(|name| !name.is_empty())?;
-        let known = Bug::ALL.into_iter().find(|bug| bug.name() == name);
+        let known = names().find(|known| *known == name);
         Some(known.unwrap_or_else(|| panic!("PLATBOOK_BUG is `{name}`, which is not a known bug")))
     })
 }
@@ -116,7 +169,7 @@ mod tests {
 
     #[test]
     fn bug_names_are_unique() {
-        let mut names = Bug::ALL.map(Bug::name);
+        let mut names: Vec<&str> = names().collect();
         names.sort_unstable();
         assert!(names.windows(2).all(|pair| pair[0] != pair[1]));
     }

@@ -32,6 +32,8 @@ use std::collections::BTreeSet;
 
 use bincode::{Decode, Encode};
 
+use crate::conditional::Tag;
+use crate::planted::OrderingBug;
 pub use crate::version::Version;
 use crate::{Revision, TimeMs, Zip};
 
@@ -76,7 +78,9 @@ impl Message {
 pub struct Admission {
     /// The message.
     pub message: Message,
-    /// The time at which the queue accepted the message, even in `sequenced` ordering.
+    /// The time at which the queue accepted the message, even in `sequenced` ordering. A
+    /// conditional admission does not depend on it, and may carry a [key](Admission::with_key)
+    /// here instead.
     pub queued_at: TimeMs,
     /// The minimum revision: the horizon returned by an expired write, or zero on the first
     /// attempt.
@@ -132,7 +136,8 @@ pub struct Register {
     pub died: Revision,
     /// ZIPs that may still hold a row and must be erased.
     pub old: BTreeSet<Zip>,
-    /// The revision that the last conditional delete consumed, so that its retry is recognised.
+    /// Identifies the last conditional write, so that its retry is recognised. This is the write's
+    /// key or, for a delete without one, the revision that it consumed.
     pub matched: Revision,
     /// Whether a body is stored with the register until it is settled.
     pub held: bool,
@@ -225,14 +230,14 @@ impl Register {
         let (mut message, clamped) = clamp(admission.message, context.skew_ms);
         let mut is_repeat = false;
         if let Some(expected) = admission.if_match {
-            is_repeat = self.is_repeat_of(&message, expected);
-            let revision = self.revision;
-            if !is_repeat && !self.meets(expected) {
-                let decision = Decision::PreconditionFailed { revision };
-                return Admitted::plain(decision, Label::Stale);
-            }
+            let tag = admission.tag();
+            is_repeat = self.is_retry(&message, expected, tag);
             if !is_repeat {
-                message = self.raise(message, expected, context.skew_ms);
+                let Some(raised) = self.accept(message, expected, tag, context.skew_ms) else {
+                    let decision = Decision::PreconditionFailed { revision: self.revision };
+                    return Admitted::plain(decision, Label::Stale);
+                };
+                message = raised;
             }
         }
         if self.is_unknown() {
@@ -302,10 +307,11 @@ impl Register {
         }
         let mine = self.alive && is_body_of(&message, self.upsert);
         if mine || (!self.alive && !self.old.is_empty()) {
-            if !joined.changed && self.revision < floor {
+            let is_renewed = !joined.changed && self.revision < floor;
+            if is_renewed {
                 self.revision = fresh;
             }
-            self.held |= mine && keep_body && joined.changed;
+            self.held |= mine && keep_body && (joined.changed || is_renewed);
             return Decision::Do {
                 revision: self.revision,
                 target: if self.alive { self.zip } else { None },
@@ -395,6 +401,55 @@ impl Register {
 
     /// Returns whether a conditional message was already applied, in which case its precondition is
     /// skipped.
+    fn is_retry(&self, message: &Message, expected: Revision, tag: Option<Tag>) -> bool {
+        match tag {
+            Some(Tag::Key(key)) if !OrderingBug::AnyRepeat.is_planted_for_test() => {
+                self.matched == key.as_stored()
+            }
+            Some(Tag::Reorder) => false,
+            Some(Tag::Key(_)) | None => self.is_repeat_of(message, expected),
+        }
+    }
+
+    /// Checks a precondition, and returns the message with timestamps that supersede the current
+    /// state.
+    fn accept(
+        &mut self,
+        message: Message,
+        expected: Revision,
+        tag: Option<Tag>,
+        skew_ms: u64,
+    ) -> Option<Message> {
+        if tag == Some(Tag::Reorder) {
+            let is_current = !self.is_unknown() && self.revision == expected;
+            return is_current.then(|| self.reordered(message));
+        }
+        let raised = self.meets(expected).then(|| self.raise(message, expected, skew_ms))?;
+        if let Some(Tag::Key(key)) = tag {
+            self.matched = key.as_stored();
+        }
+        Some(raised)
+    }
+
+    /// Returns the message as if it had been sent after all that the register has seen.
+    fn reordered(&self, message: Message) -> Message {
+        let sent = self.sent_after_all(&message);
+        let Message::Upsert(mut m) = message else { return Message::Delete { sent } };
+        // A listing without a modification time uses its send time for both.
+        if m.version.modified == m.version.sent {
+            m.version.modified = sent;
+        }
+        m.version.sent = sent;
+        Message::Upsert(m)
+    }
+
+    fn sent_after_all(&self, message: &Message) -> TimeMs {
+        let latest = self.upsert.map(|u| u.version.sent).max(self.delete);
+        message.sent().max(TimeMs(latest.map_or(0, |latest| latest.0.saturating_add(1))))
+    }
+
+    /// Recognises the retry of a write without a key by its content, which cannot tell it from an
+    /// identical write by another client.
     ///
     /// `IF_ABSENT` and `IF_PRESENT` do not identify a single write. For those, a retry is
     /// distinguished from a new identical write by carrying the first attempt's `sent`.
@@ -417,8 +472,7 @@ impl Register {
     /// Raises an accepted conditional message's timestamps so that it supersedes the current state.
     fn raise(&mut self, message: Message, expected: Revision, skew_ms: u64) -> Message {
         let upsert = self.upsert.map(|u| u.version);
-        let above = |t: Option<TimeMs>| TimeMs(t.map_or(0, |t| t.0.saturating_add(1)));
-        let sent = message.sent().max(above(upsert.map(|v| v.sent))).max(above(self.delete));
+        let sent = self.sent_after_all(&message);
         match message {
             Message::Delete { .. } => {
                 self.matched = expected;

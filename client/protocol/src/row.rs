@@ -6,6 +6,7 @@
 
 use bincode::{Decode, Encode};
 
+use crate::planted::OrderingBug;
 use crate::{Digest, Revision, TimeMs};
 
 /// The state of a row, keyed by ZIP and ID, without its body.
@@ -66,7 +67,31 @@ pub struct Effect {
 
 const NOTHING: Effect = Effect { put: None, is_change: false };
 
-/// Evaluates a `Write` at `revision` against the current row.
+/// Evaluates a `Write` at `revision` against the current row, from
+/// [`Level::FENCED_ROWS`](crate::level::Level::FENCED_ROWS) on.
+///
+/// No revision below the horizon can appear any more, so raising the horizon fences a stalled
+/// writer. `Superseded` in turn proves to a writer that it was not fenced.
+pub fn write_fenced(
+    row: Option<Row>,
+    revision: Revision,
+    digest: Digest,
+    horizon: Revision,
+) -> (WriteOutcome, Effect) {
+    if revision < horizon && row.is_none_or(|row| row.revision() != revision) {
+        return (WriteOutcome::Expired { horizon }, NOTHING);
+    }
+    let (outcome, effect) = write(row, revision, digest, horizon);
+    if OrderingBug::SilentRevision.is_planted_for_test() {
+        return (outcome, effect);
+    }
+    // Even an unchanged body is a change. Consumers compare revisions across ZIPs, and would
+    // otherwise take the erase of an intermediate ZIP for the listing's last event.
+    (outcome, Effect { is_change: effect.put.is_some(), ..effect })
+}
+
+/// Evaluates a `Write` as format levels 1 to 4 do: a live row is exempt from the horizon, and an
+/// unchanged body is not reported. Their log entries must keep this meaning.
 pub fn write(
     row: Option<Row>,
     revision: Revision,

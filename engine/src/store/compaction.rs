@@ -25,7 +25,57 @@ pub enum Compaction {
     Universal,
 }
 
+/// RocksDB's default numbers of level 0 files at which it compacts, throttles and stops writes.
+const LEVELED_RUNS: [i32; 3] = [4, 20, 36];
+/// RocksDB's default amounts of pending compaction work at which it throttles and stops writes.
+const DEBT_BYTES: [u64; 2] = [64 << 30, 256 << 30];
+
+/// Compaction work that does not count towards the write limits.
+///
+/// RocksDB ignores its limits while compactions are paused, and applies them to the whole backlog
+/// when they resume, which would stop writes until it is merged. The backlog is therefore excused,
+/// and the excuse shrinks with it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Excused {
+    runs: u64,
+    has_debt: bool,
+}
+
+impl Excused {
+    /// Excuses the given level 0 files and pending bytes.
+    pub(super) fn all(compaction: Compaction, runs: u64, debt_bytes: u64) -> Excused {
+        let [trigger, _, _] = compaction.run_limits();
+        let runs = runs.saturating_sub(trigger as u64);
+        Excused { runs, has_debt: debt_bytes > DEBT_BYTES[0] / 2 }
+    }
+
+    /// Returns the part of this excuse that `current` still needs.
+    pub(super) fn within(self, current: Excused) -> Excused {
+        Excused { runs: self.runs.min(current.runs), has_debt: self.has_debt && current.has_debt }
+    }
+
+    /// Returns the RocksDB options that limit writes.
+    pub(super) fn options(self, compaction: Compaction) -> [(&'static str, String); 4] {
+        let [_, slowdown, stop] = compaction.run_limits().map(|runs| runs as u64 + self.runs);
+        // A limit of 0 is no limit.
+        let [soft, hard] = if self.has_debt { [0, 0] } else { DEBT_BYTES };
+        [
+            ("level0_slowdown_writes_trigger", slowdown.to_string()),
+            ("level0_stop_writes_trigger", stop.to_string()),
+            ("soft_pending_compaction_bytes_limit", soft.to_string()),
+            ("hard_pending_compaction_bytes_limit", hard.to_string()),
+        ]
+    }
+}
+
 impl Compaction {
+    fn run_limits(self) -> [i32; 3] {
+        match self {
+            Compaction::Leveled => LEVELED_RUNS,
+            Compaction::Universal => [RUNS_TRIGGER, RUNS_SLOWDOWN, RUNS_STOP],
+        }
+    }
+
     pub(super) fn configure(self, options: &mut Options) {
         if self == Compaction::Leveled {
             return;
@@ -50,7 +100,7 @@ mod tests {
 
     use super::*;
     use crate::store::config::StoreConfig;
-    use crate::store::db::{FILE_BYTES, MEMTABLE_BYTES_MAX, options};
+    use crate::store::db::{Batch, Db, FILE_BYTES, MEMTABLE_BYTES_MAX, MayWait, options};
 
     /// The model divides the sizes of the store, memtables, files and levels by this factor.
     const SCALE: u64 = 512;
@@ -96,6 +146,32 @@ mod tests {
         }
         let [flushed, compacted] = [0, 1].map(|at| written()[at] - before[at]);
         ((flushed + compacted) / flushed, peak_bytes as f64 / (rows * ROW_BYTES) as f64)
+    }
+
+    #[test]
+    fn the_backlog_of_a_pause_does_not_stop_writes() {
+        for compaction in [Compaction::Leveled, Compaction::Universal] {
+            let dir = tempfile::tempdir().unwrap();
+            let open = || Db::open(&StoreConfig::at(dir.path()), dir.path(), compaction, true);
+            let db = open().unwrap();
+            let write = |db: &Db, may_wait| {
+                let mut batch = Batch::default();
+                batch.put(b"key", b"value");
+                db.write_with(may_wait, batch)
+            };
+            for _ in 0..=RUNS_STOP {
+                write(&db, MayWait::Yes).unwrap();
+                db.flush().unwrap();
+            }
+            db.pause_compactions(false).unwrap();
+            write(&db, MayWait::No).expect("writes continue");
+            db.wait_for_background_work().unwrap();
+            db.restore_write_limits().unwrap();
+            // RocksDB's log is the only record of a stall that has already ended.
+            let log = std::fs::read_to_string(db.info_log()).unwrap();
+            assert!(!log.contains("Stopping writes"), "{compaction:?}");
+            assert_eq!(db.excused(), Excused::default(), "{compaction:?}");
+        }
     }
 
     #[test]

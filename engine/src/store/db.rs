@@ -8,7 +8,7 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use rocksdb::{
     BlockBasedOptions, Cache, DB, DBCompressionType, DBRawIterator, FlushOptions,
@@ -16,7 +16,7 @@ use rocksdb::{
     WriteBufferManager, WriteOptions,
 };
 
-use super::compaction::Compaction;
+use super::compaction::{Compaction, Excused};
 use super::config::StoreConfig;
 use super::key::KeyRange;
 use crate::error::StoreError;
@@ -95,6 +95,8 @@ struct Inner {
     cache: Cache,
     /// The part of the cache's capacity that is added for memtables, which are charged to it.
     memtable_bytes: usize,
+    compaction: Compaction,
+    excused: Mutex<Excused>,
 }
 
 impl fmt::Debug for Db {
@@ -118,7 +120,12 @@ impl Db {
             options.set_disable_auto_compactions(true);
         }
         let db = DB::open(&options, path).map_err(failed("open the database"))?;
-        Ok(Db::new(db, options, cache, config.memtable_bytes))
+        let db = Db::new(db, options, cache, config.memtable_bytes, compaction);
+        // The node may have been stopped during a pause, for example to enlarge its disk.
+        if !is_paused {
+            db.excuse(|_, current| current)?;
+        }
+        Ok(db)
     }
 
     /// Opens an existing database read-only.
@@ -129,13 +136,21 @@ impl Db {
         options.create_if_missing(false);
         let db = DB::open_for_read_only(&options, path, false);
         let db = db.map_err(failed("open the database read-only"))?;
-        Ok(Db::new(db, options, cache, 0))
+        Ok(Db::new(db, options, cache, 0, Compaction::default()))
     }
 
-    fn new(db: DB, options: Options, cache: Cache, memtable_bytes: usize) -> Db {
+    fn new(
+        db: DB,
+        options: Options,
+        cache: Cache,
+        memtable_bytes: usize,
+        compaction: Compaction,
+    ) -> Db {
         let mut only_memory = ReadOptions::default();
         only_memory.set_read_tier(ReadTier::BlockCache);
-        Db { inner: Arc::new(Inner { db, options, only_memory, cache, memtable_bytes }) }
+        let excused = Mutex::default();
+        let inner = Inner { db, options, only_memory, cache, memtable_bytes, compaction, excused };
+        Db { inner: Arc::new(inner) }
     }
 
     /// Passes the value of `key` to `read` without copying it.
@@ -196,9 +211,35 @@ impl Db {
 
     /// Pauses or resumes automatic compactions. Running ones finish.
     pub(super) fn pause_compactions(&self, is_paused: bool) -> Result<(), StoreError> {
+        let excused = if is_paused { Ok(()) } else { self.excuse(|_, current| current) };
         let value = is_paused.to_string();
         let set = self.inner.db.set_options(&[("disable_auto_compactions", value.as_str())]);
-        set.map_err(failed("pause or resume compactions"))
+        excused.and(set.map_err(failed("pause or resume compactions")))
+    }
+
+    /// Lowers the write limits as far as the remaining backlog of a pause allows.
+    pub(super) fn restore_write_limits(&self) -> Result<(), StoreError> {
+        self.excuse(Excused::within)
+    }
+
+    /// Sets the write limits for `choose(excused so far, current backlog)`.
+    fn excuse(&self, choose: impl Fn(Excused, Excused) -> Excused) -> Result<(), StoreError> {
+        let Inner { db, compaction, excused, .. } = &*self.inner;
+        let mut excused = excused.lock().unwrap_or_else(PoisonError::into_inner);
+        let runs = self.property("rocksdb.num-files-at-level0");
+        let debt_bytes = self.property("rocksdb.estimate-pending-compaction-bytes");
+        let next = choose(*excused, Excused::all(*compaction, runs, debt_bytes));
+        if std::mem::replace(&mut *excused, next) == next {
+            return Ok(());
+        }
+        let options = next.options(*compaction);
+        let options = options.each_ref().map(|(name, value)| (*name, value.as_str()));
+        db.set_options(&options).map_err(failed("change the write limits"))
+    }
+
+    #[cfg(test)]
+    pub(super) fn excused(&self) -> Excused {
+        *self.inner.excused.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the path of RocksDB's text log.

@@ -49,6 +49,7 @@ fn walk(bytes: &[u8], value: &[u8]) {
         Key::Effects(..) => Effects::decode(value).map(|_| ()),
         Key::Journal(..) => super::value::journal::decode(value).map(|_| ()),
         Key::JournalStart(_) => super::value::journal::decode_start(value).map(|_| ()),
+        Key::Unconfirmed(..) => super::value::unconfirmed::decode(value).map(|_| ()),
         Key::Replica(_) => {
             same(value, state::decode_replica(value), |replica| state::encode_replica(*replica))
         }

@@ -92,7 +92,7 @@ impl Inspection {
 
     /// Looks up a listing ID. Returns `None` if this node has no register for it.
     pub fn id(&self, id: &str) -> Result<Option<InspectedId>, StoreError> {
-        let Some(RegisterRecord { register, touched }) =
+        let Some(RegisterRecord { register, touched, .. }) =
             read(&self.db, &Key::Register(id), RegisterRecord::decode)?
         else {
             return Ok(None);
@@ -125,6 +125,7 @@ fn shown(key: &Key<'_>) -> (&'static str, Option<ShardId>, String) {
         Key::Due(shard, due) => ("due", Some(shard), format!("{due:?}")),
         Key::Swept(shard) => ("swept", Some(shard), none()),
         Key::Migration(shard) => ("migration", Some(shard), none()),
+        Key::Unconfirmed(shard, index) => ("unconfirmed", Some(shard), format!("index {index}")),
         Key::Offset(shard, name) => ("offset", Some(shard), name.to_string()),
         Key::Map(shard) => ("map", Some(shard), none()),
         Key::Dictionary(shard, id) => ("dictionary", Some(shard), id.to_string()),

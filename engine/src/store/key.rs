@@ -15,7 +15,7 @@ use platbook_protocol::{ShardId, Slot, TimeMs, Zip};
 pub(super) use self::range::{
     KeyRange, SlotList, all_shards, due_range, effects_range, everything, groups_range,
     offsets_range, ranges_of, replicated_ranges, shard_of, shard_range, slot_of, slots_range,
-    zip_range,
+    unconfirmed_range, zip_range,
 };
 use super::layout::{LayoutError, Reader, read_zip};
 use crate::error::StoreError;
@@ -35,6 +35,7 @@ const SWEPT: u8 = 6;
 const OFFSET: u8 = 7;
 const JOURNAL_START: u8 = 8;
 const MIGRATION: u8 = 9;
+const UNCONFIRMED: u8 = 10;
 const MAP: u8 = 16;
 const DICTIONARY: u8 = 17;
 const SETTING: u8 = 18;
@@ -73,6 +74,8 @@ pub(super) enum Key<'a> {
     Swept(ShardId),
     /// The cursor of the migration that adds metadata keys to existing rows.
     Migration(ShardId),
+    /// The decisions of one log entry whose rows have not been checked yet.
+    Unconfirmed(ShardId, u64),
     /// A consumer group's offset in the shard.
     Offset(ShardId, &'a str),
     /// The cluster's map (system shard).
@@ -141,6 +144,9 @@ impl Key<'_> {
             Key::Due(shard, due) => due.encode(shard),
             Key::Swept(shard) => shard_key(shard, SWEPT),
             Key::Migration(shard) => shard_key(shard, MIGRATION),
+            Key::Unconfirmed(shard, index) => {
+                join(shard_key(shard, UNCONFIRMED), &[&index.to_be_bytes()])
+            }
             Key::Offset(shard, name) => join(shard_key(shard, OFFSET), &[name.as_bytes()]),
             Key::Map(shard) => shard_key(shard, MAP),
             Key::Dictionary(shard, id) => join(shard_key(shard, DICTIONARY), &[&id.to_be_bytes()]),
@@ -192,6 +198,7 @@ impl Key<'_> {
             Key::Due(..) => "time index",
             Key::Swept(_) => "sweep position",
             Key::Migration(_) => "migration cursor",
+            Key::Unconfirmed(..) => "unconfirmed decisions",
             Key::Offset(..) => "offset of a group",
             Key::Map(_) => "map",
             Key::Dictionary(..) => "dictionary",
@@ -222,6 +229,7 @@ impl Key<'_> {
             | Key::Due(..)
             | Key::Swept(_)
             | Key::Migration(_)
+            | Key::Unconfirmed(..)
             | Key::Offset(..)
             | Key::Map(_)
             | Key::Dictionary(..)
@@ -304,6 +312,7 @@ fn decode_shard_scope(mut reader: Reader<'_>) -> Result<Key<'_>, LayoutError> {
         DUE => Key::Due(shard, decode_due(&mut reader)?),
         SWEPT => Key::Swept(shard),
         MIGRATION => Key::Migration(shard),
+        UNCONFIRMED => Key::Unconfirmed(shard, u64::from_be_bytes(reader.array()?)),
         OFFSET => Key::Offset(shard, text(reader.rest())?),
         MAP => Key::Map(shard),
         DICTIONARY => Key::Dictionary(shard, u32::from_be_bytes(reader.array()?)),

@@ -11,6 +11,7 @@ use super::layout::LayoutError;
 use super::shard::{ShardStore, read_at};
 use super::value::list::{SuspectRecord, decode_quarantined};
 use super::value::register::{RegisterRecord, decode_held};
+use super::value::unconfirmed::{self, Unconfirmed};
 use crate::error::StoreError;
 
 /// A register whose decision has not been fully carried out.
@@ -128,6 +129,29 @@ impl ShardStore {
             cursor.advance()?;
         }
         Ok(count)
+    }
+
+    /// Returns the unconfirmed decisions of the oldest log entries, up to the index `through`, and
+    /// the index of the last of those entries. The entry that reaches `limit` is included in full.
+    pub fn unconfirmed(
+        &self,
+        through: u64,
+        limit: usize,
+    ) -> Result<Option<(Vec<Unconfirmed>, u64)>, StoreError> {
+        let range = key::unconfirmed_range(self.inner.shard, through);
+        let mut cursor = self.inner.db().cursor(&range.lower, &range.upper, Access::Serve)?;
+        let (mut found, mut last) = (Vec::new(), None);
+        while let Some((bytes, value)) = cursor.entry()
+            && found.len() < limit
+        {
+            let stored = key::decode_stored(bytes)?;
+            if let Key::Unconfirmed(_, index) = stored {
+                found.extend(unconfirmed::decode(value).map_err(|source| stored.corrupt(source))?);
+                last = Some(index);
+            }
+            cursor.advance()?;
+        }
+        Ok(last.map(|last| (found, last)))
     }
 
     fn unsettled_range(&self, before: TimeMs, after: Option<(TimeMs, &str)>) -> key::KeyRange {

@@ -62,6 +62,7 @@ pub use scrub::Scrubbed;
 pub use shard::{Lookup, ShardStore};
 pub use snapshot::ShardSnapshot;
 pub use stream::StreamError;
+pub use value::unconfirmed::Unconfirmed;
 pub use value::{Change, Effects};
 
 use crate::command;
@@ -125,7 +126,7 @@ pub struct AppliedState {
     pub membership: Option<(Option<Position>, Bytes)>,
     /// The sequence number of the last change.
     pub seq: Seq,
-    /// Writes with a lower revision are rejected unless the row is live.
+    /// Writes with a lower revision expire.
     pub horizon: Revision,
     /// Greatest revision of a collected register.
     pub floor: Revision,

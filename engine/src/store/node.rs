@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use platbook_protocol::{ReplicaId, ShardId, SlotRange};
+use platbook_protocol::{ReplicaId, ShardId, SlotRange, TimeMs};
 use tokio::sync::watch;
 
 use super::compaction::Compaction;
@@ -254,6 +254,18 @@ impl Store {
     /// Pauses or resumes compactions, which temporarily need as much space as their input.
     pub fn pause_compactions(&self, is_paused: bool) -> Result<(), StoreError> {
         self.shared.db.pause_compactions(is_paused)
+    }
+
+    /// Lowers the write limits, which are raised when compactions resume, as their backlog shrinks.
+    /// Call this periodically.
+    pub fn restore_write_limits(&self) -> Result<(), StoreError> {
+        self.shared.db.restore_write_limits()
+    }
+
+    /// Returns when the oldest open snapshot was taken, by the local wall clock.
+    pub fn oldest_snapshot(&self) -> Option<TimeMs> {
+        let seconds = self.shared.db.property("rocksdb.oldest-snapshot-time");
+        (seconds > 0).then(|| TimeMs(seconds.saturating_mul(1_000)))
     }
 
     /// Returns the bytes in the block cache, including those that the memtables are charged.

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock, TryLockError};
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::register::Register;
 use platbook_protocol::rpc::{RowView, ZipState};
+use platbook_protocol::time::Horizons;
 use platbook_protocol::{ReplicaId, Seq, ShardId, SlotRange, Zip};
 use tokio::sync::watch;
 
@@ -228,6 +229,11 @@ impl ShardStore {
             quarantine_bytes: state.quarantine_bytes,
             dictionary: state.dictionary,
         }
+    }
+
+    /// Returns the times that decide what has expired.
+    pub fn horizons(&self) -> Horizons {
+        self.inner.shown_state().horizons()
     }
 
     /// Returns the last flushed position, from which recovery would replay. The log must retain

@@ -32,7 +32,8 @@ pub(super) async fn change_group(node: &Arc<Node>, body: Bytes) -> Result<GroupO
     check(&request)?;
     let shard = shard_of(node, ShardId::SYSTEM)?;
     let ChangeGroup { deadline_ms, name, change } = request;
-    let command = SystemCommand::ChangeGroup { name, now: node.clock().now(), change };
+    let now = shard.time().await?;
+    let command = SystemCommand::ChangeGroup { name, now, change };
     let timeout = Duration::from_millis(u64::from(deadline_ms));
     match shard.propose_system(&command, timeout).await? {
         SystemAnswer::Group(outcome) => Ok(outcome),

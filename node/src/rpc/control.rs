@@ -136,7 +136,7 @@ async fn swap_map(node: &Node, request: PutMap) -> Result<MapPut, RpcError> {
 
 pub(super) async fn clock(node: &Arc<Node>, body: Bytes) -> Result<ClockAnswer, RpcError> {
     codec::decode::<Clock>(&body).map_err(bad_request)?;
-    Ok(ClockAnswer { now: node.clock().wall(), may_lead: node.may_lead() })
+    Ok(ClockAnswer { now: node.clocks().cluster().local().wall(), may_lead: node.may_lead() })
 }
 
 pub(super) async fn hello(node: &Arc<Node>, body: Bytes) -> Result<HelloAnswer, RpcError> {

@@ -108,7 +108,6 @@ async fn open(node: &Arc<Node>, body: Bytes) -> Result<Result<Reader, FollowStar
     zips.sort_unstable();
     let mut reader = Reader {
         shard: shard.clone(),
-        clock: node.clock().clone(),
         newest,
         zips,
         is_live,
@@ -197,7 +196,6 @@ async fn blocking<T: Send + 'static, E: std::fmt::Display + Send + 'static>(
 /// One reader of one shard.
 struct Reader {
     shard: Shard,
-    clock: Clock,
     newest: watch::Receiver<Seq>,
     /// The sorted ZIP filter. An empty filter matches all ZIPs.
     zips: Vec<Zip>,
@@ -309,7 +307,7 @@ impl Reader {
             Reading::Changes(changes) => {
                 self.warn_in_time(&changes, out).await?;
                 self.emit_all(&changes, out);
-                let at = self.resolved(self.shard.last_resolved(&self.clock));
+                let at = self.resolved(self.shard.last_resolved());
                 FollowMessage::Resolved { seq: self.at, at }.push(out);
                 Ok(true)
             }
@@ -336,7 +334,7 @@ impl Reader {
     async fn warn_in_time(&mut self, next: &[Followed], out: &mut Vec<u8>) -> Result<(), RpcError> {
         let Some(first) = next.first() else { return Ok(()) };
         let is_due = self.warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
-        let age = self.clock.now().0.saturating_sub(first.clock.0);
+        let age = self.shard.clock().estimate().0.saturating_sub(first.clock.0);
         let (log_bytes_max, retention) = self.log.limits();
         let (warning, log_bytes) = (Warning { retention, log_bytes_max }, self.log.disk_bytes());
         if !is_due || !warning.may_be_due(age, log_bytes) {
@@ -372,7 +370,7 @@ impl Reader {
             Ok(Err(_)) => Err(behind(&self.shard)),
             Err(_) => {
                 let soon = Instant::now() + HEARTBEAT;
-                let at = self.resolved(self.shard.resolved(&self.clock, HEARTBEAT, soon).await);
+                let at = self.resolved(self.shard.resolved(HEARTBEAT, soon).await);
                 FollowMessage::Resolved { seq: self.at, at }.push(out);
                 if at.is_some() {
                     FollowMessage::Quiet.push(out);

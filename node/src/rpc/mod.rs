@@ -4,7 +4,8 @@
 //! reads, [`listings`] reads by ID, and [`scan`] streams a ZIP or a shard. [`follow`] streams
 //! changes, using [`rows`] for the initial state and [`trimming`] for retention warnings.
 //! [`consumer_groups`], [`control`] and [`placement`] manage consumer groups, the cluster and
-//! replica placement. [`backup`] serves backups and restores.
+//! replica placement. [`backup`] serves backups and restores, and [`repair`] the cluster time
+//! and repair commands.
 
 mod backup;
 mod consumer_groups;
@@ -14,6 +15,7 @@ mod follow;
 mod listings;
 mod ordering;
 mod placement;
+mod repair;
 mod rows;
 mod scan;
 mod service;

@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Response, StatusCode};
@@ -14,9 +15,11 @@ use platbook_protocol::rpc::scan::ResumeScan;
 use platbook_protocol::rpc::{RpcError, Scan, ScanShard, ZipState};
 use platbook_protocol::{Slot, codec};
 use platbook_server::blocking::blocking;
+use tokio::time::Instant;
 
 use super::data::{check_slots, check_whole, if_present, shard_of};
 use super::service::{RpcResponse, bad_request, bytes, deadline, note_bad};
+use crate::health::Health;
 use crate::node::Node;
 use crate::raft::RaftGroup;
 use crate::rejections::Caller;
@@ -26,6 +29,10 @@ use crate::shard::Shard;
 const FIRST_CHUNK_BYTES: usize = 16 << 10;
 /// Size of later chunks. Each scan holds one chunk in memory.
 const CHUNK_BYTES: usize = 256 << 10;
+/// A scan's snapshot keeps every overwritten row on disk, so a slow reader must not hold it forever.
+const AGE_MAX: Duration = Duration::from_secs(12 * 60 * 60);
+/// The limit while the node is short of disk space.
+const AGE_MAX_ON_A_FULL_DISK: Duration = Duration::from_secs(10 * 60);
 
 /// Handles a [`Scan`] request by streaming a header, the rows and an end marker.
 pub(super) async fn scan(node: &Arc<Node>, caller: Caller, body: Bytes) -> RpcResponse {
@@ -77,7 +84,7 @@ async fn open_zip(node: &Arc<Node>, body: Bytes) -> Result<Rows, RpcError> {
     let shard = shard_of(node, request.shard)?;
     shard.barrier(request.consistency, deadline(request.deadline_ms)).await?;
     let (own, slot) = (shard.clone(), Slot::of_zip(&request.zip));
-    let opened = open(shard, move |store| {
+    let opened = open(node, shard, move |store| {
         let Scan { zip, after, limit, filter, .. } = request;
         let wanted = Matcher::new(&filter);
         let keep = Box::new(move |summary: &[u8]| wanted.matches(summary));
@@ -100,13 +107,14 @@ async fn open_shard(
         Some(cursor) => store.scan_from(&cursor),
         None => store.scan_all(),
     };
-    let opened = open(shard, begin).await?;
+    let opened = open(node, shard, begin).await?;
     check_whole(&own, request.slots)?;
     Ok(opened)
 }
 
 /// Opens a scan on the blocking pool.
 async fn open(
+    node: &Node,
     shard: Shard,
     begin: impl FnOnce(&ShardStore) -> Result<RowScan, StoreError> + Send + 'static,
 ) -> Result<Rows, RpcError> {
@@ -115,7 +123,10 @@ async fn open(
     let failed = |reason: String| RpcError::Unavailable { shard: id, reason };
     let opened = opened.map_err(|e| failed(e.to_string()))?;
     match opened {
-        Ok(scan) => if_present(&shard, Rows { scan, group }),
+        Ok(scan) => {
+            let (health, opened) = (node.health().clone(), Instant::now());
+            if_present(&shard, Rows { scan, group, health, opened })
+        }
         Err(error) => {
             group.on_read_error(&error);
             Err(failed(error.to_string()))
@@ -127,6 +138,13 @@ async fn open(
 struct Rows {
     scan: RowScan,
     group: RaftGroup,
+    health: Health,
+    opened: Instant,
+}
+
+/// Returns whether a scan of this age must release its snapshot.
+fn is_too_old(age: Duration, is_short_of_space: bool) -> bool {
+    age > if is_short_of_space { AGE_MAX_ON_A_FULL_DISK } else { AGE_MAX }
 }
 
 /// The stage of a response stream.
@@ -155,6 +173,11 @@ impl Stage {
 /// Returns the next chunk. After a failure, the stream closes without an end marker so that the
 /// caller can detect the truncation.
 async fn rows(mut rest: Rows, bytes_max: usize) -> Option<(Vec<u8>, Stage)> {
+    let (space, age) = (rest.health.space(), rest.opened.elapsed());
+    if is_too_old(age, space.is_read_only() || space.are_compactions_paused()) {
+        tracing::warn!(seconds = age.as_secs(), "ending a slow scan to release its snapshot");
+        return None;
+    }
     let read = blocking(move || (rest.scan.next_chunk(bytes_max), rest)).await;
     match read {
         Ok((Ok(Some(rows)), rest)) => Some((rows, Stage::Rows(rest))),
@@ -168,6 +191,21 @@ async fn rows(mut rest: Rows, bytes_max: usize) -> Option<(Vec<u8>, Stage)> {
         Err(error) => {
             tracing::error!(%error, "scan failed");
             None
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_scan_ends_sooner_when_the_disk_fills() {
+        let minutes = |minutes: u64| Duration::from_secs(60 * minutes);
+        for (age, with_space, without) in [(9, false, false), (11, false, true), (721, true, true)]
+        {
+            let ends = [false, true].map(|is_short| is_too_old(minutes(age), is_short));
+            assert_eq!(ends, [with_space, without], "{age} minutes");
         }
     }
 }

@@ -5,7 +5,9 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{backup, consumer_groups, control, data, follow, listings, ordering, placement, scan};
+use super::{
+    backup, consumer_groups, control, data, follow, listings, ordering, placement, repair, scan,
+};
 use crate::cluster_view::{NODE_HEADER, levels_of};
 use crate::node::Node;
 use crate::peer::{link, snapshot};
@@ -161,6 +163,8 @@ impl Service {
             "ordering" => self.encoded(caller, ordering::resolve(node, body).await),
             "put-map" => self.encoded(caller, control::put_map(node, body).await),
             "clock" => self.encoded(caller, control::clock(node, body).await),
+            "time" => self.encoded(caller, repair::time(node, caller, body)),
+            "repair" => self.encoded(caller, repair::repair(node, body).await),
             "hello" => self.encoded(caller, control::hello(node, body).await),
             "form" => self.encoded(caller, control::form(node, body).await),
             "levels" => self.encoded(caller, control::levels(body)),

@@ -10,6 +10,7 @@ use platbook_protocol::group::ConsumerGroup;
 use platbook_protocol::group::calls::ReadGroups;
 use platbook_protocol::level::Level;
 use platbook_protocol::op::{OpList, OpOutcome};
+use platbook_protocol::repair::{ProposeRepairs, Repair};
 use platbook_protocol::row::Row;
 use platbook_protocol::rpc::{Consistency, Propose, Proposed, ReadRows, RowView, RpcError};
 use platbook_protocol::{NodeId, ShardId, Slot, Zip};
@@ -50,6 +51,17 @@ impl ShardClient {
         Ok(response.outcomes)
     }
 
+    /// Proposes repair commands and returns their outcomes in order.
+    pub(super) async fn repair(
+        &self,
+        shard: ShardId,
+        repairs: Vec<Repair>,
+    ) -> Result<Vec<OpOutcome>, RpcError> {
+        let request = ProposeRepairs { shard, deadline_ms: TIMEOUT.as_millis() as u32, repairs };
+        let response: Proposed = self.ask(shard, "/rpc/repair", &request).await?;
+        Ok(response.outcomes)
+    }
+
     /// Reads rows linearizably, without their bodies.
     pub(super) async fn read_rows(
         &self,
@@ -81,7 +93,12 @@ impl ShardClient {
 
     /// Returns the shard that owns the rows of `zip`.
     pub(super) fn shard_of(&self, zip: Zip) -> Option<ShardId> {
-        Some(self.cluster_view.map()?.shard_of(Slot::of_zip(&zip))?.id)
+        self.owner_of(Slot::of_zip(&zip))
+    }
+
+    /// Returns the shard that owns `slot`.
+    pub(super) fn owner_of(&self, slot: Slot) -> Option<ShardId> {
+        Some(self.cluster_view.map()?.shard_of(slot)?.id)
     }
 
     async fn ask<Q: Encode, A: Decode<()>>(
@@ -98,7 +115,7 @@ impl ShardClient {
         replicas.sort_by_key(|replica| Some(replica.node) != leader);
         for replica in replicas {
             let Some(address) = self.cluster_view.address(replica.node) else { continue };
-            match client::call(&self.cluster_view, &address, path, request, TIMEOUT).await {
+            match client::call_pooled(&self.cluster_view, &address, path, request, TIMEOUT).await {
                 Ok(response) => {
                     self.leaders.lock().expect("never poisoned").insert(shard, replica.node);
                     return Ok(response);

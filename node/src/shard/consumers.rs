@@ -9,7 +9,6 @@ use platbook_engine::follow::{Backlog, backlog};
 use platbook_protocol::group::Offset;
 use platbook_protocol::op::Op;
 use platbook_protocol::rpc::RpcError;
-use platbook_server::Clock;
 use platbook_server::blocking::blocking;
 use tracing::{info, warn};
 
@@ -73,7 +72,6 @@ type Found = Vec<(String, Offset, Backlog)>;
 /// Checks every consumer group of the shard once.
 pub(super) async fn look(
     shard: &Shard,
-    clock: &Clock,
     client: &ShardClient,
     known: &mut CheckState,
 ) -> Result<(), RpcError> {
@@ -81,7 +79,7 @@ pub(super) async fn look(
     let own = shard.clone();
     let found = blocking(move || backlogs(&own)).await;
     let found = found.map_err(|e| failed(e.to_string()))?.map_err(|e| failed(e.to_string()))?;
-    let now = clock.now();
+    let now = shard.clock().estimate();
     let mut overtaken = BTreeSet::new();
     let mut unacknowledged = Vec::new();
     for (name, offset, waiting) in &found {

@@ -24,11 +24,12 @@ use bytes::Bytes;
 use platbook_engine::command;
 use platbook_engine::store::{Applied, ShardStore};
 use platbook_engine::system::{SystemAnswer, SystemCommand};
-use platbook_protocol::ShardId;
-use platbook_protocol::op::OpOutcome;
+use platbook_protocol::op::{OpOutcome, Stamp};
 use platbook_protocol::register::Recreate;
+use platbook_protocol::repair::Repair;
 use platbook_protocol::rpc::{Consistency, RpcError};
-use platbook_server::Clock;
+use platbook_protocol::{ShardId, TimeMs};
+use platbook_server::ClusterClock;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -46,6 +47,15 @@ pub(crate) struct Rules {
     pub(crate) tombstone_retention_ms: u64,
 }
 
+impl Rules {
+    fn stamp(&self, clock: TimeMs) -> Stamp {
+        let Rules { skew_ms, recreate, tombstone_retention_ms } = *self;
+        Stamp { clock, skew_ms, recreate, tombstone_retention_ms }
+    }
+}
+
+/// How long a command waits for the node's first comparison of clocks.
+const CLOCK_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a timestamp is resolved while changes are delivered.
 const RESOLVED_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum age of a resolved timestamp that is sent to consumers of a busy shard.
@@ -57,6 +67,8 @@ const TASKS_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Clone)]
 pub(crate) struct Shard {
     group: RaftGroup,
+    rules: Rules,
+    clock: ClusterClock,
     proposals: mpsc::Sender<proposer::Proposal>,
     resolved: resolved::LastResolved,
     lag: Lag,
@@ -69,7 +81,7 @@ impl Shard {
     pub(crate) fn start(
         group: RaftGroup,
         rules: Rules,
-        clock: Clock,
+        clock: ClusterClock,
         client: ShardClient,
         health: Health,
     ) -> Shard {
@@ -79,11 +91,12 @@ impl Shard {
         let resolved = resolved::LastResolved::default();
         let lag = Lag::default();
         let abandoned = Arc::default();
-        let shard =
-            Shard { group: group.clone(), proposals, resolved, lag, abandoned, stop, tasks };
-        shard.spawn(proposer::run(group.clone(), rules, clock.clone(), client.clone(), proposed));
-        shard.spawn(sweeper::abandoned::run(shard.clone(), clock.clone(), client.clone()));
-        shard.spawn(sweeper::run(shard.clone(), clock, client, health));
+        let shard = Shard { group, rules, clock, proposals, resolved, lag, abandoned, stop, tasks };
+        let (group, clock) = (shard.group.clone(), shard.clock.clone());
+        shard.spawn(proposer::run(group, rules, clock, client.clone(), proposed));
+        shard.spawn(sweeper::abandoned::run(shard.clone(), client.clone()));
+        shard.spawn(sweeper::unconfirmed::run(shard.clone(), client.clone()));
+        shard.spawn(sweeper::run(shard.clone(), client, health));
         shard
     }
 
@@ -106,6 +119,16 @@ impl Shard {
 
     pub(crate) fn store(&self) -> &ShardStore {
         self.group.store()
+    }
+
+    pub(crate) fn clock(&self) -> &ClusterClock {
+        &self.clock
+    }
+
+    /// Returns the cluster time for a command.
+    pub(crate) async fn time(&self) -> Result<TimeMs, RpcError> {
+        let unknown = |_| self.refusal("the node has not compared its clock with another yet");
+        tokio::time::timeout(CLOCK_TIMEOUT, self.clock.agreed()).await.map_err(unknown)
     }
 
     /// Returns the consumer group lag.
@@ -147,6 +170,19 @@ impl Shard {
         }
     }
 
+    /// Proposes repair commands and waits until they are applied.
+    pub(crate) async fn repair(
+        &self,
+        repairs: &[Repair],
+        deadline: Instant,
+    ) -> Result<Vec<OpOutcome>, RpcError> {
+        let payload = command::repairs(self.rules.stamp(self.time().await?), repairs);
+        let applied = proposer::outcomes_of(self.group.propose(payload).await?, None);
+        let reason = "not applied within the deadline".into();
+        let unknown = Err(RpcError::Unknown { shard: self.id(), reason });
+        tokio::time::timeout_at(deadline, applied).await.unwrap_or(unknown)
+    }
+
     /// Proposes one command of the system shard.
     pub(crate) async fn propose_system(
         &self,
@@ -179,7 +215,6 @@ impl Shard {
     /// this replica cannot confirm that it is the leader by the deadline.
     pub(crate) async fn resolved(
         &self,
-        clock: &Clock,
         age_max: Duration,
         deadline: Instant,
     ) -> Option<ResolvedTimestamp> {
@@ -189,7 +224,7 @@ impl Shard {
         if !self.group.is_leader() {
             return None;
         }
-        let at = clock.now();
+        let at = self.clock.now()?;
         self.barrier(Consistency::Linearizable, deadline).await.ok()?;
         let resolved = ResolvedTimestamp { at, seq: self.store().applied().seq };
         self.resolved.keep(resolved);
@@ -198,12 +233,12 @@ impl Shard {
 
     /// Returns the cached resolved timestamp without waiting. A leader refreshes it in the
     /// background.
-    pub(crate) fn last_resolved(&self, clock: &Clock) -> Option<ResolvedTimestamp> {
+    pub(crate) fn last_resolved(&self) -> Option<ResolvedTimestamp> {
         if self.group.is_leader() && self.resolved.is_due(RESOLVED_INTERVAL) {
-            let (shard, clock) = (self.clone(), clock.clone());
+            let shard = self.clone();
             let deadline = Instant::now() + RESOLVED_INTERVAL;
             self.spawn(async move {
-                shard.resolved(&clock, RESOLVED_INTERVAL, deadline).await;
+                shard.resolved(RESOLVED_INTERVAL, deadline).await;
             });
         }
         self.resolved.fresh(RESOLVED_AGE_MAX)

@@ -12,7 +12,7 @@ use platbook_protocol::level::Level;
 use platbook_protocol::op::{BATCH_BYTES_MAX, BATCH_OPS_MAX, OpOutcome, Stamp};
 use platbook_protocol::row::CATCH_UP_RETENTION_MS;
 use platbook_protocol::rpc::RpcError;
-use platbook_server::Clock;
+use platbook_server::ClusterClock;
 use platbook_server::trace::{Span, Traces};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
@@ -49,7 +49,7 @@ impl Queued {
 pub(super) async fn run(
     group: RaftGroup,
     rules: Rules,
-    clock: Clock,
+    clock: ClusterClock,
     client: ShardClient,
     mut queue: mpsc::Receiver<Proposal>,
 ) {
@@ -65,6 +65,10 @@ pub(super) async fn run(
         };
         // More proposals accumulate in the queue during this wait.
         let permit = capacity.clone().acquire_owned().await.expect("the semaphore is never closed");
+        // Only a leader waits. It has a peer to compare clocks with, whereas a follower may not.
+        if group.is_leader() {
+            let _in_time = tokio::time::timeout_at(first.deadline, clock.agreed()).await;
+        }
         let mut batch = Batch::default();
         batch.push(first);
         while let Ok(next) = queue.try_recv() {
@@ -78,11 +82,10 @@ pub(super) async fn run(
         if batch.proposals.is_empty() {
             continue;
         }
-        let stamp = Stamp {
-            clock: clock.now(),
-            skew_ms: rules.skew_ms,
-            recreate: rules.recreate,
-            tombstone_retention_ms: rules.tombstone_retention_ms,
+        let Some(stamp) = clock.now().map(|now| rules.stamp(now)) else {
+            let reason = "the node has not compared its clock with another yet".into();
+            batch.respond(Err(RpcError::Unavailable { shard: group.shard(), reason }));
+            continue;
         };
         let sections: Vec<&[u8]> = batch.proposals.iter().map(|p| p.ops.as_ref()).collect();
         let span = batch.on_proposed();
@@ -100,7 +103,9 @@ pub(super) async fn run(
 
 /// Encodes an entry that every replica of a cluster at `level` can apply.
 fn payload(level: Level, stamp: Stamp, sections: &[&[u8]]) -> Bytes {
-    if level >= Level::ROW_METADATA {
+    if level >= Level::FENCED_ROWS {
+        command::ops_fenced(stamp, CATCH_UP_RETENTION_MS, sections)
+    } else if level >= Level::ROW_METADATA {
         command::ops_with_row_metadata(stamp, CATCH_UP_RETENTION_MS, sections)
     } else if level >= Level::MARKER_RETENTION {
         command::ops_with_retention(stamp, CATCH_UP_RETENTION_MS, sections)
@@ -109,7 +114,7 @@ fn payload(level: Level, stamp: Stamp, sections: &[&[u8]]) -> Bytes {
     }
 }
 
-async fn outcomes_of(pending: Pending, span: Option<Span>) -> Outcome {
+pub(super) async fn outcomes_of(pending: Pending, span: Option<Span>) -> Outcome {
     let shard = pending.shard();
     match pending.outcome(span).await? {
         Applied::Ops(outcomes) => Ok(outcomes),
@@ -195,5 +200,6 @@ mod tests {
         assert_eq!(payload(Level(3), stamp, &[]), week);
         let with_metadata = command::ops_with_row_metadata(stamp, 604_800_000, &[]);
         assert_eq!(payload(Level(4), stamp, &[]), with_metadata);
+        assert_eq!(payload(Level(5), stamp, &[]), command::ops_fenced(stamp, 604_800_000, &[]));
     }
 }

@@ -1,7 +1,9 @@
 //! Background maintenance on a shard's leader: collects expired tombstones and registers,
-//! migrates rows and checks consumer groups. A second task completes [`abandoned`] writes.
+//! migrates rows and checks consumer groups. Other tasks complete [`abandoned`] writes and
+//! check [`unconfirmed`] decisions.
 
 pub(super) mod abandoned;
+pub(super) mod unconfirmed;
 
 use std::time::Duration;
 
@@ -10,7 +12,6 @@ use platbook_engine::command::MIGRATE_ROWS;
 use platbook_protocol::level::Level;
 use platbook_protocol::op::{Op, OpList, OpOutcome};
 use platbook_protocol::rpc::RpcError;
-use platbook_server::Clock;
 use tokio::time::Instant;
 use tracing::debug;
 
@@ -26,7 +27,7 @@ const MIGRATE_ROUNDS_MAX: u32 = 32;
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs until the shard stops.
-pub(super) async fn run(shard: Shard, clock: Clock, client: ShardClient, health: Health) {
+pub(super) async fn run(shard: Shard, client: ShardClient, health: Health) {
     let mut ticks = tokio::time::interval(INTERVAL);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut known = consumers::CheckState::default();
@@ -43,7 +44,7 @@ pub(super) async fn run(shard: Shard, clock: Clock, client: ShardClient, health:
         {
             debug!(shard = %shard.id(), %error, "row migration failed");
         }
-        if let Err(error) = consumers::look(&shard, &clock, &client, &mut known).await {
+        if let Err(error) = consumers::look(&shard, &client, &mut known).await {
             debug!(shard = %shard.id(), %error, "failed to check consumer groups");
         }
     }

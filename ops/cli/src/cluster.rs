@@ -8,17 +8,19 @@ use platbook_client::ClientFlags;
 use platbook_client::admin::Admin;
 use platbook_protocol::level::Level;
 use platbook_protocol::{NodeId, ReplicaId, ShardId};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::output::{self, Format, OutputArgs};
 use crate::screen::Screen;
 use crate::table::{self, Column};
-use crate::{nodes, recover};
+use crate::{nodes, recover, republish};
 
 /// Replicas are comparable only at the same applied index, which can take many polls under load.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time allowed for the router to reconnect to a node that has just restarted.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Bounds the time that `verify` spends on the suspects list.
+const SUSPECT_PAGES_MAX: usize = 100;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Arguments of `platbook cluster`.
@@ -50,7 +52,11 @@ enum ClusterAction {
     /// Split a shard in two and wait for completion
     Split(nodes::SplitArgs),
     /// Enable the new storage format after all nodes are upgraded; this prevents rollback
-    FinishUpgrade(FinishArgs),
+    FinishUpgrade(ConnectArgs),
+    /// Reset the retention horizons that a wrong clock has moved; correct every clock first
+    RepairClock(ConnectArgs),
+    /// Send listings through the change stream again, to repair consumers that have lost them
+    Republish(republish::RepublishArgs),
     /// Build a new cluster from the stopped nodes that survived a permanent loss of quorum
     Recover(recover::RecoverArgs),
 }
@@ -80,9 +86,9 @@ struct VerifyArgs {
     client: ClientFlags,
 }
 
-/// Arguments of `cluster finish-upgrade`.
+/// Arguments of the subcommands that need only a connection.
 #[derive(Debug, clap::Args)]
-struct FinishArgs {
+struct ConnectArgs {
     #[command(flatten)]
     client: ClientFlags,
 }
@@ -118,7 +124,12 @@ pub(crate) async fn run(args: ClusterArgs) -> anyhow::Result<()> {
     match args.action {
         ClusterAction::Status(args) => status(args).await,
         ClusterAction::Recover(args) => recover::recover(args).await,
-        ClusterAction::Verify(args) => verify(&args.client.connect()?.admin()).await,
+        ClusterAction::Verify(args) => {
+            let admin = args.client.connect()?.admin();
+            verify(&admin).await?;
+            warn_of_half_written(&admin).await;
+            Ok(())
+        }
         ClusterAction::TransferLeader(args) => {
             let admin = args.client.connect()?.admin();
             let response = admin.transfer_leader(ShardId(args.shard), NodeId(args.to)).await?;
@@ -135,6 +146,12 @@ pub(crate) async fn run(args: ClusterArgs) -> anyhow::Result<()> {
         ClusterAction::Remove(args) => nodes::remove(args).await,
         ClusterAction::Plan(args) => nodes::plan(args).await,
         ClusterAction::Split(args) => nodes::split(args).await,
+        ClusterAction::Republish(args) => republish::run(args).await,
+        ClusterAction::RepairClock(args) => {
+            let admin = args.client.connect()?.admin();
+            let response = admin.post_json("/v1/cluster/repair-clock", &json!({})).await?;
+            output::line(&response.to_string())
+        }
         ClusterAction::FinishUpgrade(args) => {
             let response = args.client.connect()?.admin().finish_upgrade().await?;
             output::line(&response.to_string())
@@ -326,6 +343,28 @@ async fn verify(admin: &Admin) -> anyhow::Result<()> {
     }
 }
 
+/// Mentions half-written listings, which identical replicas do not rule out. They do not fail the
+/// check, because a queue normally completes them within seconds.
+async fn warn_of_half_written(admin: &Admin) {
+    let (mut count, mut cursor) = (0, None);
+    for _ in 0..SUSPECT_PAGES_MAX {
+        // The caller may lack the permission to list suspects.
+        let Ok(page) = admin.suspects(1_000, cursor.as_deref()).await else { break };
+        count += page.items.iter().filter(|suspect| suspect["reason"] == "half_written").count();
+        cursor = page.next;
+        if cursor.is_none() {
+            break;
+        }
+    }
+    if count > 0 {
+        let least = if cursor.is_some() { "at least " } else { "" };
+        Screen::new().say(&format!(
+            "warning: {least}{count} listings are half-written; `platbook suspects` lists them, \
+             and sending them again completes them"
+        ));
+    }
+}
+
 fn agreement(replicas: &[Value]) -> Agreement {
     let content = |replica: &Value| {
         let content = &replica["content"];
@@ -343,8 +382,6 @@ fn agreement(replicas: &[Value]) -> Agreement {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]

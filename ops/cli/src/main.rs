@@ -25,6 +25,7 @@ mod plan;
 mod program;
 mod reconcile;
 mod recover;
+mod republish;
 mod sales;
 mod screen;
 mod servers;

@@ -37,9 +37,18 @@ pub(crate) struct Proposals {
     pub(crate) leaders: Leaders,
 }
 
+/// The result of a proposed operation.
+#[derive(Clone, Debug)]
+pub(crate) struct ProposalOutcome {
+    /// The outcome of the last attempt.
+    pub(crate) outcome: OpOutcome,
+    /// Whether an earlier attempt received no response and may have been applied too.
+    pub(crate) is_lost: bool,
+}
+
 impl Kind for Proposals {
     type Item = Bytes;
-    type Output = OpOutcome;
+    type Output = ProposalOutcome;
     const LIMITS: BatchLimits = BatchLimits {
         items_max: BATCH_OPS_MAX,
         bytes_max: BATCH_BYTES_MAX,
@@ -54,7 +63,11 @@ impl Kind for Proposals {
         item.len()
     }
 
-    async fn ask(&self, items: Vec<Bytes>, call: Call<'_>) -> Result<Vec<OpOutcome>, Failure> {
+    async fn ask(
+        &self,
+        items: Vec<Bytes>,
+        call: Call<'_>,
+    ) -> Result<Vec<ProposalOutcome>, Failure> {
         let Call { shard, deadline, effect, is_waiting } = call;
         // The indices of the items in the last attempt.
         let carried = Mutex::new(Vec::new());
@@ -71,21 +84,26 @@ impl Kind for Proposals {
         if proposed.outcomes.contains(&OpOutcome::WrongShard) {
             self.leaders.cluster_view().mark_outdated();
         }
-        Ok(in_places(carried, proposed.outcomes, items.len()))
+        let outcomes = in_places(carried, proposed.outcomes, items.len()).into_iter();
+        Ok(outcomes.map(|outcome| ProposalOutcome { outcome, is_lost: false }).collect())
     }
 
     /// Reports a failed precondition as unknown after a lost response, because the first attempt
     /// may have succeeded and then been overwritten.
-    fn conclude(response: OpOutcome, shard: ShardId, is_lost: bool) -> Result<OpOutcome, Failure> {
+    fn conclude(
+        response: ProposalOutcome,
+        shard: ShardId,
+        is_lost: bool,
+    ) -> Result<ProposalOutcome, Failure> {
         let is_refused = matches!(
-            &response,
+            &response.outcome,
             OpOutcome::Admitted(Admitted { decision: Decision::PreconditionFailed { .. }, .. })
                 | OpOutcome::Delivered { verdict: Verdict::PreconditionFailed { .. }, .. }
         );
-        match (is_lost && is_refused, &response) {
+        match (is_lost && is_refused, &response.outcome) {
             (true, _) => Err(Failure::Unknown { shard, reason: LOST.into() }),
             (false, OpOutcome::WrongShard) => Err(Failure::Split { shard, is_lost }),
-            (false, _) => Ok(response),
+            (false, _) => Ok(ProposalOutcome { is_lost, ..response }),
         }
     }
 

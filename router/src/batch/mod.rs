@@ -17,5 +17,5 @@ pub(crate) mod submission;
 pub(crate) mod zip_hints;
 
 pub(crate) use fair_queue::RequestNumber;
-pub(crate) use kinds::LOST;
+pub(crate) use kinds::{LOST, ProposalOutcome};
 pub(crate) use shards::Shards;

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::batcher::{Batcher, Kind, QueueLimits};
 use super::concurrency_limiter::{ActiveRequest, ConcurrencyLimiter};
 use super::fair_queue::RequestNumber;
-use super::kinds::{AnswerById, Ids, Proposals, Rows};
+use super::kinds::{AnswerById, Ids, ProposalOutcome, Proposals, Rows};
 use super::zip_hints::ZipHints;
 use crate::config::Limits;
 use crate::error::Failure;
@@ -144,6 +144,18 @@ impl Shards {
         ops: Vec<Bytes>,
         deadline: Instant,
     ) -> Vec<Result<OpOutcome, Failure>> {
+        let results = self.propose_with_losses(shard, request, ops, deadline).await;
+        results.into_iter().map(|result| result.map(|proposed| proposed.outcome)).collect()
+    }
+
+    /// Like [`Shards::propose`], but also reports which operations may have been applied twice.
+    pub(crate) async fn propose_with_losses(
+        &self,
+        shard: ShardId,
+        request: RequestNumber,
+        ops: Vec<Bytes>,
+        deadline: Instant,
+    ) -> Vec<Result<ProposalOutcome, Failure>> {
         self.proposals.of(shard).submit(request, ops, deadline).await
     }
 

@@ -62,7 +62,7 @@ pub(crate) async fn post(
         }
     };
     app.ordering.verify().await?;
-    let times = times(&app, &headers)?;
+    let times = times(&app, &headers, deadline).await?;
     app.preparer.check_sent(times)?;
     let mut reader =
         BodyReader::try_new_packed(&app, &headers, body, app.limits.body_bytes_max, deadline)?;
@@ -302,8 +302,8 @@ async fn write_records(
         match outcome {
             Ok(PreparedMessage { prepared, uncompressed, warnings }) => {
                 carried.push(number);
-                let keep_body = plan.keep_body;
-                deliveries.push(Delivery { prepared, uncompressed, if_match: None, keep_body });
+                deliveries
+                    .push(Delivery { uncompressed, ..Delivery::new(prepared, plan.keep_body) });
                 if !warnings.is_empty() {
                     done.warned.push((number, warnings));
                 }

@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::cluster_health::{Health, NodeReports, has_quorum};
+use super::repairs::clock_reports;
 use crate::app::App;
 use crate::error::Failure;
 use crate::nodes::call::call;
@@ -59,9 +60,11 @@ pub(crate) async fn status(
             (node.id, report)
         }
     });
-    let reports: NodeReports = join_all(asked).await.into_iter().collect();
+    let (reports, clocks) = tokio::join!(join_all(asked), clock_reports(&app, &map));
+    let reports: NodeReports = reports.into_iter().collect();
     let nodes: Vec<Value> = map.nodes.iter().map(|node| of_node(&map, node, &reports)).collect();
-    let health = Health::assess(&map, &reports);
+    let mut health = Health::assess(&map, &reports);
+    health.assess_clocks(&map, &reports, &clocks);
     let shards = map.shards.iter().map(|shard| {
         let mut shown = of_shard(&app, &map, shard, &reports);
         shown["available"] = (!health.unavailable.contains(&shard.id.0)).into();

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use platbook_protocol::map::{REPLICAS_WANTED, Replica, Shard, ShardMap};
 use platbook_protocol::rpc::{NodeStatus, ReplicaStatus};
+use platbook_protocol::time::{CLOCK_ERROR_MS_MAX, TimeAnswer};
 use platbook_protocol::{NodeId, ReplicaId};
 
 /// The status of each node, or the error of the call.
@@ -35,6 +36,39 @@ impl Health {
             health.assess_shard(map, shard, reports);
         }
         health
+    }
+
+    /// Names each process whose clock is wrong, and the shards that a wrong clock has damaged.
+    pub(super) fn assess_clocks(
+        &mut self,
+        map: &ShardMap,
+        reports: &NodeReports,
+        clocks: &[TimeAnswer],
+    ) {
+        let nodes = map.nodes.iter().filter_map(|node| {
+            let offset_ms = reports.get(&node.id)?.as_ref().ok()?.clock_offset_ms;
+            Some((format!("node {} ({})", node.id, node.address), offset_ms))
+        });
+        let routers = clocks.iter().flat_map(|report| &report.wrong_routers);
+        let routers: BTreeMap<String, i64> =
+            routers.map(|one| (format!("router {}", one.address), one.offset_ms)).collect();
+        for (process, offset_ms) in nodes.chain(routers) {
+            if offset_ms.unsigned_abs() > CLOCK_ERROR_MS_MAX {
+                self.problems.push(format!("the clock of {process} is {}", shown(offset_ms)));
+            }
+        }
+        let horizons: BTreeMap<_, _> =
+            clocks.iter().flat_map(|report| report.wrong_horizons.clone()).collect();
+        if let Some(worst) = horizons.values().copied().max_by_key(|ms| ms.unsigned_abs()) {
+            let shards: Vec<String> = horizons.keys().map(ToString::to_string).collect();
+            self.problems.push(format!(
+                "the retention horizon is {} in {} {}; once every clock is right, run \
+                 `platbook cluster repair-clock`",
+                shown(worst),
+                if shards.len() == 1 { "shard" } else { "shards" },
+                shards.join(", "),
+            ));
+        }
     }
 
     fn assess_shard(&mut self, map: &ShardMap, shard: &Shard, reports: &NodeReports) {
@@ -69,6 +103,15 @@ impl Health {
             _ => "unavailable",
         }
     }
+}
+
+/// Describes the error of a clock in the largest unit that gives at least two.
+fn shown(offset_ms: i64) -> String {
+    let units = [(86_400_000, "days"), (3_600_000, "hours"), (60_000, "minutes")];
+    let ms = offset_ms.unsigned_abs();
+    let (size, unit) =
+        units.into_iter().find(|(size, _)| ms >= 2 * size).unwrap_or((1_000, "seconds"));
+    format!("{} {unit} {}", (ms + size / 2) / size, if offset_ms > 0 { "ahead" } else { "behind" })
 }
 
 /// Returns whether a majority of the shard's replicas is running. While replicas move, the map does

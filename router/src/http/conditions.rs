@@ -1,7 +1,8 @@
 //! Conditions of writes: `If-Match` and `If-None-Match` (RFC 9110 section 13.1).
 //!
 //! The register of the listing checks the condition in the same step in which it accepts the write.
-//! It compares one revision, so several entity tags are tried one after the other.
+//! It compares one revision, so several entity tags are tried one after the other. Its refusal is
+//! final only if the condition also fails for a reader; see [`platbook_protocol::conditional`].
 
 use http::{HeaderMap, HeaderName, header};
 use platbook_protocol::Revision;
@@ -74,6 +75,20 @@ impl Condition {
         if next < self.others.len() {
             self.first = Some(self.others.swap_remove(next));
         }
+    }
+
+    /// Returns the revisions that the condition names, in the order of the header.
+    pub(crate) fn revisions(&self) -> impl Iterator<Item = Revision> {
+        self.first.into_iter().chain(self.others.iter().copied())
+    }
+
+    /// Returns whether the condition holds for a listing at this revision, or for an absent one.
+    pub(crate) fn holds(&self, visible: Option<Revision>) -> bool {
+        self.revisions().any(|expected| match expected {
+            IF_ABSENT => visible.is_none(),
+            IF_PRESENT => visible.is_some(),
+            revision => visible == Some(revision),
+        })
     }
 
     /// Whether there are no alternatives left.

@@ -56,7 +56,7 @@ pub(crate) async fn list(
 ) -> Result<Response, ApiError> {
     let groups = app.groups.read(None, deadline).await?;
     let read = all_offsets(&app, None, deadline).await?;
-    let now = app.clock.wall();
+    let now = app.clock.estimate();
     let shown: Vec<Value> =
         groups.iter().map(|(name, group)| shown(name, group, &read, now, false)).collect();
     Ok(axum::Json(json!({"groups": shown})).into_response())
@@ -80,7 +80,7 @@ async fn respond(
     deadline: Instant,
 ) -> Result<Response, ApiError> {
     let read = all_offsets(app, Some(name), deadline).await?;
-    let shown = shown(name, group, &read, app.clock.wall(), true);
+    let shown = shown(name, group, &read, app.clock.estimate(), true);
     Ok((status, axum::Json(shown)).into_response())
 }
 

@@ -201,7 +201,7 @@ pub(crate) async fn put(
         };
         let put: Put = serde_json::from_slice(&bytes)
             .map_err(|error| ApiError::new(Code::BadJson, format!("line {number}: {error}")))?;
-        let (message_id, record) = put.into_record(app.clock.wall())?;
+        let (message_id, record) = put.into_record(app.clock.estimate())?;
         let record = codec::encode(&record);
         let op = Op::Quarantine { message_id: &message_id, record: &record };
         ops.push(SlotOp::new(&message_id, &op));
@@ -236,14 +236,14 @@ pub(crate) async fn retry(
     let sequence = record.attributes.iter().find(|(name, _)| name == SEQUENCE);
     let sequence = sequence.filter(|_| app.preparer.is_sequenced());
     let sequence = sequence.and_then(|(_, text)| text.trim().parse().ok());
-    let times = Times { sent: record.sent, sequence, now: app.clock.wall() };
+    let times = Times { sent: record.sent, sequence, now: app.time(deadline).await? };
     let bytes = if corrected.is_empty() { record.body.into() } else { corrected };
     let mut outcomes = app.preparer.records(vec![(1, Ok(bytes))], times, None, false).await?;
     let prepared = match outcomes.pop() {
         Some((_, read)) => read?.prepared,
         None => return Err(ApiError::new(Code::BadJson, "the message has no body")),
     };
-    let delivery = Delivery { prepared, uncompressed: None, if_match: None, keep_body: true };
+    let delivery = Delivery::new(prepared, true);
     let response = write_one(&app, delivery, deadline).await?;
     propose_one(&app, &message_id, Op::Unquarantine { message_id: &message_id }, deadline).await?;
     Ok(response)

@@ -7,8 +7,8 @@
 //! - Reads: [`zips`] by ZIP, [`export`] by shard and [`listings`] by ID, all using [`rendering`].
 //! - Change streams: [`changes`] for standalone consumers and [`members`] for consumer groups.
 //!   [`group_restart`] repositions a group across split shards.
-//! - Administration: [`groups`], [`lists`] (quarantine and suspects), [`cluster`] and
-//!   [`placement`].
+//! - Administration: [`groups`], [`lists`] (quarantine and suspects), [`cluster`],
+//!   [`placement`] and [`repairs`].
 //! - Disaster recovery: [`backup`], [`restore`] and [`restore_batch`].
 //! - Introspection: [`process`] (health, metrics and version) and [`openapi`].
 //! - Authorization: [`permissions`] per route, and ZIP restrictions in [`reader`].
@@ -34,6 +34,7 @@ pub(crate) mod placement;
 pub(crate) mod process;
 pub(crate) mod reader;
 pub(crate) mod rendering;
+mod repairs;
 pub(crate) mod response_length;
 mod restore;
 mod restore_batch;
@@ -90,6 +91,8 @@ pub(crate) fn routes(app: Arc<App>) -> Router {
         .route("/v1/cluster/transfer-leader", post(cluster::transfer_leader))
         .route("/v1/cluster/replace-replica", post(cluster::replace_replica))
         .route("/v1/cluster/finish-upgrade", post(cluster::finish_upgrade))
+        .route("/v1/cluster/repair-clock", post(repairs::repair_clock))
+        .route("/v1/cluster/republish", post(repairs::republish))
         .route("/v1/cluster/add-node", post(placement::add_node))
         .route("/v1/cluster/drain", post(placement::drain))
         .route("/v1/cluster/remove", post(placement::remove))

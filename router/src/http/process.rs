@@ -36,6 +36,7 @@ pub(crate) async fn ready(State(app): State<Arc<App>>) -> Response {
 /// `GET /metrics`: returns metrics in the Prometheus text format.
 pub(crate) async fn metrics(State(app): State<Arc<App>>) -> FullResponse {
     let mut page = app.metrics.page();
+    page.put("platbook_router_clock_offset_ms", app.clock.local_error_ms() as f64);
     app.security.write_metrics(&mut page);
     page.into_response()
 }

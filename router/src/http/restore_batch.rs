@@ -118,7 +118,7 @@ impl Plan {
     ) -> Result<(), ApiError> {
         let RestoredListing { replay, listing, .. } = saved;
         let id = params::listing_id(&saved.id)?;
-        let now = app.clock.wall();
+        let now = app.clock.estimate();
         let version = replay.upsert.map(|upsert| upsert.version);
         let sent = version.map_or(saved.sent, |version| version.sent);
         if !app.preparer.is_sequenced() {
@@ -128,7 +128,7 @@ impl Plan {
         // The current time as `queued_at` exempts old messages from the tombstone retention.
         let deliver = |message, body| {
             let prepared = Prepared { id: id.clone(), message, queued_at: now, body };
-            Delivery { prepared, uncompressed: None, if_match: None, keep_body: false }
+            Delivery::new(prepared, false)
         };
         let delete = |sent: TimeMs| deliver(Message::Delete { sent }, None);
         let index = self.upserts.len();

@@ -6,11 +6,13 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, header};
-use platbook_protocol::Revision;
+use platbook_protocol::conditional::{Ruling, WriteKey};
 use platbook_protocol::coordination::Verdict;
 use platbook_protocol::level::Level;
 use platbook_protocol::listing::{Prepared, Warning};
+use platbook_protocol::planted::OrderingBug;
 use platbook_protocol::problem::{Code, Outcome};
+use platbook_protocol::{Revision, codec};
 use platbook_server::trace::{Traces, within};
 use serde_json::{Map, json};
 use tokio::task::JoinError;
@@ -22,13 +24,16 @@ use super::conditions::Condition;
 use crate::app::App;
 use crate::params::{self, Segment};
 use crate::problem::ApiError;
+use crate::write::arbitration::arbitrate;
 use crate::write::prepare::{PreparedMessage, Times};
 use crate::write::tally::too_old;
 use crate::write::write_batch::write_all;
-use crate::write::{Delivery, WriteResult};
+use crate::write::{Delivery, Mode, WriteResult};
 
 /// The header that carries the MLS provider's sequence number under sequenced ordering.
 pub(crate) const SEQUENCE: &str = "platbook-sequence";
+/// The header that tells apart conditional writes with the same body and the same send time.
+const WRITE_ID: &str = "platbook-write-id";
 
 /// `PUT /v1/listings/{id}`.
 pub(crate) async fn put(
@@ -43,14 +48,15 @@ pub(crate) async fn put(
     app.ordering.verify().await?;
     app.preparer.check_condition(condition.first)?;
     condition.check_level(&app, deadline).await?;
-    let clocks = app.preparer.clocks(times(&app, &headers)?)?;
+    let clocks = app.preparer.clocks(times(&app, &headers, deadline).await?)?;
     let reader = BodyReader::try_new(&app, &headers, body, app.limits.listing_bytes_max, deadline)
         .map_err(as_listing)?;
     let (bytes, permit) = reader.whole().await.map_err(as_listing)?;
     let PreparedMessage { prepared, warnings, .. } =
         app.preparer.listing(id, bytes, clocks, time_zone(&headers)?).await?;
+    let mut response = write_if(&app, &headers, prepared, condition, deadline).await?;
+    // The compressed listing has taken the body's place in memory until now.
     drop(permit);
-    let mut response = write_if(&app, prepared, condition, deadline).await?;
     if let Some(warnings) = warnings_header(&warnings) {
         response.headers_mut().insert("platbook-warnings", warnings);
     }
@@ -69,8 +75,9 @@ pub(crate) async fn delete(
     app.ordering.verify().await?;
     app.preparer.check_condition(condition.first)?;
     condition.check_level(&app, deadline).await?;
-    let prepared = Prepared::delete(id, app.preparer.clocks(times(&app, &headers)?)?);
-    write_if(&app, prepared, condition, deadline).await
+    let prepared =
+        Prepared::delete(id, app.preparer.clocks(times(&app, &headers, deadline).await?)?);
+    write_if(&app, &headers, prepared, condition, deadline).await
 }
 
 /// The names of all warnings, such as `unknown_zip`; `None` without any.
@@ -79,12 +86,16 @@ fn warnings_header(warnings: &[Warning]) -> Option<HeaderValue> {
     HeaderValue::from_str(&names.join(", ")).ok().filter(|names| !names.is_empty())
 }
 
-/// `Platbook-Sent` or the router's clock, and `Platbook-Sequence`.
-pub(crate) fn times(app: &App, headers: &HeaderMap) -> Result<Times, ApiError> {
-    let now = app.clock.wall();
-    let sent = params::number(headers, params::SENT)?.map_or(now, platbook_protocol::TimeMs);
+/// `Platbook-Sent` or the cluster time, and `Platbook-Sequence`.
+pub(crate) async fn times(
+    app: &App,
+    headers: &HeaderMap,
+    deadline: Instant,
+) -> Result<Times, ApiError> {
+    let sent = params::number(headers, params::SENT)?.map(platbook_protocol::TimeMs);
     let sequence = params::number(headers, SEQUENCE)?;
-    Ok(Times { sent, sequence, now })
+    let now = app.time(deadline).await?;
+    Ok(Times { sent: sent.unwrap_or(now), sequence, now })
 }
 
 /// Writes messages in a separate task, so that a client that disconnects does not interrupt them.
@@ -115,31 +126,58 @@ pub(crate) async fn write_in_own_task(
     task.await
 }
 
+/// Chooses how the register treats a write with these headers.
+fn mode(app: &App, headers: &HeaderMap, prepared: &Prepared, condition: &Condition) -> Mode {
+    let sent = headers.get(params::SENT);
+    if condition.first.is_none() {
+        let is_immediate = sent.is_none() && !app.preparer.is_sequenced();
+        return if is_immediate { Mode::Immediate } else { Mode::Plain };
+    }
+    // Without a send time, each attempt is a new write.
+    if sent.is_none() {
+        return Mode::Keyed(WriteKey::from_bits(rand::random()));
+    }
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(&codec::encode(&(prepared.message, condition.revisions().collect::<Vec<_>>())));
+    hasher.update(headers.get(WRITE_ID).map_or(&[], HeaderValue::as_bytes));
+    let bits = *hasher.finalize().as_bytes().first_chunk().expect("a hash has 32 bytes");
+    Mode::Keyed(WriteKey::from_bits(u64::from_le_bytes(bits)))
+}
+
 /// Writes one message if its precondition holds, and builds the response.
 async fn write_if(
     app: &Arc<App>,
+    headers: &HeaderMap,
     prepared: Prepared,
-    mut condition: Condition,
+    condition: Condition,
     deadline: Instant,
 ) -> Result<Response, ApiError> {
-    while !condition.is_last() {
-        let delivery = Delivery {
-            prepared: prepared.clone(),
-            uncompressed: None,
-            if_match: condition.first,
-            keep_body: true,
-        };
-        match verdict(app, delivery, deadline).await? {
-            Verdict::PreconditionFailed { revision } => condition.on_refusal(revision),
-            verdict => return respond(verdict),
+    let mode = mode(app, headers, &prepared, &condition);
+    let delivery = Delivery { mode, ..Delivery::new(prepared, true) };
+    if condition.first.is_none() {
+        return write_one(app, delivery, deadline).await;
+    }
+    let (mut untried, mut if_match) = (condition.clone(), condition.first);
+    loop {
+        let verdict = verdict(app, Delivery { if_match, ..delivery.clone() }, deadline).await?;
+        let Verdict::PreconditionFailed { revision } = verdict else { return respond(verdict) };
+        if !untried.is_last() {
+            untried.on_refusal(revision);
+            if_match = untried.first;
+            continue;
+        }
+        if OrderingBug::EarlyRefusal.is_planted_for_test() {
+            return respond(verdict);
+        }
+        let holds = |visible| condition.holds(visible);
+        match arbitrate(app, &delivery.prepared.id, holds, deadline).await? {
+            Ruling::Refuse { revision } => {
+                return respond(Verdict::PreconditionFailed { revision });
+            }
+            Ruling::Admit { if_match: current } => if_match = Some(current),
+            Ruling::Wait { .. } => {}
         }
     }
-    write_one(
-        app,
-        Delivery { prepared, uncompressed: None, if_match: condition.first, keep_body: true },
-        deadline,
-    )
-    .await
 }
 
 /// Writes one message and builds the response.

@@ -3,16 +3,19 @@
 //! 1. [`link`] maintains HTTP/2 connections to a node, one each for calls, scans and changes.
 //! 2. [`call`] performs one RPC and reports whether a failed request may have taken effect.
 //! 3. [`cluster_view`] caches the shard map, leader hints and links.
-//! 4. [`map_watcher`] keeps that view current.
+//! 4. [`map_watcher`] keeps that view current, and [`clock_watcher`] the cluster time.
 //! 5. [`leader`] routes calls to shard leaders and retries them.
 //! 6. [`split`] reroutes calls whose shard has just been split.
-//! 7. [`upgrade`] raises the cluster's format level once all nodes run the new release.
+//! 7. [`upgrade`] raises the cluster's format level once all nodes run the new release, and
+//!    [`repair`] proposes repair commands.
 
 pub(crate) mod call;
+pub(crate) mod clock_watcher;
 pub(crate) mod cluster_view;
 pub(crate) mod leader;
 pub(crate) mod link;
 pub(crate) mod map_watcher;
+pub(crate) mod repair;
 pub(crate) mod split;
 pub(crate) mod upgrade;
 

@@ -12,6 +12,7 @@
 //! [`pending_write`] is the I/O-free state machine for one message. [`write_batch`] drives many of
 //! them and groups their operations by shard, while [`batch_step`] keeps those groups large.
 //! During a [`reload`], compression is deferred until a row must be written.
+//! A conditional write that the register refuses goes to [`arbitration`].
 //! [`tally`] and [`warned`] collect a request's results and warnings. Quarantine and suspect
 //! operations need only one step ([`slot_op`]); [`lines`] splits quarantine requests.
 //!
@@ -24,6 +25,7 @@
 //! - Once a step may have taken effect, a failure is reported as an unknown outcome, never as a
 //!   rejection.
 
+pub(crate) mod arbitration;
 pub(crate) mod batch_step;
 pub(crate) mod lines;
 pub(crate) mod ordering;
@@ -38,4 +40,4 @@ mod training;
 pub(crate) mod warned;
 pub(crate) mod write_batch;
 
-pub(crate) use pending_write::{Delivery, WriteResult};
+pub(crate) use pending_write::{Delivery, Mode, WriteResult};

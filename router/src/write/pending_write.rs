@@ -6,15 +6,17 @@
 //! may have seen.
 
 use bytes::Bytes;
+use platbook_protocol::conditional::WriteKey;
 use platbook_protocol::coordination::{Answer, Coordination, Step, Verdict};
 use platbook_protocol::level::Level;
 use platbook_protocol::listing::{Prepared, PreparedBody};
 use platbook_protocol::op::{Op, OpOutcome};
+use platbook_protocol::planted::OrderingBug;
 use platbook_protocol::register::{Admission, Label, Message};
 use platbook_protocol::rpc::RowView;
 use platbook_protocol::{ListingId, Revision, ShardId, Slot, Zip};
 
-use crate::batch::LOST;
+use crate::batch::{LOST, ProposalOutcome};
 use crate::error::Failure;
 
 /// Maximum number of retries behind a newer, unfinished write if the caller will resend anyway.
@@ -32,12 +34,36 @@ pub(crate) struct Delivery {
     /// Whether the register keeps the body until the write is settled, because the caller might
     /// never send it again.
     pub(crate) keep_body: bool,
+    /// Any special treatment, which requires format level 5.
+    pub(crate) mode: Mode,
+}
+
+/// How a message is admitted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// Its timestamps decide.
+    Plain,
+    /// It is a conditional write, whose retries have this key.
+    Keyed(WriteKey),
+    /// The router chose its send time, which stands for "now". It must therefore follow every
+    /// completed write, even one that a clock slightly ahead has stamped.
+    Immediate,
+    /// It repeats the stored listing, to give it at least this revision.
+    Republish(Revision),
 }
 
 impl Delivery {
+    /// Creates an unconditional delivery of a compressed message.
+    pub(crate) fn new(prepared: Prepared, keep_body: bool) -> Delivery {
+        Delivery { prepared, uncompressed: None, if_match: None, keep_body, mode: Mode::Plain }
+    }
+
     /// Adapts the message to the cluster's format level. Nodes of the first release do not support
     /// the `zoneless` flag, so it is cleared and they interpret `modified` as UTC.
     pub(crate) fn at_level(mut self, level: Level) -> Delivery {
+        if level < Level::WRITE_KEYS {
+            self.mode = Mode::Plain;
+        }
         if let Message::Upsert(upsert) = &mut self.prepared.message {
             upsert.version.zoneless &= level >= Level::TIMES_WITHOUT_ZONE;
         }
@@ -84,9 +110,13 @@ pub(crate) struct PendingWrite {
     body: Option<PreparedBody>,
     uncompressed: Option<Bytes>,
     coordination: Coordination,
+    /// The admission of a [`Mode::Immediate`] message that has not been reordered yet.
+    reorderable: Option<Admission>,
+    /// The verdict from before a reordering, which stands unless the reordering has an effect.
+    first_verdict: Option<Verdict>,
     /// Whether a step may have had an effect.
     maybe_applied: bool,
-    /// Whether a response was lost from a shard that has since been split.
+    /// Whether an operation may have been applied although its response was lost.
     is_lost: bool,
     /// Whether the caller will resend the message, so that the router need not wait for other
     /// messages.
@@ -104,17 +134,26 @@ pub(crate) struct PendingWrite {
 impl PendingWrite {
     /// A message before its first call.
     pub(crate) fn new(delivery: Delivery) -> PendingWrite {
-        let Delivery { prepared, uncompressed, if_match, keep_body } = delivery;
+        let Delivery { prepared, uncompressed, if_match, keep_body, mode } = delivery;
         let Prepared { id, message, queued_at, body } = prepared;
         let admission = Admission { message, queued_at, floor: Revision(0), if_match, keep_body };
+        let admission = match mode {
+            Mode::Plain | Mode::Immediate => admission,
+            Mode::Keyed(key) => admission.with_key(key),
+            Mode::Republish(floor) => Admission { floor, ..admission },
+        };
+        let is_reorderable =
+            mode == Mode::Immediate && !OrderingBug::NeverReordered.is_planted_for_test();
         PendingWrite {
             id,
             body,
             uncompressed,
             coordination: Coordination::new(admission),
+            reorderable: is_reorderable.then_some(admission),
+            first_verdict: None,
             maybe_applied: false,
             is_lost: false,
-            is_resent: !keep_body,
+            is_resent: !keep_body || matches!(mode, Mode::Republish(_)),
             busy_tries: 0,
             is_busy: false,
             last_failure: None,
@@ -209,7 +248,16 @@ impl PendingWrite {
     }
 
     /// Handles the result of an operation on `shard`.
-    pub(crate) fn on_op(&mut self, shard: ShardId, result: Result<OpOutcome, Failure>) -> Progress {
+    pub(crate) fn on_proposed(
+        &mut self,
+        shard: ShardId,
+        result: Result<ProposalOutcome, Failure>,
+    ) -> Progress {
+        self.is_lost |= result.as_ref().is_ok_and(|proposed| proposed.is_lost);
+        self.on_op(shard, result.map(|proposed| proposed.outcome))
+    }
+
+    fn on_op(&mut self, shard: ShardId, result: Result<OpOutcome, Failure>) -> Progress {
         match result {
             Ok(outcome) => match Answer::from_outcome(outcome) {
                 Some(response) => self.on_response(shard, response),
@@ -287,6 +335,21 @@ impl PendingWrite {
                 return Progress::Continue;
             }
         };
+        self.on_verdict(shard, verdict)
+    }
+
+    fn on_verdict(&mut self, shard: ShardId, verdict: Verdict) -> Progress {
+        if let Some((admission, revision)) = self.reorderable.zip(self.outranked_at(verdict)) {
+            // If the first attempt was applied and then superseded, a reordering would apply the
+            // write a second time.
+            if self.is_lost {
+                return self.fail(Failure::Unknown { shard, reason: LOST.into() });
+            }
+            self.coordination = Coordination::new(admission.reordered_after(revision));
+            (self.reorderable, self.first_verdict, self.maybe_applied) =
+                (None, Some(verdict), true);
+            return Progress::Continue;
+        }
         match verdict {
             Verdict::Busy if !self.is_resent || self.busy_tries < BUSY_TRIES_MAX => {
                 // Another message, usually of the same request, is being written.
@@ -301,13 +364,32 @@ impl PendingWrite {
             Verdict::PreconditionFailed { .. } if self.is_lost => {
                 self.fail(Failure::Unknown { shard, reason: LOST.into() })
             }
+            _ if self.coordination.is_in_doubt() => {
+                let reason = "another write to the listing overtook this one".into();
+                self.fail(Failure::Unknown { shard, reason })
+            }
             Verdict::Busy
             | Verdict::Acknowledge { .. }
             | Verdict::TooOld
             | Verdict::PreconditionFailed { .. } => {
+                let is_refused = matches!(verdict, Verdict::PreconditionFailed { .. });
+                let is_futile = is_refused || self.outranked_at(verdict).is_some();
+                let verdict = self.first_verdict.filter(|_| is_futile).unwrap_or(verdict);
                 self.result = Some(WriteResult::Verdict(verdict));
                 Progress::Done
             }
+        }
+    }
+
+    /// Returns the winner's revision if the message was acknowledged without taking effect.
+    fn outranked_at(&self, verdict: Verdict) -> Option<Revision> {
+        let Verdict::Acknowledge { label, revision, is_own: false } = verdict else { return None };
+        let is_delete = matches!(self.coordination.message(), Message::Delete { .. });
+        match label {
+            Label::Applied | Label::Unchanged => None,
+            // The delete with the same time is the message's own first attempt.
+            Label::Duplicate if is_delete && self.is_lost => None,
+            Label::Duplicate | Label::Stale | Label::Suspect => Some(revision),
         }
     }
 
@@ -356,180 +438,4 @@ fn unexpected(shard: ShardId) -> Failure {
 }
 
 #[cfg(test)]
-mod tests {
-    use platbook_protocol::register::{Admitted, Decision};
-    use platbook_protocol::row::WriteOutcome;
-    use platbook_protocol::{TimeMs, Zip};
-
-    use super::*;
-
-    const SHARD: ShardId = ShardId(1);
-
-    fn write() -> PendingWrite {
-        write_of(true)
-    }
-
-    fn write_of(keep_body: bool) -> PendingWrite {
-        let id = ListingId::try_new("a").unwrap();
-        let message = Message::Delete { sent: TimeMs(5) };
-        let prepared = Prepared { id, message, queued_at: TimeMs(5), body: None };
-        PendingWrite::new(Delivery {
-            prepared,
-            uncompressed: None,
-            if_match: Some(Revision(4)),
-            keep_body,
-        })
-    }
-
-    fn admitted(decision: Decision) -> Result<OpOutcome, Failure> {
-        Ok(OpOutcome::Admitted(Admitted { decision, label: Label::Applied, suspect: None }))
-    }
-
-    fn erase_two() -> Decision {
-        let zips = [Zip::Unknown, Zip::normalise(Some("94110"))];
-        Decision::Do { revision: Revision(9), target: None, erase: zips.to_vec(), settle: true }
-    }
-
-    #[test]
-    fn before_any_effect_a_failure_is_reported_as_it_is() {
-        for failure in [
-            Failure::DiskFull { shard: SHARD },
-            Failure::Unavailable { shard: SHARD, reason: "x".into() },
-            Failure::Overloaded { shard: SHARD, retry_after_ms: 1 },
-        ] {
-            let mut write = write();
-            assert_eq!(write.on_op(SHARD, Err(failure.clone())), Progress::Done);
-            assert_eq!(write.into_result(), WriteResult::Failed(failure));
-        }
-    }
-
-    #[test]
-    fn after_the_admission_every_failure_is_unknown() {
-        for failure in [
-            Failure::DiskFull { shard: SHARD },
-            Failure::Unavailable { shard: SHARD, reason: "x".into() },
-            Failure::Unknown { shard: SHARD, reason: "x".into() },
-        ] {
-            let mut write = write();
-            assert_eq!(write.on_op(SHARD, admitted(erase_two())), Progress::Continue);
-            assert_eq!(write.on_op(SHARD, Err(failure)), Progress::Done);
-            let result = write.into_result();
-            assert!(matches!(result, WriteResult::Failed(f) if f.is_unknown()));
-        }
-    }
-
-    #[test]
-    fn overload_after_admission_is_retried_and_ends_as_unknown() {
-        let mut write = write();
-        write.on_op(SHARD, admitted(erase_two()));
-        let failure = Failure::Overloaded { shard: SHARD, retry_after_ms: 1 };
-        assert_eq!(write.on_op(SHARD, Err(failure)), Progress::Pause);
-        assert!(matches!(write.next_call(), NextCall::Op(_)), "the same step again");
-        write.give_up();
-        assert!(matches!(write.into_result(), WriteResult::Failed(f) if f.is_unknown()));
-    }
-
-    #[test]
-    fn busy_is_tried_again_and_then_reported_as_busy() {
-        let mut write = write_of(false);
-        for _ in 0..BUSY_TRIES_MAX {
-            assert_eq!(write.on_op(SHARD, admitted(Decision::Busy)), Progress::Pause);
-        }
-        assert_eq!(write.on_op(SHARD, admitted(Decision::Busy)), Progress::Done);
-        assert_eq!(write.into_result(), WriteResult::Verdict(Verdict::Busy));
-    }
-
-    /// Regression test: a write that was applied and then blocked by a newer one was reported as
-    /// stale, or rejected under `If-Match`, although readers had seen it.
-    #[test]
-    fn a_write_that_was_applied_before_it_was_busy_is_reported_as_applied() {
-        let mut write = write();
-        write.on_op(SHARD, admitted(Decision::Busy));
-        let Some(Op::Admit { admission, .. }) = write.op(|_| false) else {
-            panic!("it is admitted again")
-        };
-        assert_eq!(admission.if_match, None);
-        let decision = Decision::Settled { revision: Revision(12) };
-        let again = Admitted { decision, label: Label::Stale, suspect: None };
-        assert_eq!(write.on_op(SHARD, Ok(OpOutcome::Admitted(again))), Progress::Done);
-        let (label, revision) = (Label::Applied, Revision(12));
-        let verdict = Verdict::Acknowledge { label, revision, is_own: false };
-        assert_eq!(write.into_result(), WriteResult::Verdict(verdict));
-    }
-
-    #[test]
-    fn a_write_is_done_once_its_row_exists_and_its_body_is_released_later() {
-        use platbook_protocol::Digest;
-        use platbook_protocol::register::{Upsert, Version};
-        let id = ListingId::try_new("a").unwrap();
-        let (time, digest, zip) = (TimeMs(5), Digest::default(), Zip::Unknown);
-        let version = Version { modified: time, sent: time, digest, zoneless: false };
-        let message = Message::Upsert(Upsert { version, zip });
-        let prepared = Prepared { id, message, queued_at: time, body: None };
-        let mut write = PendingWrite::new(Delivery {
-            prepared,
-            uncompressed: None,
-            if_match: None,
-            keep_body: true,
-        });
-        let (revision, target) = (Revision(9), Some(zip));
-        let decision = Decision::Do { revision, target, erase: Vec::new(), settle: true };
-        assert_eq!(write.on_op(SHARD, admitted(decision)), Progress::Continue);
-        assert_eq!(write.take_release(), None);
-        let written = Ok(OpOutcome::Written(WriteOutcome::Done));
-        assert_eq!(write.on_op(SHARD, written), Progress::Done);
-        assert_eq!(write.next_call(), NextCall::Nothing);
-        let release = (Slot::of_id("a"), Op::Settle { id: "a", revision });
-        assert_eq!(write.take_release(), Some(release));
-        assert_eq!(write.take_release(), None, "once");
-        let verdict = Verdict::Acknowledge { label: Label::Applied, revision, is_own: true };
-        assert_eq!(write.into_result(), WriteResult::Verdict(verdict));
-    }
-
-    #[test]
-    fn a_deferred_body_is_sent_only_after_it_has_been_compressed() {
-        use platbook_protocol::listing::{Clocks, Parser};
-        let id = ListingId::try_new("a").unwrap();
-        let listing = Parser::default().listing(br#"{"ListingKey":"a","x":1}"#, &id).unwrap();
-        let (prepared, json) = Prepared::deferred(listing, Clocks::two(TimeMs(5)));
-        let uncompressed = Some(json.into_owned().into());
-        let delivery = Delivery { prepared, uncompressed, if_match: None, keep_body: false };
-        let mut write = PendingWrite::new(delivery);
-        assert!(matches!(write.op(|_| true), Some(Op::Deliver { body: None, .. })));
-        let (revision, target) = (Revision(9), Some(Zip::Unknown));
-        let decision = Decision::Do { revision, target, erase: Vec::new(), settle: false };
-        write.on_op(SHARD, admitted(decision));
-        assert_eq!((write.next_call(), write.op(|_| true)), (NextCall::Compress, None));
-        write.on_compressed(Some(b"frame".to_vec()));
-        assert!(
-            matches!(write.op(|_| true), Some(Op::Write { body, .. }) if body.frame == b"frame")
-        );
-    }
-
-    #[test]
-    fn a_deadline_while_busy_is_busy() {
-        let mut write = write_of(false);
-        write.on_op(SHARD, admitted(Decision::Busy));
-        assert_eq!(write.into_result(), WriteResult::Verdict(Verdict::Busy));
-    }
-
-    /// Regression test: the write returned 503 after eight tries although its row was visible.
-    #[test]
-    fn a_write_that_is_not_resent_waits_for_the_newer_one_and_is_never_refused_as_busy() {
-        let mut write = write();
-        for _ in 0..1_000 {
-            assert_eq!(write.on_op(SHARD, admitted(Decision::Busy)), Progress::Pause);
-        }
-        write.give_up();
-        assert!(matches!(write.into_result(), WriteResult::Failed(f) if f.is_unknown()));
-    }
-
-    #[test]
-    fn an_unexpected_response_after_admission_is_unknown() {
-        let mut write = write();
-        write.on_op(SHARD, admitted(erase_two()));
-        let odd = Ok(OpOutcome::Written(WriteOutcome::Done));
-        assert_eq!(write.on_op(SHARD, odd), Progress::Done);
-        assert!(matches!(write.into_result(), WriteResult::Failed(f) if f.is_unknown()));
-    }
-}
+mod tests;

@@ -50,7 +50,7 @@ pub(crate) struct Rules {
     pub(crate) ordering: Ordering,
     /// The time zone for timestamps without an offset, unless the request specifies one.
     pub(crate) time_zone: Option<Zone>,
-    /// How far `sent` may be ahead of the router's clock.
+    /// How far `sent` may be ahead of the cluster time.
     pub(crate) sent_ahead_ms_max: u64,
     /// Counters for values that could not be interpreted.
     pub(crate) doubts: Arc<WarningCounts>,
@@ -76,11 +76,11 @@ pub(crate) type Outcome = (u64, Result<PreparedMessage, ApiError>);
 /// A request's default ordering values, and the current time for validating them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Times {
-    /// `Platbook-Sent`, or the router's clock.
+    /// `Platbook-Sent`, or the cluster time.
     pub(crate) sent: TimeMs,
     /// `Platbook-Sequence`.
     pub(crate) sequence: Option<u64>,
-    /// The router's clock.
+    /// The cluster time.
     pub(crate) now: TimeMs,
 }
 
@@ -345,7 +345,7 @@ impl Worker {
         }
         let ahead = sent.0 - now.0;
         let detail =
-            format!("sent is {ahead} ms ahead of the router's clock; the limit is {limit} ms");
+            format!("sent is {ahead} ms ahead of the cluster's time; the limit is {limit} ms");
         Err(ApiError::new(Code::SentInFuture, detail))
     }
 

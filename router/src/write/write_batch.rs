@@ -16,7 +16,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use platbook_protocol::level::Level;
-use platbook_protocol::op::{OpList, OpOutcome};
+use platbook_protocol::op::OpList;
 use platbook_protocol::rpc::RowView;
 use platbook_protocol::{ShardId, Slot};
 use rand::RngExt;
@@ -26,7 +26,7 @@ use tracing::{debug, warn};
 use super::batch_step::BatchStep;
 use super::pending_write::{Delivery, NextCall, PendingWrite, Progress, WriteResult};
 use super::prepare::Preparer;
-use crate::batch::{RequestNumber, Shards};
+use crate::batch::{ProposalOutcome, RequestNumber, Shards};
 use crate::error::Failure;
 
 /// Initial retry backoff, which doubles up to [`PAUSE_MS_MAX`] and is jittered.
@@ -66,7 +66,7 @@ pub(crate) async fn write_all(
 
 /// The results of a group of messages, by their indices.
 enum Completed {
-    Ops(ShardId, Vec<usize>, Vec<Result<OpOutcome, Failure>>),
+    Ops(ShardId, Vec<usize>, Vec<Result<ProposalOutcome, Failure>>),
     Rows(ShardId, Vec<usize>, Vec<Result<Option<RowView>, Failure>>),
     Compressed(Vec<usize>, Vec<Vec<u8>>),
     Paused(Vec<usize>),
@@ -96,7 +96,7 @@ impl WriteBatch {
         let indices = match responded {
             Completed::Ops(shard, indices, results) => {
                 for (index, result) in indices.iter().copied().zip(results) {
-                    sort(index, self.writes[index].on_op(shard, result));
+                    sort(index, self.writes[index].on_proposed(shard, result));
                 }
                 indices
             }
@@ -203,7 +203,7 @@ impl WriteBatch {
         self.step.on_asked();
         let (shards, request, deadline) = (self.shards.clone(), self.request, self.deadline);
         self.groups.push(Box::pin(async move {
-            let results = shards.propose(shard, request, ops, deadline).await;
+            let results = shards.propose_with_losses(shard, request, ops, deadline).await;
             Completed::Ops(shard, asked, results)
         }));
     }

@@ -153,3 +153,44 @@ async fn a_write_returns_an_entity_tag_only_if_its_body_is_stored() {
         assert_eq!((&response.json()["outcome"], response.header("etag")), (&json!(outcome), None));
     }
 }
+
+#[tokio::test]
+async fn only_a_retry_of_the_same_write_succeeds_twice() {
+    let cluster = Cluster::start().await;
+    let client = &cluster.client;
+    let sent = ("platbook-sent", "9000");
+    let id = |id| ("platbook-write-id", id);
+    let cases: [(&[_], &[_], u16); 5] = [
+        (&[], &[], 412),
+        (&[sent], &[("platbook-sent", "9001")], 412),
+        (&[sent, id("mine")], &[sent, id("theirs")], 412),
+        (&[sent], &[sent], 200),
+        (&[sent, id("mine")], &[sent, id("mine")], 200),
+    ];
+    client.put("a", "94110", 0, 1_000).await;
+    for (price, (first, second, expected)) in (1..).zip(cases) {
+        let tag = client.get(PATH).await.header("etag").expect("an entity tag").to_string();
+        let mut statuses = Vec::new();
+        for headers in [first, second] {
+            let headers = [headers, &[("if-match", &tag)]].concat();
+            let body = listing("a", "94110", price, 1_000);
+            statuses.push(client.ask(Method::PUT, PATH, &headers, &body).await.status.as_u16());
+        }
+        assert_eq!(statuses, [200, expected], "{first:?} and {second:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_write_without_a_send_time_follows_one_from_a_clock_that_is_ahead() {
+    let cluster = Cluster::start().await;
+    let client = &cluster.client;
+    let body = r#"{"ListingKey":"a","PostalCode":"94110"}"#;
+    let soon = |ms: u64| (Clock::system().wall().0 + ms).to_string();
+    client.ask(Method::PUT, PATH, &[("platbook-sent", &soon(20_000))], body).await;
+    assert_eq!(client.ask(Method::DELETE, PATH, &[], "").await.json()["outcome"], "applied");
+    assert_eq!(client.get(PATH).await.status, StatusCode::NOT_FOUND);
+    assert_eq!(client.ask(Method::PUT, PATH, &[], body).await.json()["outcome"], "applied");
+    assert_eq!(client.get(PATH).await.status, StatusCode::OK);
+    let late = client.ask(Method::DELETE, PATH, &[("platbook-sent", &soon(0))], "").await;
+    assert_eq!(late.json()["outcome"], "stale", "a client's own send time is respected");
+}

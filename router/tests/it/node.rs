@@ -20,6 +20,7 @@ use platbook_protocol::rpc::{
     GetDictionary, GetMap, List, ListKind, Listed, MapAnswer, NodeStatus, Propose, Proposed,
     PutDictionary, ReadRegisters, ReadRows, ReadZipState, ReplicaStatus, RpcError, Scan,
 };
+use platbook_protocol::time::TimeAnswer;
 use platbook_protocol::{NodeId, Seq, ShardId, Slot, TimeMs, codec};
 use platbook_router::config::Limits;
 use platbook_router::{Config, Server};
@@ -206,7 +207,7 @@ fn carry_out(
 ) -> Response<Body> {
     let mut shared = shared.lock().expect("the lock is not poisoned");
     let leader = shared.leader;
-    let needs_leader = !matches!(name, "map" | "status" | "dictionary" | "follow");
+    let needs_leader = !matches!(name, "map" | "status" | "dictionary" | "follow" | "time");
     if me != leader && needs_leader {
         return refused(name, RpcError::NotLeader { shard: ShardId(1), leader: Some(leader) });
     }
@@ -221,6 +222,10 @@ fn carry_out(
         }
         "map" => map(state, body, leader),
         "status" => encoded(&Ok::<_, RpcError>(status(state, me, leader))),
+        "time" => {
+            let now = Some(Clock::system().wall());
+            encoded(&Ok::<_, RpcError>(TimeAnswer { now, ..TimeAnswer::default() }))
+        }
         "dictionary" => {
             let asked: GetDictionary = codec::decode(body).expect("encoded");
             let found = state.dictionaries.get(asked.id as usize - 1).cloned();

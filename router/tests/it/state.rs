@@ -87,7 +87,7 @@ impl State {
             Op::Write { id, zip, revision, digest, body } => {
                 let key = (zip, id.to_string());
                 let known = self.rows.get(&key).map(|stored| stored.row);
-                let (outcome, effect) = row::write(known, revision, digest, self.horizon);
+                let (outcome, effect) = row::write_fenced(known, revision, digest, self.horizon);
                 let (summary, frame) = (body.summary.to_vec(), body.frame.to_vec());
                 self.put(key, effect, summary, frame);
                 OpOutcome::Written(outcome)

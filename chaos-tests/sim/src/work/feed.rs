@@ -26,6 +26,8 @@ const VISIBLE_AFTER_MS: u64 = 2_000;
 const REDELIVERY_PER_MILLE: u64 = 100;
 /// Probability, per mille, that the ingester crashes during a batch and loses its state.
 const CRASH_PER_MILLE: u64 = 30;
+/// The error of the provider's clock in a few messages, which exceeds the allowed skew.
+const PROVIDER_ERROR_MS: u64 = 365 * 24 * 60 * 60 * 1_000;
 const FIRST_ZIP: u64 = 70_000;
 const ZIPS: u64 = 5;
 
@@ -79,17 +81,31 @@ impl Feed {
     fn send(&self, rng: &mut Chance) {
         let now = world::now_ms();
         let mut messages = self.messages.borrow_mut();
-        let sent = (world::BEGINS_MS + now).max(messages.last().map_or(0, |(_, sent)| sent + 1));
+        let last_sent = messages.last().map(|(_, sent)| *sent);
+        let mut sent = (world::BEGINS_MS + now).max(last_sent.map_or(0, |sent| sent + 1));
         let id = format!("feed-{}", rng.below(self.listings));
-        let body = match rng.below(5) {
-            0 => format!("{{\"op\":\"delete\",\"id\":\"{id}\""),
+        let body = match rng.below(10) {
+            0 | 1 => {
+                // A delete that ties with an upsert wins.
+                sent = last_sent.filter(|_| rng.below(3) == 0).unwrap_or(sent);
+                format!("{{\"op\":\"delete\",\"id\":\"{id}\"")
+            }
+            // The provider publishes an earlier message again, with a new send time.
+            2 if !messages.is_empty() => {
+                messages[rng.below(messages.len() as u64) as usize].0.clone()
+            }
             _ => {
                 let zip = FIRST_ZIP + rng.below(ZIPS);
-                let modified = sent - rng.below(2_000);
+                let modified = match rng.below(20) {
+                    0 => Some(sent + PROVIDER_ERROR_MS),
+                    1 => Some(sent - PROVIDER_ERROR_MS),
+                    2 | 3 => None,
+                    _ => Some(sent - rng.below(2_000)),
+                };
                 let listing = json!({
                     "ListingKey": id,
                     "PostalCode": zip.to_string(),
-                    "ModificationTimestamp": timestamp(modified),
+                    "ModificationTimestamp": modified.map(timestamp),
                     "ListPrice": messages.len(),
                 });
                 format!("{{\"op\":\"upsert\",\"listing\":{listing}")

@@ -1,7 +1,6 @@
 //! A change stream consumer that alternates between routers, using only resume tokens.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -18,10 +17,14 @@ use crate::machines::router_address;
 use crate::plan::Plan;
 use crate::recorder::Recorder;
 use crate::trace_event::TraceEvent;
+use crate::world;
 
 /// Idle timeout for the stream. Heartbeats are sent every second.
 const SILENCE_MAX: Duration = Duration::from_secs(4);
 const PAUSE: Duration = Duration::from_millis(200);
+/// The largest error of a leader's timestamp. It covers the small errors and the drift that may
+/// affect several clocks at once.
+const TIME_ERROR_MS_MAX: u64 = 10_000;
 
 /// The received events, each with its resume token.
 #[derive(Default)]
@@ -31,14 +34,14 @@ pub(crate) struct Journal {
 }
 
 impl Journal {
-    /// Checks the journal, records any violations, and returns the listings by ZIP and id.
-    pub(crate) fn verify(&self, recorder: &Recorder) -> BTreeMap<(String, String), String> {
+    /// Checks the journal, records any violations, and returns the state that it produces.
+    pub(crate) fn verify(&self, recorder: &Recorder) -> StreamCheck {
         let entries = self.entries.borrow();
         let check = StreamCheck::of(entries.iter().map(|(token, event)| Entry { token, event }));
         for what in &check.violations {
             recorder.violated(format!("change stream: {what}"));
         }
-        check.listings.into_iter().map(|(key, listing)| (key, listing.get().to_string())).collect()
+        check
     }
 
     /// Discards the journal and token, so that the stream restarts from the current state.
@@ -56,7 +59,7 @@ pub(crate) async fn run(journal: Rc<Journal>, phase: Phase, plan: Plan, recorder
     while !phase.is_over() {
         turn += 1;
         let router = router_address(&format!("router{}", 1 + turn % plan.routers));
-        if let Err(status) = follow(&journal, &phase, &router, &recorder).await
+        if let Err(status) = follow(&journal, &phase, &plan, &router, &recorder).await
             && status == 410
         {
             journal.begin_again(&recorder);
@@ -71,6 +74,7 @@ pub(crate) async fn run(journal: Rc<Journal>, phase: Phase, plan: Plan, recorder
 async fn follow(
     journal: &Journal,
     phase: &Phase,
+    plan: &Plan,
     router: &str,
     recorder: &Recorder,
 ) -> Result<(), u16> {
@@ -95,6 +99,10 @@ async fn follow(
             let (client, what) =
                 ("follower".to_string(), format!("{} {} {}", event.name, event.id, event.data));
             recorder.take(&TraceEvent::Answered { client, what });
+            // A single node has no other clock to go by.
+            if plan.nodes > 1 {
+                check_time(&event.data, recorder);
+            }
             match event.name.as_str() {
                 "heartbeat" | "resolved" => {}
                 "gone" => return Ok(()),
@@ -104,4 +112,13 @@ async fn follow(
         }
     }
     Ok(())
+}
+
+/// Checks that no wrong clock has stamped a change or a resolved timestamp.
+fn check_time(event: &str, recorder: &Recorder) {
+    let at = serde_json::from_str::<serde_json::Value>(event).ok().and_then(|e| e["at"].as_u64());
+    let latest = world::BEGINS_MS + world::now_ms() + TIME_ERROR_MS_MAX;
+    if at.is_some_and(|at| !(world::BEGINS_MS - TIME_ERROR_MS_MAX..=latest).contains(&at)) {
+        recorder.violated(format!("a wrong clock has stamped an event: {event}"));
+    }
 }

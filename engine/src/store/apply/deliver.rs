@@ -2,7 +2,7 @@
 //! shard.
 
 use platbook_protocol::Slot;
-use platbook_protocol::coordination::{Answer, Coordination, Step, is_within_shard};
+use platbook_protocol::coordination::{Answer, Coordination, Step, Verdict, is_within_shard};
 use platbook_protocol::op::{Body, OpOutcome};
 use platbook_protocol::register::{Admission, Message};
 
@@ -32,6 +32,7 @@ impl<'a> ApplyBatch<'a> {
                 false => self.take(&scope.stamp, id, decided, None).map(OpOutcome::Admitted),
             };
         }
+        let unconfirmed = self.unconfirmed.len();
         let admitted = self.take(&scope.stamp, id, decided, None)?;
         let label = admitted.label;
         let mut coordination = Coordination::new(at_once);
@@ -39,7 +40,13 @@ impl<'a> ApplyBatch<'a> {
         loop {
             coordination.on(response).expect("the result matches the current step");
             let outcome = match coordination.next() {
-                Step::Finished(verdict) => return Ok(OpOutcome::Delivered { label, verdict }),
+                Step::Finished(verdict) => {
+                    // Any other verdict has seen the winner's row.
+                    if verdict != Verdict::Busy {
+                        self.unconfirmed.truncate(unconfirmed);
+                    }
+                    return Ok(OpOutcome::Delivered { label, verdict });
+                }
                 Step::CheckRow { zip } => {
                     response = Answer::Row(self.overlay.row(zip, id)?.map(|known| known.row));
                     continue;

@@ -11,14 +11,16 @@ mod list;
 mod migrate;
 mod overlay;
 mod register;
+mod repair;
 mod row;
 mod sweep;
 mod system;
 mod totals;
 
 pub use list::{QUARANTINE_BYTES_MAX, QUARANTINE_COUNT_MAX};
-use platbook_protocol::op::{Op, OpOutcome, Stamp};
+use platbook_protocol::op::{Op, OpIter, OpOutcome, Stamp};
 use platbook_protocol::planted::Bug;
+use platbook_protocol::time::credible_stamp;
 use platbook_protocol::{ShardId, Slot, SlotRange};
 
 use self::overlay::Overlay;
@@ -28,6 +30,7 @@ use super::key::Key;
 use super::value::effects::{Change, Effects};
 use super::value::row::TotalsByZip;
 use super::value::state::{Membership, State};
+use super::value::unconfirmed::Unconfirmed;
 use super::{Applied, Entry, EntryBody, Position};
 use crate::command::{self, Command, CommandError};
 use crate::error::StoreError;
@@ -39,6 +42,8 @@ pub(super) struct ApplyBatch<'a> {
     overlay: Overlay<'a>,
     totals: Totals<'a>,
     journal: journal::Journal,
+    /// The decisions of the current entry whose rows only their senders can write.
+    unconfirmed: Vec<Unconfirmed>,
     before: State,
     state: State,
     membership: Option<Membership>,
@@ -80,6 +85,7 @@ impl<'a> ApplyBatch<'a> {
             overlay: Overlay::new(db, may_wait),
             totals: Totals::over(known),
             journal: journal::Journal::default(),
+            unconfirmed: Vec::new(),
             before: state,
             state,
             membership: None,
@@ -103,26 +109,8 @@ impl<'a> ApplyBatch<'a> {
                     .map_err(|e| self.bad_entry(index, e))?;
                 match command {
                     Command::Ops { stamp, ops } => {
-                        let mut scope = Scope {
-                            stamp,
-                            marker_retention_ms,
-                            is_level_4: command::is_level_4(payload),
-                            ordinal: 0,
-                            changes: Vec::new(),
-                        };
-                        let mut outcomes = Vec::new();
-                        for op in ops {
-                            let ordinal = scope.ordinal;
-                            let op = op
-                                .map_err(|source| CommandError::Codec { ordinal, source })
-                                .and_then(|op| command::check_op(ordinal, &op).map(|()| op))
-                                .map_err(|e| self.bad_entry(index, e))?;
-                            outcomes.push(self.op(&mut scope, op)?);
-                            scope.ordinal += 1;
-                        }
-                        self.record(index, scope);
-                        self.write_journal(index, stamp.clock, command::is_level_3(payload))?;
-                        Applied::Ops(outcomes)
+                        let scope = self.scope(payload, stamp, marker_retention_ms);
+                        Applied::Ops(self.ops(index, payload, scope, ops)?)
                     }
                     Command::System(command) => {
                         Applied::System(Box::new(self.system(command, index)?))
@@ -134,6 +122,49 @@ impl<'a> ApplyBatch<'a> {
         };
         self.state.position = Some(entry.position);
         Ok(applied)
+    }
+
+    /// Starts an entry with operations. The first one of format level 5 sets the retention clock.
+    fn scope(&mut self, payload: &[u8], mut stamp: Stamp, marker_retention_ms: u64) -> Scope {
+        if command::is_level_5(payload) {
+            self.state.retention_clock.get_or_insert(stamp.clock);
+        }
+        // A repair needs the true time, because the retention clock may be what it corrects.
+        if let Some(retention) = self.state.retention_clock
+            && !command::is_repairs(payload)
+        {
+            stamp.clock = credible_stamp(stamp.clock, retention);
+        }
+        let is_level_4 = command::is_level_4(payload);
+        Scope { stamp, marker_retention_ms, is_level_4, ordinal: 0, changes: Vec::new() }
+    }
+
+    /// Applies the operations or the repair commands of an entry.
+    fn ops(
+        &mut self,
+        index: u64,
+        payload: &[u8],
+        mut scope: Scope,
+        ops: OpIter<'a>,
+    ) -> Result<Vec<OpOutcome>, StoreError> {
+        let mut outcomes = Vec::new();
+        for op in ops {
+            let ordinal = scope.ordinal;
+            let op = op
+                .map_err(|source| CommandError::Codec { ordinal, source })
+                .and_then(|op| command::check_op(ordinal, &op).map(|()| op))
+                .map_err(|e| self.bad_entry(index, e))?;
+            outcomes.push(self.op(&mut scope, op)?);
+            scope.ordinal += 1;
+        }
+        for repair in command::decode_repairs(payload).map_err(|e| self.bad_entry(index, e))? {
+            outcomes.push(self.repair(&scope.stamp, repair)?);
+        }
+        let clock = scope.stamp.clock;
+        self.record(index, scope);
+        self.record_unconfirmed(index);
+        self.write_journal(index, clock, command::is_level_3(payload))?;
+        Ok(outcomes)
     }
 
     /// Ends the batch.

@@ -2,8 +2,9 @@
 
 use platbook_protocol::backup::SavedRegister;
 use platbook_protocol::op::{Body, OpOutcome, Stamp};
+use platbook_protocol::planted::OrderingBug;
 use platbook_protocol::register::{
-    Admission, Admitted, Context, Label, Message, Register, Settled, Suspicion,
+    Admission, Admitted, Context, Decision, Label, Message, Register, Settled, Suspicion,
 };
 use platbook_protocol::{Revision, TimeMs};
 
@@ -12,6 +13,7 @@ use crate::error::StoreError;
 use crate::store::key::Key;
 use crate::store::value::list::{DUE, SuspectRecord};
 use crate::store::value::register::{RegisterRecord, encode_held};
+use crate::store::value::unconfirmed::Unconfirmed;
 
 /// The result of merging a message into a register, before it is stored.
 pub(super) struct Decided {
@@ -65,9 +67,47 @@ impl<'a> ApplyBatch<'a> {
     ) -> Result<Admitted, StoreError> {
         let Decided { before, register, admitted, message } = decided;
         self.hold(id, &before.register, &register, &message, body);
-        self.put_register(id, &before, register, stamp.clock);
+        let is_new = register.revision != before.register.revision;
+        // A superseded message also draws attention to the winner, which may predate level 5.
+        let is_awaited = matches!(admitted.decision, Decision::CheckRow { .. });
+        if is_new || (is_awaited && !before.is_half_written) {
+            self.note_unconfirmed(id, &register);
+        }
+        if is_new && before.is_half_written {
+            self.clear_half_written(id)?;
+        }
+        let is_half_written = before.is_half_written && !is_new;
+        self.put_register(id, &before, (register, is_half_written), stamp.clock);
         self.note_suspect(id, &admitted, stamp.clock)?;
         Ok(admitted)
+    }
+
+    /// Has the leader check the row of a decision that only its sender can complete.
+    fn note_unconfirmed(&mut self, id: &str, register: &Register) {
+        if let Some(zip) = register.zip.filter(|_| register.alive && !register.held)
+            && self.state.is_level_5()
+            && !OrderingBug::NeverConfirmed.is_planted_for_test()
+        {
+            let revision = register.revision;
+            self.unconfirmed.push(Unconfirmed { id: id.to_string(), zip, revision });
+        }
+    }
+
+    /// Lists a listing as a suspect, and keeps it among the unsettled ones until its row appears
+    /// or a newer decision is taken.
+    pub(super) fn mark_half_written(
+        &mut self,
+        id: &str,
+        revision: Revision,
+        clock: TimeMs,
+    ) -> Result<(), StoreError> {
+        let is_current = |known: &RegisterRecord| known.register.revision == revision;
+        let Some(before) = self.register(id)?.filter(is_current) else { return Ok(()) };
+        if before.register.alive && !before.is_half_written {
+            self.put_register(id, &before, (before.register.clone(), true), clock);
+            self.put_suspect(id, Suspicion::HalfWritten, clock)?;
+        }
+        Ok(())
     }
 
     pub(super) fn settle(
@@ -84,7 +124,7 @@ impl<'a> ApplyBatch<'a> {
                 self.overlay.delete(&Key::Held(id));
             }
             self.clear_half_written(id)?;
-            self.put_register(id, &before, register, stamp.clock);
+            self.put_register(id, &before, (register, false), stamp.clock);
         }
         Ok(OpOutcome::Settled(settled))
     }
@@ -120,14 +160,16 @@ impl<'a> ApplyBatch<'a> {
         &mut self,
         id: &str,
         before: &RegisterRecord,
-        register: Register,
+        (register, is_half_written): (Register, bool),
         clock: TimeMs,
     ) {
+        let is_same = register == before.register && is_half_written == before.is_half_written;
         // A rejected message must not create a register.
-        if register == before.register || register.is_unknown() {
+        if is_same || register.is_unknown() {
             return;
         }
-        let after = RegisterRecord { register, touched: before.touched.max(clock) };
+        let touched = before.touched.max(clock);
+        let after = RegisterRecord { register, touched, is_half_written };
         let (old_due, new_due) = (before.due(id), after.due(id));
         if old_due != new_due {
             if let Some(due) = old_due {

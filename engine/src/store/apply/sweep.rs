@@ -6,6 +6,7 @@ use platbook_protocol::TimeMs;
 use platbook_protocol::op::{OpOutcome, Stamp};
 use platbook_protocol::register::Suspicion;
 use platbook_protocol::row;
+use platbook_protocol::time::advance_retention;
 
 use super::ApplyBatch;
 use crate::error::StoreError;
@@ -37,7 +38,9 @@ impl ApplyBatch<'_> {
         marker_retention_ms: u64,
         collect_max: u32,
     ) -> Result<OpOutcome, StoreError> {
-        let clock = stamp.clock;
+        let retention = self.state.retention_clock.map(|was| advance_retention(was, stamp.clock));
+        self.state.retention_clock = retention;
+        let clock = retention.map_or(stamp.clock, |retention| retention.min(stamp.clock));
         let remembered = TimeMs(clock.0.saturating_sub(stamp.tombstone_retention_ms));
         self.state.horizon = row::horizon_after(self.state.horizon, clock);
         self.state.register_horizon = self.state.register_horizon.max(remembered);

@@ -98,6 +98,12 @@ pub(in crate::store) fn due_range(shard: ShardId, kind: DueKind, before: TimeMs)
     KeyRange { lower, upper }
 }
 
+/// The unconfirmed decisions of the log entries up to and including `through`.
+pub(in crate::store) fn unconfirmed_range(shard: ShardId, through: u64) -> KeyRange {
+    let upper = join(Key::Unconfirmed(shard, through).encode(), &[&[0]]);
+    KeyRange { lower: Key::Unconfirmed(shard, 0).encode(), upper }
+}
+
 /// The offsets of all groups in the shard.
 pub(in crate::store) fn offsets_range(shard: ShardId) -> KeyRange {
     KeyRange { lower: shard_key(shard, OFFSET), upper: shard_key(shard, OFFSET + 1) }

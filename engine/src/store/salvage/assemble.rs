@@ -70,7 +70,7 @@ impl Store {
         for (shard, source) in map.shards.iter().zip(&sources) {
             self.copy_slots(shard, source.replica.as_ref())?;
         }
-        let mut states: Vec<State> = sources.iter().map(initial_state).collect();
+        let mut states: Vec<State> = sources.iter().map(|one| initial_state(one, now)).collect();
         let mut report = Repair::run(db, map, &mut states, now)?;
         report.groups = groups.unwrap_or_default();
 
@@ -106,8 +106,14 @@ impl Store {
 
 /// Returns a shard's state before its quarantine is counted. Sequence numbers continue, because
 /// rows record them.
-fn initial_state(source: &ShardSource) -> State {
-    let old = source.replica.as_ref().map(|old| old.inner.shown_state()).unwrap_or_default();
+fn initial_state(source: &ShardSource, now: TimeMs) -> State {
+    let mut old = source.replica.as_ref().map(|old| old.inner.shown_state()).unwrap_or_default();
+    let horizons = old.horizons();
+    if horizons.error_ms(now) > Some(0) {
+        // The configured retention is unknown here, but the last sweep applied it.
+        let retention_ms = horizons.swept_at().0.saturating_sub(horizons.registers.0);
+        old.set_horizons(horizons.reset(now, retention_ms));
+    }
     State {
         position: Some(START),
         quarantine_count: 0,

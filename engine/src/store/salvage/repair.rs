@@ -216,7 +216,8 @@ impl Repair<'_> {
             return Ok(());
         }
         let shard = self.map.shards[self.shard_at(Slot::of_id(id))].id;
-        let after = RegisterRecord { register, touched: before.touched.max(self.now) };
+        let touched = before.touched.max(self.now);
+        let after = RegisterRecord { register, touched, is_half_written: false };
         let mut batch = Batch::default();
         batch.delete(&Key::Held(id).encode());
         if let Some(due) = before.due(id) {

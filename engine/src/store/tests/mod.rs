@@ -9,6 +9,7 @@ mod metadata;
 mod model;
 mod non_blocking;
 mod recovery;
+mod repairs;
 mod salvage;
 mod scan;
 mod scrub;

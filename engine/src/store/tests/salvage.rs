@@ -210,3 +210,13 @@ fn a_row_whose_dictionary_was_lost_is_reported_as_missing() {
     let (recovered, report) = original.recover(Some);
     assert_eq!((recovered.listings().len(), report.missing), (0, 1));
 }
+
+#[test]
+fn recovery_does_not_copy_a_horizon_that_has_jumped() {
+    let mut old = Sharded::new();
+    old.clock += 900 * DAY;
+    old.op(Slot::of_id("0"), Op::Sweep { collect_max: 1 });
+    let (mut new, _) = old.recover(Some);
+    new.deliver(&("0".to_string(), upsert(zip(0), NOW, b"new"), frame(0, 1)), false);
+    assert_eq!(new.listings().len(), 1);
+}

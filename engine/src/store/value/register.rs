@@ -16,7 +16,8 @@ const HAS_DELETE: u8 = 2;
 const ALIVE: u8 = 4;
 const HELD: u8 = 8;
 const ZONELESS: u8 = 16;
-const FLAGS: u8 = HAS_UPSERT | HAS_DELETE | ALIVE | HELD | ZONELESS;
+const HALF_WRITTEN: u8 = 32;
+const FLAGS: u8 = HAS_UPSERT | HAS_DELETE | ALIVE | HELD | ZONELESS | HALF_WRITTEN;
 
 /// A register and the time of its last update.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -25,6 +26,8 @@ pub(in crate::store) struct RegisterRecord {
     pub(in crate::store) register: Register,
     /// The proposer's clock at the last update. It never decreases.
     pub(in crate::store) touched: TimeMs,
+    /// Whether the row of the current decision was found to be missing.
+    pub(in crate::store) is_half_written: bool,
 }
 
 impl RegisterRecord {
@@ -40,7 +43,8 @@ impl RegisterRecord {
                 | flag(register.delete.is_some(), HAS_DELETE)
                 | flag(register.alive, ALIVE)
                 | flag(register.held, HELD)
-                | flag(zoneless, ZONELESS))
+                | flag(zoneless, ZONELESS)
+                | flag(self.is_half_written, HALF_WRITTEN))
             .u64(self.touched.0)
             .u64(register.revision.0)
             .u64(register.died.0)
@@ -94,13 +98,13 @@ impl RegisterRecord {
         let count = reader.u32()?;
         register.old = (0..count).map(|_| reader.zip()).collect::<Result<BTreeSet<_>, _>>()?;
         reader.end()?;
-        Ok(RegisterRecord { register, touched })
+        Ok(RegisterRecord { register, touched, is_half_written: flags & HALF_WRITTEN != 0 })
     }
 
     /// Returns the register's single time index entry, if it has one.
     pub(in crate::store) fn due<'a>(&self, id: &'a str) -> Option<Due<'a>> {
         let touched = self.touched;
-        match (self.register.is_unsettled(), self.register.alive) {
+        match (self.register.is_unsettled() || self.is_half_written, self.register.alive) {
             (true, _) => Some(Due::Unsettled { touched, id }),
             (false, false) if !self.register.is_unknown() => Some(Due::Dead { touched, id }),
             (false, _) => None,
@@ -147,6 +151,7 @@ mod tests {
                 held: true,
             },
             touched: TimeMs(1),
+            is_half_written: false,
         };
         let number = |n: u64| n.to_le_bytes().to_vec();
         let golden = [
@@ -161,7 +166,8 @@ mod tests {
         assert_eq!(RegisterRecord::decode(&golden).as_ref(), Ok(&record));
         let upsert = record.register.upsert.as_mut().expect("it has one");
         upsert.version.zoneless = true;
-        let flagged = [&[1, 15 | 16], &golden[2..]].concat();
+        record.is_half_written = true;
+        let flagged = [&[1, 15 | 16 | 32], &golden[2..]].concat();
         assert_eq!(record.encode(), flagged);
         assert_eq!(RegisterRecord::decode(&flagged), Ok(record));
         let empty = RegisterRecord::default();

@@ -1,6 +1,7 @@
 //! Encodings of shard metadata: applied position, sequence number, horizons, totals and membership.
 
 use bytes::Bytes;
+use platbook_protocol::time::Horizons;
 use platbook_protocol::{ReplicaId, Revision, Seq, Slot, SlotRange, TimeMs};
 
 use crate::store::Position;
@@ -13,6 +14,9 @@ const STATE_VERSION_SPLIT: u8 = 3;
 /// State encoding version for other shards. Version 1 lacks `markers_behind`.
 const STATE_VERSION: u8 = 2;
 const STATE_VERSION_1: u8 = 1;
+/// State encoding versions that add the retention clock to versions 2 and 3.
+const STATE_VERSION_CLOCKED: u8 = 4;
+const STATE_VERSION_CLOCKED_SPLIT: u8 = 5;
 
 /// A shard's replicated metadata, written with every batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -21,7 +25,7 @@ pub(in crate::store) struct State {
     pub(in crate::store) position: Option<Position>,
     /// The sequence number of the last change.
     pub(in crate::store) seq: Seq,
-    /// Writes with a lower revision are rejected unless the row is live.
+    /// Writes with a lower revision expire.
     pub(in crate::store) horizon: Revision,
     /// Greatest revision of a collected register.
     pub(in crate::store) floor: Revision,
@@ -38,6 +42,8 @@ pub(in crate::store) struct State {
     pub(in crate::store) markers_behind: Seq,
     /// The shard's split history, or `None` if it never took part in a split.
     pub(in crate::store) split: Option<SplitState>,
+    /// The time that decides what expires. The first entry of format level 5 sets it.
+    pub(in crate::store) retention_clock: Option<TimeMs>,
 }
 
 /// The state of a shard that was the parent or child of a split.
@@ -52,12 +58,34 @@ pub(in crate::store) struct SplitState {
 }
 
 impl State {
+    /// Returns whether the shard applies the rules of format level 5. They then apply to every
+    /// entry, because a new leader may briefly use an earlier level.
+    pub(in crate::store) fn is_level_5(&self) -> bool {
+        self.retention_clock.is_some()
+    }
+
+    pub(in crate::store) fn horizons(&self) -> Horizons {
+        let (writes, registers) = (self.horizon, self.register_horizon);
+        Horizons { writes, registers, retention: self.retention_clock }
+    }
+
+    pub(in crate::store) fn set_horizons(&mut self, horizons: Horizons) {
+        self.horizon = horizons.writes;
+        self.register_horizon = horizons.registers;
+        self.retention_clock = horizons.retention;
+    }
+
     /// `[version][position][seq][horizon][floor][register horizon][quarantine count, bytes]
     /// [dictionary u32][markers behind]`, all other numbers u64 LE. After a split also `[first slot
-    /// u16][last slot u16][born][parted]`.
+    /// u16][last slot u16][born][parted]`. From format level 5, `[retention clock]` comes last.
     pub(in crate::store) fn encode(&self) -> Vec<u8> {
-        let version = if self.split.is_some() { STATE_VERSION_SPLIT } else { STATE_VERSION };
-        let writer = write_position(Writer::versioned(version), self.position)
+        let version = match (self.retention_clock, self.split) {
+            (None, None) => STATE_VERSION,
+            (None, Some(_)) => STATE_VERSION_SPLIT,
+            (Some(_), None) => STATE_VERSION_CLOCKED,
+            (Some(_), Some(_)) => STATE_VERSION_CLOCKED_SPLIT,
+        };
+        let mut writer = write_position(Writer::versioned(version), self.position)
             .u64(self.seq.0)
             .u64(self.horizon.0)
             .u64(self.floor.0)
@@ -66,20 +94,20 @@ impl State {
             .u64(self.quarantine_bytes)
             .u32(self.dictionary)
             .u64(self.markers_behind.0);
-        match self.split {
-            None => writer.done(),
-            Some(SplitState { slots, born, parted }) => {
-                let writer = writer.u16(slots.first.0).u16(slots.last.0);
-                writer.u64(born.0).u64(parted.0).done()
-            }
+        if let Some(SplitState { slots, born, parted }) = self.split {
+            writer = writer.u16(slots.first.0).u16(slots.last.0).u64(born.0).u64(parted.0);
         }
+        if let Some(clock) = self.retention_clock {
+            writer = writer.u64(clock.0);
+        }
+        writer.done()
     }
 
     pub(in crate::store) fn decode(bytes: &[u8]) -> Result<State, LayoutError> {
         let is_old = bytes.first() == Some(&STATE_VERSION_1);
         let known = match bytes.first() {
-            Some(&found @ (STATE_VERSION_1 | STATE_VERSION)) => found,
-            _ => STATE_VERSION_SPLIT,
+            Some(&found @ STATE_VERSION_1..=STATE_VERSION_CLOCKED) => found,
+            _ => STATE_VERSION_CLOCKED_SPLIT,
         };
         let mut reader = Reader::versioned(bytes, known)?;
         let mut state = State {
@@ -93,13 +121,17 @@ impl State {
             dictionary: reader.u32()?,
             markers_behind: Seq(0),
             split: None,
+            retention_clock: None,
         };
         // Version 1 does not record which tombstones were collected, so assume that all were.
         state.markers_behind = if is_old { state.seq } else { Seq(reader.u64()?) };
-        if known == STATE_VERSION_SPLIT {
+        if matches!(known, STATE_VERSION_SPLIT | STATE_VERSION_CLOCKED_SPLIT) {
             let slots = SlotRange { first: Slot(reader.u16()?), last: Slot(reader.u16()?) };
             let (born, parted) = (Seq(reader.u64()?), Seq(reader.u64()?));
             state.split = Some(SplitState { slots, born, parted });
+        }
+        if known >= STATE_VERSION_CLOCKED {
+            state.retention_clock = Some(TimeMs(reader.u64()?));
         }
         reader.end()?;
         Ok(state)
@@ -173,6 +205,7 @@ mod tests {
             dictionary: 9,
             markers_behind: Seq(10),
             split: None,
+            retention_clock: None,
         };
         let mut golden = vec![2, 1];
         for number in 1..=8u64 {
@@ -193,10 +226,15 @@ mod tests {
         let golden_split = [&[3][..], &golden[1..], &rest[..]].concat();
         assert_eq!(after_split.encode(), golden_split);
         assert_eq!(State::decode(&golden_split), Ok(after_split));
+        for (version, earlier, golden) in [(4, state, &golden), (5, after_split, &golden_split)] {
+            let clocked = State { retention_clock: Some(TimeMs(15)), ..earlier };
+            let golden = [&[version], &golden[1..], &15u64.to_le_bytes()].concat();
+            assert_eq!((clocked.encode(), State::decode(&golden)), (golden.clone(), Ok(clocked)));
+        }
         golden.push(0);
         assert_eq!(State::decode(&golden), Err(LayoutError::Trailing { bytes: 1 }));
-        golden[0] = 4;
-        assert_eq!(State::decode(&golden), Err(LayoutError::Version { found: 4, known: 3 }));
+        golden[0] = 6;
+        assert_eq!(State::decode(&golden), Err(LayoutError::Version { found: 6, known: 5 }));
     }
 
     #[test]

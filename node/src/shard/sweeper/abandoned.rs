@@ -18,7 +18,6 @@ use platbook_protocol::coordination::{Answer, Coordination, Step};
 use platbook_protocol::op::{BATCH_BYTES_MAX, BATCH_OPS_MAX, Body, Op, OpList};
 use platbook_protocol::rpc::RpcError;
 use platbook_protocol::{ShardId, TimeMs, Zip};
-use platbook_server::Clock;
 use platbook_server::blocking::blocking;
 use tokio::time::Instant;
 use tracing::{debug, warn};
@@ -38,7 +37,7 @@ const PAGE_BYTES: usize = BATCH_BYTES_MAX / 2;
 const STEPS_MAX: u32 = 64;
 
 /// Runs until the task is cancelled.
-pub(in crate::shard) async fn run(shard: Shard, clock: Clock, client: ShardClient) {
+pub(in crate::shard) async fn run(shard: Shard, client: ShardClient) {
     if shard.id() == ShardId::SYSTEM {
         return;
     }
@@ -58,8 +57,17 @@ pub(in crate::shard) async fn run(shard: Shard, clock: Clock, client: ShardClien
             sweep.after = None;
             sweep.unavailable.clear();
         }
-        let before = TimeMs(clock.now().0.saturating_sub(ABANDONED_AFTER_MS));
-        if let Err(error) = sweep.pass(before).await {
+        let clock = sweep.shard.clock().clone();
+        let before = TimeMs(clock.estimate().0.saturating_sub(ABANDONED_AFTER_MS));
+        let mut passed = sweep.pass(before).await;
+        if is_revisit && passed.is_ok() {
+            // A wrong clock may have left registers with times that are not due for years.
+            let future = TimeMs(clock.estimate().0 + ABANDONED_AFTER_MS);
+            let cursor = sweep.after.replace((future, String::new()));
+            passed = sweep.pass(TimeMs(u64::MAX)).await;
+            sweep.after = cursor;
+        }
+        if let Err(error) = passed {
             debug!(shard = %sweep.shard.id(), %error, "failed to read unsettled registers");
         }
         if is_revisit {
@@ -80,10 +88,27 @@ struct Sweep {
 /// An abandoned write in progress.
 struct Write<'a> {
     unsettled: &'a Unsettled,
-    coordination: Coordination,
+    /// The remaining steps, or `None` if the listing was only reported as half-written. It then
+    /// needs just a `Settle`, once its row exists.
+    coordination: Option<Coordination>,
     /// The ZIP whose row must be confirmed before the coordination starts. Without a held body or a
     /// written row, only the sender can continue, and admitting would just grow the log.
     unconfirmed: Option<Zip>,
+}
+
+impl Write<'_> {
+    fn next(&self) -> Step {
+        match (self.unconfirmed, &self.coordination) {
+            (Some(zip), _) => Step::CheckRow { zip },
+            (None, Some(coordination)) => coordination.next(),
+            (None, None) => Step::Settle { revision: self.unsettled.register.revision },
+        }
+    }
+
+    /// Advances the coordination, and returns whether it has a next step.
+    fn on(&mut self, response: Answer) -> bool {
+        self.coordination.as_mut().is_some_and(|coordination| coordination.on(response).is_ok())
+    }
 }
 
 /// The steps that go to one shard, and the writes that wait for them.
@@ -136,7 +161,7 @@ impl Sweep {
         for _ in 0..STEPS_MAX {
             let mut batches = BTreeMap::new();
             for write in writes.drain(..) {
-                finished += u64::from(matches!(write.coordination.next(), Step::Finished(_)));
+                finished += u64::from(matches!(write.next(), Step::Finished(_)));
                 self.enqueue(write, &mut batches);
             }
             if batches.is_empty() {
@@ -171,16 +196,14 @@ impl Sweep {
             return None;
         }
         let unconfirmed = register.zip.filter(|_| register.alive && unsettled.held.is_none());
-        Some(Write { unsettled, coordination: Coordination::finishing(register)?, unconfirmed })
+        Some(Write { unsettled, coordination: Coordination::finishing(register), unconfirmed })
     }
 
     /// Adds the next step of a write to its shard's batch, or drops a write that cannot continue.
     fn enqueue<'a>(&self, write: Write<'a>, batches: &mut BTreeMap<ShardId, Batch<'a>>) {
         let Unsettled { id, held, .. } = write.unsettled;
         let own = Some(self.shard.id());
-        let step =
-            write.unconfirmed.map_or(write.coordination.next(), |zip| Step::CheckRow { zip });
-        let (target, op) = match step {
+        let (target, op) = match write.next() {
             Step::Finished(_) => return,
             Step::Admit(admission) => (own, Op::Admit { id, admission, body: None }),
             Step::Settle { revision } | Step::Release { revision, .. } => {
@@ -221,7 +244,7 @@ impl Sweep {
                 let revision = write.unsettled.register.revision;
                 let continues = match write.unconfirmed.take() {
                     Some(_) => row.is_some_and(|row| row.revision() >= revision),
-                    None => write.coordination.on(Answer::Row(row)).is_ok(),
+                    None => write.on(Answer::Row(row)),
                 };
                 advanced.extend(continues.then_some(write));
             }
@@ -237,8 +260,7 @@ impl Sweep {
             for (mut write, outcome) in batch.proposing.into_iter().zip(outcomes) {
                 // After a split, an operation can miss its shard. A revisit uses the new map.
                 let response = Answer::from_outcome(outcome);
-                let continues =
-                    response.is_some_and(|response| write.coordination.on(response).is_ok());
+                let continues = response.is_some_and(|response| write.on(response));
                 advanced.extend(continues.then_some(write));
             }
         }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use platbook_chaos_tests::cluster::free_addresses;
 use platbook_chaos_tests::links::Links;
+use platbook_chaos_tests::run::Clocks;
 use platbook_chaos_tests::{Cluster, Layout, Process, Program, beside};
 use platbook_client::Client;
 use serde_json::{Value, json};
@@ -32,6 +33,37 @@ pub(crate) async fn cluster_of(dir: &Path, binary: &Path) -> Cluster {
 /// Starts a cluster whose connections pass through `links`, for fault injection.
 pub(crate) async fn linked_cluster(dir: &Path, links: Links) -> Cluster {
     start(dir, &[], Some(links), None, Path::new(BINARY)).await
+}
+
+/// Starts a cluster with adjustable clocks: one for each node, and then the router's. The first
+/// node's clock starts `ahead_seconds` ahead.
+pub(crate) async fn cluster_with_clocks(
+    dir: &Path,
+    (nodes, shards): (usize, u32),
+    node_flags: &[&str],
+    ahead_seconds: i64,
+) -> (Cluster, Clocks) {
+    let clocks = Clocks::find(dir, nodes + 1).expect("the clock files are written");
+    let clocks = clocks.expect("libfaketime, which `make setup` installs");
+    clocks.set(0, ahead_seconds).expect("the clock is set");
+    let layout = Layout {
+        binary: BINARY.into(),
+        dir: dir.to_owned(),
+        nodes,
+        shards: Some(shards),
+        feed: Vec::new(),
+        router: None,
+        links: None,
+        tls: None,
+        node_env: (0..=nodes).map(|at| clocks.env(at)).collect(),
+    };
+    (Cluster::start_with(&layout, node_flags).await.expect("the cluster starts"), clocks)
+}
+
+/// Runs `platbook` with these arguments against the cluster's router.
+pub(crate) fn run(cluster: &Cluster, args: &[&str]) -> Output {
+    let router = format!("--router=http://{}", cluster.router_address);
+    Command::new(BINARY).args(args).arg(router).output().expect("the command runs")
 }
 
 /// Starts a cluster with TLS.

@@ -10,7 +10,7 @@ use crate::installation::{ZIPS, client, cluster_with, listing, split};
 use platbook_chaos_tests::beside::package_file;
 use platbook_chaos_tests::run::Clocks;
 use platbook_chaos_tests::scrape::Scrape;
-use platbook_chaos_tests::{Cluster, Layout, Process, Program, http, wait};
+use platbook_chaos_tests::{Cluster, Process, Program, http, wait};
 use platbook_client::changes::{Event, Filter, Mirror};
 use platbook_client::group::{Group, GroupOptions};
 use platbook_client::{Client, Listing, Token};
@@ -271,19 +271,15 @@ fn adjustable_clock(dir: &Path) -> Clocks {
 
 /// Starts one node with one shard, a small log and an adjustable clock.
 async fn single_node(dir: &Path) -> (Cluster, Clocks) {
-    let clocks = adjustable_clock(dir);
-    let layout = Layout {
-        binary: BINARY.into(),
-        dir: dir.to_owned(),
-        nodes: 1,
-        shards: Some(1),
-        feed: Vec::new(),
-        router: None,
-        links: None,
-        tls: None,
-        node_env: vec![clocks.env(0)],
-    };
-    (Cluster::start_with(&layout, &FLAGS).await.expect("the cluster starts"), clocks)
+    installation::cluster_with_clocks(dir, (1, 1), &FLAGS, 0).await
+}
+
+/// Moves a single node forward in time. It accepts a jump of its clock only at a restart, and
+/// expires nothing by it until an administrator confirms it.
+async fn travel(cluster: &mut Cluster, clocks: &Clocks, days: i64) {
+    clocks.set(0, days * DAY_SECONDS).expect("the clock is set");
+    cluster.roll_node(0).await.expect("the node restarts");
+    assert!(installation::run(cluster, &["cluster", "repair-clock"]).status.success());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -297,8 +293,7 @@ async fn a_snapshot_resumes_after_six_days_but_a_token_expires_after_seven() {
     let (expired, _) = follow(&client, None, &mut Mirror::new()).await;
     client.delete("L00000").await.expect("the delete succeeds");
 
-    clocks.set(0, 2 * DAY_SECONDS).expect("the clock is set");
-    cluster.roll_node(0).await.expect("the node restarts");
+    travel(&mut cluster, &clocks, 2).await;
     let (_, page) = request_changes(&cluster, "from=beginning&limit=5").await;
     let snapshot = page.iter().rev().find_map(|line| line["token"].as_str()).expect("a token");
     let deleted = page.iter().find_map(|line| line["id"].as_str()).expect("a row");
@@ -306,7 +301,7 @@ async fn a_snapshot_resumes_after_six_days_but_a_token_expires_after_seven() {
     fill(&mut cluster, &client, &mut StdRng::seed_from_u64(7)).await;
 
     // The expiry of the older token proves that the log is trimmed and that a sweep has run.
-    clocks.set(0, 8 * DAY_SECONDS).expect("the clock is set");
+    travel(&mut cluster, &clocks, 8).await;
     wait::until("the older token expires", TIMEOUT, async || {
         let (status, _) = request_changes(&cluster, &format!("from={expired}&limit=1")).await;
         (status == 410).then_some(()).ok_or(format!("status {status}"))
@@ -328,14 +323,14 @@ async fn a_snapshot_resumes_after_six_days_but_a_token_expires_after_seven() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_remaining_retention_of_a_stalled_group_runs_out() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (cluster, clocks) = single_node(dir.path()).await;
+    let (mut cluster, clocks) = single_node(dir.path()).await;
     let client = client(&cluster);
     let remaining = "platbook_node_group_retention_remaining_seconds";
     assert!(metric(&cluster, remaining).await > 0.0);
     let options = GroupOptions::new().from_now();
     client.group("stalled").create(&options).await.expect("the group is created");
     installation::put(&client, 1, 100).await;
-    clocks.set(0, 8 * DAY_SECONDS).expect("the clock is set");
+    travel(&mut cluster, &clocks, 8).await;
     wait::until("no retention remains", TIMEOUT, async || {
         let seconds = metric(&cluster, remaining).await;
         (seconds < 1.0).then_some(()).ok_or(format!("{seconds} s"))
@@ -357,6 +352,12 @@ async fn a_stored_format_3_log_replays_with_its_marker_retention() {
 #[tokio::test]
 async fn a_stored_format_4_node_opens_with_its_row_metadata() {
     assert_eq!(replay_sample(4).await, [3, 3], "two listings and a marker, with metadata");
+}
+
+/// `stored/format-5.sh` describes and creates the sample.
+#[tokio::test]
+async fn a_stored_format_5_node_replays_its_repairs_and_keyed_writes() {
+    assert_eq!(replay_sample(5).await, [4, 4], "two listings and two markers");
 }
 
 /// Checks the history of a sample, and returns its numbers of rows and of metadata keys.

@@ -64,6 +64,10 @@ impl World {
                 return Err(Violation::RowIsBehind);
             }
         }
+        let (revision, zip) = self.folded;
+        if zip.map(|zip| (revision, zip)) != winner.map(|u| (self.register.revision, u.zip)) {
+            return Err(Violation::StreamIsWrong);
+        }
         Ok(())
     }
 

@@ -58,6 +58,8 @@ pub(crate) enum Mutation {
     FloorIsForgotten,
     /// `Deliver` does not erase the previous ZIPs.
     OnlyTheTargetIsWritten,
+    /// A row that keeps its body gets a new revision without a change event.
+    SameBodyIsNoChange,
 }
 
 /// A message and its delivery mode.

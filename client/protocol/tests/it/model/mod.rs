@@ -4,7 +4,7 @@
 //! can crash, stall until tombstones expire, and receive already acknowledged messages. All actors
 //! run production code ([`Coordination`], [`ReadById`], `Register`, `row`); the model only
 //! schedules them. The invariants are in `check.rs`. Each mutation disables one rule and must
-//! produce a violation.
+//! produce a violation. `conditions.rs` does the same for conditional writes.
 //!
 //! `make test-model` explores larger configurations as well (a quarter of an hour, gigabytes).
 //!
@@ -13,6 +13,7 @@
 
 mod at_once;
 mod check;
+mod conditions;
 mod config;
 mod explorer;
 mod scenarios;
@@ -70,6 +71,8 @@ fn equal_bodies_hold() {
     must_hold(same_body_again());
     must_hold(same_body_again().reads(1).copies(0).ticks(0));
     must_hold(copies_with_another_sent());
+    must_hold(back_with_the_same_body().copies(0));
+    must_hold(back_with_the_same_body().at_once(1).copies(0).ticks(0));
 }
 
 #[test]
@@ -133,6 +136,7 @@ fn larger_configurations_hold() {
         there_and_back(),
         three_zips(),
         same_body_again(),
+        back_with_the_same_body(),
         recreated(),
         recreated_elsewhere(),
         moved_and_deleted(),
@@ -161,6 +165,7 @@ fn every_write_rule_is_necessary() {
     must_break(a_move().without(Mutation::StaleIsNotChecked), &[AcknowledgedIsLost]);
     must_break(same_body_again().without(Mutation::SameBodyCountsAsWritten), &[AcknowledgedIsLost]);
     must_break(recreated().without(Mutation::SameBodyCountsAsWritten), &[AcknowledgedIsLost]);
+    must_break(back_with_the_same_body().without(Mutation::SameBodyIsNoChange), &[StreamIsWrong]);
     must_break(a_move().without(Mutation::EraseWithoutMarker), &[SettledIsNotErased]);
     must_break(a_move().without(Mutation::NothingExpires), &[SettledIsNotErased]);
     must_break(a_move().without(Mutation::EraseBeforeWrite), &[InNoZip]);

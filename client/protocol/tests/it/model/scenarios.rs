@@ -22,6 +22,12 @@ pub(crate) fn same_body_again() -> Config {
     Config::new("same body again", &messages)
 }
 
+/// The listing moves away, and then returns with its first body.
+pub(crate) fn back_with_the_same_body() -> Config {
+    let messages = [upsert(10, 10, 0, 1), upsert(10, 11, 1, 1), upsert(10, 12, 0, 1)];
+    Config::new("back with the same body", &messages)
+}
+
 /// A repeated load sends the same body again.
 pub(crate) fn copies_with_another_sent() -> Config {
     let messages = [upsert(10, 10, 0, 1), upsert(10, 11, 0, 1), upsert(20, 20, 1, 2)];

@@ -98,7 +98,11 @@ impl World {
         let exempt = config.has(Mutation::NothingExpires)
             || (config.has(Mutation::MarkerExempts) && row.is_some());
         let horizon = if exempt { Revision(0) } else { self.horizons[index(zip)] };
-        let (outcome, effect) = row::write(row, revision, digest, horizon);
+        let (outcome, effect) = row::write_fenced(row, revision, digest, horizon);
+        if config.has(Mutation::SameBodyIsNoChange) && body_of(row) == Some(digest) {
+            self.rows[index(zip)] = effect.put.or(row);
+            return Ok(outcome);
+        }
         self.apply(zip, effect)?;
         Ok(outcome)
     }
@@ -110,20 +114,23 @@ impl World {
         revision: Revision,
     ) -> Result<(), Violation> {
         let effect = row::erase(self.rows[index(zip)], revision, self.clock());
+        self.apply(zip, effect)?;
         if config.has(Mutation::EraseWithoutMarker) && effect.put.is_some() {
             self.rows[index(zip)] = None;
-            return Ok(());
         }
-        self.apply(zip, effect)
+        Ok(())
     }
 
     fn apply(&mut self, zip: Zip, effect: Effect) -> Result<(), Violation> {
         let row = &mut self.rows[index(zip)];
-        let before = body_of(*row);
+        let before = row.filter(Row::is_live);
         if effect.put.is_some() {
             *row = effect.put;
         }
-        match effect.is_change == (before != body_of(*row)) {
+        if let Some(put) = effect.put.filter(|_| effect.is_change) {
+            self.folded = self.folded.max((put.revision(), put.is_live().then_some(zip)));
+        }
+        match effect.is_change == (before != row.filter(Row::is_live)) {
             true => Ok(()),
             false => Err(Violation::WrongChange),
         }

@@ -32,6 +32,8 @@ pub(crate) enum Violation {
     TwoBodies,
     /// A reported change is not visible to readers, or a visible one was not reported.
     WrongChange,
+    /// Keeping the highest version of the change events gives another listing than the rows do.
+    StreamIsWrong,
     /// A message from before the collection of the register brought the listing back.
     Revived,
     /// A read missed a listing that was live throughout.
@@ -126,6 +128,8 @@ pub(crate) struct World {
     pub(crate) register: Register,
     pub(crate) rows: [Option<Row>; ZIPS.len()],
     pub(crate) horizons: [Revision; ZIPS.len()],
+    /// The change event with the highest version: its revision and, for an upsert, its ZIP.
+    pub(crate) folded: (Revision, Option<Zip>),
     pub(crate) ticks: u8,
     pub(crate) copies: u8,
     pub(crate) deliveries: [DeliveryState; MESSAGES_MAX],
@@ -150,6 +154,7 @@ impl World {
             register: Register::default(),
             rows: [None; ZIPS.len()],
             horizons: [Revision(0); ZIPS.len()],
+            folded: (Revision(0), None),
             ticks: 0,
             copies: config.copies,
             deliveries: [DeliveryState::Waiting; MESSAGES_MAX],
@@ -367,7 +372,7 @@ impl World {
             }
             Verdict::Busy => {}
             Verdict::TooOld => self.deliveries[message] = DeliveryState::Dropped,
-            Verdict::PreconditionFailed { .. } => unreachable!("no conditions are explored"),
+            Verdict::PreconditionFailed { .. } => unreachable!("see `conditions.rs`"),
         }
         Ok(())
     }

@@ -1,0 +1,125 @@
+//! A loader that promises to resend its messages and never does.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use hyper::Method;
+use serde_json::Value;
+
+use super::{Outcome, Request, Routers, Workloads, listing, read};
+use crate::operator::{Chance, now_ms};
+
+const LISTINGS: u64 = 6;
+/// Enough unchanged listings to make a router send digests first.
+const RELOAD_LINES: u64 = 600;
+/// The share of requests, per mille, that are such a reload.
+const RELOAD_PER_MILLE: u64 = 60;
+/// Bounds the deadline of an abandoned request, which should pass between two of its steps.
+const ABANDONED_MS_MAX: u64 = 80;
+const POLL: Duration = Duration::from_millis(500);
+const POLLS_MAX: u32 = 80;
+
+fn ids(shared: &Workloads) -> Vec<String> {
+    (0..LISTINGS).map(|at| shared.id(format!("copy-{at}"))).collect()
+}
+
+fn line(sent: u64, listing: &str) -> String {
+    format!("{{\"op\":\"upsert\",\"sent\":{sent},\"listing\":{listing}}}\n")
+}
+
+fn bulk(body: String) -> Request {
+    Request::new(Method::POST, "/v1/listings".to_string(), body).with("platbook-resend", "promised")
+}
+
+pub(super) async fn run(shared: &Workloads, routers: &impl Routers) {
+    let (ids, mut rng) = (ids(shared), Chance::new(shared.seed, "reloads"));
+    let (mut prices, mut sent) = ([0; LISTINGS as usize], 0);
+    while shared.pause(&mut rng, 5).await {
+        sent = now_ms().max(sent + 2);
+        let mut body = String::new();
+        // Some listings are left out, so that a write stays abandoned for several requests.
+        let changing = rng.below(LISTINGS) as usize;
+        for (at, id) in ids.iter().enumerate().take(changing + 1) {
+            let home = at as u64;
+            match rng.below(2) {
+                0 => prices[at] += 1,
+                _ => body.push_str(&line(sent, &listing(id, home + 1, prices[at]))),
+            }
+            body.push_str(&line(sent + 1, &listing(id, home, prices[at])));
+        }
+        let mut request = bulk(body);
+        if rng.happens(RELOAD_PER_MILLE) {
+            request.body = line(sent, &listing(&shared.id("unchanged"), 0, 0));
+            request.body = request.body.repeat(RELOAD_LINES as usize);
+        } else if rng.below(2) == 0 {
+            request = request.with("x-deadline-ms", 1 + rng.below(ABANDONED_MS_MAX));
+        }
+        routers.send(rng.below(2), &request).await;
+    }
+}
+
+/// Checks that every half-written listing is reported, and that each listing accepts a write with
+/// the entity tag that a read returns.
+pub(super) async fn check(shared: &Workloads, routers: &impl Routers) -> Result<(), String> {
+    let mut ids = ids(shared);
+    ids.push(shared.id("unchanged"));
+    let half_written = reported(routers, &ids).await?;
+    shared.findings().half_written = half_written.len() as u64;
+    for id in &ids {
+        replace(routers, id).await?;
+    }
+    match reported(routers, &ids).await? {
+        left if left.is_empty() => Ok(()),
+        left => Err(format!("{left:?} are half-written after a successful write")),
+    }
+}
+
+/// Waits until the listings that block older messages are exactly the reported ones.
+async fn reported(routers: &impl Routers, ids: &[String]) -> Result<BTreeSet<String>, String> {
+    let mut last = (None, None);
+    for _ in 0..POLLS_MAX {
+        last = (blocked(routers, ids).await, suspects(routers, ids).await);
+        match last {
+            (Some(blocked), Some(suspects)) if blocked == suspects => return Ok(blocked),
+            _ => tokio::time::sleep(POLL).await,
+        }
+    }
+    Err(format!("the half-written listings are {:?}, but the suspects are {:?}", last.0, last.1))
+}
+
+/// Returns the listings for which a message that is older than all others is `busy`.
+async fn blocked(routers: &impl Routers, ids: &[String]) -> Option<BTreeSet<String>> {
+    let yesterday = now_ms() - 24 * 60 * 60 * 1_000;
+    let body = ids.iter().map(|id| line(yesterday, &listing(id, 0, u64::from(u32::MAX)))).collect();
+    let said = routers.send(0, &bulk(body)).await?.json();
+    said["rejected"].as_array().filter(|rejected| rejected.is_empty())?;
+    let id_at = |line: &Value| ids.get(line.as_u64()? as usize - 1).cloned();
+    said["busy"].as_array()?.iter().map(id_at).collect()
+}
+
+async fn suspects(routers: &impl Routers, ids: &[String]) -> Option<BTreeSet<String>> {
+    let request = Request::new(Method::GET, "/v1/suspects?limit=1000".to_string(), String::new());
+    let text = routers.send(0, &request).await.filter(|response| response.status == 200)?.text();
+    Some(ids.iter().filter(|id| text.contains(&format!("\"{id}\""))).cloned().collect())
+}
+
+async fn replace(routers: &impl Routers, id: &str) -> Result<(), String> {
+    let mut refused = None;
+    for attempt in 0..POLLS_MAX {
+        if let Some(seen) = read(routers, 0, id).await {
+            let etag = seen.map(|(etag, _)| etag);
+            if refused.as_ref() == Some(&etag) {
+                return Err(format!("{id} refuses its own entity tag, {etag:?}"));
+            }
+            let body = listing(id, 0, 1_000_000_000 + u64::from(attempt));
+            let request = Request::listing(Method::PUT, id, body).expecting(etag.as_deref());
+            match Outcome::of(routers.send(0, &request).await) {
+                Outcome::Done => return Ok(()),
+                Outcome::ConditionFailed => refused = Some(etag),
+                Outcome::Refused | Outcome::Unknown => {}
+            }
+        }
+        tokio::time::sleep(POLL).await;
+    }
+    Err(format!("{id} accepts no conditional write"))
+}

@@ -1,0 +1,53 @@
+//! Applies repair commands, and records the decisions whose rows the leader must check.
+
+use platbook_protocol::Slot;
+use platbook_protocol::op::{OpOutcome, Stamp};
+use platbook_protocol::repair::Repair;
+
+use super::ApplyBatch;
+use crate::error::StoreError;
+use crate::store::key::{self, Key};
+use crate::store::value::unconfirmed;
+
+/// The most records that one command deletes. A leader checks fewer at a time.
+const CONFIRMED_MAX: usize = 8_192;
+
+impl ApplyBatch<'_> {
+    pub(super) fn repair(
+        &mut self,
+        stamp: &Stamp,
+        repair: Repair,
+    ) -> Result<OpOutcome, StoreError> {
+        match repair {
+            Repair::Fence { zip, revision } if self.owns(Slot::of_zip(&zip)) => {
+                self.state.horizon = self.state.horizon.max(revision.next());
+            }
+            Repair::HalfWritten { id, revision } if self.owns(Slot::of_id(&id)) => {
+                self.mark_half_written(&id, revision, stamp.clock)?;
+            }
+            Repair::Confirmed { through } => {
+                let range = key::unconfirmed_range(self.shard, through);
+                for bytes in self.overlay.keys(&range, CONFIRMED_MAX)? {
+                    self.overlay.delete(&key::decode_stored(&bytes)?);
+                }
+            }
+            Repair::ResetHorizons => {
+                let horizons = self.state.horizons();
+                self.state.set_horizons(horizons.reset(stamp.clock, stamp.tombstone_retention_ms));
+                // The search for half-written listings may have advanced with the wrong clock.
+                self.overlay.delete(&Key::Swept(self.shard));
+            }
+            _ => return Ok(OpOutcome::WrongShard),
+        }
+        Ok(OpOutcome::Noted)
+    }
+
+    /// Stores the unconfirmed decisions of the current entry under its log index.
+    pub(super) fn record_unconfirmed(&mut self, index: u64) {
+        if !self.unconfirmed.is_empty() {
+            let value = unconfirmed::encode(&self.unconfirmed);
+            self.overlay.put(&Key::Unconfirmed(self.shard, index), value);
+            self.unconfirmed.clear();
+        }
+    }
+}

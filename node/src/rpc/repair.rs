@@ -1,0 +1,45 @@
+//! RPCs that tell routers the cluster time and repair shards.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use platbook_protocol::level::Level;
+use platbook_protocol::repair::{ProposeRepairs, REPAIRS_MAX};
+use platbook_protocol::rpc::{Proposed, RpcError};
+use platbook_protocol::time::{ReadTime, TimeAnswer};
+use platbook_protocol::{ShardId, codec};
+
+use super::data::shard_of;
+use super::service::{bad_request, deadline};
+use crate::node::Node;
+use crate::rejections::Caller;
+
+pub(super) fn time(node: &Node, caller: Caller, body: Bytes) -> Result<TimeAnswer, RpcError> {
+    let ReadTime { mut router } = codec::decode(&body).map_err(bad_request)?;
+    if router.address.ip().is_unspecified() {
+        router.address.set_ip(caller.address);
+    }
+    let now = node.clocks().cluster().now();
+    let shards = node.shards().all();
+    let led = shards.iter().filter(|shard| shard.group().is_leader());
+    let wrong_horizons =
+        led.filter_map(|shard| Some((shard.id(), shard.store().horizons().error_ms(now?)?)));
+    let wrong_horizons = wrong_horizons.collect();
+    Ok(TimeAnswer { now, wrong_routers: node.clocks().on_report(router), wrong_horizons })
+}
+
+pub(super) async fn repair(node: &Arc<Node>, body: Bytes) -> Result<Proposed, RpcError> {
+    let ProposeRepairs { shard, deadline_ms, repairs } =
+        codec::decode(&body).map_err(bad_request)?;
+    if repairs.len() > REPAIRS_MAX || shard == ShardId::SYSTEM {
+        let reason = format!("repairs need a data shard and at most {REPAIRS_MAX} commands");
+        return Err(RpcError::BadRequest { reason });
+    }
+    // The caller may have learned of the upgrade before this node.
+    if node.cluster_view().map().is_none_or(|map| map.level < Level::REPAIRS) {
+        let reason = format!("repairs require format level {}", Level::REPAIRS);
+        return Err(RpcError::Unavailable { shard, reason });
+    }
+    let outcomes = shard_of(node, shard)?.repair(&repairs, deadline(deadline_ms)).await?;
+    Ok(Proposed { outcomes })
+}

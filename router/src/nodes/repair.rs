@@ -1,0 +1,28 @@
+//! Proposes repair commands to a shard's leader.
+
+use platbook_protocol::op::OpOutcome;
+use platbook_protocol::repair::{ProposeRepairs, Repair};
+use platbook_protocol::rpc::Proposed;
+use platbook_protocol::{ShardId, codec};
+use tokio::time::Instant;
+
+use super::Leaders;
+use crate::error::Failure;
+
+/// Applies one command. It changes no listing, so a failure is never an unknown outcome.
+pub(crate) async fn propose(
+    leaders: &Leaders,
+    shard: ShardId,
+    repair: Repair,
+    deadline: Instant,
+) -> Result<(), Failure> {
+    let encode = |deadline_ms| {
+        codec::encode(&ProposeRepairs { shard, deadline_ms, repairs: vec![repair.clone()] }).into()
+    };
+    let Proposed { outcomes } = leaders.read(shard, "repair", deadline, encode).await?;
+    if outcomes != [OpOutcome::Noted] {
+        leaders.cluster_view().mark_outdated();
+        return Err(Failure::Split { shard, is_lost: false });
+    }
+    Ok(())
+}
