@@ -16,6 +16,9 @@ pub(crate) const WINDOW_LOG: u32 = 23;
 /// The limit for local files, which matches the zstd command-line tool and allows `--long`.
 pub(crate) const FILE_WINDOW_LOG: u32 = 27;
 
+/// Approximate memory of a decoder and its output buffer, excluding the zstd window.
+const DECODER_BYTES: usize = 512 << 10;
+
 const GZIP: &[u8] = &[0x1F, 0x8B];
 const ZSTD: &[u8] = &[0x28, 0xB5, 0x2F, 0xFD];
 
@@ -66,6 +69,19 @@ impl Decompressor {
 
     pub(crate) fn end(&mut self) {
         self.chunks().end();
+    }
+
+    /// Returns the most memory that the decoder can use, or zero unless the input is known to be
+    /// compressed. Any zstd frame may ask for the largest window.
+    pub(crate) fn decoder_bytes_max(&self) -> usize {
+        let zstd_bytes = DECODER_BYTES + (1 << self.window_log);
+        match &self.state {
+            State::Start(chunks) if chunks.starts_with(GZIP) == Some(true) => DECODER_BYTES,
+            State::Start(chunks) if chunks.starts_with(ZSTD) == Some(true) => zstd_bytes,
+            State::Start(_) | State::Plain(_) => 0,
+            State::Gzip(_) => DECODER_BYTES,
+            State::Zstd(_) => zstd_bytes,
+        }
     }
 
     /// Returns the next output, which is at most [`CHUNK_BYTES`] for compressed input.
@@ -137,7 +153,9 @@ fn unpack(
     match (filled, &failure) {
         (0, Some(failure)) => Err(failure.clone()),
         (0, None) => Ok(end),
-        (_, _) => Ok(Pull::Chunk(unpacked.split_to(filled).freeze())),
+        (CHUNK_BYTES, _) => Ok(Pull::Chunk(unpacked.split().freeze())),
+        // A slice would keep the whole buffer in memory for as long as one of its records.
+        (_, _) => Ok(Pull::Chunk(Bytes::copy_from_slice(&unpacked[..filled]))),
     }
 }
 
@@ -259,5 +277,29 @@ mod tests {
             let (_, end) = unpacked(&damaged, 1000);
             assert!(matches!(end, Err(ShapeError::Damaged { .. })), "{packing}: {end:?}");
         }
+    }
+
+    #[test]
+    fn the_memory_of_a_decoder_is_known_before_it_starts() {
+        let cases = [
+            (b"plain".to_vec(), 0),
+            (gzip(b"text"), DECODER_BYTES),
+            (zstd(b"text"), DECODER_BYTES + (8 << 20)),
+        ];
+        for (input, bytes) in cases {
+            let mut unpacker = Decompressor::new(WINDOW_LOG, u64::MAX);
+            unpacker.push(input.into());
+            assert_eq!(unpacker.decoder_bytes_max(), bytes);
+            unpacker.pull().unwrap();
+            assert_eq!(unpacker.decoder_bytes_max(), bytes);
+        }
+    }
+
+    #[test]
+    fn a_short_output_does_not_keep_a_whole_buffer() {
+        let mut unpacker = Decompressor::new(WINDOW_LOG, u64::MAX);
+        unpacker.push(gzip(b"text").into());
+        let Ok(Pull::Chunk(chunk)) = unpacker.pull() else { panic!("there is no output") };
+        assert_eq!(chunk.try_into_mut().map(|chunk| chunk.capacity()), Ok(4));
     }
 }

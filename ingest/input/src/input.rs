@@ -26,6 +26,8 @@ pub struct Input {
     state: State,
     /// An error about text preceding the records, which is returned before the first record.
     above: Option<Record>,
+    /// The amount of text that has been passed to `state`.
+    text_bytes: u64,
     is_ended: bool,
     failure: Option<ShapeError>,
 }
@@ -49,7 +51,7 @@ impl Input {
     /// Creates a parser whose zstd window is limited to 2^`window_log` bytes.
     pub(crate) fn with_window(options: Options, window_log: u32) -> Input {
         let (text, state) = (Text::new(window_log, options.unpacked_bytes_max), State::Start);
-        Input { options, text, state, above: None, is_ended: false, failure: None }
+        Input { options, text, state, above: None, text_bytes: 0, is_ended: false, failure: None }
     }
 
     /// Appends raw input. Call [`Input::next`] afterwards until it returns `None`.
@@ -97,6 +99,27 @@ impl Input {
         }
     }
 
+    /// Returns the most memory in bytes that decompression can use, or zero unless the input is
+    /// known to be compressed. Call it between [`Input::push`] and [`Input::next`] to reserve the
+    /// memory before it is allocated.
+    pub fn decoder_bytes_max(&self) -> usize {
+        self.text.decoder_bytes_max()
+    }
+
+    /// Returns how many bytes of text have been decompressed and decoded so far. Records share the
+    /// buffers of this text, so they can keep more of it in memory than their own length.
+    pub fn text_bytes(&self) -> u64 {
+        self.text_bytes
+    }
+
+    /// Returns the memory in bytes of a table's current header, or zero for other formats.
+    pub fn header_bytes(&self) -> usize {
+        match &self.state {
+            State::Table(table) => table.header_bytes(),
+            State::Start | State::Opening(_) | State::Lines(_) | State::Json(_) => 0,
+        }
+    }
+
     fn try_next(&mut self) -> Result<Option<Record>, ShapeError> {
         if let State::Start = self.state {
             let Some(encoding) = self.text.encoding(self.options.encoding)? else {
@@ -111,13 +134,7 @@ impl Input {
                 return Ok(Some(record));
             }
             match self.text.pull()? {
-                Pull::Chunk(chunk) => match &mut self.state {
-                    State::Start => {}
-                    State::Opening(beginning) => beginning.held.extend_from_slice(&chunk),
-                    State::Lines(lines) => lines.push(chunk),
-                    State::Json(json) => json.push(&chunk),
-                    State::Table(table) => table.push(&chunk),
-                },
+                Pull::Chunk(chunk) => self.push_text(chunk),
                 Pull::Pending => return Ok(None),
                 Pull::End if self.is_ended => return Ok(None),
                 Pull::End => {
@@ -125,6 +142,17 @@ impl Input {
                     self.end_state();
                 }
             }
+        }
+    }
+
+    fn push_text(&mut self, chunk: Bytes) {
+        self.text_bytes += chunk.len() as u64;
+        match &mut self.state {
+            State::Start => {}
+            State::Opening(beginning) => beginning.held.extend_from_slice(&chunk),
+            State::Lines(lines) => lines.push(chunk),
+            State::Json(json) => json.push(&chunk),
+            State::Table(table) => table.push(&chunk),
         }
     }
 

@@ -45,6 +45,10 @@ impl Text {
         self.unpacker.end();
     }
 
+    pub(crate) fn decoder_bytes_max(&self) -> usize {
+        self.unpacker.decoder_bytes_max()
+    }
+
     /// Determines the encoding from the byte order mark, `given` or the first characters, in that
     /// order. Returns `None` if more input is needed. Must be called before [`Text::pull`].
     pub(crate) fn encoding(
@@ -144,6 +148,8 @@ fn decode(decoder: &mut Decoder, mut piece: &[u8], is_last: bool) -> Bytes {
         }
     }
     text.truncate(filled);
+    // Records are slices of this buffer, which was sized for the worst case.
+    text.shrink_to_fit();
     text.into()
 }
 

@@ -34,6 +34,8 @@ pub(crate) struct Header {
     pub(super) columns: Vec<Column>,
     /// Set if the table is a portal export without an ID column.
     pub(super) portal: Option<Portal>,
+    /// The approximate memory of the columns.
+    pub(super) memory_bytes: usize,
 }
 
 /// The detected format of text that does not start with JSON.
@@ -86,7 +88,11 @@ impl Header {
                 return Err(ShapeError::RepeatedColumn { name: column.name.clone() });
             }
         }
-        Ok(Some(Header { separator, columns, portal }))
+        columns.shrink_to_fit();
+        let bytes =
+            |column: &Column| size_of::<Column>() + column.name.capacity() + column.key.capacity();
+        let memory_bytes = columns.iter().map(bytes).sum();
+        Ok(Some(Header { separator, columns, portal, memory_bytes }))
     }
 }
 

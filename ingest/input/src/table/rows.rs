@@ -92,6 +92,10 @@ impl Table {
         self.header.separator.into()
     }
 
+    pub(crate) fn header_bytes(&self) -> usize {
+        self.header.memory_bytes
+    }
+
     /// The next row that is not empty.
     pub(crate) fn next(&mut self) -> Result<Option<Record>, ShapeError> {
         if self.state == State::Sample {
@@ -166,7 +170,8 @@ impl Table {
                 Built::Record(json) if json.len() > self.limits.options.record_bytes_max => {
                     Err(BadRecord::too_large(self.limits.options.record_bytes_max))
                 }
-                Built::Record(json) => Ok(Bytes::from(json)),
+                // Callers account for a record by its length, so drop the spare capacity.
+                Built::Record(json) => Ok(Bytes::from(json.into_boxed_slice())),
                 Built::Bad(bad) => Err(bad),
                 Built::Nothing => return Ok(None),
                 Built::Header => {
