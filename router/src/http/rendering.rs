@@ -90,7 +90,7 @@ impl Rendering {
                     frames.add(&dictionary);
                 }
             }
-            return Ok(frames.rows(&rows).into());
+            return Ok(exact(frames.rows(&rows)));
         }
         let text = text(self.app.clone(), self.renderer.clone(), rows, self.is_empty).await?;
         if text.len() > TURN_BYTES_MAX {
@@ -102,13 +102,13 @@ impl Rendering {
     /// Returns the final bytes of the response.
     pub(crate) async fn finish(mut self) -> Result<Bytes, ApiError> {
         if let Some(frames) = &mut self.frames {
-            return Ok(frames.rows(&[]).into());
+            return Ok(exact(frames.rows(&[])));
         }
         let end = self.renderer.end(self.is_empty).to_vec();
         let mut last = Vec::from(self.encode(end).await?);
         let encoder = self.encoder.take().ok_or_else(lost)?;
         last.extend(encoder.finish().map_err(internal)?);
-        Ok(last.into())
+        Ok(exact(last))
     }
 
     /// Streams all rows of `scan` and ends the response, passing each chunk to `observer` first.
@@ -189,7 +189,7 @@ impl Rendering {
     async fn encode(&mut self, text: Vec<u8>) -> Result<Bytes, ApiError> {
         self.is_empty = false;
         if self.is_identity {
-            return Ok(text.into());
+            return Ok(exact(text));
         }
         let mut encoder = self.encoder.take().ok_or_else(lost)?;
         let work = move || {
@@ -198,8 +198,13 @@ impl Rendering {
         };
         let (encoder, encoded) = self.app.cpu.run(work).await.map_err(internal)?;
         self.encoder = Some(encoder);
-        Ok(encoded.map_err(internal)?.into())
+        Ok(exact(encoded.map_err(internal)?))
     }
+}
+
+/// Drops the spare capacity of a chunk, because the cache and HTTP/1.0 responses charge its length.
+fn exact(chunk: Vec<u8>) -> Bytes {
+    chunk.into_boxed_slice().into()
 }
 
 /// Groups the rows of a scan into segments.

@@ -108,7 +108,7 @@ impl ZipRead {
             }
             if let Some(kept) = cached.filter(|kept| kept.version == self.version(&state)) {
                 self.app.metrics.cache_hits.add(1);
-                return Ok(self.cached(&state, &kept));
+                return Ok(self.cached(&state, kept));
             }
         }
         let Some(permit) = self.app.scans.try_acquire(Some(self.zip)) else {
@@ -233,9 +233,9 @@ impl ZipRead {
         self.status_and_headers(StatusCode::NOT_MODIFIED, state, None)
     }
 
-    fn cached(&self, state: &ZipState, kept: &CachedResponse) -> Response {
+    fn cached(&self, state: &ZipState, kept: Arc<CachedResponse>) -> Response {
         let head = self.status_and_headers(StatusCode::OK, state, kept.next.as_deref());
-        head.map(|_| Body::new(BufferedBody::new(&kept.chunks)))
+        head.map(|_| Body::new(BufferedBody::of_entry(kept)))
     }
 
     fn rendering(&self) -> Result<Rendering, ApiError> {
@@ -272,8 +272,8 @@ impl ZipRead {
         chunks.push(rendering.finish().await?);
         let has_more = !is_whole || scan.is_limited();
         let next = last.filter(|_| has_more).map(|id| cursor::encode(&id));
-        let kept = CachedResponse { version: self.version(state), chunks, next };
-        let response = self.cached(state, &kept);
+        let kept = Arc::new(CachedResponse { version: self.version(state), chunks, next });
+        let response = self.cached(state, kept.clone());
         if bytes <= self.app.limits.cache_entry_bytes_max {
             self.app.cache.put(self.key(), kept);
         }

@@ -3,9 +3,12 @@
 //! A writer collects a response's chunks while it is streamed. Writers and entries share one memory
 //! limit, and writers evict entries to make space. An entry is served only if the ZIP is still at
 //! the version that it was built from, so the cache never returns stale data.
+//!
+//! An entry is charged for its key as well as its body, because the client chooses the key. An
+//! entry that is evicted while it is being sent stays charged until its last reader is done.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use bytes::Bytes;
 use platbook_protocol::Zip;
@@ -14,8 +17,10 @@ use platbook_server::metrics::Gauge;
 use super::encoding::Encoding;
 use super::etag::ZipVersion;
 
-/// Fixed overhead charged for each entry in addition to its body.
+/// Fixed overhead charged for each entry in addition to its key and body.
 const OVERHEAD_BYTES: usize = 512;
+/// Fixed overhead charged for each chunk of a body, which may be empty.
+const CHUNK_OVERHEAD_BYTES: usize = 128;
 
 /// Identifies a cached response.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -26,6 +31,18 @@ pub(crate) struct Key {
     pub(crate) query: Arc<str>,
     /// The content coding of the response.
     pub(crate) encoding: Encoding,
+}
+
+impl Key {
+    /// Returns the memory of an entry with this key and no body.
+    fn bytes(&self) -> usize {
+        OVERHEAD_BYTES + self.query.len()
+    }
+}
+
+/// Returns the memory of a chunk, which must not be a slice of a larger buffer.
+fn chunk_bytes(chunk: &Bytes) -> usize {
+    CHUNK_OVERHEAD_BYTES + chunk.len()
 }
 
 /// A cached response.
@@ -41,7 +58,8 @@ pub(crate) struct CachedResponse {
 
 impl CachedResponse {
     fn bytes(&self) -> usize {
-        self.chunks.iter().map(Bytes::len).sum::<usize>() + OVERHEAD_BYTES
+        self.chunks.iter().map(chunk_bytes).sum::<usize>()
+            + self.next.as_ref().map_or(0, String::len)
     }
 }
 
@@ -52,6 +70,9 @@ struct LruEntries {
     order: BTreeMap<u64, Key>,
     clock: u64,
     bytes: usize,
+    /// Removed entries that may still have readers, with their sizes.
+    evicted: Vec<(Weak<CachedResponse>, usize)>,
+    evicted_bytes: usize,
 }
 
 /// The responses that are being written to the cache.
@@ -77,6 +98,7 @@ pub(crate) struct CacheWriter {
     cache: Arc<Cache>,
     key: Key,
     chunks: Vec<Bytes>,
+    /// The length of the body.
     bytes: usize,
 }
 
@@ -86,7 +108,9 @@ impl CacheWriter {
     pub(crate) fn add(mut self, chunk: &Bytes) -> Option<CacheWriter> {
         let bytes = self.bytes + chunk.len();
         let cache = &self.cache;
-        if bytes > cache.entry_bytes_max || !cache.try_take(&mut cache.writers(), chunk.len()) {
+        if bytes > cache.entry_bytes_max
+            || !cache.try_take(&mut cache.writers(), chunk_bytes(chunk))
+        {
             return None;
         }
         self.bytes = bytes;
@@ -95,12 +119,12 @@ impl CacheWriter {
     }
 
     /// Stores the completed response, which was built from `version`.
-    pub(crate) fn commit(mut self, version: ZipVersion) {
+    pub(crate) fn commit(self, version: ZipVersion) {
         let (cache, key) = (self.cache.clone(), self.key.clone());
-        let chunks = std::mem::take(&mut self.chunks);
+        let chunks = self.chunks.clone();
         // Its bytes now count as an entry, not as a writer.
         drop(self);
-        cache.put(key, CachedResponse { version, chunks, next: None });
+        cache.put(key, Arc::new(CachedResponse { version, chunks, next: None }));
     }
 }
 
@@ -108,7 +132,7 @@ impl Drop for CacheWriter {
     fn drop(&mut self) {
         let mut writers = self.cache.writers();
         writers.keys.remove(&self.key);
-        writers.bytes -= self.bytes + OVERHEAD_BYTES;
+        writers.bytes -= self.key.bytes() + self.chunks.iter().map(chunk_bytes).sum::<usize>();
     }
 }
 
@@ -128,7 +152,7 @@ impl Cache {
     /// used up the memory.
     pub(crate) fn writer(self: &Arc<Self>, key: Key) -> Option<CacheWriter> {
         let mut writers = self.writers();
-        if writers.keys.contains(&key) || !self.try_take(&mut writers, OVERHEAD_BYTES) {
+        if writers.keys.contains(&key) || !self.try_take(&mut writers, key.bytes()) {
             return None;
         }
         writers.keys.insert(key.clone());
@@ -137,12 +161,14 @@ impl Cache {
 
     /// Reserves memory for a writer, evicting entries if necessary.
     fn try_take(&self, writers: &mut OpenWriters, bytes: usize) -> bool {
-        if writers.bytes + bytes > self.bytes_max {
+        let Some(capacity) = self.bytes_max.checked_sub(writers.bytes + bytes) else {
             return false;
+        };
+        let fits = self.lru().try_shrink(capacity, &self.kept_bytes);
+        if fits {
+            writers.bytes += bytes;
         }
-        writers.bytes += bytes;
-        self.lru().shrink(self.bytes_max - writers.bytes, &self.kept_bytes);
-        true
+        fits
     }
 
     fn writers(&self) -> MutexGuard<'_, OpenWriters> {
@@ -154,26 +180,29 @@ impl Cache {
         let mut lru = self.lru();
         let lru = &mut *lru;
         let (used, kept) = lru.entries.get_mut(key)?;
-        lru.order.remove(used);
+        // Reuse the stored key, because the caller's is a second copy of the query.
+        let key = lru.order.remove(used)?;
         lru.clock += 1;
         *used = lru.clock;
-        lru.order.insert(lru.clock, key.clone());
+        lru.order.insert(lru.clock, key);
         Some(kept.clone())
     }
 
     /// Stores a response, evicting the least recently used entries if necessary.
-    pub(crate) fn put(&self, key: Key, kept: CachedResponse) {
-        let size = kept.bytes();
+    pub(crate) fn put(&self, key: Key, kept: Arc<CachedResponse>) {
+        let size = key.bytes() + kept.bytes();
         // Locked until the end, so that no writer reserves memory meanwhile.
         let writers = self.writers();
         let Some(capacity) = (self.bytes_max - writers.bytes).checked_sub(size) else { return };
         let mut lru = self.lru();
         lru.drop_entry(&key, &self.kept_bytes);
-        lru.shrink(capacity, &self.kept_bytes);
+        if !lru.try_shrink(capacity, &self.kept_bytes) {
+            return;
+        }
         lru.clock += 1;
         let clock = lru.clock;
         lru.order.insert(clock, key.clone());
-        lru.entries.insert(key, (clock, Arc::new(kept)));
+        lru.entries.insert(key, (clock, kept));
         lru.bytes += size;
         self.kept_bytes.add(size as i64);
     }
@@ -184,19 +213,31 @@ impl Cache {
 }
 
 impl LruEntries {
-    /// Drops the least recently used entries until no more than `bytes_max` are left.
-    fn shrink(&mut self, bytes_max: usize, kept_bytes: &Gauge) {
-        while self.bytes > bytes_max {
+    /// Drops the least recently used entries until no more than `bytes_max` are left. Returns
+    /// `false` if the entries that are still being sent take more than that.
+    fn try_shrink(&mut self, bytes_max: usize, kept_bytes: &Gauge) -> bool {
+        self.evicted.retain(|(kept, _)| kept.strong_count() > 0);
+        self.evicted_bytes = self.evicted.iter().map(|(_, bytes)| bytes).sum();
+        while self.bytes + self.evicted_bytes > bytes_max {
+            if self.evicted_bytes > bytes_max {
+                return false;
+            }
             let Some((_, oldest)) = self.order.pop_first() else { break };
             self.drop_entry(&oldest, kept_bytes);
         }
+        true
     }
 
     fn drop_entry(&mut self, key: &Key, kept_bytes: &Gauge) {
         if let Some((used, kept)) = self.entries.remove(key) {
             self.order.remove(&used);
-            self.bytes -= kept.bytes();
-            kept_bytes.add(-(kept.bytes() as i64));
+            let size = key.bytes() + kept.bytes();
+            self.bytes -= size;
+            kept_bytes.add(-(size as i64));
+            if Arc::strong_count(&kept) > 1 {
+                self.evicted.push((Arc::downgrade(&kept), size));
+                self.evicted_bytes += size;
+            }
         }
     }
 }
@@ -207,19 +248,22 @@ mod tests {
 
     use super::*;
 
+    /// The overhead of an entry with a key of one byte and one chunk.
+    const ENTRY_BYTES: usize = OVERHEAD_BYTES + 1 + CHUNK_OVERHEAD_BYTES;
+
     fn key(query: &str) -> Key {
         Key { zip: Zip::Unknown, query: query.into(), encoding: Encoding::Identity }
     }
 
-    fn kept(seq: u64, bytes: usize) -> CachedResponse {
+    fn kept(seq: u64, bytes: usize) -> Arc<CachedResponse> {
         let version = ZipVersion { history: 1, seq: Seq(seq) };
-        CachedResponse { version, chunks: vec![Bytes::from(vec![0; bytes])], next: None }
+        Arc::new(CachedResponse { version, chunks: vec![Bytes::from(vec![0; bytes])], next: None })
     }
 
     #[test]
     fn the_least_recently_used_response_is_dropped_first() {
         let gauge = Arc::new(Gauge::default());
-        let cache = Cache::new(3 * (1_000 + OVERHEAD_BYTES), 1_000, gauge.clone());
+        let cache = Cache::new(3 * (1_000 + ENTRY_BYTES), 1_000, gauge.clone());
         for query in ["a", "b", "c"] {
             cache.put(key(query), kept(1, 1_000));
         }
@@ -227,7 +271,7 @@ mod tests {
         cache.put(key("d"), kept(1, 1_000));
         assert!(cache.get(&key("b")).is_none());
         assert!(cache.get(&key("a")).is_some() && cache.get(&key("d")).is_some());
-        assert_eq!(gauge.get(), 3 * (1_000 + OVERHEAD_BYTES as i64));
+        assert_eq!(gauge.get(), 3 * (1_000 + ENTRY_BYTES as i64));
     }
 
     #[test]
@@ -248,16 +292,20 @@ mod tests {
         let zeroes = |bytes| Bytes::from(vec![0; bytes]);
         let write = |query: &str, bytes| cache.writer(key(query))?.add(&zeroes(bytes));
         assert!(write("a", 5_001).is_none(), "exceeds the entry limit");
-        let small: Vec<_> = (0..15).map(|n| write(&n.to_string(), 100)).collect();
-        assert!(small.iter().all(Option::is_some), "15 small writers fit");
-        assert!(write("a", 400).is_none(), "820 bytes are left, and it takes 912");
+        let small: Vec<_> = ('A'..='M').map(|name| write(&name.to_string(), 100)).collect();
+        assert!(small.iter().all(Option::is_some), "13 small writers fit");
+        assert!(write("a", 0).is_none(), "367 bytes are left, and it takes 641");
         drop(small);
         let first = write("a", 4_000).expect("all memory was released");
         let second = write("b", 4_000).expect("half of it is left");
-        assert!(cache.writer(key("c")).and_then(|one| one.add(&zeroes(465))).is_none());
-        let first = first.add(&zeroes(900)).expect("976 bytes are left");
-        assert!(second.add(&zeroes(77)).is_none(), "76 bytes are left");
-        assert_eq!(cache.writers().bytes, 4_900 + OVERHEAD_BYTES, "its memory was released");
+        assert!(cache.writer(key("c")).and_then(|one| one.add(&zeroes(78))).is_none());
+        let first = first.add(&zeroes(400)).expect("718 bytes are left");
+        assert!(second.add(&zeroes(63)).is_none(), "190 bytes are left, and it takes 191");
+        assert_eq!(
+            cache.writers().bytes,
+            4_400 + ENTRY_BYTES + CHUNK_OVERHEAD_BYTES,
+            "its memory was released"
+        );
         drop(first);
         let left = cache.writers();
         assert!(left.bytes == 0 && left.keys.is_empty());
@@ -273,14 +321,14 @@ mod tests {
         one.add(&chunks[1]).expect("is small").commit(kept(7, 0).version);
         let found = cache.get(&key("a")).expect("it is kept");
         assert_eq!((found.version.seq, &found.chunks[..]), (Seq(7), &chunks[..]));
-        assert_eq!(gauge.get(), 6 + OVERHEAD_BYTES as i64);
+        assert_eq!(gauge.get(), (6 + ENTRY_BYTES + CHUNK_OVERHEAD_BYTES) as i64);
         assert_eq!(cache.writers().bytes, 0);
     }
 
     #[test]
     fn writers_displace_the_least_recently_used_responses() {
         let gauge = Arc::new(Gauge::default());
-        let cache = Cache::new(4 * (1_000 + OVERHEAD_BYTES), 4_000, gauge.clone());
+        let cache = Cache::new(4 * (1_000 + ENTRY_BYTES), 4_000, gauge.clone());
         for query in ["a", "b", "c"] {
             cache.put(key(query), kept(1, 1_000));
         }
@@ -291,7 +339,7 @@ mod tests {
         assert!(cache.get(&key("b")).is_none() && cache.get(&key("a")).is_some());
         two.commit(kept(1, 0).version);
         assert!(cache.get(&key("d")).is_some() && cache.get(&key("c")).is_some());
-        assert_eq!(gauge.get(), 4_000 + 3 * OVERHEAD_BYTES as i64);
+        assert_eq!(gauge.get(), (4_000 + 3 * ENTRY_BYTES + CHUNK_OVERHEAD_BYTES) as i64);
     }
 
     #[test]
@@ -301,8 +349,43 @@ mod tests {
         cache.put(key("a"), kept(1, 100));
         cache.put(key("a"), kept(2, 50));
         assert_eq!(cache.get(&key("a")).map(|kept| kept.version.seq), Some(Seq(2)));
-        assert_eq!(gauge.get(), 50 + OVERHEAD_BYTES as i64);
+        assert_eq!(gauge.get(), 50 + ENTRY_BYTES as i64);
         cache.put(key("b"), kept(1, 20_000));
         assert!(cache.get(&key("b")).is_none(), "larger than the cache");
+    }
+
+    #[test]
+    fn keys_count_towards_the_limit() {
+        let gauge = Arc::new(Gauge::default());
+        let cache = Cache::new(10_000, 10_000, gauge.clone());
+        let long = |name: &str| key(&name.repeat(4_000));
+        for name in ["a", "b", "c"] {
+            cache.put(long(name), kept(1, 1));
+        }
+        assert!(cache.get(&long("a")).is_none() && cache.get(&long("b")).is_some());
+        assert_eq!(gauge.get(), 2 * (4_000 + ENTRY_BYTES as i64));
+        let writers = ["d", "e", "f"].map(|name| cache.writer(long(name)));
+        assert_eq!(writers.each_ref().map(Option::is_some), [true, true, false]);
+    }
+
+    #[test]
+    fn a_lookup_does_not_keep_its_copy_of_the_key() {
+        let cache = Cache::new(10_000, 10_000, Arc::default());
+        cache.put(key("a"), kept(1, 1));
+        let copy = key("a");
+        assert!(cache.get(&copy).is_some());
+        assert_eq!(Arc::strong_count(&copy.query), 1);
+    }
+
+    #[test]
+    fn an_evicted_response_counts_until_it_has_been_sent() {
+        let cache = Cache::new(10_000, 10_000, Arc::default());
+        cache.put(key("a"), kept(1, 6_000));
+        let sending = cache.get(&key("a"));
+        cache.put(key("b"), kept(1, 6_000));
+        assert!(cache.get(&key("b")).is_none());
+        drop(sending);
+        cache.put(key("b"), kept(1, 6_000));
+        assert!(cache.get(&key("b")).is_some());
     }
 }

@@ -154,7 +154,7 @@ impl Segments {
         };
         let fill = async || {
             let segment = compress.await?;
-            self.cache.put(key.clone(), segment.to_entry(version));
+            self.cache.put(key.clone(), Arc::new(segment.to_entry(version)));
             Ok(segment)
         };
         cell.get_or_try_init(fill).await.cloned()

@@ -3,16 +3,21 @@
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
+
+use super::cache::CachedResponse;
 
 /// A body that signals end of stream with its last chunk and never yields an empty one. HTTP/2
 /// clients close the connection after receiving 100 empty frames.
 pub(crate) struct BufferedBody {
     chunks: VecDeque<Bytes>,
     bytes: u64,
+    /// Tells the cache that the chunks are still in memory.
+    _entry: Option<Arc<CachedResponse>>,
 }
 
 impl BufferedBody {
@@ -20,7 +25,13 @@ impl BufferedBody {
         let chunks: VecDeque<Bytes> =
             chunks.iter().filter(|chunk| !chunk.is_empty()).cloned().collect();
         let bytes = chunks.iter().map(|chunk| chunk.len() as u64).sum();
-        BufferedBody { chunks, bytes }
+        BufferedBody { chunks, bytes, _entry: None }
+    }
+
+    /// Creates the body of a response that is, or will be, in the cache.
+    pub(crate) fn of_entry(entry: Arc<CachedResponse>) -> BufferedBody {
+        let body = BufferedBody::new(&entry.chunks);
+        BufferedBody { _entry: Some(entry), ..body }
     }
 }
 
