@@ -25,14 +25,63 @@ const RETRY_AFTER_MS: u32 = 1_000;
 pub(crate) struct BodyReader {
     body: Body,
     deadline: Instant,
-    capacity: Arc<Semaphore>,
-    permit_timeout: Duration,
+    memory: Reservation,
     read_bytes: usize,
     bytes_max: usize,
 }
 
-/// A chunk and its memory reservation.
-pub(crate) type Piece = (Bytes, OwnedSemaphorePermit);
+/// A share of the router's request memory, which is released on drop.
+#[derive(Debug)]
+pub(crate) struct Reservation {
+    /// One permit per byte.
+    permit: OwnedSemaphorePermit,
+    wait_max: Duration,
+}
+
+impl Reservation {
+    /// Creates a reservation of no bytes.
+    pub(super) fn new(app: &App) -> Reservation {
+        Reservation::of(&app.body_bytes, Duration::from_millis(app.limits.queue_wait_ms_max))
+    }
+
+    /// Like [`Reservation::new`], for any budget.
+    pub(super) fn of(budget: &Arc<Semaphore>, wait_max: Duration) -> Reservation {
+        let permit = budget.clone().try_acquire_many_owned(0).expect("the budget is never closed");
+        Reservation { permit, wait_max }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.permit.num_permits()
+    }
+
+    /// Grows to at least `bytes` if that is possible without waiting.
+    pub(super) fn try_grow_to(&mut self, bytes: usize) -> bool {
+        let Some(missing) = self.missing(bytes) else { return true };
+        let more = self.permit.semaphore().clone().try_acquire_many_owned(missing);
+        more.map(|more| self.permit.merge(more)).is_ok()
+    }
+
+    /// Grows to at least `bytes`, waiting for other requests to release their memory.
+    pub(super) async fn grow_to(&mut self, bytes: usize) -> Result<(), ApiError> {
+        let Some(missing) = self.missing(bytes) else { return Ok(()) };
+        let more = self.permit.semaphore().clone().acquire_many_owned(missing);
+        let Ok(Ok(more)) = tokio::time::timeout(self.wait_max, more).await else {
+            return Err(out_of_memory());
+        };
+        self.permit.merge(more);
+        Ok(())
+    }
+
+    /// Moves up to `bytes` into a new reservation.
+    pub(super) fn split(&mut self, bytes: usize) -> Reservation {
+        let permit = self.permit.split(bytes.min(self.bytes())).expect("the count is clamped");
+        Reservation { permit, wait_max: self.wait_max }
+    }
+
+    fn missing(&self, bytes: usize) -> Option<u32> {
+        (bytes > self.bytes()).then(|| u32::try_from(bytes - self.bytes()).unwrap_or(u32::MAX))
+    }
+}
 
 impl BodyReader {
     /// Creates a reader, failing immediately if `content-length` exceeds `bytes_max` or the body
@@ -67,13 +116,11 @@ impl BodyReader {
         if announced.is_some_and(|bytes| bytes > bytes_max as u64) {
             return Err(too_large(bytes_max));
         }
-        let capacity = app.body_bytes.clone();
-        let permit_timeout = Duration::from_millis(app.limits.queue_wait_ms_max);
-        Ok(BodyReader { body, deadline, capacity, permit_timeout, read_bytes: 0, bytes_max })
+        Ok(BodyReader { body, deadline, memory: Reservation::new(app), read_bytes: 0, bytes_max })
     }
 
-    /// Returns the next chunk, or `None` at the end of the body.
-    pub(crate) async fn next(&mut self) -> Result<Option<Piece>, ApiError> {
+    /// Returns the next chunk, or `None` at the end. The caller must reserve the chunk's memory.
+    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, ApiError> {
         loop {
             let pause = Instant::now() + Duration::from_millis(PAUSE_MS_MAX);
             let timeout = pause.min(self.deadline);
@@ -98,32 +145,26 @@ impl BodyReader {
             if self.read_bytes > self.bytes_max {
                 return Err(too_large(self.bytes_max));
             }
-            let weight = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
-            // Apply backpressure until other requests complete and release their memory.
-            let permit = self.capacity.clone().acquire_many_owned(weight);
-            let Ok(Ok(permit)) = tokio::time::timeout(self.permit_timeout, permit).await else {
-                return Err(out_of_memory());
-            };
-            return Ok(Some((bytes, permit)));
+            return Ok(Some(bytes));
         }
     }
 
     /// Reads the entire body into one buffer.
-    pub(crate) async fn whole(mut self) -> Result<(Bytes, Option<OwnedSemaphorePermit>), ApiError> {
-        let Some((first, mut permit)) = self.next().await? else { return Ok((Bytes::new(), None)) };
+    pub(crate) async fn whole(mut self) -> Result<(Bytes, Reservation), ApiError> {
+        let mut whole = self.next().await?.unwrap_or_default();
+        self.memory.grow_to(self.read_bytes).await?;
         let mut all = BytesMut::new();
-        let mut whole = first;
-        while let Some((bytes, more)) = self.next().await? {
+        while let Some(bytes) = self.next().await? {
+            self.memory.grow_to(self.read_bytes).await?;
             if all.is_empty() {
                 all.extend_from_slice(&whole);
             }
             all.extend_from_slice(&bytes);
-            permit.merge(more);
         }
         if !all.is_empty() {
             whole = all.freeze();
         }
-        Ok((whole, Some(permit)))
+        Ok((whole, self.memory))
     }
 }
 

@@ -21,14 +21,15 @@ use platbook_protocol::problem::Code;
 use platbook_server::Messages;
 use platbook_server::trace::{Traces, within};
 use serde_json::Value;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::body::{BodyReader, out_of_memory};
+use super::body::{BodyReader, Reservation};
+use super::bulk_memory::{BulkMemory, reserve_bookkeeping};
 use super::holding::holding;
 use super::writes::{times, write_in_own_task};
 use crate::app::App;
+use crate::config::Limits;
 use crate::params;
 use crate::problem::ApiError;
 use crate::write::prepare::{PreparedMessage, Record, Times};
@@ -45,6 +46,8 @@ pub(super) const TIME_ZONE: &str = "platbook-time-zone";
 const BATCH_BYTES: usize = 4 << 20;
 /// Maximum number of concurrent batches per request.
 const BATCHES_MAX: usize = 3;
+/// Smaller chunks are copied, because each may keep a whole read buffer in memory.
+const SHARED_CHUNK_BYTES_MIN: usize = 4 << 10;
 
 /// `POST /v1/listings`.
 pub(crate) async fn post(
@@ -110,11 +113,11 @@ struct Request {
     count: usize,
     batch: Vec<Record>,
     batch_bytes: usize,
-    permit: Option<OwnedSemaphorePermit>,
+    memory: BulkMemory,
     batches: JoinSet<BatchResult>,
     tally: Tally,
     /// The share of the router's request memory that the rejected lines use.
-    tally_memory: Vec<OwnedSemaphorePermit>,
+    tally_memory: Reservation,
     warned: WarningReport,
 }
 
@@ -137,6 +140,9 @@ impl Request {
             unpacked_bytes_max: app.limits.body_bytes_max as u64,
             ..Options::default()
         };
+        let memory =
+            BulkMemory::new(Reservation::new(&app), app.limits.request_bytes_in_flight_max);
+        let tally_memory = Reservation::new(&app);
         Request {
             app,
             plan,
@@ -144,21 +150,23 @@ impl Request {
             count: 0,
             batch: Vec::new(),
             batch_bytes: 0,
-            permit: None,
+            memory,
             batches: JoinSet::new(),
             tally: Tally::default(),
-            tally_memory: Vec::new(),
+            tally_memory,
             warned: WarningReport::default(),
         }
     }
 
     async fn read(&mut self, reader: &mut BodyReader) -> Result<(), ApiError> {
-        while let Some((bytes, permit)) = reader.next().await? {
-            match &mut self.permit {
-                Some(held) => held.merge(permit),
-                None => self.permit = Some(permit),
+        while let Some(chunk) = reader.next().await? {
+            let bytes = chunk.len();
+            let is_small = bytes < SHARED_CHUNK_BYTES_MIN;
+            self.input.push(if is_small { Bytes::copy_from_slice(&chunk) } else { chunk });
+            if !self.memory.try_add_chunk(&self.input, bytes) {
+                self.flush().await?;
+                self.memory.add_chunk(&self.input, bytes).await?;
             }
-            self.input.push(bytes);
             self.process_records().await?;
         }
         self.input.end();
@@ -170,27 +178,38 @@ impl Request {
     /// Processes the records that have arrived.
     async fn process_records(&mut self) -> Result<(), ApiError> {
         while let Some(record) = self.input.next().map_err(unreadable)? {
+            self.memory.reserve_header(&self.input)?;
             self.count += 1;
-            let limits = &self.app.limits;
-            if self.count > limits.bulk_lines_max {
-                let detail = format!("the body has more than {} messages", limits.bulk_lines_max);
+            let Limits { bulk_lines_max, wave_messages_max, .. } = self.app.limits;
+            if self.count > bulk_lines_max {
+                let detail = format!("the body has more than {bulk_lines_max} messages");
                 return Err(ApiError::new(Code::BodyTooLarge, detail));
             }
             let content = record.content.map_err(bad_record);
-            let (number, content) = match self.input.shape() {
+            let record = match self.input.shape() {
                 Some(Shape::Lines) | None => (record.line, content),
                 // Number records by index, since an array may be on a single line. A key-only
                 // record is a delete in NDJSON, but in other formats it is usually a mistake.
                 Some(_) => (self.count as u64, content.and_then(|record| self.no_key(record))),
             };
-            self.batch_bytes += content.as_ref().map_or(0, Bytes::len);
-            self.batch.push((number, content));
-            if self.batch.len() >= limits.wave_messages_max || self.batch_bytes >= BATCH_BYTES {
-                self.start_batch().await;
-                self.reserve_tally()?;
+            let size = self.memory.measure(&self.input, &record);
+            if !self.memory.try_add_record(size) {
+                self.flush().await?;
+                self.memory.add_record(size).await?;
+            }
+            self.batch_bytes += record.1.as_ref().map_or(0, Bytes::len);
+            self.batch.push(record);
+            if self.batch.len() >= wave_messages_max || self.batch_bytes >= BATCH_BYTES {
+                self.flush().await?;
             }
         }
-        Ok(())
+        self.memory.reserve_header(&self.input)
+    }
+
+    /// Starts the collected batch, and accounts for the results of earlier ones.
+    async fn flush(&mut self) -> Result<(), ApiError> {
+        self.start_batch().await;
+        self.reserve_tally()
     }
 
     /// Rejects a record that contains only a key.
@@ -211,10 +230,14 @@ impl Request {
         }
         let batch = std::mem::take(&mut self.batch);
         self.batch_bytes = 0;
-        let permit = self.permit.take();
+        let is_in_workspace = self.memory.is_batch_in_workspace();
+        let permit = self.memory.take_batch();
         let (app, plan) = (self.app.clone(), self.plan.clone());
         let writing = async move { write_records(&app, plan, batch, permit).await };
         self.batches.spawn(within(Traces::current(), writing));
+        while is_in_workspace && !self.batches.is_empty() {
+            self.finish_batch().await;
+        }
     }
 
     /// Waits for one batch, and adds its results.
@@ -238,14 +261,7 @@ impl Request {
 
     /// Counts the rejected lines towards the router's request memory.
     fn reserve_tally(&mut self) -> Result<(), ApiError> {
-        let reserved: usize = self.tally_memory.iter().map(OwnedSemaphorePermit::num_permits).sum();
-        let more = self.tally.rejected.memory_bytes().saturating_sub(reserved);
-        if more > 0 {
-            let more = u32::try_from(more).unwrap_or(u32::MAX);
-            let permit = self.app.body_bytes.clone().try_acquire_many_owned(more);
-            self.tally_memory.push(permit.map_err(|_| out_of_memory())?);
-        }
-        Ok(())
+        reserve_bookkeeping(&mut self.tally_memory, self.tally.rejected.memory_bytes())
     }
 
     async fn finish(&mut self) {
@@ -281,7 +297,7 @@ async fn write_records(
     app: &Arc<App>,
     plan: Plan,
     records: Vec<Record>,
-    permit: Option<OwnedSemaphorePermit>,
+    permit: Reservation,
 ) -> BatchResult {
     let numbers: Vec<u64> = records.iter().map(|(number, _)| *number).collect();
     let all = |numbers: Vec<u64>, error: ApiError| -> Vec<Settled> {

@@ -16,6 +16,7 @@
 mod backup;
 pub(crate) mod body;
 pub(crate) mod bulk;
+mod bulk_memory;
 pub(crate) mod changes;
 pub(crate) mod cluster;
 mod cluster_health;

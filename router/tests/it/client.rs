@@ -85,12 +85,23 @@ impl Client {
         headers: &[(&str, &str)],
         body: &str,
     ) -> Result<TestResponse, String> {
+        self.try_send(method, path, headers, body.to_string().into()).await
+    }
+
+    /// Like [`Client::try_request`], for a body that need not be text.
+    pub(crate) async fn try_send(
+        &self,
+        method: Method,
+        path: &str,
+        headers: &[(&str, &str)],
+        body: Bytes,
+    ) -> Result<TestResponse, String> {
         let mut request =
             Request::builder().method(method).uri(format!("http://{}{path}", self.address));
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        let request = request.body(Full::new(body.to_string().into())).expect("a request");
+        let request = request.body(Full::new(body)).expect("a request");
         let response = self.http.request(request).await.map_err(|e| format!("{e:?}"))?;
         let (head, body) = response.into_parts();
         let body = body.collect().await.map_err(|e| e.to_string())?.to_bytes();

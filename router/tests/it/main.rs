@@ -10,6 +10,7 @@ mod conditions;
 mod faults;
 mod feed;
 mod framing;
+mod memory;
 mod node;
 mod reads;
 mod shapes;
