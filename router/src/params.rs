@@ -7,8 +7,7 @@ use axum::extract::FromRequestParts;
 use http::request::Parts;
 use http::{HeaderMap, Uri};
 pub(crate) use platbook_api::params::{
-    DOCUMENT_BYTES_MAX, Document, Segment, Segments, decode, listing_id, number,
-    object as object_with, text, zip,
+    Document, Segment, Segments, decode, listing_id, number, object as object_with, text, zip,
 };
 use platbook_protocol::problem::Code;
 use platbook_protocol::rpc::Consistency;

@@ -3,7 +3,7 @@
 //! - Middleware: [`observe`] handles request IDs, metrics and admission control,
 //!   [`response_length`] handles framing, and [`holding`] ties permits to responses.
 //! - Writes: [`writes`] for single listings, with preconditions in [`conditions`], and [`bulk`] for
-//!   many. Both read requests through [`body`].
+//!   many. Both read requests through [`body`], and [`bulk_memory`] accounts for decompression.
 //! - Reads: [`zips`] by ZIP, [`export`] by shard and [`listings`] by ID, all using [`rendering`].
 //! - Change streams: [`changes`] for standalone consumers and [`members`] for consumer groups.
 //!   [`group_restart`] repositions a group across split shards.
@@ -44,13 +44,11 @@ pub(crate) mod zips;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::DefaultBodyLimit;
 use axum::middleware::{from_fn, from_fn_with_state};
 use axum::routing::{delete, get, post};
 use platbook_protocol::problem::Code;
 
 use crate::app::App;
-use crate::params;
 use crate::problem::ApiError;
 
 /// All routes of the router.
@@ -109,7 +107,6 @@ pub(crate) fn routes(app: Arc<App>) -> Router {
         .method_not_allowed_fallback(|| async {
             ApiError::new(Code::MethodNotAllowed, "this method is not allowed for this path")
         })
-        .layer(DefaultBodyLimit::max(params::DOCUMENT_BYTES_MAX))
         .layer(from_fn_with_state(app.clone(), observe::observe))
         .with_state(app)
 }

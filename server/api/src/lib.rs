@@ -3,6 +3,7 @@
 //! [`params`] parses requests, [`Reader`] enforces ZIP and account restrictions, and both report
 //! failures as an [`ApiError`]. [`job`] runs operations that outlast a request.
 
+mod document;
 pub mod job;
 pub mod params;
 mod problem;

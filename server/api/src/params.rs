@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
 use bytes::Bytes;
 use http::request::Parts;
-use http::{HeaderMap, StatusCode, Uri};
+use http::{HeaderMap, Uri};
 use platbook_protocol::problem::Code;
 use platbook_protocol::{ListingId, Zip};
 use serde_json::Value;
 
+use crate::document;
 use crate::problem::ApiError;
 
 /// Returns the trimmed value of a header. Fails if the value is not ASCII.
@@ -138,22 +139,15 @@ impl<S: Send + Sync> FromRequestParts<S> for Segments {
 pub const DOCUMENT_BYTES_MAX: usize = 2 << 20;
 
 /// Extracts a small request body. Listings are read separately, with their own limits.
+///
+/// Bodies over 64 KiB share 128 MiB per process, and are refused with `overloaded` beyond that.
 pub struct Document(pub Bytes);
 
 impl<S: Send + Sync> FromRequest<S> for Document {
     type Rejection = ApiError;
 
-    async fn from_request(request: Request, state: &S) -> Result<Document, ApiError> {
-        match Bytes::from_request(request, state).await {
-            Ok(bytes) => Ok(Document(bytes)),
-            Err(rejection) => Err(match rejection.status() {
-                StatusCode::PAYLOAD_TOO_LARGE => {
-                    let detail = format!("the request body exceeds {DOCUMENT_BYTES_MAX} bytes");
-                    ApiError::new(Code::BodyTooLarge, detail)
-                }
-                _ => ApiError::new(Code::BadJson, rejection.body_text()),
-            }),
-        }
+    async fn from_request(request: Request, _: &S) -> Result<Document, ApiError> {
+        document::read(request.into_body(), &document::BUDGET).await.map(Document)
     }
 }
 

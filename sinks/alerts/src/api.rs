@@ -17,12 +17,11 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
-use axum::extract::{DefaultBodyLimit, FromRequestParts, Path};
+use axum::extract::{FromRequestParts, Path};
 use axum::middleware::map_request;
 use axum::routing::{delete, get, post, put};
 use http::request::Parts;
 use http::{Method, header};
-use platbook_api::params::DOCUMENT_BYTES_MAX;
 use platbook_api::{ApiError, Reader};
 use platbook_protocol::problem::Code;
 use platbook_server::{DrainedBody, Permission, RequiredAccess};
@@ -65,7 +64,6 @@ pub(crate) fn routes(app: Arc<App>) -> Router {
         .method_not_allowed_fallback(async || {
             ApiError::new(Code::MethodNotAllowed, "this path does not support the method")
         })
-        .layer(DefaultBodyLimit::max(DOCUMENT_BYTES_MAX))
         .layer(map_request(async |request: http::Request<Body>| {
             DrainedBody::of(request).map(Body::new)
         }))
