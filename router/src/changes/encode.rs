@@ -240,7 +240,7 @@ impl Encoder {
     }
 }
 
-fn body_of<'a>(message: &FollowMessage<'a>) -> Option<Body<'a>> {
+pub(super) fn body_of<'a>(message: &FollowMessage<'a>) -> Option<Body<'a>> {
     match message {
         FollowMessage::Row { body, .. } => Some(*body),
         FollowMessage::Change { after, .. } => *after,

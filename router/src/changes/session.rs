@@ -21,8 +21,9 @@ use platbook_protocol::token::{Position, TokenError};
 use platbook_protocol::{Seq, ShardId, Slot, Zip};
 use tokio::time::{Instant, MissedTickBehavior};
 
-use super::encode::{Control, Encoder, Format};
+use super::encode::{Control, Encoder, Format, body_of};
 use super::gates::{self, Gates, Wait};
+use super::interval::Interval;
 use super::query::{ChangesQuery, Live, Start};
 use super::reader_position::ReaderPosition;
 use super::select::{Choice, Selection};
@@ -37,8 +38,6 @@ use crate::read::stream::{Pump, StreamError};
 const STATES_MAX: usize = 8;
 /// A chunk is sent when it has this many bytes, or when no more messages are available.
 const CHUNK_BYTES: usize = 64 << 10;
-/// Maximum number of events between resume tokens.
-const EVENTS_PER_TOKEN: usize = 1_000;
 /// Interval between resume tokens while events are flowing.
 const TOKEN_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait for a dictionary that a frame needs.
@@ -75,8 +74,8 @@ pub(crate) struct Session {
     /// The split gates of shards that have not started yet.
     waits: BTreeMap<ShardId, Wait>,
     out: Vec<u8>,
-    /// Events since the last token.
-    since_token: usize,
+    /// What the consumer has received since the last token.
+    since_token: Interval,
     /// Events written.
     events: usize,
     is_over: bool,
@@ -140,7 +139,7 @@ impl Session {
             Some(wait) => messages_after(wait, source),
         };
         let sources = now.into_iter().map(start).collect();
-        let (out, since_token, events) = (Vec::new(), 0, 0);
+        let (out, since_token, events) = (Vec::new(), Interval::default(), 0);
         Ok(Session {
             app,
             query,
@@ -293,18 +292,19 @@ impl Session {
                 };
                 let token = token.as_deref();
                 self.encoder.event(&mut self.out, shard, &message, transition, token)?;
-                (self.since_token, self.events) = (self.since_token + 1, self.events + 1);
+                self.since_token.add(body_of(&message).map_or(&[], |body| body.frame));
+                self.events += 1;
                 self.is_over |= self.query.limit.is_some_and(|limit| self.events >= limit);
             }
             (FollowMessage::Change { seq, .. }, Choice::Skip) => {
                 self.position.on_skipped(shard, *seq, *seq);
                 self.position.on_message(shard, &message);
-                self.since_token += 1;
+                self.since_token.add(&[]);
             }
             (FollowMessage::Skip { first, last }, _) => {
                 self.position.on_skipped(shard, *first, *last);
                 self.position.on_message(shard, &message);
-                self.since_token += 1;
+                self.since_token.add(&[]);
             }
             (FollowMessage::StateEnd { .. }, _) => self.on_state_end(shard, &message)?,
             (FollowMessage::TrimmingSoon { oldest }, _) => {
@@ -313,7 +313,7 @@ impl Session {
             _ => drop(self.position.on_message(shard, &message)),
         }
         self.gates.on_progress(self.position.positions());
-        if self.since_token >= EVENTS_PER_TOKEN {
+        if self.since_token.is_full() {
             self.control(Control::Heartbeat)?;
         }
         Ok(())
@@ -373,12 +373,12 @@ impl Session {
         }
         let token = self.token()?;
         self.encoder.control(&mut self.out, control, Some(&token));
-        self.since_token = 0;
+        self.since_token = Interval::default();
         Ok(())
     }
 
     fn on_tick(&mut self, last_token: &mut Instant) -> Result<(), SessionError> {
-        if self.since_token == 0 && last_token.elapsed() < self.query.heartbeat {
+        if self.since_token.is_empty() && last_token.elapsed() < self.query.heartbeat {
             return Ok(());
         }
         *last_token = Instant::now();
