@@ -13,6 +13,9 @@ use crate::queue::Received;
 
 /// The attribute from which the router reads the sequence number of a quarantined message.
 const SEQUENCE: &str = "sequence";
+/// The total size of the listings in one message at which counting them stops. A table repeats its
+/// header in every listing, so a message can expand to many gigabytes.
+const COUNTED_BYTES_MAX: usize = 4 * MESSAGE_BYTES_MAX;
 
 /// A message with its line for the router.
 #[derive(Debug)]
@@ -63,6 +66,13 @@ pub(super) enum Content {
     Line(Vec<u8>),
     /// A pointer to an object in an object store.
     Pointer(Object),
+}
+
+/// Returns the memory of a message's body and attributes. Either can be as large as a message.
+pub(super) fn memory_bytes(message: &Received) -> usize {
+    let texts = message.attributes.iter().map(|(name, value)| name.capacity() + value.capacity());
+    let list_bytes = message.attributes.capacity() * size_of::<(String, String)>();
+    message.body.capacity() + list_bytes + texts.sum::<usize>()
 }
 
 /// Converts a message body, or the `object` that it points to, into a line for the router by
@@ -116,6 +126,10 @@ pub(super) fn read(
         Parsed::Pointer { .. } => unreachable!("returned above"),
     }
     line.extend_from_slice(b"}\n");
+    // An envelope or whitespace can make the body much larger than its line.
+    if line.capacity() > 2 * line.len() {
+        line.shrink_to_fit();
+    }
     Ok(Content::Line(line))
 }
 
@@ -135,8 +149,10 @@ fn reshaped(
     });
     input.push(Bytes::copy_from_slice(body));
     input.end();
-    let mut found = Vec::new();
-    loop {
+    let mut first = None;
+    let mut count = 0;
+    let mut counted_bytes = 0;
+    while counted_bytes < COUNTED_BYTES_MAX {
         let record = match input.next() {
             Ok(Some(record)) => record.content,
             Ok(None) => break,
@@ -148,17 +164,18 @@ fn reshaped(
         if parser.key_only(&record).is_some() {
             return Err(ListingError::KeyOnly);
         }
-        match parser.delivery(&record) {
-            Ok((parsed, notification)) => found.push((parsed.into_owned(), notification)),
-            Err(_) => return Err(error),
-        }
+        let Ok((parsed, notification)) = parser.delivery(&record) else { return Err(error) };
+        first.get_or_insert_with(|| (parsed.into_owned(), notification));
+        count += 1;
+        counted_bytes += record.len();
     }
-    match (found.len(), found.pop()) {
+    let bound = if counted_bytes < COUNTED_BYTES_MAX { "" } else { "at least " };
+    match (count, first) {
         (1, Some(only)) => Ok(only),
         (0, _) | (_, None) => Err(error),
         (count, Some(_)) => Err(ListingError::BadField {
             field: "/".to_string(),
-            found: format!("{count} listings"),
+            found: format!("{bound}{count} listings"),
             expected: "one per message",
         }),
     }
@@ -317,5 +334,27 @@ mod tests {
         assert_eq!(line("{", None), Err("bad_json"));
         assert_eq!(line("{\"ListPrice\":1}", None), Err("no_id"));
         assert_eq!(line("{\"id\":\"a\"}", Some("other")), Err("no_sequence"));
+    }
+
+    #[test]
+    fn a_table_that_expands_to_many_listings_is_refused_early() {
+        let body = format!("ListingKey,{}\n{}", "x".repeat(200_000), "a,b\n".repeat(200));
+        let error = read(&Parser::default(), &mut received(&body), None, None).unwrap_err();
+        assert!(error.detail().contains("at least 23 listings"), "{}", error.detail());
+    }
+
+    #[test]
+    fn attributes_count_towards_the_memory_of_a_message() {
+        let attributes = serde_json::json!({"note": {"Value": "x".repeat(100_000)}});
+        let object = serde_json::json!({
+            "Type": "Notification",
+            "Message": r#"{"ListingKey":"a"}"#,
+            "MessageAttributes": attributes,
+        });
+        let mut message = received("pointer");
+        let content =
+            read(&Parser::default(), &mut message, Some(object.to_string().as_bytes()), None);
+        assert!(matches!(content, Ok(Content::Line(line)) if line.capacity() < 1_000));
+        assert!(memory_bytes(&message) > 100_000);
     }
 }

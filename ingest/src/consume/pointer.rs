@@ -8,7 +8,7 @@ use tracing::warn;
 
 use super::ingester::Ingest;
 use super::memory_budget::{BudgetShare, MESSAGE_BYTES_MAX};
-use super::message::{Content, Object, Pending, Refused, Settled, read};
+use super::message::{Content, Object, Pending, Refused, Settled, memory_bytes, read};
 use super::retries::{self, ReturnedMessages, Waiting};
 use crate::queue::{FetchError, Received};
 
@@ -42,7 +42,7 @@ pub(super) async fn send_downstream(
 ) {
     match content {
         Ok(Content::Line(line)) => {
-            let share = share.for_message(message.body.len().max(line.len()));
+            let share = share.for_message(memory_bytes(&message).max(line.capacity()));
             let pending = Pending { message, line, object, share, tries: 0 };
             // Downstream stages outlive this one. A closed channel means that the drain timed out,
             // in which case all in-flight messages are returned to the queue.
@@ -53,7 +53,7 @@ pub(super) async fn send_downstream(
             quarantine(outlets, message, detail, share).await;
         }
         Err(error) => {
-            let share = share.for_message(message.body.len());
+            let share = share.for_message(memory_bytes(&message));
             // Sending fails only after the drain has timed out.
             let _ = outlets.refused.send(Refused::new(message, &error, share)).await;
         }
@@ -89,7 +89,7 @@ pub(super) async fn on_fetched(
     };
     // The extended client deletes the object with the message, so a late copy has none.
     if error.may_be_missing() && ingest.applied_objects.contains(&object.to_string()) {
-        let share = share.for_message(message.body.len());
+        let share = share.for_message(memory_bytes(message));
         let handles = ingest.in_flight.finish(&message.message_id);
         // Sending fails only after the drain has timed out.
         let _ = outlets.settled.send(Settled { handles, share }).await;
@@ -117,7 +117,7 @@ async fn quarantine(
     detail: String,
     share: &mut BudgetShare,
 ) {
-    let share = share.for_message(message.body.len());
+    let share = share.for_message(memory_bytes(&message));
     // Sending fails only after the drain has timed out.
     let _ = outlets.refused.send(Refused::missing(message, detail, share)).await;
 }
