@@ -9,9 +9,9 @@ use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HOST};
 use http::{Method, Request, Response};
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::Incoming;
+use hyper::body::{Body, Incoming};
 use platbook_server::{Clock, FullResponse, Security, Status, WithStatus, text};
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, info};
 
@@ -25,6 +25,8 @@ use crate::error::ServeError;
 
 /// Largest request: a batch of 1 MiB in which every character is escaped, and the JSON around it.
 const REQUEST_BYTES_MAX: usize = 8 << 20;
+/// The memory for all request bodies together, with one permit per byte.
+static REQUEST_MEMORY: Semaphore = Semaphore::const_new(256 << 20);
 
 /// How long the store may take to end after its last handle was dropped.
 const STORE_ENDS_WITHIN: Duration = Duration::from_secs(5);
@@ -167,9 +169,9 @@ async fn act(service: &Service, address: SocketAddr, request: Request<Incoming>)
         Some(host) => format!("http://{host}"),
         None => format!("http://{address}"),
     };
-    let outcome = match Limited::new(body, REQUEST_BYTES_MAX).collect().await {
-        Ok(body) => service.act(target, &base, &body.to_bytes()).await,
-        Err(error) => Err(ServiceError::new(Code::Malformed, error.to_string())),
+    let outcome = match read_body(body, &REQUEST_MEMORY).await {
+        Ok((body, _memory)) => service.act(target, &base, &body).await,
+        Err(error) => Err(error),
     };
     let response = Response::builder()
         .header(CONTENT_TYPE, "application/x-amz-json-1.0")
@@ -187,4 +189,42 @@ async fn act(service: &Service, address: SocketAddr, request: Request<Incoming>)
         }
     };
     response.expect("all header values are valid")
+}
+
+/// Reads a body and reserves its memory as it arrives. It does not wait for memory, so that partly
+/// read bodies cannot deadlock; clients retry the error.
+async fn read_body(
+    body: impl Body<Data = Bytes, Error: std::error::Error + Send + Sync + 'static> + Unpin,
+    memory: &Semaphore,
+) -> Result<(Bytes, SemaphorePermit<'_>), ServiceError> {
+    let reserve = |bytes: usize| {
+        let full = |_| ServiceError::new(Code::Unavailable, "too many bytes are in flight");
+        memory.try_acquire_many(bytes as u32).map_err(full)
+    };
+    let mut body = Limited::new(body, REQUEST_BYTES_MAX);
+    let mut whole = Vec::new();
+    let mut permit = reserve(0)?;
+    while let Some(frame) = body.frame().await {
+        let frame = frame.map_err(|error| ServiceError::new(Code::Malformed, error.to_string()))?;
+        if let Some(chunk) = frame.data_ref() {
+            permit.merge(reserve(chunk.len())?);
+            whole.extend_from_slice(chunk);
+        }
+    }
+    Ok((whole.into_boxed_slice().into(), permit))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn request_bodies_share_a_memory_budget() {
+        let memory = Semaphore::new(1_000);
+        let read = || read_body(Full::new(Bytes::from(vec![b' '; 600])), &memory);
+        let first = read().await.unwrap();
+        assert_eq!(read().await.unwrap_err().code, Code::Unavailable);
+        drop(first);
+        assert_eq!(read().await.unwrap().0.len(), 600);
+    }
 }
