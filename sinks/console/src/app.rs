@@ -41,8 +41,8 @@ pub(crate) struct App {
     pub(crate) markets: Cache<Zip, Mirror>,
     /// Limits the concurrent reads of whole ZIPs.
     pub(crate) zip_reads: Semaphore,
-    /// The positions of map labels, by the query that locates them.
-    pub(crate) centres: Expiring<String, Option<[f64; 2]>>,
+    /// The positions of map labels, by the SHA-256 of the query that locates them.
+    pub(crate) centres: Expiring<Vec<u8>, Option<[f64; 2]>>,
     pub(crate) sampler: Sampler,
     pub(crate) clock: Clock,
 }

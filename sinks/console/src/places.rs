@@ -10,6 +10,7 @@ use http::Uri;
 use platbook_api::{Reader, params};
 use platbook_criteria::{bad, value};
 use platbook_http::encode;
+use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 
 use crate::api::{ApiResult, configured, take_array};
@@ -66,7 +67,9 @@ async fn label(app: &App, kind: &str, facet: Value, region: &str) -> ApiResult<V
         let mut page = configured(app.search.as_ref(), "search")?.json(&path).await?;
         ApiResult::Ok(centre(&take_array(&mut page, "clusters")))
     };
-    let at = app.centres.get_or_load(path.clone(), CENTRE_AGE_MAX, load).await?;
+    // The name comes from a listing, so the path can be long.
+    let key = digest(&SHA256, path.as_bytes()).as_ref().to_vec();
+    let at = app.centres.get_or_load(key, CENTRE_AGE_MAX, load).await?;
     Ok(json!({"kind": kind, "name": name, "at": at}))
 }
 

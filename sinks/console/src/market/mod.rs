@@ -251,4 +251,13 @@ mod tests {
         let found = json!([recent["count"], recent["median_price"], recent["until"]]);
         assert_eq!(found, json!([2, 300.0, "2015-05-01"]));
     }
+
+    #[test]
+    fn a_row_does_not_keep_an_oversized_city() {
+        for (bytes, is_kept) in [(200, true), (100_000, false)] {
+            let body = json!({"Status": "Active", "City": "x".repeat(bytes)}).to_string();
+            let row = Row::of(platbook_listing::read(body.as_bytes()), 0).unwrap();
+            assert_eq!(statistics::city([&row].into_iter()).is_some(), is_kept);
+        }
+    }
 }

@@ -13,6 +13,8 @@ use crate::card::TimeOnMarket;
 
 const SALES_WINDOW_DAYS: i32 = 365;
 const BINS_MAX: u64 = 14;
+/// A longer city is ignored. Rows stay in memory, so a listing must not determine their size.
+const CITY_BYTES_MAX: usize = 200;
 
 /// A group of statuses whose prices are comparable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
@@ -69,7 +71,11 @@ impl Row {
             cut_at: Measure::PriceCut.of(&listing).map(|_| changed_at.map_or(stored_at, |at| at.0)),
             area: listing.living_area(),
             time_on_market: TimeOnMarket::of(&listing),
-            city: listing.address().city.map(Into::into),
+            city: listing
+                .address()
+                .city
+                .filter(|city| city.len() <= CITY_BYTES_MAX)
+                .map(Into::into),
         })
     }
 
