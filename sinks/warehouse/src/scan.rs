@@ -27,6 +27,8 @@ use crate::table::Table;
 
 /// Rows per batch for scans that omit listing bodies.
 pub(crate) const ROWS: usize = 8_192;
+/// The decompressed size that a batch should not exceed.
+const BATCH_BYTES: i64 = 16 << 20;
 
 const MICROS: DataType = DataType::Timestamp(TimeUnit::Microsecond, None);
 
@@ -69,7 +71,8 @@ pub(crate) fn filter_zips(
 
 /// Streams the given columns of a file. Columns that the file lacks are null.
 ///
-/// `zips` skips row groups outside the range, but does not filter individual rows.
+/// `zips` skips row groups outside the range, but does not filter individual rows. Batches of
+/// large rows have fewer than `batch_size`.
 pub(crate) async fn rows(
     table: &Table,
     file: &Add,
@@ -94,8 +97,7 @@ pub(crate) async fn rows_as(
         size: u64::try_from(file.size).unwrap_or(0),
     };
     let metadata = load_metadata(&mut reader).await?;
-    let mut builder = ParquetRecordBatchStreamBuilder::new_with_metadata(reader, metadata)
-        .with_batch_size(batch_size);
+    let mut builder = ParquetRecordBatchStreamBuilder::new_with_metadata(reader, metadata);
     let names = schema.fields().iter().map(|field| field.name().as_str());
     let mask = ProjectionMask::columns(builder.parquet_schema(), names);
     if let Some(zips) = zips {
@@ -103,10 +105,23 @@ pub(crate) async fn rows_as(
         let wanted = (0..groups.len()).filter(|at| may_contain(&groups[*at], zips)).collect();
         builder = builder.with_row_groups(wanted);
     }
-    let stream = builder.with_projection(mask).build()?;
+    let groups = builder.metadata().row_groups().iter();
+    let batch_size = groups.map(|group| rows_per_batch(group, &mask)).fold(batch_size, usize::min);
+    let stream = builder.with_batch_size(batch_size).with_projection(mask).build()?;
     Ok(stream.err_into().and_then(move |rows| {
         std::future::ready(conform(&schema, &rows).map_err(WarehouseError::from))
     }))
+}
+
+/// Returns how many of a group's rows fit into [`BATCH_BYTES`], judging by their mean size.
+fn rows_per_batch(group: &RowGroupMetaData, mask: &ProjectionMask) -> usize {
+    let columns = group.columns().iter().enumerate().filter(|(at, _)| mask.leaf_included(*at));
+    let sizes = columns.map(|(_, column)| {
+        // A dictionary stores a repeated value once, but a batch stores it in every row.
+        column.unencoded_byte_array_data_bytes().unwrap_or(column.uncompressed_size())
+    });
+    let row_bytes = sizes.fold(0, i64::saturating_add) / group.num_rows().max(1);
+    (BATCH_BYTES / row_bytes.max(1)).max(1) as usize
 }
 
 fn may_contain(group: &RowGroupMetaData, zips: &ZipRange) -> bool {
@@ -161,4 +176,27 @@ fn conform(schema: &SchemaRef, rows: &RecordBatch) -> Result<RecordBatch, ArrowE
     };
     let columns = schema.fields().iter().map(column).collect::<Result<_, _>>()?;
     RecordBatch::try_new(schema.clone(), columns)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::changes::{self, Op, Reason, Row};
+    use crate::fixtures;
+
+    #[tokio::test]
+    async fn batches_are_limited_by_their_decompressed_size() {
+        let body = format!(r#"{{"Unknown":"{}"}}"#, "x".repeat(1_000_000));
+        let large = |ms| Row {
+            op: Op::Upsert(body.as_bytes()),
+            ..fixtures::row("a", ms, Reason::Feed, None)
+        };
+        let mut table = fixtures::table().await;
+        fixtures::append(&mut table, (1..=20).map(large).collect()).await;
+        let (_, file) = table.files().next().unwrap();
+        let columns: Vec<Column> = changes::columns().collect();
+        let batches = rows(&table, file, &columns, None, ROWS).await.unwrap();
+        let sizes: Vec<usize> = batches.map_ok(|rows| rows.num_rows()).try_collect().await.unwrap();
+        assert_eq!(sizes, [16, 4]);
+    }
 }
