@@ -2,7 +2,7 @@
 //!
 //! Only the oldest segment is removed, once it has no live copies. A delete record always follows
 //! its message, so removing from the front never resurrects a message. Queue records are repeated
-//! at the start of every segment so that they survive removal.
+//! in every segment, and synced there before an older segment is removed, so that they survive.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
@@ -33,6 +33,8 @@ pub(super) struct Disk {
     segment_bytes: u32,
     /// Bytes written to the active segment.
     written: u32,
+    /// Bytes of the active segment that are known to be durable.
+    synced: u32,
     /// Bytes that are not written yet.
     buffer: Vec<u8>,
     /// Undeleted copies of each segment.
@@ -60,7 +62,7 @@ impl Disk {
     ) -> Result<(Disk, (Recovered, Vec<Location>)), StoreError> {
         fs::create_dir_all(dir).map_err(StoreError::io("make", dir))?;
         let lock = lock(dir)?;
-        let scan = recovery::scan(dir, last_journaled)?;
+        let scan = recovery::scan(dir, last_journaled, segment_bytes)?;
         let mut files = BTreeMap::new();
         for number in &scan.segments {
             let path = segment_path(dir, *number);
@@ -68,7 +70,7 @@ impl Disk {
             files.insert(*number, Arc::new(options.map_err(StoreError::io("open", &path))?));
         }
         let segments = Arc::new(Segments { dir: dir.to_owned(), files: RwLock::new(files) });
-        let Scan { recovered, unjournaled, live, queues, last, .. } = scan;
+        let Scan { recovered, unjournaled, live, queues, unrecorded, last, .. } = scan;
         let (number, written, active) = match last.and_then(|(n, _)| segments.file(n)) {
             Some(file) => last.map(|(number, written)| (number, written, file)),
             None => None,
@@ -80,13 +82,18 @@ impl Disk {
             number,
             segment_bytes,
             written,
+            synced: 0,
             buffer: Vec::new(),
             live,
             queues,
             _lock: lock,
         };
         disk.live.entry(number).or_default();
-        disk.remove_dead()?;
+        // A crash may have come between the creation of the segment and its queue records.
+        for record in &unrecorded {
+            disk.encode(record);
+        }
+        disk.finish_round(false)?;
         Ok((disk, (recovered, unjournaled)))
     }
 
@@ -142,9 +149,13 @@ impl Disk {
         Ok(())
     }
 
-    fn sync(&self) -> Result<(), StoreError> {
-        let path = || segment_path(&self.segments.dir, self.number);
-        self.active.sync_data().map_err(|e| StoreError::io("sync", &path())(e))
+    fn sync(&mut self) -> Result<(), StoreError> {
+        if self.synced < self.written {
+            let path = || segment_path(&self.segments.dir, self.number);
+            self.active.sync_data().map_err(|e| StoreError::io("sync", &path())(e))?;
+            self.synced = self.written;
+        }
+        Ok(())
     }
 
     fn roll(&mut self) -> Result<(), StoreError> {
@@ -153,6 +164,7 @@ impl Disk {
         self.sync()?;
         let (number, written, active) = self.segments.create(self.number + 1)?;
         (self.number, self.written, self.active) = (number, written, active);
+        self.synced = written;
         self.live.insert(number, 0);
         for record in self.queues.clone().values() {
             self.encode(record);
@@ -165,10 +177,20 @@ impl Disk {
             if oldest == self.number {
                 break;
             }
+            // The oldest segment may hold the only durable record of a queue.
+            self.sync()?;
             self.segments.remove(oldest)?;
             self.live.remove(&oldest);
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+impl Disk {
+    /// Discards the bytes that were not synced.
+    pub(super) fn lose_power(self) {
+        self.active.set_len(u64::from(self.synced)).expect("truncates");
     }
 }
 
@@ -226,7 +248,10 @@ impl Segments {
 
     fn remove(&self, number: u32) -> Result<(), StoreError> {
         let path = segment_path(&self.dir, number);
-        fs::remove_file(&path).map_err(StoreError::io("remove", &path))?;
+        // If a later removal became durable before this one, the log would have a gap.
+        fs::remove_file(&path)
+            .and_then(|()| File::open(&self.dir)?.sync_all())
+            .map_err(StoreError::io("remove", &path))?;
         self.files.write().unwrap_or_else(PoisonError::into_inner).remove(&number);
         Ok(())
     }

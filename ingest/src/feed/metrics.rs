@@ -10,6 +10,8 @@ pub(super) struct Metrics {
     pub(super) accepted: Counter,
     pub(super) delivered: Counter,
     pub(super) deleted: Counter,
+    /// Bytes of the log that were skipped at startup.
+    pub(super) damaged_bytes: u64,
 }
 
 impl Metrics {
@@ -23,6 +25,7 @@ impl Metrics {
         page.put("platbook_feed_messages_accepted_total", &self.accepted);
         page.put("platbook_feed_messages_delivered_total", &self.delivered);
         page.put("platbook_feed_messages_deleted_total", &self.deleted);
+        page.put("platbook_feed_damaged_bytes", self.damaged_bytes);
         let (mut waiting, mut in_flight) = (0, 0);
         for queue in queues {
             let depth = queue.lock().queue.depth(now);

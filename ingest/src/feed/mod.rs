@@ -5,10 +5,11 @@
 //!   `service_error`.
 //! - `queue` is the I/O-free state of one queue, and `faults` decides which faults to inject.
 //! - `store` keeps messages on `disk` or in `memory` and writes the `journal`. `record` defines the
-//!   log format, and `recovery` replays the log.
+//!   log format, `recovery` replays the log, and `damage` classifies invalid records.
 //! - `send` sends files of messages to a queue.
 
 mod attributes;
+mod damage;
 mod delete_message;
 mod disk;
 mod faults;

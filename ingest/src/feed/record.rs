@@ -108,8 +108,11 @@ pub(super) enum Record {
 pub(super) enum BadRecord {
     #[error("record is truncated")]
     CutOff,
+    #[error("record has an impossible length")]
+    Length,
     #[error("record fails its checksum")]
     Checksum,
+    /// The checksum is correct, but the payload cannot be parsed.
     #[error("record is malformed: {what}")]
     Malformed { what: &'static str },
 }
@@ -122,6 +125,14 @@ pub(super) fn segment_head(number: u32) -> [u8; SEGMENT_HEAD_BYTES] {
     head.put_u32_le(number);
     head.put_u32_le(crc32c::crc32c(&head));
     head.try_into().expect("7 + 1 + 4 + 4 bytes")
+}
+
+/// Returns whether `bytes` start with an undamaged head, of any segment and any version.
+pub(super) fn has_intact_head(bytes: &[u8]) -> bool {
+    let head = bytes.get(..SEGMENT_HEAD_BYTES).and_then(<[u8]>::split_last_chunk);
+    head.is_some_and(|(fields, crc)| {
+        fields.starts_with(MAGIC) && crc32c::crc32c(fields) == u32::from_le_bytes(*crc)
+    })
 }
 
 /// Appends a framed record.
@@ -194,8 +205,22 @@ pub(super) fn payload_len(bytes: &[u8]) -> Result<usize, BadRecord> {
     // A payload has at least one byte; a preallocated or zeroed tail has length zero.
     match (1..=PAYLOAD_BYTES_MAX).contains(&len) {
         true => Ok(len),
-        false => Err(BadRecord::Malformed { what: "impossible length" }),
+        false => Err(BadRecord::Length),
     }
+}
+
+/// Returns whether a record that starts at `bytes` would be of a known kind. This is much cheaper
+/// than its checksum.
+pub(super) fn has_known_kind(bytes: &[u8]) -> bool {
+    let kinds = [KIND_MESSAGE, KIND_DELETE, KIND_QUEUE, KIND_QUEUE_GONE];
+    bytes.get(RECORD_HEAD_BYTES).is_some_and(|kind| kinds.contains(kind))
+}
+
+/// Returns whether `bytes` are exactly one record, judging by its checksum and not by its length.
+pub(super) fn has_checksum_of_rest(bytes: &[u8]) -> bool {
+    bytes
+        .split_first_chunk::<RECORD_HEAD_BYTES>()
+        .is_some_and(|(head, payload)| head.ends_with(&crc32c::crc32c(payload).to_le_bytes()))
 }
 
 /// Reads the fields of a payload.

@@ -1,21 +1,32 @@
 //! Recovers a feed's state by replaying its segments from oldest to newest.
 //!
-//! A crash may leave an incomplete write at the end of the last segment. Its messages were never
-//! acknowledged, so that segment is truncated at its first invalid record. As a known limitation,
-//! corruption of synced data in the last segment is treated the same way. Corruption in an earlier
-//! segment is an error.
+//! A crash may leave an incomplete record at the end of the last segment. It was never
+//! acknowledged, so it is truncated. Any other invalid bytes are damage: they are reported and
+//! skipped, and every intact record is replayed. They stay in the file, because deletes refer to
+//! messages by offset.
+//!
+//! A damaged message is lost, a damaged delete causes a redelivery, and the messages of a queue
+//! whose records are all lost are served under a new name.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::{self, File};
 use std::path::Path;
 
 use bytes::{Buf, Bytes};
 use platbook_protocol::TimeMs;
-use tracing::warn;
+use tracing::{error, warn};
 
+use super::damage::{self, Invalid};
 use super::disk::segment_path;
 use super::record::{self, Copy, Key, Location, Record, SEGMENT_HEAD_BYTES};
 use super::store::{Recovered, RecoveredQueue, StoreError};
+
+/// The remedy for a segment that is missing or belongs elsewhere.
+const REPLACE: &str =
+    "put the right file there, or an empty file to start without the messages of this segment";
+/// The attributes of a queue whose record is lost. With the longest retention, no message expires
+/// earlier than it would have.
+const RECOVERED_ATTRIBUTES: &str = r#"{"MessageRetentionPeriod":"1209600"}"#;
 
 /// The recovered state.
 #[derive(Debug, Default)]
@@ -29,6 +40,8 @@ pub(super) struct Scan {
     pub(super) live: BTreeMap<u32, u64>,
     /// The current record of each queue.
     pub(super) queues: BTreeMap<u32, Record>,
+    /// The queues that have no record in the newest segment.
+    pub(super) unrecorded: Vec<Record>,
     /// The newest segment and its length.
     pub(super) last: Option<(u32, u32)>,
 }
@@ -46,22 +59,37 @@ struct Replay {
     entries: BTreeMap<u32, Vec<Entry>>,
     delayed: HashMap<Location, TimeMs>,
     queues: BTreeMap<u32, Record>,
+    /// The segment that holds the latest record of each queue.
+    recorded_in: HashMap<u32, u32>,
+    /// The queues that are known to have been deleted.
+    gone: BTreeSet<u32>,
+    damaged_bytes: u64,
     last_journaled: Option<u128>,
     unjournaled: Vec<Location>,
 }
 
-/// Reads the directory.
-pub(super) fn scan(dir: &Path, last_journaled: Option<u128>) -> Result<Scan, StoreError> {
+/// Reads the directory, whose segments were closed at `segment_bytes`.
+pub(super) fn scan(
+    dir: &Path,
+    last_journaled: Option<u128>,
+    segment_bytes: u32,
+) -> Result<Scan, StoreError> {
     let mut segments = list(dir)?;
     let mut replay = Replay { last_journaled, ..Replay::default() };
     let mut last = None;
     for (i, number) in segments.clone().into_iter().enumerate() {
         let is_last = i + 1 == segments.len();
         match replay.segment(dir, number, is_last)? {
+            Some(len) if !is_last && len < segment_bytes => {
+                let (offset, bytes) = (len as usize, (segment_bytes - len) as usize);
+                replay.skip(&segment_path(dir, number), offset, bytes, "segment is truncated");
+                last = Some((number, len));
+            }
             Some(len) => last = Some((number, len)),
             None => drop(segments.pop()),
         }
     }
+    replay.adopt_orphans();
     Ok(replay.into_scan(segments, last))
 }
 
@@ -76,7 +104,8 @@ fn list(dir: &Path) -> Result<Vec<u32>, StoreError> {
     numbers.sort_unstable();
     if let Some(gap) = numbers.windows(2).find(|pair| pair[1] != pair[0] + 1) {
         let path = segment_path(dir, gap[0] + 1);
-        return Err(StoreError::Damaged { path, offset: 0, reason: "is missing".to_string() });
+        let reason = format!("the file is missing; {REPLACE}");
+        return Err(StoreError::Damaged { path, offset: 0, reason });
     }
     Ok(numbers)
 }
@@ -104,23 +133,39 @@ impl Replay {
                 fs::remove_file(&path).map_err(StoreError::io("remove", &path))?;
                 return Ok(None);
             }
-            return Err(damaged(0, "not a segment of this feed".to_string()));
+            if record::has_intact_head(&rest) {
+                let cause = "the header is that of another segment or of a newer release";
+                return Err(damaged(0, format!("{cause}; {REPLACE}")));
+            }
+            self.skip(&path, 0, total.min(SEGMENT_HEAD_BYTES), "header is invalid");
         }
-        rest.advance(SEGMENT_HEAD_BYTES);
+        rest.advance(total.min(SEGMENT_HEAD_BYTES));
         self.entries.entry(number).or_default();
         while !rest.is_empty() {
             let offset = total - rest.len();
-            match record::decode(&rest) {
+            let reason = match record::decode(&rest) {
                 Ok((record, len)) => {
                     self.apply(Location { segment: number, offset: offset as u32 }, record);
                     rest.advance(len);
+                    continue;
                 }
-                Err(reason) if is_last => {
-                    warn!(path = %path.display(), offset, %reason, "truncating a torn tail");
+                Err(reason) => reason,
+            };
+            match damage::classify(&rest, &reason, is_last) {
+                Invalid::TornTail => {
+                    let bytes = rest.len();
+                    warn!(path = %path.display(), offset, bytes, "truncating a torn tail");
                     cut(&path, offset).map_err(StoreError::io("cut", &path))?;
                     return Ok(Some(offset as u32));
                 }
-                Err(reason) => return Err(damaged(offset, reason.to_string())),
+                Invalid::Damaged { bytes } => {
+                    self.skip(&path, offset, bytes, &reason.to_string());
+                    rest.advance(bytes);
+                }
+                Invalid::Unsupported => {
+                    let remedy = "its checksum is correct, so run the release that wrote it";
+                    return Err(damaged(offset, format!("{reason}; {remedy}")));
+                }
             }
         }
         Ok(Some(total as u32))
@@ -141,8 +186,50 @@ impl Replay {
                 }
             }
             Record::Delete { key, back } => self.delete(key, back),
-            Record::Queue { queue, .. } => drop(self.queues.insert(queue, record)),
-            Record::QueueGone { queue } => drop(self.queues.remove(&queue)),
+            Record::Queue { queue, ref name, .. } => {
+                // Names are unique, so another queue of this name was deleted, even if the record
+                // of its deletion is damaged.
+                self.queues.retain(|_, other| !has_name(other, name));
+                self.gone.remove(&queue);
+                self.recorded_in.insert(queue, location.segment);
+                self.queues.insert(queue, record);
+            }
+            Record::QueueGone { queue } => {
+                self.queues.remove(&queue);
+                self.gone.insert(queue);
+            }
+        }
+    }
+
+    /// Reports damaged bytes.
+    fn skip(&mut self, path: &Path, offset: usize, bytes: usize, reason: &str) {
+        error!(
+            path = %path.display(),
+            offset,
+            bytes,
+            reason,
+            "skipping damaged bytes; any message in them is lost, so send it again or reconcile"
+        );
+        self.damaged_bytes += bytes as u64;
+        // The bytes may have defined a queue that reuses the number of a deleted one.
+        self.gone.clear();
+    }
+
+    /// Defines a queue for undeleted messages whose own queue has neither a record nor a deletion.
+    fn adopt_orphans(&mut self) {
+        for entry in self.entries.values().flatten().filter(|entry| entry.copies != 0) {
+            let queue = entry.queue;
+            if self.queues.contains_key(&queue) || self.gone.contains(&queue) {
+                continue;
+            }
+            let mut name = format!("recovered-{queue}");
+            while self.queues.values().any(|other| has_name(other, &name)) {
+                name.push('_');
+            }
+            error!(queue = name, "the definition of a queue is lost; receive from this queue too");
+            let attributes = RECOVERED_ATTRIBUTES.to_string();
+            self.recorded_in.remove(&queue);
+            self.queues.insert(queue, Record::Queue { queue, name, attributes });
         }
     }
 
@@ -176,7 +263,7 @@ impl Replay {
             }
             live.insert(*segment, count);
         }
-        let mut recovered = Recovered::default();
+        let mut recovered = Recovered { queues: Vec::new(), damaged_bytes: self.damaged_bytes };
         for record in self.queues.values() {
             let Record::Queue { queue, name, attributes } = record else { continue };
             recovered.queues.push(RecoveredQueue {
@@ -186,9 +273,16 @@ impl Replay {
                 keys: keys.remove(queue).unwrap_or_default(),
             });
         }
+        let is_recorded = |queue| self.recorded_in.get(queue) == segments.last();
+        let unrecorded = self.queues.iter().filter(|(queue, _)| !is_recorded(*queue));
+        let unrecorded = unrecorded.map(|(_, record)| record.clone()).collect();
         let unjournaled = self.unjournaled;
-        Scan { recovered, unjournaled, segments, live, queues: self.queues, last }
+        Scan { recovered, unjournaled, segments, live, queues: self.queues, unrecorded, last }
     }
+}
+
+fn has_name(record: &Record, wanted: &str) -> bool {
+    matches!(record, Record::Queue { name, .. } if name == wanted)
 }
 
 fn cut(path: &Path, len: usize) -> std::io::Result<()> {
@@ -198,155 +292,4 @@ fn cut(path: &Path, len: usize) -> std::io::Result<()> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::super::disk::Disk;
-    use super::super::record::Message;
-    use super::*;
-
-    /// Small segments: a few messages each.
-    const SEGMENT_BYTES: u32 = 600;
-
-    type Opened = (Disk, (Recovered, Vec<Location>));
-
-    fn open(dir: &Path, last: Option<u128>) -> Result<Opened, StoreError> {
-        Disk::try_open(dir, last, SEGMENT_BYTES)
-    }
-
-    fn message(id: u128) -> Record {
-        Record::Message(Message {
-            queue: 1,
-            copies: 1,
-            sent: TimeMs(10),
-            visible: TimeMs(10),
-            id,
-            body_md5: [0; 16],
-            trace: Bytes::new(),
-            attributes: Bytes::new(),
-            body: Bytes::from(format!("\"{}\"", "x".repeat(100))),
-        })
-    }
-
-    fn write(disk: &mut Disk, records: &[Record]) -> Vec<Location> {
-        let all = records.iter().map(|r| disk.append(r).expect("appends")).collect();
-        disk.finish_round(true).expect("syncs");
-        all
-    }
-
-    /// A directory with one queue and messages 0..`count`.
-    fn filled(dir: &Path, count: u128) -> Vec<Location> {
-        let (mut disk, _) = open(dir, None).expect("opens");
-        let (name, attributes) = ("q".to_string(), "{}".to_string());
-        write(&mut disk, &[Record::Queue { queue: 1, name, attributes }]);
-        (0..count).flat_map(|id| write(&mut disk, &[message(id)])).collect()
-    }
-
-    fn gone(location: Location, copy: Copy, back: bool) -> Record {
-        Record::Delete { key: Key { location, copy }, back }
-    }
-
-    fn keys(recovered: &Recovered) -> Vec<Key> {
-        recovered.queues[0].keys.iter().map(|(key, _)| *key).collect()
-    }
-
-    #[test]
-    fn a_restart_recovers_undeleted_messages_and_resumes_appending() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let places = filled(dir.path(), 20);
-        assert!(places[19].segment > 3, "several segments");
-        let (mut disk, _) = open(dir.path(), None).expect("opens");
-        write(
-            &mut disk,
-            &[gone(places[5], Copy::First, true), gone(places[7], Copy::First, false)],
-        );
-        drop(disk);
-        let (mut disk, (recovered, _)) = open(dir.path(), None).expect("opens");
-        let found = keys(&recovered);
-        assert_eq!(found.len(), 19);
-        assert!(!found.iter().any(|key| key.location == places[7]));
-        assert!(found.contains(&Key { location: places[5], copy: Copy::FirstBack }));
-        let read = disk.segments().read(places[5]).expect("reads").expect("is there");
-        assert_eq!(read.id, 5);
-        let more = write(&mut disk, &[message(99)]);
-        assert!(more[0] > places[19]);
-    }
-
-    #[test]
-    fn segments_are_removed_from_the_front_and_the_queue_survives_them() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let places = filled(dir.path(), 20);
-        let (mut disk, _) = open(dir.path(), None).expect("opens");
-        for place in &places[1..19] {
-            write(&mut disk, &[gone(*place, Copy::First, false)]);
-        }
-        assert_eq!(list(dir.path()).expect("lists")[0], 1, "the first message pins all segments");
-        write(&mut disk, &[gone(places[0], Copy::First, false)]);
-        assert_eq!(list(dir.path()).expect("lists")[0], places[19].segment);
-        drop(disk);
-        let (_, (recovered, _)) = open(dir.path(), None).expect("opens");
-        assert_eq!(recovered.queues[0].name, "q");
-        let left = Key { location: places[19], copy: Copy::First };
-        assert_eq!(keys(&recovered), [left]);
-    }
-
-    #[test]
-    fn a_torn_tail_is_truncated_at_any_offset() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let places = filled(dir.path(), 4);
-        let path = segment_path(dir.path(), places[3].segment);
-        let whole = fs::read(&path).expect("reads");
-        for len in places[3].offset as usize..whole.len() {
-            fs::write(&path, &whole[..len]).expect("writes");
-            let (_, (recovered, _)) = open(dir.path(), None).expect("opens");
-            assert_eq!(keys(&recovered).len(), 3, "cut at {len}");
-            let left = fs::metadata(&path).expect("is there").len();
-            assert_eq!(left, u64::from(places[3].offset));
-        }
-    }
-
-    #[test]
-    fn corruption_before_the_last_segment_prevents_startup() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let places = filled(dir.path(), 20);
-        let path = segment_path(dir.path(), places[1].segment);
-        let whole = fs::read(&path).expect("reads");
-        let mut flipped = whole.clone();
-        flipped[places[1].offset as usize + 20] ^= 1;
-        fs::write(&path, &flipped).expect("writes");
-        let error = open(dir.path(), None).expect_err("damaged");
-        assert!(matches!(error, StoreError::Damaged { offset, .. } if offset > 0), "{error}");
-        fs::remove_file(&path).expect("removes");
-        let gap = segment_path(dir.path(), places[1].segment + 1);
-        assert!(gap.exists());
-        if places[1].segment > 1 {
-            assert!(open(dir.path(), None).is_err(), "a missing segment is noticed");
-        }
-    }
-
-    #[test]
-    fn a_segment_without_a_head_is_created_again() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let places = filled(dir.path(), 4);
-        let next = segment_path(dir.path(), places[3].segment + 1);
-        fs::write(&next, b"PBF").expect("writes");
-        let (_, (recovered, _)) = open(dir.path(), None).expect("opens");
-        assert_eq!(keys(&recovered).len(), 4);
-        assert!(!next.exists());
-    }
-
-    #[test]
-    fn the_journal_gets_the_messages_after_its_last_line() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let places = filled(dir.path(), 6);
-        let lacking = |last| open(dir.path(), last).expect("opens").1.1;
-        assert_eq!(lacking(Some(3)), places[4..]);
-        assert_eq!(lacking(Some(5)), []);
-        assert_eq!(lacking(None), places);
-    }
-
-    #[test]
-    fn a_directory_cannot_be_opened_twice() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let _first = open(dir.path(), None).expect("opens");
-        assert!(matches!(open(dir.path(), None), Err(StoreError::InUse { .. })));
-    }
-}
+mod tests;

@@ -74,7 +74,7 @@ impl Service {
             clock,
             faults,
             in_flight_max,
-            metrics: Metrics::default(),
+            metrics: Metrics { damaged_bytes: recovered.damaged_bytes, ..Metrics::default() },
             accepted: AtomicU64::new(0),
             stopping: CancellationToken::new(),
             queues: Mutex::default(),

@@ -85,6 +85,8 @@ impl StoreError {
 #[derive(Debug, Default)]
 pub(super) struct Recovered {
     pub(super) queues: Vec<RecoveredQueue>,
+    /// Bytes of the log that were skipped because they are damaged.
+    pub(super) damaged_bytes: u64,
 }
 
 /// One queue with its undeleted copies.

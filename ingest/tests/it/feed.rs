@@ -264,6 +264,25 @@ async fn a_durable_feed_resumes_after_a_restart_with_an_exact_journal() {
 }
 
 #[tokio::test]
+async fn messages_are_delivered_from_a_recovered_queue_if_their_own_is_damaged() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let feed = Feed::start(durable(dir.path())).await;
+    feed.send("body").await;
+    feed.stop().await;
+    let path = dir.path().join("data/feed-0000000001.log");
+    let mut bytes = std::fs::read(&path).expect("reads");
+    let name = bytes.windows(8).position(|window| window == b"listings").expect("is there");
+    bytes[name] ^= 1;
+    std::fs::write(&path, bytes).expect("writes");
+
+    let mut feed = Feed::start(durable(dir.path())).await;
+    assert!(feed.receive(0).await.is_empty());
+    feed.url = feed.url.replace("listings", "recovered-1");
+    assert_eq!(feed.receive(0).await[0].body(), Some("body"));
+    feed.stop().await;
+}
+
+#[tokio::test]
 async fn an_address_that_is_not_loopback_is_refused() {
     let listen = "0.0.0.0:0".parse().expect("an address");
     let error = Server::bind(ServeConfig { listen, ..config() }).await.expect_err("refused");
