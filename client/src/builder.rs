@@ -46,6 +46,13 @@ impl ClientBuilder {
         }
     }
 
+    /// Returns a builder for a comma-separated list of router URLs, as in `PLATBOOK_ROUTER`.
+    pub fn from_list(urls: &str) -> ClientBuilder {
+        let mut urls = urls.split(',').map(str::trim);
+        let first = ClientBuilder::new(urls.next().unwrap_or_default().to_string());
+        urls.fold(first, ClientBuilder::endpoint)
+    }
+
     /// Adds another router. The client uses one router at a time and fails over to the next.
     pub fn endpoint(mut self, url: impl Into<String>) -> ClientBuilder {
         self.endpoints.push(url.into());

@@ -32,11 +32,7 @@ impl ClientConfig {
     }
 
     fn builder(&self) -> crate::ClientBuilder {
-        let mut urls = self.router.split(',');
-        let mut builder = crate::Client::builder(urls.next().unwrap_or_default());
-        for url in urls {
-            builder = builder.endpoint(url);
-        }
+        let mut builder = crate::ClientBuilder::from_list(&self.router);
         builder = builder.deadline(Duration::from_millis(self.deadline_ms));
         if self.http1 {
             builder = builder.http1();

@@ -151,7 +151,7 @@ impl Default for SendConfig {
 #[derive(Args, Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct IngestConfig {
-    /// URL of the router
+    /// Router URL, or a comma-separated list of URLs for failover
     #[arg(long, env = "PLATBOOK_ROUTER", default_value = IngestConfig::ROUTER)]
     pub router: String,
     /// The queue

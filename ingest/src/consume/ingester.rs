@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
-use platbook_client::{ArgumentError, Client};
+use platbook_client::{ArgumentError, Client, ClientBuilder};
 use platbook_protocol::listing::Parser;
 use platbook_server::{Clock, Security, SecurityFlags, Server};
 use tokio::sync::mpsc;
@@ -153,7 +153,7 @@ impl Ingester {
 }
 
 fn router(config: &IngestConfig) -> Result<Client, ArgumentError> {
-    let mut builder = Client::builder(&config.router);
+    let mut builder = ClientBuilder::from_list(&config.router);
     if let Some(source) = &config.tls {
         builder = builder.tls_files(source.clone());
     }

@@ -1,6 +1,7 @@
 //! The integration tests of `platbook-ingest`.
 
 mod credentials;
+mod failover;
 mod feed;
 mod ingest;
 mod objects;
