@@ -37,6 +37,7 @@ pub(crate) mod rendering;
 pub(crate) mod response_length;
 mod restore;
 mod restore_batch;
+mod restore_record;
 pub(crate) mod writes;
 pub(crate) mod zips;
 

@@ -3,31 +3,51 @@
 //! The state is the parity of the map's incarnation, so it is durable and reaches every router.
 //! Changing the incarnation also invalidates all resume tokens, which keeps consumers from
 //! receiving the restored rows as changes.
+//!
+//! A request may name its *source*. The first source is recorded before any of its data is written,
+//! and requests that name another one are refused.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use http::HeaderMap;
 use platbook_protocol::backup::{
     OrderingCursor, OrderingRecord, RestorePoint, RestoreState, RestoreStatus,
 };
 use platbook_protocol::group::GroupChange;
+use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::problem::Code;
 use platbook_protocol::rpc::{MapPut, PutMap};
-use platbook_protocol::token::{Position, Token};
+use platbook_protocol::token::TokenError;
 use platbook_protocol::{ShardId, codec};
+use serde::Serialize;
 use tokio::time::Instant;
 
 use super::backup::{is_sequenced, read_page, supported_map};
+use super::restore_record::{self, RestoreRecord, SOURCE_BYTES_MAX};
 use crate::app::App;
-use crate::changes::{newest, resume};
+use crate::changes::newest;
 use crate::error::Failure;
 use crate::groups::offsets;
 use crate::params::{self, Deadline};
 use crate::problem::ApiError;
+
+/// The header that identifies the data of a restore.
+const SOURCE: &str = "platbook-restore-source";
+
+/// The response to `GET /v1/restore`.
+#[derive(Serialize)]
+pub(crate) struct StatusResponse {
+    #[serde(flatten)]
+    status: RestoreStatus,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    source: Option<String>,
+}
 
 /// Refuses requests while the cluster is being restored or after it has been replaced.
 pub(crate) async fn gate(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
@@ -50,12 +70,11 @@ pub(crate) async fn gate(State(app): State<Arc<App>>, request: Request, next: Ne
 pub(crate) async fn status(
     State(app): State<Arc<App>>,
     Deadline(deadline): Deadline,
-) -> Result<Json<RestoreStatus>, ApiError> {
+) -> Result<Json<StatusResponse>, ApiError> {
     supported_map(&app, deadline).await?;
     // Read the map last, so that restored listings are never seen without the restore.
     let has_listings = has_listings(&app, deadline).await?;
-    let (map, token) = restore_point(&app, None, deadline).await?;
-    let token = token.filter(|text| Token::decode_for(text, map.cluster, map.incarnation).is_ok());
+    let (map, RestoreRecord { source, end: token }) = restore_point(&app, None, deadline).await?;
     let state = if map.is_restoring() {
         RestoreState::Restoring
     } else if has_listings || token.is_some() {
@@ -64,14 +83,15 @@ pub(crate) async fn status(
         RestoreState::Empty
     };
     let sequenced = is_sequenced(&app).await;
-    Ok(Json(RestoreStatus { state, has_listings, sequenced, token }))
+    let status = RestoreStatus { state, has_listings, sequenced, token };
+    Ok(Json(StatusResponse { status, source }))
 }
 
 /// `POST /v1/restore/begin`. It is idempotent.
 pub(crate) async fn begin(
     State(app): State<Arc<App>>,
     Deadline(deadline): Deadline,
-) -> Result<Json<RestoreStatus>, ApiError> {
+) -> Result<Json<StatusResponse>, ApiError> {
     supported_map(&app, deadline).await?;
     loop {
         let (map, _) = restore_point(&app, None, deadline).await?;
@@ -89,11 +109,14 @@ pub(crate) async fn begin(
 /// `POST /v1/restore/finish`. It is idempotent.
 pub(crate) async fn finish(
     State(app): State<Arc<App>>,
+    headers: HeaderMap,
     Deadline(deadline): Deadline,
-) -> Result<Json<RestoreStatus>, ApiError> {
+) -> Result<Json<StatusResponse>, ApiError> {
     supported_map(&app, deadline).await?;
+    let source = source(&headers)?;
     loop {
-        restore_point(&app, None, deadline).await?;
+        let (_, record) = restore_point(&app, None, deadline).await?;
+        check_source(&record, source)?;
         let map = app.settled_map(deadline).await?;
         if !map.is_restoring() {
             return status(State(app), Deadline(deadline)).await;
@@ -106,11 +129,57 @@ pub(crate) async fn finish(
         let shards = map.shards.iter().filter(|shard| shard.slots.is_some());
         let shards: Vec<ShardId> = shards.map(|shard| shard.id).collect();
         let newest = newest::newest(&app, &shards, deadline).await?;
-        let positions = newest.into_iter().map(|(shard, seq)| (shard, Position::Follow { seq }));
+        let end = newest.into_iter().collect();
         let next = next_incarnation(&map);
-        restore_point(&app, Some(resume::token_of(&next, positions.collect())), deadline).await?;
+        // With hundreds of shards the source may not fit. It is no longer needed for safety.
+        let setting = restore_record::encode(&next, record.source.as_deref(), &end)
+            .or_else(|_| restore_record::encode(&next, None, &end));
+        restore_point(&app, Some(setting.map_err(unrecordable)?), deadline).await?;
         put_map(&app, next, deadline).await?;
     }
+}
+
+/// Checks that the restore in progress has the request's source, if it names one. The first source
+/// is recorded.
+pub(super) async fn claim(
+    app: &App,
+    headers: &HeaderMap,
+    deadline: Instant,
+) -> Result<(), ApiError> {
+    let Some(source) = source(headers)? else { return Ok(()) };
+    let (mut map, mut record) = restore_point(app, None, deadline).await?;
+    if map.is_restoring() && record.source.is_none() && map.level >= Level::RESTORE_IDENTITY {
+        let setting = restore_record::encode(&map, Some(source), &BTreeMap::new());
+        // If two sources are recorded at once, the later one wins. Clients therefore send an empty
+        // batch first and pause before they send data.
+        (map, record) = restore_point(app, Some(setting.map_err(unrecordable)?), deadline).await?;
+    }
+    if !map.is_restoring() {
+        let detail = "no restore is in progress; another process may have finished it";
+        return Err(ApiError::new(Code::PreconditionFailed, detail));
+    }
+    check_source(&record, Some(source))
+}
+
+fn source(headers: &HeaderMap) -> Result<Option<&str>, ApiError> {
+    let source = params::text(headers, SOURCE)?;
+    if source.is_some_and(|source| !(1..=SOURCE_BYTES_MAX).contains(&source.len())) {
+        let detail = format!("{SOURCE} must have between 1 and {SOURCE_BYTES_MAX} bytes");
+        return Err(ApiError::new(Code::BadHeader, detail));
+    }
+    Ok(source)
+}
+
+fn check_source(record: &RestoreRecord, source: Option<&str>) -> Result<(), ApiError> {
+    if record.source.as_deref().zip(source).is_some_and(|(recorded, given)| recorded != given) {
+        let detail = "the cluster's restore is from another backup or time";
+        return Err(ApiError::new(Code::PreconditionFailed, detail));
+    }
+    Ok(())
+}
+
+fn unrecordable(error: TokenError) -> ApiError {
+    ApiError::new(Code::Internal, format!("cannot record the restore: {error}"))
 }
 
 fn next_incarnation(map: &ShardMap) -> ShardMap {
@@ -134,16 +203,17 @@ async fn restore_point(
     app: &App,
     put: Option<String>,
     deadline: Instant,
-) -> Result<(ShardMap, Option<String>), Failure> {
+) -> Result<(ShardMap, RestoreRecord), Failure> {
     let shard = ShardId::SYSTEM;
     let encode =
         |deadline_ms| codec::encode(&RestorePoint { deadline_ms, put: put.clone() }).into();
-    let (map, token): (ShardMap, _) =
+    let (map, setting): (ShardMap, Option<String>) =
         app.shards.leaders().read(shard, "restore-point", deadline, encode).await?;
     let reached = tokio::time::timeout_at(deadline, app.cluster_view.reached(map.epoch)).await;
     let reason = "this router's shard map is outdated".into();
     reached.map_err(|_| Failure::Unavailable { shard, reason })?;
-    Ok((map, token))
+    let record = RestoreRecord::decode(setting.as_deref(), &map);
+    Ok((map, record))
 }
 
 /// Scans the registers up to the first live one.

@@ -21,6 +21,7 @@ use tokio::time::Instant;
 
 use super::backup::supported_map;
 use super::body::BodyReader;
+use super::restore;
 use super::writes::write_in_own_task;
 use crate::app::App;
 use crate::params;
@@ -57,10 +58,13 @@ pub(crate) async fn post(
     body: Body,
 ) -> Result<Json<Vec<Rejection>>, ApiError> {
     let deadline = params::deadline(&headers, &app.limits)?;
-    let is_restoring = supported_map(&app, deadline).await?.is_restoring();
+    supported_map(&app, deadline).await?;
     app.ordering.check(deadline).await?;
     let reader = BodyReader::try_new(&app, &headers, body, app.limits.body_bytes_max, deadline)?;
     let (bytes, _memory) = reader.whole().await?;
+    // The restore may have finished while the body was arriving.
+    restore::claim(&app, &headers, deadline).await?;
+    let is_restoring = app.shard_map(deadline).await?.is_restoring();
     let shared = app.clone();
     let prepared = app.cpu.run(move || {
         let batch = parse(&bytes)?;

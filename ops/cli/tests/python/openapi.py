@@ -228,7 +228,10 @@ def restore():
     rejected = ask("POST", "/v1/restore/batch", body={"listings": tombstones, "quarantine": []})
     assert [record["index"] for record in rejected.json()] == [1]
     ask("POST", "/v1/restore/batch", 400, body={"listings": tombstones * 501, "quarantine": []})
-    ask("POST", "/v1/restore/finish")
+    source = {"Platbook-Restore-Source": "a"}
+    ask("POST", "/v1/restore/batch", body={"listings": [], "quarantine": []}, headers=source)
+    ask("POST", "/v1/restore/finish", 412, headers={"Platbook-Restore-Source": "b"})
+    assert ask("POST", "/v1/restore/finish", headers=source).json()["source"] == "a"
     ask("POST", "/v1/backup/ordering", body={"first": 0, "last": 65535})
 
 

@@ -13,6 +13,9 @@ use super::merge::{Merger, OrderingSource};
 
 /// How long a batch is retried while the cluster is unavailable.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(300);
+/// The time allowed for all routers to learn of the restore and end their change streams, and for
+/// a concurrent restore to record its source. Only the one that is recorded last can then write.
+const ANNOUNCEMENT: Duration = Duration::from_secs(1);
 const BATCH_BYTES: usize = 1 << 20;
 const BATCHES_IN_FLIGHT: usize = 8;
 /// The restore ends if this many records are rejected before the first listing is accepted.
@@ -29,14 +32,20 @@ pub(super) struct Totals {
 
 pub(super) async fn load(
     client: &Client,
+    source: &str,
     merger: Merger,
-    source: OrderingSource,
+    ordering: OrderingSource,
 ) -> anyhow::Result<Totals> {
-    let (sender, mut batches) = mpsc::channel(1);
-    let merging = tokio::task::spawn_blocking(move || send_batches(merger, source, &sender));
     let admin = &client.with_deadline(WRITE_TIMEOUT).admin();
+    let recorded = admin.restore_batch_from(source, &RestoreBatch::default()).await;
+    recorded.context("cannot record the backup in the cluster")?;
+    tokio::time::sleep(ANNOUNCEMENT).await;
+    let (sender, mut batches) = mpsc::channel(1);
+    let merging = tokio::task::spawn_blocking(move || send_batches(merger, ordering, &sender));
     let mut written = stream::poll_fn(|context| batches.poll_recv(context))
-        .map(|(batch, percent)| async move { (admin.restore_batch(&batch).await, batch, percent) })
+        .map(|(batch, percent)| async move {
+            (admin.restore_batch_from(source, &batch).await, batch, percent)
+        })
         .buffered(BATCHES_IN_FLIGHT);
     let mut totals = Totals::default();
     let mut progress = ProgressLog::start("loading the cluster");

@@ -3,10 +3,15 @@
 //! The cluster is marked as being restored, and refuses other requests until the end. The files are
 //! read once and sorted by ID (`sort`), which brings the rows and the register of each listing
 //! together (`merge`). No listing is written (`load`) before every file has been validated.
+//!
+//! The cluster records which files and time are being restored (`source`) before the first write. A
+//! later run continues only that restore (`plan`).
 
 mod load;
 mod merge;
+mod plan;
 mod sort;
+mod source;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,7 +21,7 @@ use futures_util::{StreamExt, stream};
 use platbook_client::ClientFlags;
 use platbook_program::output;
 use platbook_protocol::TimeMs;
-use platbook_protocol::backup::{RestoreState, RestoreStatus};
+use platbook_protocol::backup::RestoreState;
 use platbook_protocol::listing::parse_time;
 use platbook_server::Clock;
 use platbook_storage::Location;
@@ -24,15 +29,15 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use self::merge::{Merger, OrderingSource};
+use self::plan::{Plan, Request};
 use self::sort::Sorter;
+use self::source::Source;
 use crate::archive::{Archive, shown};
 use crate::lines;
 use crate::partition::{self, Selection};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 const DOWNLOADS_IN_FLIGHT: usize = 4;
-/// The time allowed for all routers to learn of the restore and end their change streams.
-const ANNOUNCEMENT: Duration = Duration::from_secs(1);
 
 /// The flags of `platbook restore`.
 #[derive(Debug, clap::Args)]
@@ -43,7 +48,7 @@ pub struct RestoreArgs {
     /// Time to restore to, such as 2026-12-17T09:00:00Z; defaults to all backed-up changes
     #[arg(long, value_name = "TIME", value_parser = time)]
     at: Option<TimeMs>,
-    /// Resume an interrupted restore into a cluster that already contains listings
+    /// Continue an interrupted restore, which must have the same backup and --at
     #[arg(long)]
     resume: bool,
     /// Memory for sorting the backup; the remainder is written to --scratch-dir
@@ -68,20 +73,31 @@ fn time(text: &str) -> Result<TimeMs, String> {
 pub async fn run(args: RestoreArgs) -> anyhow::Result<()> {
     let root = Archive::new(args.from.open()?);
     let catalog = partition::catalog(&root).await?;
-    let selection = partition::choose(&catalog, args.at)?;
+    if !args.resume {
+        // An unusable backup is reported even if the cluster is unreachable.
+        partition::choose(&catalog, args.at)?;
+    }
     let dir = args.scratch_dir.unwrap_or_else(std::env::temp_dir);
     let sorter = Sorter::new(&dir, (args.memory_mib << 20) as usize).with_context(|| {
         format!("cannot create a file in {}; choose another --scratch-dir", dir.display())
     })?;
     let client = args.client.connect()?;
-    let status = client.admin().restore_status().await.context(
+    let (status, recorded) = client.admin().restore_status_and_source().await.context(
         "cannot read the state of the cluster, which must run this release at its newest format",
     )?;
-    check_target(&status, args.resume)?;
-    if !status.has_listings {
+    let request = Request { at: args.at, resume: args.resume };
+    let selection = match plan::decide(&catalog, request, &status, recorded.as_deref())? {
+        Plan::Load(selection) => selection,
+        Plan::Complete => {
+            tracing::info!("the restore is already complete; nothing was changed");
+            let report =
+                json!({"listings": 0, "deletes": 0, "refused": 0, "already_complete": true});
+            return output::line(&report.to_string());
+        }
+    };
+    if status.state != RestoreState::Restoring {
         client.admin().begin_restore().await.context("cannot begin the restore")?;
     }
-    let announced = Instant::now() + ANNOUNCEMENT;
     match args.at {
         Some(at) => tracing::info!(until = %shown(at), "restoring"),
         None => tracing::info!(
@@ -90,13 +106,13 @@ pub async fn run(args: RestoreArgs) -> anyhow::Result<()> {
         ),
     }
     let merger = Merger::new(sorter, args.at.unwrap_or(TimeMs(u64::MAX)));
-    let (merger, source) = read(&root, &selection, merger, status.sequenced).await?;
-    tokio::time::sleep_until(announced).await;
+    let (merger, ordering) = read(&root, &selection, merger, status.sequenced).await?;
+    let source = Source::of(&selection, args.at).to_string();
     let load::Totals { listings, deletes, quarantined, refused } =
-        load::load(&client, merger, source).await?;
+        load::load(&client, &source, merger, ordering).await?;
     let may_finish = refused == 0 || args.allow_refused;
     if may_finish {
-        let finished = client.admin().finish_restore().await;
+        let finished = client.admin().finish_restore_from(&source).await;
         finished.context("cannot finish the restore; retry with --resume")?;
     }
     let mut report = json!({"listings": listings, "deletes": deletes, "refused": refused});
@@ -109,23 +125,6 @@ pub async fn run(args: RestoreArgs) -> anyhow::Result<()> {
         "{refused} records were refused, so the restore is unfinished; fix the logged cause and \
          retry with --resume, or add --allow-refused"
     );
-    Ok(())
-}
-
-/// Rejects a cluster that has listings, unless `resume` is set.
-///
-/// A serving cluster is accepted with `resume`, because a restore by release `2d7497f` does not
-/// mark the cluster, and the final request of a restore can have an unknown outcome.
-fn check_target(status: &RestoreStatus, resume: bool) -> anyhow::Result<()> {
-    if !status.has_listings {
-        return Ok(());
-    }
-    if status.state == RestoreState::Restoring {
-        ensure!(resume, "the cluster has listings already: continue its restore with --resume");
-    } else {
-        ensure!(resume, "the cluster has listings already: restore into an empty cluster");
-        tracing::warn!("no restore is in progress; merging the backup into a serving cluster");
-    }
     Ok(())
 }
 

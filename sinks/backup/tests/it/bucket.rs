@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::backup::{Backup, report};
+use crate::backup::{Backup, empty_cluster, report};
 use crate::store::{client, cluster, put, quiet_moment, s3};
 use serde_json::json;
 
@@ -43,6 +43,7 @@ async fn a_bucket_backup_is_complete_after_a_writer_takeover() {
 
     let (output, rows) = backup.verify();
     assert!(output.status.success() && rows.len() == 1, "{rows:?}");
-    let loaded = report(&backup.restore(&cluster, &["--resume"]));
+    let restored = empty_cluster(&dir.path().join("restored"), 1, &[]).await;
+    let loaded = report(&backup.restore(&restored, &[]));
     assert_eq!(loaded, json!({"listings": 31, "deletes": 0, "refused": 0}));
 }

@@ -89,16 +89,13 @@ async fn an_impossible_restore_fails_with_the_reason() {
         put(&client, round, round).await;
         backup.catch_up();
     }
-    let refused = |flags: &[&str], reason: &str| {
-        let output = backup.restore(&cluster, flags);
+    let refused = |target, flags: &[&str], reason: &str| {
+        let output = backup.restore(target, flags);
         let error = String::from_utf8_lossy(&output.stderr);
         assert!(!output.status.success() && error.contains(reason), "{flags:?}: {error}");
     };
-    refused(&[], "the cluster has listings already");
-    refused(&["--at", "2020-01-01T00:00:00Z"], "does not cover this time");
-    // Restoring the same listings again is idempotent.
-    let loaded = report(&backup.restore(&cluster, &["--resume"]));
-    assert_eq!(loaded, json!({"listings": 4, "deletes": 0, "refused": 0}));
+    refused(&cluster, &[], "the cluster has listings already");
+    refused(&cluster, &["--at", "2020-01-01T00:00:00Z"], "does not cover this time");
 
     let (output, rows) = backup.verify();
     succeeded(&output);
@@ -111,15 +108,20 @@ async fn an_impossible_restore_fails_with_the_reason() {
     let damaged = names[names.len() - 2].as_ref().expect("is there").path();
     let number = damaged.file_name().and_then(|name| name.to_str()?.split('-').next());
     let number = number.expect("the name starts with a number");
-    let mut bytes = std::fs::read(&damaged).expect("is there");
+    let intact = std::fs::read(&damaged).expect("is there");
+    let mut bytes = intact.clone();
     let half = bytes.len() / 2;
     bytes[half] ^= 1;
     std::fs::write(&damaged, bytes).expect("is writable");
-    refused(&["--resume"], &format!("{number}-"));
+    let empty = empty_cluster(&dir.path().join("restored"), 1, &[]).await;
+    refused(&empty, &[], &format!("{number}-"));
     assert!(!backup.verify().0.status.success());
     std::fs::remove_file(&damaged).expect("is there");
-    refused(&["--resume"], &format!("file {number} of series 00000001 is missing"));
+    refused(&empty, &["--resume"], &format!("file {number} of series 00000001 is missing"));
     assert!(!backup.verify().0.status.success());
+    std::fs::write(&damaged, intact).expect("is writable");
+    let loaded = report(&backup.restore(&empty, &["--resume"]));
+    assert_eq!(loaded, json!({"listings": 4, "deletes": 0, "refused": 0}));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -136,7 +138,8 @@ async fn a_series_that_disappears_under_the_running_process_is_replaced() {
     backup.reaches(0).await;
     process.kill().expect("it is running");
     process.wait().expect("it exits");
-    assert_eq!(report(&backup.restore(&cluster, &["--resume"]))["listings"], 2);
+    let restored = empty_cluster(&dir.path().join("restored"), 1, &[]).await;
+    assert_eq!(report(&backup.restore(&restored, &[]))["listings"], 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,6 +2,7 @@
 
 mod group;
 mod ordering;
+mod resume;
 mod services;
 
 use std::path::PathBuf;
@@ -24,6 +25,8 @@ struct Site {
     address: String,
     client: Client,
     ordering: &'static str,
+    /// The table `[router.limits]` of the next router.
+    limits: &'static str,
     backup: PathBuf,
     dir: tempfile::TempDir,
 }
@@ -41,6 +44,7 @@ impl Site {
             address: free.remove(0),
             node_address: free.remove(0),
             ordering,
+            limits: "",
             backup: dir.path().join("backup"),
             dir,
         };
@@ -71,9 +75,12 @@ impl Site {
         self.router = None;
         self.replace_node(data, flags);
         let Site { address, node_address, ordering, .. } = &*self;
-        let args =
-            format!("router --listen={address} --nodes={node_address} --ordering={ordering}");
-        self.router = Some(self.spawn("router", "platbook", &args, None));
+        let config = self.dir.path().join("router.toml");
+        std::fs::write(&config, format!("[router.limits]\n{}", self.limits)).expect("is writable");
+        let args = format!(
+            "router --listen={address} --nodes={node_address} --ordering={ordering} --config"
+        );
+        self.router = Some(self.spawn("router", "platbook", &args, Some(config)));
         self.client.admin().restore_status().await.expect("the cluster starts");
     }
 
