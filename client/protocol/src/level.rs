@@ -52,6 +52,8 @@ impl Level {
     pub const WRITE_KEYS: Level = Level(5);
     /// [`Repair`](crate::repair::Repair) commands, and the records of unconfirmed decisions.
     pub const REPAIRS: Level = Level(5);
+    /// The source of a restore in the setting `restored`.
+    pub const RESTORE_IDENTITY: Level = Level(5);
     /// The newest level that this release reads and writes.
     pub const NEWEST: Level = Level(5);
 }

@@ -39,6 +39,7 @@ mod repairs;
 pub(crate) mod response_length;
 mod restore;
 mod restore_batch;
+mod restore_record;
 pub(crate) mod writes;
 pub(crate) mod zips;
 
