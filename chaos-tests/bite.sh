@@ -32,7 +32,7 @@ foreign-token           --lib           token::tests::each_fault_has_its_own_cod
 silent-revision         --lib           store::tests::repairs::a_new_revision_of_the_same_body_is_a_change_from_level_5_on
 own-clock               --test=cli      clocks::the_process_with_the_wrong_clock_is_named_and_writes_keep_the_true_time
 never-reordered         --test=router   conditions::a_write_without_a_send_time_follows_one_from_a_clock_that_is_ahead
-early-refusal           --test=cli      repairs::abandoned_writes_are_reported_and_never_make_a_condition_fail_early
+early-refusal           --test=cli      interrupted::abandoned_writes_are_reported_and_never_make_a_condition_fail_early
 any-repeat              --test=router   conditions::only_a_retry_of_the_same_write_succeeds_twice
 never-confirmed         --lib           store::tests::repairs::a_decision_without_a_held_body_is_tracked_until_its_row_is_confirmed
 END

@@ -27,7 +27,7 @@ use platbook_protocol::op::Body;
 use platbook_protocol::rpc::{Consistency, RpcError};
 use platbook_protocol::token::Position;
 use platbook_protocol::{Seq, TimeMs, Zip, codec};
-use platbook_server::{Clock, blocking};
+use platbook_server::{blocking};
 use tokio::sync::watch;
 use tokio::time::Instant;
 

@@ -5,7 +5,6 @@
 //! their rows in bulk a few seconds later. A missing row makes the listing a suspect.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use platbook_engine::store::Unconfirmed;
 use platbook_protocol::op::OpOutcome;

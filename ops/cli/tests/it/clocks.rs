@@ -59,7 +59,8 @@ async fn the_process_with_the_wrong_clock_is_named_and_writes_keep_the_true_time
         (3, DAY_SECONDS, format!("{router} is 24 hours ahead")),
     ] {
         clocks.set(at, seconds).expect("the clock is set");
-        problems(&cluster, |text| text == json!([expected]).to_string()).await;
+        let alone = json!([expected]).to_string();
+        problems(&cluster, |text| text == alone).await;
         assert!(!run(&cluster, &["cluster", "status", "--check"]).status.success());
         for number in 0..6 {
             writes_are_unaffected(&cluster, &format!("{seconds}-{number}")).await;
