@@ -8,6 +8,7 @@
 //!   kind 3, split:      an encoded `SplitShard`
 //!   kind 4, operations: as kind 1, with marker retention u64 (LE, ms) before the `OpList`
 //!   kind 5, operations: as kind 4; rows that they write also get metadata keys
+//!   kind 8, group:      an encoded `GroupCommand`, which `system.rs` decodes
 //! ```
 
 use bincode::{Decode, Encode};
@@ -30,6 +31,8 @@ const KIND_SYSTEM: u8 = 2;
 const KIND_SPLIT: u8 = 3;
 const KIND_OPS_WITH_RETENTION: u8 = 4;
 const KIND_OPS_WITH_ROW_METADATA: u8 = 5;
+/// The first bytes of the payload of a [`GroupCommand`](crate::system::GroupCommand).
+pub(crate) const GROUP_HEAD: [u8; 2] = [VERSION, 8];
 const RECREATE_BOTH_CLOCKS: u8 = 0;
 const RECREATE_QUEUE_TIME: u8 = 1;
 

@@ -4,9 +4,13 @@
 //! groups. Its commands are applied in `store/apply/system.rs`.
 
 use bincode::{Decode, Encode};
-use platbook_protocol::TimeMs;
+use bytes::Bytes;
+use platbook_protocol::group::owner::GroupRequest;
 use platbook_protocol::group::{GroupChange, GroupOutcome};
 use platbook_protocol::map::ShardMap;
+use platbook_protocol::{TimeMs, codec};
+
+use crate::command::{CommandError, GROUP_HEAD};
 
 /// A system shard command, which occupies one log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -36,7 +40,8 @@ pub enum SystemCommand {
         /// The value, which is opaque to the store.
         value: Vec<u8>,
     },
-    /// Create, update or delete a consumer group.
+    /// Create, update or delete a consumer group. It names no requester, so it has no effect on a
+    /// group that has an owner.
     ChangeGroup {
         /// Its name.
         name: String,
@@ -45,6 +50,35 @@ pub enum SystemCommand {
         /// The change to apply.
         change: GroupChange,
     },
+}
+
+/// A system shard command that changes a consumer group on behalf of a requester. Its result is
+/// [`SystemAnswer::Group`].
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct GroupCommand {
+    /// The group's name.
+    pub name: String,
+    /// The proposer's clock.
+    pub now: TimeMs,
+    /// The request to apply.
+    pub request: GroupRequest,
+}
+
+impl GroupCommand {
+    /// Encodes the command as the payload of a log entry.
+    ///
+    /// Requires format level 5: a replica of an earlier release stops at such an entry.
+    pub fn payload(&self) -> Bytes {
+        let mut out = GROUP_HEAD.to_vec();
+        codec::encode_into(self, &mut out);
+        Bytes::from(out)
+    }
+
+    /// Decodes a payload that starts with [`GROUP_HEAD`].
+    pub(crate) fn of_payload(payload: &[u8]) -> Result<GroupCommand, CommandError> {
+        let rest = payload.get(GROUP_HEAD.len()..).unwrap_or_default();
+        codec::decode_borrowed(rest).map_err(|source| CommandError::Codec { ordinal: 0, source })
+    }
 }
 
 /// The result of a [`SystemCommand`].

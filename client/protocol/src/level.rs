@@ -45,8 +45,10 @@ impl Level {
     pub const ROW_METADATA: Level = Level(4);
     /// Compression dictionaries that are retrained when the feed changes.
     pub const RETRAINED_DICTIONARIES: Level = Level(4);
+    /// Consumer groups that have an owner, and group commands that identify their requester.
+    pub const GROUP_OWNERS: Level = Level(5);
     /// The newest level that this release reads and writes.
-    pub const NEWEST: Level = Level(4);
+    pub const NEWEST: Level = Level(5);
 }
 
 impl fmt::Display for Level {

@@ -5,12 +5,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use platbook_engine::follow::{Backlog, backlog};
-use platbook_engine::system::{SystemAnswer, SystemCommand};
+use platbook_engine::system::{GroupCommand, SystemAnswer, SystemCommand};
 use platbook_protocol::group::calls::{
-    ChangeAt, ChangeGroup, GroupProgress, Offsets, ReadGroups, ReadOffsets,
+    ChangeAt, ChangeGroup, GroupProgress, Offsets, ReadGroups, ReadOffsets, RequestGroup,
 };
+use platbook_protocol::group::owner::{GroupAction, GroupRequest, is_identity};
 use platbook_protocol::group::roster::{CHANGE_BYTES_MAX, SESSION_MS_MAX, SESSION_MS_MIN};
 use platbook_protocol::group::{ConsumerGroup, GroupChange, GroupOutcome, is_name};
+use platbook_protocol::level::Level;
+use platbook_protocol::map::ShardMap;
 use platbook_protocol::rpc::{Consistency, RpcError};
 use platbook_protocol::token::CURSOR_BYTES_MAX;
 use platbook_protocol::{Seq, ShardId, codec};
@@ -19,22 +22,49 @@ use super::data::{read, shard_of};
 use super::service::{bad_request, deadline};
 use crate::node::Node;
 
-/// Size allowance for the other request fields: the group name and the deadline.
+/// Size allowance for the other request fields: the group name, the deadline and the requester.
 const REST_BYTES: usize = 1 << 10;
 
 pub(super) async fn change_group(node: &Arc<Node>, body: Bytes) -> Result<GroupOutcome, RpcError> {
+    check_size(&body)?;
+    let ChangeGroup { deadline_ms, name, change } = codec::decode(&body).map_err(bad_request)?;
+    check(&name, &change)?;
+    let shard = shard_of(node, ShardId::SYSTEM)?;
+    let command = SystemCommand::ChangeGroup { name, now: node.clock().now(), change };
+    let timeout = Duration::from_millis(u64::from(deadline_ms));
+    outcome(shard.propose_system(&command, timeout).await?)
+}
+
+pub(super) async fn request(node: &Arc<Node>, body: Bytes) -> Result<GroupOutcome, RpcError> {
+    check_size(&body)?;
+    let RequestGroup { deadline_ms, name, request } = codec::decode(&body).map_err(bad_request)?;
+    check_request(&name, &request)?;
+    let shard = shard_of(node, ShardId::SYSTEM)?;
+    let has_owners = |map: &ShardMap| map.level >= Level::GROUP_OWNERS;
+    if !node.cluster_view().map().is_some_and(|map| has_owners(&map)) {
+        // The router may have learned the new level before this node.
+        shard.barrier(Consistency::Linearizable, deadline(deadline_ms)).await?;
+        if !read(&shard, |shard| shard.store().map()).await?.is_some_and(|map| has_owners(&map)) {
+            let reason = "group owners require format level 5".into();
+            return Err(RpcError::BadRequest { reason });
+        }
+    }
+    let payload = GroupCommand { name, now: node.clock().now(), request }.payload();
+    let timeout = Duration::from_millis(u64::from(deadline_ms));
+    outcome(shard.propose_system_payload(payload, timeout).await?)
+}
+
+fn check_size(body: &[u8]) -> Result<(), RpcError> {
     if body.len() > CHANGE_BYTES_MAX + REST_BYTES {
         let reason =
             format!("group request has {} bytes, the limit is {CHANGE_BYTES_MAX}", body.len());
         return Err(RpcError::BadRequest { reason });
     }
-    let request: ChangeGroup = codec::decode(&body).map_err(bad_request)?;
-    check(&request)?;
-    let shard = shard_of(node, ShardId::SYSTEM)?;
-    let ChangeGroup { deadline_ms, name, change } = request;
-    let command = SystemCommand::ChangeGroup { name, now: node.clock().now(), change };
-    let timeout = Duration::from_millis(u64::from(deadline_ms));
-    match shard.propose_system(&command, timeout).await? {
+    Ok(())
+}
+
+fn outcome(answer: SystemAnswer) -> Result<GroupOutcome, RpcError> {
+    match answer {
         SystemAnswer::Group(outcome) => Ok(outcome),
         SystemAnswer::Map(_)
         | SystemAnswer::MapRefused(_)
@@ -46,11 +76,26 @@ pub(super) async fn change_group(node: &Arc<Node>, body: Bytes) -> Result<GroupO
     }
 }
 
+fn check_request(name: &str, request: &GroupRequest) -> Result<(), RpcError> {
+    let owner = match &request.action {
+        GroupAction::Change(change) | GroupAction::Restart(change) => {
+            check(name, change)?;
+            None
+        }
+        GroupAction::SetOwner(owner) => owner.as_ref(),
+    };
+    let mut identities = owner.into_iter().chain(&request.requester.identity);
+    if is_name(name) && identities.all(|identity| is_identity(identity)) {
+        return Ok(());
+    }
+    Err(RpcError::BadRequest { reason: "invalid group name or identity".into() })
+}
+
 /// Repeats the router's validation so that no invalid change enters the log.
-fn check(request: &ChangeGroup) -> Result<(), RpcError> {
-    let (mut names, mut cursors) = (vec![&request.name], Vec::new());
+fn check(name: &str, change: &GroupChange) -> Result<(), RpcError> {
+    let (mut names, mut cursors) = (vec![name], Vec::new());
     let mut is_session_allowed = true;
-    match &request.change {
+    match change {
         GroupChange::Attend { member, session_ms } => {
             names.push(member);
             is_session_allowed = (SESSION_MS_MIN..=SESSION_MS_MAX).contains(session_ms);
@@ -61,12 +106,16 @@ fn check(request: &ChangeGroup) -> Result<(), RpcError> {
         }
         GroupChange::Pause { .. } | GroupChange::Delete => {}
     }
-    let reason = if !names.into_iter().all(|name| is_name(name)) {
+    let reason = if !names.into_iter().all(is_name) {
         "invalid group or member name"
     } else if !is_session_allowed {
         "the session timeout is out of range"
     } else if cursors.iter().any(|cursor| cursor.len() > CURSOR_BYTES_MAX) {
         "a cursor is too long"
+    } else if matches!(change, GroupChange::Create { settings, .. }
+        if *settings != settings.without_owner())
+    {
+        "the owner is not a setting"
     } else {
         return Ok(());
     };

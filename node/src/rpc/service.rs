@@ -152,6 +152,7 @@ impl Service {
             "restore-point" => self.encoded(caller, backup::restore_point(node, body).await),
             "newest-change" => self.encoded(caller, follow::newest_change(node, body).await),
             "change-group" => self.encoded(caller, consumer_groups::change_group(node, body).await),
+            "request-group" => self.encoded(caller, consumer_groups::request(node, body).await),
             "groups" => self.encoded(caller, consumer_groups::groups(node, body).await),
             "offsets" => self.encoded(caller, consumer_groups::offsets(node, body).await),
             "change-at" => self.encoded(caller, consumer_groups::change_at(node, body).await),

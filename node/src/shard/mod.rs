@@ -153,8 +153,17 @@ impl Shard {
         command: &SystemCommand,
         timeout: Duration,
     ) -> Result<SystemAnswer, RpcError> {
+        self.propose_system_payload(command::system(command), timeout).await
+    }
+
+    /// Like [`Shard::propose_system`], for a command that is already encoded.
+    pub(crate) async fn propose_system_payload(
+        &self,
+        payload: bytes::Bytes,
+        timeout: Duration,
+    ) -> Result<SystemAnswer, RpcError> {
         let unknown = |reason: &str| RpcError::Unknown { shard: self.id(), reason: reason.into() };
-        let pending = self.group.propose(command::system(command)).await?;
+        let pending = self.group.propose(payload).await?;
         match tokio::time::timeout(timeout, pending.outcome(None)).await {
             Ok(Ok(Applied::System(response))) => Ok(*response),
             Ok(Ok(Applied::Blank | Applied::Ops(_) | Applied::Split(_))) => {

@@ -3,6 +3,7 @@
 use bincode::{Decode, Encode};
 
 use super::offset::Offset;
+use super::owner::GroupRequest;
 use super::roster::GroupChange;
 use crate::{Seq, ShardId, TimeMs};
 
@@ -16,6 +17,18 @@ pub struct ChangeGroup {
     pub name: String,
     /// The change to apply.
     pub change: GroupChange,
+}
+
+/// `POST /rpc/request-group`: like [`ChangeGroup`], but enforces the group's owner. Requires format
+/// level 5.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct RequestGroup {
+    /// The time remaining until the caller's deadline, in milliseconds.
+    pub deadline_ms: u32,
+    /// The group's name.
+    pub name: String,
+    /// The request to apply.
+    pub request: GroupRequest,
 }
 
 /// `POST /rpc/groups`: returns the groups, ordered by name. Sent to the system shard's leader.

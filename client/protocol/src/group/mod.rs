@@ -6,10 +6,12 @@
 //! 1. [`roster`]: membership and shard assignment, stored in the system shard.
 //! 2. [`offset`]: a group's progress in a shard, stored in that shard.
 //! 3. [`seal`]: proof that a resume token was delivered to the group.
-//! 4. [`calls`]: the RPCs between routers and nodes.
+//! 4. [`owner`]: who may use and change a group.
+//! 5. [`calls`]: the RPCs between routers and nodes.
 
 pub mod calls;
 pub mod offset;
+pub mod owner;
 pub mod roster;
 pub mod seal;
 

@@ -44,7 +44,8 @@ pub struct Lease {
 /// Settings that are fixed when a group is created.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct GroupSettings {
-    /// The group's `GET /v1/changes` query parameters. The store only checks for `shard`.
+    /// The group's `GET /v1/changes` query parameters. The store only checks for `shard`. The
+    /// list also holds the [owner](super::owner), which can change and is not a stream parameter.
     pub query: Vec<(String, String)>,
     /// The limits on log retention for the group.
     pub lease: Lease,

@@ -2,41 +2,75 @@
 //! data shards. The rules are in `protocol::group`.
 
 use bincode::Decode;
-use platbook_protocol::TimeMs;
-use platbook_protocol::codec;
+use platbook_protocol::group::owner::GroupAction;
 use platbook_protocol::group::roster::GROUPS_MAX;
 use platbook_protocol::group::{Claim, ConsumerGroup, GroupChange, GroupOutcome, OffsetOutcome};
 use platbook_protocol::lineage::add_born;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::op::OpOutcome;
 use platbook_protocol::token::Position;
+use platbook_protocol::{ShardId, TimeMs, codec};
 
 use super::{ApplyBatch, Scope};
 use crate::command::CommandError;
 use crate::error::StoreError;
 use crate::store::key::{self, Key};
 use crate::store::value::group;
+use crate::system::{GroupCommand, SystemAnswer};
 
 impl ApplyBatch<'_> {
-    /// Applies a group change. `index` is the command's log index.
+    /// Applies a group change without a requester. `index` is the command's log index.
     pub(super) fn change_group(
         &mut self,
         name: &str,
-        change: GroupChange,
+        mut change: GroupChange,
         now: TimeMs,
         index: u64,
     ) -> Result<GroupOutcome, StoreError> {
-        let key = Key::Group(self.shard, name);
-        let known = self.overlay.get(&key, group::decode)?;
-        if known.is_none() && matches!(change, GroupChange::Create { .. }) {
+        let known = self.overlay.get(&Key::Group(self.shard, name), group::decode)?;
+        // A router sends this command until it learns that the format level has been raised.
+        if let Some(owned) = known.as_ref().filter(|group| group.owner().is_some()) {
+            return Ok(GroupOutcome::Taken(Box::new(owned.clone())));
+        }
+        self.add_new_shards(known.as_ref(), &mut change)?;
+        // Add 1 because a log may start at index 0, and generation 0 means none.
+        self.store_group(name, known.is_none(), change.on(known, now, index + 1))
+    }
+
+    /// Applies the payload of a [`GroupCommand`]. `index` is its log index.
+    pub(super) fn request_group(
+        &mut self,
+        payload: &[u8],
+        index: u64,
+    ) -> Result<SystemAnswer, StoreError> {
+        let GroupCommand { name, now, mut request } =
+            GroupCommand::of_payload(payload).map_err(|error| self.bad_entry(index, error))?;
+        if self.shard != ShardId::SYSTEM {
+            return Ok(SystemAnswer::WrongShard);
+        }
+        self.operations += 1;
+        let known = self.overlay.get(&Key::Group(self.shard, &name), group::decode)?;
+        if let GroupAction::Change(change) | GroupAction::Restart(change) = &mut request.action {
+            self.add_new_shards(known.as_ref(), change)?;
+        }
+        self.store_group(&name, known.is_none(), request.on(known, now, index + 1))
+            .map(SystemAnswer::Group)
+    }
+
+    /// Stores the outcome of a change, unless it would exceed the limit on groups.
+    fn store_group(
+        &mut self,
+        name: &str,
+        is_new: bool,
+        outcome: GroupOutcome,
+    ) -> Result<GroupOutcome, StoreError> {
+        if is_new && matches!(outcome, GroupOutcome::Stands(_)) {
             let all = key::groups_range(self.shard);
             if self.overlay.keys(&all, GROUPS_MAX)?.len() >= GROUPS_MAX {
                 return Ok(GroupOutcome::Full);
             }
         }
-        let change = self.with_new_shards(known.as_ref(), change)?;
-        // Add 1 because a log may start at index 0, and generation 0 means none.
-        let outcome = change.on(known, now, index + 1);
+        let key = Key::Group(self.shard, name);
         match &outcome {
             GroupOutcome::Stands(stands) => self.overlay.put(&key, group::encode(stands)),
             GroupOutcome::Gone => self.overlay.delete(&key),
@@ -47,22 +81,22 @@ impl ApplyBatch<'_> {
 
     /// Adds recently split shards that the caller did not know about, unless the group selects its
     /// shards explicitly.
-    fn with_new_shards(
+    fn add_new_shards(
         &self,
         known: Option<&ConsumerGroup>,
-        mut change: GroupChange,
-    ) -> Result<GroupChange, StoreError> {
-        let (settings, start) = match (&mut change, known) {
+        change: &mut GroupChange,
+    ) -> Result<(), StoreError> {
+        let (settings, start) = match (change, known) {
             (GroupChange::Create { settings, start, .. }, _) => (&*settings, start),
             (GroupChange::Seek { start }, Some(group)) => (&group.settings, start),
-            _ => return Ok(change),
+            _ => return Ok(()),
         };
         if settings.query.iter().all(|(name, _)| name != "shard")
             && let Some(map) = self.map()?
         {
             add_born(&map, 0, start);
         }
-        Ok(change)
+        Ok(())
     }
 
     /// Adds each shard split off after `epoch` to the groups that consume its parent.

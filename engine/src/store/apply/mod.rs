@@ -98,6 +98,9 @@ impl<'a> ApplyBatch<'a> {
                 self.membership = Some(Membership { position, bytes: bytes.clone() });
                 Applied::Blank
             }
+            EntryBody::Command(payload) if payload.starts_with(&command::GROUP_HEAD) => {
+                Applied::System(Box::new(self.request_group(payload, index)?))
+            }
             EntryBody::Command(payload) => {
                 let (command, marker_retention_ms) = command::decode_with_retention(payload)
                     .map_err(|e| self.bad_entry(index, e))?;

@@ -1,6 +1,7 @@
 //! Tests of consumer groups and their offsets.
 
 use platbook_protocol::codec;
+use platbook_protocol::group::owner::{GroupAction, GroupRequest, Rank, Requester};
 use platbook_protocol::group::roster::GROUPS_MAX;
 use platbook_protocol::group::{
     Claim, ConsumerGroup, GroupChange, GroupOutcome, GroupSettings, Lease, OffsetOutcome,
@@ -9,9 +10,11 @@ use platbook_protocol::{Seq, token};
 
 use super::snapshot::{install, stream};
 use super::*;
-use crate::system::{SystemAnswer, SystemCommand};
+use crate::system::{GroupCommand, SystemAnswer, SystemCommand};
 
 const LEASE: Lease = Lease { ms: HOUR, bytes: 1 << 30 };
+/// The stored format of a command in which `cert:a` adopts the group `g` by joining it.
+const GROUP_COMMAND: &[u8] = b"\x01\x08\x01g\x09\x01\x06cert:a\x01\x01\x00\x01\x01m\x07";
 
 fn follow(seq: u64) -> token::Position {
     token::Position::Follow { seq: Seq(seq) }
@@ -64,6 +67,25 @@ fn a_recreated_group_gets_a_new_generation_from_the_log() {
     assert_eq!(f.change("g", GroupChange::Delete), GroupOutcome::Gone, "it may be asked twice");
     let again = stands(f.change("g", create(1)));
     assert!(again.origin > first.generation, "nothing of the first one counts");
+}
+
+#[test]
+fn a_command_without_a_requester_cannot_change_an_owned_group() {
+    let mut f = Fixture::of(ShardId::SYSTEM, None);
+    stands(f.change("g", create(1)));
+    let identity = Some("cert:a".to_string());
+    let requester = Requester { identity, rank: Rank::Writer, wants_ownership: true };
+    let attend = GroupChange::Attend { member: "m".into(), session_ms: 7 };
+    let request = GroupRequest { requester, action: GroupAction::Change(attend.clone()) };
+    let payload = GroupCommand { name: "g".into(), now: TimeMs(9), request }.payload();
+    assert_eq!(payload, GROUP_COMMAND);
+    f.push(EntryBody::Command(payload));
+    let owned = f.shard.group("g").unwrap().unwrap();
+    assert_eq!(owned.settings.query, [("owner".to_string(), "cert:a".to_string())]);
+    for change in [attend, GroupChange::Delete] {
+        assert_eq!(f.change("g", change), GroupOutcome::Taken(owned.clone().into()));
+    }
+    assert_eq!(f.shard.group("g").unwrap(), Some(owned));
 }
 
 #[test]
