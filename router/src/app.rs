@@ -90,7 +90,7 @@ impl App {
         let leaders = Leaders::new(cluster_view.clone());
         let dictionaries = Arc::new(Dictionaries::new(leaders.clone()));
         let trainer = Trainer::new(leaders.clone(), dictionaries.clone());
-        let groups = Registry::new(leaders.clone());
+        let groups = Registry::new(leaders.clone(), cluster_view.clone());
         let cpu = CpuPool::new();
         let doubts = metrics.doubts.clone();
         let rules =

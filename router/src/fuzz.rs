@@ -3,6 +3,7 @@
 use axum::http::{HeaderMap, HeaderValue, Uri, header};
 
 use crate::changes::query::ChangesQuery;
+use crate::groups::access::UNRESTRICTED;
 use crate::http::members;
 use crate::params;
 use crate::read::query::ZipQuery;
@@ -23,7 +24,7 @@ pub fn query(input: &[u8]) {
     }
     if let Ok(pairs) = params::query(&uri) {
         drop(ChangesQuery::parse(pairs.clone(), &headers));
-        drop(members::MemberRequest::parse("a".to_string(), pairs));
+        drop(members::MemberRequest::parse("a".to_string(), UNRESTRICTED, pairs));
     }
     drop(params::object(query.as_bytes()));
 }

@@ -48,7 +48,7 @@ mod tasks;
 mod timed_stream;
 pub mod trace;
 
-pub use access::audit::Messages;
+pub use access::audit::{Administrative, Messages};
 pub use access::caller::Caller;
 pub use access::permission::{Grant, Permission, RequiredAccess};
 pub use capacity::{Capacity, table_files};

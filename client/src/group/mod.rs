@@ -23,15 +23,18 @@ mod run;
 
 use std::time::Duration;
 
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderValue, Method};
+use platbook_protocol::group::owner::PREFERENCE;
 use rand::RngExt;
 use serde_json::{Value, json};
 
 pub use self::handler::{Batch, Handler};
 pub use self::hold::AckGuard;
 pub use self::options::GroupOptions;
-use crate::client::{Client, is_not_found};
+use crate::client::{Client, JSON, is_not_found};
 use crate::error::{Error, WriteError};
-use crate::transport::escape;
+use crate::transport::{Call, escape};
 
 /// The default session timeout.
 const SESSION: Duration = Duration::from_secs(15);
@@ -61,6 +64,7 @@ pub struct Group {
     member: String,
     session: Duration,
     has_bodies: bool,
+    wants_ownership: bool,
 }
 
 impl Client {
@@ -73,7 +77,7 @@ impl Client {
 impl Group {
     fn new(client: Client, name: String) -> Group {
         let member = format!("member-{:016x}", rand::rng().random::<u64>());
-        Group { client, name, member, session: SESSION, has_bodies: true }
+        Group { client, name, member, session: SESSION, has_bodies: true, wants_ownership: false }
     }
 
     /// Sets the member name, which must be unique within the group and is random by default. A
@@ -96,9 +100,24 @@ impl Group {
         Group { has_bodies: false, ..self }
     }
 
+    /// Asks to own the group whenever this handle creates, joins or seeks it. Other identities
+    /// cannot join or acknowledge an owned group, and its owner may seek and delete it.
+    ///
+    /// An existing group keeps its position. Adopting one requires the `write` or `operate`
+    /// permission. The calls also succeed if the group cannot get an owner, as on a cluster that
+    /// has no authentication or has not finished its upgrade; see `owner` in [`Group::show`].
+    #[must_use]
+    pub fn owned(self) -> Group {
+        Group { wants_ownership: true, ..self }
+    }
+
     /// Creates the group and returns its status. Succeeds if it exists with the same options.
     pub async fn create(&self, options: &GroupOptions) -> Result<Value, WriteError> {
-        self.post("", &options.document()?).await
+        let status = self.post("", &options.document()?).await?;
+        if let Some(warning) = status["warning"].as_str() {
+            tracing::warn!("{warning}");
+        }
+        Ok(status)
     }
 
     /// Returns the group's members, offsets and lag, or `None` if it does not exist.
@@ -126,13 +145,29 @@ impl Group {
         self.post("/resume", &json!({})).await
     }
 
+    /// Hands the group to `owner`, which is `cert:ID` or `token:ISSUER#SUBJECT`, and returns its
+    /// status. `None` opens the group to all identities and prevents its adoption. The group keeps
+    /// its position. Requires the `operate` permission.
+    pub async fn set_owner(&self, owner: Option<&str>) -> Result<Value, WriteError> {
+        self.post("/owner", &json!({"owner": owner})).await
+    }
+
     /// Deletes the group with its offsets.
     pub async fn delete(&self) -> Result<(), WriteError> {
         self.client.admin().remove(self.path("")).await
     }
 
     async fn post(&self, path: &str, document: &Value) -> Result<Value, WriteError> {
-        self.client.admin().post_json(&self.path(path), document).await
+        self.client.write_json(&self.post_call(path, document)).await
+    }
+
+    fn post_call(&self, path: &str, document: &Value) -> Call {
+        let mut headers: HeaderMap = [(CONTENT_TYPE, JSON)].into_iter().collect();
+        if self.wants_ownership {
+            headers.insert(PREFERENCE.0, HeaderValue::from_static(PREFERENCE.1));
+        }
+        let body = document.to_string().into();
+        Call { method: Method::POST, path: self.path(path), headers, body }
     }
 
     fn path(&self, rest: &str) -> String {

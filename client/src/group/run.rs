@@ -6,8 +6,8 @@ use std::pin::{Pin, pin};
 use std::task::Poll;
 use std::time::Duration;
 
-use http::header::{ACCEPT, CONTENT_TYPE};
-use http::{HeaderValue, Method};
+use http::HeaderValue;
+use http::header::ACCEPT;
 use platbook_protocol::problem::Code;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -16,7 +16,6 @@ use super::handler::failed;
 use super::hold::{Dropped, Unacknowledged};
 use super::{Batch, Group, Handler};
 use crate::changes::{Deliveries, Delivery};
-use crate::client::JSON;
 use crate::error::{Error, Source, WriteError};
 use crate::limits::{BACKOFF_MAX, HANDLER_PAUSE_MAX};
 use crate::problem::Problem;
@@ -102,10 +101,9 @@ impl Group {
             "body": self.has_bodies,
             "from": own,
         });
-        let accept = HeaderValue::from_static(BINARY_OR_LINES);
-        let headers = [(ACCEPT, accept), (CONTENT_TYPE, JSON)].into_iter().collect();
-        let (path, body) = (self.path("/changes"), document.to_string().into());
-        Call { method: Method::POST, path, headers, body }
+        let mut call = self.post_call("/changes", &document);
+        call.headers.insert(ACCEPT, HeaderValue::from_static(BINARY_OR_LINES));
+        call
     }
 
     /// Processes the deliveries of one connection.

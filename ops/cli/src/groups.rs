@@ -4,6 +4,7 @@ use anyhow::Context;
 use platbook_client::changes::Start;
 use platbook_client::group::{Batch, Group, GroupOptions};
 use platbook_client::{ClientFlags, Token};
+use platbook_protocol::group::owner::IDENTITY_BYTES_MAX;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
@@ -31,6 +32,8 @@ enum GroupAction {
     Follow(FollowArgs),
     /// Move a group to another position
     Seek(SeekArgs),
+    /// Hand a group to another identity, or remove its owner
+    Owner(OwnerArgs),
     /// Pause delivery to a group
     Pause(NameArgs),
     /// Resume delivery to a paused group
@@ -48,6 +51,9 @@ struct CreateArgs {
     /// Include every retained change, even if a later change superseded it
     #[arg(long)]
     history: bool,
+    /// Own the group, so that other identities cannot join or acknowledge it
+    #[arg(long)]
+    owned: bool,
     /// Hours to retain unacknowledged changes for the group; defaults to one week
     #[arg(long, value_name = "HOURS")]
     lease_hours: Option<u32>,
@@ -119,6 +125,19 @@ struct SeekArgs {
     of: NameArgs,
 }
 
+/// Arguments of `group owner`.
+#[derive(Debug, clap::Args)]
+struct OwnerArgs {
+    /// New owner: `cert:SPIFFE_ID` or `token:ISSUER#SUBJECT`
+    #[arg(long, value_name = "IDENTITY", required_unless_present = "remove")]
+    to: Option<String>,
+    /// Open the group to all identities; services do not adopt it again
+    #[arg(long, conflicts_with = "to")]
+    remove: bool,
+    #[command(flatten)]
+    of: NameArgs,
+}
+
 /// Runs `platbook group`.
 pub(crate) async fn run(args: GroupArgs, stop: CancellationToken) -> anyhow::Result<()> {
     if let GroupAction::Follow(args) = args.action {
@@ -130,10 +149,7 @@ pub(crate) async fn run(args: GroupArgs, stop: CancellationToken) -> anyhow::Res
 
 async fn run_once(action: GroupAction) -> anyhow::Result<()> {
     match action {
-        GroupAction::Create(args) => {
-            let created = args.of.group()?.create(&options(&args)).await?;
-            print_group(&args.of.output, &created)
-        }
+        GroupAction::Create(args) => create(&args).await,
         GroupAction::List(args) => {
             let groups = args.client.connect()?.admin().groups().await?;
             print_all(&args.output, &groups)
@@ -148,11 +164,30 @@ async fn run_once(action: GroupAction) -> anyhow::Result<()> {
             let moved = args.of.group()?.seek(&args.to, args.dry_run).await?;
             print_moves(&args.of.output, &moved)
         }
+        GroupAction::Owner(args) => {
+            print_group(&args.of.output, &args.of.group()?.set_owner(args.to.as_deref()).await?)
+        }
         GroupAction::Pause(args) => print_group(&args.output, &args.group()?.pause().await?),
         GroupAction::Resume(args) => print_group(&args.output, &args.group()?.resume().await?),
         GroupAction::Delete(args) => Ok(args.group()?.delete().await?),
         GroupAction::Follow(_) => anyhow::bail!("`group follow` is not a one-shot command"),
     }
+}
+
+async fn create(args: &CreateArgs) -> anyhow::Result<()> {
+    let mut group = args.of.group()?;
+    if args.owned {
+        group = group.owned();
+    }
+    let created = group.create(&options(args)).await?;
+    print_group(&args.of.output, &created)?;
+    anyhow::ensure!(
+        !args.owned || created["owner"].is_string(),
+        "group {} exists but has no owner: ownership requires credentials and format level 5, and \
+         adopting an existing group requires the `write` permission",
+        args.of.name
+    );
+    Ok(())
 }
 
 fn options(args: &CreateArgs) -> GroupOptions {
@@ -198,13 +233,14 @@ async fn follow(args: FollowArgs, stop: CancellationToken) -> anyhow::Result<()>
     Ok(group.run_until(handler, stop.cancelled()).await?)
 }
 
-const GROUPS: [(&str, Column); 6] = [
+const GROUPS: [(&str, Column); 7] = [
     ("name", table::text("GROUP", 24)),
     ("state", table::text("STATE", 8)),
     ("members", table::number("MEMBERS", 7)),
     ("lag", table::number("BEHIND", 10)),
     ("lag_seconds", table::number("SECONDS", 8)),
     ("overtaken", table::number("OVERTAKEN", 9)),
+    ("owner", table::text("OWNER", IDENTITY_BYTES_MAX)),
 ];
 
 const SHARDS: [(&str, Column); 6] = [

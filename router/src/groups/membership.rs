@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use platbook_protocol::group::owner::{GroupAction, Requester};
 use platbook_protocol::group::{ConsumerGroup, GroupChange};
 use platbook_protocol::problem::Code;
 use tokio::task::JoinHandle;
@@ -12,6 +13,7 @@ use tracing::debug;
 
 use super::splits::{Needs, until_acknowledged};
 use crate::app::App;
+use crate::problem::ApiError;
 
 /// A member of a group.
 #[derive(Clone, Debug)]
@@ -19,12 +21,20 @@ pub(crate) struct Member {
     pub(crate) group: String,
     pub(crate) name: String,
     pub(crate) session_ms: u32,
+    pub(crate) requester: Requester,
 }
 
 impl Member {
-    /// The change that adds the member, or renews its session.
-    pub(crate) fn join(&self) -> GroupChange {
-        GroupChange::Attend { member: self.name.clone(), session_ms: self.session_ms }
+    /// Adds the member or renews its session. A member that asks for ownership therefore adopts
+    /// its group as soon as the format level allows it, without reconnecting.
+    pub(crate) async fn join(
+        &self,
+        app: &App,
+        deadline: Instant,
+    ) -> Result<ConsumerGroup, ApiError> {
+        let change = GroupChange::Attend { member: self.name.clone(), session_ms: self.session_ms };
+        let action = GroupAction::Change(change);
+        app.groups.change_present(&self.group, &self.requester, action, deadline).await
     }
 }
 
@@ -81,10 +91,10 @@ async fn until_reassigned(app: Arc<App>, member: Member, generation: u64) {
     loop {
         tokio::time::sleep(interval).await;
         let deadline = Instant::now() + interval;
-        match app.groups.change_present(&member.group, member.join(), deadline).await {
+        match member.join(&app, deadline).await {
             Ok(group) if group.generation == generation => {}
             Ok(_) => return,
-            Err(error) if error.code() == Code::GroupNotFound => return,
+            Err(error) if matches!(error.code(), Code::GroupNotFound | Code::Forbidden) => return,
             Err(error) => debug!(?member, detail = error.detail(), "renewing a session failed"),
         }
     }

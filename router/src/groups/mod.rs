@@ -17,9 +17,12 @@
 //! - A claim fences earlier generations, whose acknowledgements the shard then rejects.
 //! - Tokens are sealed with the group's secret, so a group can acknowledge only positions that were
 //!   delivered to it.
+//! - Every change names its requester, so that the system shard can enforce the group's owner
+//!   ([`access`]).
 //! - If another member reads a shard's parent, the shard is withheld until the parent's changes up
 //!   to the split are acknowledged ([`splits`]).
 
+pub(crate) mod access;
 pub(crate) mod membership;
 pub(crate) mod offsets;
 pub(crate) mod registry;

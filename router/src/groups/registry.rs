@@ -1,19 +1,22 @@
 //! Accesses groups in the system shard and verifies their sealed tokens.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use platbook_protocol::group::calls::{ChangeGroup, ReadGroups};
+use platbook_protocol::group::calls::{ChangeGroup, ReadGroups, RequestGroup};
+use platbook_protocol::group::owner::{Access, GroupAction, GroupRequest, Requester};
 use platbook_protocol::group::roster::{CHANGE_BYTES_MAX, GROUPS_MAX};
 use platbook_protocol::group::seal::Sealed;
 use platbook_protocol::group::{ConsumerGroup, GroupChange, GroupOutcome};
+use platbook_protocol::level::Level;
 use platbook_protocol::problem::Code;
 use platbook_protocol::token::Token;
 use platbook_protocol::{Seq, ShardId, codec};
 use tokio::time::Instant;
 
+use super::access::refusal;
 use crate::error::Failure;
-use crate::nodes::{Leaders, PossibleEffect};
+use crate::nodes::{ClusterView, Leaders, PossibleEffect};
 use crate::problem::ApiError;
 
 /// Maximum number of cached acknowledgements.
@@ -22,52 +25,107 @@ const ACKNOWLEDGED_MAX: usize = 10_000;
 /// An acknowledged change, as group name, generation, shard and sequence number.
 pub(crate) type AcknowledgedChange = (String, u64, ShardId, Seq);
 
+/// The parts of a group that an acknowledgement is checked against.
+#[derive(Clone)]
+struct Sealer {
+    /// A group that is recreated has a new secret.
+    secret: [u8; 32],
+    owner: Option<String>,
+    /// A new owner starts a generation, so `owner` is not valid for tokens of a later one.
+    generation: u64,
+}
+
 /// Reads and changes groups.
 pub(crate) struct Registry {
     leaders: Leaders,
-    /// Cached secrets by group name. A group that is recreated has a new secret.
-    secrets: Mutex<HashMap<String, [u8; 32]>>,
+    cluster_view: Arc<ClusterView>,
+    /// Cached by group name, so that acknowledgements do not involve the system shard.
+    sealers: Mutex<HashMap<String, Sealer>>,
     /// Split points that are known to be acknowledged.
     acknowledged: Mutex<HashSet<AcknowledgedChange>>,
 }
 
 impl Registry {
-    pub(crate) fn new(leaders: Leaders) -> Registry {
-        Registry { leaders, secrets: Mutex::default(), acknowledged: Mutex::default() }
+    pub(crate) fn new(leaders: Leaders, cluster_view: Arc<ClusterView>) -> Registry {
+        Registry {
+            leaders,
+            cluster_view,
+            sealers: Mutex::default(),
+            acknowledged: Mutex::default(),
+        }
     }
 
-    /// Applies a change to a group. All changes are idempotent.
+    /// Returns whether the cluster's format level allows owners.
+    pub(crate) fn has_owners(&self) -> bool {
+        self.cluster_view.has_level(Level::GROUP_OWNERS)
+    }
+
+    /// Applies an action to a group, or fails if the requester lacks access. All actions are
+    /// idempotent.
     pub(crate) async fn change(
         &self,
         name: &str,
-        change: GroupChange,
+        requester: &Requester,
+        action: GroupAction,
         deadline: Instant,
     ) -> Result<GroupOutcome, ApiError> {
-        let bytes = codec::encode(&change).len();
-        if bytes > CHANGE_BYTES_MAX {
-            let detail = format!(
-                "group {name} is too large: {bytes} bytes, the limit is {CHANGE_BYTES_MAX}"
-            );
-            return Err(ApiError::new(Code::BadGroup, detail));
+        let access = action.access();
+        if let GroupAction::Change(change) | GroupAction::Restart(change) = &action {
+            let bytes = codec::encode(change).len();
+            if bytes > CHANGE_BYTES_MAX {
+                let detail = format!(
+                    "group {name} is too large: {bytes} bytes, the limit is {CHANGE_BYTES_MAX}"
+                );
+                return Err(ApiError::new(Code::BadGroup, detail));
+            }
+            // The earlier command applies only to groups without an owner. Finding an owner
+            // proves that the level was raised after this router last received the map.
+            if !self.has_owners() && requester.may(access, None) {
+                match self.change_unowned(name, change, deadline).await? {
+                    GroupOutcome::Taken(group) if group.owner().is_some() => {}
+                    outcome => return Ok(outcome),
+                }
+            }
         }
+        let request = GroupRequest { requester: requester.clone(), action };
+        let encode = |deadline_ms| {
+            let request = request.clone();
+            codec::encode(&RequestGroup { deadline_ms, name: name.to_string(), request }).into()
+        };
+        let effect = PossibleEffect::default();
+        let changed =
+            self.leaders.write(ShardId::SYSTEM, "request-group", deadline, &effect, encode);
+        match changed.await? {
+            GroupOutcome::Taken(group) if !requester.may(access, group.owner()) => {
+                Err(refusal(name, group.owner(), requester, access))
+            }
+            outcome => Ok(outcome),
+        }
+    }
+
+    async fn change_unowned(
+        &self,
+        name: &str,
+        change: &GroupChange,
+        deadline: Instant,
+    ) -> Result<GroupOutcome, Failure> {
         let encode = |deadline_ms| {
             let (name, change) = (name.to_string(), change.clone());
             codec::encode(&ChangeGroup { deadline_ms, name, change }).into()
         };
         let effect = PossibleEffect::default();
-        let changed =
-            self.leaders.write(ShardId::SYSTEM, "change-group", deadline, &effect, encode);
-        Ok(changed.await?)
+        self.leaders.write(ShardId::SYSTEM, "change-group", deadline, &effect, encode).await
     }
 
     /// Changes a group that must exist.
     pub(crate) async fn change_present(
         &self,
         name: &str,
-        change: GroupChange,
+        requester: &Requester,
+        action: GroupAction,
         deadline: Instant,
     ) -> Result<ConsumerGroup, ApiError> {
-        match self.change(name, change, deadline).await? {
+        match self.change(name, requester, action, deadline).await? {
             GroupOutcome::Stands(group) => Ok(*group),
             GroupOutcome::Missing | GroupOutcome::Gone => Err(missing(name)),
             GroupOutcome::Full => Err(ApiError::new(
@@ -102,11 +160,13 @@ impl Registry {
         found.map(|(_, group)| group).ok_or_else(|| missing(name))
     }
 
-    /// Decodes a sealed token that was issued to this group.
+    /// Decodes a sealed token that was issued to this group. If `member` is given, it must be
+    /// allowed to consume the group.
     pub(crate) async fn unseal<'a>(
         &self,
         name: &str,
         text: &'a str,
+        member: Option<&Requester>,
         deadline: Instant,
     ) -> Result<Sealed<'a>, ApiError> {
         let not_issued = || {
@@ -117,12 +177,22 @@ impl Registry {
             Ok(_) => not_issued(),
             Err(_) => ApiError::new(error.code(), error.to_string()),
         })?;
-        let known = self.secrets().get(name).copied();
-        if known.is_some_and(|secret| sealed.is_of(&secret)) {
+        let denied = |owner: Option<&str>| member.filter(|one| !one.may(Access::Consume, owner));
+        let known = self.sealers().get(name).cloned();
+        if known.is_some_and(|known| {
+            sealed.is_of(&known.secret)
+                && sealed.generation <= known.generation
+                && denied(known.owner.as_deref()).is_none()
+        }) {
             return Ok(sealed);
         }
-        let secret = self.get(name, deadline).await?.secret;
-        self.keep(name, secret);
+        let group = self.get(name, deadline).await?;
+        let secret = group.secret;
+        let owner = group.owner().map(str::to_string);
+        self.keep(name, Sealer { secret, owner, generation: group.generation });
+        if let Some(member) = denied(group.owner()) {
+            return Err(refusal(name, group.owner(), member, Access::Consume));
+        }
         sealed.is_of(&secret).then_some(sealed).ok_or_else(not_issued)
     }
 
@@ -145,20 +215,20 @@ impl Registry {
         self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn keep(&self, name: &str, secret: [u8; 32]) {
-        let mut secrets = self.secrets();
-        if secrets.len() >= GROUPS_MAX {
+    fn keep(&self, name: &str, sealer: Sealer) {
+        let mut sealers = self.sealers();
+        if sealers.len() >= GROUPS_MAX {
             // Many of them belong to deleted groups; the others are read again.
-            secrets.clear();
+            sealers.clear();
         }
-        secrets.insert(name.to_string(), secret);
+        sealers.insert(name.to_string(), sealer);
     }
 
-    fn secrets(&self) -> std::sync::MutexGuard<'_, HashMap<String, [u8; 32]>> {
-        self.secrets.lock().unwrap_or_else(PoisonError::into_inner)
+    fn sealers(&self) -> MutexGuard<'_, HashMap<String, Sealer>> {
+        self.sealers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn missing(name: &str) -> ApiError {
+pub(crate) fn missing(name: &str) -> ApiError {
     ApiError::new(Code::GroupNotFound, format!("group {name} does not exist"))
 }

@@ -107,6 +107,7 @@ pub(crate) fn shown(
     let mut shown = json!({
         "name": name,
         "state": state,
+        "owner": group.owner(),
         "generation": group.generation.to_string(),
         "query": query(group),
         "lease_hours": group.settings.lease.ms / (60 * 60 * 1_000),
@@ -153,7 +154,7 @@ fn of_shard(shard: ShardId, progress: &ShardProgress, now: TimeMs) -> Value {
 /// The query of the group; a parameter that repeats is a list.
 fn query(group: &ConsumerGroup) -> Value {
     let mut object = Map::new();
-    for (name, value) in &group.settings.query {
+    for (name, value) in &group.settings.without_owner().query {
         match object.get_mut(name) {
             None => drop(object.insert(name.clone(), value.as_str().into())),
             Some(Value::Array(values)) => values.push(value.as_str().into()),

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use platbook_protocol::group::owner::GroupAction;
 use platbook_protocol::group::{ConsumerGroup, GroupChange};
 use platbook_protocol::lineage::{self, Positions};
 use platbook_protocol::map::ShardMap;
@@ -13,6 +14,7 @@ use tokio::time::Instant;
 use crate::app::App;
 use crate::changes::newest;
 use crate::error::Failure;
+use crate::groups::membership::Member;
 use crate::groups::offsets;
 use crate::groups::shard_progress::progress_by_shard;
 use crate::problem::ApiError;
@@ -26,12 +28,13 @@ use crate::problem::ApiError;
 /// during the gap.
 pub(crate) async fn start_again(
     app: &App,
-    name: &str,
+    member: &Member,
     group: &ConsumerGroup,
     map: &ShardMap,
     (before, now): (&Positions, &Positions),
     deadline: Instant,
 ) -> Result<bool, ApiError> {
+    let name = &member.group;
     let again: BTreeSet<ShardId> = now.keys().copied().filter(|s| begins(before, now, s)).collect();
     let family: BTreeSet<ShardId> =
         family(map, &again).into_iter().filter(|shard| group.start.contains_key(shard)).collect();
@@ -60,7 +63,8 @@ pub(crate) async fn start_again(
             lineage::replace(map, &mut start, (shard, from), now[&shard].clone());
         }
     }
-    let group = app.groups.change_present(name, GroupChange::Seek { start }, deadline).await?;
+    let action = GroupAction::Restart(GroupChange::Seek { start });
+    let group = app.groups.change_present(name, &member.requester, action, deadline).await?;
     offsets::create(app, name, &group, deadline).await?;
     Ok(true)
 }

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, StatusCode};
+use platbook_protocol::group::owner::{Access, GroupAction, Requester, is_identity};
 use platbook_protocol::group::roster::Lease;
 use platbook_protocol::group::seal::Sealed;
 use platbook_protocol::group::{
@@ -15,7 +17,9 @@ use platbook_protocol::map::ShardMap;
 use platbook_protocol::problem::Code;
 use platbook_protocol::token::Position;
 use platbook_protocol::{Seq, ShardId};
+use platbook_server::Administrative;
 use rand::RngExt;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -24,8 +28,9 @@ use crate::app::App;
 use crate::changes::query::ChangesQuery;
 use crate::changes::resume::{self, OnGone};
 use crate::error::Failure;
-use crate::groups::offsets;
+use crate::groups::access::{self, GroupCaller};
 use crate::groups::shard_progress::{Offsets, ShardProgress, progress_by_shard, shown};
+use crate::groups::{offsets, registry};
 use crate::params::{self, Deadline, Document, Segment};
 use crate::problem::ApiError;
 use crate::read::query::number;
@@ -79,9 +84,17 @@ async fn respond(
     status: StatusCode,
     deadline: Instant,
 ) -> Result<Response, ApiError> {
+    Ok((status, axum::Json(describe(app, name, group, deadline).await?)).into_response())
+}
+
+async fn describe(
+    app: &App,
+    name: &str,
+    group: &ConsumerGroup,
+    deadline: Instant,
+) -> Result<Value, ApiError> {
     let read = all_offsets(app, Some(name), deadline).await?;
-    let shown = shown(name, group, &read, app.clock.wall(), true);
-    Ok((status, axum::Json(shown)).into_response())
+    Ok(shown(name, group, &read, app.clock.wall(), true))
 }
 
 async fn all_offsets(
@@ -102,6 +115,7 @@ fn shards_of(map: &ShardMap) -> Vec<ShardId> {
 pub(crate) async fn create(
     State(app): State<Arc<App>>,
     Segment(name): Segment,
+    GroupCaller(requester): GroupCaller,
     Deadline(deadline): Deadline,
     Document(body): Document,
 ) -> Result<Response, ApiError> {
@@ -133,9 +147,10 @@ pub(crate) async fn create(
     let settings = GroupSettings { query, lease };
     let secret = rand::rng().random();
     let change = GroupChange::Create { settings: settings.clone(), secret, start };
-    let (group, status) = match app.groups.change(&name, change, deadline).await? {
-        GroupOutcome::Stands(group) => (group, StatusCode::CREATED),
-        GroupOutcome::Taken(group) if group.settings == settings => (group, StatusCode::OK),
+    let action = GroupAction::Change(change);
+    let group = match app.groups.change(&name, &requester, action, deadline).await? {
+        GroupOutcome::Stands(group) => group,
+        GroupOutcome::Taken(group) if group.settings.without_owner() == settings => group,
         GroupOutcome::Full => {
             return Err(ApiError::new(
                 Code::GroupFull,
@@ -148,7 +163,12 @@ pub(crate) async fn create(
         }
     };
     create_offsets(&app, &name, &group, deadline).await?;
-    respond(&app, &name, &group, status, deadline).await
+    let mut shown = describe(&app, &name, &group, deadline).await?;
+    if let Some(warning) = access::warning(&name, &group, &requester) {
+        shown["warning"] = warning.into();
+    }
+    let status = if group.secret == secret { StatusCode::CREATED } else { StatusCode::OK };
+    Ok((status, axum::Json(shown)).into_response())
 }
 
 /// Creates the offsets of a new or repositioned group, so that the shards retain its changes. The
@@ -181,15 +201,44 @@ async fn start(
     Ok(session.positions().clone())
 }
 
+/// Reads a group that the requester is about to seek or delete. The system shard repeats the check
+/// for the change itself; this one also covers dry runs and format levels without owners.
+async fn controlled(
+    app: &App,
+    name: &str,
+    requester: &Requester,
+    deadline: Instant,
+) -> Result<Option<ConsumerGroup>, ApiError> {
+    let group = app.groups.read(Some(name), deadline).await?.pop().map(|(_, group)| group);
+    let owner = group.as_ref().and_then(ConsumerGroup::owner);
+    let adopts = app.groups.has_owners() && group.as_ref().is_some_and(|one| requester.adopts(one));
+    if adopts || requester.may(Access::Control, owner) {
+        return Ok(group);
+    }
+    Err(access::refusal(name, owner, requester, Access::Control))
+}
+
 /// `POST /v1/groups/{name}/seek`: moves the group to `to`; with `dry_run`, only reports the effect.
 pub(crate) async fn seek(
     State(app): State<Arc<App>>,
     Segment(name): Segment,
+    GroupCaller(requester): GroupCaller,
     Deadline(deadline): Deadline,
     Document(body): Document,
+) -> impl IntoResponse {
+    (Extension(Administrative), move_group(app, name, requester, &body, deadline).await)
+}
+
+async fn move_group(
+    app: Arc<App>,
+    name: String,
+    requester: Requester,
+    body: &[u8],
+    deadline: Instant,
 ) -> Result<Response, ApiError> {
+    let group = controlled(&app, &name, &requester, deadline).await?;
     let (mut to, mut is_dry) = (None, false);
-    for (key, value) in params::object(&body)? {
+    for (key, value) in params::object(body)? {
         match key.as_str() {
             "to" => to = Some(value),
             "dry_run" => is_dry = number(&key, &value)?,
@@ -204,12 +253,12 @@ pub(crate) async fn seek(
         ApiError::new(Code::BadQuery, detail)
     };
     let mut to = to.ok_or_else(missing)?;
-    let mut group = app.groups.get(&name, deadline).await?;
+    let mut group = group.ok_or_else(|| registry::missing(&name))?;
     let before = progress_by_shard(&group, &all_offsets(&app, Some(&name), deadline).await?);
     if Sealed::parse(&to).is_ok() {
         to = of_member(&app, &name, &to, &before, deadline).await?;
     }
-    let start = start(&app, &group.settings.query, &to, deadline).await?;
+    let start = start(&app, &group.settings.without_owner().query, &to, deadline).await?;
     let moves: Vec<Value> = start
         .iter()
         .filter_map(|(shard, to)| {
@@ -218,7 +267,8 @@ pub(crate) async fn seek(
         })
         .collect();
     if !is_dry {
-        group = app.groups.change_present(&name, GroupChange::Seek { start }, deadline).await?;
+        let action = GroupAction::Change(GroupChange::Seek { start });
+        group = app.groups.change_present(&name, &requester, action, deadline).await?;
         create_offsets(&app, &name, &group, deadline).await?;
     }
     let response = json!({
@@ -239,7 +289,7 @@ async fn of_member(
     before: &BTreeMap<ShardId, Result<ShardProgress, String>>,
     deadline: Instant,
 ) -> Result<String, ApiError> {
-    let sealed = app.groups.unseal(name, text, deadline).await?;
+    let sealed = app.groups.unseal(name, text, None, deadline).await?;
     let map = app.shard_map(deadline).await?;
     let mut positions = token(sealed.token, &map)?.shards;
     for (shard, progress) in before {
@@ -272,43 +322,93 @@ fn moved(shard: ShardId, from: Seq, to: &Position) -> Value {
 pub(crate) async fn pause(
     State(app): State<Arc<App>>,
     Segment(name): Segment,
+    GroupCaller(requester): GroupCaller,
     Deadline(deadline): Deadline,
 ) -> Result<Response, ApiError> {
-    set_paused(&app, &name, true, deadline).await
+    set_paused(&app, &name, &requester, true, deadline).await
 }
 
 /// `POST /v1/groups/{name}/resume`.
 pub(crate) async fn resume(
     State(app): State<Arc<App>>,
     Segment(name): Segment,
+    GroupCaller(requester): GroupCaller,
     Deadline(deadline): Deadline,
 ) -> Result<Response, ApiError> {
-    set_paused(&app, &name, false, deadline).await
+    set_paused(&app, &name, &requester, false, deadline).await
 }
 
 async fn set_paused(
     app: &App,
     name: &str,
+    requester: &Requester,
     is_paused: bool,
     deadline: Instant,
 ) -> Result<Response, ApiError> {
     check_name(name)?;
-    let change = GroupChange::Pause { is_paused };
-    let group = app.groups.change_present(name, change, deadline).await?;
+    let action = GroupAction::Change(GroupChange::Pause { is_paused });
+    let group = app.groups.change_present(name, requester, action, deadline).await?;
     respond(app, name, &group, StatusCode::OK, deadline).await
 }
 
-/// `DELETE /v1/groups/{name}`. Deleting a group that does not exist succeeds.
+/// Body of `POST /v1/groups/{name}/owner`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewOwner {
+    /// An explicit deserializer makes the field required, so that `{}` cannot remove the owner.
+    #[serde(deserialize_with = "Option::deserialize")]
+    owner: Option<String>,
+}
+
+/// `POST /v1/groups/{name}/owner`: hands the group to an identity, or removes its owner.
+pub(crate) async fn set_owner(
+    State(app): State<Arc<App>>,
+    Segment(name): Segment,
+    GroupCaller(requester): GroupCaller,
+    Deadline(deadline): Deadline,
+    Document(body): Document,
+) -> Result<Response, ApiError> {
+    check_name(&name)?;
+    let bad = |error: serde_json::Error| ApiError::new(Code::BadJson, error.to_string());
+    let NewOwner { owner } = serde_json::from_slice(&body).map_err(bad)?;
+    if let Some(owner) = owner.as_ref().filter(|owner| !is_identity(owner)) {
+        let detail = format!("invalid owner `{owner}`: use cert:SPIFFE_ID or token:ISSUER#SUBJECT");
+        return Err(ApiError::new(Code::BadGroup, detail));
+    }
+    // A router that has just started waits for its first map.
+    app.shard_map(deadline).await?;
+    if !app.groups.has_owners() {
+        let detail = "group owners require format level 5; run `platbook cluster finish-upgrade`";
+        return Err(ApiError::new(Code::EarlierRelease, detail));
+    }
+    let action = GroupAction::SetOwner(owner);
+    let group = app.groups.change_present(&name, &requester, action, deadline).await?;
+    // Routers cache the owner, so the shards must fence the previous owner's acknowledgements.
+    let shards: Vec<ShardId> = group.start.keys().copied().collect();
+    offsets::claim(&app, &name, &group, &shards, deadline).await.map_err(|failure| {
+        let detail = format!("the owner of group {name} was saved, but a shard failed: {failure}");
+        ApiError::new(Code::OutcomeUnknown, detail)
+    })?;
+    respond(&app, &name, &group, StatusCode::OK, deadline).await
+}
+
+/// `DELETE /v1/groups/{name}`. For an operator, deleting a group that does not exist succeeds.
 pub(crate) async fn delete(
     State(app): State<Arc<App>>,
     Segment(name): Segment,
+    GroupCaller(requester): GroupCaller,
     Deadline(deadline): Deadline,
-) -> Result<StatusCode, ApiError> {
-    check_name(&name)?;
-    let group = app.groups.read(Some(&name), deadline).await?.pop();
-    app.groups.change(&name, GroupChange::Delete, deadline).await?;
-    if let Some((_, group)) = group {
-        offsets::delete(&app, &name, &group, deadline).await;
-    }
-    Ok(StatusCode::NO_CONTENT)
+) -> impl IntoResponse {
+    let requester = Requester { wants_ownership: false, ..requester };
+    let deleted = async {
+        check_name(&name)?;
+        let group = controlled(&app, &name, &requester, deadline).await?;
+        let action = GroupAction::Change(GroupChange::Delete);
+        app.groups.change(&name, &requester, action, deadline).await?;
+        if let Some(group) = group {
+            offsets::delete(&app, &name, &group, deadline).await;
+        }
+        Ok::<_, ApiError>(StatusCode::NO_CONTENT)
+    };
+    (Extension(Administrative), deleted.await)
 }

@@ -8,6 +8,7 @@ use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, StatusCode, Uri};
 use platbook_protocol::ShardId;
 use platbook_protocol::group::offset::progress;
+use platbook_protocol::group::owner::{GroupAction, Requester};
 use platbook_protocol::group::roster::{SESSION_MS_MAX, SESSION_MS_MIN};
 use platbook_protocol::group::{ConsumerGroup, GroupChange};
 use platbook_protocol::map::ShardMap;
@@ -25,6 +26,7 @@ use crate::app::App;
 use crate::changes::query::{ChangesQuery, Start};
 use crate::changes::resume::{self, OnGone};
 use crate::changes::session::Session;
+use crate::groups::access::GroupCaller;
 use crate::groups::membership::{Member, Membership};
 use crate::groups::offsets::Outcomes;
 use crate::groups::{offsets, splits};
@@ -52,6 +54,7 @@ pub(crate) struct MemberRequest {
 impl MemberRequest {
     pub(crate) fn parse(
         group: String,
+        requester: Requester,
         pairs: Vec<(String, String)>,
     ) -> Result<MemberRequest, ApiError> {
         let (mut name, mut session_ms, mut own, mut rest) =
@@ -72,7 +75,11 @@ impl MemberRequest {
         let name = name.ok_or_else(missing)?;
         check_name(&group)?;
         check_name(&name)?;
-        Ok(MemberRequest { member: Member { group, name, session_ms }, own, pairs: rest })
+        Ok(MemberRequest {
+            member: Member { group, name, session_ms, requester },
+            own,
+            pairs: rest,
+        })
     }
 }
 
@@ -94,6 +101,7 @@ fn session(value: &str) -> Result<u32, ApiError> {
 pub(crate) async fn changes(
     State(app): State<Arc<App>>,
     Segment(name): Segment,
+    GroupCaller(requester): GroupCaller,
     reader: Reader,
     uri: Uri,
     headers: HeaderMap,
@@ -101,7 +109,7 @@ pub(crate) async fn changes(
     follow(
         app,
         reader,
-        MemberRequest::parse(name, params::query_with(&uri, OF_MEMBERS)?)?,
+        MemberRequest::parse(name, requester, params::query_with(&uri, OF_MEMBERS)?)?,
         &headers,
     )
     .await
@@ -111,6 +119,7 @@ pub(crate) async fn changes(
 pub(crate) async fn post_changes(
     State(app): State<Arc<App>>,
     Segment(name): Segment,
+    GroupCaller(requester): GroupCaller,
     reader: Reader,
     headers: HeaderMap,
     Document(body): Document,
@@ -118,7 +127,7 @@ pub(crate) async fn post_changes(
     follow(
         app,
         reader,
-        MemberRequest::parse(name, params::object_with(&body, OF_MEMBERS)?)?,
+        MemberRequest::parse(name, requester, params::object_with(&body, OF_MEMBERS)?)?,
         &headers,
     )
     .await
@@ -154,7 +163,7 @@ async fn open(
     let (group, mut positions) = take_part(app, member, deadline).await?;
     let map = app.map_with(group.start.keys(), deadline).await?;
     for text in own {
-        let sealed = app.groups.unseal(&member.group, text, deadline).await?;
+        let sealed = app.groups.unseal(&member.group, text, None, deadline).await?;
         // Positions from before the last seek no longer count.
         if sealed.generation >= group.origin {
             raise(&mut positions, token(sealed.token, &map)?.shards);
@@ -164,15 +173,16 @@ async fn open(
     let needs = splits::hold_back(app, &member.group, &group, shares, deadline).await;
     // The parameters of the member override those of the group.
     let is_chosen = |name: &String| pairs.iter().any(|(chosen, _)| chosen == name);
-    let fixed = group.settings.query.iter().filter(|(name, _)| !is_chosen(name)).cloned();
+    let fixed =
+        group.settings.without_owner().query.into_iter().filter(|(name, _)| !is_chosen(name));
     let pairs = fixed.chain(pairs.iter().cloned()).collect();
     let mut query = ChangesQuery::parse(pairs, headers)?;
     query.from = Start::Token(resume::token_of(&map, positions.clone()));
     let on_gone = if query.is_history { OnGone::Refuse } else { OnGone::Resync };
     let before = positions.clone();
     let session = resume::open(app, &query, &map, positions, on_gone, deadline).await?;
-    let (name, moved) = (&member.group, (&before, session.positions()));
-    if group_restart::start_again(app, name, &group, &map, moved, deadline).await? {
+    let moved = (&before, session.positions());
+    if group_restart::start_again(app, member, &group, &map, moved, deadline).await? {
         return Ok(None);
     }
     let membership = Membership::new(app.clone(), member.clone(), &group, needs);
@@ -186,7 +196,7 @@ async fn take_part(
     deadline: Instant,
 ) -> Result<(ConsumerGroup, BTreeMap<ShardId, Position>), ApiError> {
     for _ in 0..CLAIMS_MAX {
-        let group = app.groups.change_present(&member.group, member.join(), deadline).await?;
+        let group = member.join(app, deadline).await?;
         let share = group.share_of(&member.name);
         let claimed = offsets::claim(app, &member.group, &group, &share, deadline).await?;
         let positions: Option<BTreeMap<ShardId, Position>> =
@@ -228,6 +238,7 @@ struct Acknowledgement {
 pub(crate) async fn acknowledge(
     State(app): State<Arc<App>>,
     Segment(name): Segment,
+    GroupCaller(requester): GroupCaller,
     Deadline(deadline): Deadline,
     Document(body): Document,
 ) -> Result<Response, ApiError> {
@@ -235,7 +246,7 @@ pub(crate) async fn acknowledge(
     let bad = |error: serde_json::Error| ApiError::new(Code::BadJson, error.to_string());
     let Acknowledgement { token: text } = serde_json::from_slice(&body).map_err(bad)?;
     let map = app.shard_map(deadline).await?;
-    let sealed = app.groups.unseal(&name, &text, deadline).await?;
+    let sealed = app.groups.unseal(&name, &text, Some(&requester), deadline).await?;
     let positions = token(sealed.token, &map)?.shards;
     let generation = sealed.generation;
     let done = acknowledge_all(&app, &map, (&name, generation), positions, deadline).await?;
@@ -281,13 +292,14 @@ async fn acknowledge_all(
 pub(crate) async fn attend(
     State(app): State<Arc<App>>,
     Segments(group, member): Segments,
+    GroupCaller(requester): GroupCaller,
     uri: Uri,
     Deadline(deadline): Deadline,
 ) -> Result<Response, ApiError> {
     let mut pairs = params::query(&uri)?;
     pairs.push(("member".to_string(), member));
-    let MemberRequest { member, .. } = MemberRequest::parse(group, pairs)?;
-    let group = app.groups.change_present(&member.group, member.join(), deadline).await?;
+    let MemberRequest { member, .. } = MemberRequest::parse(group, requester, pairs)?;
+    let group = member.join(&app, deadline).await?;
     let shards: Vec<u32> = group.share_of(&member.name).iter().map(|shard| shard.0).collect();
     let response = json!({
         "member": member.name,
@@ -302,10 +314,12 @@ pub(crate) async fn attend(
 pub(crate) async fn leave(
     State(app): State<Arc<App>>,
     Segments(group, member): Segments,
+    GroupCaller(requester): GroupCaller,
     Deadline(deadline): Deadline,
 ) -> Result<StatusCode, ApiError> {
     check_name(&group)?;
     check_name(&member)?;
-    app.groups.change_present(&group, GroupChange::Leave { member }, deadline).await?;
+    let action = GroupAction::Change(GroupChange::Leave { member });
+    app.groups.change_present(&group, &requester, action, deadline).await?;
     Ok(StatusCode::NO_CONTENT)
 }

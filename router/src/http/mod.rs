@@ -77,6 +77,7 @@ pub(crate) fn routes(app: Arc<App>) -> Router {
         .route("/v1/groups", get(groups::list))
         .route("/v1/groups/{name}", get(groups::show).post(groups::create).delete(groups::delete))
         .route("/v1/groups/{name}/seek", post(groups::seek))
+        .route("/v1/groups/{name}/owner", post(groups::set_owner))
         .route("/v1/groups/{name}/pause", post(groups::pause))
         .route("/v1/groups/{name}/resume", post(groups::resume))
         .route("/v1/groups/{name}/ack", post(members::acknowledge))

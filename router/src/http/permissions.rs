@@ -13,6 +13,10 @@ pub(crate) fn needs(method: &Method, path: &str) -> RequiredAccess {
             return RequiredAccess::Nothing;
         }
         (["metrics"] | ["v1", "openapi.json"], _) if is_read => return RequiredAccess::Identity,
+        // These admit an operator or the group's owner, so their handlers check the caller.
+        (["v1", "groups", _, "seek"], &Method::POST) | (["v1", "groups", _], &Method::DELETE) => {
+            return RequiredAccess::Identity;
+        }
         (["v1", "zips", _, "listings"] | ["v1", "listings"] | ["v1", "listings", _], _)
             if is_read =>
         {
@@ -66,8 +70,8 @@ mod tests {
             ("GET", "/v1/groups/a/changes", Follow),
             ("POST", "/v1/groups/a/ack", Follow),
             ("DELETE", "/v1/groups/a/members/m", Follow),
-            ("DELETE", "/v1/groups/a", Operate),
-            ("POST", "/v1/groups/a/seek", Operate),
+            ("POST", "/v1/groups/a/owner", Operate),
+            ("POST", "/v1/groups/a/pause", Operate),
             ("GET", "/v1/quarantine", Operate),
             ("POST", "/v1/quarantine/m/retry", Operate),
             ("GET", "/v1/suspects", Operate),
@@ -86,5 +90,7 @@ mod tests {
         }
         assert_eq!(needs(&Method::GET, "/healthz"), RequiredAccess::Nothing);
         assert_eq!(needs(&Method::GET, "/metrics"), RequiredAccess::Identity);
+        assert_eq!(needs(&Method::POST, "/v1/groups/a/seek"), RequiredAccess::Identity);
+        assert_eq!(needs(&Method::DELETE, "/v1/groups/a"), RequiredAccess::Identity);
     }
 }

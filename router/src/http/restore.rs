@@ -14,6 +14,7 @@ use platbook_protocol::backup::{
     OrderingCursor, OrderingRecord, RestorePoint, RestoreState, RestoreStatus,
 };
 use platbook_protocol::group::GroupChange;
+use platbook_protocol::group::owner::GroupAction;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::problem::Code;
 use platbook_protocol::rpc::{MapPut, PutMap};
@@ -25,6 +26,7 @@ use super::backup::{is_sequenced, read_page, supported_map};
 use crate::app::App;
 use crate::changes::{newest, resume};
 use crate::error::Failure;
+use crate::groups::access::UNRESTRICTED;
 use crate::groups::offsets;
 use crate::params::{self, Deadline};
 use crate::problem::ApiError;
@@ -100,7 +102,8 @@ pub(crate) async fn finish(
         }
         // A group from before the restore would deliver the restored rows as changes.
         for (name, group) in app.groups.read(None, deadline).await? {
-            app.groups.change(&name, GroupChange::Delete, deadline).await?;
+            let delete = GroupAction::Change(GroupChange::Delete);
+            app.groups.change(&name, &UNRESTRICTED, delete, deadline).await?;
             offsets::delete(&app, &name, &group, deadline).await;
         }
         let shards = map.shards.iter().filter(|shard| shard.slots.is_some());

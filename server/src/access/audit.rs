@@ -18,6 +18,10 @@ const TARGET: &str = "audit";
 #[derive(Clone, Copy, Debug)]
 pub struct Messages(pub usize);
 
+/// A response extension that marks an administrative action whose handler checks the permission.
+#[derive(Clone, Copy, Debug)]
+pub struct Administrative;
+
 /// The audit record of one request. It never contains a body or a bearer token.
 pub(crate) struct AuditRecord {
     method: Method,
@@ -55,6 +59,10 @@ impl AuditRecord {
     /// `with_reads` is set.
     pub(crate) fn write<B>(self, peer: &Peer, response: &Response<B>, with_reads: bool) {
         let AuditRecord { method, path, is_change, subject, refused } = self;
+        let is_change = is_change || response.extensions().get::<Administrative>().is_some();
+        // A handler may also reject a request, for example because another identity owns a group.
+        let is_forbidden = response.status() == http::StatusCode::FORBIDDEN;
+        let refused = refused.or(is_forbidden.then_some(Reason::Forbidden));
         if refused.is_none() && !is_change && !with_reads {
             return;
         }

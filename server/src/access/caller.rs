@@ -18,6 +18,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 pub struct Caller {
     /// The subject of its token, or the SPIFFE id of its certificate.
     pub name: Arc<str>,
+    /// The issuer of its token, or `None` for a certificate.
+    pub(crate) issuer: Option<Arc<str>>,
     pub(crate) allow: Permissions,
     pub(crate) role: Option<Role>,
     /// The ZIP prefixes that the caller may read, or `None` for all ZIPs.
@@ -29,6 +31,14 @@ pub struct Caller {
 }
 
 impl Caller {
+    /// Returns `cert:ID` or `token:ISSUER#SUBJECT`, or `None` for a token without a subject.
+    ///
+    /// Unlike [`Caller::name`], this distinguishes kinds of credentials and issuers. It does not
+    /// change when a credential is renewed, and it needs no quoting in a shell.
+    pub fn identity(&self) -> Option<String> {
+        identity(self.issuer.as_deref(), &self.name)
+    }
+
     /// Returns whether the caller is restricted to certain ZIPs.
     pub fn is_limited(&self) -> bool {
         self.zips.is_some()
@@ -80,5 +90,45 @@ impl Caller {
         }
         let has_capacity = self.rate.as_ref().is_none_or(|rate| rate.take());
         if has_capacity { Ok(()) } else { Err(Reason::Rate) }
+    }
+}
+
+fn identity(issuer: Option<&str>, name: &str) -> Option<String> {
+    let name = Some(escape(name)).filter(|name| !name.is_empty())?;
+    Some(match issuer {
+        Some(issuer) => format!("token:{}#{name}", escape(issuer)),
+        None => format!("cert:{name}"),
+    })
+}
+
+/// Percent-encodes every byte that could be mistaken for the separator or for shell syntax.
+fn escape(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for byte in text.bytes() {
+        if byte.is_ascii_alphanumeric() || b"._-:/@".contains(&byte) {
+            escaped.push(char::from(byte));
+        } else {
+            escaped.push_str(&format!("%{byte:02X}"));
+        }
+    }
+    escaped
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn equal_names_of_different_kinds_or_issuers_are_different_identities() {
+        for (issuer, name, expected) in [
+            (None, "spiffe://a/b", Some("cert:spiffe://a/b")),
+            (Some("platbook"), "spiffe://a/b", Some("token:platbook#spiffe://a/b")),
+            (Some("https://id"), "a#b", Some("token:https://id#a%23b")),
+            (Some("https://id#a"), "b", Some("token:https://id%23a#b")),
+            (Some("https://id"), "auth0|7 %", Some("token:https://id#auth0%7C7%20%25")),
+            (Some("https://id"), "", None),
+        ] {
+            assert_eq!(identity(issuer, name).as_deref(), expected);
+        }
     }
 }

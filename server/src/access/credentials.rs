@@ -155,12 +155,22 @@ impl Access {
         let issuer = rules.issuers.get(&token.issuer).ok_or(Reason::Issuer)?;
         let entry = issuer.subjects.get(&token.subject).cloned().unwrap_or_default();
         let allow = entry.allow.union(token.scope);
-        Ok(self.entered(&token.subject, Entry { allow, ..entry }, token.ends))
+        let caller = self.entered(&token.subject, Entry { allow, ..entry }, token.ends);
+        Ok(Caller { issuer: Some(token.issuer.as_str().into()), ..caller })
     }
 
     fn entered(self: &Arc<Self>, name: &str, entry: Entry, ends: u64) -> Caller {
         let Entry { allow, role, zips, rate } = entry;
-        Caller { name: name.into(), allow, role, zips, rate, ends, access: self.clone() }
+        Caller {
+            name: name.into(),
+            issuer: None,
+            allow,
+            role,
+            zips,
+            rate,
+            ends,
+            access: self.clone(),
+        }
     }
 
     async fn verify(&self, token: &str, rules: &Rules) -> Result<Verified, Refusal> {

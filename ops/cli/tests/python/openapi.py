@@ -164,6 +164,8 @@ def groups():
     ask("POST", one + "/ack", name="g", body={"token": token})
     ask("GET", one, name="g")
     ask("GET", "/v1/groups")
+    ask("POST", one + "/owner", name="g", body={"owner": "token:platbook#app"})
+    ask("POST", one + "/owner", name="g", body={"owner": None})
     ask("POST", one + "/pause", name="g")
     ask("POST", one + "/resume", name="g")
     ask("DELETE", one + "/members/{member}", 204, name="g", member="m")
