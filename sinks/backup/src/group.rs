@@ -62,7 +62,7 @@ pub(crate) async fn run(
 ) -> anyhow::Result<()> {
     let job = Job { stop: job.stop.child_token(), ..job };
     let id = id.unwrap_or_else(|| format!("backup-{:016x}", rand::random::<u64>()));
-    let group = job.client.group(name).member(&id).session(SESSION).without_bodies();
+    let group = job.client.group(name).member(&id).session(SESSION).without_bodies().owned();
     retry(&job.monitor, &job.stop, || create(&group)).await?;
     let (coverage, covered) = watch::channel(Coverage { as_of: Instant::now(), shards: [].into() });
     let handler = Acknowledger { covered, connected: None, stop: job.stop.clone() };

@@ -131,6 +131,12 @@ impl Peers {
         AbortOnDropHandle::new(tokio::spawn(async move {
             loop {
                 if let Err(error) = store.admin().post_json(&path, &Value::Null).await {
+                    if error.problem().is_some_and(|problem| problem.status == 403) {
+                        return tracing::warn!(
+                            "these credentials cannot join group {name}, so a running bridge may \
+                             interrupt a long repair; use the bridge's credentials"
+                        );
+                    }
                     tracing::debug!(%error, "renewing the session failed");
                 }
                 sleep(RENEWAL_INTERVAL).await;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, anyhow};
 use platbook_client::group::Group;
-use platbook_client::{Client, Token, WriteError};
+use platbook_client::{Client, Error, Event, Token, WriteError};
 use platbook_delta::snapshot::Snapshot;
 use platbook_protocol::problem::Code;
 use platbook_protocol::token::Position;
@@ -61,7 +61,7 @@ pub(crate) struct Source {
 
 impl Source {
     pub(crate) fn group(&self) -> Group {
-        self.client.group(&self.group_name).member(&self.member).session(SESSION)
+        self.client.group(&self.group_name).member(&self.member).session(SESSION).owned()
     }
 
     pub(crate) async fn topology(&self) -> Result<Topology, SinkError> {
@@ -162,10 +162,26 @@ impl Source {
             match self.group().seek(&token, false).await {
                 Ok(_) => return Ok(()),
                 Err(error) if is_one_of(&error, &unusable) => {}
+                // The router checks the permission first, so it has not validated the token.
+                Err(error)
+                    if is_one_of(&error, &[Code::Forbidden])
+                        && !self.can_resume(&token, &unusable).await? => {}
                 Err(error) => return Err(self.seek_error(error, &token)),
             }
         }
         self.restart_snapshot().await
+    }
+
+    /// Returns whether the store would accept `token` in a seek, by opening a stream at it.
+    async fn can_resume(&self, token: &str, unusable: &[Code]) -> Result<bool, SinkError> {
+        let changes = self.client.changes().from(Token::from(token)).without_bodies().until_now();
+        match changes.follow().map_err(SinkError::fatal)?.try_next().await {
+            Ok(first) => Ok(!matches!(first, Some(Event::StateBegin))),
+            Err(Error::Refused(problem)) if unusable.iter().any(|code| problem.is(*code)) => {
+                Ok(false)
+            }
+            Err(error) => Err(SinkError::transient(error)),
+        }
     }
 
     pub(crate) async fn restart_snapshot(&self) -> Result<(), SinkError> {
@@ -175,8 +191,8 @@ impl Source {
 
     fn seek_error(&self, error: WriteError, to: &str) -> SinkError {
         SinkError::Transient(anyhow!(error).context(format!(
-            "cannot rewind the consumer group; if this process lacks the `operate` permission, \
-             run `platbook group seek {} --to {to}`",
+            "cannot rewind the consumer group; if this process does not own it, have an \
+             operator run `platbook group seek {} --to {to}`",
             self.group_name
         )))
     }

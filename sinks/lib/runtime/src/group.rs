@@ -33,7 +33,8 @@ pub trait GroupSink {
     /// Starts a session with `cluster`, and returns the group to join and its handler.
     ///
     /// This is where the sink compares the destination with the cluster and the group's offsets.
-    /// The runtime creates the group if it does not exist; a new group starts with a snapshot.
+    /// The runtime creates the group if it does not exist; a new group starts with a snapshot. It
+    /// also asks to [own](Group::owned) the group, so that no other consumer can take its changes.
     /// Cancelling `restart` ends the session, after which this method is called again.
     fn open(
         &mut self,
@@ -104,6 +105,7 @@ async fn open<S: GroupSink>(
     }
     let restart = CancellationToken::new();
     let (group, handler) = sink.open(cluster, restart.clone()).await?;
+    let group = group.owned();
     if followed.is_none() && monitor.has_seen(Gap::ClusterReplaced) {
         await_restore(client, cluster, until, monitor).await?;
     }
