@@ -145,7 +145,8 @@ impl DataDir {
     pub(crate) fn check_recovery(&self) -> Result<(), NodeError> {
         if self.path.join(RECOVERING_DIR).exists() {
             return Err(NodeError::Config(format!(
-                "{} holds an unfinished recovery: run `platbook cluster recover` again",
+                "{0} holds an unfinished recovery: with the same source directories as before, run \
+                 `platbook cluster recover --data DIR --to {0} --yes`",
                 self.path.display()
             )));
         }

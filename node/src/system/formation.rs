@@ -209,7 +209,7 @@ pub(crate) async fn rejoin(node: &Arc<Node>) -> Result<(), NodeError> {
             warned_at = tokio::time::Instant::now();
             warn!(
                 "cannot join: the peers are unreachable or shard 0 has no quorum; if the quorum \
-                 is permanently lost, use `platbook cluster recover`"
+                 is permanently lost, use `platbook cluster recover --data DIR --to NEW_DIR`"
             );
         }
         for peer in &others {

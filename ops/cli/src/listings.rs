@@ -245,7 +245,7 @@ pub(crate) async fn run_put(args: PutArgs) -> anyhow::Result<()> {
     let body = record.content.with_context(|| format!("cannot parse {shown}"))?;
     ensure!(
         records.try_next()?.is_none(),
-        "{shown} has more than one listing; use `platbook load` instead"
+        "{shown} has more than one listing; use `platbook load {shown}` instead"
     );
     let (id, body) = match args.id {
         Some(id) => (id, body),

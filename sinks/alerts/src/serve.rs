@@ -151,7 +151,9 @@ async fn open_file(data: &Path, backups: &ScheduleArgs) -> anyhow::Result<Databa
     if !exists {
         warn!(
             path = %path.display(),
-            "creating an empty database; to recover saved searches, use `platbook alerts restore`"
+            "creating an empty database; to recover saved searches, stop the service and run \
+             `platbook alerts restore --from BACKUP --data {}`",
+            data.display()
         );
     }
     let state = State::open(&path).with_context(|| format!("cannot open {}", path.display()))?;
@@ -181,7 +183,11 @@ async fn open_postgres(args: &ServeArgs, url: &SecretUrl) -> anyhow::Result<Data
     };
     args.backups.prepare(has_users || position.is_some(), "the database is empty", "--database")?;
     if !has_users && args.data.join(DATABASE_FILE).exists() {
-        warn!("the database has no users; to move those in --data, use `platbook alerts migrate`");
+        warn!(
+            "the database has no users; to move those in --data, stop the service and run \
+             `platbook alerts migrate --data {} --database URL`",
+            args.data.display()
+        );
     }
     Ok(Database::Postgres(database))
 }

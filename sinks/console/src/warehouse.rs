@@ -193,9 +193,9 @@ fn subprocess(name: &'static str, package: &'static str) -> anyhow::Result<Comma
 async fn compare(location: String, env: Vec<(&'static str, OsString)>) -> anyhow::Result<Value> {
     let mut command = subprocess("platbook-warehouse", "sinks/warehouse")?;
     command.args(["verify", "--at", &location]).envs(env);
-    let output = timeout(VERIFY_TIMEOUT, command.output())
-        .await
-        .context("verification timed out: run `platbook warehouse verify` instead")??;
+    let output = timeout(VERIFY_TIMEOUT, command.output()).await.with_context(|| {
+        format!("verification timed out: run `platbook warehouse verify --at {location}` instead")
+    })??;
     // If there are differences, the command fails but still prints its report.
     let report: Value = serde_json::from_slice(&output.stdout)
         .map_err(|_| anyhow!("{}", String::from_utf8_lossy(&output.stderr).trim()))?;

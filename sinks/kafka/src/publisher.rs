@@ -209,7 +209,7 @@ pub(crate) async fn inspect(
     let requested = Properties::load(&args).map_err(classify)?.partitioner;
     let tail = blocking(move || Tail::read(&args, format, part)).await;
     let tail = tail.map_err(SinkError::transient)?.map_err(anyhow::Error::from);
-    let tail = if_readable(tail).map_err(SinkError::Transient)?;
+    let tail = if_readable(&topic.args, tail).map_err(SinkError::Transient)?;
     if tail.is_none() && requested.is_none() {
         tracing::warn!("assuming partitioner=consistent; set that property to the topic's value");
     }

@@ -84,7 +84,9 @@ pub(crate) async fn repair(publisher: &mut Publisher, scope: Repair) -> anyhow::
     publisher.fence_rivals().await?;
     let topic = publisher.topic.clone();
     tracing::info!(topic = topic.args.topic, "comparing the topic with the store");
-    let Some(messages) = if_readable(topic.scan(publisher.part).await)? else { return Ok(0) };
+    let Some(messages) = if_readable(&topic.args, topic.scan(publisher.part).await)? else {
+        return Ok(0);
+    };
     if scope == Repair::Deletes && messages.is_empty() {
         return Ok(0);
     }
@@ -126,12 +128,16 @@ pub(crate) async fn resend(
 }
 
 /// Turns a missing read permission into a warning, so that a write-only bridge keeps running.
-pub(crate) fn if_readable<T>(result: anyhow::Result<T>) -> anyhow::Result<Option<T>> {
+pub(crate) fn if_readable<T>(
+    args: &TopicArgs,
+    result: anyhow::Result<T>,
+) -> anyhow::Result<Option<T>> {
     match result {
         Err(error) if error.downcast_ref().is_some_and(BrokerError::is_unreadable) => {
             tracing::warn!(
                 "the bridge cannot read its topic, so it cannot detect or repair differences; \
-                 after a gap, run `platbook kafka verify --apply` with read access: {error:#}"
+                 after a gap, run `{}` with read access: {error:#}",
+                args.repair_command()
             );
             Ok(None)
         }

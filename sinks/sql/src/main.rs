@@ -160,7 +160,9 @@ async fn context(cli: &Cli, at: &Location, query: &Query) -> anyhow::Result<Sess
             // The derived tables are created by the first round of maintenance.
             Err(WarehouseError::Missing { .. }) => {
                 if query.mentions(name) {
-                    tracing::warn!("{name} does not exist yet; run `platbook warehouse compact`");
+                    tracing::warn!(
+                        "{name} does not exist yet; run `platbook warehouse compact --at {at}`"
+                    );
                 }
                 continue;
             }

@@ -113,7 +113,7 @@ pub(crate) async fn reinterpret(table: &mut Table, scope: Scope) -> Result<usize
 pub(crate) fn warn_of_other_mapping() {
     tracing::warn!(
         "some rows were interpreted with a different field mapping; check --config, or run \
-         `platbook warehouse rebuild` to apply the current one"
+         `platbook warehouse rebuild --at LOCATION` to apply the current one"
     );
 }
 

@@ -124,7 +124,7 @@ pub(crate) fn winning(parser: &Parser, record: &[u8], at: TimeMs) -> Option<Byte
 
 pub(super) fn key_only() -> Rejection {
     let detail = "the record contains only a key, so it cannot replace a listing; use \
-                  `platbook reconcile` to compare a list of keys with the store";
+                  `platbook reconcile FILE` to compare a list of keys with the store";
     rejection(Code::NoListing.as_str(), detail.to_string())
 }
 

@@ -179,8 +179,8 @@ async fn read(
     }
     tracing::warn!(
         "this backup has no ordering state: redelivered messages may revive deleted listings, \
-         queued changes may be ignored, and the quarantine is lost; run `platbook reconcile` once \
-         the queue has drained"
+         queued changes may be ignored, and the quarantine is lost; run \
+         `platbook reconcile FILE --apply` with a current copy once the queue has drained"
     );
     let now = Clock::system().wall();
     Ok((

@@ -45,6 +45,15 @@ pub(super) async fn create_topic(
     Ok(())
 }
 
+impl TopicArgs {
+    /// Returns the command that repairs this topic. Without the topic's name, it would write to the
+    /// default one.
+    pub(crate) fn repair_command(&self) -> String {
+        let brokers = self.brokers.as_deref().unwrap_or("HOST:PORT");
+        format!("platbook kafka verify --apply --brokers {brokers} --topic {}", self.topic)
+    }
+}
+
 /// Logs an error if the topic expires messages by age. The bridge never alters an existing topic.
 pub(crate) async fn check_cleanup_policy(args: TopicArgs) {
     let topic = &args.topic;
@@ -52,7 +61,8 @@ pub(crate) async fn check_cleanup_policy(args: TopicArgs) {
         Ok(policy) if policy.trim() == "compact" => {}
         Ok(policy) => tracing::error!(
             "topic {topic} has cleanup.policy={policy}, so listings that do not change will \
-             expire; set cleanup.policy=compact, then run `platbook kafka verify --apply`"
+             expire; set cleanup.policy=compact, then run `{}`",
+            args.repair_command()
         ),
         Err(error) => tracing::warn!("cannot check that topic {topic} is compacted: {error:#}"),
     }

@@ -284,7 +284,12 @@ impl<'a> Supervisor<'a> {
                 && found != wanted
                 && view.pending.is_none()
             {
-                warn!(found, wanted, "--engine-shards applies after `platbook search rebuild`");
+                warn!(
+                    found,
+                    wanted,
+                    "--engine-shards applies after `platbook search rebuild --engine-url URL` with \
+                     this process's --engine-index and credentials"
+                );
             }
         }
         if self.prune_at.is_some_and(|at| at <= Instant::now()) {
@@ -312,7 +317,7 @@ impl<'a> Supervisor<'a> {
                     return Err(error.into());
                 }
                 error!(
-                    "deleting an unused consumer group requires the `operate` permission; run \
+                    "cannot delete an unused consumer group that this process does not own; run \
                      `platbook group delete {group}`, or the store retains changes for it"
                 );
             }

@@ -317,7 +317,7 @@ impl Import {
         if listings > unchanged && !self.has_price {
             tracing::warn!(
                 "no imported listing has a price; map its column under [fields] in the \
-                 configuration file, then run `platbook warehouse rebuild`"
+                 configuration file, then run `platbook warehouse rebuild --at LOCATION`"
             );
         }
         let report = json!({
