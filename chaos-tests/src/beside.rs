@@ -64,3 +64,17 @@ pub async fn ready(address: &str) -> Result<(), Error> {
     })
     .await
 }
+
+/// Returns the arguments of the last command in `output` that starts with `platbook {start}`, so
+/// that a test can run a repair exactly as a message suggests it. The command ends at a backtick or
+/// at the end of its line.
+///
+/// # Panics
+///
+/// Panics if `output` suggests no such command.
+pub fn suggested(output: &str, start: &str) -> String {
+    let found = output.rfind(&format!("platbook {start}"));
+    let at = found.unwrap_or_else(|| panic!("`platbook {start}` is not suggested in: {output}"));
+    let rest = &output[at + "platbook ".len()..];
+    rest.split(['`', '\n']).next().unwrap_or_default().to_string()
+}

@@ -5,7 +5,8 @@
 //! against a model that is independent of the store's code.
 //!
 //! - Clusters: [`cluster`] starts each [`process`] on loopback, and [`members`] adds and removes
-//!   nodes. [`beside`] provides a store for the tests of sinks.
+//!   nodes. [`beside`] provides a store for the tests of sinks, and [`authenticated`] one that
+//!   requires credentials.
 //! - Observation: [`http`], [`scrape`] and [`status`] query processes, [`wait`] polls for a
 //!   condition, and [`quantiles`] summarises latencies.
 //! - Workloads: [`operator`] simulates an MLS feed, [`load`] runs single-writer clients, and
@@ -15,6 +16,7 @@
 //! - Scenarios: [`restart`], [`failover`], [`rolling`], [`upgrade`], [`grow`], [`changes`],
 //!   [`certs`], [`encrypt`], [`disaster`], and [`run`], which injects random faults.
 
+pub mod authenticated;
 pub mod beside;
 pub mod certs;
 pub mod changes;

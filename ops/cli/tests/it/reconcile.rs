@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use crate::installation::{cluster, command, listing, report};
 use platbook_chaos_tests::Cluster;
+use platbook_chaos_tests::beside::suggested;
 use platbook_ingest::lines::Lines;
 use platbook_protocol::token::{Position, Token};
 use serde_json::{Value, json};
@@ -127,10 +128,13 @@ async fn a_repair_from_a_wrong_copy_is_refused_or_can_be_undone() {
         .map(|number| listing(number, 200_000 + number + usize::from(number < 20)));
     write(Path::new(&path("wrong")), wrong);
     let args = [&path("wrong"), "--apply", "--copy-wins", "--undo", &path("undo"), "-o", "json"];
-    let applied = report(&run(&cluster, "reconcile", &args.map(|arg: &str| arg)));
+    let output = run(&cluster, "reconcile", &args.map(|arg: &str| arg));
+    let applied = report(&output);
     assert_eq!(applied["repaired"]["applied"], 30, "{applied}");
     assert_ne!(exported(&cluster, &dir.path().join("after")), before);
-    let undone = report(&run(&cluster, "load", &[&path("undo"), "-o", "json"]));
+    let undo = suggested(&String::from_utf8_lossy(&output.stderr), "load");
+    let undo: Vec<&str> = undo.split(' ').chain(["-o", "json"]).collect();
+    let undone = report(&run(&cluster, undo[0], &undo[1..]));
     assert_eq!(undone["applied"], 30, "{undone}");
     assert_eq!(exported(&cluster, &dir.path().join("after")), before);
 

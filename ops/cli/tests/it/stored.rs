@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use platbook_chaos_tests::beside::{package_file, package_path};
+use platbook_chaos_tests::beside::{package_file, package_path, suggested};
 use platbook_chaos_tests::http::{self, Connection};
 use platbook_chaos_tests::run::Clocks;
 use platbook_chaos_tests::{Process, Program, wait};
@@ -238,10 +238,18 @@ async fn the_upgrade_is_finished_and_survives_a_restart(stored: &mut Stored) {
     };
     let refused = create().await;
     assert_eq!(refused.status, 400, "nodes of the first release would not understand it");
-    assert!(refused.text().contains("finish-upgrade"), "{}", refused.text());
+    let finish = suggested(&refused.text(), "cluster finish-upgrade");
+    for refused in [
+        http::post(ROUTER, "/v1/groups/g/owner", &[], r#"{"owner":null}"#).await,
+        http::post(ROUTER, "/v1/cluster/drain", &[], r#"{"node":1}"#).await,
+        http::get(ROUTER, "/v1/export?shard=1&cursor=", &[]).await,
+    ] {
+        assert_eq!(suggested(&refused.expect("a response").text(), "cluster"), finish);
+    }
+    let finish: Vec<&str> = finish.split(' ').collect();
     let router = format!("http://{ROUTER}");
     for _ in 0..2 {
-        let finished = platbook(&["cluster", "finish-upgrade", "--router", &router]);
+        let finished = platbook(&[&finish[..], &["--router", &router]].concat());
         assert_eq!(String::from_utf8_lossy(&finished.stdout), "{\"format\":4}\n", "{finished:?}");
     }
     let created =
@@ -278,13 +286,10 @@ async fn the_cluster_grows_like_any_other(stored: &mut Stored) {
     cluster(&["split", "1"]);
     cluster(&["split", "2"]);
     let fourth = "127.0.0.87:6104";
-    cluster(&["add-node", "4", fourth]);
+    let added = platbook(&["cluster", "add-node", "4", fourth, "--router", &router]);
     let data = stored.dir.path().join("node4").display().to_string();
-    let peers = NODES.iter().chain([&fourth]).zip(1..);
-    let peers: Vec<String> = peers.map(|(address, id)| format!("{id}={address}")).collect();
-    let peers = peers.join(",");
-    let args = ["node", "--id", "4", "--listen", fourth, "--data", &data, "--peers", &peers];
-    let args = [&args[..], &["--memory-max", "268435456", "--rejoin"]].concat();
+    let node = suggested(&String::from_utf8_lossy(&added.stderr), "node").replace("DIR", &data);
+    let args: Vec<&str> = node.split(' ').chain(["--memory-max", "268435456"]).collect();
     stored.nodes.push(start(&stored.dir, &words(&args)));
     ready(fourth).await;
     let stay = [NODES[1], NODES[2], fourth].join(",");

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use crate::store::{Warehouse, client, cluster, id, put, quiet_moment};
-use platbook_chaos_tests::beside::package_text;
+use platbook_chaos_tests::beside::{package_text, program, suggested};
 use platbook_protocol::listing::model::Date;
 use platbook_server::Clock;
 use serde_json::{Value, json};
@@ -166,7 +166,10 @@ rent,97024,For Rent,2400,,,,2500,{day}"
     let file = dir.path().join("listings.csv");
     std::fs::write(&file, listings).expect("the file is written");
     warehouse.act(&["import", file.to_str().expect("UTF-8"), "--as-of", &day]);
-    warehouse.run("compact");
+    let missing = sql(&warehouse.dir, "SELECT * FROM zip_days", &[]);
+    let compact = suggested(&String::from_utf8_lossy(&missing.stderr), "warehouse compact");
+    let compacted = Command::new(program("platbook")).args(compact.split(' ')).output();
+    assert!(compacted.expect("it runs").status.success(), "{compact}");
     for (words, expected) in [
         (&["@prices", "97024"][..], ",500000.0\n"),
         (&["@prices", "97024", "lease"], ",2400.0\n"),

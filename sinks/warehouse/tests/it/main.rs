@@ -5,5 +5,6 @@ mod conformance;
 mod faults;
 mod imports;
 mod kills;
+mod owner;
 mod resync;
 mod store;

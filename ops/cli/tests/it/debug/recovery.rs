@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use platbook_chaos_tests::beside::package_file;
+use platbook_chaos_tests::beside::{package_file, suggested};
 use platbook_chaos_tests::http::{self, Connection};
 use platbook_chaos_tests::{Cluster, Process, beside};
 use serde_json::Value;
@@ -139,8 +139,9 @@ async fn the_newest_replicas_are_merged_across_a_split_and_recovery_can_be_repea
     // This is the state after a crash just before the last step.
     std::fs::create_dir(dir.join("new/recovering")).unwrap();
     let node = format!("node --id 1 --data new --listen {}", cluster.node_addresses[0]);
-    fails(dir, &node, 2, "unfinished recovery");
-    run(dir, &format!("{recover} --yes"), 0);
+    let (_, error) = run(dir, &node, 2);
+    assert!(error.contains("unfinished recovery"), "{error}");
+    run(dir, &suggested(&error, "cluster recover").replace("DIR", "node-1 --data node-2"), 0);
     start_recovered(&mut cluster, dir).await;
     cluster.kill_router().await.unwrap();
     split(&cluster, 3);

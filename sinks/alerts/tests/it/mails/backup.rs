@@ -4,8 +4,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use platbook_chaos_tests::beside::package_file;
 use platbook_chaos_tests::beside::store;
+use platbook_chaos_tests::beside::{package_file, suggested};
 use platbook_chaos_tests::wait;
 
 use crate::service::{Alerts, TIMEOUT, client, home, run};
@@ -40,6 +40,21 @@ fn the_stored_sample_of_format_2_restores() {
     assert!(tar.unwrap().success());
     let output = run(dir.path(), "restore --from backup.ndjson --data new").unwrap();
     assert!(output.contains("searches: 1, accounts: 1, favourites: 1"), "{output}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_restore_that_an_empty_database_suggests_fills_it() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path();
+    let sample = &package_file("../../ops/cli/tests/stored/alerts-2.tar.gz");
+    let tar = std::process::Command::new("tar").args(["-xzf", sample]).current_dir(dir).status();
+    assert!(tar.unwrap().success());
+    let cluster = store(dir, 1).await.unwrap();
+    let mut alerts = Alerts::on(&cluster, &dir.join("empty"), None, &[]).await;
+    alerts.process.kill().unwrap();
+    let log = fs::read_to_string(alerts.process.log()).unwrap();
+    let restore = suggested(&log, "alerts restore").replace("BACKUP", "backup.ndjson");
+    assert!(run(dir, &restore.replacen("alerts ", "", 1)).unwrap().contains("searches: 1"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -91,9 +106,10 @@ async fn a_restore_keeps_searches_and_links_and_repeats_no_email() {
     }
     let start =
         format!("{target} --listen {} --router http://{}", alerts.address, cluster.router_address);
-    assert_fails(dir, &format!("{start} {copies}"), "platbook alerts restore --from");
+    let error = run(dir, &format!("{start} {copies}")).unwrap_err();
+    let restore = suggested(&error, "alerts restore --from").replacen("alerts ", "", 1);
 
-    assert!(run(dir, &format!("restore --from copies {target}")).unwrap().ends_with(counts));
+    assert!(run(dir, &format!("{restore} {target}")).unwrap().ends_with(counts));
     alerts.process.start_again().unwrap();
     alerts.ready().await;
     for (path, mut expected) in before {

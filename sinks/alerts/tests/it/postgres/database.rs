@@ -4,8 +4,8 @@ use std::io::{BufWriter, Write};
 use std::path::Path;
 use std::process::Command;
 
-use platbook_chaos_tests::beside::package_file;
 use platbook_chaos_tests::beside::store;
+use platbook_chaos_tests::beside::{package_file, suggested};
 use platbook_chaos_tests::wait;
 use serde_json::{Value, json};
 
@@ -48,6 +48,24 @@ async fn snapshot(alerts: &Alerts) -> Vec<Value> {
         found.push(alerts.get(&format!("/v1/users/ada/{list}")).await);
     }
     found
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_migration_that_an_empty_database_suggests_fills_it() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path();
+    let cluster = store(dir, 1).await.unwrap();
+    client(&cluster).put("home", home("98103", 2_000, "")).await.unwrap();
+    let postgres = Postgres::start().await;
+    let mut old = Alerts::on(&cluster, dir, None, &[]).await;
+    old.subscribe("ada", "98103").await;
+    old.process.kill().unwrap();
+    let mut new = Alerts::on(&cluster, dir, Some(&postgres.url()), &[]).await;
+    new.process.kill().unwrap();
+    let log = std::fs::read_to_string(new.process.log()).unwrap();
+    let migrate = suggested(&log, "alerts migrate").replacen("alerts ", "", 1);
+    let migrate = migrate.replace("--database URL", &format!("--database {}", postgres.url()));
+    assert!(run(dir, &migrate).unwrap().contains("searches: 1"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -89,12 +89,16 @@ async fn verify_does_not_wait_for_a_replaced_part_that_renewed_its_session_last(
     setting.put("home", "98103", 1).await;
     setting.follow_until_now(TOPIC, "listing");
     setting.put("home", "98103", 2).await;
-    let _parts = [("first", "0/2"), ("second", "1/2")]
+    let mut parts = [("first", "0/2"), ("second", "1/2")]
         .map(|(name, part)| setting.start(name, &["--part", part]));
     setting.published("home", TIMEOUT).await;
     let renewal = format!("/v1/groups/kafka-{TOPIC}/members/bridge?session=14");
     setting.client.admin().post_json(&renewal, &Value::Null).await.expect("it is renewed");
     setting.succeed(&["verify"], &[]);
+    logged(&mut parts[0], "platbook group delete").await;
+    setting.run_suggested(&setting.logs(), "group delete");
+    let replaced = setting.client.group(format!("kafka-{TOPIC}"));
+    assert_eq!(replaced.show().await.expect("a response"), None);
 }
 
 #[tokio::test(flavor = "multi_thread")]

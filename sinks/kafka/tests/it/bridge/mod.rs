@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use platbook_chaos_tests::beside::package_path;
+use platbook_chaos_tests::beside::{package_path, program, suggested};
 use platbook_chaos_tests::{Cluster, Process, Program, beside, wait};
 use platbook_client::Client;
 use platbook_kafka::broker::{Producer, TopicArgs, last_messages};
@@ -128,6 +128,14 @@ impl Setting {
             }
         }
         regressed
+    }
+
+    /// Runs the command that `log` suggests, which must succeed.
+    fn run_suggested(&self, log: &str, start: &str) {
+        let mut command = Command::new(program("platbook"));
+        command.args(suggested(log, start).split(' ')).env("PLATBOOK_ROUTER", &self.router);
+        let output = command.output().expect("it runs");
+        assert!(output.status.success(), "{output:?}");
     }
 
     /// Runs the program to completion.

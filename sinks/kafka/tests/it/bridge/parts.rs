@@ -149,11 +149,13 @@ async fn a_bridge_that_cannot_read_its_topic_keeps_crc32() {
     Producer::open(&args).await.expect("it connects").send(&foreign).await.expect("it is sent");
     let denied = [RDKafkaRespErr::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED; 1_000];
     setting.brokers.request_errors(RDKafkaApiKey::Fetch, &denied);
-    assert!(setting.succeed(&[], &["--until-now"]).contains("cannot read its topic"));
+    let log = setting.succeed(&[], &["--until-now"]);
+    assert!(log.contains("cannot read its topic"));
     setting.brokers.clear_request_errors(RDKafkaApiKey::Fetch);
     let home = setting.messages(TOPIC).into_iter().find(|message| message["key"] == "home");
     assert_eq!(
         home.expect("it is published")["headers"]["platbook-layout"],
         "1/consistent/2/fenced"
     );
+    setting.run_suggested(&log, "kafka verify --apply");
 }

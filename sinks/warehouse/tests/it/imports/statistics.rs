@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use platbook_chaos_tests::beside::package_file;
+use platbook_chaos_tests::beside::{package_file, program, suggested};
 use platbook_listing::Date;
 use platbook_server::Clock;
 use serde_json::json;
@@ -79,17 +79,24 @@ fn maintenance_corrects_level_1_tables_and_continues_level_2() {
 #[test]
 fn imports_use_the_field_mapping_and_only_a_rebuild_applies_a_new_one() {
     let dir = tempfile::tempdir().unwrap();
-    let mut warehouse = Warehouse::offline(dir.path());
+    let warehouse = Warehouse::offline(dir.path());
     let file = dir.path().join("portal.csv");
     std::fs::write(&file, "MLS#,ZIP OR POSTAL CODE,STATUS,OFFER\na,97033,Active,410000\n").unwrap();
     let config = dir.path().join("platbook.toml");
-    warehouse.env.push(("PLATBOOK_CONFIG", config.display().to_string()));
     let keys = "[router.fields]\nid = '/MLS#'\nzip = '/ZIP OR POSTAL CODE'\n";
     std::fs::write(&config, keys).unwrap();
-    warehouse.act(&["import", file.to_str().unwrap(), "--as-of", &days_ago(1)]);
+    let run = |line: &str| {
+        let mut command = Command::new(program("platbook"));
+        command.args(line.replace("LOCATION", "warehouse").split(' ')).current_dir(&dir);
+        let output = command.env("PLATBOOK_CONFIG", &config).output().unwrap();
+        succeeded(&output);
+        [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap())
+    };
+    let [_, log] =
+        run(&format!("warehouse import portal.csv --at LOCATION --as-of {}", days_ago(1)));
+    let rebuild = suggested(&log, "warehouse rebuild");
     std::fs::write(&config, format!("{keys}price = '/OFFER'\n")).unwrap();
-    assert_eq!(warehouse.act(&["rebuild"])["files"], 1);
-    warehouse.env.clear();
+    assert_eq!(run(&rebuild)[0].parse::<serde_json::Value>().unwrap()["files"], 1);
     warehouse.run("compact");
     let prices = warehouse.query("SELECT DISTINCT zip, median_list_price FROM zip_days");
     assert_eq!(prices, json!([["97033", 410_000.0]]));

@@ -130,9 +130,19 @@ async fn the_stored_sample_of_each_format_level_restores() {
 
     site.backup = stored.join("format-1");
     let output = site.run("platbook-restore", &["--resume"]);
-    assert!(String::from_utf8_lossy(&output.stderr).contains("has no ordering state"));
+    let log = String::from_utf8_lossy(&output.stderr);
+    assert!(log.contains("has no ordering state"));
     assert_eq!(report(&output)["listings"], 1);
     assert_eq!(listings(&site.client).await, [("A".into(), 5)].into());
+    let dir = tempfile::tempdir().expect("a directory");
+    let copy = dir.path().join("copy.ndjson");
+    let mut current = site.run("platbook", &["export"]).stdout;
+    current.extend(br#"{"ListingKey":"N","PostalCode":"98103","ListPrice":6}"#);
+    std::fs::write(&copy, current).expect("a file");
+    let reconcile = platbook_chaos_tests::beside::suggested(&log, "reconcile");
+    let reconcile = reconcile.replace("FILE", &copy.display().to_string());
+    report(&site.run("platbook", &reconcile.split(' ').collect::<Vec<_>>()));
+    assert_eq!(listings(&site.client).await, [("A".into(), 5), ("N".into(), 6)].into());
 
     site.ordering = "sequenced";
     site.backup = stored.join("format-2");

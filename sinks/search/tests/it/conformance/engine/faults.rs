@@ -236,6 +236,19 @@ async fn an_unreadable_index_can_be_rebuilt() {
     assert_eq!(counter(&service, "gaps").await, 0.0);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_rebuild_command_replaces_the_index() {
+    let site = Site::start().await;
+    site.put("a", "Seattle").await;
+    let service = site.spawn("");
+    expect_ids(&service, "a").await;
+    let mut rebuild = Command::new(program("platbook-search"));
+    rebuild.arg("rebuild").args(site.engine.flags(&site.engine.address));
+    let output = tokio::task::block_in_place(|| rebuild.output()).unwrap();
+    assert!(output.status.success(), "{output:?}");
+    site.expect_indexes("2-2 about").await;
+}
+
 /// The history of the index agrees with its checkpoint, so only the group's offsets reveal the
 /// loss.
 #[tokio::test(flavor = "multi_thread")]
