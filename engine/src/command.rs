@@ -10,6 +10,7 @@
 //!   kind 5, operations: as kind 4; rows that they write also get metadata keys
 //!   kind 6, operations: as kind 5; from this entry on, the shard applies the rules of level 5
 //!   kind 7, repairs:    the header of kind 6, then an encoded `Vec<Repair>`
+//!   kind 8, group:      an encoded `GroupCommand`, which `system.rs` decodes
 //! ```
 
 use bincode::{Decode, Encode};
@@ -35,6 +36,8 @@ const KIND_OPS_WITH_RETENTION: u8 = 4;
 const KIND_OPS_WITH_ROW_METADATA: u8 = 5;
 const KIND_OPS_FENCED: u8 = 6;
 const KIND_REPAIRS: u8 = 7;
+/// The first bytes of the payload of a [`GroupCommand`](crate::system::GroupCommand).
+pub(crate) const GROUP_HEAD: [u8; 2] = [VERSION, 8];
 const RECREATE_BOTH_CLOCKS: u8 = 0;
 const RECREATE_QUEUE_TIME: u8 = 1;
 

@@ -54,6 +54,8 @@ impl Level {
     pub const REPAIRS: Level = Level(5);
     /// The source of a restore in the setting `restored`.
     pub const RESTORE_IDENTITY: Level = Level(5);
+    /// Consumer groups that have an owner, and group commands that identify their requester.
+    pub const GROUP_OWNERS: Level = Level(5);
     /// The newest level that this release reads and writes.
     pub const NEWEST: Level = Level(5);
 }

@@ -19,6 +19,7 @@ use platbook_protocol::backup::{
     OrderingCursor, OrderingRecord, RestorePoint, RestoreState, RestoreStatus,
 };
 use platbook_protocol::group::GroupChange;
+use platbook_protocol::group::owner::GroupAction;
 use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::problem::Code;
@@ -33,6 +34,7 @@ use super::restore_record::{self, RestoreRecord, SOURCE_BYTES_MAX};
 use crate::app::App;
 use crate::changes::newest;
 use crate::error::Failure;
+use crate::groups::access::UNRESTRICTED;
 use crate::groups::offsets;
 use crate::params::{self, Deadline};
 use crate::problem::ApiError;
@@ -123,7 +125,8 @@ pub(crate) async fn finish(
         }
         // A group from before the restore would deliver the restored rows as changes.
         for (name, group) in app.groups.read(None, deadline).await? {
-            app.groups.change(&name, GroupChange::Delete, deadline).await?;
+            let delete = GroupAction::Change(GroupChange::Delete);
+            app.groups.change(&name, &UNRESTRICTED, delete, deadline).await?;
             offsets::delete(&app, &name, &group, deadline).await;
         }
         let shards = map.shards.iter().filter(|shard| shard.slots.is_some());
