@@ -46,7 +46,7 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "The node rejects writes because its disk is nearly full", runbook: a-disk-is-nearly-full}
       - alert: PlatbookClockWrong
-        expr: abs(platbook_node_clock_offset_ms) > 1000
+        expr: abs(platbook_node_clock_offset_ms) > 1000 or abs(platbook_router_clock_offset_ms) > 1000
         for: 60s
         labels: {severity: warning}
         annotations: {summary: "The clock is wrong", runbook: a-clock-is-wrong}

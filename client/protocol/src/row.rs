@@ -51,7 +51,7 @@ pub enum WriteOutcome {
     Superseded,
     /// The revision predates the retained tombstones. Admit the message again above the horizon.
     Expired {
-        /// The shard's horizon.
+        /// The shard's horizon, or the revision of a newer row below it.
         horizon: Revision,
     },
 }
@@ -79,6 +79,10 @@ pub fn write_fenced(
     horizon: Revision,
 ) -> (WriteOutcome, Effect) {
     if revision < horizon && row.is_none_or(|row| row.revision() != revision) {
+        // If a newer decision stands, the message need not be admitted above the horizon. That
+        // would renew an acknowledged decision and leave its row behind if the writer died.
+        let newer = row.map(|row| row.revision()).filter(|known| *known > revision);
+        let horizon = newer.map_or(horizon, |newer| newer.min(horizon));
         return (WriteOutcome::Expired { horizon }, NOTHING);
     }
     let (outcome, effect) = write(row, revision, digest, horizon);

@@ -211,6 +211,9 @@ def cluster():
     place = {"shard": shard["id"], "replica": other["replica"], "on": other["node"]}
     ask("POST", "/v1/cluster/replace-replica", body=place)
     ask("POST", "/v1/cluster/finish-upgrade")
+    ask("POST", "/v1/cluster/repair-clock")
+    ask("POST", "/v1/cluster/republish", body={"ids": ["absent"]})
+    ask("POST", "/v1/cluster/republish", 400, body={"ids": "absent"})
     ask("POST", "/v1/cluster/add-node", body={"node": 9, "address": "127.0.0.9:1", "zone": "z"})
     ask("POST", "/v1/cluster/add-node", 400, body={"node": 9, "address": "nowhere"})
     ask("GET", "/v1/cluster/plan", query="?steps=5")

@@ -34,7 +34,7 @@ pub(crate) enum Mutation {
     NothingExpires,
     /// The other ZIPs are erased before the target is written.
     EraseBeforeWrite,
-    /// A superseded write is acknowledged without its erases.
+    /// A write that meets a newer row is acknowledged without its erases.
     SupersededIsNotErased,
     /// The revision is the proposer's clock alone.
     RevisionByClockAlone,

@@ -4,7 +4,7 @@
 use platbook_protocol::coordination::{Answer, Coordination, Step, Verdict};
 use platbook_protocol::read_by_id::{ReadById, ReadStep};
 use platbook_protocol::register::{Admission, Register};
-use platbook_protocol::row::{self, Row, WriteOutcome};
+use platbook_protocol::row::{self, Row};
 use platbook_protocol::{Digest, Revision, TimeMs, Zip};
 
 use crate::model::config::{Config, MESSAGES_MAX, Mutation, START_MS, TICK_MS, ZIPS};
@@ -329,7 +329,8 @@ impl World {
         } else {
             self.carry_out(config, step)?
         };
-        let superseded = response == Answer::Written(WriteOutcome::Superseded);
+        let superseded = matches!(step, Step::Write { zip, revision, .. }
+            if self.rows[index(zip)].is_some_and(|row| row.revision() > revision));
         if config.has(Mutation::SupersededIsNotErased) && superseded {
             self.deliveries[usize::from(carrier.message)] = DeliveryState::Acknowledged;
             return Ok(());
