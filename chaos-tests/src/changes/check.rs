@@ -82,8 +82,8 @@ impl StreamCheck {
         self.folded.get(id).filter(|(_, zip)| zip.is_some()).map(|(revision, _)| *revision)
     }
 
-    /// Returns where that consumer differs from [`StreamCheck::listings`], which replays each ZIP in
-    /// order. They must agree whenever no listing is moving.
+    /// Returns where that consumer differs from [`StreamCheck::listings`], which replays each ZIP
+    /// in order. They must agree whenever no listing is moving.
     pub fn fold_differences(&self) -> Vec<String> {
         let live = self.folded.iter().filter_map(|(id, (_, zip))| Some((zip.as_ref()?, id)));
         let replayed: BTreeSet<_> = self.listings.keys().map(|(zip, id)| (zip, id)).collect();

@@ -29,7 +29,7 @@ use crate::shard::Shard;
 const FIRST_CHUNK_BYTES: usize = 16 << 10;
 /// Size of later chunks. Each scan holds one chunk in memory.
 const CHUNK_BYTES: usize = 256 << 10;
-/// A scan's snapshot keeps every overwritten row on disk, so a slow reader must not hold it forever.
+/// A scan's snapshot keeps every overwritten row on disk, so its age must be limited.
 const AGE_MAX: Duration = Duration::from_secs(12 * 60 * 60);
 /// The limit while the node is short of disk space.
 const AGE_MAX_ON_A_FULL_DISK: Duration = Duration::from_secs(10 * 60);

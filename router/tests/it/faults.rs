@@ -70,8 +70,8 @@ async fn a_write_completes_after_its_first_response_is_lost() {
     assert_eq!(client.ids("94110").await, ["a"]);
 }
 
-#[tokio::test]
-async fn a_condition_that_fails_after_a_lost_response_is_unknown() {
+/// Returns the response to a conditional write that is overtaken before the router retries it.
+async fn overtaken(is_key_replaced: bool) -> TestResponse {
     let cluster = Cluster::start().await;
     let client = &cluster.client;
     let first = client.put("a", "94110", 1, 1_000).await.json();
@@ -91,11 +91,28 @@ async fn a_condition_that_fails_after_a_lost_response_is_unknown() {
     let mine = client.ask(Method::PUT, "/v1/listings/a", &headers, &body);
     let theirs = async {
         proposed(5).await;
-        client.put("a", "94110", 3, 3_000).await
+        let plain = client.put("a", "94110", 3, 3_000).await;
+        if !is_key_replaced {
+            return plain;
+        }
+        let headers = [("if-match", plain.headers["etag"].to_str().expect("text"))];
+        client.ask(Method::PUT, "/v1/listings/a", &headers, &listing("a", "94110", 4, 4_000)).await
     };
     let (mine, theirs) = tokio::join!(mine, theirs);
     assert_eq!(theirs.json()["outcome"], "applied");
-    assert_eq!(mine.problem(), (504, "outcome_unknown".to_string()));
+    mine
+}
+
+#[tokio::test]
+async fn a_condition_that_fails_after_a_lost_response_is_unknown() {
+    assert_eq!(overtaken(true).await.problem(), (504, "outcome_unknown".to_string()));
+}
+
+#[tokio::test]
+async fn an_overtaken_conditional_write_succeeds_without_the_tag_of_the_other_write() {
+    let response = overtaken(false).await;
+    assert_eq!(response.json()["outcome"], "duplicate");
+    assert!(!response.headers.contains_key("etag"), "{response:?}");
 }
 
 #[tokio::test]

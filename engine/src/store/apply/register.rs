@@ -104,7 +104,8 @@ impl<'a> ApplyBatch<'a> {
         let is_current = |known: &RegisterRecord| known.register.revision == revision;
         let Some(before) = self.register(id)?.filter(is_current) else { return Ok(()) };
         if before.register.alive && !before.is_half_written {
-            self.put_register(id, &before, (before.register.clone(), true), clock);
+            // The register keeps its age, or it would leave the backlog until it is due again.
+            self.put_register(id, &before, (before.register.clone(), true), before.touched);
             self.put_suspect(id, Suspicion::HalfWritten, clock)?;
         }
         Ok(())

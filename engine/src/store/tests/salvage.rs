@@ -64,6 +64,10 @@ impl Sharded {
     }
 
     fn op(&mut self, slot: Slot, op: Op<'_>) -> Answer {
+        Answer::from_outcome(self.apply(slot, op)).unwrap()
+    }
+
+    fn apply(&mut self, slot: Slot, op: Op<'_>) -> OpOutcome {
         self.clock += 1;
         let shard = self.owner(slot).clone();
         let index = shard.applied().position.map_or(0, |position| position.index + 1);
@@ -73,7 +77,7 @@ impl Sharded {
         let Applied::Ops(mut outcomes) = shard.apply(vec![entry]).unwrap().remove(0) else {
             unreachable!()
         };
-        Answer::from_outcome(outcomes.remove(0)).unwrap()
+        outcomes.remove(0)
     }
 
     fn row(&self, zip: Zip, id: &str) -> Option<Row> {
@@ -215,7 +219,7 @@ fn a_row_whose_dictionary_was_lost_is_reported_as_missing() {
 fn recovery_does_not_copy_a_horizon_that_has_jumped() {
     let mut old = Sharded::new();
     old.clock += 900 * DAY;
-    old.op(Slot::of_id("0"), Op::Sweep { collect_max: 1 });
+    old.apply(Slot::of_id("0"), Op::Sweep { collect_max: 1 });
     let (mut new, _) = old.recover(Some);
     new.deliver(&("0".to_string(), upsert(zip(0), NOW, b"new"), frame(0, 1)), false);
     assert_eq!(new.listings().len(), 1);

@@ -250,7 +250,7 @@ async fn the_upgrade_is_finished_and_survives_a_restart(stored: &mut Stored) {
     let router = format!("http://{ROUTER}");
     for _ in 0..2 {
         let finished = platbook(&[&finish[..], &["--router", &router]].concat());
-        assert_eq!(String::from_utf8_lossy(&finished.stdout), "{\"format\":4}\n", "{finished:?}");
+        assert_eq!(String::from_utf8_lossy(&finished.stdout), "{\"format\":5}\n", "{finished:?}");
     }
     let created =
         wait::until("the router sees the upgrade", TIMEOUT, async || match create().await {
@@ -271,7 +271,7 @@ async fn the_upgrade_is_finished_and_survives_a_restart(stored: &mut Stored) {
     for id in 1..=3 {
         let identity = stored.dir.path().join(format!("node{id}/identity"));
         let identity = std::fs::read_to_string(identity).expect("a file");
-        assert!(identity.starts_with("format 4\n"), "{identity}");
+        assert!(identity.starts_with("format 5\n"), "{identity}");
     }
 }
 

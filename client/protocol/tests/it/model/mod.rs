@@ -179,7 +179,7 @@ fn every_write_rule_is_necessary() {
     must_break(config, &[SettledIsNotErased]);
     must_break(
         forgotten().copies(2).without(Mutation::FloorOfShardIsForgotten),
-        &[AcknowledgedIsLost],
+        &[AcknowledgedIsLost, StreamIsWrong],
     );
     must_break(forgotten().copies(2).without(Mutation::NothingIsTooOld), &[Revived]);
 }
