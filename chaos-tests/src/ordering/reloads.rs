@@ -10,10 +10,12 @@ use super::{Outcome, Request, Routers, Workloads, listing, read};
 use crate::operator::{Chance, now_ms};
 
 const LISTINGS: u64 = 6;
-/// Enough unchanged listings to make a router send digests first.
-const RELOAD_LINES: u64 = 600;
+/// Unchanged listings per request. A request must fit in a record of the simulator's small log.
+const RELOAD_LINES: usize = 100;
+/// Enough such requests to make a router send digests first.
+const RELOAD_REQUESTS: usize = 8;
 /// The share of requests, per mille, that are such a reload.
-const RELOAD_PER_MILLE: u64 = 60;
+const RELOAD_PER_MILLE: u64 = 30;
 /// Bounds the deadline of an abandoned request, which should pass between two of its steps.
 const ABANDONED_MS_MAX: u64 = 80;
 const POLL: Duration = Duration::from_millis(500);
@@ -47,14 +49,17 @@ pub(super) async fn run(shared: &Workloads, routers: &impl Routers) {
             }
             body.push_str(&line(sent + 1, &listing(id, home, prices[at])));
         }
-        let mut request = bulk(body);
+        let (mut request, router) = (bulk(body), rng.below(2));
         if rng.happens(RELOAD_PER_MILLE) {
             request.body = line(sent, &listing(&shared.id("unchanged"), 0, 0));
-            request.body = request.body.repeat(RELOAD_LINES as usize);
+            request.body = request.body.repeat(RELOAD_LINES);
+            for _ in 1..RELOAD_REQUESTS {
+                routers.send(router, &request).await;
+            }
         } else if rng.below(2) == 0 {
             request = request.with("x-deadline-ms", 1 + rng.below(ABANDONED_MS_MAX));
         }
-        routers.send(rng.below(2), &request).await;
+        routers.send(router, &request).await;
     }
 }
 
