@@ -18,9 +18,10 @@ const PROGRESS_EVERY: u64 = 10_000;
 
 /// Arguments of `cluster republish`.
 #[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("listings").args(["ids", "all"]).required(true))]
 pub(crate) struct RepublishArgs {
     /// Listing IDs, or `-` to read one per line from standard input
-    #[arg(value_name = "ID", required_unless_present = "all", conflicts_with = "all")]
+    #[arg(value_name = "ID")]
     ids: Vec<String>,
     /// Republish every listing, which costs about as much as loading them again
     #[arg(long)]
