@@ -122,10 +122,25 @@ impl Store {
         self.clock.clear();
         // A clean shutdown flushes the memtables, which releases the log segments.
         self.restart().await?;
+        if sign == "token_too_old" {
+            self.confirm_clock().await?;
+        }
         let path = format!("/v1/changes?live=false&body=false&limit=1&from={token}");
         wait::until("the log is trimmed", TIMEOUT, async || {
             let response = http::get(&self.router, &path, &[]).await?.text();
             ensure!(response.contains(sign), "expected {sign}, received {response}");
+            Ok(())
+        })
+        .await?;
+        Ok(())
+    }
+
+    /// Confirms a jump of the clock. Until then, the store expires nothing by it.
+    async fn confirm_clock(&self) -> Result<()> {
+        wait::until("the clock is confirmed", TIMEOUT, async || {
+            let path = "/v1/cluster/repair-clock";
+            let response = http::post(&self.router, path, &[], String::new()).await?;
+            ensure!(response.status == 200, "{}", response.text());
             Ok(())
         })
         .await?;
