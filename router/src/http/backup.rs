@@ -39,7 +39,7 @@ pub(super) async fn is_sequenced(app: &App) -> bool {
 
 /// Returns the shard map if its format level supports the export and import of ordering state.
 pub(super) async fn supported_map(app: &App, deadline: Instant) -> Result<Arc<ShardMap>, ApiError> {
-    let map = app.shard_map(deadline).await?;
+    let map = app.shard_map_for(Level::ORDERING_JOURNAL, deadline).await?;
     if map.level < Level::ORDERING_JOURNAL {
         let detail = "this requires format level 3; run `platbook cluster finish-upgrade`";
         return Err(ApiError::new(Code::EarlierRelease, detail));

@@ -42,7 +42,9 @@ pub(crate) async fn get(
     if map.shard(shard).is_none() {
         return Err(ApiError::new(Code::BadQuery, format!("shard {shard} does not exist")));
     }
-    if cursor.is_some() && map.level < Level::RESUMABLE_SCANS {
+    if cursor.is_some()
+        && app.shard_map_for(Level::RESUMABLE_SCANS, deadline).await?.level < Level::RESUMABLE_SCANS
+    {
         let detail = "`cursor` requires format level 3: run `platbook cluster finish-upgrade`";
         return Err(ApiError::new(Code::EarlierRelease, detail));
     }

@@ -375,8 +375,7 @@ pub(crate) async fn set_owner(
         let detail = format!("invalid owner `{owner}`: use cert:SPIFFE_ID or token:ISSUER#SUBJECT");
         return Err(ApiError::new(Code::BadGroup, detail));
     }
-    // A router that has just started waits for its first map.
-    app.shard_map(deadline).await?;
+    app.shard_map_for(platbook_protocol::level::Level::GROUP_OWNERS, deadline).await?;
     if !app.groups.has_owners() {
         let detail = "group owners require format level 5; run `platbook cluster finish-upgrade`";
         return Err(ApiError::new(Code::EarlierRelease, detail));

@@ -118,7 +118,7 @@ async fn order(app: &App, deadline: Instant, order: Order) -> Result<Response, A
 }
 
 async fn check_level(app: &App, deadline: Instant) -> Result<(), ApiError> {
-    match app.shard_map(deadline).await?.level >= Level::TRANSITIONS {
+    match app.shard_map_for(Level::TRANSITIONS, deadline).await?.level >= Level::TRANSITIONS {
         true => Ok(()),
         false => {
             let detail = "placement changes require a finished upgrade: upgrade all nodes, then \

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -40,8 +39,6 @@ use crate::write::{Delivery, Mode, WriteResult};
 const IDS_MAX: usize = 200;
 /// Listings republished at a time, which bounds the memory of a request.
 const CONCURRENCY: usize = 32;
-/// How long a repair waits for a newer map before it reports that the format level is too low.
-const MAP_WAIT: Duration = Duration::from_secs(2);
 
 /// Returns what the reachable nodes know about wrong clocks.
 pub(super) async fn clock_reports(app: &App, map: &ShardMap) -> Vec<TimeAnswer> {
@@ -161,15 +158,7 @@ async fn repetition(
 }
 
 async fn upgraded_map(app: &App, deadline: Instant) -> Result<Arc<ShardMap>, ApiError> {
-    let mut map = app.shard_map(deadline).await?;
-    if map.level < Level::REPAIRS {
-        // The upgrade may have finished a moment ago, possibly through another router.
-        app.cluster_view.mark_outdated();
-        let limit = Instant::now() + deadline.saturating_duration_since(Instant::now()) / 2;
-        let limit = limit.min(Instant::now() + MAP_WAIT);
-        let _ = tokio::time::timeout_at(limit, app.cluster_view.reached(map.epoch + 1)).await;
-        map = app.shard_map(deadline).await?;
-    }
+    let map = app.shard_map_for(Level::REPAIRS, deadline).await?;
     if map.level < Level::REPAIRS {
         let detail = "repairs require format level 5: run `platbook cluster finish-upgrade`";
         return Err(ApiError::new(Code::EarlierRelease, detail));

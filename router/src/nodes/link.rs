@@ -231,7 +231,11 @@ async fn keep_up(
             !was_down
         });
         if changed {
-            info!(node = %address, ?traffic, error = %reason, "disconnected");
+            if reason.ends_with(TLS_ADVICE) {
+                warn!(node = %address, ?traffic, error = %reason, "cannot connect");
+            } else {
+                info!(node = %address, ?traffic, error = %reason, "disconnected");
+            }
         }
         let jittered = rand::rng().random_range(pause_ms / 2..=pause_ms);
         tokio::select! {
@@ -271,6 +275,8 @@ async fn renew(address: &str, dialer: &Dialer, traffic: Traffic) -> (Sender, Dri
     }
 }
 
+const TLS_ADVICE: &str = "check that the node also runs with --tls, and with the same CA";
+
 type Connection = http2::Connection<TokioIo<Stream<TcpStream>>, Full<Bytes>, TokioExecutor>;
 
 async fn connect(
@@ -284,7 +290,11 @@ async fn connect(
         stream.set_nodelay(true)?;
         Ok(stream)
     });
-    let stream = stream.await.map_err(|e| e.to_string())?;
+    let stream = stream.await.map_err(|error| match error.kind() {
+        // A failed handshake is a mistake in the configuration, which no retry corrects.
+        std::io::ErrorKind::InvalidData => format!("{error}; {TLS_ADVICE}"),
+        _ => error.to_string(),
+    })?;
     http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .initial_stream_window_size(stream_window_bytes)
