@@ -38,7 +38,11 @@ impl Endpoints {
         if self.urls[at % self.urls.len()] == failed {
             let next = (at + 1) % self.urls.len();
             // If the exchange fails, another call has already moved on from this endpoint.
-            let _ = self.current.compare_exchange(at, next, Ordering::Relaxed, Ordering::Relaxed);
+            let moved =
+                self.current.compare_exchange(at, next, Ordering::Relaxed, Ordering::Relaxed);
+            if moved.is_ok() && next != at {
+                tracing::info!(from = failed, to = self.urls[next], "switching to another router");
+            }
         }
     }
 

@@ -177,14 +177,20 @@ async fn run_once(action: GroupAction) -> anyhow::Result<()> {
 async fn create(args: &CreateArgs) -> anyhow::Result<()> {
     let mut group = args.of.group()?;
     if args.owned {
+        let client = &args.of.client;
+        anyhow::ensure!(
+            client.tls.is_some() || client.bearer_file.is_some(),
+            "cannot create group {}: --owned needs an identity; pass --bearer-file or --tls",
+            args.of.name
+        );
         group = group.owned();
     }
     let created = group.create(&options(args)).await?;
     print_group(&args.of.output, &created)?;
     anyhow::ensure!(
         !args.owned || created["owner"].is_string(),
-        "group {} exists but has no owner: ownership requires credentials and format level 5, and \
-         adopting an existing group requires the `write` permission",
+        "group {} exists but has no owner: ownership requires a router with authentication and \
+         format level 5, and adopting an existing group requires the `write` permission",
         args.of.name
     );
     Ok(())

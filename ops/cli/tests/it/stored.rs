@@ -251,6 +251,9 @@ async fn the_upgrade_is_finished_and_survives_a_restart(stored: &mut Stored) {
     for _ in 0..2 {
         let finished = platbook(&[&finish[..], &["--router", &router]].concat());
         assert_eq!(String::from_utf8_lossy(&finished.stdout), "{\"format\":5}\n", "{finished:?}");
+        // The router's map may still be the old one, which must not make it refuse a repair.
+        let repaired = platbook(&["cluster", "repair-clock", "--router", &router]);
+        assert!(repaired.status.success(), "{repaired:?}");
     }
     let created =
         wait::until("the router sees the upgrade", TIMEOUT, async || match create().await {
