@@ -171,7 +171,8 @@ impl Workloads {
     pub async fn run(&self, routers: &impl Routers) {
         let counter = |number| counters::run(self, routers, number);
         let others = (sequence::run(self, routers), reloads::run(self, routers));
-        tokio::join!(biased; counter(0), counter(1), counter(2), others.0, others.1);
+        let last = reloads::run_last_writes(self, routers);
+        tokio::join!(biased; counter(0), counter(1), counter(2), others.0, others.1, last);
     }
 
     /// Makes [`Workloads::run`] return once its requests have ended.

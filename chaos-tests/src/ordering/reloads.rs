@@ -18,6 +18,9 @@ const RELOAD_REQUESTS: usize = 8;
 const RELOAD_PER_MILLE: u64 = 30;
 /// Bounds the deadline of an abandoned request, which should pass between two of its steps.
 const ABANDONED_MS_MAX: u64 = 80;
+/// The number of times that new listings get a last write, and the listings each time.
+const LAST_WRITES: u64 = 12;
+const LAST_LISTINGS: u64 = 2;
 const POLL: Duration = Duration::from_millis(500);
 const POLLS_MAX: u32 = 80;
 
@@ -31,6 +34,35 @@ fn line(sent: u64, listing: &str) -> String {
 
 fn bulk(body: String) -> Request {
     Request::new(Method::POST, "/v1/listings".to_string(), body).with("platbook-resend", "promised")
+}
+
+fn last_ids(shared: &Workloads, turn: u64) -> impl Iterator<Item = String> {
+    (0..LAST_LISTINGS).map(move |at| shared.id(format!("last-{turn}-{at}")))
+}
+
+/// Creates listings whose last write moves them away and back, or is abandoned. The listings of
+/// [`run`] rarely show the damage of such a write, because the next one repairs it.
+pub(super) async fn run_last_writes(shared: &Workloads, routers: &impl Routers) {
+    let mut rng = Chance::new(shared.seed, "last writes");
+    for turn in 0..LAST_WRITES {
+        if !shared.pause(&mut rng, 5).await {
+            return;
+        }
+        let sent = now_ms();
+        let lines = |step: u64, zip: u64, price: u64| -> String {
+            last_ids(shared, turn).map(|id| line(sent + step, &listing(&id, zip, price))).collect()
+        };
+        let started = tokio::time::Instant::now();
+        routers.send(turn, &bulk(lines(0, turn, 0))).await;
+        let request = if turn % 3 == 0 {
+            bulk(lines(1, turn + 1, 0) + &lines(2, turn, 0))
+        } else {
+            // A deadline within the duration of a whole write passes between two of its steps.
+            let write_ms = (started.elapsed().as_millis() as u64).clamp(1, ABANDONED_MS_MAX);
+            bulk(lines(1, turn, 1)).with("x-deadline-ms", 1 + rng.below(write_ms))
+        };
+        routers.send(turn, &request).await;
+    }
 }
 
 pub(super) async fn run(shared: &Workloads, routers: &impl Routers) {
@@ -68,9 +100,12 @@ pub(super) async fn run(shared: &Workloads, routers: &impl Routers) {
 pub(super) async fn check(shared: &Workloads, routers: &impl Routers) -> Result<(), String> {
     let mut ids = ids(shared);
     ids.push(shared.id("unchanged"));
+    let rewritten = ids.clone();
+    ids.extend((0..LAST_WRITES).flat_map(|turn| last_ids(shared, turn)));
     let half_written = reported(routers, &ids).await?;
     shared.findings().half_written = half_written.len() as u64;
-    for id in &ids {
+    // The other last writes stay as they are, for the comparison with the change stream.
+    for id in ids.iter().filter(|id| rewritten.contains(id) || half_written.contains(*id)) {
         replace(routers, id).await?;
     }
     match reported(routers, &ids).await? {
