@@ -29,6 +29,8 @@ const COMPARISON_INTERVAL: Duration = Duration::from_secs(5);
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a node without peers ignores a jump of its clock.
 const JUMP_IGNORED_FOR: Duration = Duration::from_secs(60);
+/// How long a node waits for evidence before it chooses between two clocks that disagree.
+const EVIDENCE_AWAITED_FOR: Duration = Duration::from_secs(15);
 /// A router repeats its report every five seconds.
 const REPORT_LIFETIME: Duration = Duration::from_secs(15);
 const REPORTS_MAX: usize = 64;
@@ -97,7 +99,7 @@ pub(crate) async fn watch(node: Arc<Node>) {
         let own = clock.local_reading();
         let stored = stored_time(&node).map(|time| clock.reading(clock.local().steady(), time));
         let chosen = match peers.is_empty() {
-            false => agreement.among(own, peers, stored),
+            false => agreement.among(own, peers, stored, Instant::now()),
             true if commits_alone(&map, node.config().node()) => {
                 Some(agreement.alone(own, stored, Instant::now()))
             }
@@ -151,20 +153,31 @@ struct Agreement {
     trusted: Option<Reading>,
     /// Since when a node without peers has been ignoring its clock.
     ignoring_since: Option<Instant>,
+    /// Since when the clocks have been tied, with nothing to tell which of them are right.
+    tied_since: Option<Instant>,
 }
 
 impl Agreement {
-    /// Chooses the median of the node's clock and its peers'.
+    /// Chooses the median of the node's clock and its peers', or nothing while they are tied.
     fn among(
         &mut self,
         own: Reading,
         mut readings: Vec<Reading>,
         stored: Option<Reading>,
+        now: Instant,
     ) -> Option<Reading> {
         readings.push(own);
+        let anchor = self.trusted.or(stored).map(|anchor| anchor.offset_ms);
         // Without any evidence, prefer the earlier of two clocks: it makes nothing expire.
-        let anchor = self.trusted.or(stored).map_or(i64::MIN, |anchor| anchor.offset_ms);
-        let chosen = Reading::median(&mut readings, anchor)?;
+        let chosen = Reading::median(&mut readings, anchor.unwrap_or(i64::MIN))?;
+        let is_tied = !chosen.agrees_with(&Reading::median(&mut readings, i64::MAX)?);
+        // After a crash, the stored time may appear only once the log has been applied again.
+        if is_tied
+            && anchor.is_none()
+            && now - *self.tied_since.get_or_insert(now) < EVIDENCE_AWAITED_FOR
+        {
+            return None;
+        }
         let agreeing = readings.iter().filter(|reading| reading.agrees_with(&chosen)).count();
         if 2 * agreeing > readings.len() || self.trusted.is_some() {
             self.trusted = Some(chosen);
@@ -182,7 +195,7 @@ impl Agreement {
         if is_jump && now - *self.ignoring_since.get_or_insert(now) < JUMP_IGNORED_FOR {
             return trusted;
         }
-        *self = Agreement { trusted: Some(own), ignoring_since: None };
+        *self = Agreement { trusted: Some(own), ..Agreement::default() };
         own
     }
 }
@@ -199,14 +212,31 @@ mod tests {
 
     #[test]
     fn one_wrong_clock_is_never_followed_while_a_peer_responds() {
-        let right = at(0);
+        let (right, now) = (at(0), Instant::now());
         for wrong in ERRORS_MS.map(at) {
             for (own, other) in [(wrong, right), (right, wrong)] {
                 let mut running = Agreement::default();
-                assert_eq!(running.among(own, vec![other, right], None), Some(right));
-                assert_eq!(running.among(own, vec![other], None), Some(right), "one node is down");
-                let restarted = Agreement::default().among(own, vec![other], Some(at(-1_000)));
+                assert_eq!(running.among(own, vec![other, right], None, now), Some(right));
+                assert_eq!(
+                    running.among(own, vec![other], None, now),
+                    Some(right),
+                    "one node is down"
+                );
+                let restarted = Agreement::default().among(own, vec![other], Some(at(-1_000)), now);
                 assert_eq!(restarted, Some(right));
+            }
+        }
+    }
+
+    #[test]
+    fn two_clocks_that_disagree_give_no_time_until_there_is_evidence() {
+        let (right, now) = (at(0), Instant::now());
+        assert_eq!(Agreement::default().among(right, vec![at(900)], None, now), Some(right));
+        for wrong in ERRORS_MS.map(at) {
+            for (peers, stored) in [(vec![right], Some(at(-1_000))), (vec![right, right], None)] {
+                let mut agreement = Agreement::default();
+                assert_eq!(agreement.among(wrong, vec![right], None, now), None);
+                assert_eq!(agreement.among(wrong, peers, stored, now), Some(right));
             }
         }
     }
@@ -214,8 +244,12 @@ mod tests {
     #[test]
     fn a_guess_between_two_clocks_is_revised_when_the_stored_time_is_known() {
         let (mut agreement, behind) = (Agreement::default(), at(ERRORS_MS[3]));
-        assert_eq!(agreement.among(behind, vec![at(0)], None), Some(behind));
-        assert_eq!(agreement.among(behind, vec![at(0)], Some(at(-1_000))), Some(at(0)));
+        let start = Instant::now();
+        let mut follow =
+            |stored, after| agreement.among(behind, vec![at(0)], stored, start + after);
+        assert_eq!(follow(None, Duration::ZERO), None);
+        assert_eq!(follow(None, EVIDENCE_AWAITED_FOR), Some(behind));
+        assert_eq!(follow(Some(at(-1_000)), EVIDENCE_AWAITED_FOR), Some(at(0)));
     }
 
     #[test]
