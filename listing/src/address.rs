@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 use platbook_protocol::Zip;
+use unicode_normalization::UnicodeNormalization;
 
 use crate::names::{is_any, same};
 use crate::{Field, Listing, states};
@@ -29,6 +30,15 @@ pub struct Address {
     pub state: Option<String>,
     /// The five-digit ZIP, or the provider's text for other postal codes.
     pub postal_code: Option<String>,
+}
+
+/// Removes the accents from a name, so that `Cañon City` can be compared with `Canon City`.
+pub fn without_accents(name: &str) -> Cow<'_, str> {
+    if name.is_ascii() {
+        return name.into();
+    }
+    // The marks of other scripts distinguish letters, so only these diacritics are dropped.
+    name.nfd().filter(|letter| !matches!(letter, '\u{300}'..='\u{36f}')).nfc().collect()
 }
 
 fn join(parts: impl IntoIterator<Item = impl AsRef<str>>, separator: &str) -> Option<String> {

@@ -9,7 +9,44 @@ use crate::{Date, Field, Listing, Status};
 const LISTED: [Field; 3] =
     [Field::OnMarketDate, Field::ListingContractDate, Field::OriginalEntryTimestamp];
 
+/// The time from listing to contract.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TimeOnMarket {
+    /// A count that has stopped, or whose date is unknown.
+    Days(u32),
+    /// A count that is still running, and was 0 on this date.
+    Since(Date),
+}
+
+impl TimeOnMarket {
+    /// Returns the number of days on a date, or `None` if the listing date is later.
+    pub fn days(self, today: Date) -> Option<u32> {
+        match self {
+            TimeOnMarket::Days(days) => Some(days),
+            TimeOnMarket::Since(listed) => u32::try_from(today.0 - listed.0).ok(),
+        }
+    }
+}
+
 impl Listing<'_> {
+    /// Returns the time on the market, which keeps growing while a listing is active.
+    ///
+    /// The provider's count is preferred, because it excludes periods off the market. It is taken
+    /// to be as of the last modification or, if that is unknown, as of `stored_at`.
+    pub fn time_on_market(&self, stored_at: Option<TimeMs>) -> Option<TimeOnMarket> {
+        let stated = self.number(Field::DaysOnMarket).map(|days| TimeOnMarket::Days(days as u32));
+        let listed = self.listed_on();
+        if self.status() != Some(Status::Active) {
+            let ended = || self.contract_on().or_else(|| self.status_on());
+            return stated
+                .or_else(|| TimeOnMarket::Since(listed?).days(ended()?).map(TimeOnMarket::Days));
+        }
+        let counted_at = self.modified_at().or(stored_at);
+        let counted = counted_at.and_then(|at| self.counted_back_from(Date::of(at)));
+        // Some APIs count up to the request instead, so the start cannot precede the listing date.
+        counted.max(listed).map(TimeOnMarket::Since).or(stated)
+    }
+
     /// Returns the date on which the listing came on the market.
     pub fn listed_on(&self) -> Option<Date> {
         self.first_date(&LISTED)

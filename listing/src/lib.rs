@@ -19,20 +19,26 @@ mod address;
 mod config;
 mod events;
 mod feature;
+mod fees;
+mod home;
 mod listing;
 mod media;
 mod price;
 mod public;
+pub mod sales;
 pub mod spellings;
 pub mod states;
 #[cfg(test)]
 mod tests;
+pub mod usps;
 mod visibility;
 pub mod warnings;
 
-pub use address::Address;
+pub use address::{Address, without_accents};
 pub use config::{configure, mapping, parser, read};
+pub use events::TimeOnMarket;
 pub use feature::Feature;
+pub use home::{HomeIdentity, HomeIndex};
 pub use listing::Listing;
 pub use platbook_protocol::listing::model::value::words;
 pub use platbook_protocol::listing::model::{

@@ -15,12 +15,18 @@ impl<'a> Listing<'a> {
     /// Interprets a body. One that is not a JSON object has no values and is hidden.
     pub fn new(mapping: &Mapping, body: &'a [u8]) -> Listing<'a> {
         match Record::read(mapping, body) {
-            Some(record) => Listing { visibility: Visibility::of(&record), record },
+            Some(record) => record.into(),
             None => Listing {
                 record: Record::default(),
                 visibility: Visibility::Hidden(HiddenReason::Unreadable),
             },
         }
+    }
+}
+
+impl<'a> From<Record<'a>> for Listing<'a> {
+    fn from(record: Record<'a>) -> Listing<'a> {
+        Listing { visibility: Visibility::of(&record), record }
     }
 }
 

@@ -53,6 +53,12 @@ impl HiddenReason {
 /// Returns whether one occurrence of a permission allows the display that it governs.
 pub(crate) fn allows(field: Field, raw: &str) -> Result<bool, Unreadable> {
     match field {
+        // Bridge sends an empty list unless the MLS has combined several feeds.
+        Field::FeedTypes => {
+            let mut is_empty = true;
+            value::list(raw, |_| is_empty = false)?;
+            Ok(is_empty || allows(Field::MlgCanUse, raw)?)
+        }
         Field::MlgCanUse => {
             let mut is_allowed = value::scalar(raw) == Ok(None);
             value::list(raw, |usage| is_allowed |= same(usage, "IDX"))?;

@@ -2,7 +2,7 @@
 
 use bincode::{Decode, Encode};
 use platbook_api::ApiError;
-use platbook_listing::{Field, Frequency, Listing, Market};
+use platbook_listing::{Field, Listing, Market};
 
 use crate::{Limits, NumericField, bad, value};
 
@@ -32,7 +32,7 @@ pub enum Measure {
     Stories,
     /// Garage spaces.
     Garage,
-    /// The association fee per month, or 0 if the listing states none.
+    /// The association fees per month, or 0 if the listing states no association.
     Hoa,
 }
 
@@ -100,7 +100,7 @@ impl Measure {
             }
             Measure::Stories => stories(listing).map(scaled),
             Measure::Garage => listing.number(Field::GarageSpaces).map(|spaces| spaces as u64),
-            Measure::Hoa => monthly_fee(listing).map(|fee| fee.ceil() as u64),
+            Measure::Hoa => listing.monthly_fee().map(|fee| fee.ceil() as u64),
         }
     }
 
@@ -127,17 +127,6 @@ fn stories(listing: &Listing<'_>) -> Option<f64> {
     };
     let positive = |field| listing.number(field).filter(|count| *count > 0.0);
     positive(Field::Stories).or_else(levels).or_else(|| positive(Field::StoriesTotal))
-}
-
-/// Returns `None` if the fee is unreadable or has no fixed period. The default period is a month.
-fn monthly_fee(listing: &Listing<'_>) -> Option<f64> {
-    let Some(fee) = listing.number(Field::AssociationFee) else {
-        let fields = [Field::AssociationFee, Field::AssociationFeeMonthly];
-        let is_known = !fields.into_iter().any(|field| listing.is_unreadable(field));
-        return listing.number(Field::AssociationFeeMonthly).or(is_known.then_some(0.0));
-    };
-    let Some(period) = listing.text(Field::AssociationFeeFrequency) else { return Some(fee) };
-    Some(fee * f64::from(Frequency::parse(&period)?.per_year()?) / 12.0)
 }
 
 impl From<NumericField> for Measure {

@@ -1,6 +1,8 @@
 //! Tests of the model through its public interface.
 
+mod homes;
 mod mapping;
+mod offers;
 mod properties;
 mod values;
 mod visibility;

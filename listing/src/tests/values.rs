@@ -89,7 +89,7 @@ fn sales_leases_and_land_are_separate_markets() {
 #[test]
 fn baths_come_from_a_total_or_from_parts() {
     for (fields, expected) in [
-        (r#""BathroomsTotalInteger":3,"BathroomsFull":2,"BathroomsHalf":1"#, Some(3.0)),
+        (r#""BathroomsTotalInteger":3,"BathroomsFull":2,"BathroomsHalf":1"#, Some(2.5)),
         (r#""BathroomsTotalInteger":0,"BathroomsFull":2,"BathroomsHalf":1"#, Some(2.5)),
         (r#""BathroomsFull":1,"BathroomsThreeQuarter":1,"BathroomsPartial":1"#, Some(1.75)),
         (r#""BathroomsTotalDecimal":2.1"#, Some(2.5)),

@@ -83,8 +83,9 @@ fn private_values_appear_in_no_projection() {
 #[test]
 fn only_public_photos_are_returned_in_order() {
     let media = json!([
-        {"Order": 2, "MediaURL": "https://b", "Permission": ["IDX", "VOW"]},
-        {"order": "1", "media_url": "https://a", "permission": null},
+        {"Order": "10", "MediaURL": "https://b", "Permission": ["IDX", "VOW"]},
+        {"order": 2, "media_url": "https://a", "permission": null},
+        {"Order": "1", "MediaURL": "https://0", "MediaCategory": "Floor Plan"},
         {"MediaURL": "https://1", "Permission": ["Public", "Private"]},
         {"MediaURL": "https://2", "permission": "AgentOnly"},
         {"MediaURL": "https://3", "Permission": ["VOW"]},

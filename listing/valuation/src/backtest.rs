@@ -11,14 +11,23 @@ const BASELINE_DAYS: i32 = 180;
 const BASELINE_SALES_MIN: usize = 5;
 const BASELINE_SALES_MAX: usize = 2_000;
 
-/// Visits each distinct sale with its estimate, or with `None` if there were too few earlier sales.
-pub fn backtest(sales: &[Sale], visit: &mut dyn FnMut(&Sale, Option<Interval>)) {
+fn by_block(sales: &[Sale]) -> BTreeMap<BlockId, Vec<Sale>> {
     let mut groups: BTreeMap<BlockId, Vec<Sale>> = BTreeMap::new();
     for sale in sales {
         groups.entry(BlockId::of(&sale.home)).or_default().push(*sale);
     }
+    groups
+}
+
+/// Returns how many sales [`backtest`] omits as parts of multi-parcel deeds.
+pub fn multi_parcel_sales(sales: &[Sale]) -> usize {
+    by_block(sales).values_mut().map(crate::block::qualify).sum()
+}
+
+/// Visits each distinct sale with its estimate, or with `None` if there were too few earlier sales.
+pub fn backtest(sales: &[Sale], visit: &mut dyn FnMut(&Sale, Option<Interval>)) {
     let blocks: BTreeMap<_, _> =
-        groups.into_iter().map(|(id, sales)| (id, Arc::new(Block::new(sales)))).collect();
+        by_block(sales).into_iter().map(|(id, sales)| (id, Arc::new(Block::new(sales)))).collect();
     for id in blocks.keys().copied().map(MarketId::of).collect::<BTreeSet<_>>() {
         let market = Market::new(id.blocks().filter_map(|block| blocks.get(&block).cloned()));
         let is_own = |sale: &&Sale| MarketId::of(BlockId::of(&sale.home)) == id;

@@ -5,6 +5,7 @@
 use std::ops::Range;
 
 use bincode::{Decode, Encode};
+use platbook_listing::sales::{Defect, screen};
 
 use crate::nearest::{self, Node};
 use crate::{Home, Sale};
@@ -38,12 +39,9 @@ pub struct Block {
 }
 
 impl Block {
-    /// Indexes sales that have the same [`BlockId`], keeping one per home and date.
+    /// Indexes sales that have the same [`BlockId`], without duplicates and multi-parcel deeds.
     pub fn new(mut sales: Vec<Sale>) -> Block {
-        deduplicate(&mut sales, |sale| sale.home.identity.listing);
-        deduplicate(&mut sales, |sale| sale.home.identity.parcel.into());
-        deduplicate(&mut sales, |sale| sale.home.identity.address.into());
-        deduplicate(&mut sales, |sale| u64::from(sale.price) << 16 | u64::from(sale.home.area));
+        qualify(&mut sales);
         sales.shrink_to_fit();
         let tree = nearest::build(&mut sales);
         let mut by_day: Vec<u32> = (0..sales.len() as u32).collect();
@@ -85,6 +83,21 @@ impl Block {
         let position = |day| by_day.partition_point(|index| sale(index).day < day);
         by_day[position(days.start)..position(days.end)].iter().map(sale)
     }
+}
+
+/// Removes the sales that are not comparables, and returns the number from multi-parcel deeds.
+pub(crate) fn qualify(sales: &mut Vec<Sale>) -> usize {
+    // The listing model knows neither IDs nor homes that have only coordinates.
+    deduplicate(sales, |sale| sale.home.identity.listing);
+    deduplicate(sales, |sale| u64::from(sale.price) << 16 | u64::from(sale.home.area));
+    sales.sort_unstable_by_key(Sale::order);
+    let mut closings: Vec<_> = sales.iter().map(Sale::closing).collect();
+    // Asking prices have no date. Equal ones are not a deed, and different ones not a resale.
+    closings.iter_mut().filter(|closing| closing.day.0 == 0).for_each(|offer| offer.price = None);
+    let defects = screen(&closings);
+    let mut verdicts = defects.iter();
+    sales.retain(|_| verdicts.next() == Some(&None));
+    defects.iter().filter(|defect| **defect == Some(Defect::MultiParcel)).count()
 }
 
 /// Removes repeated records among the sales that share a date and a nonzero key.

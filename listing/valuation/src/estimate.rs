@@ -41,7 +41,10 @@ impl Abstention {
             Abstention::UnsupportedType => {
                 "only whole homes for sale of a known subtype are valued"
             }
-            Abstention::NoLocation => "the listing has no valid latitude and longitude",
+            Abstention::NoLocation => {
+                "the listing has no valid latitude and longitude, and too few sales \
+                 are located only by its ZIP"
+            }
             Abstention::NoArea => "the listing has no living area between 200 and 20,000 sq ft",
             Abstention::FewSales => {
                 "an estimate needs 100 earlier sales in the market and 5 of this type within 25 km"

@@ -1,7 +1,11 @@
 //! The inputs of the estimator. The comps service stores them in their binary encoding.
 
 use bincode::{Decode, Encode};
+use platbook_listing::sales::Closing;
+use platbook_listing::{Date, HomeIdentity, Market};
 use xxhash_rust::xxh3::xxh3_64;
+
+use crate::unlocated;
 
 /// Kilometres per 10^-7 degrees of latitude.
 const KM_PER_UNIT: f32 = 111.2e-7;
@@ -73,7 +77,18 @@ pub struct Home {
 }
 
 impl Home {
-    /// Returns the latitude and longitude in degrees.
+    /// Returns whether the home has coordinates. Otherwise, only its ZIP is known.
+    pub fn is_located(&self) -> bool {
+        !unlocated::contains(self.position)
+    }
+
+    /// Returns what the listing model compares to recognize the home.
+    pub fn home_identity(&self) -> HomeIdentity {
+        let Identity { parcel, address, .. } = self.identity;
+        HomeIdentity { parcel, address, area: self.area.into() }
+    }
+
+    /// Returns the latitude and longitude in degrees, if the home [is located](Home::is_located).
     pub fn coordinates(&self) -> [f64; 2] {
         self.position.map(|units| f64::from(units) / 1e7)
     }
@@ -85,14 +100,13 @@ impl Home {
 
     /// Returns whether two records probably describe the same home.
     pub(crate) fn is_same(&self, other: &Home) -> bool {
-        let compare = |a: u32, b: u32| (a != 0 && b != 0).then_some(a == b);
-        let parcel = compare(self.identity.parcel, other.identity.parcel);
-        let address = compare(self.identity.address, other.identity.address);
         self.identity.listing == other.identity.listing
-            || match parcel.or(address) {
+            || match self.home_identity().is_same(&other.home_identity()) {
                 Some(true) => Plane::at(self.position).km(other.position) < SAME_HOME_KM,
                 Some(false) => false,
-                None => self.position == other.position && self.area == other.area,
+                None => {
+                    self.is_located() && self.position == other.position && self.area == other.area
+                }
             }
     }
 }
@@ -111,6 +125,18 @@ pub struct Sale {
 }
 
 impl Sale {
+    pub(crate) fn closing(&self) -> Closing {
+        Closing {
+            home: self.home.home_identity(),
+            position: Some(self.home.coordinates().into()),
+            locality: 0,
+            market: Market::Sale,
+            day: Date(self.day),
+            price: Some(self.price.into()),
+            defect: None,
+        }
+    }
+
     pub(crate) fn log_price(&self) -> f64 {
         f64::from(self.price).ln()
     }

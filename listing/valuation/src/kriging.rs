@@ -138,7 +138,8 @@ impl Predictor {
             found.extend(search.run(&self.market.blocks, accepts));
         }
         let fifth = found.iter().copied().filter(has_type).nth(SAME_TYPE_MIN - 1)?;
-        Some((found, fifth.km))
+        // An unknown distance counts as a long one, which makes the confidence low.
+        Some((found, if home.is_located() { fifth.km } else { f32::INFINITY }))
     }
 
     fn most_similar<'a>(

@@ -24,15 +24,16 @@ mod nearest;
 mod read;
 #[cfg(test)]
 mod tests;
+mod unlocated;
 
 pub use accuracy::{Accuracy, FlagAccuracy};
-pub use backtest::{backtest, zip_baseline};
+pub use backtest::{backtest, multi_parcel_sales, zip_baseline};
 pub use block::{Block, BlockId};
 pub use estimate::{Abstention, Basis, Comparable, Confidence, Estimate, Interval, Level};
 pub use home::{Home, HomeType, Identity, Sale};
 pub use market::{Market, MarketId};
 pub use model::Model;
-pub use read::{Exclusion, is_available, is_distressed};
+pub use read::{Exclusion, can_be_bought, is_available, is_distressed};
 
 /// Identifies the method and its constants. Change it whenever estimates change.
-pub const MODEL_VERSION: &str = "kriging-1";
+pub const MODEL_VERSION: &str = "kriging-2";

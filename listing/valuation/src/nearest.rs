@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use crate::home::Plane;
-use crate::{Block, Home, HomeType, Sale};
+use crate::{Block, Home, HomeType, Sale, unlocated};
 
 const LEAF_SALES: usize = 32;
 /// Nodes that span more days are split by date, so that a long history does not slow searches.
@@ -100,7 +100,7 @@ impl Search<'_> {
         let mut queue: BinaryHeap<_> =
             (0..blocks.len()).filter_map(|block| entry(block, 0)).collect();
         let mut found = Vec::with_capacity(2 * self.count);
-        let mut radius = RADIUS_KM;
+        let mut radius = if self.home.is_located() { RADIUS_KM } else { unlocated::RADIUS_KM };
         while let Some(Reverse((km, block, index))) = queue.pop()
             && km <= radius.to_bits()
         {

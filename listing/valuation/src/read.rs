@@ -5,10 +5,9 @@ use std::ops::RangeInclusive;
 use platbook_listing::names::{contains_any, is_any};
 use platbook_listing::{Feature, Field, HiddenReason, Listing, PropertyType, Status, Visibility};
 
-use crate::{Abstention, Home, HomeType, Identity, Sale};
+use crate::{Abstention, Home, HomeType, Identity, Sale, unlocated};
 
-/// Lower prices are transfers between related parties, or placeholders.
-const PRICES: RangeInclusive<u64> = 10_000..=500_000_000;
+const PRICES: RangeInclusive<u64> = platbook_listing::sales::PRICE_MIN..=500_000_000;
 const AREAS: RangeInclusive<u32> = 200..=20_000;
 /// Subtypes by parts of their names. The first match wins, and other subtypes are not valued.
 const SUBTYPES: [(Option<HomeType>, &str); 6] = [
@@ -39,7 +38,7 @@ pub enum Exclusion {
     Status,
     /// The home cannot be valued.
     Home(Abstention),
-    /// The price is missing or implausible.
+    /// The price is missing, implausible, or not the market price of one home.
     Price,
     /// The closing date is missing.
     Date,
@@ -63,7 +62,12 @@ impl Exclusion {
     }
 }
 
-/// Returns whether a listing with this status can still be bought. One without a status can.
+/// Returns whether a listing is an offer that no buyer has under contract.
+pub fn can_be_bought(listing: &Listing<'_>) -> bool {
+    listing.is_offer() && !listing.status().is_some_and(Status::is_under_contract)
+}
+
+/// Returns whether the status in a summary permits [`can_be_bought`]. A missing one does.
 pub fn is_available(status: Option<&str>) -> bool {
     status
         .is_none_or(|name| matches!(Status::parse(name), Some(Status::Active | Status::ComingSoon)))
@@ -101,15 +105,6 @@ fn home_type(listing: &Listing<'_>) -> Option<HomeType> {
     }
 }
 
-/// Hashes a parcel number or street address, ignoring punctuation, case and leading zeros. Returns
-/// 0 for placeholders such as `000-000`, `99999` and `Undisclosed`.
-fn fingerprint(text: Option<&str>) -> u32 {
-    let letters = text.unwrap_or_default().chars().filter(|letter| letter.is_alphanumeric());
-    let key: String = letters.skip_while(|c| *c == '0').flat_map(char::to_lowercase).collect();
-    let is_real = key.contains(|c| matches!(c, '1'..='9')) && key.contains(|c| c != '9');
-    if is_real { Identity::hash(&key) as u32 | 1 } else { 0 }
-}
-
 impl Home {
     /// Extracts the features. It reads no price, assessment or remarks.
     ///
@@ -120,9 +115,13 @@ impl Home {
         let kind = home_type(listing).ok_or(Abstention::UnsupportedType)?;
         let point =
             listing.coordinates().filter(|(lat, lon)| lat.abs() < 85.0 && lon.abs() <= 180.0);
-        let (latitude, longitude) = point.ok_or(Abstention::NoLocation)?;
         let area = listing.living_area().filter(|area| AREAS.contains(area));
+        let position = point
+            .map(|(lat, lon)| [lat, lon].map(|degrees| (degrees * 1e7).round() as i32))
+            .or_else(|| unlocated::position(listing.zip().as_str(), area.unwrap_or(1)))
+            .ok_or(Abstention::NoLocation)?;
         let area = area.ok_or(Abstention::NoArea)?;
+        let home = listing.home();
         let within = |value: Option<f64>, low, high| value.filter(|v| (low..=high).contains(v));
         let number = |field, low, high| within(listing.number(field), low, high);
         let has = |feature| listing.has(feature) == Some(true);
@@ -138,10 +137,10 @@ impl Home {
         Ok(Home {
             identity: Identity {
                 listing: Identity::hash(id),
-                parcel: fingerprint(listing.text(Field::ParcelNumber).as_deref()),
-                address: fingerprint(listing.address().street_line().as_deref()),
+                parcel: home.parcel,
+                address: home.address,
             },
-            position: [latitude, longitude].map(|degrees| (degrees * 1e7).round() as i32),
+            position,
             kind,
             area: area as u16,
             beds: listing.beds().filter(|beds| *beds <= 10).map(|beds| beds as u8),
@@ -173,7 +172,8 @@ impl Sale {
         if !listing.is_closed() {
             return Err(Exclusion::Status);
         }
-        let sale = Sale::priced(id, listing, listing.close_price())?;
+        let price = listing.close_price().filter(|_| listing.sale_defect().is_none());
+        let sale = Sale::priced(id, listing, price)?;
         if is_distressed(listing) {
             return Err(Exclusion::Distressed);
         }
@@ -186,7 +186,7 @@ impl Sale {
     ///
     /// Fails unless the listing offers a home that can be valued at a plausible price.
     pub fn offered(id: &str, listing: &Listing<'_>) -> Result<Sale, Exclusion> {
-        if !is_available(listing.status_name()) {
+        if !can_be_bought(listing) {
             return Err(Exclusion::Status);
         }
         Sale::priced(id, listing, listing.list_price())

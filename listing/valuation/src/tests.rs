@@ -175,3 +175,33 @@ fn only_ordinary_sales_of_whole_homes_are_comparables() {
     let home = read("x", fields).unwrap().home;
     assert_eq!((home.area, home.beds, home.identity.parcel), (1_076, None, 0));
 }
+
+#[test]
+fn a_deed_for_six_neighbours_does_not_change_an_estimate() {
+    let mut sales = sales(400);
+    let subject = sales[399];
+    let expected = estimate(&sales, &subject);
+    for part in 1..=6 {
+        let identity = Identity { listing: part.into(), parcel: part, address: 0 };
+        let home = Home { identity, ..subject.home };
+        sales.push(Sale { home, price: 6 * subject.price, day: subject.day - 3, ..subject });
+    }
+    assert_eq!(estimate(&sales, &subject), expected);
+    assert_eq!(multi_parcel_sales(&sales), 6);
+}
+
+#[test]
+fn without_coordinates_a_home_is_valued_from_its_zip_and_never_flagged() {
+    let sale = |index: u32| {
+        let (zip, per_foot) = [("99998", 250), ("99999", 900)][index as usize % 2];
+        let area = 1_200 + index * 37 % 1_600;
+        let fields = json!({"Latitude": null, "PostalCode": zip, "LivingArea": area,
+            "ClosePrice": area * (per_foot + index % 7)});
+        Sale { day: FIRST_DAY + index as i32 / 4, ..read(&index.to_string(), fields).unwrap() }
+    };
+    let sales: Vec<_> = (0..400).map(sale).collect();
+    let Estimate { interval, comparables, .. } = estimate(&sales, &sale(400));
+    assert!(interval.discount(sale(400).price.into()).abs() < 0.05, "{interval:?}");
+    assert_eq!((interval.confidence, interval.level(300_000.0)), (Confidence::Low, None));
+    assert!(comparables.iter().all(|one| one.sale.price < 300 * u32::from(one.sale.home.area)));
+}

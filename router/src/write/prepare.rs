@@ -178,7 +178,7 @@ impl Preparer {
     ) -> Result<(Upsert, PreparedBody), ApiError> {
         let clocks = Clocks { sent, sequence: self.is_sequenced().then_some(sent.0) };
         let PreparedMessage { prepared, .. } = alone(|| {
-            let listing = self.worker.parser.listing(body, id).map_err(refused)?;
+            let listing = self.worker.parser.stored_listing(body, id).map_err(refused)?;
             self.worker.with_compressor(self.dictionaries.newest().as_deref(), |compressor| {
                 self.worker.prepare(listing, clocks, None, Compress::Now(compressor))
             })?

@@ -1,11 +1,18 @@
 //! Cards: the public projection of a listing, with the derived figures that pages display.
 
 use platbook_criteria::Measure;
-use platbook_listing::{Date, Field, Listing, Price, Status};
+use platbook_listing::{Date, Price};
+use platbook_protocol::TimeMs;
 use serde_json::{Value, json};
 
 /// Returns the card of a listing, or `None` if it is hidden.
-pub(crate) fn build(id: &str, body: &[u8], today: Date, with_pictures: bool) -> Option<Value> {
+pub(crate) fn build(
+    id: &str,
+    body: &[u8],
+    stored_at: Option<TimeMs>,
+    today: Date,
+    with_pictures: bool,
+) -> Option<Value> {
     let listing = platbook_listing::read(body).into_public()?;
     let mut fields = listing.public_json()?;
     if !with_pictures {
@@ -20,7 +27,7 @@ pub(crate) fn build(id: &str, body: &[u8], today: Date, with_pictures: bool) -> 
         "price_per_sqft": Measure::PricePerSqft.of(&listing),
         "price_cut": Measure::PriceCut.of(&listing).filter(|_| !listing.is_closed()),
         "monthly_fee": Measure::Hoa.of(&listing).filter(|fee| *fee > 0),
-        "days_on_market": TimeOnMarket::of(&listing).and_then(|time| time.days(today)),
+        "days_on_market": listing.time_on_market(stored_at).and_then(|time| time.days(today)),
         "listing": fields,
     }))
 }
@@ -46,32 +53,10 @@ pub(crate) fn price_json(price: Price) -> Value {
     json!({"amount": price.amount, "label": price.label(), "unit": price.unit(), "text": text})
 }
 
-/// The time from listing to contract. It keeps growing while a listing is active.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum TimeOnMarket {
-    Days(u64),
-    Since(Date),
-}
-
-impl TimeOnMarket {
-    /// Prefers the provider's count, which excludes periods off the market.
-    pub(crate) fn of(listing: &Listing<'_>) -> Option<TimeOnMarket> {
-        if let Some(days) = listing.number(Field::DaysOnMarket) {
-            return Some(TimeOnMarket::Days(days as u64));
-        }
-        let running = TimeOnMarket::Since(listing.listed_on()?);
-        if listing.status()? == Status::Active {
-            return Some(running);
-        }
-        running.days(listing.contract_on().or_else(|| listing.status_on())?).map(TimeOnMarket::Days)
-    }
-
-    pub(crate) fn days(self, today: Date) -> Option<u64> {
-        match self {
-            TimeOnMarket::Days(days) => Some(days),
-            TimeOnMarket::Since(listed) => u64::try_from(today.0 - listed.0).ok(),
-        }
-    }
+/// Returns whether a listing's days on the market depend on when it was stored.
+pub(crate) fn needs_storage_time(body: &[u8]) -> bool {
+    let listing = platbook_listing::read(body);
+    listing.modified_at().is_none() && listing.counted_back_from(Date(0)).is_some()
 }
 
 #[cfg(test)]
@@ -79,7 +64,7 @@ mod tests {
     use super::*;
 
     fn card(body: &Value) -> Option<Value> {
-        build("a", body.to_string().as_bytes(), Date(20_000), true)
+        build("a", body.to_string().as_bytes(), None, Date(20_000), true)
     }
 
     #[test]
@@ -126,7 +111,7 @@ mod tests {
             let sample = platbook_listing::spellings::Sample::new(seed);
             let figures = |spelling| {
                 let body = sample.spell("a", "98103", spelling);
-                let card = build("a", body.as_bytes(), Date(30_000), false).unwrap();
+                let card = build("a", body.as_bytes(), None, Date(30_000), false).unwrap();
                 let fields = ["Price", "Baths", "Market"].map(|name| &card["listing"][name]);
                 json!([fields, card["price_per_sqft"], card["days_on_market"]])
             };

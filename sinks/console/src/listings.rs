@@ -13,12 +13,13 @@ use platbook_api::{ApiError, Reader};
 use platbook_client::Error;
 use platbook_client::changes::{ChangeOp, Event, Filter};
 use platbook_criteria::bad;
-use platbook_protocol::Zip;
 use platbook_protocol::problem::Code;
+use platbook_protocol::{TimeMs, Zip};
 use serde_json::{Value, json};
 
 use crate::api::{ApiResult, store_error};
 use crate::app::App;
+use crate::card::needs_storage_time;
 
 /// The maximum number of cards per response.
 const ZIP_CARDS_MAX: usize = 500;
@@ -30,8 +31,13 @@ pub(crate) const IDS_MAX: usize = 100;
 const CONCURRENT_READS: usize = 16;
 
 /// Returns the card of a listing, or `None` if its display flags hide it.
-pub(crate) fn card(app: &App, id: &str, listing: &[u8]) -> Option<Value> {
-    crate::card::build(id, listing, app.today(), app.with_pictures)
+pub(crate) fn card(
+    app: &App,
+    id: &str,
+    listing: &[u8],
+    stored_at: Option<TimeMs>,
+) -> Option<Value> {
+    crate::card::build(id, listing, stored_at, app.today(), app.with_pictures)
 }
 
 /// Reads cards in the order of `ids`. Missing, hidden and forbidden listings are all `None`.
@@ -43,22 +49,33 @@ pub(crate) async fn read_cards(
     if ids.is_empty() {
         return Ok(Vec::new());
     }
-    let listings = if reader.is_limited() {
+    let mut cards = vec![None; ids.len()];
+    // Only a single read reports the ZIP under which a listing is stored, and when it was stored.
+    let mut singles = Vec::new();
+    if reader.is_limited() {
         if ids.len() > IDS_MAX {
             let detail = format!("cannot read {} listings: request at most {IDS_MAX}", ids.len());
             return Err(ApiError::new(Code::TooManyIds, detail));
         }
-        // Only a single read reports the ZIP under which a listing is stored.
-        let reads: Vec<_> = ids.iter().map(|id| app.client.get(id.as_str())).collect();
-        let allowed = stream::iter(reads).buffered(CONCURRENT_READS).map_ok(|found| {
-            found.filter(|found| reader.may_read(&found.zip)).map(|found| found.listing)
-        });
-        allowed.try_collect().await
+        singles.extend(0..ids.len());
     } else {
-        app.client.compare(ids.iter().map(String::as_str)).await
-    };
-    let listings = ids.iter().zip(listings.map_err(store_error)?);
-    Ok(listings.map(|(id, listing)| card(app, id, listing?.body())).collect())
+        let listings = app.client.compare(ids.iter().map(String::as_str)).await;
+        for (at, listing) in listings.map_err(store_error)?.into_iter().enumerate() {
+            match listing {
+                Some(listing) if needs_storage_time(listing.body()) => singles.push(at),
+                Some(listing) => cards[at] = card(app, &ids[at], listing.body(), None),
+                None => {}
+            }
+        }
+    }
+    let reads: Vec<_> = singles.iter().map(|at| app.client.get(ids[*at].as_str())).collect();
+    let found = stream::iter(reads).buffered(CONCURRENT_READS).try_collect::<Vec<_>>().await;
+    for (at, found) in singles.into_iter().zip(found.map_err(store_error)?) {
+        if let Some(found) = found.filter(|found| reader.may_read(&found.zip)) {
+            cards[at] = card(app, &ids[at], found.body(), Some(found.revision.time()));
+        }
+    }
+    Ok(cards)
 }
 
 /// Handles `GET /api/listings?ids=a,b`.
@@ -103,7 +120,7 @@ async fn read_zip(app: &App, zip: Zip, after: &str) -> Result<Value, Error> {
         let Event::Change(change) = event else { continue };
         let id = change.id.to_string();
         if let ChangeOp::Upsert(Some(listing)) = &change.what
-            && let Some(card) = card(app, &id, listing.body())
+            && let Some(card) = card(app, &id, listing.body(), Some(change.revision.time()))
         {
             visible.insert(id.clone());
             if id.as_str() > after {

@@ -33,8 +33,9 @@ pub(crate) async fn search(State(app): State<Arc<App>>, reader: Reader, uri: Uri
             hits.iter().filter_map(|hit| hit["id"].as_str().map(str::to_string)).collect();
         read_cards(&app, &reader, &ids).await?
     } else {
-        let to_card =
-            |hit: &Value| card(&app, hit["id"].as_str()?, hit["listing"].to_string().as_bytes());
+        let to_card = |hit: &Value| {
+            card(&app, hit["id"].as_str()?, hit["listing"].to_string().as_bytes(), None)
+        };
         hits.iter().map(to_card).collect()
     };
     let highlight = |(card, mut hit): (Option<Value>, Value)| {

@@ -109,6 +109,7 @@ interface Comparable {
   latitude: number;
   longitude: number;
   distance_km: number;
+  zip_only?: boolean;
   price: number;
   date: string | null;
   area: number;

@@ -11,6 +11,9 @@ use platbook_listing::{Access, Address, Feature, Field, Kind, Listing};
 use crate::condition::{Tag, TermField};
 use crate::text::{names, words};
 
+/// The value of [`Tag::Lacks`] for a listing that is not offered.
+pub(crate) const OFFER: &str = "offer";
+
 /// The searchable content of a public listing. In analyzed text, each line is one value.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Content {
@@ -81,6 +84,10 @@ impl Content {
         listing.for_each_public_text(|field, text| content.add_text(field, text));
         content.add_address(listing.address(), listing.text(Field::UnparsedAddress).as_deref());
         content.add_tags(&listing);
+        // Without an amount to compare, `hoa` and `no hoa` look for this word.
+        if content.numbers[Measure::Hoa as usize].is_none() && listing.has_association() {
+            content.add_text(Field::PublicRemarks, "hoa");
+        }
         if has_reduced_status(&listing) {
             content.add_text(Field::PublicRemarks, "price reduced");
         }
@@ -155,6 +162,9 @@ impl Content {
         add(Tag::State, self.state.as_deref().unwrap_or_default());
         add(Tag::Subtype, self.subtype.as_deref().unwrap_or_default());
         add(Tag::Market, self.market);
+        if !listing.is_offer() {
+            add(Tag::Lacks, OFFER);
+        }
         listing.closed_on().iter().for_each(|date| add(Tag::ClosedIn, &date.to_string()[..4]));
         for feature in Feature::ALL {
             match listing.has(*feature) {

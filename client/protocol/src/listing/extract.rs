@@ -326,7 +326,7 @@ mod tests {
             "StandardStatus":"Closed"}"#;
         let bytes = summary(both);
         let expected =
-            Summary { baths_hundredths: Some(300), status: Some("Closed"), ..Summary::default() };
+            Summary { baths_hundredths: Some(250), status: Some("Closed"), ..Summary::default() };
         assert_eq!(Summary::decode(&bytes), Ok(expected));
     }
 

@@ -7,8 +7,9 @@ use super::extract::{
     FIELD_SLOTS, Field, FieldMap, FieldMapError, Fields, adopt_id, bad_field, id_of, shown,
 };
 use super::minify::{JsonError, JsonProblem};
-use super::model::{Mapping, names};
+use super::model::{Mapping, json, names};
 use super::plan::Plan;
+use super::resource;
 use super::scan::{Found, Scanned, Value, scan};
 use super::time::WrittenTime;
 use super::warning::Warning;
@@ -165,10 +166,15 @@ impl Parser {
         }
     }
 
+    /// Returns the message and the metadata in an SNS envelope, without parsing the message.
+    pub fn notification<'a>(&self, raw: &'a [u8]) -> Option<(Cow<'a, str>, Notification)> {
+        Notification::of(&self.scan(without_mark(raw)).ok()?.found)
+    }
+
     /// Returns the ID if the line contains only keys and timestamps, as in an exported list of
     /// keys.
     pub fn key_only(&self, line: &[u8]) -> Option<ListingId> {
-        if line.len() > KEY_ONLY_BYTES_MAX {
+        if line.len() > KEY_ONLY_BYTES_MAX || self.has_content(line) {
             return None;
         }
         let members: serde_json::Map<String, serde_json::Value> =
@@ -193,8 +199,42 @@ impl Parser {
         id_of(key, &self.fields.id).ok()
     }
 
+    /// Returns whether a line clearly has more than keys, without allocating its fields.
+    fn has_content(&self, line: &[u8]) -> bool {
+        let own = [&self.fields.id, &self.fields.modified].map(|pointer| &pointer[1..]);
+        let mut has_content = false;
+        json::fields(std::str::from_utf8(line).unwrap_or_default(), |name, raw| {
+            let is_key = || own.iter().chain(&KEYS).any(|key| names::same(key, name));
+            has_content = has_content || raw != "null" && !name.starts_with('@') && !is_key();
+        });
+        has_content
+    }
+
     /// Parses a single listing for a request about `id`. If the listing has an ID, it must match.
     pub fn listing<'a>(&self, raw: &'a [u8], id: &ListingId) -> Result<Listing<'a>, ListingError> {
+        self.new_listing(without_mark(raw), self.scan_listing(raw, id)?, id.clone())
+    }
+
+    /// Like [`Parser::listing`], but accepts every body that an earlier release could store.
+    pub fn stored_listing<'a>(
+        &self,
+        raw: &'a [u8],
+        id: &ListingId,
+    ) -> Result<Listing<'a>, ListingError> {
+        bare(without_mark(raw), self.scan_listing(raw, id)?, id.clone(), self.summary_mapping())
+    }
+
+    fn new_listing<'a>(
+        &self,
+        raw: &[u8],
+        scanned: Scanned<'a>,
+        id: ListingId,
+    ) -> Result<Listing<'a>, ListingError> {
+        resource::check(&Fields { found: &scanned.found, base: BARE }, &self.mapping)?;
+        bare(raw, scanned, id, self.summary_mapping())
+    }
+
+    fn scan_listing<'a>(&self, raw: &'a [u8], id: &ListingId) -> Result<Scanned<'a>, ListingError> {
         let raw = without_mark(raw);
         let mut scanned = self.scan(raw)?;
         if !raw.trim_ascii_start().starts_with(b"{") {
@@ -216,7 +256,7 @@ impl Parser {
         {
             adopt_id(&mut scanned.found, BARE, key, &self.mapping);
         }
-        bare(raw, scanned, id.clone(), self.summary_mapping())
+        Ok(scanned)
     }
 
     /// Returns the ID of the listing at `base`, in the configured spelling or another one.
@@ -256,7 +296,7 @@ impl Parser {
                 let inner = inner.raw.as_bytes();
                 let mut scanned = self.scan(inner)?;
                 let id = id_of(self.find_id(&mut scanned.found, BARE), &self.fields.id)?;
-                return bare(inner, scanned, id, self.summary_mapping()).map(Parsed::Upsert);
+                return self.new_listing(inner, scanned, id).map(Parsed::Upsert);
             }
         }
         if let Some(op) = found.get(OP) {
@@ -279,7 +319,7 @@ impl Parser {
         if scanned.members <= KEY_ONLY_MEMBERS_MAX && self.key_only(raw).is_some() {
             return Err(ListingError::KeyOnly);
         }
-        bare(raw, scanned, id, self.summary_mapping()).map(Parsed::Upsert)
+        self.new_listing(raw, scanned, id).map(Parsed::Upsert)
     }
 
     fn delete<'a>(&self, found: &Found<'_>) -> Result<Parsed<'a>, ListingError> {
@@ -299,6 +339,7 @@ impl Parser {
         let key = self.find_id(&mut scanned.found, ENVELOPED);
         let fields = Fields { found: &scanned.found, base: ENVELOPED };
         let id = id_of(key, &format!("/listing{}", self.fields.id))?;
+        resource::check(&fields, &self.mapping)?;
         let order = order(&scanned.found)?;
         let range = value.minified();
         let body = match scanned.minified {

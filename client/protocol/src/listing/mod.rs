@@ -23,6 +23,7 @@ mod plan;
 mod postal;
 pub mod prepared;
 mod price;
+mod resource;
 mod scan;
 mod string;
 pub mod summary;

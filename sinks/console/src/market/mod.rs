@@ -99,6 +99,8 @@ fn report(rows: &BTreeMap<String, Row>, selection: &Selection, today: Date) -> R
     for row in rows.values().filter(|row| row.market == market) {
         stages.entry(row.stage).or_default().push(row);
     }
+    let closed = stages.get(&Stage::Closed).map(|rows| statistics::screened(rows));
+    stages.extend(closed.as_ref().map(|rows| (Stage::Closed, rows.iter().collect())));
     let stage = selection.stage.or(stages.keys().next().copied()).unwrap_or(Stage::Active);
     let select =
         |stage| rows.iter().filter(move |(_, row)| row.market == market && row.stage == stage);
@@ -203,6 +205,16 @@ pub(crate) async fn reductions(
 mod tests {
     use super::*;
 
+    #[test]
+    fn a_sale_counts_once_and_only_market_prices_enter_its_medians() {
+        let sales = [(1, 500_000), (1, 500_000), (2, 10), (3, 3_000_000), (4, 3_000_000)];
+        let sales = sales.map(|(parcel, price)| {
+            json!({"APN": parcel, "SqFt": 2_000, "ClosePrice": price, "CloseDate": "2020-05-06"})
+        });
+        let closed = &page(&sales, "")["stages"]["closed"];
+        assert_eq!([&closed["count"], &closed["median_price"]], [&json!(4), &json!(500_000.0)]);
+    }
+
     fn page(listings: &[Value], query: &str) -> Value {
         let row = |body: &Value| Row::of(platbook_listing::read(body.to_string().as_bytes()), 0);
         let rows =
@@ -245,11 +257,12 @@ mod tests {
         let sales =
             [("2009-01-01", 100), ("2015-01-01", 300), ("2015-05-01", 0), ("2060-01-01", 9)];
         let sales = sales.map(|(day, price)| {
+            let price = price * 1_000;
             json!({"Status": "Sold", "CloseDate": day, "ClosePrice": price, "ListPrice": 900})
         });
         let recent = &page(&sales, "")["recent_sales"];
         let found = json!([recent["count"], recent["median_price"], recent["until"]]);
-        assert_eq!(found, json!([2, 300.0, "2015-05-01"]));
+        assert_eq!(found, json!([2, 300_000.0, "2015-05-01"]));
     }
 
     #[test]

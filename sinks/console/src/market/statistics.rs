@@ -4,12 +4,11 @@
 use std::collections::BTreeMap;
 
 use platbook_criteria::Measure;
-use platbook_listing::{Date, Field, Listing, Market, PriceKind, Status};
+use platbook_listing::sales::{Closing, Defect, screen};
+use platbook_listing::{Date, Field, Listing, Market, PriceKind, Status, TimeOnMarket};
 use platbook_protocol::TimeMs;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-
-use crate::card::TimeOnMarket;
 
 const SALES_WINDOW_DAYS: i32 = 365;
 const BINS_MAX: u64 = 14;
@@ -29,7 +28,7 @@ pub(super) enum Stage {
 }
 
 /// The figures of one public listing.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Row {
     pub(super) market: Market,
     pub(super) stage: Stage,
@@ -41,6 +40,7 @@ pub(super) struct Row {
     /// The time of the latest price change, if the price is below an earlier one.
     pub(super) cut_at: Option<u64>,
     area: Option<u32>,
+    closing: Option<Box<Closing>>,
     time_on_market: Option<TimeOnMarket>,
     city: Option<Box<str>>,
 }
@@ -48,6 +48,7 @@ pub(super) struct Row {
 impl Row {
     /// Returns `None` for a hidden listing. `stored_at` is in Unix milliseconds.
     pub(super) fn of(listing: Listing<'_>, stored_at: u64) -> Option<Row> {
+        let closing = listing.closing().map(Box::new);
         let listing = listing.into_public()?;
         let stage = match listing.status() {
             _ if listing.is_closed() => Stage::Closed,
@@ -58,6 +59,7 @@ impl Row {
         };
         let is_closed = stage == Stage::Closed;
         let price = listing.price().filter(|price| !is_closed || price.kind == PriceKind::Closing);
+        let price = price.filter(|_| listing.sale_defect().is_none());
         let changed_at = listing.time(Field::PriceChangeTimestamp).or(listing.modified_at());
         Some(Row {
             market: listing.market(),
@@ -70,7 +72,8 @@ impl Row {
             },
             cut_at: Measure::PriceCut.of(&listing).map(|_| changed_at.map_or(stored_at, |at| at.0)),
             area: listing.living_area(),
-            time_on_market: TimeOnMarket::of(&listing),
+            time_on_market: listing.time_on_market(Some(TimeMs(stored_at))),
+            closing,
             city: listing
                 .address()
                 .city
@@ -82,6 +85,19 @@ impl Row {
     fn unrounded_price_per_sqft(&self) -> Option<f64> {
         Some(self.price_per_sqft.and(self.price)? as f64 / f64::from(self.area?))
     }
+}
+
+/// Returns one row per sale, without a price if that is not the market price of one home.
+pub(super) fn screened(closed: &[&Row]) -> Vec<Row> {
+    let closings: Vec<Closing> =
+        closed.iter().filter_map(|row| row.closing.as_deref().copied()).collect();
+    let mut defects = screen(&closings).into_iter();
+    let screen_row = |row: &Row| match row.closing.as_ref().and_then(|_| defects.next()?) {
+        Some(Defect::Duplicate) => None,
+        Some(_) => Some(Row { price: None, ..row.clone() }),
+        None => Some(row.clone()),
+    };
+    closed.iter().copied().filter_map(screen_row).collect()
 }
 
 fn median(values: impl Iterator<Item = u64>) -> Option<f64> {
@@ -96,12 +112,13 @@ fn median_f64(values: impl Iterator<Item = f64>) -> Option<f64> {
 }
 
 pub(super) fn summarize(rows: &[&Row], today: Date) -> Value {
+    let days = rows.iter().filter_map(|row| row.time_on_market?.days(today));
     let prices_per_sqft = rows.iter().filter_map(|row| row.unrounded_price_per_sqft());
     json!({
         "count": rows.len(),
         "median_price": median(rows.iter().filter_map(|row| row.price)),
         "median_price_per_sqft": median_f64(prices_per_sqft),
-        "median_days": median(rows.iter().filter_map(|row| row.time_on_market?.days(today))),
+        "median_days": median(days.map(u64::from)),
         "price_cuts": rows.iter().filter(|row| row.cut_at.is_some()).count(),
     })
 }

@@ -144,7 +144,7 @@ export function show(page, id) {
     const estimate = valuation?.value?.estimate == null ? null : valuation.value;
     const pins = pinOf(home);
     if (pins[0]) pins[0].kind = "accent";
-    pins.push(...(estimate?.comparables.map(comparablePin) ?? []));
+    pins.push(...(estimate?.comparables.flatMap(comparablePin) ?? []));
     const estimateView =
       valuation &&
       loaded(valuation, (found) =>

@@ -117,16 +117,26 @@ export function summary(valuation) {
 const saleLink = ({ id, address, source }) =>
   source === "store" ? html`<a href=${listingPath(id)}>${address || id}</a>` : address || id;
 
-/** @type {(sale: Comparable, at: number) => import("../map/pins.js").Pin} */
-export const comparablePin = (sale, at) => ({
-  id: sale.id,
-  at: [sale.latitude, sale.longitude],
-  label: `${at + 1}`,
-  name: sale.address,
-  keepsLabel: true,
-  popup: () => html`<div class="preview"><b>${money(sale.price)}</b>
-    <span>Adjusted to ${money(sale.adjusted_price)}</span>${saleLink(sale)}</div>`,
-});
+/**
+ * Returns the pin of a comparable, unless it is located only by its ZIP.
+ * @param {Comparable} sale
+ * @param {number} at
+ * @returns {import("../map/pins.js").Pin[]}
+ */
+export function comparablePin(sale, at) {
+  if (sale.zip_only) return [];
+  return [
+    {
+      id: sale.id,
+      at: [sale.latitude, sale.longitude],
+      label: `${at + 1}`,
+      name: sale.address,
+      keepsLabel: true,
+      popup: () => html`<div class="preview"><b>${money(sale.price)}</b>
+        <span>Adjusted to ${money(sale.adjusted_price)}</span>${saleLink(sale)}</div>`,
+    },
+  ];
+}
 
 /** @param {Comparable} sale */
 function adjustments(sale) {
@@ -145,7 +155,7 @@ function adjustments(sale) {
  */
 export function comparables({ comparables: sales, others, recentring }, exclude) {
   const rows = sales.map((sale, at) => {
-    const miles = `${number(sale.distance_km / KM_PER_MILE)} mi`;
+    const miles = sale.zip_only ? "Same ZIP" : `${number(sale.distance_km / KM_PER_MILE)} mi`;
     const facts = [
       miles,
       sale.beds && `${sale.beds} bd`,

@@ -13,6 +13,7 @@ use super::quantity::range_term;
 use super::{Kind, Term};
 use crate::condition::Condition::{self, Any, Near, OneOf};
 use crate::condition::{Tag, TermField};
+use crate::content::OFFER;
 use crate::request::Sort;
 use crate::text::words;
 
@@ -163,18 +164,21 @@ impl Parser<'_> {
     fn offered(&self, label: &str, markets: &[&str]) -> Term {
         let mut condition = Tag::Market.any_of(markets);
         let is_unrestricted = |at| {
-            self.tokens.is(at, "sold|closed|expired|withdrawn|sales")
+            self.tokens.is(at, "sold|closed|expired|withdrawn|sales|pending|contract")
                 || self.tokens.is(at, "no rental|not for rent|not a rental|not rental")
         };
         if !(0..self.tokens.len()).any(is_unrestricted) {
+            // Documents that an earlier release indexed have only their status.
             let ended = [
+                Status::Pending,
                 Status::Closed,
                 Status::Canceled,
                 Status::Expired,
                 Status::Withdrawn,
                 Status::Hold,
             ];
-            condition = condition.and(named(TermField::Status, ended.map(Status::name)).negated());
+            let ended = named(TermField::Status, ended.map(Status::name));
+            condition = condition.and(ended.or(Tag::Lacks.is(OFFER)).negated());
         }
         let term = Term::new(Kind::Market, label, condition);
         markets.iter().fold(term, |term, market| term.with("market", market))

@@ -7,5 +7,4 @@
 
 pub(crate) mod names;
 pub(crate) mod tokenizer;
-mod usps;
 pub(crate) mod words;

@@ -3,7 +3,9 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-use super::{usps, words};
+use platbook_listing::usps;
+
+use super::words;
 
 /// Marks the house number in the address field, so that `45 Main St` differs from `45th St`.
 pub(crate) const HOUSE_MARK: char = '#';
@@ -19,10 +21,7 @@ const TENS: [&str; 8] =
 
 static SPELLINGS: LazyLock<HashMap<&str, &str>> = LazyLock::new(|| {
     let tables = [usps::SUFFIXES, usps::DIRECTIONALS, usps::OTHERS, ORDINALS];
-    let entries = tables.into_iter().flat_map(|table| table.split('|'));
-    let entries = entries.filter_map(|entry| entry.split_once(' '));
-    let pairs = entries.flat_map(|(term, others)| others.split(' ').map(move |one| (one, term)));
-    pairs.chain([("mlk", "martin luther king")]).collect()
+    usps::spellings(&tables).chain([("mlk", "martin luther king")]).collect()
 });
 
 /// Appends the terms of a name, each followed by a space. Ordinals become plain numbers.

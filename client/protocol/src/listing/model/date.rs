@@ -41,6 +41,7 @@ impl fmt::Display for Date {
 pub(super) fn time(text: &str) -> Reading<TimeMs> {
     let parsed = parse_time(text).or_else(|| serial(text));
     let parsed = parsed.or_else(|| parse_time(&text.replacen('-', "/", 2)));
+    let parsed = parsed.or_else(|| parse_time(&respelled(text)?));
     let numbers = || text.split(|letter: char| !letter.is_ascii_digit()).take(3);
     match parsed.map(|time| (time, Date::of(time).0)) {
         Some((_, 0)) => Ok(None),
@@ -60,6 +61,22 @@ pub(super) fn date(text: &str) -> Reading<Date> {
         head.trim_end_matches(['T', 't', ' ', ','])
     });
     Ok(time(day)?.map(Date::of))
+}
+
+/// Rewrites `2024.05.06`, `20240506T070809`, `6/May/2024` and `May 6th, 2024`.
+fn respelled(text: &str) -> Option<String> {
+    match text.as_bytes() {
+        [_, _, _, _, b'.', ..] => Some(text.replacen('.', "-", 2)),
+        [_, _, _, _, _, _, _, _, b'T', ..] => Some(text.trim_end_matches('Z').replace('T', "")),
+        _ if text.contains('/') => Some(text.replacen('/', " ", 2)),
+        _ => {
+            let is_ordinal = |three: &[u8]| {
+                three[0].is_ascii_digit() && matches!(&three[1..], b"st" | b"nd" | b"rd" | b"th")
+            };
+            let at = text.as_bytes().windows(3).position(is_ordinal)?;
+            Some([&text[..=at], &text[at + 3..]].concat())
+        }
+    }
 }
 
 fn serial(text: &str) -> Option<TimeMs> {

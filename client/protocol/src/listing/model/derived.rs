@@ -14,6 +14,8 @@ const STATUS_FIELDS: [Field; 3] = [Field::StandardStatus, Field::Status, Field::
 #[derive(Clone, Debug, Default)]
 pub(super) struct Class {
     status: Option<Status>,
+    /// Whether the record is active only because it has an asking price and nothing says otherwise.
+    is_assumed_active: bool,
     /// The provider's text, if the status is not recognized.
     local_status: Option<String>,
     property_type: Option<PropertyType>,
@@ -33,6 +35,7 @@ impl Class {
         if status.is_none() && local_status.is_none() {
             status = implied_status(record);
         }
+        let is_assumed_active = status.is_none() && is_unlabelled_offer(record);
         let type_text = label(Field::PropertyType);
         let stated = type_text.as_deref().and_then(PropertyType::parse);
         let stated = stated.or_else(|| PropertyType::parse(&label(Field::PropertySubType)?));
@@ -47,7 +50,8 @@ impl Class {
             None => true,
         };
         Class {
-            status,
+            status: if is_assumed_active { Some(Status::Active) } else { status },
+            is_assumed_active,
             local_status: local_status.map(Cow::into_owned),
             property_type,
             local_type: type_text.filter(is_local).map(Cow::into_owned),
@@ -63,6 +67,25 @@ fn implied_status(record: &Record<'_>) -> Option<Status> {
     (has_closed || stated == Some(Status::Closed)).then_some(Status::Closed)
 }
 
+/// Returns whether a record has no status, an asking price and no sign that it left the market.
+fn is_unlabelled_offer(record: &Record<'_>) -> bool {
+    let prices = [Field::ListPrice, Field::CurrentPrice, Field::LeaseAmount];
+    let endings = [
+        Field::CloseDate,
+        Field::PurchaseContractDate,
+        Field::OffMarketDate,
+        Field::WithdrawnDate,
+        Field::CancellationDate,
+    ];
+    // A value that cannot be read could mean anything, so it counts against the offer.
+    let has_date = |field| record.date(field).is_some() || record.is_unreadable(field);
+    record.stated_status().is_none()
+        && prices.into_iter().any(|field| record.money(field).is_some())
+        && record.money(Field::ClosePrice).is_none()
+        && !record.is_unreadable(Field::ClosePrice)
+        && !endings.into_iter().any(has_date)
+}
+
 /// Returns whether fields other than the property type identify a rental.
 fn implies_lease(record: &Record<'_>, has_type: bool) -> bool {
     let has = |field| record.text(field).is_some();
@@ -76,7 +99,21 @@ fn implies_lease(record: &Record<'_>, has_type: bool) -> bool {
 }
 
 impl Record<'_> {
-    /// Returns the status, from `StandardStatus` or a recognized local status.
+    /// Returns whether the property is offered for sale or rent. A status that is not recognized is
+    /// never an offer.
+    pub fn is_offer(&self) -> bool {
+        self.status().is_some_and(Status::is_on_market)
+    }
+
+    /// Returns the status as the provider wrote it, even if it is a number or a placeholder.
+    pub fn stated_status(&self) -> Option<Cow<'_, str>> {
+        let mut values = STATUS_FIELDS.into_iter().filter_map(|field| self.raw(field));
+        values.find_map(|raw| value::scalar(raw).unwrap_or(Some(raw.into())))
+    }
+
+    /// Returns the status, from `StandardStatus` or a recognized local status. A record that states
+    /// none is closed if it has a closing date and price, and active if it has an asking price and
+    /// no sign of a sale.
     pub fn status(&self) -> Option<Status> {
         self.class.status
     }
@@ -159,11 +196,12 @@ impl Record<'_> {
         (beds > 0 || self.property_type().is_none_or(is_home)).then_some(beds)
     }
 
-    /// Returns the provider's total number of bathrooms, or else the weighted sum of the parts.
+    /// Returns the number of bathrooms, in which a half bath counts as 0.5.
     pub fn baths(&self) -> Option<f64> {
         let positive = |field| self.number(field).filter(|count| *count > 0.0);
-        let total = positive(Field::BathroomsTotalInteger);
-        if let Some(total) = total.or_else(|| positive(Field::BathroomsTotalDecimal)) {
+        let integer = positive(Field::BathroomsTotalInteger);
+        let total = positive(Field::BathroomsTotalDecimal).or(integer);
+        if let Some(total) = total.filter(|total| total.fract() > 0.0) {
             // Some systems write two full baths and one half bath as 2.1.
             return Some(match (total.fract() * 100.0).round() {
                 10.0 => total.trunc() + 0.5,
@@ -171,12 +209,30 @@ impl Record<'_> {
                 _ => total,
             });
         }
-        let count = |field| positive(field).unwrap_or(0.0);
-        let itemized = 0.75 * count(Field::BathroomsThreeQuarter)
-            + 0.5 * count(Field::BathroomsHalf)
-            + 0.25 * count(Field::BathroomsOneQuarter);
-        let partial = if itemized > 0.0 { itemized } else { 0.5 * count(Field::BathroomsPartial) };
-        Some(count(Field::BathroomsFull) + partial).filter(|total| *total > 0.0)
+        let (rooms, weight) = self.partial_baths();
+        // RESO's integer total counts every partial bath as one.
+        let remainder = || integer.map(|total| total - rooms).filter(|full| *full > 0.0);
+        let full = positive(Field::BathroomsFull).or_else(remainder);
+        match (total, full) {
+            (Some(total), Some(full)) if (full..=full + rooms).contains(&total) => {
+                Some(full + weight)
+            }
+            (Some(total), _) => Some(total),
+            (None, _) => Some(full.unwrap_or(0.0) + weight).filter(|total| *total > 0.0),
+        }
+    }
+
+    /// Returns the number of partial baths and their weighted sum.
+    fn partial_baths(&self) -> (f64, f64) {
+        let count = |field| self.number(field).unwrap_or(0.0);
+        let [large, half, small] =
+            [Field::BathroomsThreeQuarter, Field::BathroomsHalf, Field::BathroomsOneQuarter]
+                .map(count);
+        if large + half + small > 0.0 {
+            return (large + half + small, 0.75 * large + 0.5 * half + 0.25 * small);
+        }
+        let rooms = count(Field::BathroomsPartial);
+        (rooms, 0.5 * rooms)
     }
 
     /// Returns the living area in square feet, falling back to the finished or total area.
@@ -225,7 +281,10 @@ impl Record<'_> {
     pub(crate) fn stored_summary(&self) -> Summary<'_> {
         let local = self.class.local_type.as_deref();
         let local = local.filter(|name| PropertyType::parse(name) == self.property_type());
-        Summary { property_type: local.or(self.type_name()), ..self.summary() }
+        // Stored summaries outlive the rules. Rewriting a listing must not look like a change of
+        // status to the consumers of the stream.
+        let status = self.status_name().filter(|_| !self.class.is_assumed_active);
+        Summary { property_type: local.or(self.type_name()), status, ..self.summary() }
     }
 
     /// Returns the values that filters compare. The price is the asking price, or the closing price

@@ -82,19 +82,20 @@ catalog! {
         "ShowAddress", "ShowAddressYN", "ShowAddressOnInternet", "PermitAddressInternetYN";
     InternetAutomatedValuationDisplayYN: Permission, Private, "InternetAutomatedValuationDisplay";
     MlgCanView: Permission, Private;
-    MlgCanUse: Permission, Private, "FeedTypes";
+    MlgCanUse: Permission, Private;
     IDXParticipationYN: Permission, Private, "IDXOptInYN", "IDXOptIn", "IDXYN", "IDXInclude",
         "IDXParticipation";
     IDXOptOutYN: Permission, Private, "IDXOptOut", "InternetOptOutYN", "SellerOptOut",
         "SellerOptOutYN", "InternetOptOut", "OptOut", "OptOutYN", "DoNotPublish", "DoNotDisplay",
         "HideListing", "HideFromInternet";
-    HideAddressYN: Permission, Private, "HideAddress", "WithholdAddress", "SuppressAddress";
+    HideAddressYN: Permission, Private, "HideAddress", "WithholdAddress", "SuppressAddress",
+        "IsUndisclosedAddress", "UndisclosedAddress";
     IDXMustRemovePhotosYN: Permission, Private;
     IDXMustRemovePrimaryPhotoYN: Permission, Private;
     // Classification.
     StandardStatus: Lookup, Public;
     MlsStatus: Text, Private;
-    Status: Text, Private, "ListingStatus", "HomeStatus";
+    Status: Text, Private, "ListingStatus", "HomeStatus", "PropertyStatus", "Stat";
     PropertyType: Lookup, Public, "HomeType", "*Style";
     PropertySubType: Lookup, Public;
     TransactionType: Text, Private, "SaleType", "ListingType", "SaleOrLease", "SaleOrRent";
@@ -111,7 +112,8 @@ catalog! {
         "SalesPrice", "*LastSoldPrice";
     AssociationFee: Money, Public, "HoaFee", "HoaFees", "HoaDues", "HOA";
     AssociationFeeFrequency: Frequency, Public, "HoaFrequency", "HoaFeeFrequency";
-    AssociationFeeMonthly: Money, Private, "HOA/Month", "MonthlyHoa", "HoaMonthly";
+    AssociationFeeMonthly: Money, Private, "HOA/Month", "MonthlyHoa", "HoaMonthly",
+        "MonthlyHoaFee";
     TaxAnnualAmount: Money, Public, "*Tax";
     // Event dates.
     OnMarketDate: Date, Public, "OnMarketTimestamp", "ListDate", "ListingDate", "DateListed";
@@ -120,7 +122,7 @@ catalog! {
     PurchaseContractDate: Date, Private, "PendingDate", "PendingTimestamp";
     ContingentDate: Date, Private;
     CloseDate: Date, Public, "SoldDate", "ClosedDate", "ClosingDate", "DateSold", "SaleDate",
-        "DateOfSale", "*LastSoldDate";
+        "DateOfSale", "ActualCloseDate", "SettledDate", "*LastSoldDate";
     OffMarketDate: Date, Private, "OffMarketTimestamp";
     ExpirationDate: Date, Private;
     WithdrawnDate: Date, Private;
@@ -130,7 +132,7 @@ catalog! {
     StatusChangeTimestamp: Time, Private, "LastStatusChangeDate";
     PriceChangeTimestamp: Time, Private;
     ModificationTimestamp: Time, Private;
-    DaysOnMarket: Count, Private, "DaysOnMls", "DOM";
+    DaysOnMarket: Count, Private, "DaysOnMls", "DOM", "DaysOnZillow";
     // Structure and lot.
     BedroomsTotal: Count, Public, "Bedrooms", "Beds", "BedsTotal", "TotalBedrooms";
     BathroomsTotalInteger: Count, Public;
@@ -179,7 +181,7 @@ catalog! {
     ElementarySchool: Text, Public;
     MiddleOrJuniorSchool: Text, Public;
     HighSchool: Text, Public;
-    ParcelNumber: Text, Private, "APN";
+    ParcelNumber: Text, Private, "APN", "ParcelId";
     // Marketing.
     ListingId: Text, Public, "MLS#", "MlsNumber", "*MlsId";
     PublicRemarks: Text, Public, "*Text";
@@ -229,6 +231,16 @@ catalog! {
     StructureType: Lookups, Public;
     View: Lookups, Public;
     WaterfrontFeatures: Lookups, Public;
+    // The discriminants above are released, so further fields are appended here.
+    FeedTypes: Permission, Private;
+    AssociationYN: Flag, Public, "HoaYN", "HasHoa", "HasAssociation";
+    AssociationFee2: Money, Public;
+    AssociationFee2Frequency: Frequency, Public;
+    AssociationFee3: Money, Public;
+    AssociationFee3Frequency: Frequency, Public;
+    QualifiedSaleYN: Flag, Private, "QualifiedSale", "ValidSale", "ArmsLength";
+    MultiParcelSaleYN: Flag, Private, "MultiParcelSale", "IsMultiSale";
+    ParcelsSold: Count, Private, "NumParcelsSale", "NumberOfParcelsSold";
 }
 
 impl Field {

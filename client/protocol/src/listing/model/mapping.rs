@@ -1,5 +1,6 @@
 //! Assigns the names in a listing's JSON to interpreted fields.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, LazyLock};
@@ -7,7 +8,8 @@ use std::sync::{Arc, LazyLock};
 use super::names::{NameTable, same};
 use super::{Field, FieldMap, Kind, pointer_tokens};
 
-/// Increase this whenever the interpretation of a body changes, so that derived data is rebuilt.
+/// Increasing this makes every service discard its derived data at startup. A correction that
+/// leaves the data usable is applied with `cluster republish` instead (ADR 49).
 const MODEL_VERSION: u64 = 1;
 
 /// Columns that identify a Redfin or HomeHarvest export.
@@ -22,6 +24,7 @@ pub(super) mod rank {
     pub(in super::super) const STANDARD: u8 = 1;
     pub(in super::super) const RESPELLED: u8 = 2;
     pub(in super::super) const ALIAS: u8 = 3;
+    pub(in super::super) const BESIDE_ID: u8 = 64;
     pub(in super::super) const PORTAL: u8 = 128;
 }
 
@@ -77,6 +80,18 @@ impl Node {
         group
     }
 
+    /// Reads the object that holds a nested ID like the top level, which takes precedence.
+    fn add_names_beside(&mut self, id_path: &[Cow<'_, str>]) {
+        let Some((_, parents @ [_, ..])) = id_path.split_last() else { return };
+        let parent = parents.iter().fold(self, |node, name| node.group(name));
+        for field in Field::ALL.iter().filter(|field| field.kind() != Kind::Permission) {
+            let aliases = field.aliases().iter().copied().filter(|name| !name.starts_with('*'));
+            for (name, rank) in [field.name()].into_iter().chain(aliases).zip(rank::BESIDE_ID..) {
+                parent.children.entry(name).targets.push((*field, rank));
+            }
+        }
+    }
+
     fn add_configured(&mut self, field: Field, path: &[String]) {
         let Some((name, parents)) = path.split_last() else { return };
         let parent = parents.iter().fold(self, |node, name| node.group(name));
@@ -122,18 +137,17 @@ impl Mapping {
         self,
         pairs: impl IntoIterator<Item = (impl AsRef<str>, impl AsRef<str>)>,
     ) -> Result<Mapping, MappingError> {
-        let mut keys = self.keys;
+        let mut keys = self.keys.clone();
         let mut configured = self.configured.clone();
         for (name, pointer) in pairs {
             let name = name.as_ref();
             let pointer = pointer.as_ref().to_string();
-            let Some(path) = pointer_tokens(&pointer) else {
+            let Some(path) = Mapping::path_of(&pointer) else {
                 return Err(MappingError::InvalidPointer {
                     field: name.into(),
                     pointer: pointer.clone(),
                 });
             };
-            let path: Vec<String> = path.into_iter().map(String::from).collect();
             if same(name, "id") || same(name, "ListingKey") {
                 keys.id = pointer;
                 continue;
@@ -151,7 +165,7 @@ impl Mapping {
                 configured.insert(field, path);
             }
         }
-        if configured == self.configured {
+        if configured == self.configured && keys.id == self.keys.id {
             return Ok(Mapping { keys, configured, root: self.root });
         }
         Ok(Mapping::compile(keys, configured))
@@ -168,10 +182,26 @@ impl Mapping {
         for name in PERMISSION_GROUPS {
             root.group(name);
         }
+        root.add_names_beside(&pointer_tokens(&keys.id).unwrap_or_default());
         for (field, path) in &configured {
             root.add_configured(*field, path);
         }
         Mapping { keys, configured, root: Arc::new(root) }
+    }
+
+    /// Returns the names on the way to a field whose location is configured.
+    pub fn location(&self, field: Field) -> Option<&[String]> {
+        self.configured.get(&field).map(Vec::as_slice)
+    }
+
+    /// Returns the field that a key of `[fields]` other than `id` stands for.
+    pub fn field_of(key: &str) -> Option<Field> {
+        configurable(key)
+    }
+
+    /// Splits a JSON pointer into names. Returns `None` if it is invalid or refers to the root.
+    pub fn path_of(pointer: &str) -> Option<Vec<String>> {
+        Some(pointer_tokens(pointer)?.into_iter().map(String::from).collect())
     }
 
     /// Returns the locations of the ID, the ZIP and the modification time.

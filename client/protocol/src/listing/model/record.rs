@@ -40,9 +40,21 @@ impl Default for Record<'_> {
 impl<'a> Record<'a> {
     /// Reads a stored body in one pass. Returns `None` if it is not a JSON object.
     pub fn read(mapping: &Mapping, body: &'a [u8]) -> Option<Record<'a>> {
+        Record::read_with(mapping, body, &mut |_, _| {})
+    }
+
+    /// Like [`Record::read`], but also visits the name and JSON of every top-level field.
+    pub fn read_with(
+        mapping: &Mapping,
+        body: &'a [u8],
+        visit: &mut dyn FnMut(&str, &'a str),
+    ) -> Option<Record<'a>> {
         let mut record = Record::default();
         let body = std::str::from_utf8(body).ok()?;
-        json::fields(body, |name, raw| record.insert(&mapping.root, name, raw))?;
+        json::fields(body, |name, raw| {
+            visit(name, raw);
+            record.insert(&mapping.root, name, raw);
+        })?;
         record.finish();
         Some(record)
     }

@@ -3,7 +3,7 @@
 //! Entries are separated by `|`. Each lists the indexed word and then its other spellings.
 
 /// Street suffixes (appendix C1).
-pub(super) const SUFFIXES: &str = "\
+pub const SUFFIXES: &str = "\
     alley allee ally aly|annex anex annx anx|arcade arc|avenue av ave aven avenu avn avnue|\
     bayou bayoo byu|beach bch|bend bnd|bluff blf bluf|bluffs blfs|bottom bot btm bottm|\
     boulevard blvd boul boulv|branch br brnch|bridge brdge brg|brook brk|brooks brks|burg bg|\
@@ -43,16 +43,23 @@ pub(super) const SUFFIXES: &str = "\
     villages vlgs|ville vl|vista vis vist vst vsta|walk walks|way wy|well wl|wells wls";
 
 /// Directionals (appendix B).
-pub(super) const DIRECTIONALS: &str = "\
+pub const DIRECTIONALS: &str = "\
     north n|south s|east e|west w|northeast ne|northwest nw|southeast se|southwest sw";
 
 /// Other words in names. `St` and `Dr` each have two meanings, which therefore share a term.
-pub(super) const OTHERS: &str = "\
+pub const OTHERS: &str = "\
     creek ck|crescent cresent|heights height|park pk|trail tr|turnpike tpk|\
     street saint|drive doctor|ste sainte|junior jr|county cnty|township twp|elementary elem|\
     building bldg|floor fl";
 
 /// Secondary unit designators that take a number (appendix C2), with each spelling.
-pub(super) const DESIGNATORS: &str = "\
+pub const DESIGNATORS: &str = "\
     apartment|apt|building|bldg|department|dept|floor|fl|hangar|hngr|lot|office|ofc|\
     penthouse|ph|pier|room|rm|slip|space|spc|suite|ste|trailer|trlr|unit";
+
+/// Returns each abbreviation in `tables` with the word that it stands for.
+pub fn spellings(tables: &[&'static str]) -> impl Iterator<Item = (&'static str, &'static str)> {
+    let entries = tables.iter().flat_map(|table| table.split('|'));
+    let entries = entries.filter_map(|entry| entry.split_once(' '));
+    entries.flat_map(|(word, others)| others.split(' ').map(move |one| (one, word)))
+}
