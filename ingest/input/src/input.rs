@@ -7,7 +7,7 @@ use crate::decompress::WINDOW_LOG;
 use crate::error::ShapeError;
 use crate::json::{Json, Next};
 use crate::lines::Lines;
-use crate::options::Options;
+use crate::options::{Layout, Options};
 use crate::record::{BadRecord, Limits, Record, Shape};
 use crate::table::{self, Opening, Table};
 use crate::text::{Text, feed_for_return};
@@ -22,6 +22,7 @@ const SPACE_BYTES_MAX: usize = 64 << 10;
 /// ratio.
 pub struct Input {
     options: Options,
+    pub(crate) layout: Layout,
     text: Text,
     state: State,
     /// An error about text preceding the records, which is returned before the first record.
@@ -51,7 +52,21 @@ impl Input {
     /// Creates a parser whose zstd window is limited to 2^`window_log` bytes.
     pub(crate) fn with_window(options: Options, window_log: u32) -> Input {
         let (text, state) = (Text::new(window_log, options.unpacked_bytes_max), State::Start);
-        Input { options, text, state, above: None, text_bytes: 0, is_ended: false, failure: None }
+        Input {
+            options,
+            layout: Layout::default(),
+            text,
+            state,
+            above: None,
+            text_bytes: 0,
+            is_ended: false,
+            failure: None,
+        }
+    }
+
+    /// Sets how the records are found. Call it before [`Input::next`].
+    pub fn with_layout(self, layout: Layout) -> Input {
+        Input { layout, ..self }
     }
 
     /// Appends raw input. Call [`Input::next`] afterwards until it returns `None`.
@@ -125,7 +140,8 @@ impl Input {
             let Some(encoding) = self.text.encoding(self.options.encoding)? else {
                 return Ok(None);
             };
-            let limits = Limits { options: self.options.clone(), encoding };
+            let limits =
+                Limits { options: self.options.clone(), layout: self.layout.clone(), encoding };
             self.state =
                 State::Opening(InputPrefix { limits, held: BytesMut::new(), line: 1, seen: 0 });
         }
@@ -223,8 +239,7 @@ impl InputPrefix {
         if has_returns {
             self.held.iter_mut().for_each(feed_for_return);
         }
-        let id_name = &self.limits.options.id_name;
-        match table::open(&self.held, is_whole, id_name)? {
+        match table::open(&self.held, is_whole, &self.limits)? {
             Opening::Unknown => Ok(None),
             Opening::Json(begin) => {
                 let text = String::from_utf8_lossy(&self.held[..begin]);

@@ -40,6 +40,7 @@ mod workbook;
 
 pub use error::{ReadError, ShapeError};
 pub use input::Input;
-pub use options::{Decimal, Encoding, Options};
+pub use options::{Decimal, Encoding, IdColumn, Layout, Options};
 pub use reader::Reader;
 pub use record::{BadRecord, Record, Shape};
+pub use table::{check_id, number_in};

@@ -35,6 +35,28 @@ impl Default for Options {
     }
 }
 
+/// How to find the records of an input that does not follow the standard names.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Layout {
+    /// The role of the ID column in finding a table's header.
+    pub id_column: IdColumn,
+    /// The names on the way to the array of records in a JSON document, if they are unusual.
+    pub records: Vec<String>,
+}
+
+/// The role of [`Options::id_name`] in finding a table's header.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum IdColumn {
+    /// The header is the row with this column.
+    #[default]
+    Required,
+    /// If no row has it, the header is the first full row of names.
+    Optional,
+    /// The header is the first full row of names.
+    Ignored,
+}
+
 /// A text encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {

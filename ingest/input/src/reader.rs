@@ -8,8 +8,8 @@ use crate::decompress::FILE_WINDOW_LOG;
 use crate::error::ReadError;
 use crate::foreign::ZIP;
 use crate::input::Input;
-use crate::options::Options;
-use crate::record::Record;
+use crate::options::{Layout, Options};
+use crate::record::{Record, Shape};
 use crate::workbook::Workbook;
 
 const CHUNK_BYTES: usize = 256 << 10;
@@ -48,12 +48,23 @@ impl<R: Read> Reader<R> {
         Reader { sheet, ..self }
     }
 
+    /// Sets how the records are found.
+    pub fn with_layout(self, layout: Layout) -> Reader<R> {
+        Reader { input: self.input.with_layout(layout), ..self }
+    }
+
+    /// Returns whether the records are the rows of a table or a workbook.
+    pub fn is_table(&self) -> bool {
+        self.workbook.is_some() || matches!(self.input.shape(), Some(Shape::Table { .. }))
+    }
+
     fn detect_workbook(&mut self, options: Options) -> Result<(), ReadError> {
         let mut magic = Vec::new();
         let read = self.source.by_ref().take(ZIP.len() as u64).read_to_end(&mut magic);
         if magic == ZIP {
             let mut source = ZIP.chain(&mut self.source);
-            self.workbook = Some(Workbook::open(&mut source, options, self.sheet.take())?);
+            let layout = self.input.layout.clone();
+            self.workbook = Some(Workbook::open(&mut source, options, layout, self.sheet.take())?);
         } else {
             self.input.push(magic.into());
         }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use bytes::Bytes;
 
-use crate::options::{Encoding, Options};
+use crate::options::{Encoding, Layout, Options};
 
 /// The format of an input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,6 +76,7 @@ impl BadRecord {
 #[derive(Clone, Debug)]
 pub(crate) struct Limits {
     pub(crate) options: Options,
+    pub(crate) layout: Layout,
     /// The input's original encoding.
     pub(crate) encoding: Encoding,
 }

@@ -8,8 +8,9 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
 use platbook_client::{ArgumentError, Client, ClientBuilder};
-use platbook_protocol::listing::Parser;
+use platbook_protocol::listing::{ListingError, Parser};
 use platbook_server::{Clock, Security, SecurityFlags, Server};
+use platbook_source::SourceMapping;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -19,13 +20,14 @@ use tracing::{info, warn};
 use super::applied::AppliedObjects;
 use super::in_flight::InFlight;
 use super::memory_budget::MemoryBudget;
-use super::pointer;
+use super::message::{self, Content};
 use super::retries::{self, Retries};
 use super::stats::Stats;
 use super::{acker, poller, poster, quarantiner, status, visibility};
+use super::{mapped, pointer};
 use crate::config::IngestConfig;
 use crate::error::IngestError;
-use crate::queue::{BATCH_ENTRIES_MAX, Bodies, QueueClient};
+use crate::queue::{BATCH_ENTRIES_MAX, Bodies, QueueClient, Received};
 
 /// Capacity of the channels between stages.
 const CHANNEL_MESSAGES: usize = 4_096;
@@ -44,6 +46,7 @@ pub(super) struct Shared {
     pub(super) bodies: Arc<dyn Bodies>,
     pub(super) router: Client,
     pub(super) parser: Parser,
+    mapping: Option<SourceMapping>,
     pub(super) clock: Clock,
     pub(super) security: Security,
     pub(super) budget: MemoryBudget,
@@ -53,6 +56,21 @@ pub(super) struct Shared {
     pub(super) stats: Stats,
     /// Cancelled when polling must stop.
     pub(super) stopping: CancellationToken,
+}
+
+impl Shared {
+    /// Reads the body of a message, or the `object` that it points to.
+    pub(super) fn read(
+        &self,
+        message: &mut Received,
+        object: Option<&[u8]>,
+    ) -> Result<Content, ListingError> {
+        let sequence = self.config.sequence_attribute.as_deref();
+        match &self.mapping {
+            Some(mapping) => mapped::read(&self.parser, mapping, message, object, sequence),
+            None => message::read(&self.parser, message, object, sequence),
+        }
+    }
 }
 
 impl Deref for Ingest {
@@ -77,6 +95,14 @@ pub async fn run(config: IngestConfig, shutdown: CancellationToken) -> Result<()
 impl Ingester {
     /// Checks the settings, finds credentials, and listens for health checks.
     pub async fn bind(config: IngestConfig) -> Result<Ingester, IngestError> {
+        Ingester::bind_with_mapping(config, None).await
+    }
+
+    /// Like [`Ingester::bind`], but applies a mapping to every message.
+    pub async fn bind_with_mapping(
+        config: IngestConfig,
+        mapping: Option<SourceMapping>,
+    ) -> Result<Ingester, IngestError> {
         check("held_bytes_max", config.held_bytes_max, MemoryBudget::LEAST_BYTES)?;
         let polls = (config.consumers * BATCH_ENTRIES_MAX) as u64;
         check("held_messages_max", config.held_messages_max as u64, polls)?;
@@ -100,6 +126,7 @@ impl Ingester {
             bodies,
             router,
             parser,
+            mapping,
             clock,
             security,
             budget: MemoryBudget::new(config.held_bytes_max, config.held_messages_max),

@@ -5,6 +5,7 @@ use std::fmt;
 use bytes::Bytes;
 use platbook_client::admin::QuarantinePut;
 use platbook_input::{Input, Options};
+use platbook_protocol::TimeMs;
 use platbook_protocol::listing::{ListingError, MESSAGE_BYTES_MAX, Notification, Parsed, Parser};
 use platbook_protocol::problem::Code;
 
@@ -87,14 +88,8 @@ pub(super) fn read(
     let body = object.unwrap_or(message.body.as_bytes());
     let read = parser.delivery(body).or_else(|error| reshaped(parser, body, error));
     let (parsed, notification) = read?;
-    if let Some(Notification { published, attributes }) = notification {
-        // Prefer the publish time, because SNS may deliver to the queue weeks later.
-        message.sent = published.map_or(message.sent, |published| published.min(message.sent));
-        for (name, value) in attributes {
-            if !message.attributes.iter().any(|(known, _)| *known == name) {
-                message.attributes.push((name, value));
-            }
-        }
+    if let Some(notification) = notification {
+        adopt(notification, &mut message.sent, &mut message.attributes);
     }
     if let Parsed::Pointer { bucket, key } = parsed {
         return Ok(Content::Pointer(Object { bucket, key }));
@@ -133,14 +128,23 @@ pub(super) fn read(
     Ok(Content::Line(line))
 }
 
-/// Parses the body as an array, page or table that contains exactly one listing, and returns
-/// `error` if it is none of these. Multiple listings are rejected, because a message succeeds or
-/// fails as a whole.
-fn reshaped(
-    parser: &Parser,
-    body: &[u8],
-    error: ListingError,
-) -> Result<(Parsed<'static>, Option<Notification>), ListingError> {
+/// Copies the metadata of an SNS envelope to its message.
+pub(super) fn adopt(
+    notification: Notification,
+    sent: &mut TimeMs,
+    attributes: &mut Vec<(String, String)>,
+) {
+    // Prefer the publish time, because SNS may deliver to the queue weeks later.
+    *sent = notification.published.map_or(*sent, |published| published.min(*sent));
+    for (name, value) in notification.attributes {
+        if !attributes.iter().any(|(known, _)| *known == name) {
+            attributes.push((name, value));
+        }
+    }
+}
+
+/// Returns a parser for the records of one body.
+pub(super) fn input(parser: &Parser, body: &[u8]) -> Input {
     let mut input = Input::new(Options {
         id_name: parser.id_name().to_string(),
         record_bytes_max: MESSAGE_BYTES_MAX,
@@ -149,6 +153,18 @@ fn reshaped(
     });
     input.push(Bytes::copy_from_slice(body));
     input.end();
+    input
+}
+
+/// Parses the body as an array, page or table that contains exactly one listing, and returns
+/// `error` if it is none of these. Multiple listings are rejected, because a message succeeds or
+/// fails as a whole.
+fn reshaped(
+    parser: &Parser,
+    body: &[u8],
+    error: ListingError,
+) -> Result<(Parsed<'static>, Option<Notification>), ListingError> {
+    let mut input = input(parser, body);
     let mut first = None;
     let mut count = 0;
     let mut counted_bytes = 0;
@@ -216,8 +232,6 @@ impl Refused {
 
 #[cfg(test)]
 mod tests {
-    use platbook_protocol::TimeMs;
-
     use super::super::memory_budget::MemoryBudget;
     use super::*;
 

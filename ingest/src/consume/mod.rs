@@ -27,6 +27,7 @@ mod applied;
 pub mod fuzz;
 mod in_flight;
 mod ingester;
+mod mapped;
 mod memory_budget;
 mod message;
 mod pointer;

@@ -8,7 +8,7 @@ use tracing::warn;
 
 use super::ingester::Ingest;
 use super::memory_budget::{BudgetShare, MESSAGE_BYTES_MAX};
-use super::message::{Content, Object, Pending, Refused, Settled, memory_bytes, read};
+use super::message::{Content, Object, Pending, Refused, Settled, memory_bytes};
 use super::retries::{self, ReturnedMessages, Waiting};
 use crate::queue::{FetchError, Received};
 
@@ -80,8 +80,7 @@ pub(super) async fn on_fetched(
     let PointerMessage { message, object, .. } = &mut pointed;
     let error = match fetched {
         Ok(body) => {
-            let sequence = ingest.config.sequence_attribute.as_deref();
-            let content = read(&ingest.parser, message, Some(&body), sequence);
+            let content = ingest.read(message, Some(&body));
             let PointerMessage { message, object, .. } = pointed;
             return send_downstream(outlets, message, content, Some(object), share).await;
         }

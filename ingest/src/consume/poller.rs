@@ -18,7 +18,7 @@ use tracing::warn;
 
 use super::ingester::Ingest;
 use super::memory_budget::{BudgetShare, MESSAGE_BYTES_MAX};
-use super::message::{Content, read};
+use super::message::Content;
 use super::pointer::{Downstream, PointerMessage, fetch, on_fetched, send_downstream};
 use super::visibility;
 use crate::queue::{BATCH_ENTRIES_MAX, POLL_WAIT_SECONDS, QueueError, Received};
@@ -148,11 +148,10 @@ async fn take(
     let is_new = |message: &Received| ingest.in_flight.insert(message, now, hidden_until);
     let mut fresh = messages;
     fresh.retain(is_new);
-    let sequence = ingest.config.sequence_attribute.as_deref();
     // A slow object must not hold up other objects, nor messages without one.
     let mut objects = FuturesUnordered::new();
     for mut message in fresh {
-        let content = read(&ingest.parser, &mut message, None, sequence);
+        let content = ingest.read(&mut message, None);
         trace(ingest, &message);
         match content {
             Ok(Content::Pointer(object)) => {

@@ -45,7 +45,7 @@ pub(crate) enum Command {
     #[command(after_help = examples(&[
         "ingest --queue-url http://127.0.0.1:9324/000000000000/listings",
     ]))]
-    Ingest(Box<platbook_ingest::IngestConfig>),
+    Ingest(Box<servers::IngestArgs>),
     /// Run a local SQS-compatible queue, or send messages to a queue
     #[command(after_help = examples(&[
         "feed serve --data queue",

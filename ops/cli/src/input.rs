@@ -8,8 +8,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::Context;
 use bytes::Bytes;
-use platbook_input::{BadRecord, Decimal, Encoding, Options, Reader, Shape};
-use platbook_protocol::listing::{Parser, Zone};
+use platbook_input::{BadRecord, Shape};
+use platbook_protocol::listing::Zone;
+use platbook_source::{Keys, Source, SourceArgs};
+
+use crate::screen::Screen;
 
 /// The location of a record: the index of its file, and its line or record number.
 pub(crate) type Place = (usize, u64);
@@ -17,16 +20,8 @@ pub(crate) type Place = (usize, u64);
 /// Options for parsing input files.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct InputArgs {
-    /// Encoding of files without a byte-order mark: utf-8, windows-1252, utf-16le or utf-16be
-    /// [default: utf-8]
-    #[arg(long, value_name = "NAME")]
-    encoding: Option<Encoding>,
-    /// Decimal separator in tabular files, `point` or `comma` [default: detected from the file]
-    #[arg(long, value_name = "SIGN")]
-    decimal: Option<Decimal>,
-    /// Sheet to read from Excel workbooks [default: the only visible sheet with an ID column]
-    #[arg(long, value_name = "NAME")]
-    sheet: Option<String>,
+    #[command(flatten)]
+    pub(crate) source: SourceArgs,
     /// Time zone for timestamps without an offset, such as `America/New_York` [default: the
     /// router's]
     #[arg(long, value_name = "ZONE")]
@@ -39,26 +34,20 @@ impl InputArgs {
     pub(crate) fn records(
         &self,
         files: &[PathBuf],
-        parser: &Parser,
+        keys: Keys,
         bytes_read: Arc<AtomicU64>,
-    ) -> Records {
-        let options = Options {
-            id_name: parser.id_name().to_string(),
-            encoding: self.encoding,
-            decimal: self.decimal,
-            ..Options::default()
-        };
-        Records {
+    ) -> anyhow::Result<Records> {
+        Ok(Records {
             files: files.to_vec(),
-            options,
-            sheet: self.sheet.clone(),
+            source: self.source.open(keys)?,
+            last_notes: Vec::new(),
             at: 0,
             count: 0,
             open: None,
             bytes_read,
             has_next_page: false,
             has_last_page: false,
-        }
+        })
     }
 }
 
@@ -70,12 +59,13 @@ pub(crate) fn total_bytes(files: &[PathBuf]) -> Option<u64> {
 /// A reader over the records of several files.
 pub(crate) struct Records {
     files: Vec<PathBuf>,
-    options: Options,
-    sheet: Option<String>,
+    source: Source,
+    /// The pages of one download have the same notes, which are shown once.
+    last_notes: Vec<String>,
     at: usize,
     /// The number of records read from the current file.
     count: u64,
-    open: Option<Reader<CountingReader>>,
+    open: Option<platbook_source::Records<CountingReader>>,
     bytes_read: Arc<AtomicU64>,
     /// Whether any file was an API response that links to a next page.
     has_next_page: bool,
@@ -95,16 +85,22 @@ impl Records {
     /// Returns the next record, or `None` after the last file. This call blocks.
     pub(crate) fn try_next(&mut self) -> anyhow::Result<Option<FileRecord>> {
         while let Some(path) = self.files.get(self.at) {
+            let context = || format!("cannot read {}", path.display());
             let reader = match &mut self.open {
                 Some(reader) => reader,
                 None => {
-                    let source = CountingReader::open(path, &self.bytes_read)?;
-                    let reader = Reader::new(source, self.options.clone());
-                    self.open.insert(reader.with_sheet(self.sheet.clone()))
+                    let content = CountingReader::open(path, &self.bytes_read)?;
+                    self.open.insert(self.source.read(path, content).with_context(context)?)
                 }
             };
-            let next = reader.try_next();
-            let next = next.with_context(|| format!("cannot read {}", path.display()))?;
+            let next = reader.try_next().with_context(context)?;
+            let notes = reader.take_notes();
+            if !notes.is_empty() && notes != self.last_notes {
+                for note in &notes {
+                    Screen::new().say(&format!("{}: {note}", path.display()));
+                }
+                self.last_notes = notes;
+            }
             if let Some(record) = next {
                 self.count += 1;
                 // A JSON array may be on a single line, so number its elements instead.
@@ -160,8 +156,8 @@ mod tests {
 
     fn read(files: &[PathBuf]) -> (Vec<Place>, bool, u64) {
         let read = Arc::new(AtomicU64::new(0));
-        let parser = Parser::default();
-        let mut records = InputArgs::default().records(files, &parser, read.clone());
+        let mut records =
+            InputArgs::default().records(files, Keys::Required, read.clone()).unwrap();
         let next = || records.try_next().unwrap().map(|record| record.place);
         let places = std::iter::from_fn(next).collect();
         (places, records.lacks_pages(), read.load(Ordering::Relaxed))

@@ -8,6 +8,7 @@ use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use platbook_client::{ClientFlags, Listing, ListingId, Revision, Write, Written, Zip, ZipQuery};
 use platbook_protocol::listing::{Parsed, Parser, WarningKind};
+use platbook_source::Keys;
 use serde_json::{Value, json};
 
 use crate::input::InputArgs;
@@ -240,7 +241,8 @@ pub(crate) async fn run_compare(args: CompareArgs) -> anyhow::Result<()> {
 pub(crate) async fn run_put(args: PutArgs) -> anyhow::Result<()> {
     let parser = platbook_listing::parser();
     let shown = args.file.display();
-    let mut records = args.input.records(std::slice::from_ref(&args.file), &parser, Arc::default());
+    let keys = args.id.as_ref().map_or(Keys::Required, |id| Keys::Given(id.to_string()));
+    let mut records = args.input.records(std::slice::from_ref(&args.file), keys, Arc::default())?;
     let Some(record) = records.try_next()? else { bail!("{shown} has no listing") };
     let body = record.content.with_context(|| format!("cannot parse {shown}"))?;
     ensure!(

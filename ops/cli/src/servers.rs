@@ -5,13 +5,14 @@ use std::net::SocketAddr;
 
 use anyhow::Context;
 use platbook_ingest::feed;
-use platbook_ingest::{IngestConfig, SendConfig, ServeConfig};
+use platbook_ingest::{IngestConfig, Ingester, SendConfig, ServeConfig};
 use platbook_listing::mapping;
 use platbook_node::{Compaction, Environment, NodeConfig, NodeError, run_with_compaction};
 use platbook_protocol::listing::Zone;
 use platbook_router::config::{Audit, Ordering};
 use platbook_router::{Config as RouterConfig, LocalNode, RouterError, Server};
 use platbook_server::Clock;
+use platbook_source::SourceMapping;
 use tokio_util::sync::CancellationToken;
 
 use crate::settings::File;
@@ -164,9 +165,25 @@ async fn node_with_router(
     ended.context("node")
 }
 
+/// Arguments of `platbook ingest`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct IngestArgs {
+    #[command(flatten)]
+    config: IngestConfig,
+    /// Mapping that describes the queue's fields and values; `platbook load FILE --suggest-mapping`
+    /// writes one from a file of messages
+    #[arg(long, value_name = "FILE", env = "PLATBOOK_INGEST_MAPPING")]
+    mapping: Option<std::path::PathBuf>,
+}
+
 /// Runs `platbook ingest`.
-pub(crate) fn run_ingest(mut config: IngestConfig, file: &File) -> anyhow::Result<()> {
+pub(crate) fn run_ingest(args: IngestArgs, file: &File) -> anyhow::Result<()> {
+    let mut config = args.config;
+    let source = args.mapping.as_deref().map(SourceMapping::open).transpose()?;
     let overrides: BTreeMap<String, String> = file.table("ingest.fields")?;
     config.fields = mapping().clone().with(overrides)?.keys().clone();
-    shutdown::serve(|stop| async { platbook_ingest::run(config, stop).await.context("ingest") })
+    shutdown::serve(|stop| async {
+        let ingester = Ingester::bind_with_mapping(config, source).await.context("ingest")?;
+        ingester.run(stop).await.context("ingest")
+    })
 }

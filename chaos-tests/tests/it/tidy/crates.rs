@@ -24,7 +24,8 @@ const MAY_USE: &[(&str, &str)] = &[
     ("node", "protocol placement engine server tls"),
     ("client", "protocol tls"),
     ("router", "protocol input api server tls"),
-    ("ingest", "protocol client input server tls http"),
+    ("ingest", "protocol client input source server tls http"),
+    ("source", "protocol input listing"),
     ("listing", "protocol"),
     ("runtime", "protocol client server program"),
     ("delta", ""),
@@ -32,7 +33,7 @@ const MAY_USE: &[(&str, &str)] = &[
     ("criteria", "protocol client api listing"),
     ("backup", "protocol client storage server program runtime"),
     ("kafka", "protocol client aws http server program runtime"),
-    ("warehouse", "protocol input client delta storage server program runtime listing"),
+    ("warehouse", "protocol input source client delta storage server program runtime listing"),
     ("sql", "protocol delta storage warehouse server program listing"),
     ("search", "protocol criteria client tls http aws api server program runtime listing"),
     ("alerts", BY_SERVICES),
@@ -40,7 +41,8 @@ const MAY_USE: &[(&str, &str)] = &[
     ("valuation", "listing"),
     (
         "comps",
-        "protocol criteria client tls http api server program runtime listing input valuation",
+        "protocol criteria client tls http api server program runtime listing input source \
+         valuation",
     ),
     ("demo-data", ""),
     ("chaos-tests", "protocol client input node router ingest demo-data"),
@@ -51,7 +53,7 @@ const MAY_USE: &[(&str, &str)] = &[
     (
         "platbook",
         "protocol client input engine node router ingest server tls http chaos-tests program \
-         listing",
+         listing source",
     ),
 ];
 

@@ -3,7 +3,7 @@
 use bytes::{Buf, Bytes, BytesMut};
 
 use super::layout::{begins_lines, near, on_one_line};
-use super::outer::{Outer, judge, next_link_behind};
+use super::outer::{Classification, Outer, judge, list_at, next_link_behind, other_resource};
 use super::search::{Found, Search, begin_alike, distinctive_name};
 use super::structure::{Step, Structure, is_space};
 use crate::error::ShapeError;
@@ -38,6 +38,8 @@ pub(crate) struct Json {
     name: Option<Option<Vec<u8>>>,
     first: First,
     next_link: Option<String>,
+    /// The resource of the current page, if it does not hold listings.
+    other_resource: Option<String>,
     shape: Shape,
     is_ended: bool,
 }
@@ -102,6 +104,7 @@ impl Json {
             name: None,
             first: First::Awaited,
             next_link: None,
+            other_resource: None,
             shape: Shape::Objects,
             is_ended: false,
         }
@@ -182,6 +185,7 @@ impl Json {
         match (self.place, byte) {
             (Place::List { depth }, b']') => {
                 self.pass(1);
+                self.other_resource = None;
                 self.place = Place::Top;
                 if depth > 0 {
                     self.task = Task::Behind(self.item(Structure::behind_value(depth)));
@@ -313,13 +317,23 @@ impl Json {
         if self.place != Place::Top || self.held.first() != Some(&b'{') {
             return false;
         }
-        let judged = judge(&self.held[..bytes], &self.limits.options.id_name);
+        let judged = self.classify(bytes);
         let Outer::List { at, depth } = judged.outer else { return false };
         self.enter_list(at, depth, judged.next_link);
         true
     }
 
+    fn classify(&self, bytes: usize) -> Classification {
+        let text = &self.held[..bytes];
+        let judged = judge(text, &self.limits.options.id_name);
+        Classification {
+            outer: list_at(text, &self.limits.layout.records).unwrap_or(judged.outer),
+            ..judged
+        }
+    }
+
     fn enter_list(&mut self, at: usize, depth: usize, next_link: Option<String>) {
+        self.other_resource = other_resource(&self.held[..at]);
         self.pass(at);
         self.place = Place::List { depth };
         self.next_link = next_link;
@@ -337,7 +351,7 @@ impl Json {
         let mut range = 0..end;
         let is_alike = self.last.as_deref().is_some_and(|last| begin_alike(last, &self.held));
         if self.place == Place::Top && self.held.starts_with(b"{") && !is_alike {
-            let judged = judge(&self.held[..end], &self.limits.options.id_name);
+            let judged = self.classify(end);
             match judged.outer {
                 Outer::List { at, depth } => {
                     self.enter_list(at, depth, judged.next_link);
@@ -367,6 +381,11 @@ impl Json {
                 self.limits.check(on_one_line(text, item.structure.line_feeds), unit)
             }
         };
+        if let Some(name) = self.other_resource.as_ref().filter(|_| self.place != Place::Top) {
+            let detail =
+                format!("the page holds {name} records, which must not replace their listings");
+            return bad(item.line, BadRecord::field(detail));
+        }
         if let Ok(text) = &content {
             self.last = Some(text.clone());
             self.name = None;

@@ -13,6 +13,12 @@ const NEXT_LINKS: [&str; 6] =
 /// Field names that identify a message envelope.
 const MESSAGE: [&str; 2] = ["op", "listing"];
 
+/// RESO and vendor resources whose records carry the key of a listing, in lowercase.
+const OTHER_RESOURCES: &str = "openhouse media propertyroom room propertyunittype unittype \
+    propertygreenverification propertypowerproduction propertypowerstorage customproperty \
+    historytransactional contactlisting contactlistingnote showing showingappointment \
+    showingavailability showingrequest lockorbox caravanstop transactionmanagement";
+
 /// Maximum number of objects that may enclose the array.
 const DEPTH_MAX: usize = 3;
 
@@ -42,6 +48,31 @@ pub(super) struct Classification {
 /// Classifies an object, which may be incomplete.
 pub(super) fn judge(text: &[u8], id_name: &str) -> Classification {
     judge_within(text, id_name, DEPTH_MAX)
+}
+
+/// Finds the array at `path` in an object, which may be incomplete.
+pub(super) fn list_at(text: &[u8], path: &[String]) -> Option<Outer> {
+    let mut value = 0..text.len();
+    for name in path {
+        let mut members = Members::new(&text[..value.end], value.start + 1);
+        value = members.find(|member| member.name == name)?.value;
+    }
+    (text.get(value.start) == Some(&b'['))
+        .then_some(Outer::List { at: value.start + 1, depth: path.len() })
+}
+
+/// Returns the name of the resource if the context of a page says that it does not hold listings.
+pub(super) fn other_resource(text: &[u8]) -> Option<String> {
+    // OData requires the context to come first, but tools that sort names put the count beside it.
+    let context =
+        Members::new(text, 1).take(4).find(|member| member.name.ends_with("odata.context"))?;
+    let url = std::str::from_utf8(&text[context.value]).ok()?;
+    // As in `$metadata#OpenHouse(ListingKey)`, `#Property('1')/Media` and `/OpenHouses?$top=1`.
+    let path = url.split('?').next()?.trim_end_matches('"').trim_end_matches("/$entity");
+    let path = path.split_once('(').filter(|_| path.ends_with(')')).map_or(path, |(head, _)| head);
+    let name = path.rsplit(['#', '/', '.']).next()?;
+    let is_other = |other: &str| other.eq_ignore_ascii_case(name.trim_end_matches('s'));
+    OTHER_RESOURCES.split(' ').any(is_other).then(|| name.to_string())
 }
 
 fn judge_within(text: &[u8], id_name: &str, depth_max: usize) -> Classification {
@@ -196,6 +227,21 @@ mod tests {
         ];
         for (text, expected) in cases {
             assert_eq!(judged(text).0, expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn the_context_names_other_resources() {
+        for (context, expected) in [
+            ("$metadata#OpenHouse", Some("OpenHouse")),
+            ("$metadata#PropertyRooms(ListingKey,RoomType)", Some("PropertyRooms")),
+            ("$metadata#Property('1')/Media", Some("Media")),
+            ("OpenHouses?$top=1", Some("OpenHouses")),
+            ("$metadata#Property(Media(),Rooms/Media)", None),
+            ("Property?$expand=Media", None),
+        ] {
+            let page = format!(r#"{{"@odata.context":"https://mls.example/{context}","value":["#);
+            assert_eq!(other_resource(page.as_bytes()).as_deref(), expected, "{context}");
         }
     }
 

@@ -1,17 +1,22 @@
 //! Finds a table's header row by looking for the ID column.
 
+use std::collections::HashMap;
+
 use super::columns::{Kind, normalise, spelling};
+use super::keyless;
 use super::portal::{self, Portal};
-use super::row::{RowEnd, Step, cells};
+use super::row::{Cell, RowEnd, Step, cells};
 use super::rows::push_text;
 use crate::error::ShapeError;
 use crate::foreign;
+use crate::options::IdColumn;
+use crate::record::Limits;
 
 /// Maximum size of the header and the text above it.
 pub(crate) const HEAD_BYTES_MAX: usize = 256 << 10;
 /// Maximum number of lines searched for the header, including empty ones.
 pub(crate) const HEAD_LINES_MAX: usize = 50;
-const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
+pub(super) const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
 /// Limits on the columns and characters shown in an error message.
 const SHOWN_MAX: usize = 20;
 const SHOWN_CHARS_MAX: usize = 60;
@@ -34,6 +39,8 @@ pub(crate) struct Header {
     pub(super) columns: Vec<Column>,
     /// Set if the table is a portal export without an ID column.
     pub(super) portal: Option<Portal>,
+    /// Whether the header was found without an ID column.
+    pub(super) is_keyless: bool,
     /// The approximate memory of the columns.
     pub(super) memory_bytes: usize,
 }
@@ -50,30 +57,43 @@ pub(crate) enum Opening {
 }
 
 impl Header {
-    /// Parses a row as a header. Returns `None` if it has no ID column.
+    /// Parses a row as a header. Returns `None` if it has no ID column, unless `id_name` is empty.
     pub(crate) fn parse(
         row: &str,
         separator: u8,
         id_name: &str,
     ) -> Result<Option<Header>, ShapeError> {
-        let column = |name: &str| {
+        let is_keyless = id_name.is_empty();
+        let mut seen: HashMap<String, usize> = HashMap::new();
+        let mut column = |name: &str| {
             let kind = Kind::of(name, id_name);
             let name = match kind {
                 Kind::Id => id_name,
                 Kind::Number { .. } | Kind::Text => spelling(name).unwrap_or(name),
                 Kind::Unnamed => name,
             };
+            // A mapping can choose between columns of one name once they are numbered.
+            let count =
+                is_keyless.then(|| *seen.entry(name.into()).and_modify(|n| *n += 1).or_insert(1));
+            let name = match count {
+                Some(count @ 2..) => format!("{name} ({count})"),
+                _ => name.to_string(),
+            };
             let mut key = Vec::new();
-            push_text(&mut key, name);
+            push_text(&mut key, &name);
             key.push(b':');
-            Column { name: name.to_string(), kind, key, copy_to: None }
+            Column { name, kind, key, copy_to: None }
         };
-        let mut columns: Vec<Column> =
-            cells(row, separator).map(|cell| column(cell.text.trim())).collect();
+        // MLS exports leave even the status without a heading, and a mapping needs a name for it.
+        let named = |(at, cell): (usize, Cell<'_>)| match cell.text.trim() {
+            "" if is_keyless => column(&format!("Column {}", at + 1)),
+            name => column(name),
+        };
+        let mut columns: Vec<Column> = cells(row, separator).enumerate().map(named).collect();
         let has_id = columns.iter().any(|column| column.kind == Kind::Id);
         let may_be_portal = !has_id && id_name == portal::ID_NAME;
         let portal = if may_be_portal { Portal::detect(&mut columns) } else { None };
-        if !has_id && portal.is_none() {
+        if !has_id && portal.is_none() && !is_keyless {
             return Ok(None);
         }
         if has_id && id_name == portal::ID_NAME {
@@ -92,7 +112,19 @@ impl Header {
         let bytes =
             |column: &Column| size_of::<Column>() + column.name.capacity() + column.key.capacity();
         let memory_bytes = columns.iter().map(bytes).sum();
-        Ok(Some(Header { separator, columns, portal, memory_bytes }))
+        Ok(Some(Header { separator, columns, portal, is_keyless, memory_bytes }))
+    }
+
+    /// Returns whether a row consists of this header's names, in any order.
+    pub(super) fn is_repeated_by(&self, row: &str) -> bool {
+        fn letters(name: &str) -> impl Iterator<Item = u8> {
+            name.bytes().filter(|byte| !b" _".contains(byte)).map(|byte| byte.to_ascii_lowercase())
+        }
+        let mut names = cells(row, self.separator).filter(|cell| !cell.text.is_empty()).peekable();
+        names.peek().is_some()
+            && names.all(|cell| {
+                self.columns.iter().any(|one| letters(&one.name).eq(letters(&cell.text)))
+            })
     }
 }
 
@@ -109,8 +141,19 @@ fn copy_zip(columns: &mut [Column]) {
     }
 }
 
-/// Searches line by line for a header. `is_whole` is true if the input has ended.
-pub(crate) fn open(text: &[u8], is_whole: bool, id_name: &str) -> Result<Opening, ShapeError> {
+/// Classifies text that does not start with JSON. `is_whole` is true if the input has ended.
+pub(crate) fn open(text: &[u8], is_whole: bool, limits: &Limits) -> Result<Opening, ShapeError> {
+    let keyed = open_keyed(text, is_whole, &limits.options.id_name);
+    match (limits.layout.id_column, &keyed) {
+        (IdColumn::Ignored, _) | (IdColumn::Optional, Err(ShapeError::NoIdColumn { .. })) => {
+            keyless::open(text, is_whole)?.map_or(keyed, Ok)
+        }
+        (IdColumn::Required | IdColumn::Optional, _) => keyed,
+    }
+}
+
+/// Searches line by line for a header with the ID column.
+fn open_keyed(text: &[u8], is_whole: bool, id_name: &str) -> Result<Opening, ShapeError> {
     let (text, is_whole) = match text.len() > HEAD_BYTES_MAX {
         true => (&text[..HEAD_BYTES_MAX], true),
         false => (text, is_whole),

@@ -2,10 +2,14 @@
 
 mod columns;
 mod header;
+mod keyless;
 mod number;
 mod portal;
 mod row;
 mod rows;
 
 pub(crate) use header::{HEAD_BYTES_MAX, HEAD_LINES_MAX, Header, Opening, no_header, open, shown};
+pub(crate) use keyless::keyless_header;
+pub use number::number_in;
 pub(crate) use rows::Table;
+pub use rows::check_id;

@@ -72,6 +72,14 @@ pub(super) fn read(text: &str, is_degrees: bool, decimal: Option<Decimal>) -> Re
     })
 }
 
+/// Converts text such as `1.234,5 €` to a JSON number, if it is valid with this decimal separator.
+pub fn number_in(text: &str, decimal: Decimal) -> Option<String> {
+    match read(text, false, Some(decimal)) {
+        Reading::Number(number) => Some(number),
+        Reading::Ambiguous | Reading::Other | Reading::Nothing | Reading::Text => None,
+    }
+}
+
 fn separator(decimal: Decimal) -> char {
     match decimal {
         Decimal::Point => '.',

@@ -175,7 +175,8 @@ impl Table {
                 Built::Bad(bad) => Err(bad),
                 Built::Nothing => return Ok(None),
                 Built::Header => {
-                    let id_name = &self.limits.options.id_name;
+                    let id_name =
+                        if self.header.is_keyless { "" } else { &self.limits.options.id_name };
                     let header = Header::parse(row, self.header.separator, id_name)?;
                     self.header = header.unwrap_or_else(|| self.header.clone());
                     return Ok(None);
@@ -195,6 +196,7 @@ impl Table {
         }
         match &self.header.portal {
             Some(portal) => self.build_portal_row(row, portal),
+            None if self.header.is_keyless && self.header.is_repeated_by(row) => Built::Header,
             None => self.build_row(row),
         }
     }
@@ -229,7 +231,7 @@ impl Table {
             is_whole &= cell.as_ref().is_some_and(|cell| !cell.has_stray_quote);
             let text = cell.as_ref().map_or("", |cell| bare(&cell.text, column.kind));
             is_empty &= text.is_empty();
-            if is_id_name(text, &self.limits.options.id_name) {
+            if !self.header.is_keyless && is_id_name(text, &self.limits.options.id_name) {
                 return Built::Header;
             }
             if let Err(bad) = self.push_member(&mut json, column, text) {
@@ -276,15 +278,14 @@ impl Table {
         let is_degrees = match column.kind {
             Kind::Unnamed => return Ok(()),
             Kind::Number { is_degrees } => Some(is_degrees),
-            Kind::Id if is_shortened(text) => return Err(rounded_id(name, text)),
-            Kind::Id if is_total(text) => {
-                let detail = format!("column {name} has {text:?}: this is a summary row");
-                return Err(BadRecord::field(detail));
-            }
-            Kind::Text if text.starts_with('#') && ERRORS.contains(&text) => {
+            Kind::Id => check_id(name, text).map(|()| None)?,
+            // Only a mapping knows which columns of a keyless table matter.
+            Kind::Text
+                if text.starts_with('#') && ERRORS.contains(&text) && !self.header.is_keyless =>
+            {
                 return Err(broken_formula(name, text));
             }
-            Kind::Id | Kind::Text => None,
+            Kind::Text => None,
         };
         json.push(if json.is_empty() { b'{' } else { b',' });
         json.extend_from_slice(&column.key);
@@ -331,6 +332,8 @@ enum Built {
 /// implies a decimal comma, because spreadsheets use it in such locales.
 fn decimal_of(mut rows: &[u8], header: &Header) -> Option<Decimal> {
     let mut found = Vec::new();
+    // In a comma-separated export, `1,640` has a thousands separator, but `1.640` stays in doubt.
+    let mut has_points = false;
     while !rows.is_empty() {
         let end = match RowEnd::new(header.separator).advance(rows) {
             Step::End(at) => at + 1,
@@ -340,6 +343,7 @@ fn decimal_of(mut rows: &[u8], header: &Header) -> Option<Decimal> {
         let row = String::from_utf8_lossy(&rows[..end]);
         for (cell, column) in cells(row.trim_end(), header.separator).zip(&header.columns) {
             let Kind::Number { is_degrees } = column.kind else { continue };
+            has_points |= cell.text.contains('.');
             let proof = proof(bare(&cell.text, column.kind), is_degrees);
             found.extend(proof.filter(|decimal| !found.contains(decimal)));
         }
@@ -347,6 +351,7 @@ fn decimal_of(mut rows: &[u8], header: &Header) -> Option<Decimal> {
     }
     match found[..] {
         [] if header.separator == b';' => Some(Decimal::Comma),
+        [] if header.is_keyless && header.separator == b',' && !has_points => Some(Decimal::Point),
         [decimal] => Some(decimal),
         _ => None,
     }
@@ -376,6 +381,21 @@ fn is_id_name(text: &str, id_name: &str) -> bool {
     (id_name.len()..=2 * id_name.len()).contains(&text.len())
         && first(text) == first(id_name)
         && normalise(text) == normalise(id_name)
+}
+
+/// Checks the ID in the column `name`.
+///
+/// # Errors
+///
+/// Fails if a spreadsheet has rounded the ID, or if it is the label of a summary row.
+pub fn check_id(name: &str, text: &str) -> Result<(), BadRecord> {
+    if is_shortened(text) {
+        return Err(rounded_id(name, text));
+    }
+    if is_total(text) {
+        return Err(BadRecord::field(format!("column {name} has {text:?}: this is a summary row")));
+    }
+    Ok(())
 }
 
 pub(super) fn is_total(text: &str) -> bool {

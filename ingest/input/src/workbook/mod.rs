@@ -20,7 +20,7 @@ use calamine::{Reader, SheetType, SheetVisible, Xlsx};
 
 use self::sheet::Rows;
 use crate::error::{ReadError, ShapeError};
-use crate::options::{Decimal, Encoding, Options};
+use crate::options::{Decimal, Encoding, IdColumn, Layout, Options};
 use crate::record::{Limits, Record};
 use crate::table::{self, Header, Table};
 
@@ -28,6 +28,8 @@ use crate::table::{self, Header, Table};
 const RECORDS_AHEAD: usize = 32;
 
 type Book = Xlsx<BufReader<File>>;
+/// Returns the header of a sheet, and the number of rows up to and including it.
+type FindHeader = fn(&mut Rows<'_>, &Options) -> Result<(Header, usize), ReadError>;
 type Next = Result<Option<Record>, ReadError>;
 
 /// The records of a sheet. The mutex only makes the type `Sync`.
@@ -38,13 +40,14 @@ impl Workbook {
     pub(crate) fn open(
         source: &mut dyn Read,
         mut options: Options,
+        layout: Layout,
         sheet: Option<String>,
     ) -> Result<Workbook, ReadError> {
         let file = archive::spool(source)?;
         options.decimal.get_or_insert(Decimal::Point);
         let (sender, records) = mpsc::sync_channel(RECORDS_AHEAD);
         std::thread::Builder::new().name("workbook".to_string()).spawn(move || {
-            let end = send_records(file, &options, sheet, &sender);
+            let end = send_records(file, &options, layout, sheet, &sender);
             // The receiver is gone if the caller stopped early.
             let _ = sender.send(end.map(|()| None));
         })?;
@@ -69,21 +72,32 @@ fn corrupt(reason: impl Display) -> ReadError {
 fn send_records(
     file: File,
     options: &Options,
+    layout: Layout,
     sheet: Option<String>,
     records: &SyncSender<Next>,
 ) -> Result<(), ReadError> {
     let mut book = Book::new(BufReader::new(file)).map_err(corrupt)?;
     let names = book.sheet_names();
-    let sheet = match sheet {
-        Some(name) if names.contains(&name) => name,
-        Some(name) => {
-            return Err(invalid(format!("no sheet is named {name:?}; choose from {names:?}")));
-        }
-        None => choose_sheet(&mut book, options)?,
+    if let Some(name) = sheet.as_ref().filter(|name| !names.contains(name)) {
+        return Err(invalid(format!("no sheet is named {name:?}; choose from {names:?}")));
+    }
+    let mut locate = |find: FindHeader| -> Result<_, ReadError> {
+        let sheet = sheet.clone().map_or_else(|| choose_sheet(&mut book, options, find), Ok)?;
+        Ok((find(&mut Rows::open(&mut book, &sheet, options)?, options)?, sheet))
+    };
+    let ((header, head_rows), sheet) = match layout.id_column {
+        IdColumn::Required => locate(find_header)?,
+        IdColumn::Ignored => locate(find_any_header)?,
+        IdColumn::Optional => match locate(find_header) {
+            Err(ReadError::Shape(ShapeError::NoIdColumn { .. })) => locate(find_any_header)?,
+            found => found?,
+        },
     };
     let mut rows = Rows::open(&mut book, &sheet, options)?;
-    let header = find_header(&mut rows, options)?;
-    let limits = Limits { options: options.clone(), encoding: Encoding::Utf8 };
+    for _ in 0..head_rows {
+        rows.try_next()?;
+    }
+    let limits = Limits { options: options.clone(), layout, encoding: Encoding::Utf8 };
     let mut table = Table::new(limits, header, 1, false);
     while let Some((line, row)) = rows.try_next()? {
         let record = match row {
@@ -102,7 +116,7 @@ fn send_records(
 
 /// Refuses to choose among several sheets: loading one would silently omit listings, and loading
 /// all could overwrite listings with rows about their rooms or open houses.
-fn choose_sheet(book: &mut Book, options: &Options) -> Result<String, ReadError> {
+fn choose_sheet(book: &mut Book, options: &Options, find: FindHeader) -> Result<String, ReadError> {
     let mut sheets = book.sheets_metadata().to_vec();
     sheets.retain(|sheet| {
         sheet.visible == SheetVisible::Visible && sheet.typ == SheetType::WorkSheet
@@ -110,7 +124,7 @@ fn choose_sheet(book: &mut Book, options: &Options) -> Result<String, ReadError>
     let mut names = Vec::new();
     let mut first_error = None;
     for sheet in sheets {
-        match find_header(&mut Rows::open(book, &sheet.name, options)?, options) {
+        match find(&mut Rows::open(book, &sheet.name, options)?, options) {
             Ok(_) => names.push(sheet.name),
             Err(ReadError::Shape(ShapeError::NoRecords { .. })) => {}
             Err(error @ ReadError::Shape(ShapeError::NoIdColumn { .. })) => {
@@ -128,13 +142,25 @@ fn choose_sheet(book: &mut Book, options: &Options) -> Result<String, ReadError>
     names.pop().ok_or_else(|| first_error.unwrap_or_else(empty))
 }
 
-/// Consumes the rows up to and including the header.
-fn find_header(rows: &mut Rows<'_>, options: &Options) -> Result<Header, ReadError> {
+fn find_any_header(rows: &mut Rows<'_>, options: &Options) -> Result<(Header, usize), ReadError> {
+    let mut head = Vec::new();
+    while head.len() < table::HEAD_LINES_MAX
+        && let Some((_, Ok(row))) = rows.try_next()?
+    {
+        head.push(row);
+    }
+    match table::keyless_header(&head, b',')? {
+        Some((header, at)) => Ok((header, at + 1)),
+        None => Err(table::no_header(head.concat().as_bytes(), b",", &options.id_name).into()),
+    }
+}
+
+fn find_header(rows: &mut Rows<'_>, options: &Options) -> Result<(Header, usize), ReadError> {
     let mut head = String::new();
-    for _ in 0..table::HEAD_LINES_MAX {
+    for count in 1..=table::HEAD_LINES_MAX {
         let Some((_, Ok(row))) = rows.try_next()? else { break };
         if let Some(header) = Header::parse(row.trim_end(), b',', &options.id_name)? {
-            return Ok(header);
+            return Ok((header, count));
         }
         head.push_str(&row);
     }

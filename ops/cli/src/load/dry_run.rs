@@ -1,10 +1,11 @@
-//! `platbook load --dry-run`: reports how files would be interpreted, without a cluster.
+//! `platbook load --dry-run` and `--suggest-mapping`, which examine files without a cluster.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::ensure;
 use platbook_protocol::listing::{Parsed, WarningKind};
+use platbook_source::Keys;
 use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 
@@ -15,6 +16,7 @@ use crate::output::{self, Format};
 use crate::screen::Screen;
 use crate::table::{self, Column};
 
+const PROGRESS_RECORDS: u64 = 50_000;
 const REJECTED_SHOWN: u64 = 10;
 const COLUMNS: [Column; 6] = [
     table::text("COLUMN", 24),
@@ -46,7 +48,7 @@ pub(super) fn run(
     stop: &CancellationToken,
 ) -> anyhow::Result<()> {
     let parser = platbook_listing::parser();
-    let mut records = input.records(files, &parser, Arc::default());
+    let mut records = input.records(files, Keys::Required, Arc::default())?;
     let mut screen = Screen::new();
     let mut report = Report::default();
     while let Some(FileRecord { place: (file, line), content }) = records.try_next()? {
@@ -80,13 +82,33 @@ pub(super) fn run(
         Format::Ndjson => output::line(&serde_json::to_string(&report)?)?,
         Format::Table => print_table(&report)?,
     }
-    for advice in report.survey.advice() {
+    for advice in report.survey.advice().into_iter().chain(report.survey.census.advice()) {
         screen.say(&format!("warning: {advice}"));
     }
     let Report { lines, rejected, .. } = report;
     ensure!(lines > 0, "the files contain no listings");
     ensure!(rejected == 0, rejections(rejected, lines, "would be", parser.id_name()));
     Ok(())
+}
+
+/// Prints a mapping for the files. Blocks.
+pub(super) fn suggest(
+    files: &[PathBuf],
+    input: &InputArgs,
+    stop: &CancellationToken,
+) -> anyhow::Result<()> {
+    let mut screen = Screen::new();
+    let mut records = 0_u64;
+    let mapping = input.source.open(Keys::Optional)?.suggest(files, &mut || {
+        ensure!(!stop.is_cancelled(), "interrupted");
+        records += 1;
+        if records.is_multiple_of(PROGRESS_RECORDS) {
+            screen.progress(records, 0, "records examined");
+        }
+        Ok(())
+    })?;
+    screen.end();
+    output::line(mapping.trim_end())
 }
 
 fn print_table(Report { deletes, rejected, survey, .. }: &Report) -> anyhow::Result<()> {
@@ -111,6 +133,7 @@ fn print_table(Report { deletes, rejected, survey, .. }: &Report) -> anyhow::Res
     output::line(&format!(
         "\n{listings} listings ({with_price} with a price), {deletes} deletes, {rejected} rejected"
     ))?;
+    output::line(&survey.census.line())?;
     for (title, counts) in [("markets", markets), ("hidden", hidden), ("warnings", warnings)] {
         let counts: Vec<_> = counts.iter().map(|(name, count)| format!("{count} {name}")).collect();
         if !counts.is_empty() {

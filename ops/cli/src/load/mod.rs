@@ -2,8 +2,10 @@
 //!
 //! [`read`] turns records into batches and [`mod@run`] sends several concurrently. Batches finish
 //! in any order, so the checkpoint in [`state`] covers only the finished prefix. [`survey`] records
-//! how the listing model interprets the input, and [`dry_run`] prints that without loading.
+//! how the listing model interprets the first records, [`census`] counts what all of them are, and
+//! [`dry_run`] prints both without loading.
 
+mod census;
 mod dry_run;
 mod read;
 mod run;

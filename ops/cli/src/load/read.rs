@@ -180,7 +180,9 @@ mod tests {
         text.push_str("{\"ListingKey\":\"11\"}\n");
         std::fs::write(&path, text).unwrap();
         let parser = Parser::default();
-        let records = InputArgs::default().records(&[path], &parser, Arc::default());
+        let records = InputArgs::default()
+            .records(&[path], platbook_source::Keys::Required, Arc::default())
+            .unwrap();
         let plan = Plan { parser, skip: 3, batch: 3, wins_at: None };
         let (mut batches, ended) = start(records, plan).unwrap();
         let (mut found, mut unsent) = (Vec::new(), Vec::new());

@@ -13,15 +13,17 @@ use platbook_client::{Client, ClientFlags, WriteError};
 use platbook_protocol::TimeMs;
 use platbook_protocol::listing::{Parser, Zone};
 use platbook_protocol::problem::{Code, ErrorClass};
+use platbook_source::Keys;
 use serde_json::json;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use super::census::Census;
 use super::dry_run;
 use super::read::{self, Batch, Plan};
 use super::state::State;
 use super::survey::rejections;
-use crate::input::{self, InputArgs, Place};
+use crate::input::{self, InputArgs, Place, Records};
 use crate::output::{self, Format, OutputArgs};
 use crate::screen::Screen;
 
@@ -48,6 +50,9 @@ pub(crate) struct LoadArgs {
     /// Show how each column would be interpreted, without contacting a cluster or writing anything
     #[arg(long)]
     dry_run: bool,
+    /// Print a commented mapping for the files, to review and pass to --mapping; needs no cluster
+    #[arg(long, conflicts_with_all = ["dry_run", "mapping"])]
+    suggest_mapping: bool,
     /// Checkpoint file; defaults to the first file's path with `.load` appended
     #[arg(long, value_name = "FILE")]
     state: Option<PathBuf>,
@@ -105,6 +110,9 @@ pub(crate) struct Sending {
 
 /// Runs `platbook load`.
 pub(crate) async fn run(args: LoadArgs, stop: CancellationToken) -> anyhow::Result<()> {
+    if args.suggest_mapping {
+        return tokio::task::block_in_place(|| dry_run::suggest(&args.files, &args.input, &stop));
+    }
     if args.dry_run {
         let report = || dry_run::run(&args.files, &args.input, args.output.format(), &stop);
         return tokio::task::block_in_place(report);
@@ -125,8 +133,13 @@ pub(crate) async fn run(args: LoadArgs, stop: CancellationToken) -> anyhow::Resu
     if let (true, Some(path)) = (args.restart, &path) {
         State::remove(path)?;
     }
+    let bytes_read = Arc::<AtomicU64>::default();
+    let records = args.input.records(&args.files, Keys::Required, bytes_read.clone())?;
+    // Resuming under another mapping would leave the first part of the files misread.
+    let inputs: Vec<_> =
+        args.files.iter().cloned().chain(args.input.source.mapping().map(PathBuf::from)).collect();
     let state = match &path {
-        Some(path) => State::open(path, &args.files, now())?,
+        Some(path) => State::open(path, &inputs, now())?,
         None => State::begin(now()),
     };
     let rejects = args.rejects.as_ref().map(|path| {
@@ -135,7 +148,7 @@ pub(crate) async fn run(args: LoadArgs, stop: CancellationToken) -> anyhow::Resu
     });
     let load = Load {
         bytes_total: input::total_bytes(&args.files),
-        bytes_read: Arc::default(),
+        bytes_read,
         screen: Screen::with_unit("bytes"),
         began: Instant::now(),
         saved: Instant::now(),
@@ -151,7 +164,7 @@ pub(crate) async fn run(args: LoadArgs, stop: CancellationToken) -> anyhow::Resu
         path,
         state,
     };
-    load.run(client, parser, stop).await
+    load.run(client, parser, records, stop).await
 }
 
 struct Load {
@@ -181,6 +194,7 @@ impl Load {
         mut self,
         client: Client,
         parser: Parser,
+        records: Records,
         stop: CancellationToken,
     ) -> anyhow::Result<()> {
         if self.first_line > 0 {
@@ -188,7 +202,6 @@ impl Load {
             self.screen.say(&format!("resuming after {lines} lines that are already loaded"));
         }
         let (sent, zone) = (self.state.sent(), self.args.input.time_zone.clone());
-        let records = self.args.input.records(&self.args.files, &parser, self.bytes_read.clone());
         let (skip, batch) = (self.first_line, self.args.batch as usize);
         let plan = Plan { parser, skip, batch, wins_at: self.args.copy_wins.then_some(sent) };
         let (mut batches, ended) = read::start(records, plan)?;
@@ -223,11 +236,21 @@ impl Load {
             }
         }
         self.save()?;
-        let survey = ended.await.context("the reader thread exited unexpectedly")??;
-        for advice in survey.advice() {
+        let survey = ended.await.context("the reader thread exited unexpectedly")?;
+        // A load that sent nothing has nothing to resume, and its checkpoint would block the next
+        // attempt with a corrected file or mapping.
+        if let Some(path) = self.path.as_ref().filter(|_| survey.is_err() && self.state.lines == 0)
+        {
+            State::remove(path)?;
+        }
+        let survey = survey?;
+        for advice in survey.advice().into_iter().chain(survey.census.advice()) {
             self.screen.say(&format!("warning: {advice}"));
         }
-        self.finish()
+        if survey.census.has_assumed_offers() {
+            self.screen.say(&survey.census.line());
+        }
+        self.finish(&survey.census)
     }
 
     fn on_loaded(&mut self, number: u64, lines: usize, loaded: Loaded) -> anyhow::Result<()> {
@@ -290,7 +313,7 @@ impl Load {
         }
     }
 
-    fn finish(mut self) -> anyhow::Result<()> {
+    fn finish(mut self, census: &Census) -> anyhow::Result<()> {
         let BulkAnswer { applied, unchanged, stale, duplicate, suspect, .. } = self.tally;
         let (lines, rejected) = (self.state.lines, self.state.rejected);
         self.screen.end();
@@ -302,7 +325,8 @@ impl Load {
             "unchanged": unchanged, "stale": stale, "duplicate": duplicate, "suspect": suspect,
             "rejected": rejected, "seconds": self.began.elapsed().as_secs_f64(),
         });
-        for (kind, count) in &self.warnings {
+        let counts: BTreeMap<String, u64> = serde_json::from_value(json!(census))?;
+        for (kind, count) in counts.iter().chain(&self.warnings) {
             report[kind.as_str()] = (*count).into();
         }
         match self.args.output.format() {
@@ -310,7 +334,7 @@ impl Load {
             Format::Ndjson => output::line(&report.to_string())?,
             Format::Table => {
                 for (name, value) in report.as_object().into_iter().flatten() {
-                    output::line(&format!("{name:17} {value}"))?;
+                    output::line(&format!("{name:21} {value}"))?;
                 }
             }
         }

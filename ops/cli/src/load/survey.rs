@@ -7,6 +7,7 @@ use platbook_protocol::listing::{Listing as Upsert, Parsed, Parser, WarningKind}
 use serde::Serialize;
 use serde_json::Value;
 
+use super::census::Census;
 use crate::table;
 
 /// The maximum number of distinct columns in a report.
@@ -38,6 +39,9 @@ pub(super) struct Survey {
     pub(super) address_withheld: u64,
     pub(super) warnings: BTreeMap<&'static str, u64>,
     pub(super) columns: Vec<ColumnReport>,
+    /// Unlike the other figures, it covers the whole input of a real load.
+    #[serde(flatten)]
+    pub(super) census: Census,
     #[serde(skip)]
     positions: HashMap<String, usize>,
 }
@@ -59,6 +63,9 @@ impl Survey {
     /// Examines the first listings of a load, and later ones only until a price has been found.
     pub(super) fn sample(&mut self, parser: &Parser, record: &[u8]) {
         let is_sampling = self.listings < SAMPLE_LISTINGS;
+        if !is_sampling {
+            self.census.add_record(parser, record);
+        }
         if !is_sampling && self.with_price > 0 {
             return;
         }
@@ -72,6 +79,7 @@ impl Survey {
 
     pub(super) fn add(&mut self, parser: &Parser, upsert: &Upsert<'_>) {
         let listing = platbook_listing::read(&upsert.body);
+        self.census.add(upsert.id.as_str(), &listing);
         self.listings += 1;
         self.with_price += u64::from(listing.price().is_some());
         *self.markets.entry(listing.market().name()).or_default() += 1;
@@ -117,26 +125,35 @@ impl Survey {
     pub(super) fn advice(&self) -> Vec<String> {
         let mut advice = Vec::new();
         let remedy =
-            |key: &str| format!("set {key} = \"/COLUMN\" under [fields] in the configuration file");
+            |key: &str| format!("set {key} = \"/COLUMN\" under [fields] in a --mapping file");
         if self.listings > 0 && self.with_price == 0 {
             advice
                 .push(format!("no listing has a price; if a column holds it, {}", remedy("price")));
         }
         let checked = format!("{} listings checked", self.listings);
         if self.warnings.get(WarningKind::UnknownZip.as_str()) == Some(&self.listings) {
-            advice.push(format!("none of the {checked} has a US ZIP; {}", remedy("zip")));
+            advice.push(format!(
+                "none of the {checked} has a US ZIP; if they should, {}",
+                remedy("zip")
+            ));
         }
-        for ColumnReport { column, unreadable, example, .. } in &self.columns {
+        for ColumnReport { column, unreadable, example, fields, .. } in &self.columns {
+            let is_date = fields.iter().any(|field| field.ends_with("Date"));
+            let range = if is_date { "; dates must be from 1970 to 2069" } else { "" };
             if let (1.., Some(example)) = (unreadable, example) {
                 advice.push(format!(
-                    "cannot interpret {column:?} in {unreadable} of {checked}, such as {example:?}"
+                    "cannot interpret {column:?} in {unreadable} of {checked}, such as \
+                     {example:?}{range}"
                 ));
             }
         }
         let ignored = self.columns.iter().filter(|one| one.fields.is_empty() && one.values > 0);
         for ColumnReport { column, .. } in ignored {
             let is_missing = |field| !self.columns.iter().any(|one| one.fields.contains(&field));
-            if let Some(field) = likely_field(column).filter(|field| is_missing(*field)) {
+            let ending = || likely_ending(column).filter(|_| self.census.has_assumed_offers());
+            if let Some(field) =
+                likely_field(column).or_else(ending).filter(|field| is_missing(*field))
+            {
                 advice.push(format!(
                     "column {column:?} is stored but not interpreted; if it means {field}, {}",
                     remedy(field)
@@ -157,6 +174,17 @@ fn likely_field(column: &str) -> Option<&'static str> {
         Some("PublicRemarks")
     } else {
         names::is_any(column, "LotSize|Lot").then_some("LotSizeArea")
+    }
+}
+
+/// Returns the field through which a column could show that a listing is not an offer.
+fn likely_ending(column: &str) -> Option<&'static str> {
+    if names::contains_any(column, "status") {
+        Some("StandardStatus")
+    } else if names::contains_any(column, "price|amount") {
+        names::contains_any(column, "sold|clos").then_some("ClosePrice")
+    } else {
+        names::contains_any(column, "sold|closed|closing|saled").then_some("CloseDate")
     }
 }
 
@@ -258,6 +286,14 @@ mod tests {
         for (line, field) in advice.iter().zip(["IDXOptOutYN", "PublicRemarks", "LotSizeArea"]) {
             assert!(line.contains(&format!("set {field} = ")), "{line}");
         }
+    }
+
+    #[test]
+    fn a_column_that_may_disprove_an_assumed_offer_is_named() {
+        let mut survey = Survey::default();
+        let record = br#"{"ListingKey":"a","PostalCode":"98103","Price":5,"Sold on":"1/2/2024"}"#;
+        survey.sample(&Parser::default(), record);
+        assert!(survey.advice()[0].contains("set CloseDate = "), "{:?}", survey.advice());
     }
 
     #[test]

@@ -47,7 +47,8 @@ impl Repair<'_> {
         let mut repaired = Loaded::default();
         let mut batch = Batch::default();
         let input = self.args.input();
-        let mut records = input.records(self.args.files(), self.parser, Arc::default());
+        let mut records =
+            input.records(self.args.files(), platbook_source::Keys::Required, Arc::default())?;
         while let Some(record) = tokio::task::block_in_place(|| records.try_next())? {
             let Ok(line) = record.content else { continue };
             if let Some(message) = self.message(&line) {

@@ -175,7 +175,8 @@ fn read_copy(
     screen: &mut Screen,
 ) -> anyhow::Result<(Comparison, Spilled)> {
     let mut comparison = Comparison::default();
-    let mut records = args.input.records(&args.files, parser, Arc::default());
+    let mut records =
+        args.input.records(&args.files, platbook_source::Keys::Required, Arc::default())?;
     while let Some(record) = records.try_next()? {
         let read = record.content.map_err(|bad| bad.detail).and_then(|line| {
             if let Some(id) = parser.key_only(&line) {

@@ -110,7 +110,7 @@ async fn one_mapping_applies_to_every_command() {
     let _dev = site.start().await;
     site.write("a.csv", "MLS#,ZIP OR POSTAL CODE,Cost\na,97033,410000\nb,97033,690000\n");
     assert!(!stderr(&site.run("load a.csv")).contains("warning"));
-    assert_eq!(site.rows("97033 --max-price 500000"), ["a 410000"]);
+    assert_eq!(site.rows("97033 --max-price 500000"), ["a 410000 Active"]);
     site.run("export --to copy.ndjson");
     assert_eq!(report(&site.run("reconcile copy.ndjson"))["equal"], 2);
 

@@ -3,6 +3,7 @@
 mod export;
 mod feeds;
 mod ordering;
+mod sources;
 mod spellings;
 
 use std::io::Write;

@@ -25,7 +25,7 @@ const KINDS: [(Market, Status); 5] = [
 const COLUMNS: &str = "zip, visibility, market, standard_status, list_price, close_price, \
     close_date, listed_on, bedrooms_total, bathrooms_total, living_area, year_built, latitude";
 
-async fn start(dir: &Path, router: &str, words: &[&str]) -> (Process, String) {
+pub(super) async fn start(dir: &Path, router: &str, words: &[&str]) -> (Process, String) {
     let address = free_addresses(1).expect("a free port").remove(0);
     let args = [words, &["--router", router, "--listen", &address]].concat();
     let process = Process::start(Program {
@@ -40,7 +40,7 @@ async fn start(dir: &Path, router: &str, words: &[&str]) -> (Process, String) {
     (process, address)
 }
 
-fn run(args: &[&str]) -> String {
+pub(super) fn run(args: &[&str]) -> String {
     let output = Command::new(BINARY).args(args).output().expect("the command runs");
     assert!(output.status.success(), "{args:?}: {output:?}");
     String::from_utf8(output.stdout).expect("UTF-8")
@@ -145,7 +145,10 @@ async fn every_service_reads_the_same_values_from_every_spelling() {
         for is_public in [false, true] {
             sample.is_public = is_public;
             let spell = |n| {
-                sample.spell(&format!("{zip}-{is_public}-{n}"), &zip, seed << 16 | index << 8 | n)
+                sample
+                    .spell(&format!("{zip}-{is_public}-{n}"), &zip, seed << 16 | index << 8 | n)
+                    // Listings of one parcel would be mailed only once.
+                    .replacen('{', &format!(r#"{{"ParcelNumber":"1-{n}","#), 1)
             };
             let lines: Vec<String> = (0..SPELLINGS as u64).map(spell).collect();
             let response = http::post(store, "/v1/listings", &[], lines.join("\n")).await;

@@ -1,0 +1,339 @@
+//! Applies a mapping to one record. This module performs no I/O.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use platbook_input::BadRecord;
+use platbook_listing::names::{is_any, same};
+use platbook_listing::{Field, Kind, Record};
+
+use crate::convert::{Rule, alone};
+use crate::key::Key;
+use crate::mapping::{STATUS_FIELDS, SourceMapping};
+use crate::object::{Object, Pointer, quoted, text};
+
+/// The prefix of an original field whose standard name has received another value.
+const DISPLACED: &str = "Source.";
+/// The fields that the store reads only under one name, unlike the listing model.
+const PLACEMENT: [Field; 3] =
+    [Field::PostalCode, Field::StateOrProvince, Field::ModificationTimestamp];
+/// How Spark writes a value that the caller may not see.
+const MASKED: &str = "\"********\"";
+
+pub(crate) fn invalid(detail: String) -> BadRecord {
+    BadRecord { code: "bad_field", detail }
+}
+
+/// Returns the name under which the cluster reads the ID.
+pub(crate) fn id_name() -> String {
+    let pointer = Pointer::parse(&platbook_listing::mapping().keys().id);
+    pointer.expect("the configuration has valid pointers").name().to_string()
+}
+
+/// Returns the name under which the cluster reads a field.
+fn name_of(field: Field) -> &'static str {
+    match platbook_listing::mapping().location(field) {
+        Some([name]) => name,
+        _ => field.name(),
+    }
+}
+
+fn interpret<'a>(object: &Object<'a>) -> Record<'a> {
+    Record::from_fields(
+        platbook_listing::mapping(),
+        object.0.iter().map(|(name, raw)| (name, *raw)),
+    )
+}
+
+/// A record of the source.
+pub(crate) struct View<'a> {
+    pub(crate) top: Object<'a>,
+    root: Option<Object<'a>>,
+    /// What the listing model reads without the mapping.
+    native: Record<'a>,
+}
+
+impl<'a> View<'a> {
+    pub(crate) fn new(top: Object<'a>, root: &Pointer) -> View<'a> {
+        let root = top.at(&root.0).and_then(Object::parse);
+        View { native: interpret(root.as_ref().unwrap_or(&top)), top, root }
+    }
+
+    /// Looks below the root first, and then at the top of the record.
+    pub(crate) fn at(&self, path: &[String]) -> Option<&'a str> {
+        self.root.as_ref().and_then(|root| root.at(path)).or_else(|| self.top.at(path))
+    }
+
+    /// Returns the JSON from which a rule computes its field.
+    pub(crate) fn input(&self, field: Field, rule: &Rule) -> Option<Cow<'a, str>> {
+        match &rule.parts[..] {
+            [] if rule.constant.is_some() && rule.values.is_empty() => None,
+            [] if field == Field::StandardStatus => {
+                STATUS_FIELDS.into_iter().find_map(|field| self.native.raw(field)).map(Cow::from)
+            }
+            [] => self.native.raw(field).or_else(|| self.permission(field)).map(Cow::from),
+            [only] => self.at(&only.0).map(Cow::from),
+            parts => {
+                let texts: Vec<_> =
+                    parts.iter().filter_map(|part| text(self.at(&part.0)?)).collect();
+                Some(quoted(&texts.join(" ")).into())
+            }
+        }
+    }
+
+    fn permission(&self, wanted: Field) -> Option<&'a str> {
+        self.native.permissions().iter().find(|(field, _)| *field == wanted).map(|(_, raw)| *raw)
+    }
+}
+
+/// The fields of the result, in order.
+struct Output<'a>(Vec<(String, Cow<'a, str>)>);
+
+impl<'a> Output<'a> {
+    fn of(object: &Object<'a>) -> Output<'a> {
+        Output(object.0.iter().map(|(name, raw)| (name.clone(), Cow::from(*raw))).collect())
+    }
+
+    /// Sets a field. An original field of that name keeps its value under another one.
+    fn set(&mut self, name: &str, json: String) {
+        if self.0.iter().rfind(|(known, _)| known == name).is_some_and(|(_, old)| *old == json) {
+            return;
+        }
+        self.displace(|known, _| known == name);
+        self.0.push((name.to_string(), json.into()));
+    }
+
+    fn displace(&mut self, is_displaced: impl Fn(&str, &str) -> bool) {
+        for (name, _) in self.0.iter_mut().filter(|(name, raw)| is_displaced(name, raw)) {
+            name.insert_str(0, DISPLACED);
+        }
+    }
+
+    /// Adds a display permission beside any other of its name. The model honours them all.
+    fn restrict(&mut self, field: Field, json: &str) {
+        let mut others = self.0.iter().filter(|(name, _)| name.ends_with(field.name()));
+        let name = match others.clone().count() {
+            0 => field.name().to_string(),
+            _ if others.any(|(name, old)| name == field.name() && old == json) => return,
+            count => format!("P{count}_{}", field.name()),
+        };
+        self.0.push((name, json.to_string().into()));
+    }
+
+    fn finish(self) -> String {
+        let fields: Vec<_> =
+            self.0.iter().map(|(name, json)| format!("{}:{json}", quoted(name))).collect();
+        format!("{{{}}}", fields.join(","))
+    }
+}
+
+impl SourceMapping {
+    /// Adds the standard fields to a listing, or to the listing in a queue message.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the record has no usable ID, or a date that contradicts its format.
+    pub fn apply(&self, record: Bytes) -> Result<Bytes, BadRecord> {
+        self.apply_as(record, None)
+    }
+
+    /// Like [`SourceMapping::apply`], with the ID to use if the source has no key.
+    pub(crate) fn apply_as(
+        &self,
+        record: Bytes,
+        row_id: Option<String>,
+    ) -> Result<Bytes, BadRecord> {
+        // The message parser describes invalid JSON better.
+        let Some(top) = std::str::from_utf8(&record).ok().and_then(Object::parse) else {
+            return Ok(record);
+        };
+        let op = top.get("op").and_then(text);
+        let is_bare_delete =
+            top.0.iter().all(|(name, _)| ["id", "sent", "sequence"].contains(&&**name));
+        let (name, json) = match (op.as_deref(), top.get("listing").and_then(Object::parse)) {
+            (Some("upsert"), Some(listing)) => ("listing", self.listing(listing, row_id)?),
+            (Some("delete"), _) => ("id", quoted(&self.deleted_id(&top)?)),
+            _ if is_bare_delete => ("id", quoted(&self.deleted_id(&top)?)),
+            _ => return Ok(self.listing(top, row_id)?.into()),
+        };
+        let mut message = Output::of(&top);
+        message.0.retain(|(known, _)| known != name);
+        message.set(name, json);
+        Ok(message.finish().into())
+    }
+
+    fn deleted_id(&self, message: &Object<'_>) -> Result<String, BadRecord> {
+        let view = View::new(message.clone(), &self.root);
+        let by_key = self.id(&view, &self.values(&view)?, None);
+        let stated = message.get("id").and_then(text);
+        // One value cannot stand for the parts of a composite key.
+        let stated = stated.filter(|_| self.key.as_ref().is_none_or(|key| !key.is_composite));
+        by_key.or_else(|error| stated.map(|id| format!("{}{id}", self.id_prefix)).ok_or(error))
+    }
+
+    fn listing(&self, top: Object<'_>, row_id: Option<String>) -> Result<String, BadRecord> {
+        let view = View::new(top, &self.root);
+        let values = self.values(&view)?;
+        let id = quoted(&self.id(&view, &values, row_id)?);
+        let has_price = values.keys().any(|field| field.kind() == Kind::Money)
+            || view.native.summary().price.is_some();
+        if !has_price && let Some(has_more) = self.has_only_keys(&view) {
+            // Adding constants to a key would turn a delete into an empty listing. The second
+            // field preserves the parser's distinction between a delete and a stub.
+            let more = if has_more { r#","@stub":true"# } else { "" };
+            return Ok(format!("{{{}:{id}{more}}}", quoted(&id_name())));
+        }
+        let mut output = Output::of(&view.top);
+        output.set(&id_name(), id);
+        for (field, json) in values {
+            if field.kind() != Kind::Permission {
+                output.set(name_of(field), json);
+                continue;
+            }
+            // A flag that the model cannot read would hide the listing despite its translation.
+            let input = view.input(field, &self.rules[&field]);
+            if let Some(input) = input.filter(|raw| !crate::convert::is_readable(field, raw)) {
+                output.displace(|_, raw| std::ptr::eq(raw, &*input));
+            }
+            output.restrict(field, &json);
+        }
+        for (field, raw) in self.nested_permissions(&view) {
+            output.restrict(field, raw);
+        }
+        Ok(output.finish())
+    }
+
+    /// Returns the JSON of every standard field to add.
+    fn values(&self, view: &View<'_>) -> Result<BTreeMap<Field, String>, BadRecord> {
+        let mut values = BTreeMap::new();
+        let plain = Rule::default();
+        for &field in Field::ALL {
+            let native = view.native.raw(field).filter(|raw| *raw != MASKED);
+            let needs_separator = self.decimal.is_some()
+                && matches!(field.kind(), Kind::Money | Kind::Area | Kind::Count);
+            let is_copied = native.is_some()
+                && (view.root.is_some() || needs_separator || PLACEMENT.contains(&field));
+            let Some(rule) = self.rules.get(&field).or(is_copied.then_some(&plain)) else {
+                continue;
+            };
+            let json = rule.convert(field, view.input(field, rule).as_deref(), self.decimal);
+            let json = json.map_err(|detail| invalid(format!("{}: {detail}", field.name())))?;
+            values.extend(json.map(|json| (field, json)));
+        }
+        // The model falls back on a local status, which must not overrule a mapped unknown one.
+        let status = Field::StandardStatus;
+        let mapped = values.get(&status).filter(|_| self.rules.contains_key(&status));
+        if mapped.is_some_and(|json| alone(status, json).status().is_none()) {
+            let is_offer = |field: &Field| {
+                let listing = view.native.raw(*field).map(|raw| alone(*field, raw));
+                listing.is_some_and(|listing| listing.is_offer() && listing.is_public())
+            };
+            let local = [Field::Status, Field::MlsStatus].into_iter().filter(is_offer);
+            values.extend(local.map(|field| (field, quoted("N/A"))));
+        }
+        for (field, column) in &self.overruled {
+            let is_read =
+                view.native.raw(*field).is_some_and(|raw| view.at(&column.0) == Some(raw));
+            if is_read
+                && self
+                    .rules
+                    .get(field)
+                    .is_none_or(|rule| rule.parts.is_empty() && rule.constant.is_none())
+            {
+                // The standard name outranks the column's own, but only with a value.
+                values.insert(*field, quoted("N/A"));
+            }
+        }
+        Ok(values)
+    }
+
+    fn id(
+        &self,
+        view: &View<'_>,
+        values: &BTreeMap<Field, String>,
+        row_id: Option<String>,
+    ) -> Result<String, BadRecord> {
+        let text_of = |part: &Pointer| {
+            let raw = view.at(&part.0)?;
+            // A spreadsheet may rewrite a date or a price, which must not change the ID.
+            let normalized = self.rules.iter().find_map(|(field, rule)| {
+                let json =
+                    values.get(field).filter(|_| rule.parts == std::slice::from_ref(part))?;
+                match field.kind() {
+                    Kind::Date => {
+                        Some(alone(*field, json).date(*field)?.to_string().replace('-', ""))
+                    }
+                    Kind::Money => Some(alone(*field, json).money(*field)?.to_string()),
+                    _ => None,
+                }
+            });
+            normalized.or_else(|| text(raw).map(Cow::into_owned))
+        };
+        let id = match (&self.key, row_id) {
+            (Some(key), _) => key.build(text_of)?,
+            (None, Some(id)) => id,
+            (None, None) => {
+                Key { parts: vec![Pointer(vec![id_name()])], is_composite: false }.build(text_of)?
+            }
+        };
+        Ok(format!("{}{id}", self.id_prefix))
+    }
+
+    /// Returns `None` if a record describes a listing. Otherwise, returns whether it has anything
+    /// besides its key, such as a time or empty fields.
+    fn has_only_keys(&self, view: &View<'_>) -> Option<bool> {
+        let parts = self.key.iter().flat_map(|key| &key.parts);
+        let keys: Vec<_> =
+            parts.map(|part| view.at(&part.0)).chain([view.at(&[id_name()])]).collect();
+        let modified =
+            self.rules.get(&Field::ModificationTimestamp).and_then(|rule| rule.parts.first());
+        let mut has_more = false;
+        let mut open = vec![view.top.clone()];
+        // A key is nested a few levels at most, and deep input must not take quadratic time.
+        for _ in 0..8 {
+            let Some(object) = open.pop() else { return Some(has_more) };
+            for (name, raw) in object.0 {
+                let is_empty = raw == "null"
+                    || name.starts_with('@')
+                    || is_any(&name, "ModificationTimestamp|ListingKeyNumeric|ListingId|id")
+                    || modified.is_some_and(|modified| same(modified.name(), &name));
+                if keys.iter().flatten().any(|key| std::ptr::eq(*key, raw))
+                    || is_any(&name, "sent|sequence")
+                {
+                    continue;
+                } else if is_empty {
+                    has_more = true;
+                } else {
+                    open.push(Object::parse(raw)?);
+                }
+            }
+        }
+        None
+    }
+
+    /// Returns the display permissions in the nested objects that supply fields.
+    fn nested_permissions<'a>(&self, view: &View<'a>) -> BTreeSet<(Field, &'a str)> {
+        let parts = || self.rules.values().flat_map(|rule| &rule.parts);
+        let parents: BTreeSet<_> =
+            parts().flat_map(|part| (1..part.0.len()).map(|end| &part.0[..end])).collect();
+        let objects = parents.into_iter().filter_map(|path| Object::parse(view.at(path)?));
+        let found = objects
+            .chain(view.root.clone())
+            .flat_map(|object| interpret(&object).permissions().to_vec());
+        let is_translated = |field: Field, raw: &str| {
+            let input = self.rules.get(&field).and_then(|rule| view.input(field, rule));
+            input.is_some_and(|input| std::ptr::eq(raw, &*input))
+                && !crate::convert::is_readable(field, raw)
+        };
+        let mut permissions = BTreeSet::new();
+        for (field, raw) in found.filter(|(field, raw)| !is_translated(*field, raw)) {
+            // So many distinct values are not flags. One unreadable value hides the listing.
+            if permissions.len() == Field::ALL.len() {
+                return [(Field::InternetEntireListingDisplayYN, "\"unknown\"")].into();
+            }
+            permissions.insert((field, raw));
+        }
+        permissions
+    }
+}

@@ -1,0 +1,28 @@
+//! Translates the records of an unfamiliar source into standard listings, on their way in.
+//!
+//! A record keeps its fields and gains the standard ones, so no service needs the mapping.
+//!
+//! - `mapping` parses a mapping file, and `apply` applies it with the help of `key`, `convert`,
+//!   `dates` and `object`.
+//! - `source` holds the flags that all commands share, and `records` reads one file. It completes
+//!   the mapping from a sample, with `date_order` and `suggest`.
+//! - `suggest` writes a mapping from the names and values of a file.
+
+#![deny(missing_docs)]
+
+mod apply;
+mod convert;
+mod date_order;
+mod dates;
+mod key;
+mod mapping;
+mod object;
+mod records;
+mod source;
+mod suggest;
+#[cfg(test)]
+mod tests;
+
+pub use mapping::SourceMapping;
+pub use records::Records;
+pub use source::{Keys, Source, SourceArgs};

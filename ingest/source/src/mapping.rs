@@ -1,0 +1,221 @@
+//! Parses and checks a mapping file.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::path::Path;
+
+use anyhow::{Context, Result, bail, ensure};
+use platbook_input::{Decimal, IdColumn, Layout};
+use platbook_listing::names::is_any;
+use platbook_listing::{Field, Kind, Mapping, Status, value};
+use serde::Deserialize;
+use toml::Value;
+
+use crate::convert::{Rule, Unit, is_readable};
+use crate::dates::DateFormat;
+use crate::key::Key;
+use crate::object::{Pointer, quoted};
+
+const FILE_BYTES_MAX: u64 = 1 << 20;
+pub(crate) const STATUS_FIELDS: [Field; 3] =
+    [Field::StandardStatus, Field::Status, Field::MlsStatus];
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct File {
+    records: Option<String>,
+    root: Option<String>,
+    id_prefix: String,
+    decimal: Option<String>,
+    fields: BTreeMap<String, Location>,
+    values: BTreeMap<String, BTreeMap<String, Value>>,
+    constants: BTreeMap<String, Value>,
+    units: BTreeMap<String, Value>,
+    dates: BTreeMap<String, String>,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "expected a column such as \"/Name\", or a list of columns")]
+enum Location {
+    One(String),
+    Parts(Vec<String>),
+}
+
+/// The description of one source: where its fields are and what their values mean.
+#[derive(Clone, Debug, Default)]
+pub struct SourceMapping {
+    pub(crate) records: Pointer,
+    pub(crate) root: Pointer,
+    pub(crate) id_prefix: String,
+    pub(crate) decimal: Option<Decimal>,
+    pub(crate) key: Option<Key>,
+    pub(crate) rules: BTreeMap<Field, Rule>,
+    /// The fields that the model would wrongly read from the name of a mapped column.
+    pub(crate) overruled: Vec<(Field, Pointer)>,
+}
+
+impl SourceMapping {
+    /// Reads a mapping file.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the file is unreadable or invalid. The message names the entry.
+    pub fn open(path: &Path) -> Result<SourceMapping> {
+        let read = || {
+            let mut bytes = Vec::new();
+            std::fs::File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
+            ensure!(bytes.len() as u64 <= FILE_BYTES_MAX, "it is larger than 1 MiB");
+            SourceMapping::parse(&decode(bytes).context("save it as UTF-8")?)
+        };
+        read().with_context(|| format!("cannot use the mapping {}", path.display()))
+    }
+
+    /// Parses the text of a mapping file.
+    ///
+    /// # Errors
+    ///
+    /// Fails on invalid TOML, an unknown field, or a value that its field cannot have.
+    pub fn parse(text: &str) -> Result<SourceMapping> {
+        let file: File = toml::from_str(text).map_err(|error| {
+            let before =
+                &text.as_bytes()[..error.span().map_or(0, |span| span.start).min(text.len())];
+            let line = before.iter().filter(|byte| **byte == b'\n').count() + 1;
+            anyhow::anyhow!("line {line}: {}", error.message())
+        })?;
+        let keys = platbook_listing::mapping().keys();
+        ensure!(
+            [&keys.id, &keys.zip, &keys.modified].iter().all(|key| key.matches('/').count() == 1),
+            "the configuration file sets a nested `id`, `zip` or `modified`, which a mapping \
+             cannot fill"
+        );
+        let pointer = |text: Option<String>| text.as_deref().map(Pointer::parse).transpose();
+        let mut mapping = SourceMapping {
+            records: pointer(file.records).context("records")?.unwrap_or_default(),
+            root: pointer(file.root).context("root")?.unwrap_or_default(),
+            decimal: file.decimal.map(|name| name.parse()).transpose().context("decimal")?,
+            id_prefix: file.id_prefix,
+            ..SourceMapping::default()
+        };
+        for (name, location) in file.fields {
+            mapping.locate(&name, location).with_context(|| format!("[fields] {name}"))?;
+        }
+        mapping.set("values", file.values, |field, rule, table| {
+            for (from, to) in table {
+                let to = literal(field, to)?;
+                let other = rule.values.insert(from.trim().to_lowercase(), to.clone());
+                ensure!(
+                    other.is_none_or(|other| other == to),
+                    "{from:?} has two meanings; case is ignored"
+                );
+            }
+            Ok(())
+        })?;
+        mapping.set("constants", file.constants, |field, rule, constant| {
+            literal(field, constant).map(|constant| rule.constant = Some(constant))
+        })?;
+        mapping.set("units", file.units, |field, rule, unit| {
+            Unit::parse(field, unit).map(|unit| rule.unit = Some(unit))
+        })?;
+        mapping.set("dates", file.dates, |field, rule, format| {
+            ensure!(crate::dates::is_date(field), "the field is not a date");
+            DateFormat::parse(&format).map(|format| rule.date = Some(format))
+        })?;
+        Ok(mapping)
+    }
+
+    /// Returns how the records of this source are found.
+    pub fn layout(&self) -> Layout {
+        let mut layout = Layout::default();
+        layout.id_column = if self.key.is_some() { IdColumn::Ignored } else { IdColumn::Optional };
+        layout.records.clone_from(&self.records.0);
+        layout
+    }
+
+    fn locate(&mut self, name: &str, location: Location) -> Result<()> {
+        let (texts, is_composite) = match location {
+            Location::One(text) if text.is_empty() => {
+                let field = field(name)?;
+                self.rules.entry(field).or_default().constant = Some(literal(field, text.into())?);
+                return Ok(());
+            }
+            Location::One(text) => (vec![text], false),
+            Location::Parts(texts) => (texts, true),
+        };
+        let parts = texts.iter().map(|text| Pointer::parse(text)).collect::<Result<Vec<_>>>()?;
+        ensure!(!parts.is_empty(), "the list is empty");
+        if is_any(name, "id|ListingKey") {
+            self.key = Some(Key { parts, is_composite });
+            return Ok(());
+        }
+        let field = field(name)?;
+        // `Price` stays the closing price of a sale, and a display permission is never disabled.
+        if let [only] = &parts[..]
+            && let Some((builtin, _)) = only.builtin().filter(|(builtin, _)| *builtin != field)
+            && builtin != Field::CurrentPrice
+            && matches!(builtin.kind(), Kind::Money | Kind::Area | Kind::Count | Kind::Date)
+        {
+            self.overruled.push((builtin, only.clone()));
+        }
+        let rule = self.rules.entry(field).or_default();
+        ensure!(rule.parts.is_empty(), "{} is mapped twice", field.name());
+        rule.parts = parts;
+        Ok(())
+    }
+
+    fn set<T>(
+        &mut self,
+        table: &str,
+        entries: BTreeMap<String, T>,
+        set: impl Fn(Field, &mut Rule, T) -> Result<()>,
+    ) -> Result<()> {
+        entries.into_iter().try_for_each(|(name, entry)| {
+            let set = |field| set(field, self.rules.entry(field).or_default(), entry);
+            field(&name).and_then(set).with_context(|| format!("[{table}] {name}"))
+        })
+    }
+}
+
+/// Decodes UTF-8, or the UTF-16 that a redirection in Windows PowerShell writes.
+fn decode(bytes: Vec<u8>) -> Option<String> {
+    match bytes.strip_prefix(b"\xff\xfe") {
+        Some(wide) => {
+            let units = wide.as_chunks().0.iter().copied().map(u16::from_le_bytes);
+            char::decode_utf16(units).collect::<Result<_, _>>().ok()
+        }
+        None => String::from_utf8(bytes).ok(),
+    }
+}
+
+fn field(name: &str) -> Result<Field> {
+    ensure!(
+        !is_any(name, "root|records|id_prefix|decimal"),
+        "move this line above the first table"
+    );
+    Mapping::field_of(name).context(
+        "unknown field; use zip, modified, price, status, type, beds, baths, area, year, or a \
+         name from the field catalog such as ClosePrice or CurrentPrice",
+    )
+}
+
+/// Converts a value of the file to JSON, after checking that the model can read it.
+fn literal(field: Field, value: Value) -> Result<String> {
+    let json = match value {
+        // The model would skip an empty value and fall back on the original column.
+        Value::String(text) if text.is_empty() && !STATUS_FIELDS.contains(&field) => quoted("N/A"),
+        Value::String(text) => quoted(&text),
+        Value::Datetime(time) => quoted(&time.to_string()),
+        Value::Table(_) => bail!("expected a value; put a key that has a dot in quotes"),
+        other => serde_json::to_string(&other)?,
+    };
+    if STATUS_FIELDS.contains(&field) {
+        let text = value::scalar(&json).ok().flatten().unwrap_or_default();
+        ensure!(
+            Status::parse(&text).is_some() || is_any(&text, "Unknown"),
+            "{json} is not a status; use Active, Active Under Contract, Coming Soon, Pending, \
+             Closed, Hold, Withdrawn, Canceled, Expired, For Rent, Leased or Unknown"
+        );
+    } else if field != Field::PropertyType {
+        ensure!(is_readable(field, &json), "{json} is not a valid {}", field.name());
+    }
+    Ok(json)
+}

@@ -1,0 +1,122 @@
+//! The flags with which every command reads listing files.
+
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use anyhow::Result;
+use platbook_input::{Decimal, Encoding, IdColumn, Layout, Options, Reader};
+
+use crate::{Records, SourceMapping};
+
+/// Options for parsing input files.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub struct SourceArgs {
+    /// Mapping that describes the files' columns and values; `platbook load FILE --suggest-mapping`
+    /// writes one
+    #[arg(long, value_name = "FILE")]
+    mapping: Option<PathBuf>,
+    /// Encoding of files without a byte-order mark: utf-8, windows-1252, utf-16le or utf-16be
+    /// [default: utf-8]
+    #[arg(long, value_name = "NAME")]
+    encoding: Option<Encoding>,
+    /// Decimal separator in tabular files, `point` or `comma` [default: detected from the file]
+    #[arg(long, value_name = "SIGN")]
+    decimal: Option<Decimal>,
+    /// Sheet to read from Excel workbooks [default: the only visible sheet with an ID column]
+    #[arg(long, value_name = "NAME")]
+    sheet: Option<String>,
+}
+
+/// What a command does with a source that lacks the standard key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Keys {
+    /// It uses an unambiguous key such as `MLS Number`, and fails without one.
+    Required,
+    /// It also numbers the rows if there is no such key.
+    Optional,
+    /// It has the ID from elsewhere, and changes the record only if there is a mapping.
+    Given(String),
+}
+
+/// The settings for reading the files of one source. Clones share the numbering of rows.
+#[derive(Clone, Debug)]
+pub struct Source {
+    pub(crate) options: Options,
+    sheet: Option<String>,
+    pub(crate) mapping: Option<SourceMapping>,
+    pub(crate) keys: Keys,
+    pub(crate) rows: Arc<AtomicU64>,
+}
+
+impl SourceArgs {
+    /// Returns the path of the mapping file.
+    pub fn mapping(&self) -> Option<&Path> {
+        self.mapping.as_deref()
+    }
+
+    /// Reads the mapping.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the mapping is unreadable or invalid.
+    pub fn open(&self, keys: Keys) -> Result<Source> {
+        let mapping = self.mapping().map(SourceMapping::open).transpose()?;
+        let options = Options {
+            id_name: platbook_listing::parser().id_name().to_string(),
+            encoding: self.encoding,
+            decimal: self.decimal.or(mapping.as_ref().and_then(|mapping| mapping.decimal)),
+            ..Options::default()
+        };
+        Ok(Source { options, sheet: self.sheet.clone(), mapping, keys, rows: Arc::default() })
+    }
+}
+
+impl Source {
+    /// Starts reading `content`. If `path` is a regular file with that content, it may be read
+    /// ahead to decide the order of its dates.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a table has no key, or if the input does not fit the mapping.
+    pub fn read<R: Read>(&self, path: &Path, content: R) -> Result<Records<R>> {
+        Records::open(self, path, content)
+    }
+
+    /// Returns the text of a mapping for the files, where `-` is standard input. `proceed` is
+    /// called for each record, and stops the work by failing.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a file is unreadable or has no records.
+    pub fn suggest(
+        &self,
+        paths: &[PathBuf],
+        proceed: &mut dyn FnMut() -> Result<()>,
+    ) -> Result<String> {
+        crate::suggest::for_files(self, paths, proceed)
+    }
+
+    /// Returns whether another column may serve as the key. A configured key turns this off.
+    pub(crate) fn detects_keys(&self) -> bool {
+        self.mapping.is_some() || *platbook_listing::mapping().keys() == Default::default()
+    }
+
+    pub(crate) fn layout(&self) -> Layout {
+        let mut layout = self
+            .mapping
+            .as_ref()
+            .map_or_else(|| SourceMapping::default().layout(), SourceMapping::layout);
+        if !self.detects_keys() {
+            layout.id_column = IdColumn::Required;
+        }
+        layout
+    }
+
+    pub(crate) fn reader<R: Read>(&self, content: R, layout: Layout) -> Reader<R> {
+        Reader::new(content, self.options.clone())
+            .with_sheet(self.sheet.clone())
+            .with_layout(layout)
+    }
+}

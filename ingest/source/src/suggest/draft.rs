@@ -1,0 +1,369 @@
+//! Puts a suggested mapping into commented TOML.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use platbook_input::{Decimal, number_in};
+use platbook_listing::names::is_any;
+use platbook_listing::{Field, Kind, Mapping};
+
+use super::codes::{self, Meaning};
+use super::fields::{self, Choices, PHRASES, median};
+use super::identifier::{self, Identifier};
+use super::profile::{Column, Profile};
+use super::words::Words;
+use crate::dates::is_date;
+use crate::object::{Pointer, quoted};
+
+/// The fields that are guessed even without a mapping. They place a record, or keep it from being
+/// taken for an offer.
+const ESSENTIAL: [Field; 6] = [
+    Field::PostalCode,
+    Field::StateOrProvince,
+    Field::StandardStatus,
+    Field::ClosePrice,
+    Field::CloseDate,
+    Field::IDXOptOutYN,
+];
+/// A home with a smaller area is measured in square metres, and a smaller lot in acres.
+const SQUARE_FEET_MIN: f64 = 300.0;
+const LOT_SQUARE_FEET_MIN: f64 = 50.0;
+const OTHER_COLUMNS_MAX: usize = 60;
+
+pub(super) struct Draft<'a> {
+    profile: &'a Profile,
+    choices: Choices<'a>,
+    key: Option<Identifier<'a>>,
+    pub(super) decimal: Option<Decimal>,
+    /// Whether a person will review the draft, which allows guesses about values.
+    is_reviewed: bool,
+}
+
+/// Returns the shortest key of a field in a mapping file.
+fn key_of(field: Field) -> &'static str {
+    let short = ["zip", "modified", "price", "status", "type", "beds", "baths", "area", "year"];
+    short.into_iter().find(|key| Mapping::field_of(key) == Some(field)).unwrap_or(field.name())
+}
+
+/// Returns a line with a comment, which text from the file cannot end.
+fn line(entry: &str, comment: &str) -> String {
+    format!("{entry:<39} # {}\n", comment.replace(char::is_control, " "))
+}
+
+fn table(name: &str, lines: impl Iterator<Item = String>) -> String {
+    let lines: String = lines.collect();
+    if lines.is_empty() { lines } else { format!("\n[{name}]\n{lines}") }
+}
+
+fn location(columns: &[&Column], is_list: bool) -> String {
+    let pointers: Vec<_> =
+        columns.iter().map(|column| quoted(&column.pointer.to_string())).collect();
+    if is_list { format!("[{}]", pointers.join(", ")) } else { pointers.concat() }
+}
+
+fn example(column: &Column) -> String {
+    column.examples.first().map(|text| format!("{text:.40}")).unwrap_or_default()
+}
+
+fn guess_mark(is_guess: bool) -> &'static str {
+    if is_guess { "guess: " } else { "" }
+}
+
+fn records(count: u64) -> String {
+    format!("{count} record{}", if count == 1 { "" } else { "s" })
+}
+
+/// Returns a decimal comma if more numbers need one than need a point.
+fn decimal(choices: &Choices<'_>) -> Option<Decimal> {
+    let numeric = choices
+        .iter()
+        .filter(|(field, _)| matches!(field.kind(), Kind::Money | Kind::Area | Kind::Count));
+    let votes = numeric.flat_map(|(_, choice)| &choice.column.examples).map(|text| {
+        let [comma, point] =
+            [Decimal::Comma, Decimal::Point].map(|sign| number_in(text, sign).is_some());
+        i32::from(comma) - i32::from(point)
+    });
+    (votes.sum::<i32>() > 0).then_some(Decimal::Comma)
+}
+
+impl<'a> Draft<'a> {
+    pub(super) fn complete(profile: &'a Profile) -> Draft<'a> {
+        let choices = fields::choose(profile);
+        let key = identifier::choose(profile, &choices);
+        Draft { profile, decimal: decimal(&choices), choices, key, is_reviewed: true }
+    }
+
+    pub(super) fn cautious(profile: &'a Profile) -> Draft<'a> {
+        let mut choices = fields::choose(profile);
+        let key = identifier::unambiguous(profile);
+        // Zillow's names vary between its pages, but not their meaning.
+        let is_zillow = key.as_ref().is_some_and(|key| is_any(key.parts[0].pointer.name(), "zpid"));
+        choices.retain(|field, choice| {
+            !choice.is_guess
+                || ESSENTIAL.contains(field)
+                || is_zillow && *field != Field::LotSizeArea
+        });
+        Draft { profile, decimal: decimal(&choices), choices, key, is_reviewed: false }
+    }
+
+    /// Names the key and the guesses in one sentence.
+    pub(super) fn summary(&self) -> String {
+        let name = |column: &Column| format!("{:?}", column.pointer.name());
+        let key = self.key.as_ref().map_or("the row number".to_string(), |key| name(key.parts[0]));
+        let guesses = self.choices.iter().filter(|(_, choice)| choice.is_guess);
+        let guesses =
+            guesses.map(|(field, choice)| format!(", {} as {}", name(choice.column), field.name()));
+        format!("using {key} as the ID{}", guesses.collect::<String>())
+    }
+
+    fn settings(&self) -> String {
+        let mut text = String::new();
+        let mut set = |name, value: String, comment| {
+            text += &line(&format!("{name} = {}", quoted(&value)), comment)
+        };
+        if !self.profile.list.0.is_empty() {
+            set("records", self.profile.list.to_string(), "the array of listings");
+        }
+        let key = self.key.as_ref().filter(|key| !key.is_guess);
+        if let Some(parents @ [_, ..]) = key.map(|key| key.parts[0].pointer.parents()) {
+            set(
+                "root",
+                Pointer(parents.to_vec()).to_string(),
+                "the object with a listing's fields",
+            );
+        }
+        if let Some(decimal) = self.decimal {
+            set("decimal", decimal.to_string(), "the decimal separator");
+        }
+        text + &line("# id_prefix = \"source-\"", "keeps the IDs of several sources apart")
+    }
+
+    fn key_line(&self) -> String {
+        let Some(key) = &self.key else { return line("# id = \"/COLUMN\"", "no key was found") };
+        let checked = records(self.profile.hashed as u64);
+        let quality = match self.profile.repeats(&key.parts) {
+            0 => format!("unique in {checked}"),
+            repeats => format!("{repeats} of {checked} repeat an earlier key"),
+        };
+        line(
+            &format!("id = {}", location(&key.parts, key.is_composite)),
+            &format!("{}{quality}", guess_mark(key.is_guess)),
+        )
+    }
+
+    fn fields(&self) -> String {
+        let rank = |field: &Field| PHRASES.iter().position(|entry| entry.0 == *field);
+        // The model reads the other standard columns without help, unless they are nested.
+        let mut shown: Vec<_> = self.choices.iter().collect();
+        shown.retain(|(field, choice)| rank(field).is_some() || choice.column.pointer.0.len() > 1);
+        shown.sort_by_key(|(field, _)| rank(field).unwrap_or(usize::MAX));
+        let lines = shown.into_iter().map(|(field, choice)| {
+            if *field == Field::UnitNumber && fields::is_constant(choice.column) {
+                return line("UnitNumber = \"\"", "guess: ignored, because it never varies");
+            }
+            let columns = [&[choice.column], &choice.rest[..]].concat();
+            let entry = format!("{} = {}", key_of(*field), location(&columns, columns.len() > 1));
+            let meaning =
+                if *field == Field::CurrentPrice { " (asking, or closing once sold)" } else { "" };
+            line(
+                &entry,
+                &format!("{}{}{meaning}", guess_mark(choice.is_guess), example(choice.column)),
+            )
+        });
+        let prices = [Field::ListPrice, Field::CurrentPrice, Field::ClosePrice, Field::LeaseAmount];
+        let needed = [
+            &[Field::PostalCode][..],
+            &prices,
+            &[Field::BedroomsTotal],
+            &[Field::LivingArea, Field::BuildingAreaTotal, Field::AboveGradeFinishedArea],
+        ];
+        let missing = needed
+            .into_iter()
+            .filter(|any| any.iter().all(|field| !self.choices.contains_key(field)));
+        let missing =
+            missing.map(|any| line(&format!("# {} = \"/COLUMN\"", key_of(any[0])), "not found"));
+        let remarks = self
+            .others()
+            .into_iter()
+            .find(|column| is_any(column.pointer.name(), "Remarks|Description"));
+        let remarks =
+            remarks.filter(|_| !self.choices.contains_key(&Field::PublicRemarks)).map(|column| {
+                line(
+                    &format!("# PublicRemarks = {}", location(&[column], false)),
+                    "only if the public may read this column",
+                )
+            });
+        table("fields", [self.key_line()].into_iter().chain(lines).chain(missing).chain(remarks))
+    }
+
+    pub(super) fn statuses(&self) -> String {
+        let meaning = |value: &str, column: &Column| codes::status(value, column, &self.choices);
+        self.values(Field::StandardStatus, meaning, "not recognised, so not an offer")
+    }
+
+    fn values(
+        &self,
+        field: Field,
+        meaning: impl Fn(&str, &Column) -> Meaning,
+        unknown: &str,
+    ) -> String {
+        let Some(choice) = self.choices.get(&field) else { return String::new() };
+        let mut seen = BTreeSet::new();
+        let lines = choice.column.values().into_iter().map(|(value, count)| {
+            let is_first_spelling = seen.insert(value.to_lowercase());
+            let (key, count) = (quoted(value), records(count));
+            match meaning(value, choice.column) {
+                Meaning::Guess(name) if is_first_spelling => {
+                    line(&format!("{key} = \"{name}\""), &format!("guess: {count}"))
+                }
+                Meaning::Known(name) | Meaning::Guess(name) => {
+                    line(&format!("# {key} is read as {name}"), &count)
+                }
+                Meaning::Unknown => {
+                    line(&format!("# {key} = \"\""), &format!("{count}: {unknown}"))
+                }
+            }
+        });
+        let blank = self
+            .profile
+            .records
+            .saturating_sub(choice.column.values().iter().map(|one| one.1).sum());
+        let blank = (field == Field::StandardStatus && (1..self.profile.records).contains(&blank))
+            .then(|| {
+                line(
+                    "# \"\" = \"\"",
+                    &format!("{} without a status: offers if priced and unsold", records(blank)),
+                )
+            });
+        table(&format!("values.{}", key_of(field)), lines.chain(blank))
+    }
+
+    fn constants(&self) -> String {
+        let is_usual =
+            |field| self.choices.get(&field).is_some_and(|one| self.profile.is_usual(one.column));
+        let status = if self.choices.contains_key(&Field::StandardStatus) {
+            None
+        } else if is_usual(Field::ClosePrice) || is_usual(Field::CloseDate) {
+            Some(line("status = \"Closed\"", "guess: no status column, and the records are sales"))
+        } else {
+            Some(line(
+                "# status = \"Closed\"",
+                "no status column: unsold records with a price are offers",
+            ))
+        };
+        table("constants", status.into_iter())
+    }
+
+    fn units(&self) -> String {
+        let area = |field, units| {
+            let column =
+                self.choices.get(&field).filter(|_| !self.choices.contains_key(&units))?.column;
+            let has_own_unit = column.share(|text| text.contains(char::is_alphabetic)) > 0.5;
+            Some((
+                Words::of(&column.pointer.0.join(" ")),
+                median(column).filter(|_| !has_own_unit)?,
+            ))
+        };
+        let living = area(Field::LivingArea, Field::LivingAreaUnits);
+        let metric = living.filter(|(words, median)| {
+            words.has_any("sqm") || !words.has_any("sqft") && *median < SQUARE_FEET_MIN
+        });
+        let lot = area(Field::LotSizeArea, Field::LotSizeUnits).map(|(words, median)| {
+            let unit = if words.has_any("sqft") {
+                "square feet"
+            } else if words.has_any("acres") || metric.is_none() && median < LOT_SQUARE_FEET_MIN {
+                "acres"
+            } else if words.has_any("sqm") || metric.is_some() {
+                "square meters"
+            } else {
+                "square feet"
+            };
+            ("LotSizeArea", unit, median)
+        });
+        let units =
+            metric.map(|(_, median)| ("area", "square meters", median)).into_iter().chain(lot);
+        table(
+            "units",
+            units.map(|(key, unit, median)| {
+                line(&format!("{key} = \"{unit}\""), &format!("guess: a typical value is {median}"))
+            }),
+        )
+    }
+
+    fn dates(&self) -> String {
+        let columns = || {
+            self.choices
+                .iter()
+                .filter(|(field, one)| is_date(**field) && one.column.dates.is_numeric())
+        };
+        table(
+            "dates",
+            columns().map(|(field, choice)| {
+                let (order, doubt) =
+                    choice.column.dates.decide(columns().map(|(_, one)| &one.column.dates));
+                let comment = doubt.map_or_else(
+                    || example(choice.column),
+                    |doubt| format!("guess: the column {doubt}"),
+                );
+                line(&format!("{} = \"{}\"", key_of(*field), order.name()), &comment)
+            }),
+        )
+    }
+
+    /// Returns the columns that no field uses, except those about people.
+    fn others(&self) -> Vec<&'a Column> {
+        let used =
+            self.choices.values().flat_map(|choice| choice.rest.iter().chain([&choice.column]));
+        let used: Vec<_> = used
+            .chain(self.key.iter().flat_map(|key| &key.parts))
+            .map(|one| &one.pointer)
+            .collect();
+        let columns = fields::candidates(self.profile).into_iter().map(|one| one.0);
+        columns.filter(|column| !used.contains(&&column.pointer)).collect()
+    }
+}
+
+impl fmt::Display for Draft<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(
+            f,
+            "# Suggested from {}. Check each line marked \"guess\".",
+            records(self.profile.records)
+        )?;
+        if let Some(error) = &self.profile.first_error {
+            f.write_str(&line(
+                &format!("# Not readable: {}", records(self.profile.skipped)),
+                error,
+            ))?;
+        }
+        write!(f, "\n{}{}", self.settings(), self.fields())?;
+        if !self.is_reviewed {
+            return Ok(());
+        }
+        f.write_str(&self.statuses())?;
+        for field in [Field::PropertyType, Field::PropertySubType] {
+            f.write_str(&self.values(
+                field,
+                |value, _| codes::property_type(value),
+                "not recognised",
+            ))?;
+        }
+        write!(f, "{}{}{}", self.constants(), self.units(), self.dates())?;
+        let others = self.others();
+        if !others.is_empty() {
+            writeln!(f, "\n# Other columns, which are stored but not mapped:")?;
+        }
+        for column in others.iter().take(OTHER_COLUMNS_MAX) {
+            // Longer text may be private notes, and mapping files are shared.
+            let sample = Some(example(column)).filter(|text| text.split(' ').count() <= 2);
+            f.write_str(&line(
+                &format!("# {}", location(&[column], false)),
+                sample.as_deref().unwrap_or("text"),
+            ))?;
+        }
+        match others.len().saturating_sub(OTHER_COLUMNS_MAX) {
+            0 => Ok(()),
+            more => writeln!(f, "# and {more} more"),
+        }
+    }
+}

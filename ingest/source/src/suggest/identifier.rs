@@ -1,0 +1,112 @@
+//! Chooses the columns that identify a record.
+
+use platbook_listing::Field;
+use platbook_listing::names::is_any;
+
+use super::fields::{Choices, candidates};
+use super::profile::{Column, Profile};
+
+/// Names that can only mean the key of a listing. A file may use only one name of each group.
+const KEY_NAMES: [&str; 3] = [
+    "ListingKey",
+    "zpid",
+    "MLS#|ML#|MLS Number|ML Number|MLS No|MLS Num|MLS ID|ListingId|Listing Number|Listing#|\
+     List Number",
+];
+const ID_PHRASES: &str =
+    "=list id|=list key|mls number|=sale id|=id|=key|unique id|=mls|=record id|=sale key|=uuid";
+const PARTS_MAX: usize = 6;
+
+pub(super) struct Identifier<'a> {
+    pub(super) parts: Vec<&'a Column>,
+    pub(super) is_composite: bool,
+    pub(super) is_guess: bool,
+}
+
+/// Returns the column whose name leaves no doubt that it is the key.
+pub(super) fn unambiguous(profile: &Profile) -> Option<Identifier<'_>> {
+    let columns = candidates(profile);
+    let columns =
+        || columns.iter().map(|one| one.0).filter(|column| column.filled * 2 >= profile.records);
+    let column = KEY_NAMES.iter().find_map(|names| {
+        let named = || columns().filter(|column| is_any(column.pointer.name(), names));
+        let depth = named().map(|column| column.pointer.0.len()).min()?;
+        let named: Vec<_> = named().filter(|column| column.pointer.0.len() == depth).collect();
+        // In some exports, `MLS ID` names the listing service and has one value.
+        let is_key = named.iter().all(|other| other.examples == named[0].examples)
+            && profile.repeats(&named[..1]) * 3 <= profile.hashed * 2;
+        Some(is_key.then_some(named[0]))
+    })??;
+    Some(Identifier { parts: vec![column], is_composite: false, is_guess: false })
+}
+
+/// Returns the best key, preferring columns that will be the same in the next export.
+pub(super) fn choose<'a>(profile: &'a Profile, choices: &Choices<'a>) -> Option<Identifier<'a>> {
+    let is_complete = |column: &Column| column.filled * 100 >= profile.records * 99;
+    if let Some(key) = unambiguous(profile).filter(|key| is_complete(key.parts[0])) {
+        return Some(key);
+    }
+    let mut columns = candidates(profile);
+    columns.retain(|(column, _)| !is_row_number(column, profile));
+    let named = |phrases| {
+        let found = columns.iter().filter(|(column, _)| is_complete(column));
+        let found = found.filter_map(|(column, words)| {
+            Some((profile.repeats(&[column]), words.distance(phrases)?, *column))
+        });
+        found.min_by_key(|one| (one.0, one.1)).map(|one| one.2)
+    };
+    let chosen = |fields: &[Field]| -> Vec<&'a Column> {
+        let found = fields.iter().filter_map(|field| choices.get(field));
+        found.flat_map(|choice| [choice.column].into_iter().chain(choice.rest.clone())).collect()
+    };
+    // Records that agree in every interpreted column are true duplicates, and may share a key.
+    let facts: Vec<_> = choices.values().map(|choice| choice.column).collect();
+    let collisions =
+        |parts: &[&Column]| profile.repeats(parts) - profile.repeats(&[parts, &facts].concat());
+    let is_varied = |column: &&Column| profile.repeats(&[column]) * 2 <= profile.hashed;
+    let is_register =
+        !choices.contains_key(&Field::StandardStatus) && choices.contains_key(&Field::CloseDate);
+    let id = named(ID_PHRASES).filter(is_varied);
+    if let Some(id) = id.filter(|id| !is_register || collisions(&[id]) == 0) {
+        return Some(Identifier { parts: vec![id], is_composite: false, is_guess: true });
+    }
+    let mut parts = Vec::from_iter(id.or_else(|| named("=url|detail url").filter(is_varied)));
+    if parts.is_empty() {
+        parts = chosen(&[Field::ParcelNumber]).into_iter().filter(|one| is_complete(one)).collect();
+    }
+    if parts.is_empty() {
+        parts = chosen(&[
+            Field::UnparsedAddress,
+            Field::StreetNumber,
+            Field::StreetName,
+            Field::UnitNumber,
+        ]);
+        parts.extend(chosen(&[Field::PostalCode, Field::City]).first());
+    }
+    if is_register {
+        parts.extend(chosen(&[Field::CloseDate]));
+    }
+    // A listing's price and status change, so they come last.
+    let changing = chosen(&[
+        Field::ListPrice,
+        Field::CurrentPrice,
+        Field::StandardStatus,
+        Field::DaysOnMarket,
+    ]);
+    let is_changing = |column: &Column| changing.iter().any(|one| one.pointer == column.pointer);
+    while parts.len() < PARTS_MAX && (parts.is_empty() || collisions(&parts) > 0) {
+        let with = |column: &&'a Column| {
+            (collisions(&[&parts[..], &[*column]].concat()), is_changing(column))
+        };
+        parts.push(facts.iter().copied().min_by_key(with)?);
+    }
+    parts.dedup_by_key(|column| &column.pointer);
+    Some(Identifier { parts, is_composite: true, is_guess: true })
+}
+
+/// Returns whether a column counts the rows, so that the next export would reuse its values.
+fn is_row_number(column: &Column, profile: &Profile) -> bool {
+    column.share(|text| {
+        text.parse::<u64>().is_ok_and(|number| number <= profile.records + profile.skipped)
+    }) == 1.0
+}

@@ -1,0 +1,154 @@
+//! Summarizes the columns of a source in bounded memory.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use platbook_listing::{json, value};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use crate::date_order::Evidence;
+use crate::object::{Object, Pointer, text};
+
+const COLUMNS_MAX: usize = 2_000;
+const DEPTH_MAX: usize = 5;
+const EXAMPLES_MAX: usize = 200;
+/// A column with more distinct values is not an enumeration.
+const DISTINCT_MAX: usize = 100;
+const VALUE_CHARS_MAX: usize = 120;
+/// The number of cells whose hashes are kept to test keys, which take 8 bytes each.
+const CELLS_MAX: usize = 8 << 20;
+
+/// A table column, or a value at any depth of a JSON record.
+#[derive(Debug, Default)]
+pub(super) struct Column {
+    pub(super) pointer: Pointer,
+    /// The number of records in which it is neither blank nor a placeholder.
+    pub(super) filled: u64,
+    pub(super) examples: Vec<String>,
+    /// The count of each value, until there are too many.
+    counts: BTreeMap<String, u64>,
+    /// The hash of the value in each of the first records, or 0.
+    hashes: Vec<u64>,
+    pub(super) dates: Evidence,
+}
+
+impl Column {
+    /// Returns the values by descending count, or nothing if there are too many.
+    pub(super) fn values(&self) -> Vec<(&str, u64)> {
+        let counts = self.counts.iter().filter(|_| self.counts.len() <= DISTINCT_MAX);
+        let mut values: Vec<_> = counts.map(|(value, count)| (value.as_str(), *count)).collect();
+        values.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+        values
+    }
+
+    /// Returns the share of the examples that pass a test.
+    pub(super) fn share(&self, test: impl Fn(&str) -> bool) -> f64 {
+        self.examples.iter().filter(|text| test(text)).count() as f64
+            / self.examples.len().max(1) as f64
+    }
+
+    /// Returns the share of the records with `value` in this column that also fill `other`.
+    pub(super) fn share_with(&self, value: &str, other: &Column) -> f64 {
+        let wanted = xxh3_64(value.as_bytes());
+        let rows = (0..self.hashes.len()).filter(|row| self.hash(*row) == wanted);
+        rows.clone().filter(|row| other.hash(*row) != 0).count() as f64 / rows.count().max(1) as f64
+    }
+
+    fn hash(&self, row: usize) -> u64 {
+        self.hashes.get(row).copied().unwrap_or(0)
+    }
+
+    fn add(&mut self, raw: &str, row: Option<usize>) {
+        let shortened = |text: &str| format!("{text:.VALUE_CHARS_MAX$}");
+        if let Ok(Some(stated)) = value::scalar(raw)
+            && self.counts.len() <= DISTINCT_MAX
+        {
+            *self.counts.entry(shortened(&stated)).or_default() += 1;
+        }
+        let Some(text) = text(raw) else { return };
+        self.filled += 1;
+        self.dates.add(&text);
+        // Reservoir sampling, because exports are often sorted by price or status.
+        let slot = (xxh3_64(&self.filled.to_le_bytes()) % self.filled) as usize;
+        if self.examples.len() < EXAMPLES_MAX {
+            self.examples.push(shortened(&text));
+        } else if let Some(example) = self.examples.get_mut(slot) {
+            *example = shortened(&text);
+        }
+        if let Some(row) = row {
+            self.hashes.resize(row, 0);
+            self.hashes.push(xxh3_64(text.as_bytes()));
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Profile {
+    pub(super) records: u64,
+    /// The number of records whose hashes are kept.
+    pub(super) hashed: usize,
+    pub(super) columns: Vec<Column>,
+    pub(super) positions: HashMap<Pointer, usize>,
+    /// The location of the records in a page that the input parser does not recognize.
+    pub(super) list: Pointer,
+    pub(super) skipped: u64,
+    pub(super) first_error: Option<String>,
+}
+
+impl Profile {
+    pub(super) fn add(&mut self, mut record: &str) {
+        let Some(top) = Object::parse(record) else {
+            return self.skip("a record is not a JSON object".to_string());
+        };
+        match (top.get("op"), top.get("listing")) {
+            (Some("\"delete\""), _) => return,
+            (Some("\"upsert\""), Some(listing)) => record = listing,
+            _ => {}
+        }
+        let row = Some(self.hashed).filter(|rows| rows * self.columns.len() < CELLS_MAX);
+        self.add_object(record, &mut Pointer::default(), row);
+        self.hashed += usize::from(row.is_some());
+        self.records += 1;
+    }
+
+    pub(super) fn skip(&mut self, reason: String) {
+        self.skipped += 1;
+        self.first_error.get_or_insert(reason);
+    }
+
+    fn add_object(&mut self, object: &str, path: &mut Pointer, row: Option<usize>) {
+        json::fields(object, |name, raw| {
+            if name.len() > 2 * VALUE_CHARS_MAX {
+                return;
+            }
+            path.0.push(name.to_string());
+            if raw.starts_with('{') && path.0.len() < DEPTH_MAX {
+                self.add_object(raw, path, row);
+            } else {
+                if !self.positions.contains_key(path) && self.columns.len() < COLUMNS_MAX {
+                    self.positions.insert(path.clone(), self.columns.len());
+                    self.columns.push(Column { pointer: path.clone(), ..Column::default() });
+                }
+                if let Some(at) = self.positions.get(path) {
+                    // A late column must not be padded beyond the budget.
+                    self.columns[*at].add(raw, row.filter(|row| row * at < 2 * CELLS_MAX));
+                }
+            }
+            path.0.pop();
+        });
+    }
+
+    /// Returns whether at least nine in ten records fill a column.
+    pub(super) fn is_usual(&self, column: &Column) -> bool {
+        column.filled * 10 >= self.records * 9
+    }
+
+    /// Returns how many of the first records repeat the values of an earlier one in `columns`.
+    pub(super) fn repeats(&self, columns: &[&Column]) -> usize {
+        let key = |row| {
+            columns
+                .iter()
+                .fold(0, |seed, column| xxh3_64_with_seed(&column.hash(row).to_le_bytes(), seed))
+        };
+        self.hashed - (0..self.hashed).map(key).collect::<HashSet<u64>>().len()
+    }
+}

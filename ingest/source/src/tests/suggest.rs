@@ -1,0 +1,134 @@
+//! Suggested mappings, and the sources that need none.
+
+use platbook_listing::Visibility;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use super::{load, suggest, try_load};
+use crate::{Keys, SourceMapping};
+
+const EXPORT: &str = "\
+#,ML#,Zip Code,P. Type,St,Current Price,Approx Liv Area,COE Dt,Price/SqFt,Agent Remarks
+1,3800001,97038,RES,A-ER,\"$410,000 \",\"1,640\",,250,Gate code 1234
+1,3800002,97038,RES,S,\"$395,000 \",\"1,500\",12/18/2026,263,
+1,3800003,97038,RES,S,\"$385,000 \",\"1,500\",12/8/2026,256,
+";
+const REGISTER: &str = "\
+Suburb,Address,Type,Price,Date,BuildingArea,OWNERZIP
+Kew,5 Elm St,h,900000,3/12/2016,93,10001
+Kew,5 Elm St,h,990000,23/9/2017,93,10001
+";
+const SPARK: &str = r#"{"D":{"Results":[{"Id":"a","StandardFields":{"ListingKey":"a",
+    "PostalCode":"97043","MlsStatus":"Active","ListPrice":"300000.0",
+    "InternetAddressDisplayYN":false}}]}}"#;
+const ZILLOW: &str = r#"{"zpid":"a","price":"$300,000","statusType":"FOR_SALE",
+    "addressZipcode":"97043","isUndisclosedAddress":true,"zestimate":1}"#;
+const SIMPLYRETS: &str = r#"[{"mlsId":"a","listingId":"b","listPrice":300000,
+    "internetAddressDisplay":false,
+    "mls":{"status":"Active"},"address":{"postalCode":"97043"},"property":{"type":"RES"},
+    "sales":{"closePrice":123000,"closeDate":"1996-10-21T15:15:54Z"}}]"#;
+
+#[test]
+fn an_mls_export_is_right_with_its_suggestion_and_safe_without() {
+    let mapping = suggest(EXPORT).unwrap();
+    let loaded = load(EXPORT, Some(&mapping));
+    assert_eq!(
+        loaded.facts()[..2],
+        ["3800001 97038 Active 410000", "3800002 97038 Closed 395000 2026-12-18"],
+        "{mapping}"
+    );
+    assert_eq!(loaded.listing(0).living_area(), Some(1_640));
+    assert!(mapping.contains("# guess: 2 records") && !mapping.contains("Remarks"), "{mapping}");
+    let unmapped = load(EXPORT, None);
+    assert!((0..3).all(|at| !unmapped.listing(at).is_offer()), "{unmapped:?}");
+}
+
+#[test]
+fn a_register_of_sales_gets_a_composite_key_units_and_a_date_order() {
+    let loaded = load(REGISTER, Some(&suggest(REGISTER).unwrap()));
+    let facts = loaded.facts();
+    assert_eq!(&facts[0][24..], " unknown Closed 900000 2016-12-03");
+    assert_ne!(facts[0][..24], facts[1][..24]);
+    assert_eq!(loaded.listing(0).living_area(), Some(1_001));
+}
+
+#[test]
+fn only_commands_that_store_listings_need_a_key() {
+    let numbered = try_load(REGISTER, None, Keys::Optional).unwrap();
+    assert_eq!(numbered.facts()[1], "row-2 unknown Closed 990000 2017-09-23");
+    for table in [REGISTER, "ML#,ListingId,Price\n1,2,3\n"] {
+        let error = try_load(table, None, Keys::Required).unwrap_err();
+        assert!(error.to_string().contains("--suggest-mapping"), "{error}");
+    }
+}
+
+#[test]
+fn an_unambiguous_key_needs_no_mapping() {
+    for key in ["MLS#", "MLS Number", "ML#", "ListingId", "zpid"] {
+        let table = format!("{key},Zip Code,Status,Price,Beds\n390001,97039,Active,410000,3\n");
+        assert_eq!(load(&table, None).facts(), ["390001 97039 Active 410000"], "{key}");
+    }
+}
+
+#[test]
+fn known_providers_are_read_with_their_address_opt_out() {
+    for response in [SPARK, ZILLOW, SIMPLYRETS] {
+        for mapping in [None, Some(suggest(response).unwrap())] {
+            let loaded = load(response, mapping.as_deref());
+            assert_eq!(loaded.facts(), ["a 97043 Active 300000"], "{mapping:?}");
+            assert_eq!(loaded.listing(0).visibility(), Visibility::AddressWithheld, "{loaded:?}");
+        }
+    }
+}
+
+#[test]
+fn the_records_of_an_unknown_page_are_found() {
+    let page = format!(r#"{{"total":1,"cat1":{{"hits":[{ZILLOW}],"more":false}}}}"#);
+    assert_eq!(load(&page, Some(&suggest(&page).unwrap())).facts(), ["a 97043 Active 300000"]);
+}
+
+#[test]
+fn any_input_gives_a_valid_mapping_or_an_error() {
+    let pieces = [
+        "\"", "\n", ",", "\\", "\u{7f}", "é", "#", "/", "~", "{", "]", "\r", "\0", "1e999", "'",
+        ".",
+    ];
+    for seed in 0..150 {
+        let mut random = StdRng::seed_from_u64(seed);
+        let mut text = [EXPORT, REGISTER, SPARK, ZILLOW, SIMPLYRETS][seed as usize % 5].to_string();
+        for _ in 0..random.random_range(1..5) {
+            let at = text.floor_char_boundary(random.random_range(0..text.len()));
+            text.insert_str(at, pieces[random.random_range(0..pieces.len())]);
+        }
+        let Ok(mapping) = suggest(&text) else { continue };
+        assert!(SourceMapping::parse(&mapping).is_ok(), "seed {seed}: {mapping}");
+        let loaded = try_load(&text, Some(&mapping), Keys::Optional);
+        assert!(loaded.is_ok(), "seed {seed}: {loaded:?}");
+    }
+}
+
+#[test]
+fn format_hints_unit_columns_markers_and_blank_headings_are_understood() {
+    let sold =
+        "zpid,Price,Sold date (MM/DD/YYYY),Lot size,Lot size unit\n7,50000,12/19/2022,2,acres";
+    let loaded = load(sold, Some(&suggest(sold).unwrap()));
+    assert_eq!(loaded.facts(), ["7 unknown Closed 50000 2022-12-19"]);
+    assert_eq!(loaded.listing(0).lot_acres(), Some(2.0));
+
+    let rows = (0..20).map(|n| format!("R{n},A,5,900,2,1,Size\n")).collect::<String>();
+    let export = format!("ML#,,Price,Liv Area,#FBaths,#HBaths,Unit\nR,X,5,¤950,2,1,Size\n{rows}");
+    let loaded = load(&export, Some(&suggest(&export).unwrap()));
+    let first = loaded.listing(0);
+    assert_eq!(loaded.facts()[0], "R unknown Expired 5");
+    assert_eq!(
+        (first.living_area(), first.baths(), first.address().unit),
+        (Some(950), Some(2.5), None)
+    );
+}
+
+#[test]
+fn a_misspelled_status_in_json_is_refused() {
+    let mapping = suggest(SIMPLYRETS).unwrap().replace("/mls/status", "/mls/staus");
+    let error = try_load(SIMPLYRETS, Some(&mapping), Keys::Required).unwrap_err();
+    assert!(error.to_string().contains("/mls/staus"), "{error}");
+}

@@ -1,0 +1,95 @@
+//! Applies the mapping of a source to its queue messages.
+
+use bytes::Bytes;
+use platbook_input::Shape;
+use platbook_protocol::listing::{ListingError, Parsed, Parser};
+use platbook_source::SourceMapping;
+
+use super::message::{self, Content};
+use crate::queue::Received;
+
+/// Like [`message::read`], but translates the listing or the key in the message first.
+pub(super) fn read(
+    parser: &Parser,
+    mapping: &SourceMapping,
+    message: &mut Received,
+    object: Option<&[u8]>,
+    sequence_attribute: Option<&str>,
+) -> Result<Content, ListingError> {
+    let outer = object.unwrap_or(message.body.as_bytes());
+    let (inner, notification) = parser.notification(outer).unzip();
+    let body = inner.as_deref().map_or(outer, str::as_bytes);
+    if matches!(parser.message(body), Ok(Parsed::Pointer { .. })) {
+        return message::read(parser, message, object, sequence_attribute);
+    }
+    let mapped = translate(parser, mapping, body)?;
+    if let Some(notification) = notification {
+        message::adopt(notification, &mut message.sent, &mut message.attributes);
+    }
+    // The router retries a quarantined body without the mapping, so it must be the translated one.
+    message.body = String::from_utf8_lossy(&mapped).into_owned();
+    message::read(parser, message, None, sequence_attribute)
+}
+
+fn translate(parser: &Parser, mapping: &SourceMapping, body: &[u8]) -> Result<Bytes, ListingError> {
+    let invalid = |reason: String| ListingError::BadField {
+        field: "/".to_string(),
+        found: format!("rejected by the mapping ({reason})"),
+        expected: "one listing or delete",
+    };
+    let mut input = message::input(parser, body).with_layout(mapping.layout());
+    let mut next = || input.next().map_err(|error| invalid(error.to_string()));
+    let (Some(record), None) = (next()?, next()?) else {
+        return Err(invalid("it has no record or several".to_string()));
+    };
+    let mapped =
+        record.content.and_then(|json| mapping.apply(json)).map_err(|bad| invalid(bad.detail))?;
+    // In an array, a page or a table, a key-only record does not mean a delete.
+    if !matches!(input.shape(), Some(Shape::Lines | Shape::Objects))
+        && parser.key_only(&mapped).is_some()
+    {
+        return Err(ListingError::KeyOnly);
+    }
+    Ok(mapped)
+}
+
+#[cfg(test)]
+mod tests {
+    use platbook_protocol::TimeMs;
+    use serde_json::json;
+
+    use super::*;
+
+    fn line(body: &str) -> String {
+        let mapping = SourceMapping::parse("id_prefix = 'x-'\nfields.id = '/Ref'").unwrap();
+        let mut message = Received {
+            message_id: "m".into(),
+            receipt_handle: "h".into(),
+            body: body.into(),
+            sent: TimeMs(7_000),
+            receive_count: 1,
+            attributes: Vec::new(),
+        };
+        match read(&Parser::default(), &mapping, &mut message, None, None) {
+            Ok(Content::Line(line)) => String::from_utf8(line).unwrap(),
+            Ok(Content::Pointer(object)) => object.to_string(),
+            Err(error) => error.to_string(),
+        }
+    }
+
+    #[test]
+    fn every_form_of_message_is_mapped() {
+        let sns = json!({"Type": "Notification", "Timestamp": "1970-01-01T00:00:05Z",
+            "Message": r#"{"Ref":1}"#});
+        for (body, expected) in [
+            (r#"{"Ref":1,"Price":5}"#, r#""listing":{"Ref":1,"Price":5,"ListingKey":"x-1"}"#),
+            (&sns.to_string(), r#"{"op":"delete","sent":5000,"id":"x-1"}"#),
+            (r#"{"s3BucketName":"b","s3Key":"k"}"#, "b/k"),
+            (r#"[{"Ref":1}]"#, "contains only its key"),
+            (r#"{"Price":5}"#, "/Ref is missing"),
+            ("Ref,Price\n1,5\n2,5\n", "several"),
+        ] {
+            assert!(line(body).contains(expected), "{body}: {}", line(body));
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! Counts what the records of a load are, so that a misread source shows in its summary.
+
+use std::collections::{BTreeMap, HashSet};
+
+use platbook_listing::{Listing, Market, Record, json, value};
+use platbook_protocol::listing::{Parsed, Parser};
+use serde::Serialize;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// The number of keys that are remembered, in a table of 72 MiB. Later keys are only compared
+/// with these.
+const KEYS_MAX: usize = 7_000_000;
+const STATUSES_SHOWN: usize = 10;
+
+/// The counts in the summary. A listing can be in several.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Census {
+    offers: u64,
+    sales: u64,
+    hidden_listings: u64,
+    unrecognised_statuses: u64,
+    repeated_keys: u64,
+    #[serde(skip)]
+    details: Details,
+}
+
+#[derive(Debug, Default)]
+struct Details {
+    listings: u64,
+    /// Offers that have no status.
+    assumed: u64,
+    /// Priced records that have no status, and are neither offers nor sales.
+    undecided: u64,
+    statuses: BTreeMap<String, u64>,
+    keys: HashSet<u64>,
+    first_repeated: Option<String>,
+}
+
+impl Census {
+    /// Counts a record that has not been parsed. A bare listing takes a single pass.
+    pub(super) fn add_record(&mut self, parser: &Parser, record: &[u8]) {
+        let id_name = parser.id_name();
+        let mut id = None;
+        let mut is_message = false;
+        let read = Record::read_with(platbook_listing::mapping(), record, &mut |name, raw| {
+            if name == id_name {
+                id = Some(raw);
+            }
+            is_message |= name == "op";
+        });
+        let id = id.and_then(|raw| json::string(raw).or_else(|| value::scalar(raw).ok()?));
+        // Only the parser can tell whether a record without a price is a listing at all.
+        if let Some((id, read)) = id.zip(read).filter(|(_, read)| {
+            !is_message && read.list_price().or_else(|| read.close_price()).is_some()
+        }) {
+            self.add(&id, &read.into());
+        } else if let Ok(Parsed::Upsert(upsert)) = parser.message(record) {
+            self.add(upsert.id.as_str(), &platbook_listing::read(&upsert.body));
+        }
+    }
+
+    pub(super) fn add(&mut self, id: &str, listing: &Listing<'_>) {
+        let details = &mut self.details;
+        details.listings += 1;
+        self.offers += u64::from(listing.is_offer());
+        self.sales += u64::from(listing.is_closed() && listing.market() != Market::Lease);
+        self.hidden_listings += u64::from(!listing.is_public());
+        match (listing.status(), listing.stated_status()) {
+            (None, Some(text)) => {
+                self.unrecognised_statuses += 1;
+                let text = format!("{text:.40}");
+                if details.statuses.len() < STATUSES_SHOWN || details.statuses.contains_key(&text) {
+                    *details.statuses.entry(text).or_default() += 1;
+                }
+            }
+            (None, None) => {
+                let price =
+                    listing.list_price().or(listing.money(platbook_listing::Field::ClosePrice));
+                details.undecided += u64::from(price.is_some());
+            }
+            (Some(_), None) => details.assumed += u64::from(listing.is_offer()),
+            (Some(_), Some(_)) => {}
+        }
+        let key = xxh3_64(id.as_bytes());
+        let is_full = details.keys.len() == KEYS_MAX;
+        let is_repeated =
+            if is_full { details.keys.contains(&key) } else { !details.keys.insert(key) };
+        if is_repeated {
+            self.repeated_keys += 1;
+            details.first_repeated.get_or_insert_with(|| format!("{id:.60}"));
+        }
+    }
+
+    /// Returns the counts as one line.
+    pub(super) fn line(&self) -> String {
+        let Census { offers, sales, hidden_listings, unrecognised_statuses, repeated_keys, .. } =
+            self;
+        let assumed = match self.details.assumed {
+            0 => String::new(),
+            count => format!(" ({count} without a status)"),
+        };
+        format!(
+            "{offers} offers{assumed}, {sales} sales, {hidden_listings} hidden, \
+             {unrecognised_statuses} unrecognised statuses, {repeated_keys} repeated keys"
+        )
+    }
+
+    /// Returns whether some listings are offers only for lack of a status.
+    pub(super) fn has_assumed_offers(&self) -> bool {
+        self.details.assumed > 0
+    }
+
+    /// Returns warnings about the counts.
+    pub(super) fn advice(&self) -> Vec<String> {
+        let Details { listings, undecided, statuses, keys, first_repeated, .. } = &self.details;
+        let mut advice = Vec::new();
+        if !statuses.is_empty() {
+            let counts: Vec<_> =
+                statuses.iter().map(|(text, count)| format!("{text:?} ({count})")).collect();
+            advice.push(format!(
+                "{} of {listings} listings have an unrecognised status and are not offers: {}; \
+                 translate it under [values.status] in a --mapping file",
+                self.unrecognised_statuses,
+                counts.join(", ")
+            ));
+        }
+        if *undecided > 0 {
+            advice.push(format!(
+                "{undecided} of {listings} listings have no status and are neither offers nor \
+                 complete sales; set status under [fields] or [constants] in a --mapping file"
+            ));
+        }
+        advice.extend(first_repeated.iter().map(|id| format!(
+            "{} of {listings} records repeat an earlier key, such as {id:?}, and only one version \
+             of each is kept; if they are different listings or sales, set id to a list of columns \
+             in a --mapping file",
+            self.repeated_keys
+        )));
+        if keys.len() == KEYS_MAX {
+            advice.push(format!("only repetitions of the first {KEYS_MAX} keys were counted"));
+        }
+        advice
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn listings_are_counted_in_every_envelope() {
+        let mut census = Census::default();
+        for record in [
+            r#"{"ListingKey":1,"Price":5}"#,
+            r#"{"op":"upsert","listing":{"ListingKey":"1","Status":"Sold"}}"#,
+            r#"{"listing_key":"2","Status":"S","Price":5,"MlgCanView":false}"#,
+            r#"{"ListingKey":"2","OpenHouseKey":"3"}"#,
+            r#"{"op":"delete","ListingKey":"2","Price":5}"#,
+        ] {
+            census.add_record(&Parser::default(), record.as_bytes());
+        }
+        let expected = "1 offers (1 without a status), 1 sales, 1 hidden, 1 unrecognised statuses, \
+                        1 repeated keys";
+        assert_eq!(census.line(), expected);
+        assert!(census.advice()[0].contains(r#""S" (1)"#));
+    }
+}
