@@ -16,7 +16,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::row::{Key, Row, Source, Update, key};
 
-const FORMAT: u32 = 1;
+/// Format 2 has the encoding of format 1, with other address hashes and with homes placed by ZIP.
+const FORMAT: u32 = 2;
 const CACHE_BYTES: usize = 16 << 20;
 
 /// The epoch, revision, liveness and row key (or 0) of a listing. Deletes are kept, because changes

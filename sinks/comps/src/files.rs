@@ -5,9 +5,11 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use platbook_input::{Decimal, Encoding, Options, Reader, Record};
+use platbook_input::Record;
+use platbook_listing::sales::Defect;
 use platbook_protocol::TimeMs;
 use platbook_protocol::listing::{Parsed, Parser};
+use platbook_source::{Keys, Source, SourceArgs};
 use platbook_valuation::{Exclusion, Sale};
 use tracing::warn;
 
@@ -17,16 +19,8 @@ const REJECTED_SHOWN: usize = 5;
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct InputArgs {
-    /// Encoding of files without a byte-order mark: utf-8, windows-1252, utf-16le or utf-16be
-    /// [default: utf-8]
-    #[arg(long, value_name = "NAME")]
-    encoding: Option<Encoding>,
-    /// Decimal separator in tabular files, `point` or `comma` [default: detected from the file]
-    #[arg(long, value_name = "SIGN")]
-    decimal: Option<Decimal>,
-    /// Sheet to read from Excel workbooks [default: the only visible sheet with an ID column]
-    #[arg(long, value_name = "NAME")]
-    sheet: Option<String>,
+    #[command(flatten)]
+    source: SourceArgs,
 }
 
 /// The number of unused records for each reason.
@@ -44,30 +38,32 @@ struct Candidate {
     row: Result<Row, &'static str>,
 }
 
+/// Visits the records of a file, or of standard input if `path` is `-`.
+fn read(source: &Source, path: &Path, visit: &mut dyn FnMut(Record) -> Result<()>) -> Result<()> {
+    let context = || format!("cannot read {}", path.display());
+    let content: Box<dyn Read> = if path == Path::new("-") {
+        Box::new(std::io::stdin())
+    } else {
+        Box::new(std::fs::File::open(path).with_context(context)?)
+    };
+    let mut reader = source.read(path, content).with_context(context)?;
+    while let Some(record) = reader.try_next().with_context(context)? {
+        visit(record).with_context(context)?;
+    }
+    for note in reader.take_notes() {
+        warn!(file = %path.display(), "{note}");
+    }
+    Ok(())
+}
+
 impl InputArgs {
-    /// Visits the records of a file, or of standard input if `path` is `-`.
+    /// Visits the records of a file of homes to value, which need no key.
     pub(crate) fn read(
         &self,
         path: &Path,
         visit: &mut dyn FnMut(Record) -> Result<()>,
     ) -> Result<()> {
-        let context = || format!("cannot read {}", path.display());
-        let source: Box<dyn Read> = if path == Path::new("-") {
-            Box::new(std::io::stdin())
-        } else {
-            Box::new(std::fs::File::open(path).with_context(context)?)
-        };
-        let options = Options {
-            id_name: platbook_listing::parser().id_name().to_string(),
-            encoding: self.encoding,
-            decimal: self.decimal,
-            ..Options::default()
-        };
-        let mut reader = Reader::new(source, options).with_sheet(self.sheet.clone());
-        while let Some(record) = reader.try_next().with_context(context)? {
-            visit(record).with_context(context)?;
-        }
-        Ok(())
+        read(&self.source.open(Keys::Given("subject".to_string()))?, path, visit)
     }
 
     /// Returns the comparable sales by ID. As in the store, the newest version of an ID wins.
@@ -80,8 +76,9 @@ impl InputArgs {
         let mut latest: BTreeMap<String, Candidate> = BTreeMap::new();
         let mut skipped = Skipped::new();
         let mut skip = |reason| *skipped.entry(reason).and_modify(|count| *count += 1).or_insert(1);
+        let source = self.source.open(Keys::Optional)?;
         for path in paths {
-            self.read(path, &mut |record| {
+            read(&source, path, &mut |record| {
                 let line = record.line;
                 match parse(&parser, record) {
                     Ok((id, new)) => {
@@ -105,9 +102,9 @@ impl InputArgs {
         let rows: Vec<Row> = rows.collect();
         ensure!(
             !rows.is_empty(),
-            "found no usable sales (skipped: {}); a sale needs ClosePrice, CloseDate, Latitude, \
-             Longitude and LivingArea. Check the columns with `platbook load --dry-run FILE`, and \
-             map other names under [fields] in the --config file",
+            "found no usable sales (skipped: {}); a sale needs ClosePrice, CloseDate, LivingArea, \
+             and coordinates or a ZIP. Check the columns with `platbook load --dry-run FILE`, and \
+             map other names under [fields] in a --mapping file",
             describe(&skipped)
         );
         Ok((rows, skipped))
@@ -119,7 +116,12 @@ fn parse(parser: &Parser, record: Record) -> Result<(String, Candidate)> {
         Parsed::Upsert(upsert) => {
             let id = upsert.id.to_string();
             let listing = platbook_listing::read(&upsert.body);
-            let sale = Sale::closed(&id, &listing).map_err(Exclusion::name);
+            let sale = Sale::closed(&id, &listing).map_err(|reason| match listing.sale_defect() {
+                Some(defect) if reason == Exclusion::Price && defect != Defect::Nominal => {
+                    defect.name()
+                }
+                _ => reason.name(),
+            });
             let row = sale.map(|sale| {
                 Row::new(Sale { is_imported: true, ..sale }, &id, upsert.zip, &listing)
             });

@@ -67,6 +67,9 @@ pub(crate) struct GridRow {
     pub(crate) source: String,
     pub(crate) address: String,
     pub(crate) zip: Option<String>,
+    /// Whether the next three values are 0 because they are unknown. They are released as numbers.
+    #[serde(default)]
+    pub(crate) zip_only: bool,
     pub(crate) latitude: f64,
     pub(crate) longitude: f64,
     pub(crate) distance_km: f64,

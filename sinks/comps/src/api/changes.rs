@@ -15,7 +15,7 @@ use platbook_client::changes::{ChangeOp, Start};
 use platbook_client::{Change, Changes, Error, Event, Token};
 use platbook_criteria::bad;
 use platbook_protocol::problem::Code;
-use platbook_valuation::{Home, is_available};
+use platbook_valuation::{Home, can_be_bought, is_available};
 use serde::Serialize;
 use tokio::time::{Instant, timeout_at};
 
@@ -197,8 +197,7 @@ fn classify(app: &App, selection: &Selection, change: &Change) -> Result<Option<
         return Ok((before.is_some() && !stays).then_some(Op::Leave));
     };
     let listing = platbook_listing::read(body);
-    let is_offered =
-        is_available(listing.status_name()) && selection.accepts_listing(change.zip, &listing);
+    let is_offered = can_be_bought(&listing) && selection.accepts_listing(change.zip, &listing);
     let interval = match Home::read(change.id.as_str(), &listing) {
         Ok(home) if is_offered || before.is_some() => app.market(&home)?.interval(&home),
         _ => None,

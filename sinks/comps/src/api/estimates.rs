@@ -10,7 +10,7 @@ use platbook_api::{ApiError, Reader};
 use platbook_protocol::listing::{Parsed, minify};
 use platbook_protocol::problem::Code;
 use platbook_server::blocking::CpuPool;
-use platbook_valuation::Home;
+use platbook_valuation::{Abstention, Home};
 
 use super::explain::Subject;
 use super::params::{Params, View};
@@ -103,6 +103,9 @@ fn value(app: &App, subject: &Subject<'_>, request: &EstimateRequest) -> Result<
     loop {
         let estimate = match market.estimate(&home, closed_on, &excluded) {
             Ok(estimate) => estimate,
+            Err(_) if !home.is_located() => {
+                return abstain(Abstention::NoLocation.name(), Abstention::NoLocation.detail());
+            }
             Err(reason) => return abstain(reason.name(), reason.detail()),
         };
         let count = excluded.len();

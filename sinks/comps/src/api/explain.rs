@@ -4,7 +4,7 @@ use platbook_client::Versioned;
 use platbook_listing::{Date, Field, Listing, Visibility};
 use platbook_protocol::{Revision, Zip};
 use platbook_valuation::{
-    Basis, Comparable, Estimate, Level, MODEL_VERSION, Sale, is_available, is_distressed,
+    Basis, Comparable, Estimate, Level, MODEL_VERSION, Sale, can_be_bought, is_distressed,
 };
 
 use super::params::{Selection, View};
@@ -48,8 +48,7 @@ impl Subject<'_> {
     pub(super) fn describe(&self, today: i32) -> Valuation {
         let listing = &self.listing;
         let original = listing.money(Field::OriginalListPrice).zip(listing.list_price());
-        let listed = listing.listed_on().filter(|_| is_available(listing.status_name()));
-        let stated_days = listing.number(Field::DaysOnMarket).map(|days| days as u32);
+        let time_on_market = listing.time_on_market(self.revision.map(Revision::time));
         Valuation {
             id: self.id.clone(),
             revision: self.revision.map(|revision| revision.to_string()),
@@ -60,7 +59,7 @@ impl Subject<'_> {
             details: None,
             distressed: is_distressed(listing),
             price_cut: original.filter(|(first, now)| first > now).map(|(first, now)| first - now),
-            days_on_market: stated_days.or_else(|| u32::try_from(today - listed?.0).ok()),
+            days_on_market: time_on_market.and_then(|time| time.days(Date(today))),
             reasons: Vec::new(),
             listing: listing.public_json(),
             model: MODEL_VERSION.to_string(),
@@ -102,7 +101,7 @@ impl App {
         let mut valuation = subject.describe(self.today());
         let interval = estimate.interval;
         let price = valuation.asking_price.filter(|price| *price > 0).map(|price| price as f64);
-        let offer = price.filter(|_| is_available(subject.listing.status_name()));
+        let offer = price.filter(|_| can_be_bought(&subject.listing));
         let itemized = if subject.is_locatable(view) { view.comparables } else { 0 };
         let (comparables, others) = self.grid(estimate, view, itemized)?;
         let details = Details {
@@ -121,6 +120,10 @@ impl App {
         };
         valuation.estimate = Some(interval.estimate.round() as u64);
         valuation.reasons = reasons(&valuation, &details, &subject.listing);
+        if estimate.comparables.iter().any(|one| !one.sale.home.is_located()) {
+            let text = "Estimated from the whole ZIP, because the listing has no coordinates";
+            valuation.reasons.push(Reason { kind: "zip_only".into(), text: text.into() });
+        }
         valuation.details = Some(details);
         Ok(valuation)
     }
@@ -181,7 +184,8 @@ fn gross_adjustment(fractions: impl Iterator<Item = f64>) -> f64 {
 
 fn grid_row(comparable: &Comparable, row: Row) -> GridRow {
     let Sale { home, price, day, is_imported } = comparable.sale;
-    let [latitude, longitude] = home.coordinates();
+    let zip_only = !home.is_located();
+    let [latitude, longitude] = if zip_only { [0.0; 2] } else { home.coordinates() };
     let adjusted_price = comparable.log_adjusted_price().exp();
     let gross = gross_adjustment(comparable.adjustments().map(|(_, fraction)| fraction));
     GridRow {
@@ -191,7 +195,8 @@ fn grid_row(comparable: &Comparable, row: Row) -> GridRow {
         zip: zip_text(row.zip),
         latitude,
         longitude,
-        distance_km: round(comparable.km.into(), 2),
+        distance_km: if zip_only { 0.0 } else { round(comparable.km.into(), 2) },
+        zip_only,
         price: price.into(),
         date: (day != 0).then(|| Date(day).to_string()),
         area: home.area,

@@ -8,6 +8,7 @@ use axum::response::{IntoResponse, Response};
 use http::header;
 use platbook_api::Reader;
 use platbook_criteria::bad;
+use platbook_listing::HomeIndex;
 
 use super::params::{Params, Selection};
 use super::{App, Result};
@@ -74,25 +75,38 @@ pub(super) async fn explain(
 fn rank(app: &App, selection: &Selection, after: Rank, limit: usize) -> Ranked {
     let matches = profile::matcher(&selection.filter);
     let state = app.engine.state();
+    let selected = state.opportunities.iter().filter(|(_, one)| {
+        selection.accepts_flag(one.flag)
+            && selection.accepts_terms(one.allows_valuation, one.is_distressed)
+            && matches(one.zip, &one.profile)
+    });
+    // The inverted bits of a positive float sort in descending order.
+    let rank = |key: u128, score: f64| Rank::from(!score.to_bits()) << 64 | Rank::from(key as u64);
+    let mut selected: Vec<_> =
+        selected.map(|(key, one)| (rank(*key, one.flag.score), one)).collect();
+    selected.sort_unstable_by_key(|(rank, one)| (one.zip, *rank));
     let mut total = 0;
     let mut best = std::collections::BinaryHeap::new();
     let mut has_more = false;
-    for (key, one) in &state.opportunities {
-        if !(selection.accepts_flag(one.flag)
-            && selection.accepts_terms(one.allows_valuation, one.is_distressed)
-            && matches(one.zip, &one.profile))
-        {
-            continue;
-        }
-        total += 1;
-        // The inverted bits of a positive float sort in descending order.
-        let rank = Rank::from(!one.flag.score.to_bits()) << 64 | Rank::from(*key as u64);
-        if rank > after {
-            best.push((rank, &one.id));
-        }
-        if best.len() > limit {
-            best.pop();
-            has_more = true;
+    for zip in selected.chunk_by(|a, b| a.1.zip == b.1.zip) {
+        // A home with several listings appears once, under the best one that the filter selects.
+        let mut homes = HomeIndex::default();
+        for (rank, one) in zip {
+            if homes
+                .get(&one.home)
+                .any(|(home, price)| one.home.is_same_offer(&home, [one.price, price]))
+            {
+                continue;
+            }
+            homes.insert(one.home, (one.home, one.price));
+            total += 1;
+            if *rank > after {
+                best.push((*rank, &one.id));
+            }
+            if best.len() > limit {
+                best.pop();
+                has_more = true;
+            }
         }
     }
     let next = best.peek().filter(|_| has_more).map(|(rank, _)| *rank);

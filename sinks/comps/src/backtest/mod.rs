@@ -8,8 +8,9 @@ use std::io::{IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use platbook_listing::sales::Defect;
 use platbook_program::output::{self, Format};
-use platbook_valuation::{Abstention, Interval, Sale, zip_baseline};
+use platbook_valuation::{Abstention, Interval, Sale, multi_parcel_sales, zip_baseline};
 
 use self::report::Report;
 use crate::csv;
@@ -63,10 +64,15 @@ pub(crate) fn run(args: &BacktestArgs) -> Result<()> {
     if sales > 0 {
         tracing::warn!(sales, "sales without a ZIP share one baseline; map `zip` under [fields]");
     }
+    let parts = multi_parcel_sales(&rows.iter().map(|row| row.sale).collect::<Vec<_>>());
     let outcomes = replay(rows);
-    if outcomes.len() < read {
-        skipped.insert("duplicate_sale", read - outcomes.len());
+    let duplicates = read - outcomes.len() - parts;
+    for (defect, count) in [(Defect::MultiParcel, parts), (Defect::Duplicate, duplicates)] {
+        if count > 0 {
+            *skipped.entry(defect.name()).or_default() += count;
+        }
     }
+    ensure!(!outcomes.is_empty(), "found no usable sales (skipped: {})", files::describe(&skipped));
     let first_day = outcomes[outcomes.len() * usize::from(100 - args.latest) / 100].row.sale.day;
     let scored = &outcomes[outcomes.partition_point(|one| one.row.sale.day < first_day)..];
     ensure!(

@@ -122,7 +122,7 @@ fn print_grid(Details { comparables, others, .. }: &Details) -> Result<()> {
             format!("{:+.1}%", 100.0 * row.net_adjustment),
             percent(row.gross_adjustment),
             plain(&row.date),
-            format!("{:.2}", row.distance_km),
+            if row.zip_only { String::new() } else { format!("{:.2}", row.distance_km) },
             row.area.to_string(),
         ];
         output::line(&format!("{}\n    {}", table::row(&columns, cells), adjustments(row)))?;

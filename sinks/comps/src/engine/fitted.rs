@@ -70,6 +70,8 @@ impl Fitted {
         Some(Box::new(Opportunity {
             id: row.id.as_str().into(),
             zip: row.zip,
+            price: row.sale.price.into(),
+            home: row.sale.home.home_identity(),
             flag,
             allows_valuation: row.allows_valuation,
             is_distressed: row.is_distressed,

@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use anyhow::Result;
+use platbook_listing::HomeIdentity;
 use platbook_protocol::Zip;
 use platbook_valuation::{Block, BlockId, Confidence, Home, Interval, Level, MarketId, Sale};
 
@@ -51,6 +52,8 @@ impl Flag {
 pub(crate) struct Opportunity {
     pub(crate) id: Box<str>,
     pub(crate) zip: Zip,
+    pub(crate) home: HomeIdentity,
+    pub(crate) price: u64,
     pub(crate) flag: Flag,
     pub(crate) allows_valuation: bool,
     pub(crate) is_distressed: bool,

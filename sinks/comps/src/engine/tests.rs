@@ -111,5 +111,11 @@ fn the_stored_row_format_is_stable() {
         "ViewYN":true}"#;
     let bytes = crate::database::encode(&Row::read("a", "98103".parse().unwrap(), body).unwrap());
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    assert_eq!(hex, include_str!("../../tests/row-format-1.hex").trim(), "raise database::FORMAT");
+    assert_eq!(hex, include_str!("../../tests/row-format-2.hex").trim(), "raise database::FORMAT");
+    let old = include_str!("../../tests/row-format-1.hex").trim();
+    let old = (0..old.len()).step_by(2).map(|at| u8::from_str_radix(&old[at..at + 2], 16).unwrap());
+    let mut old: Row = platbook_protocol::codec::decode_borrowed(&old.collect::<Vec<_>>()).unwrap();
+    let new: Row = platbook_protocol::codec::decode_borrowed(&bytes).unwrap();
+    old.sale.home.identity = new.sale.home.identity;
+    assert_eq!(old, new);
 }
