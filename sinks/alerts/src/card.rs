@@ -5,7 +5,7 @@ use platbook_protocol::TimeMs;
 use serde::Serialize;
 
 use crate::comps::{Comparable, Valuation};
-use crate::notification::{Notification, is_available, is_history};
+use crate::notification::{Notification, is_history};
 use crate::saved::EventKind;
 
 /// The template values for one listing.
@@ -65,8 +65,8 @@ fn headline(event: &Notification, listing: &Listing<'_>) -> String {
         EventKind::Opportunity => "Opportunity",
         EventKind::Price => "Price cut",
         _ if was_taken && listing.status() == Some(Status::Active) => "Back on the market",
-        EventKind::New if is_available(listing) && is_established => "New match",
-        EventKind::New if is_available(listing) => "New",
+        EventKind::New if listing.is_offer() && is_established => "New match",
+        EventKind::New if listing.is_offer() => "New",
         EventKind::New | EventKind::Status => {
             return format!("Now {}", listing.status_name().unwrap_or_default());
         }
@@ -79,7 +79,7 @@ fn price(listing: &Listing<'_>) -> String {
     match listing.price() {
         Some(price) if price.kind == PriceKind::Asking => price.to_string(),
         Some(price) => format!("{} {price}", price.label()),
-        None if !is_available(listing) => "Price not disclosed".to_string(),
+        None if !listing.is_offer() => "Price not disclosed".to_string(),
         None if listing.market() == Market::Lease => "Rent on request".to_string(),
         None => "Price on request".to_string(),
     }

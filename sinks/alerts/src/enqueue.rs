@@ -41,7 +41,7 @@ async fn enqueue(app: &App) -> Result<bool> {
 }
 
 /// Returns the search with its email, if it needs one, or `None` if rendering must be retried.
-async fn render(app: &App, listings: &Listings<'_>, due: DueSearch) -> Option<Rendered> {
+async fn render(app: &App, listings: &Listings<'_>, mut due: DueSearch) -> Option<Rendered> {
     // With cached listings, nothing else in a batch would let other tasks run.
     tokio::task::yield_now().await;
     let is_deliverable = !due.is_suppressed && due.saved.is_active();
@@ -55,6 +55,7 @@ async fn render(app: &App, listings: &Listings<'_>, due: DueSearch) -> Option<Re
             return None;
         }
     };
+    selection.mentions.iter().for_each(|mention| due.homes.add(*mention));
     let deferred = std::mem::take(&mut selection.deferred);
     let email = (!selection.cards.is_empty()).then(|| app.composer.alert(&due.saved, selection));
     // Rendering is deterministic, so a retry would fail again and block the queue.

@@ -39,6 +39,7 @@ mod opportunity;
 mod pacer;
 mod postgres;
 mod profile;
+mod recent_homes;
 mod rejection;
 mod remote;
 mod retry;

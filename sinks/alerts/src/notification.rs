@@ -104,7 +104,7 @@ impl Notification {
             EventKind::Opportunity => {
                 self.opportunity_price.is_some()
                     && is_wanted(filter, listing)
-                    && is_available(listing)
+                    && listing.is_offer()
                     && listing.allows_valuation()
             }
         }
@@ -113,14 +113,10 @@ impl Notification {
     fn has_other_status(&self, listing: &Listing<'_>) -> bool {
         match (&self.status_before, listing.status_name()) {
             (Some(before), Some(now)) => status_key(before) != status_key(now),
-            _ => !is_available(listing),
+            (None, Some(_)) => !listing.is_offer(),
+            (_, None) => false,
         }
     }
-}
-
-/// Returns whether a listing is on the market, which is assumed if its status is unknown.
-pub(crate) fn is_available(listing: &Listing<'_>) -> bool {
-    listing.status().is_none_or(Status::is_on_market)
 }
 
 fn has_ended(listing: &Listing<'_>) -> bool {
@@ -130,7 +126,7 @@ fn has_ended(listing: &Listing<'_>) -> bool {
 /// Applies the status criterion. A search without one asks for listings that are on the market.
 pub(crate) fn is_wanted(filter: &Filter, listing: &Listing<'_>) -> bool {
     filter.criteria.accepts_status(listing.status_name())
-        && (!filter.criteria.statuses.is_empty() || is_available(listing))
+        && (!filter.criteria.statuses.is_empty() || listing.is_offer())
 }
 
 /// Returns whether an event on `date` was already history when it arrived at time `at`.
@@ -158,7 +154,7 @@ fn events(
     let known = known.map(|(_, old)| old);
     // A listing that was last known to be open is reported however late its outcome arrives.
     let was_open = known.is_some_and(|old| old.status().is_some() && !has_ended(old));
-    if !was_open && !is_available(after) && is_history(after.status_on(), at) {
+    if !was_open && !after.is_offer() && is_history(after.status_on(), at) {
         return Vec::new();
     }
     let is_new = !known.is_some_and(|old| is_wanted(filter, old));
@@ -267,6 +263,10 @@ mod tests {
         |Price=900/mo|Price=800/mo|price
         |-|Status=ComingSoon|new
         |-|Status=Pending|
+        |-|Status=S|
+        |-|Status= Price=0|
+        |-|Status= SoldPrice=390|
+        |-|Status=|new
         |-|Status=Expired|
         |-|Status=Closed CloseDate=2026-06-01|
         |Status=ComingSoon|Price=300|status price

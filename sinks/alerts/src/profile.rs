@@ -165,6 +165,10 @@ fn value(listing: &Listing<'_>, field: Field) -> Option<Value> {
         Field::PropertyType => listing.type_names().last()?.into(),
         Field::PropertySubType => listing.text(field).or_else(|| listing.sub_type())?.into(),
         Field::ListPrice => listing.list_price()?.into(),
+        // Without the sign of a sale, the asking price would make the profile an offer.
+        Field::ClosePrice if listing.status_name().is_none() && listing.list_price().is_some() => {
+            "unreadable".into()
+        }
         Field::ClosePrice => listing.close_price()?.into(),
         Field::LeaseAmountFrequency => match listing.lease_frequency() {
             Some(frequency) => frequency.name().into(),
@@ -219,6 +223,7 @@ mod tests {
         let mut bodies = Vec::from(
             [
                 "not JSON",
+                r#"{"ListPrice":5,"OffMarketDate":"2024-05-06","AssociationYN":true}"#,
                 r#"{"PropertyType":"Condo","Price":"$600/wk","Levels":["One and One Half"]}"#,
                 r#"{"PropertyType":"A","PropertySubType":"SFR","MlsStatus":"Q","Baths":2.1}"#,
                 r#"{"AssociationFee":1200,"AssociationFeeFrequency":"Annually","Baths":2.25}"#,

@@ -10,12 +10,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use axum::body::Bytes;
 use platbook_client::{Client, Error};
 use platbook_criteria::Filter;
-use platbook_listing::{Listing, read};
+use platbook_listing::{HomeIdentity, Listing, read};
 use platbook_protocol::Zip;
 
 use crate::card::Card;
 use crate::comps::{Comps, Valuation};
 use crate::notification::Notification;
+use crate::recent_homes::Mention;
 use crate::saved::{EventKind, includes_zip};
 use crate::state::notifications::DueSearch;
 
@@ -33,6 +34,8 @@ const REPEAT_PERCENT: u128 = 95;
 #[derive(Default)]
 pub(crate) struct Selection {
     pub(crate) cards: Vec<Card>,
+    /// What each card says about its home.
+    pub(crate) mentions: Vec<Mention>,
     /// The listings whose event still holds, including any that are not shown.
     pub(crate) listed: Vec<(String, Notification)>,
     /// The number of listings that are not shown.
@@ -113,10 +116,12 @@ pub(crate) async fn select(
                 zip = current.zip;
                 body = current.body().clone();
             }
-            if let Some(listing) = read(&body).into_public()
+            let listing = read(&body);
+            let home = (zip, listing.home());
+            if let Some(listing) = listing.into_public()
                 && filter.matches_ignoring_status(zip, &listing)
             {
-                selector.add(id, event.clone(), &listing).await;
+                selector.add(id, home, event.clone(), &listing).await;
             }
         }
     }
@@ -132,15 +137,36 @@ struct Selector<'a> {
 }
 
 impl Selector<'_> {
-    async fn add(&mut self, id: &str, mut event: Notification, listing: &Listing<'_>) {
+    async fn add(
+        &mut self,
+        id: &str,
+        home: (Zip, HomeIdentity),
+        mut event: Notification,
+        listing: &Listing<'_>,
+    ) {
         let valuation = self.valuation(id, &event, listing).await;
         event.opportunity_price = valuation.as_ref().and_then(|valuation| valuation.asking_price);
         // A price cut remains if the status change that it was merged with has been reverted.
         let mut kinds = [EventKind::Opportunity, event.kind, EventKind::Price].into_iter();
         let Some(kind) = kinds.find(|kind| self.applies(*kind, &event, listing)) else { return };
         event.kind = kind;
+        let mention = Mention::new(id, home, listing, &event);
+        if self.due.homes.covers(&mention) {
+            return;
+        }
+        let card = || Card::new(id, &event, listing, valuation.as_ref());
+        if let Some(at) = self.found.mentions.iter().position(|shown| mention.is_twin(shown)) {
+            // An email shows a home once, under its best listing.
+            if !mention.repeats(&self.found.mentions[at]) {
+                self.found.cards[at] = card();
+                self.found.mentions[at] = mention;
+                self.found.listed[at] = (id.to_string(), event);
+            }
+            return;
+        }
         if self.found.cards.len() < SHOWN_MAX {
-            self.found.cards.push(Card::new(id, &event, listing, valuation.as_ref()));
+            self.found.cards.push(card());
+            self.found.mentions.push(mention);
         } else {
             self.found.more += 1;
         }
@@ -209,6 +235,7 @@ mod tests {
             overflow: 0,
             notifications: deleted.collect(),
             reported: [].into(),
+            homes: Default::default(),
         };
         for (id, fields) in [
             ("text", r#""98103""#),
@@ -217,7 +244,7 @@ mod tests {
             ("hidden", r#"98103,"InternetEntireListingDisplayYn":"N""#),
             ("sold", r#"98103,"MlsStatus":"Sold""#),
         ] {
-            client.put(id, format!(r#"{{"PostalCode":{fields}}}"#)).await.unwrap();
+            client.put(id, format!(r#"{{"ListPrice":5,"PostalCode":{fields}}}"#)).await.unwrap();
             due.notifications.push((id.to_string(), new.clone()));
         }
         let found = select(&Listings::new(&client), None, &due, &due.saved.filter().unwrap())

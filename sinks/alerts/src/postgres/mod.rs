@@ -25,6 +25,7 @@ mod session;
 mod stream;
 mod suppressions;
 mod transfer;
+mod upgrade;
 
 use std::sync::atomic::AtomicI64;
 
@@ -40,7 +41,7 @@ pub(crate) use self::transfer::Import;
 use crate::state::{Result, StateError};
 
 /// The format level of `schema.sql`.
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
 /// How long a claim on a search or an email lasts unless it is renewed.
 pub(crate) const CLAIM_SECONDS: u32 = 10;
 
@@ -73,7 +74,7 @@ impl Postgres {
         })
     }
 
-    /// Creates the schema if it is missing, and checks its format.
+    /// Creates the schema if it is missing, and upgrades an earlier format.
     ///
     /// # Errors
     ///
@@ -99,7 +100,11 @@ impl Postgres {
             found <= FORMAT,
             "database format {found} is newer than the supported format {FORMAT}; upgrade Platbook"
         );
-        Ok(session.commit().await?)
+        session.commit().await?;
+        if found < FORMAT {
+            self.upgrade().await?;
+        }
+        Ok(())
     }
 
     async fn session(&self) -> Result<Session> {

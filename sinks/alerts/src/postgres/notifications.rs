@@ -35,7 +35,7 @@ impl Postgres {
                     ) locked
                 ) counted WHERE earlier < $4::bigint
             ))
-            RETURNING search, round, overflow";
+            RETURNING search, round, overflow, homes";
         let seconds = f64::from(CLAIM_SECONDS);
         let now = now.cast_signed();
         let rows =
@@ -58,6 +58,7 @@ impl Postgres {
                 overflow: unsigned(claims[&search], 2),
                 notifications: Vec::new(),
                 reported: HashMap::new(),
+                homes: decode(claims[&search], 3)?,
             };
             due.insert(search, one);
         }
@@ -92,6 +93,7 @@ impl Postgres {
         }
         let mut schedules = Vec::new();
         let mut emails = Vec::new();
+        let mut homes = Vec::new();
         for Rendered { due, email, deferred } in rendered {
             let Some(saved) = current.get(&due.search) else { continue };
             let Some((mut schedule, _)) = locked.remove(&due.search) else { continue };
@@ -116,11 +118,19 @@ impl Postgres {
             };
             schedule.advance(saved, result, now);
             schedules.push((due.search, schedule));
-            emails.extend(email.map(|email| (due.search, email)));
+            if let Some(email) = email {
+                emails.push((due.search, email));
+                homes.push(serde_json::to_string(&due.homes)?);
+            }
         }
         store(&mut session, &pending).await?;
         reschedule(&mut session, &schedules, true).await?;
         record_opportunities(&mut session, &emails).await?;
+        let sql = "INSERT INTO schedules AS stored (search, homes)
+            SELECT * FROM unnest($1::bigint[], $2::text[])
+            ON CONFLICT (search) DO UPDATE SET homes = excluded.homes
+            WHERE stored.homes <> excluded.homes";
+        session.execute(sql, &[&signed(emails.iter().map(|(search, _)| *search)), &homes]).await?;
         outbox::add(&mut session, emails.into_iter().map(|(_, email)| email).collect(), now)
             .await?;
         session.commit().await

@@ -1,8 +1,8 @@
--- Format 1 of the PostgreSQL back end. `bigint` times are Unix milliseconds from a replica's clock.
+-- Format 2 of the PostgreSQL back end. `bigint` times are Unix milliseconds from a replica's clock.
 -- Leases use the server's clock instead. Values named `json` have the embedded file's encoding.
 
 CREATE TABLE metadata (key text PRIMARY KEY, json text NOT NULL);
-INSERT INTO metadata VALUES ('format', '1');
+INSERT INTO metadata VALUES ('format', '2');
 
 -- The replica that chose `term` consumes the change stream, and has read it up to `resolved`.
 CREATE TABLE lease (term bigint PRIMARY KEY, expires timestamptz NOT NULL, resolved bigint NOT NULL);
@@ -56,7 +56,8 @@ CREATE TABLE schedules (
     pending bigint NOT NULL DEFAULT 0,
     overflow bigint NOT NULL DEFAULT 0,
     round bigint NOT NULL DEFAULT 0,
-    claimed_until timestamptz NOT NULL DEFAULT 'epoch'
+    claimed_until timestamptz NOT NULL DEFAULT 'epoch',
+    homes text NOT NULL DEFAULT '[]'
 ) WITH (fillfactor = 90);
 CREATE INDEX ON schedules (due) WHERE due IS NOT NULL;
 

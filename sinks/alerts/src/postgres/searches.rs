@@ -199,13 +199,25 @@ async fn remove(session: &mut Session, id: i64, saved: &SavedSearch) -> Result<(
 }
 
 async fn index(session: &mut Session, id: i64, saved: &SavedSearch) -> Result<()> {
-    let Some((buckets, Ranges { price, beds })) = index_entries(saved) else { return Ok(()) };
+    if add_entries(session, id, saved).await? {
+        count(session, &saved.user, 1).await?;
+    }
+    Ok(())
+}
+
+/// Adds the missing index entries of a search. Returns whether the search is active.
+pub(super) async fn add_entries(
+    session: &mut Session,
+    id: i64,
+    saved: &SavedSearch,
+) -> Result<bool> {
+    let Some((buckets, Ranges { price, beds })) = index_entries(saved) else { return Ok(false) };
     let sql = "INSERT INTO buckets SELECT unnest($1::bigint[]), $2, $3, $4, $5, $6
         ON CONFLICT DO NOTHING";
     let price = [price.0, price.1].map(i32::from);
     let beds = [beds.0, beds.1].map(i16::from);
     session.execute(sql, &[&buckets, &id, &price[0], &price[1], &beds[0], &beds[1]]).await?;
-    count(session, &saved.user, 1).await
+    Ok(true)
 }
 
 async fn unindex(session: &mut Session, id: i64, saved: &SavedSearch) -> Result<()> {

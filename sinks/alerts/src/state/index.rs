@@ -11,8 +11,10 @@ use crate::saved::SavedSearch;
 /// The metadata key of the number of indexed searches.
 pub(super) const ACTIVE: &str = "active_searches";
 
-/// Indexes the searches of a database that has no index yet.
+/// Indexes all searches, replacing the index of an earlier format.
 pub(super) fn build(write: &WriteTransaction) -> Result<()> {
+    write.delete_table(BUCKETS)?;
+    put(&mut write.open_table(METADATA)?, ACTIVE, &0_u64)?;
     write.open_table(BUCKETS)?;
     for row in write.open_table(SEARCHES)?.iter()? {
         let (id, saved) = row?;

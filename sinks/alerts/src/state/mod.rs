@@ -35,8 +35,8 @@ use crate::matching::Cursor;
 
 pub(crate) const DATABASE_FILE: &str = "alerts.redb";
 /// The format level that this build writes. Level 2 adds tables and optional fields, and level 3
-/// the index of searches, which earlier builds would not maintain.
-pub(crate) const FORMAT: u32 = 3;
+/// the index of searches. Level 4 adds the recent homes, and indexes cities without accents.
+pub(crate) const FORMAT: u32 = 4;
 const CACHE_BYTES: usize = 128 << 20;
 
 /// The metadata key of the [`Position`].
@@ -77,6 +77,8 @@ const SENT: TableDefinition<'_, (&str, u64), Json> = TableDefinition::new("sent"
 const SUPPRESSIONS: TableDefinition<'_, &str, Json> = TableDefinition::new("unreachable");
 /// The revision and profile of each listing, by listing ID.
 const PROFILES: TableDefinition<'_, &str, (u64, &str)> = TableDefinition::new("profiles");
+/// The homes in the recent emails of each search, by search ID.
+const RECENT_HOMES: TableDefinition<'_, u64, Json> = TableDefinition::new("recent_homes");
 /// The price at which an opportunity was last reported, by search ID and listing ID.
 const REPORTED: TableDefinition<'_, (u64, &str), u64> = TableDefinition::new("reported");
 /// Accounts by user.
@@ -169,6 +171,7 @@ impl State {
             write.open_table(SENT)?;
             write.open_table(SUPPRESSIONS)?;
             write.open_table(REPORTED)?;
+            write.open_table(RECENT_HOMES)?;
             write.open_table(ACCOUNTS)?;
             write.open_table(FAVOURITES)?;
             write.open_table(SIGN_IN_LINKS)?;

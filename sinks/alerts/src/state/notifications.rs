@@ -8,10 +8,11 @@ use serde::{Deserialize, Serialize};
 
 use super::outbox::{self, Email};
 use super::{
-    NOTIFICATIONS, REPORTED, Result, SCHEDULES, SCHEDULES_DUE, SEARCHES, get_by_id, put_by_id,
-    suppressions,
+    NOTIFICATIONS, RECENT_HOMES, REPORTED, Result, SCHEDULES, SCHEDULES_DUE, SEARCHES, get_by_id,
+    put_by_id, suppressions,
 };
 use crate::notification::Notification;
+use crate::recent_homes::RecentHomes;
 use crate::saved::SavedSearch;
 use crate::{comps, schedule};
 
@@ -91,6 +92,8 @@ pub(crate) struct DueSearch {
     pub(crate) notifications: Vec<(String, Notification)>,
     /// The prices at which pending opportunities were last reported, by listing ID.
     pub(crate) reported: HashMap<String, u64>,
+    /// The homes in recent emails. Rendering adds those of the new email.
+    pub(crate) homes: RecentHomes,
 }
 
 /// The result of rendering a due search.
@@ -138,6 +141,7 @@ pub(crate) fn due(read: &ReadTransaction, now: u64, max: usize) -> Result<Vec<Du
     let notifications = read.open_table(NOTIFICATIONS)?;
     let schedules = read.open_table(SCHEDULES)?;
     let prices = read.open_table(REPORTED)?;
+    let homes = read.open_table(RECENT_HOMES)?;
     let mut found = Vec::new();
     for row in read.open_table(SCHEDULES_DUE)?.range(..=(now, u64::MAX))?.take(max) {
         let (_, search) = row?.0.value();
@@ -165,6 +169,7 @@ pub(crate) fn due(read: &ReadTransaction, now: u64, max: usize) -> Result<Vec<Du
             overflow,
             notifications: all,
             reported,
+            homes: get_by_id(&homes, search)?.unwrap_or_default(),
         });
     }
     Ok(found)
@@ -215,6 +220,7 @@ pub(crate) fn complete(
         for (listing, price) in email.opportunities() {
             write.open_table(REPORTED)?.insert((due.search, listing), price)?;
         }
+        put_by_id(&mut write.open_table(RECENT_HOMES)?, due.search, &due.homes)?;
         outbox::add(write, email, now)?;
     }
     if let Some(next) = schedule.due {

@@ -3,8 +3,8 @@
 use redb::{ReadTransaction, ReadableTable, WriteTransaction};
 
 use super::{
-    LINKS, METADATA, NAMES, NOTIFICATIONS, REPORTED, Result, SCHEDULES, SCHEDULES_DUE, SEARCHES,
-    SENT, get, get_by_id, put, put_by_id,
+    LINKS, METADATA, NAMES, NOTIFICATIONS, RECENT_HOMES, REPORTED, Result, SCHEDULES,
+    SCHEDULES_DUE, SEARCHES, SENT, get, get_by_id, put, put_by_id,
 };
 use crate::saved::SavedSearch;
 use crate::state::notifications::Schedule;
@@ -174,6 +174,7 @@ pub(crate) fn delete(write: &WriteTransaction, user: &str, name: Option<&str>) -
             }
         }
         searches.remove(id)?;
+        write.open_table(RECENT_HOMES)?.remove(*id)?;
         write.open_table(REPORTED)?.retain_in((*id, "")..(*id + 1, ""), |_, _| false)?;
         write.open_table(NOTIFICATIONS)?.retain_in((*id, "")..(*id + 1, ""), |_, _| false)?;
         let mut schedules = write.open_table(SCHEDULES)?;

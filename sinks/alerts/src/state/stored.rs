@@ -41,8 +41,8 @@ fn format_1_migrates_with_its_searches_and_queues() -> Result<()> {
 }
 
 #[test]
-fn formats_2_and_3_open() -> Result<()> {
-    ["alerts-2.tar.gz", "alerts-3.tar.gz"].into_iter().try_for_each(check_sample)
+fn formats_2_to_4_open() -> Result<()> {
+    ["alerts-2.tar.gz", "alerts-3.tar.gz", "alerts-4.tar.gz"].into_iter().try_for_each(check_sample)
 }
 
 fn check_sample(sample: &str) -> Result<()> {
@@ -51,6 +51,7 @@ fn check_sample(sample: &str) -> Result<()> {
     let saved = searches::by_user(&read, "ada")?.remove(0).0;
     let (buckets, _) = crate::matching::index_entries(&saved).expect("an active search");
     assert_eq!(index::occupied(&read, buckets.clone())?, buckets.into_iter().collect());
+    assert_eq!(metadata(&read, index::ACTIVE)?, Some(1));
     let (id, cut) = transitions::due(&read, u64::MAX, u64::MAX)?.remove(0);
     let versions = Versions::new(&cut).expect("the stored sample");
     let event = &versions.compare().events(&saved.filter().expect("the stored sample"))[0];

@@ -119,3 +119,23 @@ async fn emails_follow_the_listing_model() {
     let (_, metrics) = alerts.call(None, "GET /metrics", "").await;
     assert!(metrics.contains("platbook_listing_warnings_total{field=\"YearBuilt\"} 1\n"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_home_is_mailed_once_and_only_if_it_is_an_offer() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = store(dir.path(), 1).await.unwrap();
+    let alerts = Alerts::start_on(super::BACKEND, &cluster, dir.path(), &[]).await;
+    alerts.subscribe("buyer", "97045").await;
+    let first = r#"
+        97045 east "APN":"R-45","LivingArea":900,"FeedTypes":[]
+        97045 vow "FeedTypes":["VOW"]
+        97045 code "StandardStatus":"S"
+        97045 past "StandardStatus":null,"ListPrice":null,"SoldPrice":395000"#;
+    write(&client(&cluster), first).await;
+    alerts.expect_events("buyer", "east:new").await;
+    let second = r#"
+        97045 west "APN":"R45","LivingArea":900
+        97045 neighbour "APN":"R-46","LivingArea":900"#;
+    write(&client(&cluster), second).await;
+    alerts.expect_events("buyer", "east:new neighbour:new").await;
+}

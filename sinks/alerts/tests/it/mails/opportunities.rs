@@ -24,7 +24,9 @@ fn house(price: u64) -> Value {
 }
 
 async fn put(store: &Client, id: &str, price: u64) {
-    store.put(id, house(price).to_string()).await.unwrap();
+    let mut house = house(price);
+    house["UnitNumber"] = id.into();
+    store.put(id, house.to_string()).await.unwrap();
 }
 
 /// Loads a year of sales at about $250 per square foot.
@@ -96,6 +98,7 @@ async fn an_opportunity_is_emailed_once_with_three_comparables() {
     put(&store, "fair", 500_000).await;
     put(&store, "typo", 50_000).await;
     let mut lead = house(360_000);
+    lead["UnitNumber"] = "lead".into();
     lead["LandLeaseYN"] = true.into();
     store.put("lead", lead.to_string()).await.unwrap();
     let text = alerts.expect_events("analyst", "lead:opportunity").await;

@@ -159,7 +159,7 @@ async fn matches_beyond_the_limit_of_a_search_are_counted() {
     alerts.subscribe("ada", "98103").await;
     // The changes accumulate while the service is stopped, so they are evaluated together.
     alerts.process.terminate(TIMEOUT).await.unwrap();
-    let line = |id| format!("{{\"ListingKey\":\"{id}\",\"PostalCode\":\"98103\"}}\n");
+    let line = |id| format!("{{\"ListingKey\":\"{id}\",\"PostalCode\":\"98103\",\"Price\":5}}\n");
     let body: String = (0..2_100).map(line).collect();
     assert_eq!(
         http::post(&cluster.router_address, "/v1/listings", &[], body).await.unwrap().status,

@@ -125,8 +125,8 @@ impl Bench {
             let mut body = String::new();
             for n in first..count.min(first + 500) {
                 let zip = 10_000 + n % self.zips;
-                body +=
-                    &format!("{head}\"ListingKey\":\"L{n:011}\",\"PostalCode\":\"{zip}\"{tail}\n");
+                let keys = format!(r#""ListingKey":"L{n:011}","UnitNumber":{n}"#);
+                body += &format!("{head}{keys},\"PostalCode\":\"{zip}\"{tail}\n");
             }
             let response =
                 http::post(&self.cluster.router_address, "/v1/listings", &[], body).await;

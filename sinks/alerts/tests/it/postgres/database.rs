@@ -202,16 +202,27 @@ async fn an_interrupted_evaluation_neither_repeats_nor_skips_a_search() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_stored_sample_of_the_schema_opens() {
+    check_sample("alerts-4.tar.gz", "").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn format_1_is_upgraded_and_its_accented_cities_are_indexed_again() {
+    let accent = "UPDATE searches SET json = replace(json, 'Kent', 'Ként');
+        UPDATE buckets SET bucket = bucket + 1";
+    check_sample("alerts-3.tar.gz", accent).await;
+}
+
+async fn check_sample(sample: &str, edit: &str) {
     let dir = tempfile::tempdir().unwrap();
     let cluster = store(dir.path(), 1).await.unwrap();
     let postgres = Postgres::start().await;
-    extract(dir.path(), "alerts-3.tar.gz", "postgres.sql");
+    extract(dir.path(), sample, "postgres.sql");
     let dump = dir.path().join("postgres.sql").display().to_string();
     postgres.tool("psql", &["--set=ON_ERROR_STOP=1", "-c", "SET ROLE alerts", "-f", &dump]);
     // The position belongs to another cluster, and the queued price cut may not be due yet.
     let reset =
         "DELETE FROM metadata WHERE key = 'position'; UPDATE transitions SET due = 0, at = 0";
-    postgres.connect("alerts").await.batch_execute(reset).await.unwrap();
+    postgres.connect("alerts").await.batch_execute(&format!("{reset}; {edit}")).await.unwrap();
     let listing = r#"{"PostalCode":"98030","City":"Kent","PoolYN":"Y","Price":"2400/mo"}"#;
     client(&cluster).put("A", listing).await.unwrap();
     let alerts = Alerts::on(&cluster, dir.path(), Some(&postgres.url()), &[]).await;

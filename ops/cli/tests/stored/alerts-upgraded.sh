@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Creates the samples of alerts format 3 and of format 1 of its PostgreSQL schema, by upgrading and
+# Creates the samples of the alerts file and PostgreSQL schema that PLATBOOK writes, by upgrading and
 # migrating the sample of format 2. DATABASE is the URL of an empty database.
 #
-#   ops/cli/tests/stored/alerts-3.sh PLATBOOK DATABASE ops/cli/tests/stored/alerts-3.tar.gz
+#   ops/cli/tests/stored/alerts-upgraded.sh PLATBOOK DATABASE ops/cli/tests/stored/alerts-FORMAT.tar.gz
 set -euo pipefail
 
 platbook=$(realpath "$1")

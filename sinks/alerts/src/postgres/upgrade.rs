@@ -1,0 +1,33 @@
+//! Upgrades format 1 of the schema while other replicas keep running.
+//!
+//! Every step is idempotent and holds its locks briefly. The format is raised last, so an
+//! interrupted upgrade is repeated at the next start.
+
+use super::{Postgres, decode, searches};
+use crate::state::Result;
+
+/// The range of search IDs that one transaction examines.
+const BATCH_IDS: i64 = 5_000;
+
+impl Postgres {
+    pub(super) async fn upgrade(&self) -> Result<()> {
+        tracing::info!("upgrading the schema platbook_alerts to format 2");
+        let sql = "ALTER TABLE schedules ADD COLUMN IF NOT EXISTS homes text NOT NULL DEFAULT '[]'";
+        self.session().await?.batch(sql).await?;
+        let sql = "SELECT coalesce(max(id), 0) FROM searches";
+        let last: i64 = self.session().await?.one(sql, &[]).await?.get(0);
+        // A city with accents now has another bucket. The entry in its old bucket stays for the
+        // replicas of the earlier release; new ones never read it.
+        for first in (0..=last).step_by(BATCH_IDS as usize) {
+            let mut session = self.begin().await?;
+            let sql = "SELECT id, json FROM searches
+                WHERE id >= $1 AND id < $2 AND octet_length(json) > length(json) FOR SHARE";
+            for row in session.query(sql, &[&first, &(first + BATCH_IDS)]).await? {
+                searches::add_entries(&mut session, row.get(0), &decode(&row, 1)?).await?;
+            }
+            session.commit().await?;
+        }
+        let sql = "UPDATE metadata SET json = '2' WHERE key = 'format' AND json = '1'";
+        self.session().await?.batch(sql).await
+    }
+}
