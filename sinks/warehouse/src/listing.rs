@@ -4,6 +4,7 @@
 
 use std::borrow::Cow;
 
+use platbook_listing::sales::Defect;
 use platbook_listing::{Date, Field, Frequency, Listing, Visibility, mapping, states};
 use platbook_protocol::TimeMs;
 
@@ -14,6 +15,9 @@ use crate::table::Table;
 
 /// The `visibility` of a listing that the public may not see.
 pub(crate) const HIDDEN: &str = "hidden";
+
+/// The level of the columns and of the rules that compute them. Level 2 did not record it.
+const LEVEL: u32 = 3;
 
 const LISTING_DATES: &[Field] =
     &[Field::OnMarketDate, Field::ListingContractDate, Field::OriginalEntryTimestamp];
@@ -55,7 +59,7 @@ const fn field(name: &'static str, kind: Kind, field: Field) -> (Column, Source)
 }
 
 /// Existing tables have these columns, so only append.
-static COLUMNS: [(Column, Source); 38] = [
+static COLUMNS: [(Column, Source); 41] = [
     derived("list_price", Kind::Long, |listing| Value::long(listing.list_price())),
     derived("standard_status", Kind::Text, |listing| Value::text(listing.status_name())),
     derived("property_type", Kind::Text, |listing| Value::text(listing.type_name())),
@@ -104,6 +108,14 @@ static COLUMNS: [(Column, Source); 38] = [
     (Column::new("listed_on", Kind::Date), Source::ListingDate),
     (Column::new("status_on", Kind::Date), Source::StatusDate),
     field("price_change_timestamp", Kind::Time, Field::PriceChangeTimestamp),
+    field("parcel_number", Kind::Text, Field::ParcelNumber),
+    (
+        Column::new("home_address", Kind::Text),
+        Source::Text(|listing| listing.home_address().map(Cow::Owned)),
+    ),
+    derived("sale_defect", Kind::Text, |listing| {
+        Value::text(listing.sale_defect().map(Defect::name))
+    }),
 ];
 
 /// Returns the columns in schema order.
@@ -139,17 +151,21 @@ impl Interpreter {
     }
 
     fn new(calendar: Calendar) -> Interpreter {
-        let model = format!("{:016x} {}", mapping().fingerprint(), calendar.name());
+        let model = format!("{:016x} {} {LEVEL}", mapping().fingerprint(), calendar.name());
         Interpreter { calendar, model }
     }
 
-    /// Returns the value of the `model` column: the mapping's fingerprint and the time zone.
+    /// Returns the `model` column: the mapping's fingerprint, the time zone and the level.
     pub(crate) fn model(&self) -> &str {
         &self.model
     }
 
     pub(crate) fn has_mapping_of(&self, model: &str) -> bool {
         model.split(' ').next() == self.model.split(' ').next()
+    }
+
+    pub(crate) fn has_time_zone_of(&self, model: &str) -> bool {
+        model.split(' ').nth(1) == self.model.split(' ').nth(1)
     }
 
     /// Appends one value per column. All are null for a row without a body.
@@ -257,7 +273,7 @@ mod tests {
     fn bathrooms_are_totalled_from_any_fields() {
         for (body, total) in [
             (r#"{"BathroomsTotalDecimal":2.5}"#, "2.5"),
-            (r#"{"BathroomsTotalInteger":3,"BathroomsFull":2,"BathroomsHalf":1}"#, "3.0"),
+            (r#"{"BathroomsTotalInteger":3,"BathroomsFull":2,"BathroomsHalf":1}"#, "2.5"),
             (r#"{"BathroomsFull":2,"BathroomsHalf":1}"#, "2.5"),
             (r#"{"BathroomsTotalInteger":1}"#, "1.0"),
         ] {

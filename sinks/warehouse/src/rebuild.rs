@@ -3,7 +3,8 @@
 //! The `model` column identifies the field mapping and time zone that produced a row. Maintenance
 //! recomputes rows of release `2d7497f`, which have none, and rows with a previous time zone. Only
 //! this command applies a different mapping, because a process that was started without its
-//! configuration file must not rewrite the table.
+//! configuration file must not rewrite the table. The same goes for a newer level of the columns,
+//! because an upgrade must not rewrite all history unasked.
 //!
 //! Each file is replaced in one commit, so a rebuild can run alongside the writers and resumes
 //! after an interruption.
@@ -68,9 +69,11 @@ pub(crate) enum Scope {
 
 impl Scope {
     pub(crate) fn includes(self, model: Option<&str>, interpreter: &Interpreter) -> bool {
-        model.is_none_or(|model| {
-            model != interpreter.model()
-                && (self == Scope::AnyMapping || interpreter.has_mapping_of(model))
+        model.is_none_or(|model| match self {
+            Scope::AnyMapping => model != interpreter.model(),
+            Scope::SameMapping => {
+                interpreter.has_mapping_of(model) && !interpreter.has_time_zone_of(model)
+            }
         })
     }
 }

@@ -4,7 +4,8 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
-use platbook_input::{Options, Reader, Record};
+use platbook_input::Record;
+use platbook_source::Source;
 use tempfile::NamedTempFile;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -12,18 +13,13 @@ pub(super) struct Input {
     path: PathBuf,
     /// A copy of a pipe, which can be read only once.
     copy: Option<NamedTempFile>,
-    options: Options,
-    sheet: Option<String>,
+    source: Source,
     /// A hash of the records of the first pass.
     hash: Option<u64>,
 }
 
 impl Input {
-    pub(super) fn open(
-        path: &Path,
-        options: &Options,
-        sheet: Option<&str>,
-    ) -> anyhow::Result<Input> {
+    pub(super) fn open(path: &Path, source: &Source) -> anyhow::Result<Input> {
         let copy = || {
             let mut file = File::open(path)?;
             if file.metadata()?.is_file() {
@@ -36,8 +32,7 @@ impl Input {
         Ok(Input {
             path: path.to_path_buf(),
             copy: copy().with_context(|| format!("cannot read {}", path.display()))?,
-            options: options.clone(),
-            sheet: sheet.map(str::to_string),
+            source: source.clone(),
             hash: None,
         })
     }
@@ -48,16 +43,16 @@ impl Input {
 
     /// Starts a pass over the records.
     pub(super) fn records(&mut self) -> anyhow::Result<Records<'_>> {
-        let file = File::open(self.copy.as_ref().map_or(&*self.path, NamedTempFile::path));
-        let file = file.with_context(|| format!("cannot read {}", self.name()))?;
-        let reader = Reader::new(file, self.options.clone()).with_sheet(self.sheet.clone());
+        let path = self.copy.as_ref().map_or(&*self.path, NamedTempFile::path);
+        let open = || self.source.read(path, File::open(path)?);
+        let reader = open().with_context(|| format!("cannot read {}", self.name()))?;
         Ok(Records { input: self, reader, hash: 0 })
     }
 }
 
 pub(super) struct Records<'a> {
     input: &'a mut Input,
-    reader: Reader<File>,
+    reader: platbook_source::Records<File>,
     hash: u64,
 }
 
@@ -65,6 +60,10 @@ impl Records<'_> {
     pub(super) fn try_next(&mut self) -> anyhow::Result<Option<Record>> {
         let record = self.reader.try_next();
         let record = record.with_context(|| format!("cannot read {}", self.input.name()))?;
+        // The second pass would repeat the notes of the first.
+        for note in self.reader.take_notes().iter().filter(|_| self.input.hash.is_none()) {
+            tracing::warn!(file = self.input.name(), "{note}");
+        }
         match &record {
             Some(record) => {
                 let json = record.content.as_deref().unwrap_or_default();
@@ -97,7 +96,8 @@ mod tests {
     fn a_file_that_changes_between_the_passes_is_refused() {
         let file = NamedTempFile::new().unwrap();
         std::fs::write(&file, "{\"ListingKey\":\"a\"}\n").unwrap();
-        let mut input = Input::open(file.path(), &Options::default(), None).unwrap();
+        let source = platbook_source::SourceArgs::default().open(platbook_source::Keys::Required);
+        let mut input = Input::open(file.path(), &source.unwrap()).unwrap();
         assert_eq!([count(&mut input).unwrap(), count(&mut input).unwrap()], [1, 1]);
         std::fs::write(&file, "{\"ListingKey\":\"b\"}\n").unwrap();
         assert!(count(&mut input).unwrap_err().to_string().contains("changed"));

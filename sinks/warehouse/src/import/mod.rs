@@ -13,13 +13,14 @@ use std::path::PathBuf;
 use anyhow::{Context, ensure};
 use platbook_delta::action::{Action, Add};
 use platbook_delta::snapshot::Snapshot;
-use platbook_input::{Decimal, Encoding, Options, Record};
+use platbook_input::Record;
 use platbook_program::max_deletes::{MaxDeletes, is_allowed};
 use platbook_program::output;
 use platbook_program::spill::PARTITIONS;
 use platbook_protocol::listing::{Listing, Parsed, Parser, read_time};
 use platbook_protocol::{Revision, TimeMs};
 use platbook_server::Clock;
+use platbook_source::{Keys, SourceArgs};
 use platbook_storage::Location;
 use serde_json::json;
 use tokio::task::JoinHandle;
@@ -59,15 +60,8 @@ pub struct ImportArgs {
     /// Location of the tables
     #[arg(long, value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_WAREHOUSE")]
     at: Location,
-    /// Sheet to read from Excel workbooks; default: the only visible sheet with an ID column
-    #[arg(long, value_name = "NAME")]
-    sheet: Option<String>,
-    /// Encoding of files without a byte-order mark, such as windows-1252; default: utf-8
-    #[arg(long, value_name = "NAME")]
-    encoding: Option<Encoding>,
-    /// Decimal separator in tabular files, `point` or `comma`; default: detected from the file
-    #[arg(long, value_name = "SIGN")]
-    decimal: Option<Decimal>,
+    #[command(flatten)]
+    source: SourceArgs,
     #[command(flatten)]
     zone: ZoneArgs,
 }
@@ -115,6 +109,7 @@ pub async fn run(args: ImportArgs) -> anyhow::Result<()> {
     let as_of = read_time(&args.as_of).with_context(|| {
         format!("invalid --as-of {:?}; use a date such as 2024-05-06", args.as_of)
     })?;
+    let source = args.source.open(Keys::Required)?;
     let clock = Clock::system();
     let now = clock.wall();
     let storage = args.at.open_or_create().await?;
@@ -140,13 +135,7 @@ pub async fn run(args: ImportArgs) -> anyhow::Result<()> {
         has_price: false,
     };
     let parser = platbook_listing::parser();
-    let options = Options {
-        id_name: parser.id_name().to_string(),
-        encoding: args.encoding,
-        decimal: args.decimal,
-        ..Options::default()
-    };
-    let inputs = args.files.iter().map(|path| Input::open(path, &options, args.sheet.as_deref()));
+    let inputs = args.files.iter().map(|path| Input::open(path, &source));
     let mut inputs = inputs.collect::<anyhow::Result<Vec<Input>>>()?;
     let mut comparison = Comparison::start(&import.table, at).await?;
     for input in &mut inputs {

@@ -71,7 +71,7 @@ pub(crate) struct DayChanges {
 impl DayChanges {
     /// Counts an event: `sign` is 1 if it is added and -1 if it is removed.
     pub(super) fn count(&mut self, event: &Event, sign: i64) {
-        let count = |kind: EventKind| sign * i64::from(event.kind == kind);
+        let count = |kind: EventKind| sign * i64::from(event.kind == kind && !event.is_duplicate());
         let cell = self.cells.entry(day_key(event)).or_default();
         cell.has_closing |= event.kind == EventKind::Closed;
         cell.counts.add(Counts {

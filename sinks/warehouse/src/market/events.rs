@@ -4,6 +4,7 @@
 //! previous public one, even across a deletion, and can amend the events derived so far.
 
 use bincode::{Decode, Encode};
+use platbook_listing::sales::Defect;
 use platbook_listing::{Date, Frequency, Market, Status};
 use platbook_protocol::TimeMs;
 
@@ -75,12 +76,24 @@ pub(super) struct Event {
     pub(super) price_before: Option<i64>,
     /// The day on which the event was first reported. It cannot have happened later.
     pub(super) reported_on: Date,
+    /// The result of screening a closing against the others of its ZIP.
+    pub(super) defect: Option<Defect>,
 }
 
 impl Event {
     /// Returns whether a later version can correct or withdraw the event.
     pub(super) fn is_revisable(&self) -> bool {
         matches!(self.kind, EventKind::New | EventKind::Closed)
+    }
+
+    /// Returns whether another listing reports the same closing.
+    pub(super) fn is_duplicate(&self) -> bool {
+        self.defect == Some(Defect::Duplicate)
+    }
+
+    /// Returns the price that statistics use.
+    pub(super) fn comparable_price(&self) -> Option<f64> {
+        self.version.comparable(self.price).filter(|_| self.defect.is_none())
     }
 
     pub(super) fn row<'a>(&self, zip: &'a str, id: &'a str) -> [Value<'a>; COLUMNS.len()] {
@@ -97,13 +110,13 @@ impl Event {
             Value::Text(id),
             Value::Date(self.day.0),
             Value::long(Some(self.ordinal)),
-            Value::Text(self.kind.name()),
+            Value::Text(if self.is_duplicate() { "closed_duplicate" } else { self.kind.name() }),
             Value::Text(version.market.name()),
             Value::text(status.map(Status::name)),
             Value::long(self.price),
             Value::long(self.price_before),
             Value::text(version.frequency.map(Frequency::name)),
-            Value::double(version.comparable(self.price)),
+            Value::double(self.comparable_price()),
             Value::double(version.area),
             Value::long(days_listed.filter(|days| *days >= 0)),
         ]
@@ -151,12 +164,12 @@ pub(super) struct Timeline {
 
 impl Timeline {
     /// Applies the next versions in order. The events do not depend on how a listing's versions
-    /// are divided between calls.
+    /// are divided between calls. The result omits closings, which are amended for the whole ZIP.
     pub(super) fn advance(&mut self, versions: &[Version], calendar: &Calendar) -> Amendments {
-        let before: Vec<Event> = self.revisable().copied().collect();
+        let before: Vec<Event> = self.revisable_of(EventKind::New).copied().collect();
         let first_new = self.next_ordinal;
         versions.iter().for_each(|version| self.apply_any(version, calendar));
-        let after: Vec<Event> = self.revisable().copied().collect();
+        let after: Vec<Event> = self.revisable_of(EventKind::New).copied().collect();
         let difference = |events: &[Event], others: &[Event]| -> Vec<Event> {
             let is_kept = |event: &Event| others.iter().any(|o| o.row("", "") == event.row("", ""));
             events.iter().filter(|event| !is_kept(event)).copied().collect()
@@ -168,10 +181,14 @@ impl Timeline {
         Amendments { removed: difference(&before, &after), added }
     }
 
-    /// Returns the revisable events. After a move, the listing's new ZIP reports them instead.
-    pub(super) fn revisable(&self) -> impl Iterator<Item = &Event> {
+    pub(super) fn closings(&self) -> impl Iterator<Item = &Event> {
+        self.revisable_of(EventKind::Closed)
+    }
+
+    /// Returns revisable events. After a move, the listing's new ZIP reports them instead.
+    fn revisable_of(&self, kind: EventKind) -> impl Iterator<Item = &Event> {
         let is_moved = self.presence == Some(Presence::Moved);
-        self.events.iter().filter(move |event| event.is_revisable() && !is_moved)
+        self.events.iter().filter(move |event| event.kind == kind && !is_moved)
     }
 
     fn apply_any(&mut self, version: &Version, calendar: &Calendar) {
@@ -201,6 +218,7 @@ impl Timeline {
             price: version.list_price,
             price_before: None,
             reported_on: version.arrived_on,
+            defect: None,
         };
         self.next_ordinal += 1;
         self.has_final_event |= !event.is_revisable();

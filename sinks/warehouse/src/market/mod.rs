@@ -4,6 +4,7 @@
 //! counted as the warehouse observed it, because a feed omits the listings that ended earlier and
 //! cannot reconstruct the past. `docs/warehouse.md` defines each figure.
 
+mod closings;
 mod days;
 mod events;
 mod inventory;

@@ -2,7 +2,8 @@
 //!
 //! A record is a row of a Parquet file: a ZIP, a listing id and an encoded value. The id is empty
 //! for a value that describes the whole ZIP. Changing the encoding of any value, including those in
-//! `days` and `inventory`, requires a new format level of the state table.
+//! `days` and `inventory`, requires a new format level. Level 2 appends the screening of its
+//! closings to the value of a listing that has any, so level 1 is continued without a rebuild.
 
 use std::sync::Arc;
 
@@ -11,12 +12,13 @@ use arrow_array::cast::AsArray;
 use arrow_array::{ArrayRef, RecordBatch};
 use arrow_schema::{ArrowError, DataType, Field, Schema, SchemaRef};
 use bincode::{BorrowDecode, Decode, Encode};
-use platbook_listing::{Date, Frequency, Market, Status};
+use platbook_listing::sales::Defect;
+use platbook_listing::{Date, Frequency, HomeIdentity, Market, Status};
 use platbook_protocol::{TimeMs, codec};
 
 use super::events::{Event, EventKind, Timeline};
 use super::inventory::Offers;
-use super::version::{Order, Presence, Version};
+use super::version::{Order, Presence, SaleFacts, Version};
 use crate::error::WarehouseError;
 
 /// Returns the schema of the files.
@@ -57,6 +59,16 @@ impl StateBuilder {
         self.buffer = buffer;
     }
 
+    pub(super) fn push_listing(&mut self, zip: &str, id: &str, listing: ListingState) {
+        let closings = listing.timeline.events.iter().filter(|one| one.kind == EventKind::Closed);
+        let closings: Vec<_> = closings.map(StoredClosing::of).collect();
+        if closings.is_empty() {
+            self.push(zip, id, &StoredListing::of(listing));
+        } else {
+            self.push(zip, id, &(StoredListing::of(listing), closings));
+        }
+    }
+
     pub(super) fn push_encoded(&mut self, zip: &str, id: &str, value: &[u8]) {
         self.zips.append_value(zip);
         self.ids.append_value(id);
@@ -94,8 +106,62 @@ pub(super) struct ListingState {
     pub(super) timeline: Timeline,
 }
 
+impl ListingState {
+    pub(super) fn decode(bytes: &[u8]) -> Result<ListingState, WarehouseError> {
+        // Decoding rejects trailing bytes, which tells the two forms apart.
+        if let Ok(stored) = codec::decode_borrowed::<StoredListing>(bytes) {
+            return stored.parse();
+        }
+        let (stored, closings): (StoredListing, Vec<StoredClosing>) = decode(bytes)?;
+        let mut listing = stored.parse()?;
+        let events = listing.timeline.events.iter_mut().filter(|one| one.kind == EventKind::Closed);
+        for (event, closing) in events.zip(closings) {
+            closing.restore(event)?;
+        }
+        Ok(listing)
+    }
+}
+
 #[derive(Encode, Decode)]
-pub(super) struct StoredListing {
+struct StoredClosing {
+    /// The parcel, the address and the area.
+    home: [u32; 3],
+    locality: u32,
+    position: Option<(f64, f64)>,
+    own_defect: Option<u8>,
+    defect: Option<u8>,
+}
+
+impl StoredClosing {
+    fn of(event: &Event) -> StoredClosing {
+        let SaleFacts { home, locality, position, defect } = event.version.sale;
+        let [own_defect, defect] = [defect, event.defect].map(|one| Some(code(Defect::ALL, one?)));
+        StoredClosing {
+            home: [home.parcel, home.address, home.area],
+            locality,
+            position,
+            own_defect,
+            defect,
+        }
+    }
+
+    fn restore(self, event: &mut Event) -> Result<(), WarehouseError> {
+        let parse = |code: Option<u8>| code.map(|code| value(Defect::ALL, code)).transpose();
+        let [parcel, address, area] = self.home;
+        let home = HomeIdentity { parcel, address, area };
+        event.version.sale = SaleFacts {
+            home,
+            locality: self.locality,
+            position: self.position,
+            defect: parse(self.own_defect)?,
+        };
+        event.defect = parse(self.defect)?;
+        Ok(())
+    }
+}
+
+#[derive(Encode, Decode)]
+struct StoredListing {
     order: Order,
     arrived_on: i32,
     offers: Offers,
@@ -110,7 +176,7 @@ pub(super) struct StoredListing {
 }
 
 impl StoredListing {
-    pub(super) fn of(listing: ListingState) -> StoredListing {
+    fn of(listing: ListingState) -> StoredListing {
         let ListingState { order, arrived_on, offers, timeline } = listing;
         StoredListing {
             order,
@@ -129,7 +195,7 @@ impl StoredListing {
         }
     }
 
-    pub(super) fn parse(self) -> Result<ListingState, WarehouseError> {
+    fn parse(self) -> Result<ListingState, WarehouseError> {
         let priced = match self.priced {
             Some((price, code, period)) => Some((price, market(code)?, frequency(period)?)),
             None => None,
@@ -182,6 +248,7 @@ impl StoredEvent {
             price: self.price,
             price_before: self.price_before,
             reported_on: Date(self.reported_on),
+            defect: None,
         })
     }
 }
@@ -246,6 +313,7 @@ impl StoredVersion {
             status_on: self.status_on.map(Date),
             price_changed_at: self.price_changed_at.map(TimeMs),
             modified_at: self.modified_at.map(TimeMs),
+            sale: SaleFacts::default(),
         })
     }
 }

@@ -248,3 +248,48 @@ async fn statistics_cover_every_zip_range() {
     feed.append(zips.iter().map(|zip| Row { zip, ..sold }).collect()).await;
     assert!(feed.select(TABLE, "zip").await == zips);
 }
+
+#[tokio::test]
+async fn duplicates_deeds_and_nominal_transfers_are_screened_across_rounds() {
+    let mut feed = Feed::new().await;
+    for (id, parcel, price, expected) in [
+        ("west", 1, 505_000, "1,505000.0"),
+        ("east", 1, 505_000, "1,505000.0"),
+        ("gift", 2, 10, "2,505000.0"),
+        ("part-1", 3, 1_505_000, "3,1005000.0"),
+        ("part-2", 4, 1_505_000, "4,505000.0"),
+    ] {
+        let mut fields = sale("2024-04-02", price);
+        fields["ParcelNumber"] = parcel.into();
+        fields["LivingArea"] = 2_000.into();
+        feed.put(id, fields).await;
+        assert_eq!(feed.select(TABLE, "closed median_close_price").await, [expected], "{id}");
+    }
+    let events = feed.select(EVENTS_TABLE, "id event comparable_price").await.join(" ");
+    let expected = "east,closed,505000.0 gift,closed, part-1,closed, part-2,closed, \
+                    west,closed_duplicate,";
+    assert_eq!(events, expected);
+    feed.apply("east", Op::MovedTo("98004")).await;
+    assert_eq!(feed.select(TABLE, "closed median_close_price").await, ["4,505000.0"]);
+}
+
+#[tokio::test]
+async fn only_offers_are_inventory() {
+    let mut feed = Feed::new().await;
+    feed.put("bridge", json!({"FeedTypes": []})).await;
+    feed.put("unlabelled", json!({"StandardStatus": null})).await;
+    feed.put("unknown", json!({"StandardStatus": "OTHER"})).await;
+    feed.put("sold", json!({"StandardStatus": null, "SoldPrice": 490_000})).await;
+    assert_eq!(feed.select(TABLE, "active").await, ["2"]);
+}
+
+#[tokio::test]
+async fn a_listing_date_after_the_closing_gives_no_time_on_the_market() {
+    let mut feed = Feed::new().await;
+    for (id, listed) in [("a", "2024-03-01"), ("b", "2024-04-25")] {
+        let mut fields = sale("2024-04-10", 500_000);
+        fields["OnMarketDate"] = listed.into();
+        feed.put(id, fields).await;
+    }
+    assert_eq!(feed.select(EVENTS_TABLE, "event days_listed").await[..2], ["closed,", "closed,40"]);
+}

@@ -7,13 +7,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use arrow_array::RecordBatch;
-use platbook_listing::Date;
+use platbook_listing::{Date, Status};
 use platbook_protocol::TimeMs;
 
+use super::closings::Closings;
 use super::days::{DayChanges, day_key, month_of};
 use super::events::{Amendments, EventKind};
 use super::inventory::{DayKey, quantile, summarize};
-use super::state::{self, ListingState, StateBuilder, StoredListing, ZipState};
+use super::state::{self, ListingState, StateBuilder, ZipState};
 use super::version::{self, Change, Version};
 use crate::calendar::Calendar;
 use crate::column::BatchBuilder;
@@ -132,7 +133,7 @@ impl<'a> Zip<'a> {
         if let Some(((_, _, header), listings)) = records.split_first() {
             zip.state = state::decode(header)?;
             for (_, id, value) in listings {
-                zip.listings.insert(id, state::decode::<StoredListing>(value)?.parse()?);
+                zip.listings.insert(id, ListingState::decode(value)?);
             }
         }
         Ok(zip)
@@ -150,6 +151,14 @@ impl<'a> Zip<'a> {
     fn apply(&mut self, changes: &[Change<'a>], period: &Period, update: &mut Update) {
         let present = Month::of(period.now).start().0;
         let mut versions: Vec<Version> = Vec::new();
+        // Most updates concern listings that are still offered, and need no screening.
+        let affects_closings = changes.iter().any(|change| {
+            let mut events =
+                self.listings.get(change.id).into_iter().flat_map(|one| &one.timeline.events);
+            change.version.status == Some(Status::Closed)
+                || events.any(|event| event.kind == EventKind::Closed)
+        });
+        let closings = affects_closings.then(|| Closings::of(&self.listings));
         for changes in changes.chunk_by(|a, b| a.id == b.id) {
             let id = changes[0].id;
             let listing = self.listings.entry(id).or_default();
@@ -173,6 +182,11 @@ impl<'a> Zip<'a> {
             }
             let amendments = listing.timeline.advance(&versions, &period.calendar);
             self.amend(id, &amendments, update);
+        }
+        if let Some(closings) = closings {
+            for (id, amendments) in closings.amend(&mut self.listings) {
+                self.amend(id, &amendments, update);
+            }
         }
     }
 
@@ -201,11 +215,8 @@ impl<'a> Zip<'a> {
             }
         }
         let mut closings: BTreeMap<DayKey, Vec<f64>> = BTreeMap::new();
-        for event in self.listings.values().flat_map(|listing| listing.timeline.revisable()) {
-            if event.kind == EventKind::Closed {
-                let price = event.version.comparable(event.price);
-                closings.entry(day_key(event)).or_default().extend(price);
-            }
+        for event in self.listings.values().flat_map(|listing| listing.timeline.closings()) {
+            closings.entry(day_key(event)).or_default().extend(event.comparable_price());
         }
         for (key, cell) in self.days.cells.iter_mut().filter(|(_, cell)| cell.has_closing) {
             cell.median_close_price = closings.get_mut(key).and_then(|all| quantile(all, 0.5));
@@ -217,7 +228,7 @@ impl<'a> Zip<'a> {
         state.push(self.name, "", &self.state);
         for (id, mut listing) in self.listings {
             listing.offers.forget_before(self.state.horizon);
-            state.push(self.name, id, &StoredListing::of(listing));
+            state.push_listing(self.name, id, listing);
         }
     }
 }

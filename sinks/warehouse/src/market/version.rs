@@ -6,7 +6,8 @@ use arrow_array::cast::AsArray;
 use arrow_array::types::{Date32Type, Float64Type, Int64Type, TimestampMicrosecondType};
 use arrow_array::{Array, ArrowPrimitiveType, RecordBatch};
 use bincode::{Decode, Encode};
-use platbook_listing::{Date, Frequency, Market, PropertyType, Status};
+use platbook_listing::sales::{Defect, locality};
+use platbook_listing::{Date, Frequency, HomeIdentity, Market, PropertyType, Status};
 use platbook_protocol::TimeMs;
 
 use crate::calendar::Calendar;
@@ -59,6 +60,16 @@ pub(super) struct Version {
     pub(super) status_on: Option<Date>,
     pub(super) price_changed_at: Option<TimeMs>,
     pub(super) modified_at: Option<TimeMs>,
+    pub(super) sale: SaleFacts,
+}
+
+/// What the screening of a closed listing needs. It is empty for rows of level 2.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct SaleFacts {
+    pub(super) home: HomeIdentity,
+    pub(super) locality: u32,
+    pub(super) position: Option<(f64, f64)>,
+    pub(super) defect: Option<Defect>,
 }
 
 impl Version {
@@ -115,6 +126,31 @@ fn time(rows: &RecordBatch, name: &'static str) -> impl Fn(usize) -> Option<Time
     move |row| u64::try_from(micros(row)? / 1_000).ok().map(TimeMs)
 }
 
+fn sale_facts(rows: &RecordBatch) -> impl Fn(usize) -> SaleFacts {
+    let [status, parcel, address, defect] =
+        ["standard_status", "parcel_number", "home_address", "sale_defect"]
+            .map(|name| text(rows, name));
+    let [latitude, longitude] =
+        ["latitude", "longitude"].map(|name| primitive::<Float64Type>(rows, name));
+    let area = primitive::<Int64Type>(rows, "living_area");
+    let city = text(rows, "city");
+    move |row| {
+        if status(row) != Some(Status::Closed.name()) {
+            return SaleFacts::default();
+        }
+        let defect = Defect::ALL.iter().copied().find(|known| Some(known.name()) == defect(row));
+        // State of level 1 has no areas, and must give the same result as a rebuild from its rows.
+        let area = parcel(row).or(address(row)).and_then(|_| area(row)?.try_into().ok());
+        let home = HomeIdentity::new(parcel(row), address(row), area);
+        SaleFacts {
+            home,
+            locality: locality(city(row)),
+            position: latitude(row).zip(longitude(row)),
+            defect,
+        }
+    }
+}
+
 fn read<'a>(
     month: Month,
     rows: &'a RecordBatch,
@@ -139,6 +175,7 @@ fn read<'a>(
     let changed_at = time(rows, CHANGED_AT);
     let price_changed_at = time(rows, "price_change_timestamp");
     let modified_at = time(rows, "modification_timestamp");
+    let sale = sale_facts(rows);
     let start = month.start();
     (0..rows.num_rows()).map(move |row| {
         let is_imported = reason(row) == Some(Reason::Import.name());
@@ -171,6 +208,7 @@ fn read<'a>(
             status_on: status_on(row).map(Date),
             price_changed_at: price_changed_at(row),
             modified_at: modified_at(row),
+            sale: sale(row),
         };
         Change {
             zip: zip(row).unwrap_or_default(),

@@ -378,9 +378,14 @@ async fn lost_files_and_a_restored_log_cause_a_rebuild() {
 }
 
 #[tokio::test]
-async fn the_stored_state_of_level_1_is_continued() {
+async fn the_stored_state_of_each_level_is_continued() {
+    continue_sample("tests/stored/derivation-1.tar.gz").await;
+    continue_sample("tests/stored/columns-3.tar.gz").await;
+}
+
+async fn continue_sample(path: &str) {
     let dir = tempfile::tempdir().unwrap();
-    let archive = &package_file("tests/stored/derivation-1.tar.gz");
+    let archive = &package_file(path);
     let tar = std::process::Command::new("tar").args(["-xzf", archive]).current_dir(&dir).status();
     assert!(tar.unwrap().success());
     let storage = Arc::new(LocalFileSystem::new_with_prefix(dir.path().join("warehouse")).unwrap());

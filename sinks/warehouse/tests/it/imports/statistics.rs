@@ -59,18 +59,20 @@ fn a_rebuild_keeps_every_change_of_the_released_sample() {
 }
 
 #[test]
-fn maintenance_corrects_level_1_tables_and_continues_level_2() {
+fn maintenance_corrects_level_1_tables_and_continues_later_ones() {
     let days = "SELECT day, active, median_list_price, median_close_price FROM zip_days \
                 WHERE day <= '2026-12-01' ORDER BY day";
     let correct =
         json!([["2009-06-15", null, null, 200_000.0], ["2026-12-01", 1, 500_000.0, null]]);
-    for level in [1, 2] {
+    for level in [1, 2, 3] {
         let dir = tempfile::tempdir().unwrap();
         let archive = format!("sinks/warehouse/tests/stored/columns-{level}.tar.gz");
         let warehouse = extract(&archive, dir.path());
-        assert_eq!(warehouse.query(days) == correct, level == 2);
+        assert_eq!(warehouse.query(days) == correct, level >= 2);
         warehouse.run("compact");
         assert_eq!(warehouse.query(days), correct, "level {level}");
+        // Only a rebuild computes the new columns for rows of level 2.
+        assert_eq!(warehouse.act(&["rebuild"])["files"] != 0, level == 2);
         warehouse.act(&["forget", "sold"]);
         assert_eq!(warehouse.query("FROM listing_events WHERE id = 'sold'"), json!([]));
     }
