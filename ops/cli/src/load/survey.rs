@@ -133,7 +133,8 @@ impl Survey {
         let checked = format!("{} listings checked", self.listings);
         if self.warnings.get(WarningKind::UnknownZip.as_str()) == Some(&self.listings) {
             advice.push(format!(
-                "none of the {checked} has a US ZIP; if they should, {}",
+                "none of the {checked} has a US ZIP; if they should, {}; ZIPs that have lost a \
+                 leading zero also need StateOrProvince, as a column or under [constants]",
                 remedy("zip")
             ));
         }
