@@ -37,8 +37,9 @@ struct Details {
 }
 
 impl Census {
-    /// Counts a record that has not been parsed. A bare listing takes a single pass.
-    pub(super) fn add_record(&mut self, parser: &Parser, record: &[u8]) {
+    /// Counts a record that has not been parsed. A bare listing takes a single pass. Returns
+    /// whether that pass found a price.
+    pub(super) fn add_record(&mut self, parser: &Parser, record: &[u8]) -> bool {
         let id_name = parser.id_name();
         let mut id = None;
         let mut is_message = false;
@@ -54,9 +55,12 @@ impl Census {
             !is_message && read.list_price().or_else(|| read.close_price()).is_some()
         }) {
             self.add(&id, &read.into());
-        } else if let Ok(Parsed::Upsert(upsert)) = parser.message(record) {
+            return true;
+        }
+        if let Ok(Parsed::Upsert(upsert)) = parser.message(record) {
             self.add(upsert.id.as_str(), &platbook_listing::read(&upsert.body));
         }
+        false
     }
 
     pub(super) fn add(&mut self, id: &str, listing: &Listing<'_>) {

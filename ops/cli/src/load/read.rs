@@ -68,10 +68,12 @@ fn read(
     let mut survey = Survey::default();
     let mut next_record = || {
         let record = records.try_next()?;
-        if let Some(FileRecord { content: Ok(content), .. }) = &record {
-            survey.sample(&plan.parser, content);
-        }
-        anyhow::Ok(record)
+        let content = record.as_ref().and_then(|record| record.content.as_ref().ok());
+        // The survey has read the record already, which usually saves a second pass.
+        let is_key_only = content.is_some_and(|content| {
+            !survey.sample(&plan.parser, content) && plan.parser.key_only(content).is_some()
+        });
+        anyhow::Ok((record, is_key_only))
     };
     for _ in 0..plan.skip {
         next_record()?;
@@ -79,7 +81,7 @@ fn read(
     let mut pending = Batch::default();
     let mut bytes = 0;
     loop {
-        let record = next_record()?;
+        let (record, is_key_only) = next_record()?;
         let is_full = pending.count() >= plan.batch || bytes >= BATCH_BYTES;
         if pending.count() > 0 && (is_full || record.is_none()) {
             bytes = 0;
@@ -89,7 +91,7 @@ fn read(
         }
         let Some(FileRecord { place, content }) = record else { return Ok(survey) };
         let message = match content {
-            Ok(record) if plan.parser.key_only(&record).is_some() => Err(key_only()),
+            Ok(_) if is_key_only => Err(key_only()),
             Ok(record) => Ok(match plan.wins_at {
                 Some(at) => winning(&plan.parser, &record, at).unwrap_or(record),
                 None => record,

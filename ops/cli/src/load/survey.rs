@@ -61,20 +61,20 @@ pub(super) fn rejections(rejected: u64, lines: u64, verb: &str, id_name: &str) -
 
 impl Survey {
     /// Examines the first listings of a load, and later ones only until a price has been found.
-    pub(super) fn sample(&mut self, parser: &Parser, record: &[u8]) {
+    /// Returns true only for a record that has more than a key.
+    pub(super) fn sample(&mut self, parser: &Parser, record: &[u8]) -> bool {
         let is_sampling = self.listings < SAMPLE_LISTINGS;
-        if !is_sampling {
-            self.census.add_record(parser, record);
+        let has_content = !is_sampling && self.census.add_record(parser, record);
+        if (is_sampling || self.with_price == 0)
+            && let Ok(Parsed::Upsert(upsert)) = parser.message(record)
+        {
+            if is_sampling {
+                self.add(parser, &upsert);
+            } else if platbook_listing::read(&upsert.body).price().is_some() {
+                self.with_price += 1;
+            }
         }
-        if !is_sampling && self.with_price > 0 {
-            return;
-        }
-        let Ok(Parsed::Upsert(upsert)) = parser.message(record) else { return };
-        if is_sampling {
-            self.add(parser, &upsert);
-        } else if platbook_listing::read(&upsert.body).price().is_some() {
-            self.with_price += 1;
-        }
+        has_content
     }
 
     pub(super) fn add(&mut self, parser: &Parser, upsert: &Upsert<'_>) {
