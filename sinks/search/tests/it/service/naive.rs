@@ -103,6 +103,12 @@ impl Listing {
         self.body[field].as_f64()
     }
 
+    /// The integer total counts a half bath as one.
+    fn baths(&self) -> Option<f64> {
+        let total = self.number("BathroomsTotalInteger").filter(|total| *total > 0.0)?;
+        Some(total - self.number("BathroomsHalf").unwrap_or(0.0) / 2.0)
+    }
+
     pub(crate) fn matches(&self, wanted: &Search) -> bool {
         let within = |number: Option<f64>, min: Option<f64>, max: Option<f64>| {
             (min.is_none() && max.is_none())
@@ -118,11 +124,7 @@ impl Listing {
             && wanted.status.as_ref().is_none_or(|status| self.body["StandardStatus"] == **status)
             && within(self.number("ListPrice"), float(wanted.price.0), float(wanted.price.1))
             && within(self.number("BedroomsTotal"), float(wanted.min_beds), None)
-            && within(
-                self.number("BathroomsTotalInteger").filter(|baths| *baths > 0.0),
-                None,
-                wanted.max_baths,
-            )
+            && within(self.baths(), None, wanted.max_baths)
             && wanted.bounds.is_none_or(|[south, west, north, east]| {
                 lies(&|(lat, lon)| south <= lat && lat <= north && west <= lon && lon <= east)
             })
