@@ -65,6 +65,8 @@ async fn listings(cluster: &Cluster) -> Vec<Listing> {
         }
     }
     found.retain(|listing| listing.id != "hidden");
+    // Shards are streamed in any order, which would give each run different searches.
+    found.sort_by(|one, other| one.id.cmp(&other.id));
     found
 }
 

@@ -109,6 +109,11 @@ impl Listing {
         Some(total - self.number("BathroomsHalf").unwrap_or(0.0) / 2.0)
     }
 
+    /// A listing with an asking price and no status is for sale.
+    fn status(&self) -> Option<&str> {
+        self.body["StandardStatus"].as_str().or(self.number("ListPrice").map(|_| "Active"))
+    }
+
     pub(crate) fn matches(&self, wanted: &Search) -> bool {
         let within = |number: Option<f64>, min: Option<f64>, max: Option<f64>| {
             (min.is_none() && max.is_none())
@@ -121,7 +126,7 @@ impl Listing {
         let lies = |is_there: &dyn Fn((f64, f64)) -> bool| place.is_some_and(is_there);
         wanted.words.iter().all(|word| self.contains(word))
             && (wanted.zips.is_empty() || wanted.zips.contains(&self.zip))
-            && wanted.status.as_ref().is_none_or(|status| self.body["StandardStatus"] == **status)
+            && wanted.status.as_ref().is_none_or(|status| self.status() == Some(status))
             && within(self.number("ListPrice"), float(wanted.price.0), float(wanted.price.1))
             && within(self.number("BedroomsTotal"), float(wanted.min_beds), None)
             && within(self.baths(), None, wanted.max_baths)
