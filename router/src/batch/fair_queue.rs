@@ -64,12 +64,13 @@ impl<T> FairQueue<T> {
             let (mut turn_items, mut turn_bytes) = (0, 0);
             let is_full = loop {
                 let Some((_, next)) = items.front() else { break false };
+                // A turn that fills the batch has still ended.
+                if turn_items == limits.turn_items_max || turn_bytes >= limits.turn_bytes {
+                    break false;
+                }
                 let fits = batch.len() < limits.items_max && bytes + next <= limits.bytes_max;
                 if !fits && !batch.is_empty() {
                     break true;
-                }
-                if turn_items == limits.turn_items_max || turn_bytes >= limits.turn_bytes {
-                    break false;
                 }
                 let (item, size) =
                     items.pop_front().expect("the queue was checked to be non-empty");
