@@ -176,6 +176,12 @@ impl Db {
         Ok(found.map_err(failed("read a key"))?.map(|value| read(&value)))
     }
 
+    /// Returns the values of `keys`, in their order.
+    pub(super) fn get_many(&self, keys: &[Vec<u8>]) -> Vec<Result<Option<Vec<u8>>, StoreError>> {
+        let values = self.inner.db.multi_get(keys).into_iter();
+        values.map(|value| value.map_err(failed("read a key"))).collect()
+    }
+
     /// Returns the flushed value of `key`, which would survive a crash.
     pub(super) fn get_persisted(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
         let mut options = ReadOptions::default();

@@ -17,7 +17,7 @@ use super::db::{Batch, Db, MayWait, Snapshot};
 use super::key::{self, Key};
 use super::layout::LayoutError;
 use super::node::Shared;
-use super::prefetch::Prefetcher;
+use super::prefetch::{Prefetched, Prefetcher};
 use super::value::map;
 use super::value::register::RegisterRecord;
 use super::value::row::{RowRecord, TotalsByZip, ZipTotals, decode_migration};
@@ -116,7 +116,7 @@ impl Inner {
             // Starting a flush can block on a previous one.
             Lifecycle::Alive if self.shared.flush_is_due() => Err(StoreError::WouldBlock),
             Lifecycle::Alive if entries.iter().any(Entry::is_split) => Err(StoreError::WouldBlock),
-            Lifecycle::Alive => self.apply(entries, MayWait::No),
+            Lifecycle::Alive => self.apply(entries, MayWait::No, Prefetched::new()),
             Lifecycle::Destroyed => Err(StoreError::Destroyed { shard: self.shard }),
         }
     }
@@ -162,11 +162,17 @@ impl Inner {
         self.newest.send_if_modified(|newest| std::mem::replace(newest, seq) != seq);
     }
 
-    fn apply(&self, entries: &[Entry], may_wait: MayWait) -> Result<Vec<Applied>, StoreError> {
+    fn apply(
+        &self,
+        entries: &[Entry],
+        may_wait: MayWait,
+        prefetched: Prefetched,
+    ) -> Result<Vec<Applied>, StoreError> {
         let before = self.shown().state;
         let mut known = self.totals.lock().unwrap_or_else(PoisonError::into_inner);
         let mut applying =
             ApplyBatch::new((self.shard, self.slots()), self.db(), before, &known, may_wait);
+        applying.use_prefetched(prefetched);
         let applied = entries
             .iter()
             .map(|entry| applying.entry(entry))
@@ -259,7 +265,7 @@ impl ShardStore {
                 applied.extend(match entries {
                     [entry] if entry.is_split() => vec![self.inner.split(entry)?],
                     entries => {
-                        let apply = || self.inner.apply(entries, MayWait::Yes);
+                        let apply = |values| self.inner.apply(entries, MayWait::Yes, values);
                         self.inner.prefetcher.run(self.inner.db(), entries, apply)?
                     }
                 });

@@ -27,6 +27,7 @@ use self::overlay::Overlay;
 use self::totals::Totals;
 use super::db::{Batch, Db, MayWait};
 use super::key::Key;
+use super::prefetch::Prefetched;
 use super::value::effects::{Change, Effects};
 use super::value::row::TotalsByZip;
 use super::value::state::{Membership, State};
@@ -91,6 +92,11 @@ impl<'a> ApplyBatch<'a> {
             membership: None,
             operations: 0,
         }
+    }
+
+    /// Supplies values that were read under the same write lock.
+    pub(super) fn use_prefetched(&mut self, values: Prefetched) {
+        self.overlay.prefetched = values;
     }
 
     /// Applies the next entry.

@@ -10,6 +10,7 @@ use crate::error::StoreError;
 use crate::store::db::{Access, Batch, Db, MayWait};
 use crate::store::key::{Key, KeyRange};
 use crate::store::layout::LayoutError;
+use crate::store::prefetch::Prefetched;
 use crate::store::value::row::RowRecord;
 
 /// Pending writes in key order, so that the batch is the same on every replica.
@@ -17,6 +18,8 @@ pub(super) struct Overlay<'a> {
     db: &'a Db,
     may_wait: MayWait,
     pending: BTreeMap<Vec<u8>, Pending<'a>>,
+    /// Values from before the batch, which spare a lookup in `db`.
+    pub(super) prefetched: Prefetched,
 }
 
 enum Pending<'a> {
@@ -60,7 +63,18 @@ impl KnownRow {
 
 impl<'a> Overlay<'a> {
     pub(super) fn new(db: &'a Db, may_wait: MayWait) -> Overlay<'a> {
-        Overlay { db, may_wait, pending: BTreeMap::new() }
+        Overlay { db, may_wait, pending: BTreeMap::new(), prefetched: Prefetched::new() }
+    }
+
+    fn stored<T>(
+        &self,
+        key: &[u8],
+        read: impl FnOnce(&[u8]) -> T,
+    ) -> Result<Option<T>, StoreError> {
+        match self.prefetched.get(key) {
+            Some(value) => Ok(value.as_deref().map(read)),
+            None => self.db.get_with(self.may_wait, key, read),
+        }
     }
 
     /// Decodes the value of `key` with `read`. Use [`Overlay::row`] for rows.
@@ -74,7 +88,7 @@ impl<'a> Overlay<'a> {
             Some(Pending::Put(value)) => Some(read(value)),
             Some(Pending::PutRow { head, .. }) => Some(read(head)),
             Some(Pending::Delete) => None,
-            None => self.db.get_with(self.may_wait, &bytes, read)?,
+            None => self.stored(&bytes, read)?,
         };
         found.transpose().map_err(|source| key.corrupt(source))
     }
@@ -98,7 +112,7 @@ impl<'a> Overlay<'a> {
             Some(Pending::PutRow { head, frame }) => Some(read(head, frame)),
             Some(Pending::Put(value)) => Some(read(value, &[])),
             Some(Pending::Delete) => None,
-            None => self.db.get_with(self.may_wait, &bytes, |value| read(value, &[]))?,
+            None => self.stored(&bytes, |value| read(value, &[]))?,
         };
         found.transpose().map_err(|source| key.corrupt(source))
     }
