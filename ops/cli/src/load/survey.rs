@@ -140,7 +140,10 @@ impl Survey {
         }
         for ColumnReport { column, unreadable, example, fields, .. } in &self.columns {
             let is_date = fields.iter().any(|field| field.ends_with("Date"));
-            let range = if is_date { "; dates must be from 1970 to 2069" } else { "" };
+            let range = match is_date {
+                true => "; dates must be from 1970 to 2069, and an unusual format needs [dates]",
+                false => "",
+            };
             if let (1.., Some(example)) = (unreadable, example) {
                 advice.push(format!(
                     "cannot interpret {column:?} in {unreadable} of {checked}, such as \
