@@ -1,6 +1,7 @@
 //! Streams the listings of a ZIP, or of a shard, in the router's order.
 
 mod lazy;
+mod summaries;
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -12,6 +13,7 @@ use hyper::body::Incoming;
 use platbook_protocol::{Zip, records};
 
 pub use self::lazy::{LazyRow, LazyRows};
+pub use self::summaries::{SummaryRow, SummaryRows};
 use crate::client::{Client, NDJSON};
 use crate::error::{ArgumentError, Error};
 use crate::limits::STREAM_IDLE;
@@ -57,11 +59,12 @@ pub struct ZipRead {
     client: Client,
     zip: Result<Zip, ArgumentError>,
     query: ZipQuery,
+    is_summary: bool,
 }
 
 impl ZipRead {
     pub(crate) fn new(client: Client, zip: Result<Zip, ArgumentError>) -> ZipRead {
-        ZipRead { client, zip, query: ZipQuery::default() }
+        ZipRead { client, zip, query: ZipQuery::default(), is_summary: false }
     }
 
     /// Replaces all parameters.
@@ -156,6 +159,26 @@ impl ZipRead {
         Ok(LazyRows::new(ZipListings { headers: parts.headers, lines }))
     }
 
+    /// Streams only each listing's ID, revision, price, status, size and location. The store does
+    /// not read the listings for this.
+    ///
+    /// ```no_run
+    /// # async fn f(client: platbook_client::Client) -> Result<(), platbook_client::Error> {
+    /// let mut rows = client.zip("98103").status("Active").stream_summaries().await?;
+    /// while let Some(row) = rows.try_next().await? {
+    ///     println!("{}: {:?}", row.id, row.summary.price);
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// The router responds with `bad_query` if [`ZipRead::fields`] is set, or if its release does
+    /// not support summaries.
+    pub async fn stream_summaries(self) -> Result<SummaryRows, Error> {
+        ZipRead { is_summary: true, ..self }.stream().await.map(SummaryRows)
+    }
+
     /// Reads all listings into memory.
     pub async fn collect(self) -> Result<Vec<Listing>, Error> {
         self.stream().await?.collect().await
@@ -167,7 +190,10 @@ impl ZipRead {
         etag: Option<&str>,
     ) -> Result<Response<Incoming>, Error> {
         let zip = self.zip?;
-        let path = format!("/v1/zips/{zip}/listings{}", self.query.encode());
+        let mut path = format!("/v1/zips/{zip}/listings{}", self.query.encode());
+        if self.is_summary {
+            path.push_str(if path.contains('?') { "&view=summary" } else { "?view=summary" });
+        }
         let mut call = Call::get(path, accept);
         if let Some(etag) = etag {
             // A tag that is not valid in a header is not from this store and matches nothing.

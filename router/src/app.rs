@@ -28,6 +28,7 @@ use crate::nodes::{ClusterView, Leaders, LocalNode, map_watcher::watch_map};
 use crate::read::cache::Cache;
 use crate::read::scan_limiter::ScanLimiter;
 use crate::read::segments::Segments;
+use crate::read_priority::ReadPriority;
 use crate::write::ordering::OrderingGuard;
 use crate::write::prepare::{Preparer, Rules};
 use crate::write::reload::ReloadDetector;
@@ -59,7 +60,9 @@ pub(crate) struct App {
     pub(crate) dictionaries: Arc<Dictionaries>,
     /// Cached responses to ZIP reads.
     pub(crate) cache: Arc<Cache>,
-    /// Cached parts of gzip responses.
+    /// Pauses bulk writes for large reads.
+    pub(crate) read_priority: ReadPriority,
+    /// Cached parts of responses.
     pub(crate) segments: Segments,
     /// Limits scans in flight.
     pub(crate) scans: Arc<ScanLimiter>,
@@ -97,13 +100,15 @@ impl App {
         let dictionaries = Arc::new(Dictionaries::new(leaders.clone()));
         let trainer = Trainer::new(leaders.clone(), dictionaries.clone());
         let groups = Registry::new(leaders.clone(), cluster_view.clone());
-        let cpu = CpuPool::new();
+        let read_priority =
+            ReadPriority::new(std::thread::available_parallelism().map_or(1, usize::from));
         let doubts = metrics.doubts.clone();
         let rules =
             Rules { ordering, time_zone, sent_ahead_ms_max: limits.sent_ahead_ms_max, doubts };
-        let preparer = Preparer::new(parser, dictionaries.clone(), trainer, cpu.clone(), rules);
+        let preparer =
+            Preparer::new(parser, dictionaries.clone(), trainer, read_priority.clone(), rules);
         let ordering = OrderingGuard::new(ordering, leaders.clone());
-        let shards = Arc::new(Shards::new(leaders, &limits, &metrics));
+        let shards = Arc::new(Shards::new(leaders, &limits, &metrics, read_priority.clone()));
         let shared_tails = SharedTails::new(cluster_view.clone(), metrics.clone());
         let Limits { cache_bytes_max, cache_entry_bytes_max, .. } = limits;
         let cache = Cache::new(cache_bytes_max, cache_entry_bytes_max, metrics.cache_bytes.clone());
@@ -123,7 +128,8 @@ impl App {
             segments: Segments::new(cache.clone()),
             cache,
             scans: ScanLimiter::new(limits.scans_max, limits.scans_per_zip_max),
-            cpu,
+            read_priority,
+            cpu: CpuPool::new(),
             dictionaries,
             groups,
             shared_tails,

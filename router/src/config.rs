@@ -141,7 +141,7 @@ pub struct Limits {
     pub followers_max: usize,
     /// Capacity of the ZIP response cache, including responses that are still being collected.
     pub cache_bytes_max: usize,
-    /// Maximum size of a cached ZIP response.
+    /// Maximum number of bytes that are cached for one ZIP response.
     pub cache_entry_bytes_max: usize,
 }
 
@@ -170,7 +170,7 @@ impl Default for Limits {
             scans_max: 512,
             followers_max: 1_024,
             cache_bytes_max: 128 << 20,
-            cache_entry_bytes_max: 32 << 20,
+            cache_entry_bytes_max: 64 << 20,
         }
     }
 }

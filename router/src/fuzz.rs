@@ -6,10 +6,11 @@ use crate::changes::query::ChangesQuery;
 use crate::groups::access::UNRESTRICTED;
 use crate::http::members;
 use crate::params;
+use crate::read::fields::Fields;
 use crate::read::query::ZipQuery;
 
 /// Uses the first line of `input` as the content negotiation headers, and parses the rest as a ZIP
-/// query, a change stream query, a group member query and a JSON body.
+/// query, a change stream query, a group member query, a JSON body and a listing to project.
 pub fn query(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
     let (accept, query) = text.split_once('\n').unwrap_or(("", text));
@@ -27,4 +28,8 @@ pub fn query(input: &[u8]) {
         drop(members::MemberRequest::parse("a".to_string(), UNRESTRICTED, pairs));
     }
     drop(params::object(query.as_bytes()));
+    let mut projected = Vec::new();
+    Fields::parse(accept).project(query.as_bytes(), &mut projected);
+    let is_json = |text: &[u8]| serde_json::from_slice::<serde_json::Value>(text).is_ok();
+    assert!(is_json(&projected) || !is_json(query.as_bytes()), "a projection of JSON is JSON");
 }

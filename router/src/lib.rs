@@ -26,6 +26,7 @@ mod nodes;
 mod params;
 mod problem;
 mod read;
+mod read_priority;
 pub mod server;
 mod write;
 

@@ -79,6 +79,8 @@ pub(crate) struct Metrics {
     pub(crate) rows: BatchMetrics,
     /// Listings streamed to clients.
     pub(crate) listings_streamed: Counter,
+    /// Listings that nodes sent for segmented responses, because they were not cached.
+    pub(crate) listings_scanned: Counter,
     /// ZIP reads served from the cache after validation.
     pub(crate) cache_hits: Counter,
     /// Segments of gzip responses that were not in the cache.
@@ -132,6 +134,7 @@ impl Metrics {
         let counters = [
             ("platbook_router_requests_shed_total", &self.shed),
             ("platbook_router_listings_streamed_total", &self.listings_streamed),
+            ("platbook_router_listings_scanned_total", &self.listings_scanned),
             ("platbook_router_cache_hits_total", &self.cache_hits),
             ("platbook_router_segments_compressed_total", &self.segments_compressed),
             ("platbook_router_not_modified_total", &self.not_modified),

@@ -9,6 +9,7 @@ use http::{HeaderMap, Uri};
 pub(crate) use platbook_api::params::{
     Document, Segment, Segments, decode, listing_id, number, object as object_with, text, zip,
 };
+use platbook_protocol::listing::model::{Status, names};
 use platbook_protocol::problem::Code;
 use platbook_protocol::rpc::Consistency;
 use tokio::time::Instant;
@@ -93,6 +94,20 @@ pub(crate) fn consistency(text: Option<&str>) -> Result<Consistency, ApiError> {
             Err(ApiError::new(Code::BadQuery, detail))
         }
     }
+}
+
+/// Checks a status filter. A list of statuses would be read as one local status, and silently
+/// match only some of them.
+pub(crate) fn status(value: &str) -> Result<String, ApiError> {
+    let is_status = |part: &&str| {
+        names::same(part, "Sold")
+            || Status::parse(part).is_some_and(|one| names::same(one.name(), part))
+    };
+    if value.split(',').filter(is_status).count() > 1 {
+        let detail = format!("status: `{value}` names several statuses; send one request for each");
+        return Err(ApiError::new(Code::BadQuery, detail));
+    }
+    Ok(value.to_string())
 }
 
 #[cfg(test)]

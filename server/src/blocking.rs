@@ -44,7 +44,18 @@ impl CpuPool {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, WorkLost> {
+        self.run_after(std::future::ready(()), work).await
+    }
+
+    /// Like [`CpuPool::run`], but awaits `gate` last, so that it also delays work that was already
+    /// waiting for a permit.
+    pub async fn run_after<T: Send + 'static>(
+        &self,
+        gate: impl Future<Output = ()>,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, WorkLost> {
         let permit = self.permits.clone().acquire_owned().await;
+        gate.await;
         blocking(move || {
             let done = work();
             drop(permit);

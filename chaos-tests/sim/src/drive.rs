@@ -19,9 +19,9 @@ use crate::trace_event::TraceEvent;
 use crate::work::Phase;
 use crate::work::feed::{self, Feed};
 use crate::work::follower::{self, Journal};
-use crate::work::mover;
 use crate::work::ordering::SimulatedRouters;
 use crate::work::registers::{self, Registers};
+use crate::work::{mover, zip_reader};
 use crate::world;
 
 /// Timeouts for the cluster to start serving, to finish the workload after faults end, and to pass
@@ -101,6 +101,8 @@ impl Work {
             let ingester = feed::ingest(feed.clone(), phase.clone(), plan.clone(), number, router);
             sim.client(format!("ingester{number}"), ended(ingester));
         }
+        let reader = zip_reader::run(feed.zips(), phase.clone(), plan.seed, recorder.clone());
+        sim.client("zip-reader", ended(reader));
         let journal = Rc::new(Journal::default());
         let follower =
             follower::run(journal.clone(), phase.clone(), plan.clone(), recorder.clone());

@@ -127,7 +127,9 @@ impl Client {
     /// Reads one of the two ZIPs and checks every listing of this client.
     async fn read_zip(&mut self, which: u64) {
         let zip = &self.keys.zips[which as usize];
-        let query = format!("fields=ListingKey,ListPrice&limit={ZIP_LIMIT}");
+        // A page is cached whole and a complete response in segments, so both are read.
+        let limit = if which == 0 { format!("&limit={ZIP_LIMIT}") } else { String::new() };
+        let query = format!("fields=ListingKey,ListPrice{limit}");
         let path = format!("/v1/zips/{zip}/listings?{query}");
         let response = self.connection.get(&path, &[]).await;
         let rows = match response.map_err(|error| error.to_string()).and_then(rows) {

@@ -157,6 +157,8 @@ impl std::fmt::Debug for Dictionary {
 pub struct Compressor {
     small: CCtx<'static>,
     large: CCtx<'static>,
+    /// Holds a worst-case result, so that each frame can be allocated at its real size.
+    scratch: Vec<u8>,
     dictionary: u32,
 }
 
@@ -171,7 +173,12 @@ impl Compressor {
             small.load_dictionary(&dictionary.bytes).map_err(zstd_error)?;
             large.load_dictionary(&dictionary.bytes).map_err(zstd_error)?;
         }
-        Ok(Compressor { small, large, dictionary: dictionary.map_or(0, |d| d.id) })
+        Ok(Compressor {
+            small,
+            large,
+            scratch: Vec::new(),
+            dictionary: dictionary.map_or(0, |d| d.id),
+        })
     }
 
     /// The dictionary in use, 0 for none.
@@ -184,19 +191,15 @@ impl Compressor {
         if raw.len() > LISTING_BYTES_MAX {
             return Err(FrameError::TooLarge { bytes: raw.len() });
         }
-        let mut frame = vec![0; FRAME_HEAD_BYTES + compress_bound(raw.len())];
-        frame[0] = FORMAT_ZSTD;
-        frame[1..5].copy_from_slice(&self.dictionary.to_le_bytes());
-        frame[5..FRAME_HEAD_BYTES].copy_from_slice(&(raw.len() as u32).to_le_bytes());
+        self.scratch.clear();
+        self.scratch.reserve_exact(compress_bound(raw.len()));
         let context = match raw.len() <= LOOKED_UP_BYTES_MAX {
             true => &mut self.small,
             false => &mut self.large,
         };
-        let written = context.compress2(&mut frame[FRAME_HEAD_BYTES..], raw).map_err(zstd_error)?;
-        frame.truncate(FRAME_HEAD_BYTES + written);
-        // Frames are buffered in batches, so release the worst-case capacity.
-        frame.shrink_to_fit();
-        Ok(frame)
+        context.compress2(&mut self.scratch, raw).map_err(zstd_error)?;
+        let [dictionary, raw_bytes] = [self.dictionary, raw.len() as u32].map(u32::to_le_bytes);
+        Ok([&[FORMAT_ZSTD][..], &dictionary, &raw_bytes, &self.scratch].concat())
     }
 }
 

@@ -15,7 +15,7 @@ use platbook_protocol::{ShardId, Slot, TimeMs, Zip};
 pub(super) use self::range::{
     KeyRange, SlotList, all_shards, due_range, effects_range, everything, groups_range,
     offsets_range, ranges_of, replicated_ranges, shard_of, shard_range, slot_of, slots_range,
-    unconfirmed_range, zip_range,
+    unconfirmed_range, zip_metadata_range, zip_range,
 };
 use super::layout::{LayoutError, Reader, read_zip};
 use crate::error::StoreError;

@@ -31,6 +31,7 @@ mod lists;
 mod node;
 mod phase;
 mod prefetch;
+mod ranges;
 mod salvage;
 mod scan;
 mod scrub;

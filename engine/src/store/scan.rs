@@ -1,10 +1,15 @@
 //! Streams a ZIP or a whole shard from one snapshot, in constant memory.
 
+use std::collections::VecDeque;
+
 use platbook_protocol::Zip;
+use platbook_protocol::row::Row;
+use platbook_protocol::rpc::scan::Rescan;
 use platbook_protocol::rpc::{ZipState, scan};
 
 use super::db::{Access, Cursor};
 use super::key::{self, Key};
+use super::ranges::{self, UnchangedRange};
 use super::shard::{ShardStore, read_at, zip_state_at};
 use super::value::row::RowRecord;
 use super::value::state::State;
@@ -22,6 +27,12 @@ pub struct RowScan {
     left: u64,
     ended: bool,
     has_cursors: bool,
+    has_digests: bool,
+    has_frames: bool,
+    /// The ranges that are still to be skipped.
+    unchanged: VecDeque<UnchangedRange>,
+    /// The part of the keys that precedes the ID, if ranges can be skipped.
+    prefix: Vec<u8>,
 }
 
 impl ShardStore {
@@ -42,7 +53,29 @@ impl ShardStore {
         }
         let cursor = snapshot.cursor(&range.lower, &range.upper, Access::Serve)?;
         let left = limit.unwrap_or(u64::MAX);
-        Ok(RowScan { cursor, state, keep, left, ended: false, has_cursors: false })
+        Ok(RowScan { left, ..RowScan::new(cursor, state, keep) })
+    }
+
+    /// Like [`ShardStore::scan`], but omits the frames and ranges that `request` does not need.
+    pub fn rescan(&self, request: &Rescan, keep: Keep) -> Result<RowScan, StoreError> {
+        let Rescan { scan, with_frames, known } = request;
+        let is_page = scan.after.is_some() || scan.limit.is_some();
+        let rows = if is_page || (*with_frames && known.is_empty()) {
+            self.scan(scan.zip, scan.after.as_deref(), keep, scan.limit)?
+        } else {
+            // The comparison and the rows must come from the same snapshot.
+            let snapshot = self.inner.db().snapshot();
+            let state = zip_state_at(&snapshot, self.inner.shard, scan.zip)?;
+            let unchanged = ranges::unchanged(&snapshot, (scan.zip, state.count), &keep, known)?;
+            let range = match unchanged.is_some() && !with_frames {
+                true => key::zip_metadata_range(scan.zip),
+                false => key::zip_range(scan.zip),
+            };
+            let cursor = snapshot.cursor(&range.lower, &range.upper, Access::Serve)?;
+            let unchanged = unchanged.unwrap_or_default();
+            RowScan { unchanged, prefix: range.lower, ..RowScan::new(cursor, state, keep) }
+        };
+        Ok(RowScan { has_digests: true, has_frames: *with_frames, ..rows })
     }
 
     /// Starts a scan of all live listings in the shard. There are no per-shard totals, so the
@@ -59,8 +92,7 @@ impl ShardStore {
             None => key::effects_range(self.inner.shard, 0, 0),
         };
         let cursor = snapshot.cursor(&range.lower, &range.upper, Access::Bulk)?;
-        let keep: Keep = Box::new(|_| true);
-        Ok(RowScan { cursor, state, keep, left: u64::MAX, ended: false, has_cursors: false })
+        Ok(RowScan::new(cursor, state, Box::new(|_| true)))
     }
 
     /// Like [`ShardStore::scan_all`], but starts at `cursor` and ends each chunk except the last
@@ -75,6 +107,21 @@ impl ShardStore {
 }
 
 impl RowScan {
+    fn new(cursor: Cursor, state: ZipState, keep: Keep) -> RowScan {
+        RowScan {
+            cursor,
+            state,
+            keep,
+            left: u64::MAX,
+            ended: false,
+            has_cursors: false,
+            has_digests: false,
+            has_frames: true,
+            unchanged: VecDeque::new(),
+            prefix: Vec::new(),
+        }
+    }
+
     /// Returns the totals as of the scan's snapshot.
     pub fn state(&self) -> ZipState {
         self.state
@@ -97,13 +144,30 @@ impl RowScan {
                 break;
             }
             let stored = key::decode_stored(key)?;
-            if let Key::Row(_, id) = stored {
-                let (record, frame) =
-                    RowRecord::decode(value).map_err(|source| stored.corrupt(source))?;
-                if record.row.is_live() && (self.keep)(record.summary) {
-                    scan::push_row(&mut out, id, record.row.revision(), record.summary, frame);
-                    self.left -= 1;
+            let id = match stored {
+                Key::Row(_, id) => id,
+                // A scan without frames covers either rows or their metadata, never both.
+                Key::RowMetadata(_, id) if !self.has_frames => id,
+                _ => {
+                    self.cursor.advance()?;
+                    continue;
                 }
+            };
+            if let Some(range) = self.unchanged.pop_front_if(|range| range.after.as_str() < id) {
+                self.skip(range, &mut out)?;
+                continue;
+            }
+            let (record, frame) =
+                RowRecord::decode(value).map_err(|source| stored.corrupt(source))?;
+            if let Row::Live { revision, digest } = record.row
+                && (self.keep)(record.summary)
+            {
+                if self.has_digests {
+                    scan::push_digest(&mut out, digest);
+                }
+                let frame = if self.has_frames { frame } else { &[] };
+                scan::push_row(&mut out, id, revision, record.summary, frame);
+                self.left -= 1;
             }
             self.cursor.advance()?;
         }
@@ -111,6 +175,18 @@ impl RowScan {
             scan::push_cursor(&mut out, key);
         }
         Ok(Some(out))
+    }
+
+    /// Reports `range` and the unchanged ranges that adjoin it, and moves past them in one seek.
+    fn skip(&mut self, mut range: UnchangedRange, out: &mut Vec<u8>) -> Result<(), StoreError> {
+        scan::push_unchanged(out, range.index);
+        while let Some(next) = self.unchanged.pop_front_if(|next| next.index == range.index + 1) {
+            scan::push_unchanged(out, next.index);
+            range = next;
+        }
+        // IDs are UTF-8, so 0xff follows all of them.
+        let last = range.last.as_ref().map_or(&[0xff][..], String::as_bytes);
+        self.cursor.seek(&[&self.prefix, last, &[0]].concat())
     }
 
     fn end(&mut self, out: &mut Vec<u8>, by_limit: bool) {

@@ -4,12 +4,14 @@
 //! decoders handle each escape separately, which made them the ingester's largest cost. Everything
 //! other than the bodies is small and is left to `serde_json`.
 
+use wide::u8x16;
+
 /// The name of the field whose values are extracted, with its quotes.
 const BODY: &[u8] = b"\"Body\"";
 /// The nesting depth of a message: the response, its array of messages and the message.
 const MESSAGE_DEPTH: usize = 3;
 /// Number of bytes that are examined at once.
-const WORD: usize = size_of::<u128>();
+const WORD: usize = size_of::<u8x16>();
 
 /// Returns the response with each body replaced by its index, and the bodies. Returns `None` if a
 /// string is malformed.
@@ -51,7 +53,7 @@ fn unescape(text: &[u8], out: &mut [u8]) -> Option<(usize, usize)> {
         if let Some(word) = text.get(read..)?.first_chunk::<WORD>() {
             // Copying a whole word is faster than copying only the bytes before the next escape.
             out[written..written + WORD].copy_from_slice(word);
-            let plain = plain_bytes(u128::from_le_bytes(*word));
+            let plain = plain_bytes(u8x16::from_array(*word));
             (read, written) = (read + plain, written + plain);
             if plain == WORD {
                 continue;
@@ -80,12 +82,9 @@ fn unescape(text: &[u8], out: &mut [u8]) -> Option<(usize, usize)> {
 }
 
 /// Returns the number of bytes before the first quote or backslash.
-fn plain_bytes(word: u128) -> usize {
-    const ONES: u128 = u128::MAX / 0xff;
-    // The lowest set bit marks the first zero byte. Higher bits may be false positives.
-    let zero_bytes = |word: u128| word.wrapping_sub(ONES) & !word & (ONES << 7);
-    let found = |byte: u8| zero_bytes(word ^ (ONES * u128::from(byte)));
-    ((found(b'"') | found(b'\\')).trailing_zeros() / 8) as usize
+fn plain_bytes(word: u8x16) -> usize {
+    let stops = (word.simd_eq(b'"') | word.simd_eq(b'\\')).to_bitmask();
+    (stops.trailing_zeros() as usize).min(WORD)
 }
 
 /// Decodes `\uXXXX` or a surrogate pair, and returns the character and the length of the escape.

@@ -9,9 +9,9 @@ use http::{Response, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use platbook_engine::error::StoreError;
-use platbook_engine::store::{RowScan, ShardStore};
+use platbook_engine::store::{Keep, RowScan, ShardStore};
 use platbook_protocol::listing::Matcher;
-use platbook_protocol::rpc::scan::ResumeScan;
+use platbook_protocol::rpc::scan::{Rescan, ResumeScan};
 use platbook_protocol::rpc::{RpcError, Scan, ScanShard, ZipState};
 use platbook_protocol::{Slot, codec};
 use platbook_server::blocking::blocking;
@@ -36,7 +36,22 @@ const AGE_MAX_ON_A_FULL_DISK: Duration = Duration::from_secs(10 * 60);
 
 /// Handles a [`Scan`] request by streaming a header, the rows and an end marker.
 pub(super) async fn scan(node: &Arc<Node>, caller: Caller, body: Bytes) -> RpcResponse {
-    stream(node, caller, open_zip(node, body).await)
+    let opened = async {
+        let request: Scan = codec::decode(&body).map_err(bad_request)?;
+        let Scan { zip, after, limit, .. } = request.clone();
+        open_zip(node, request, move |store, keep| store.scan(zip, after.as_deref(), keep, limit))
+            .await
+    };
+    stream(node, caller, opened.await)
+}
+
+/// Handles a [`Rescan`] request.
+pub(super) async fn rescan(node: &Arc<Node>, caller: Caller, body: Bytes) -> RpcResponse {
+    let opened = async {
+        let request: Rescan = codec::decode(&body).map_err(bad_request)?;
+        open_zip(node, request.scan.clone(), move |store, keep| store.rescan(&request, keep)).await
+    };
+    stream(node, caller, opened.await)
 }
 
 /// Handles a [`ScanShard`] request, with the same response format.
@@ -79,16 +94,17 @@ fn head(response: Result<ZipState, RpcError>) -> Vec<u8> {
     head
 }
 
-async fn open_zip(node: &Arc<Node>, body: Bytes) -> Result<Rows, RpcError> {
-    let request: Scan = codec::decode(&body).map_err(bad_request)?;
+async fn open_zip(
+    node: &Arc<Node>,
+    request: Scan,
+    begin: impl FnOnce(&ShardStore, Keep) -> Result<RowScan, StoreError> + Send + 'static,
+) -> Result<Rows, RpcError> {
     let shard = shard_of(node, request.shard)?;
     shard.barrier(request.consistency, deadline(request.deadline_ms)).await?;
     let (own, slot) = (shard.clone(), Slot::of_zip(&request.zip));
     let opened = open(node, shard, move |store| {
-        let Scan { zip, after, limit, filter, .. } = request;
-        let wanted = Matcher::new(&filter);
-        let keep = Box::new(move |summary: &[u8]| wanted.matches(summary));
-        store.scan(zip, after.as_deref(), keep, limit)
+        let wanted = Matcher::new(&request.filter);
+        begin(store, Box::new(move |summary: &[u8]| wanted.matches(summary)))
     })
     .await?;
     check_slots(&own, [slot].into_iter())?;

@@ -124,6 +124,7 @@ impl Service {
         let name = path.strip_prefix("/rpc/").unwrap_or_default();
         match name {
             "scan" => scan::scan(node, caller, body).await,
+            "rescan" => scan::rescan(node, caller, body).await,
             "scan-shard" => scan::scan_shard(node, caller, body).await,
             "resume-scan" => scan::resume_scan(node, caller, body).await,
             "follow" => follow::follow(node, caller, body).await,

@@ -141,6 +141,16 @@ impl HttpReader {
         path: &str,
         if_none_match: Option<&str>,
     ) -> anyhow::Result<ReadResponse> {
+        self.get_with(reader, path, if_none_match.map(|tag| (header::IF_NONE_MATCH, tag))).await
+    }
+
+    /// Like [`HttpReader::get`], with any additional header.
+    pub(super) async fn get_with(
+        &self,
+        reader: usize,
+        path: &str,
+        extra: Option<(header::HeaderName, &str)>,
+    ) -> anyhow::Result<ReadResponse> {
         let slot = &self.connections[reader % self.connections.len()];
         let kept = slot.lock().unwrap_or_else(PoisonError::into_inner).take();
         let mut sender = match kept.filter(|sender| !sender.is_closed()) {
@@ -150,8 +160,8 @@ impl HttpReader {
         let mut request = Request::get(path)
             .header(header::HOST, &*self.host)
             .header(header::ACCEPT, "application/x-ndjson");
-        if let Some(tag) = if_none_match {
-            request = request.header(header::IF_NONE_MATCH, tag);
+        if let Some((name, value)) = extra {
+            request = request.header(name, value);
         }
         let mut seen = ReadProgress::start();
         sender.ready().await?;

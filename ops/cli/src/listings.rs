@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
+use platbook_client::zip::{SummaryRow, SummaryRows};
 use platbook_client::{ClientFlags, Listing, ListingId, Revision, Write, Written, Zip, ZipQuery};
 use platbook_protocol::listing::{Parsed, Parser, WarningKind};
 use platbook_source::Keys;
@@ -43,10 +44,21 @@ pub(crate) struct ZipArgs {
     /// Print only these fields of each listing
     #[arg(long, value_delimiter = ',', value_name = "FIELD,...")]
     fields: Vec<String>,
+    /// What to print of each listing
+    #[arg(long, value_enum, default_value_t = View::Full)]
+    view: View,
     #[command(flatten)]
     client: ClientFlags,
     #[command(flatten)]
     output: OutputArgs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum View {
+    /// The listing as the provider sent it
+    Full,
+    /// Only its ID, asking price, status, type, size and coordinates, which is much faster
+    Summary,
 }
 
 /// Arguments of `platbook get`.
@@ -125,6 +137,10 @@ const COLUMNS: [Column; 7] = [
 
 /// Runs `platbook zip`.
 pub(crate) async fn run_zip(args: ZipArgs) -> anyhow::Result<()> {
+    ensure!(
+        args.view == View::Full || args.fields.is_empty(),
+        "--fields cannot be combined with --view summary"
+    );
     let query = ZipQuery {
         limit: args.limit,
         cursor: None,
@@ -135,8 +151,15 @@ pub(crate) async fn run_zip(args: ZipArgs) -> anyhow::Result<()> {
         property_type: args.property_type,
         fields: args.fields,
     };
-    let mut listings = args.client.connect()?.zip(args.zip).query(query).stream().await?;
+    let read = args.client.connect()?.zip(args.zip).query(query);
     let format = args.output.format();
+    let mut listings = match (args.view, format) {
+        (View::Full, _) => read.stream().await?,
+        (View::Summary, Format::Table) => {
+            return print_summaries(read.stream_summaries().await?).await;
+        }
+        (View::Summary, _) => read.stream_summaries().await?.into_json(),
+    };
     let parser = platbook_listing::parser();
     match format {
         Format::Table => output::line(&table::head(&COLUMNS))?,
@@ -162,6 +185,31 @@ pub(crate) async fn run_zip(args: ZipArgs) -> anyhow::Result<()> {
         Format::Json => output::line("]"),
         Format::Ndjson => Ok(()),
     }
+}
+
+async fn print_summaries(mut rows: SummaryRows) -> anyhow::Result<()> {
+    let [_, price, status, beds, baths, area, _] = COLUMNS;
+    let [id, kind] = [table::text("ID", 20), table::text("TYPE", 17)];
+    let [lat, lon] = [table::number("LAT", 11), table::number("LON", 12)];
+    let columns = [id, price, status, beds, baths, area, kind, lat, lon];
+    output::line(&table::head(&columns))?;
+    let mut count = 0_u64;
+    while let Some(SummaryRow { id, summary, .. }) = rows.try_next().await? {
+        let cells = [
+            id.to_string(),
+            cell(summary.price),
+            cell(summary.status),
+            cell(summary.beds),
+            cell(summary.baths),
+            cell(summary.area),
+            cell(summary.property_type),
+            cell(summary.lat),
+            cell(summary.lon),
+        ];
+        output::line(&table::row(&columns, cells))?;
+        count += 1;
+    }
+    output::line(&format!("{count} listings"))
 }
 
 fn cells(parser: &Parser, body: &[u8]) -> [String; COLUMNS.len()] {

@@ -26,6 +26,8 @@ use crate::nodes::PossibleEffect;
 const INBOX_MAX: usize = 256;
 /// Fixed overhead charged for each queued item in addition to its size.
 const ITEM_OVERHEAD_BYTES: usize = 256;
+/// A submission with at least this many items is part of a bulk write.
+const BULK_ITEMS_MIN: usize = 16;
 /// `Retry-After` of a full queue.
 const RETRY_AFTER_MS: u32 = 1_000;
 
@@ -53,6 +55,18 @@ pub(crate) trait Kind: Sized + Send + Sync + 'static {
     const LIMITS: BatchLimits;
     /// Maximum number of concurrent calls per shard.
     const IN_FLIGHT_MAX: usize;
+
+    /// Returns whether a single item for `shard` may be sent by its own request, which saves two
+    /// task switches but ends the call if the request is cancelled. `is_alone` is true if the
+    /// batcher has no other item.
+    fn may_send_directly(&self, _shard: ShardId, _is_alone: bool) -> bool {
+        false
+    }
+
+    /// Waits until a call that serves only bulk submissions may be sent.
+    fn yield_to_reads(&self) -> impl Future<Output = ()> + Send {
+        std::future::ready(())
+    }
 
     /// The size of an item.
     fn bytes(item: &Self::Item) -> usize;
@@ -92,6 +106,8 @@ pub(crate) struct QueueLimits {
 
 /// A cheap handle to the batcher of one shard. Its task ends with the last handle.
 pub(crate) struct Batcher<K: Kind> {
+    kind: Arc<K>,
+    metrics: Arc<Metrics>,
     shard: ShardId,
     inbox: mpsc::Sender<Submitted<K>>,
     capacity: Arc<Semaphore>,
@@ -101,6 +117,8 @@ pub(crate) struct Batcher<K: Kind> {
 impl<K: Kind> Clone for Batcher<K> {
     fn clone(&self) -> Batcher<K> {
         Batcher {
+            kind: self.kind.clone(),
+            metrics: self.metrics.clone(),
             shard: self.shard,
             inbox: self.inbox.clone(),
             capacity: self.capacity.clone(),
@@ -121,9 +139,17 @@ impl<K: Kind> Batcher<K> {
         let (inbox, submitted) = mpsc::channel(INBOX_MAX);
         let capacity = Arc::new(Semaphore::new(limits.bytes_max));
         let (queue, in_flight) = (FairQueue::new(), JoinSet::new());
-        let task = BatcherTask { kind, shard, queue, in_flight, limiter, metrics };
+        let batcher = Batcher {
+            kind: kind.clone(),
+            metrics: metrics.clone(),
+            shard,
+            inbox,
+            capacity,
+            limits,
+        };
+        let task = BatcherTask { kind, shard, queue, urgent: 0, in_flight, limiter, metrics };
         tokio::spawn(task.run(submitted));
-        Batcher { shard, inbox, capacity, limits }
+        batcher
     }
 
     /// Submits `items` and returns their results in order, waiting no longer than `deadline`.
@@ -145,6 +171,21 @@ impl<K: Kind> Batcher<K> {
         let Ok(Ok(permit)) = tokio::time::timeout_at(timeout, permit).await else {
             return all(Failure::Overloaded { shard, retry_after_ms: RETRY_AFTER_MS });
         };
+        let is_alone = self.capacity.available_permits() + weight as usize == self.limits.bytes_max;
+        // A traced request takes the usual path, which records the span of the call.
+        if count == 1 && self.kind.may_send_directly(shard, is_alone) && Traces::current().is_none()
+        {
+            let (started, effect) = (Instant::now(), PossibleEffect::default());
+            let call = Call { shard, deadline, effect: &effect, is_waiting: &|_| true };
+            // Boxing keeps the call's large state out of the futures of all callers.
+            let result = self.kind.ask(items, call).boxed().await;
+            K::metrics(&self.metrics).on_batch(count, started.elapsed(), result.is_ok());
+            return match result {
+                Ok(responses) if responses.len() == 1 => responses.into_iter().map(Ok).collect(),
+                Ok(_) => all(Failure::Refused { shard, reason: "expected one result".into() }),
+                Err(failure) => all(failure),
+            };
+        }
         let submission = Arc::new(Submission::new(shard, items, deadline, permit));
         if self.inbox.send((request, submission.clone(), sizes)).await.is_err() {
             return all(Failure::Unavailable { shard, reason: "the router is stopping".into() });
@@ -157,12 +198,15 @@ impl<K: Kind> Batcher<K> {
 struct QueuedItem<K: Kind> {
     submission: Arc<Submission<K::Item, K::Output>>,
     index: usize,
+    is_urgent: bool,
 }
 
 struct BatcherTask<K: Kind> {
     kind: Arc<K>,
     shard: ShardId,
     queue: FairQueue<QueuedItem<K>>,
+    /// The number of queued items that are not part of a bulk write.
+    urgent: usize,
     in_flight: JoinSet<()>,
     /// Limits small calls to all shards together.
     limiter: Option<ConcurrencyLimiter>,
@@ -176,6 +220,10 @@ impl<K: Kind> BatcherTask<K> {
         loop {
             let may_send = self.in_flight.len() < K::IN_FLIGHT_MAX && !self.queue.is_empty();
             let permit = async {
+                // A pause must not keep a place in the limiter, which other shards share.
+                if self.urgent == 0 && acquiring.is_none() {
+                    self.kind.yield_to_reads().await;
+                }
                 match &self.limiter {
                     Some(limiter) if !self.queue.is_large(&K::LIMITS) => {
                         let acquire = || limiter.clone().acquire().boxed();
@@ -189,9 +237,12 @@ impl<K: Kind> BatcherTask<K> {
                 biased;
                 submitted = submitted.recv() => match submitted {
                     Some((request, submission, sizes)) => {
+                        let is_urgent = sizes.len() < BULK_ITEMS_MIN;
                         for (index, bytes) in sizes.into_iter().enumerate() {
                             let submission = submission.clone();
-                            self.queue.push(request, QueuedItem { submission, index }, bytes);
+                            let item = QueuedItem { submission, index, is_urgent };
+                            self.queue.push(request, item, bytes);
+                            self.urgent += usize::from(is_urgent);
                         }
                     }
                     None => return,
@@ -212,6 +263,7 @@ impl<K: Kind> BatcherTask<K> {
         let mut asked = Vec::with_capacity(batch.len());
         let mut deadline = Instant::now();
         for waiting in batch {
+            self.urgent -= usize::from(waiting.is_urgent);
             if let Some(item) = waiting.submission.start(waiting.index, &effect) {
                 // The call lasts until the latest deadline of its items.
                 deadline = deadline.max(waiting.submission.deadline());
@@ -310,6 +362,10 @@ mod tests {
             0
         }
 
+        async fn yield_to_reads(&self) {
+            std::future::pending().await
+        }
+
         async fn ask(&self, items: Vec<u64>, _call: Call<'_>) -> Result<Vec<u64>, Failure> {
             self.0.lock().unwrap().push(items.len());
             Ok(items)
@@ -318,6 +374,19 @@ mod tests {
         fn metrics(metrics: &Metrics) -> &BatchMetrics {
             &metrics.proposals
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_single_write_passes_a_paused_bulk_write() {
+        let limits = QueueLimits { bytes_max: 1 << 20, wait: WAIT };
+        let batcher =
+            Batcher::<Sizes>::start(Arc::default(), ShardId(1), limits, None, Arc::default());
+        let deadline = Instant::now() + WAIT;
+        let bulk = batcher.submit(RequestNumber(1), (0..100).collect(), deadline);
+        let (bulk, single) =
+            tokio::join!(bulk, batcher.submit(RequestNumber(2), vec![7], deadline));
+        assert_eq!(single, [Ok(7)]);
+        assert!(bulk[99].is_err(), "the rest of the bulk write stays paused");
     }
 
     #[tokio::test(start_paused = true)]

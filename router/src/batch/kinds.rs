@@ -20,6 +20,7 @@ use super::fair_queue::BatchLimits;
 use crate::error::Failure;
 use crate::metrics::{BatchMetrics, Metrics};
 use crate::nodes::Leaders;
+use crate::read_priority::ReadPriority;
 
 /// Maximum number of items taken from one request per turn.
 const TURN_ITEMS_MAX: usize = 32;
@@ -33,6 +34,8 @@ const BODIES_MAX: usize = 32;
 /// Operations to apply. An item is one encoded operation of an
 /// [`OpList`](platbook_protocol::op::OpList): length and bytes.
 pub(crate) struct Proposals {
+    /// Pauses bulk writes for large reads.
+    pub(crate) priority: ReadPriority,
     /// The leaders to call.
     pub(crate) leaders: Leaders,
 }
@@ -58,6 +61,10 @@ impl Kind for Proposals {
     // A second call hides the network latency between zones. On a single machine, a limit of one
     // gives up to 7% higher write throughput.
     const IN_FLIGHT_MAX: usize = 2;
+
+    async fn yield_to_reads(&self) {
+        self.priority.yield_to_reads().await;
+    }
 
     fn bytes(item: &Bytes) -> usize {
         item.len()
@@ -173,7 +180,12 @@ impl<A: AnswerById> Kind for Ids<A> {
         turn_items_max: TURN_ITEMS_MAX,
         turn_bytes: TURN_BYTES,
     };
-    const IN_FLIGHT_MAX: usize = 4;
+    // More calls would be smaller, and a call costs more CPU time than a lookup.
+    const IN_FLIGHT_MAX: usize = 2;
+
+    fn may_send_directly(&self, shard: ShardId, is_alone: bool) -> bool {
+        is_alone || self.leaders.is_local(shard)
+    }
 
     fn bytes(item: &ListingId) -> usize {
         item.as_str().len()
@@ -215,6 +227,10 @@ impl<const WITH_BODIES: bool> Kind for Rows<WITH_BODIES> {
         turn_bytes: TURN_BYTES,
     };
     const IN_FLIGHT_MAX: usize = 4;
+
+    fn may_send_directly(&self, shard: ShardId, is_alone: bool) -> bool {
+        WITH_BODIES && (is_alone || self.leaders.is_local(shard))
+    }
 
     fn bytes(item: &(Zip, ListingId)) -> usize {
         item.1.as_str().len()

@@ -22,6 +22,7 @@ use crate::config::Limits;
 use crate::error::Failure;
 use crate::metrics::Metrics;
 use crate::nodes::Leaders;
+use crate::read_priority::ReadPriority;
 
 /// Maximum number of body releases running in the background.
 const RELEASES_MAX: u32 = 4_096;
@@ -81,7 +82,12 @@ pub(crate) struct Shards {
 
 impl Shards {
     /// Creates batchers that respect `limits` and send their calls through `leaders`.
-    pub(crate) fn new(leaders: Leaders, limits: &Limits, metrics: &Arc<Metrics>) -> Shards {
+    pub(crate) fn new(
+        leaders: Leaders,
+        limits: &Limits,
+        metrics: &Arc<Metrics>,
+        priority: ReadPriority,
+    ) -> Shards {
         let queue = QueueLimits {
             bytes_max: limits.queue_bytes_max,
             wait: Duration::from_millis(limits.queue_wait_ms_max),
@@ -93,7 +99,7 @@ impl Shards {
         let consistency = Consistency::Linearizable;
         let rows = Rows::<false> { leaders: leaders.clone(), consistency };
         let (limiter, proposals) =
-            (ConcurrencyLimiter::new(), Proposals { leaders: leaders.clone() });
+            (ConcurrencyLimiter::new(), Proposals { priority, leaders: leaders.clone() });
         Shards {
             proposals: BatcherPool::new(proposals, queue, metrics.clone())
                 .with_limiter(limiter.clone()),

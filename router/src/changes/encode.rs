@@ -14,6 +14,7 @@ use serde::Serialize;
 use super::binary;
 use super::select::FilterTransition;
 use crate::read::fields::Fields;
+use crate::read::summary::ListingSummary;
 
 /// The format of the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -341,42 +342,6 @@ fn head_of<'a>(
 /// Decodes a summary. A corrupt summary is treated as empty so that it cannot end the stream.
 fn summary_of(bytes: &[u8]) -> Summary<'_> {
     Summary::decode(bytes).unwrap_or_default()
-}
-
-/// A summary as it appears in events.
-#[derive(Serialize)]
-struct ListingSummary<'a> {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    price: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    status: Option<&'a str>,
-    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
-    property_type: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    beds: Option<u16>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    baths: Option<f64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    area: Option<u32>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    lat: Option<f64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    lon: Option<f64>,
-}
-
-impl<'a> ListingSummary<'a> {
-    fn of(found: Summary<'a>) -> ListingSummary<'a> {
-        ListingSummary {
-            price: found.price,
-            status: found.status,
-            property_type: found.property_type,
-            beds: found.beds,
-            baths: found.baths(),
-            area: found.area,
-            lat: found.latitude(),
-            lon: found.longitude(),
-        }
-    }
 }
 
 fn write_json(value: &impl Serialize, out: &mut Vec<u8>) {

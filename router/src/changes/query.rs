@@ -176,7 +176,7 @@ impl ChangesQuery {
             }
             "min_price" => self.filter.min_price = Some(number(name, value)?),
             "max_price" => self.filter.max_price = Some(number(name, value)?),
-            "status" => self.filter.status = Some(value.to_string()),
+            "status" => self.filter.status = Some(params::status(value)?),
             "fields" => self.fields = Some(Fields::parse(value)),
             "body" => self.with_bodies = choice(name, value, &[("true", true), ("false", false)])?,
             "heartbeat" => self.heartbeat = seconds(name, value, HEARTBEAT_S_MAX)?,

@@ -13,16 +13,15 @@ use platbook_protocol::problem::Code;
 use platbook_protocol::rpc::Consistency;
 
 use super::reader::Reader;
-use super::rendering::{PumpError, Rendering};
+use super::rendering::{self, PumpError};
 use super::writes::etag;
 use crate::app::App;
 use crate::params::{self, Deadline, Segment};
 use crate::problem::ApiError;
 use crate::read::by_id::{Found, read};
-use crate::read::encoding::Encoding;
 use crate::read::etag::matches;
 use crate::read::fields::Fields;
-use crate::read::render::Format;
+use crate::read::render::{Format, Renderer};
 use crate::read::scan::ScannedRow;
 use crate::read::stream::{Pump, stream};
 
@@ -56,9 +55,8 @@ impl IdQuery {
     async fn body(&self, app: &Arc<App>, id: &str, frame: Vec<u8>) -> Result<Vec<u8>, ApiError> {
         let row =
             ScannedRow { id: id.to_string().into(), frame: frame.into(), ..ScannedRow::default() };
-        let (format, fields) = (Format::Ndjson, self.fields.clone());
-        let mut rendering = Rendering::try_new(app.clone(), format, fields, Encoding::Identity)?;
-        let mut line = Vec::from(rendering.rows(vec![row]).await?);
+        let renderer = Renderer::new(Format::Ndjson, self.fields.clone(), []);
+        let mut line = rendering::text(app.clone(), renderer, vec![row], true).await?;
         // Remove the NDJSON line feed, which is not part of the listing.
         line.pop();
         Ok(line)

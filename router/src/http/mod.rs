@@ -40,6 +40,7 @@ pub(crate) mod response_length;
 mod restore;
 mod restore_batch;
 mod restore_record;
+mod segmented;
 pub(crate) mod writes;
 pub(crate) mod zips;
 

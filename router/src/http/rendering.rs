@@ -1,5 +1,6 @@
 //! Renders scanned rows into a response body.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,15 +12,12 @@ use tokio::time::Instant;
 
 use crate::app::App;
 use crate::problem::ApiError;
-use crate::read::cache::Key;
 use crate::read::encoding::{Encoder, Encoding};
-use crate::read::etag::ZipVersion;
 use crate::read::fields::Fields;
-use crate::read::frames::FrameWriter;
+use crate::read::frames::{FrameWriter, dictionaries_of};
 use crate::read::open::OpenScan;
 use crate::read::render::{Format, RenderError, Renderer, raw_bytes};
 use crate::read::scan::{ScanError, ScannedRow};
-use crate::read::segments::{self, Segment, Splitter, Trailer};
 use crate::read::stream::{Pump, StreamError};
 
 /// Chunks up to this size are rendered on the async runtime. They take a fraction of a millisecond,
@@ -29,7 +27,7 @@ const IN_PLACE_BYTES_MAX: usize = 256 << 10;
 const TURN_BYTES_MAX: usize = 16 << 10;
 /// Maximum number of chunks rendered concurrently per response. This bounds memory use and limits
 /// each client to two CPU cores.
-const PIECES_MAX: usize = 2;
+pub(super) const PIECES_MAX: usize = 2;
 /// How long to wait for a dictionary that a frame needs.
 const DICTIONARY_MS_MAX: u64 = 5_000;
 
@@ -81,15 +79,16 @@ impl Rendering {
         Rendering { frames, ..self }
     }
 
+    /// Sets whether summaries are sent in place of the listings.
+    pub(super) fn with_summaries(self, is_summary: bool) -> Rendering {
+        Rendering { renderer: self.renderer.with_summaries(is_summary), ..self }
+    }
+
     /// Renders and encodes `rows`.
     pub(crate) async fn rows(&mut self, rows: Vec<ScannedRow>) -> Result<Bytes, ApiError> {
         if let Some(frames) = &mut self.frames {
             self.app.metrics.listings_streamed.add(rows.len() as u64);
-            for id in frames.missing(&rows) {
-                if let Some(dictionary) = dictionary(&self.app, id).await? {
-                    frames.add(&dictionary);
-                }
-            }
+            add_dictionaries(&self.app, frames, &dictionaries_of(&rows)).await?;
             return Ok(exact(frames.rows(&rows)));
         }
         let text = text(self.app.clone(), self.renderer.clone(), rows, self.is_empty).await?;
@@ -138,39 +137,6 @@ impl Rendering {
         Ok(pump.end().await?)
     }
 
-    /// Like [`Rendering::pump`] for gzip, but reuses the cached segments of the response `key`.
-    pub(super) async fn pump_segments(
-        self,
-        scan: OpenScan,
-        (key, version): (Key, ZipVersion),
-        pump: Pump,
-        mut observer: impl FnMut(&Bytes),
-    ) -> Result<(), PumpError> {
-        let mut is_first = true;
-        let compressed = segment_rows(scan).map_ok(|rows| {
-            let is_first = std::mem::take(&mut is_first);
-            let key = segments::key_of(&key, version, &rows, is_first);
-            let (app, renderer) = (self.app.clone(), self.renderer.clone());
-            // A task of its own keeps running for other readers if this client stalls.
-            let task = tokio::spawn(segment(app, renderer, (key, version), rows, is_first));
-            async move { Ok(task.await.map_err(internal)??) }
-        });
-        let mut compressed = std::pin::pin!(compressed.try_buffered(PIECES_MAX));
-        let (mut trailer, mut is_empty) = (Trailer::default(), true);
-        observer(&segments::HEADER);
-        pump.send(segments::HEADER).await?;
-        while let Some(segment) = compressed.try_next().await? {
-            is_empty = false;
-            trailer.add(&segment);
-            observer(&segment.deflated);
-            pump.send(segment.deflated).await?;
-        }
-        let last = trailer.finish(self.renderer.end(is_empty));
-        observer(&last);
-        pump.send(last).await?;
-        Ok(pump.end().await?)
-    }
-
     /// Returns the rendered chunks in order. Rendering runs concurrently with the scan.
     fn texts(&self, scan: OpenScan) -> impl Stream<Item = Result<Vec<u8>, PumpError>> + use<> {
         let (app, renderer) = (self.app.clone(), self.renderer.clone());
@@ -203,50 +169,28 @@ impl Rendering {
 }
 
 /// Drops the spare capacity of a chunk, because the cache and HTTP/1.0 responses charge its length.
-fn exact(chunk: Vec<u8>) -> Bytes {
+pub(super) fn exact(chunk: Vec<u8>) -> Bytes {
     chunk.into_boxed_slice().into()
 }
 
-/// Groups the rows of a scan into segments.
-fn segment_rows(scan: OpenScan) -> impl Stream<Item = Result<Vec<ScannedRow>, PumpError>> {
-    let start = (scan, Vec::new().into_iter(), Splitter::default());
-    stream::try_unfold(start, |(mut scan, mut rows, mut splitter)| async move {
-        let segment = loop {
-            if let Some(segment) = rows.find_map(|row| splitter.push(row)) {
-                break Some(segment);
-            }
-            match scan.next().await? {
-                Some(next) => rows = next.into_iter(),
-                None => break splitter.finish(),
-            }
-        };
-        Ok(segment.map(|segment| (segment, (scan, rows, splitter))))
-    })
-}
-
-/// Returns a segment from the cache, or renders and compresses it.
-async fn segment(
-    app: Arc<App>,
-    renderer: Renderer,
-    (key, version): (Key, ZipVersion),
-    rows: Vec<ScannedRow>,
-    is_first: bool,
-) -> Result<Segment, ApiError> {
-    app.metrics.listings_streamed.add(rows.len() as u64);
-    let compress = async {
-        app.metrics.segments_compressed.add(1);
-        let renderer = with_dictionaries(&app, renderer, &rows).await?;
-        let work = move || {
-            let text = renderer.rows(&rows, is_first).map_err(unrenderable)?;
-            Segment::compress(&text).map_err(internal)
-        };
-        app.cpu.run(work).await.map_err(internal)?
-    };
-    app.segments.get_or_compress(key, version, compress).await
+/// Adds those of the dictionaries `ids` that the client does not have yet.
+pub(super) async fn add_dictionaries(
+    app: &App,
+    frames: &mut FrameWriter,
+    ids: &BTreeSet<u32>,
+) -> Result<(), ApiError> {
+    for &id in ids {
+        if frames.lacks(id)
+            && let Some(dictionary) = dictionary(app, id).await?
+        {
+            frames.add(&dictionary);
+        }
+    }
+    Ok(())
 }
 
 /// Renders `rows`, fetching any missing dictionaries.
-async fn text(
+pub(super) async fn text(
     app: Arc<App>,
     renderer: Renderer,
     rows: Vec<ScannedRow>,
@@ -260,7 +204,7 @@ async fn text(
     text.map_err(unrenderable)
 }
 
-async fn with_dictionaries(
+pub(super) async fn with_dictionaries(
     app: &App,
     mut renderer: Renderer,
     rows: &[ScannedRow],
@@ -277,12 +221,12 @@ async fn dictionary(app: &App, id: u32) -> Result<Option<Arc<Dictionary>>, ApiEr
     Ok(app.dictionaries.get(id, Instant::now() + Duration::from_millis(DICTIONARY_MS_MAX)).await?)
 }
 
-fn unrenderable(error: RenderError) -> ApiError {
+pub(super) fn unrenderable(error: RenderError) -> ApiError {
     tracing::error!(%error, "listing cannot be rendered");
     internal(error)
 }
 
-fn internal(error: impl std::error::Error) -> ApiError {
+pub(super) fn internal(error: impl std::error::Error) -> ApiError {
     ApiError::new(Code::Internal, error.to_string())
 }
 

@@ -1,8 +1,9 @@
 //! `GET /v1/zips/{zip}/listings`.
 //!
 //! A 304 response or a cache hit costs one small read of the ZIP's state. Other requests stream a
-//! scan of a single snapshot. A page (`limit`) is buffered, because its headers contain the cursor
-//! of the next page, and ends early if it grows too large.
+//! scan of a single snapshot, in which cached segments replace the unchanged rows. A page (`limit`)
+//! is buffered, because its headers contain the cursor of the next page, and ends early if it grows
+//! too large. Pages and zstd responses are cached whole.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +15,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::problem::Code;
+use platbook_protocol::rpc::scan::Rescan;
 use platbook_protocol::rpc::{ReadZipState, Scan, ZipState};
 use platbook_protocol::token::{Position, Token};
 use platbook_protocol::{ShardId, Slot, Zip, codec};
@@ -21,8 +23,9 @@ use tokio::time::Instant;
 
 use super::holding::holding;
 use super::reader::Reader;
-use super::rendering::Rendering;
+use super::rendering::{PumpError, Rendering};
 use super::response_length::NoBody;
+use super::segmented::Segmented;
 use crate::app::App;
 use crate::error::Failure;
 use crate::nodes::split::SPLIT_PAUSE;
@@ -36,11 +39,14 @@ use crate::read::frames::FrameWriter;
 use crate::read::open::{OpenScan, open};
 use crate::read::query::ZipQuery;
 use crate::read::scan_limiter::ScanPermit;
-use crate::read::stream::stream;
+use crate::read::segments::{Keys, Manifest, Previous};
+use crate::read::stream::{Pump, stream};
 use crate::read::whole::BufferedBody;
 
 /// The size in bytes at which a page ends regardless of `limit`.
 const PAGE_BYTES_MAX: usize = 8 << 20;
+/// Reads of ZIPs with at least this many stored bytes have priority over bulk writes.
+const PRIORITY_BYTES_MIN: u64 = 256 << 10;
 /// `Retry-After` when a ZIP has too many readers.
 const RETRY_AFTER_MS: u32 = 1_000;
 
@@ -97,8 +103,18 @@ impl ZipRead {
         is_head: bool,
     ) -> Result<Response, ApiError> {
         let cached = self.app.cache.get(&self.key());
-        if if_none_match.is_some() || cached.is_some() || is_head {
+        if self.can_switch_to_gzip() && self.has_manifest(Encoding::Gzip) {
+            self.query.encoding = Encoding::Gzip;
+        }
+        let is_cached = cached.is_some() || self.has_manifest(self.query.encoding);
+        if if_none_match.is_some() || is_cached || is_head {
             let state = self.state().await?;
+            let version = self.version(&state);
+            let cached = cached.filter(|kept| kept.version == version && !self.is_segmented());
+            // zstd is cheaper once, but this ZIP changes between reads, and gzip has segments.
+            if self.can_switch_to_gzip() && is_cached && cached.is_none() {
+                self.query.encoding = Encoding::Gzip;
+            }
             if self.is_unmodified(if_none_match, &state) {
                 return Ok(self.not_modified(&state));
             }
@@ -106,16 +122,21 @@ impl ZipRead {
                 let head = self.status_and_headers(StatusCode::OK, &state, None);
                 return Ok(head.map(|_| Body::new(NoBody)));
             }
-            if let Some(kept) = cached.filter(|kept| kept.version == self.version(&state)) {
+            if let Some(kept) = cached {
                 self.app.metrics.cache_hits.add(1);
                 return Ok(self.cached(&state, kept));
+            }
+            if let Some(segments) = self.previous().whole(version) {
+                self.app.metrics.cache_hits.add(1);
+                let body = Body::new(self.segmented().body(segments).await?);
+                return Ok(self.status_and_headers(StatusCode::OK, &state, None).map(|_| body));
             }
         }
         let Some(permit) = self.app.scans.try_acquire(Some(self.zip)) else {
             return Err(ApiError::new(Code::Overloaded, "too many concurrent scans; retry later")
                 .with_retry_after_ms(RETRY_AFTER_MS));
         };
-        let scan = self.scan().await?;
+        let (scan, previous) = self.scan().await?;
         let state = scan.state;
         if self.is_unmodified(if_none_match, &state) {
             return Ok(self.not_modified(&state));
@@ -125,12 +146,42 @@ impl ZipRead {
                 let timeout = Duration::from_millis(self.app.limits.stalled_reader_ms);
                 Ok(holding(self.page(scan, &state).await?, permit, timeout))
             }
-            None => self.streamed(scan, &state, permit),
+            None => Ok(self.streamed(scan, previous, permit)),
         }
     }
 
     fn key(&self) -> Key {
         Key { zip: self.zip, query: self.spelling.clone(), encoding: self.query.encoding }
+    }
+
+    fn is_segmented(&self) -> bool {
+        !self.query.is_page() && self.query.encoding != Encoding::Zstd
+    }
+
+    fn can_switch_to_gzip(&self) -> bool {
+        !self.query.is_page() && self.query.encoding == Encoding::Zstd && self.query.may_gzip
+    }
+
+    fn keys(&self, encoding: Encoding) -> Keys {
+        Keys::new(Key { encoding, ..self.key() }, etag::history_of(&self.map), self.shard)
+    }
+
+    fn has_manifest(&self, encoding: Encoding) -> bool {
+        self.app.cache.find::<Manifest>(&self.keys(encoding).manifest()).is_some()
+    }
+
+    fn previous(&self) -> Previous {
+        Previous::find(&self.app.cache, &self.keys(self.query.encoding))
+    }
+
+    fn segmented(&self) -> Segmented {
+        Segmented {
+            app: self.app.clone(),
+            query: self.query.clone(),
+            keys: self.keys(self.query.encoding),
+            shard: self.shard,
+            zip: self.zip,
+        }
     }
 
     fn version(&self, state: &ZipState) -> ZipVersion {
@@ -167,12 +218,15 @@ impl ZipRead {
         Ok(())
     }
 
-    async fn scan(&mut self) -> Result<OpenScan, ApiError> {
+    /// Opens a scan, and returns it with the segments that it may refer to.
+    async fn scan(&mut self) -> Result<(OpenScan, Previous), ApiError> {
         loop {
-            let (leaders, scan) = (self.app.shards.leaders(), self.wanted());
-            match open(leaders, self.shard, &scan, self.deadline).await {
+            let mut previous = self.previous();
+            let with_frames = !self.query.is_summary;
+            let request = Rescan { scan: self.wanted(), with_frames, known: previous.offer() };
+            match open(self.app.shards.leaders(), &request, self.deadline).await {
                 Err(split @ Failure::Split { .. }) => self.follow(split).await?,
-                opened => return Ok(opened?),
+                opened => return Ok((opened?, previous)),
             }
         }
     }
@@ -242,6 +296,7 @@ impl ZipRead {
         let ZipQuery { format, fields, encoding, .. } = &self.query;
         let frames = self.query.is_binary.then(|| FrameWriter::new(self.shard, self.zip));
         Ok(Rendering::try_new(self.app.clone(), *format, fields.clone(), *encoding)?
+            .with_summaries(self.query.is_summary)
             .with_frames(frames))
     }
 
@@ -280,44 +335,38 @@ impl ZipRead {
         Ok(response)
     }
 
-    /// Streams the whole result, and caches it if it is small enough.
-    fn streamed(
-        self,
-        scan: OpenScan,
-        state: &ZipState,
-        permit: ScanPermit,
-    ) -> Result<Response, ApiError> {
-        let rendering = self.rendering()?;
-        let timeout = Duration::from_millis(self.app.limits.stalled_reader_ms);
-        let (pump, body) = stream(timeout);
-        let response =
-            self.status_and_headers(StatusCode::OK, state, None).map(|_| Body::new(body));
-        let version = self.version(state);
-        // The compressed size is a lower bound on the rendered size.
-        let is_small = state.bytes <= self.app.limits.cache_entry_bytes_max as u64;
-        let mut writer = is_small.then(|| self.app.cache.writer(self.key())).flatten();
+    /// Streams the whole result.
+    fn streamed(self, scan: OpenScan, previous: Previous, permit: ScanPermit) -> Response {
+        let (pump, body) = stream(Duration::from_millis(self.app.limits.stalled_reader_ms));
+        let head = self.status_and_headers(StatusCode::OK, &scan.state, None);
+        let is_large = scan.state.bytes >= PRIORITY_BYTES_MIN;
+        let priority = is_large.then(|| self.app.read_priority.begin_read());
         tokio::spawn(async move {
-            let _permit = permit;
-            let observer = |chunk: &Bytes| {
-                writer = writer.take().and_then(|one| one.add(chunk));
-            };
-            // The segments of a ZIP that is too large for the cache would only evict other entries.
-            let pumped = match is_small && self.query.encoding == Encoding::Gzip {
-                true => rendering.pump_segments(scan, (self.key(), version), pump, observer).await,
-                false => rendering.pump(scan, pump, observer).await,
-            };
-            match pumped {
-                Ok(()) => {
-                    if let Some(writer) = writer {
-                        writer.commit(version);
-                    }
-                }
-                Err(error) => {
-                    self.app.metrics.streams_cut.add(1);
-                    tracing::warn!(zip = %self.zip, %error, "response aborted");
-                }
+            let _guards = (permit, priority);
+            if let Err(error) = self.pump(scan, previous, pump).await {
+                self.app.metrics.streams_cut.add(1);
+                tracing::warn!(zip = %self.zip, %error, "response aborted");
             }
         });
-        Ok(response)
+        head.map(|_| Body::new(body))
+    }
+
+    /// Sends the body, and caches it if it is small enough.
+    async fn pump(&self, scan: OpenScan, previous: Previous, pump: Pump) -> Result<(), PumpError> {
+        let version = self.version(&scan.state);
+        if self.is_segmented() {
+            return Arc::new(self.segmented()).pump((scan, version), previous, pump).await;
+        }
+        // The stored size is about that of whole listings in a compressed response.
+        let is_whole = self.query.fields.is_none() && !self.query.is_summary;
+        let is_small =
+            !is_whole || scan.state.bytes <= self.app.limits.cache_entry_bytes_max as u64;
+        let mut writer = is_small.then(|| self.app.cache.writer(self.key())).flatten();
+        let observer = |chunk: &Bytes| writer = writer.take().and_then(|one| one.add(chunk));
+        self.rendering()?.pump(scan, pump, observer).await?;
+        if let Some(writer) = writer {
+            writer.commit(version);
+        }
+        Ok(())
     }
 }

@@ -98,6 +98,12 @@ impl Leaders {
         &self.cluster_view
     }
 
+    /// Returns whether the last known leader of `shard` runs in this process.
+    pub(crate) fn is_local(&self, shard: ShardId) -> bool {
+        let link = self.cluster_view.leader(shard).and_then(|node| self.cluster_view.link(node));
+        link.is_some_and(|link| link.local().is_some())
+    }
+
     /// Reads from the leader of `shard`. `encode` receives the remaining time in milliseconds.
     pub(crate) async fn read<A: Decode<()>>(
         &self,

@@ -1,4 +1,4 @@
-//! An LRU cache of complete responses to ZIP reads.
+//! An LRU cache of responses to ZIP reads, which are whole or in [segments](super::segments).
 //!
 //! A writer collects a response's chunks while it is streamed. Writers and entries share one memory
 //! limit, and writers evict entries to make space. An entry is served only if the ZIP is still at
@@ -7,6 +7,7 @@
 //! An entry is charged for its key as well as its body, because the client chooses the key. An
 //! entry that is evicted while it is being sent stays charged until its last reader is done.
 
+use std::any::Any;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
@@ -45,6 +46,12 @@ fn chunk_bytes(chunk: &Bytes) -> usize {
     CHUNK_OVERHEAD_BYTES + chunk.len()
 }
 
+/// A value in the cache.
+pub(crate) trait Entry: Any + Send + Sync {
+    /// Returns the memory that it holds.
+    fn bytes(&self) -> usize;
+}
+
 /// A cached response.
 #[derive(Debug)]
 pub(crate) struct CachedResponse {
@@ -56,7 +63,7 @@ pub(crate) struct CachedResponse {
     pub(crate) next: Option<String>,
 }
 
-impl CachedResponse {
+impl Entry for CachedResponse {
     fn bytes(&self) -> usize {
         self.chunks.iter().map(chunk_bytes).sum::<usize>()
             + self.next.as_ref().map_or(0, String::len)
@@ -65,13 +72,13 @@ impl CachedResponse {
 
 #[derive(Default)]
 struct LruEntries {
-    entries: HashMap<Key, (u64, Arc<CachedResponse>)>,
+    entries: HashMap<Key, (u64, Arc<dyn Entry>)>,
     /// Keys by their last use.
     order: BTreeMap<u64, Key>,
     clock: u64,
     bytes: usize,
     /// Removed entries that may still have readers, with their sizes.
-    evicted: Vec<(Weak<CachedResponse>, usize)>,
+    evicted: Vec<(Weak<dyn Entry>, usize)>,
     evicted_bytes: usize,
 }
 
@@ -177,6 +184,11 @@ impl Cache {
 
     /// The entry for `key`, of any version: the caller must check that.
     pub(crate) fn get(&self, key: &Key) -> Option<Arc<CachedResponse>> {
+        self.find(key)
+    }
+
+    /// Returns the entry for `key`, if it is a `T`.
+    pub(crate) fn find<T: Entry>(&self, key: &Key) -> Option<Arc<T>> {
         let mut lru = self.lru();
         let lru = &mut *lru;
         let (used, kept) = lru.entries.get_mut(key)?;
@@ -185,11 +197,12 @@ impl Cache {
         lru.clock += 1;
         *used = lru.clock;
         lru.order.insert(lru.clock, key);
-        Some(kept.clone())
+        let kept: Arc<dyn Any + Send + Sync> = kept.clone();
+        kept.downcast().ok()
     }
 
     /// Stores a response, evicting the least recently used entries if necessary.
-    pub(crate) fn put(&self, key: Key, kept: Arc<CachedResponse>) {
+    pub(crate) fn put(&self, key: Key, kept: Arc<dyn Entry>) {
         let size = key.bytes() + kept.bytes();
         // Locked until the end, so that no writer reserves memory meanwhile.
         let writers = self.writers();

@@ -25,17 +25,27 @@ pub(crate) enum Encoding {
 impl Encoding {
     /// Selects the best encoding that `Accept-Encoding` allows, defaulting to no compression.
     pub(crate) fn negotiate(accept: Option<&str>) -> Encoding {
+        // Prefer zstd at equal quality, because it is cheaper to produce from scratch.
+        Encoding::best(accept, Encoding::Zstd)
+    }
+
+    /// Returns whether `Accept-Encoding` allows gzip and prefers no other encoding to it.
+    pub(crate) fn is_gzip_among_best(accept: Option<&str>) -> bool {
+        Encoding::best(accept, Encoding::Gzip) == Encoding::Gzip
+    }
+
+    fn best(accept: Option<&str>, at_equal_quality: Encoding) -> Encoding {
         let mut best = (0, Encoding::Identity);
         for part in accept.unwrap_or_default().split(',') {
             let mut parameters = part.split(';').map(str::trim);
             let name = parameters.next().unwrap_or_default();
             let quality = parameters.find_map(|p| p.strip_prefix("q=")).map_or(1_000, thousandths);
-            // Prefer zstd at equal quality, because it is cheaper for both sides.
-            let offer = match name.to_ascii_lowercase().as_str() {
-                "zstd" => (quality * 2 + 1, Encoding::Zstd),
-                "gzip" | "x-gzip" => (quality * 2, Encoding::Gzip),
+            let encoding = match name.to_ascii_lowercase().as_str() {
+                "zstd" => Encoding::Zstd,
+                "gzip" | "x-gzip" => Encoding::Gzip,
                 _ => continue,
             };
+            let offer = (quality * 2 + u32::from(encoding == at_equal_quality), encoding);
             if quality > 0 && offer.0 > best.0 {
                 best = offer;
             }

@@ -1,5 +1,7 @@
 //! Projects a listing to selected top-level fields without building a JSON tree.
 
+use platbook_protocol::listing::outline::for_each_field;
+
 /// Field names in request order.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Fields(Vec<Box<str>>);
@@ -16,8 +18,8 @@ impl Fields {
         Fields(names)
     }
 
-    /// Appends the selected fields of `listing` in their original order. Input that is not a
-    /// minified object is appended unchanged.
+    /// Appends the selected fields of `listing` in their original order, including each repetition
+    /// of a name. Input that is not a minified object is appended unchanged.
     pub(crate) fn project(&self, listing: &[u8], out: &mut Vec<u8>) {
         let start = out.len();
         if self.try_project(listing, out).is_none() {
@@ -27,85 +29,23 @@ impl Fields {
     }
 
     fn try_project(&self, listing: &[u8], out: &mut Vec<u8>) -> Option<()> {
-        let mut rest = listing.strip_prefix(b"{")?;
+        // Most names differ from every selected one in their length or last letter.
+        let sketch =
+            |name: &[u8]| (name.len() * 37 + usize::from(*name.last().unwrap_or(&0))) % 256;
+        let mut sketches = [false; 256];
+        self.0.iter().for_each(|name| sketches[sketch(name.as_bytes())] = true);
         out.push(b'{');
-        let mut is_first = true;
-        while rest.first() != Some(&b'}') {
-            let name_bytes = string_bytes(rest)?;
-            let name = &rest[..name_bytes];
-            let value = rest[name_bytes..].strip_prefix(b":")?;
-            let value_bytes = value_bytes(value)?;
-            if self.contains(name) {
-                if !is_first {
+        let start = out.len();
+        for_each_field(listing, |name, field| {
+            if sketches[sketch(name)] && self.0.iter().any(|wanted| wanted.as_bytes() == name) {
+                if out.len() > start {
                     out.push(b',');
                 }
-                is_first = false;
-                out.extend_from_slice(&rest[..name_bytes + 1 + value_bytes]);
+                out.extend_from_slice(field);
             }
-            rest = &value[value_bytes..];
-            match rest.first()? {
-                b',' => rest = &rest[1..],
-                b'}' => {}
-                _ => return None,
-            }
-        }
+        })?;
         out.push(b'}');
         Some(())
-    }
-
-    /// Returns whether the quoted JSON string is one of the selected names.
-    fn contains(&self, quoted: &[u8]) -> bool {
-        let plain = &quoted[1..quoted.len() - 1];
-        if !plain.contains(&b'\\') {
-            return self.0.iter().any(|name| name.as_bytes() == plain);
-        }
-        let Ok(name) = serde_json::from_slice::<Unescaped>(quoted) else { return false };
-        self.0.iter().any(|known| **known == *name.0)
-    }
-}
-
-/// A name with escapes, unescaped.
-#[derive(serde::Deserialize)]
-struct Unescaped(String);
-
-/// Returns the length of the JSON string at the start of `bytes`, including its quotes.
-fn string_bytes(bytes: &[u8]) -> Option<usize> {
-    if bytes.first() != Some(&b'"') {
-        return None;
-    }
-    let mut at = 1;
-    loop {
-        match bytes.get(at)? {
-            b'"' => return Some(at + 1),
-            b'\\' => at += 2,
-            _ => at += 1,
-        }
-    }
-}
-
-/// Returns the length of the JSON value at the start of `bytes`.
-fn value_bytes(bytes: &[u8]) -> Option<usize> {
-    match bytes.first()? {
-        b'"' => string_bytes(bytes),
-        b'{' | b'[' => {
-            let (mut at, mut depth) = (0, 0_usize);
-            loop {
-                match bytes.get(at)? {
-                    b'"' => {
-                        at += string_bytes(&bytes[at..])?;
-                        continue;
-                    }
-                    b'{' | b'[' => depth += 1,
-                    b'}' | b']' => depth -= 1,
-                    _ => {}
-                }
-                at += 1;
-                if depth == 0 {
-                    return Some(at);
-                }
-            }
-        }
-        _ => bytes.iter().position(|byte| matches!(byte, b',' | b'}' | b']')),
     }
 }
 

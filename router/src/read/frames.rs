@@ -29,10 +29,9 @@ impl FrameWriter {
         FrameWriter { shard, zip, sent: BTreeSet::from([0]), out }
     }
 
-    /// Returns the dictionaries that must be [added](FrameWriter::add) before `rows`.
-    pub(crate) fn missing(&self, rows: &[ScannedRow]) -> BTreeSet<u32> {
-        let heads = rows.iter().filter_map(|row| FrameHead::parse(&row.frame).ok());
-        heads.map(|(head, _)| head.dictionary).filter(|id| !self.sent.contains(id)).collect()
+    /// Returns whether the dictionary must be [added](FrameWriter::add) before rows that use it.
+    pub(crate) fn lacks(&self, dictionary: u32) -> bool {
+        !self.sent.contains(&dictionary)
     }
 
     pub(crate) fn add(&mut self, dictionary: &Dictionary) {
@@ -42,28 +41,39 @@ impl FrameWriter {
 
     /// Returns the pending records, followed by those of `rows`.
     pub(crate) fn rows(&mut self, rows: &[ScannedRow]) -> Vec<u8> {
-        let bytes = |row: &ScannedRow| row.id.len() + row.summary.len() + row.frame.len();
-        self.out.reserve_exact(rows.iter().map(|row| bytes(row) + RECORD_OVERHEAD_BYTES).sum());
-        for row in rows {
-            let id = String::from_utf8_lossy(&row.id);
-            let record = Record::Change(RecordChange {
-                op: RecordOp::Upsert,
-                reason: RecordReason::State,
-                passage: None,
-                shard: self.shard,
-                seq: Seq(0),
-                prev: Seq(0),
-                revision: row.revision,
-                at: TimeMs(0),
-                zip: self.zip.as_str(),
-                id: &id,
-                moved_to: None,
-                before: None,
-                after: Some(&row.summary),
-                frame: &row.frame,
-            });
-            record.push(&mut self.out);
-        }
+        push_rows(&mut self.out, self.shard, self.zip, rows);
         std::mem::take(&mut self.out)
+    }
+}
+
+/// Returns the dictionaries that `rows` were compressed with.
+pub(crate) fn dictionaries_of(rows: &[ScannedRow]) -> BTreeSet<u32> {
+    let heads = rows.iter().filter_map(|row| FrameHead::parse(&row.frame).ok());
+    heads.map(|(head, _)| head.dictionary).collect()
+}
+
+/// Appends one record for each row.
+pub(crate) fn push_rows(out: &mut Vec<u8>, shard: ShardId, zip: Zip, rows: &[ScannedRow]) {
+    let bytes = |row: &ScannedRow| row.id.len() + row.summary.len() + row.frame.len();
+    out.reserve_exact(rows.iter().map(|row| bytes(row) + RECORD_OVERHEAD_BYTES).sum());
+    for row in rows {
+        let id = String::from_utf8_lossy(&row.id);
+        let record = Record::Change(RecordChange {
+            op: RecordOp::Upsert,
+            reason: RecordReason::State,
+            passage: None,
+            shard,
+            seq: Seq(0),
+            prev: Seq(0),
+            revision: row.revision,
+            at: TimeMs(0),
+            zip: zip.as_str(),
+            id: &id,
+            moved_to: None,
+            before: None,
+            after: Some(&row.summary),
+            frame: &row.frame,
+        });
+        record.push(out);
     }
 }

@@ -7,11 +7,11 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use platbook_protocol::ShardId;
 use platbook_protocol::codec::{self, ExpectedSlots};
-use platbook_protocol::rpc::scan::ResumeScan;
+use platbook_protocol::rpc::scan::{Rescan, ResumeScan};
 use platbook_protocol::rpc::{Consistency, Scan, ScanShard, ZipState};
 use tokio::time::Instant;
 
-use super::scan::{ScanDecoder, ScanError, ScannedRow};
+use super::scan::{ScanDecoder, ScanError, Scanned, ScannedRow};
 use crate::error::Failure;
 use crate::nodes::Leaders;
 use crate::nodes::call::{self, CallError};
@@ -29,15 +29,24 @@ pub(crate) struct OpenScan {
     decoder: ScanDecoder,
 }
 
-/// Requests `scan` from the leader of `shard`; its deadline is filled in.
+/// Sends `request` to the leader of its shard. Its deadline is filled in.
 pub(crate) async fn open(
     leaders: &Leaders,
-    shard: ShardId,
-    scan: &Scan,
+    request: &Rescan,
     deadline: Instant,
 ) -> Result<OpenScan, Failure> {
-    let encode = |deadline_ms| codec::encode(&Scan { deadline_ms, ..scan.clone() }).into();
-    ask(leaders, shard, "scan", deadline, encode).await
+    let attempt = |attempt: Attempt| async move {
+        let scan = Scan { deadline_ms: attempt.deadline_ms(), ..request.scan.clone() };
+        let request = Rescan { scan, ..request.clone() };
+        match call_once(&attempt, "rescan", codec::encode(&request).into()).await {
+            // A node of an earlier release sends every row in full.
+            Err(CallError::NoSuchCall(_)) => {
+                call_once(&attempt, "scan", codec::encode(&request.scan).into()).await
+            }
+            opened => opened,
+        }
+    };
+    leaders.ask(request.scan.shard, deadline, None, attempt).await
 }
 
 /// Requests all listings from the leader of `shard`. With a `cursor`, the scan starts there and
@@ -57,30 +66,20 @@ pub(crate) async fn open_shard(
         }
     };
     let name = if cursor.is_some() { "resume-scan" } else { "scan-shard" };
-    ask(leaders, shard, name, deadline, encode).await
-}
-
-async fn ask(
-    leaders: &Leaders,
-    shard: ShardId,
-    name: &'static str,
-    deadline: Instant,
-    encode: impl Fn(u32) -> Bytes,
-) -> Result<OpenScan, Failure> {
     let attempt = |attempt: Attempt| {
         let request = encode(attempt.deadline_ms());
-        async move {
-            let Attempt { link, cluster, deadline } = attempt;
-            let opened = call::open(&link, Traffic::Scans, name, Some(cluster), request, deadline);
-            let response = opened.await?;
-            let begun = begin(response.into_body());
-            match tokio::time::timeout_at(deadline, begun).await {
-                Ok(opened) => opened,
-                Err(_) => Err(CallError::Broken("no scan header before the deadline".into())),
-            }
-        }
+        async move { call_once(&attempt, name, request).await }
     };
     leaders.ask(shard, deadline, None, attempt).await
+}
+
+async fn call_once(attempt: &Attempt, name: &str, request: Bytes) -> Result<OpenScan, CallError> {
+    let Attempt { ref link, cluster, deadline } = *attempt;
+    let response = call::open(link, Traffic::Scans, name, Some(cluster), request, deadline).await?;
+    match tokio::time::timeout_at(deadline, begin(response.into_body())).await {
+        Ok(opened) => opened,
+        Err(_) => Err(CallError::Broken("no scan header before the deadline".into())),
+    }
 }
 
 async fn begin(mut body: Incoming) -> Result<OpenScan, CallError> {
@@ -97,7 +96,7 @@ async fn begin(mut body: Incoming) -> Result<OpenScan, CallError> {
         match body.frame().await {
             Some(Ok(frame)) => {
                 if let Ok(chunk) = frame.into_data() {
-                    decoder.push(&chunk);
+                    decoder.push(chunk);
                 }
             }
             Some(Err(error)) => return Err(broken(&error)),
@@ -114,21 +113,31 @@ impl OpenScan {
             match (rows.is_empty(), self.decoder.end()) {
                 (false, _) => return Ok(Some(rows)),
                 (true, Some(_)) => return Ok(None),
-                (true, None) => {}
-            }
-            let timeout = Duration::from_millis(NODE_PAUSE_MS_MAX);
-            match tokio::time::timeout(timeout, self.body.frame()).await {
-                Ok(Some(Ok(frame))) => {
-                    if let Ok(chunk) = frame.into_data() {
-                        self.decoder.push(&chunk);
-                    }
-                }
-                Ok(Some(Err(_)) | None) | Err(_) => {
-                    self.decoder.finish()?;
-                    return Err(ScanError::Cut);
-                }
+                (true, None) => self.receive().await?,
             }
         }
+    }
+
+    /// Returns the next row or unchanged range, and [`Scanned::End`] from the end on.
+    pub(crate) async fn next_item(&mut self) -> Result<Scanned, ScanError> {
+        while self.decoder.end().is_none() {
+            match self.decoder.next()? {
+                Scanned::Nothing => self.receive().await?,
+                item => return Ok(item),
+            }
+        }
+        Ok(Scanned::End)
+    }
+
+    async fn receive(&mut self) -> Result<(), ScanError> {
+        let timeout = Duration::from_millis(NODE_PAUSE_MS_MAX);
+        let Ok(Some(Ok(frame))) = tokio::time::timeout(timeout, self.body.frame()).await else {
+            return self.decoder.finish();
+        };
+        if let Ok(chunk) = frame.into_data() {
+            self.decoder.push(chunk);
+        }
+        Ok(())
     }
 
     /// Whether the limit stopped the scan, so that more may follow; known at the end.

@@ -23,6 +23,10 @@ pub(crate) struct ZipQuery {
     pub(crate) is_binary: bool,
     /// The content coding of the response.
     pub(crate) encoding: Encoding,
+    /// Whether the client likes gzip as much as `encoding`.
+    pub(crate) may_gzip: bool,
+    /// Whether summaries are returned in place of the listings.
+    pub(crate) is_summary: bool,
     /// The filter that listings must match.
     pub(crate) filter: Filter,
     /// The fields to return.
@@ -45,6 +49,8 @@ impl ZipQuery {
             format: if is_binary { Format::Json } else { format(accept)? },
             is_binary,
             encoding: Encoding::negotiate(accepted_codings.filter(|_| !is_binary)),
+            may_gzip: Encoding::is_gzip_among_best(accepted_codings),
+            is_summary: false,
             filter: Filter::default(),
             fields: None,
             limit: None,
@@ -54,11 +60,16 @@ impl ZipQuery {
         for (name, value) in params::query(uri)? {
             query.set(&name, value)?;
         }
-        if is_binary && query.fields.is_some() {
+        if query.is_summary && query.fields.is_some() {
+            return Err(bad_query("`fields` cannot be combined with `view=summary`".to_string()));
+        }
+        if is_binary && (query.fields.is_some() || query.is_summary) {
             // Stored frames cannot be projected, so fall back to a text format if one is allowed.
             query.is_binary = false;
             query.format = format(accept).map_err(|_| {
-                let detail = "the binary format does not support `fields`; accept JSON instead";
+                let name = if query.is_summary { "view=summary" } else { "fields" };
+                let detail =
+                    format!("the binary format does not support `{name}`; accept JSON instead");
                 ApiError::new(Code::NotAcceptable, detail)
             })?;
             query.encoding = Encoding::negotiate(accepted_codings);
@@ -70,7 +81,13 @@ impl ZipQuery {
     pub(crate) fn spelling(&self) -> Arc<str> {
         let ZipQuery { format, filter, fields, limit, after, .. } = self;
         let suffix = if self.is_binary { " binary" } else { "" };
-        format!("{:?}{suffix}", (format, filter, fields, limit, after)).into()
+        let view = if self.is_summary { " summary" } else { "" };
+        format!("{:?}{suffix}{view}", (format, filter, fields, limit, after)).into()
+    }
+
+    /// Returns whether only a part of the ZIP's IDs is requested.
+    pub(crate) fn is_page(&self) -> bool {
+        self.limit.is_some() || self.after.is_some()
     }
 
     pub(crate) fn media_type(&self) -> &'static str {
@@ -82,9 +99,15 @@ impl ZipQuery {
             "min_price" => self.filter.min_price = Some(number(name, &value)?),
             "max_price" => self.filter.max_price = Some(number(name, &value)?),
             "min_beds" => self.filter.min_beds = Some(number(name, &value)?),
-            "status" => self.filter.status = Some(value),
+            "status" => self.filter.status = Some(params::status(&value)?),
             "type" => self.filter.property_type = Some(value),
             "fields" => self.fields = Some(Fields::parse(&value)),
+            "view" => {
+                self.is_summary = value == "summary";
+                if !self.is_summary && value != "full" {
+                    return Err(bad_query(format!("view: `{value}` is not `full` or `summary`")));
+                }
+            }
             "limit" => {
                 let limit: u64 = number(name, &value)?;
                 if limit == 0 {
@@ -180,6 +203,10 @@ mod tests {
         assert_eq!((query.filter, query.limit), (expected, Some(3)));
         for bad in ["?min_price=x", "?limit=0", "?colour=red", "?consistency=maybe", "?min_beds=-1"]
         {
+            assert_eq!(parse(bad).unwrap_err(), Code::BadQuery, "{bad}");
+        }
+        assert!(parse("?status=Active,%20Contingent").is_ok(), "one local status");
+        for bad in ["?view=cards", "?status=Active,pending", "?view=summary&fields=a"] {
             assert_eq!(parse(bad).unwrap_err(), Code::BadQuery, "{bad}");
         }
         assert_eq!(parse("?cursor=x").unwrap_err(), Code::BadCursor);

@@ -8,6 +8,7 @@ use platbook_protocol::frame::{Decompressor, Dictionary, FrameError, FrameHead};
 
 use super::fields::Fields;
 use super::scan::ScannedRow;
+use super::summary;
 
 /// The format of the listings in a response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -20,6 +21,14 @@ pub(crate) enum Format {
 }
 
 impl Format {
+    /// Returns the text before the first listing, between two listings, and after the last.
+    pub(crate) fn punctuation(self) -> [&'static [u8]; 3] {
+        match self {
+            Format::Json => [b"[", b",", b"]"],
+            Format::Ndjson => [b""; 3],
+        }
+    }
+
     /// Media type of the response.
     pub(crate) fn media_type(self) -> &'static str {
         match self {
@@ -50,6 +59,7 @@ pub(crate) struct Renderer {
     decompressor: Decompressor,
     format: Format,
     fields: Option<Fields>,
+    is_summary: bool,
 }
 
 impl Renderer {
@@ -63,7 +73,12 @@ impl Renderer {
         for dictionary in dictionaries {
             decompressor.add(dictionary);
         }
-        Renderer { decompressor, format, fields }
+        Renderer { decompressor, format, fields, is_summary: false }
+    }
+
+    /// Sets whether summaries are rendered in place of the listings.
+    pub(crate) fn with_summaries(self, is_summary: bool) -> Renderer {
+        Renderer { is_summary, ..self }
     }
 
     /// The dictionaries that must be [added](Renderer::add) before these rows are rendered.
@@ -122,6 +137,10 @@ impl Renderer {
     ) -> Result<(), FrameError> {
         if row.is_cursor() {
             out.extend(format!("\"{}\"", BASE64_URL_SAFE_NO_PAD.encode(&row.frame)).bytes());
+            return Ok(());
+        }
+        if self.is_summary {
+            summary::write(row, out);
             return Ok(());
         }
         let Some(fields) = &self.fields else {

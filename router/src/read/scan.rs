@@ -1,11 +1,11 @@
 //! Decodes a streamed ZIP as it arrives.
 
 use bytes::{Buf, Bytes, BytesMut};
-use platbook_protocol::Revision;
 use platbook_protocol::codec::{self, CodecError};
 use platbook_protocol::frame::FrameHead;
-use platbook_protocol::rpc::scan::{END, ROW, ROW_HEAD_BYTES};
+use platbook_protocol::rpc::scan::{DIGEST, END, ROW, ROW_HEAD_BYTES, UNCHANGED};
 use platbook_protocol::rpc::{RpcError, ZipState};
+use platbook_protocol::{Digest, Revision};
 
 /// Maximum size of the scan header.
 const HEAD_BYTES_MAX: usize = 64 << 10;
@@ -13,6 +13,10 @@ const HEAD_BYTES_MAX: usize = 64 << 10;
 const ROW_BYTES_MAX: usize = 2 << 20;
 /// Target decompressed size of a chunk of rows. Several chunks are buffered per client.
 const PIECE_BYTES: usize = 160 << 10;
+
+/// The node has skipped rows that the router did not claim to have.
+pub(crate) const UNKNOWN_RANGE: ScanError =
+    ScanError::Malformed { reason: "an unknown range is reported as unchanged" };
 
 /// An error decoding a scan.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -38,6 +42,8 @@ pub(crate) struct ScannedRow {
     pub(crate) id: Bytes,
     /// The listing's revision.
     pub(crate) revision: Revision,
+    /// The hash of the listing, if the node has sent it.
+    pub(crate) digest: Option<Digest>,
     /// The encoded summary.
     pub(crate) summary: Bytes,
     /// Compressed listing.
@@ -58,11 +64,13 @@ impl ScannedRow {
 
 /// The next item in the stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Scanned {
+pub(crate) enum Scanned {
     /// More bytes are needed.
     Nothing,
     /// A listing.
     Row(ScannedRow),
+    /// The rows of the known range with this index.
+    Unchanged(usize),
     /// The end.
     End,
 }
@@ -70,7 +78,9 @@ enum Scanned {
 /// Incrementally decodes the header and then the rows, buffering at most one chunk and one row.
 #[derive(Debug, Default)]
 pub(crate) struct ScanDecoder {
-    held: BytesMut,
+    held: Bytes,
+    /// The digest of the next row.
+    digest: Option<Digest>,
     end: Option<End>,
 }
 
@@ -83,8 +93,15 @@ pub(crate) struct End {
 
 impl ScanDecoder {
     /// Appends a chunk of input.
-    pub(crate) fn push(&mut self, chunk: &[u8]) {
-        self.held.extend_from_slice(chunk);
+    pub(crate) fn push(&mut self, chunk: Bytes) {
+        // Most chunks start with a row, and are decoded without being copied.
+        if self.held.is_empty() {
+            self.held = chunk;
+            return;
+        }
+        let mut held = BytesMut::from(std::mem::take(&mut self.held));
+        held.extend_from_slice(&chunk);
+        self.held = held.freeze();
     }
 
     /// Returns the header once it has fully arrived.
@@ -104,7 +121,11 @@ impl ScanDecoder {
     pub(crate) fn rows(&mut self) -> Result<Vec<ScannedRow>, ScanError> {
         let (mut rows, mut bytes) = (Vec::new(), 0);
         while bytes < PIECE_BYTES && self.end.is_none() {
-            let Scanned::Row(row) = self.next()? else { break };
+            let row = match self.next()? {
+                Scanned::Row(row) => row,
+                Scanned::Unchanged(_) => return Err(UNKNOWN_RANGE),
+                Scanned::Nothing | Scanned::End => break,
+            };
             bytes += row.raw_bytes();
             rows.push(row);
         }
@@ -116,7 +137,14 @@ impl ScanDecoder {
         self.end
     }
 
-    fn next(&mut self) -> Result<Scanned, ScanError> {
+    /// Decodes the next item.
+    pub(crate) fn next(&mut self) -> Result<Scanned, ScanError> {
+        if let Some(&[DIGEST, ref digest @ ..]) = self.held.first_chunk::<17>()
+            && self.digest.is_none()
+        {
+            self.digest = Some(Digest(*digest));
+            self.held.advance(17);
+        }
         match self.held.first() {
             None => Ok(Scanned::Nothing),
             Some(_) if self.end.is_some() => {
@@ -132,6 +160,12 @@ impl ScanDecoder {
                 Some(_) => Err(ScanError::Malformed { reason: "invalid end marker" }),
             },
             Some(&ROW) => self.row(),
+            Some(&DIGEST) if self.digest.is_none() => Ok(Scanned::Nothing),
+            Some(&UNCHANGED) if self.held.len() < 3 => Ok(Scanned::Nothing),
+            Some(&UNCHANGED) => {
+                self.held.advance(1);
+                Ok(Scanned::Unchanged(self.held.get_u16_le().into()))
+            }
             Some(_) => Err(ScanError::Malformed { reason: "unknown record tag" }),
         }
     }
@@ -156,12 +190,12 @@ impl ScanDecoder {
         if self.held.len() < length {
             return Ok(Scanned::Nothing);
         }
-        let row = self.held.split_to(length).freeze();
+        let row = self.held.split_to(length);
         let id = row.slice(ROW_HEAD_BYTES..ROW_HEAD_BYTES + id_bytes);
         let frame = row.slice(length - frame_bytes..);
         let summary = row.slice(ROW_HEAD_BYTES + id_bytes..length - frame_bytes);
         let revision = Revision(u64::from_le_bytes(revision));
-        Ok(Scanned::Row(ScannedRow { id, revision, summary, frame }))
+        Ok(Scanned::Row(ScannedRow { id, revision, digest: self.digest.take(), summary, frame }))
     }
 }
 
@@ -169,7 +203,7 @@ impl ScanDecoder {
 mod tests {
     use platbook_protocol::Seq;
     use platbook_protocol::frame::Compressor;
-    use platbook_protocol::rpc::scan::push_row;
+    use platbook_protocol::rpc::scan::{push_digest, push_row, push_unchanged};
 
     use super::*;
 
@@ -178,7 +212,9 @@ mod tests {
         let head = codec::encode(&Ok::<ZipState, RpcError>(state));
         let mut bytes = (head.len() as u32).to_le_bytes().to_vec();
         bytes.extend_from_slice(&head);
+        push_digest(&mut bytes, Digest([7; 16]));
         push_row(&mut bytes, "a", Revision(1), b"sum", b"frame");
+        push_unchanged(&mut bytes, 300);
         push_row(&mut bytes, "b", Revision(2), b"", b"");
         bytes.extend_from_slice(&[END, 1]);
         (bytes, state)
@@ -188,7 +224,7 @@ mod tests {
         let mut decoder = ScanDecoder::default();
         let (mut state, mut rows) = (None, Vec::new());
         for chunk in bytes.chunks(chunk_bytes) {
-            decoder.push(chunk);
+            decoder.push(chunk.to_vec().into());
             if state.is_none() {
                 state = decoder.head()?.map(|head| head.expect("no refusal"));
             }
@@ -196,6 +232,7 @@ mod tests {
                 match decoder.next()? {
                     Scanned::Nothing => break,
                     Scanned::Row(row) => rows.push(row),
+                    Scanned::Unchanged(index) => assert_eq!((index, rows.len()), (300, 1)),
                     Scanned::End => assert_eq!(decoder.end(), Some(End { is_limited: true })),
                 }
             }
@@ -211,6 +248,7 @@ mod tests {
             let (found, rows) = read(&bytes, chunk_bytes).expect("a whole stream");
             assert_eq!(found, state);
             assert_eq!(rows.len(), 2);
+            assert_eq!([rows[0].digest, rows[1].digest], [Some(Digest([7; 16])), None]);
             assert_eq!((&rows[0].id[..], &rows[0].frame[..]), (&b"a"[..], &b"frame"[..]));
         }
     }
@@ -224,7 +262,7 @@ mod tests {
         (0..5).for_each(|_| push_row(&mut bytes, "a", Revision(1), b"", &frame));
         bytes.extend_from_slice(&[END, 0]);
         let mut decoder = ScanDecoder::default();
-        decoder.push(&bytes);
+        decoder.push(bytes.into());
         for expected in [2, 2, 1, 0] {
             assert_eq!(decoder.rows().unwrap().len(), expected);
         }
@@ -245,7 +283,7 @@ mod tests {
         bytes.push(ROW);
         assert!(matches!(read(&bytes, 1_000), Err(ScanError::Malformed { .. })));
         let mut decoder = ScanDecoder::default();
-        decoder.push(&u32::MAX.to_le_bytes());
+        decoder.push(Bytes::from_static(&[0xff; 4]));
         assert!(decoder.head().is_err());
     }
 }

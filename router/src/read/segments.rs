@@ -1,132 +1,160 @@
-//! Builds gzip responses from cached segments, so that one write recompresses only its neighbours.
+//! Caches responses in segments, so that a write invalidates only the rows around it.
 //!
-//! Segment boundaries depend on listing IDs rather than positions, so an insertion does not shift
-//! them. Each segment is compressed independently and ends on a byte boundary. Their concatenation
-//! is one ordinary deflate stream, and its checksum is combined from theirs.
-//!
-//! A segment is identified by the IDs and revisions of its rows, so it can never be stale.
-//! Concurrent readers share each compression, but never wait for each other's clients.
+//! A segment is stored under a hash of its rows' content and of the query, so it cannot be stale:
+//! changed rows have another key. A [`Manifest`] lists the segments of a response's last version.
+//! The router offers them to the node, which sends only the ranges that hash differently now.
+//! Concurrent readers share each rendering, but never wait for each other's clients.
 
-use std::collections::HashMap;
-use std::io::Write;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use bytes::Bytes;
-use crc32fast::Hasher;
-use flate2::Compression;
-use flate2::write::DeflateEncoder;
-use platbook_protocol::slot::hash;
+use platbook_protocol::rpc::scan::{KnownRange, RANGES_MAX};
+use platbook_protocol::{Digest, ShardId};
 use tokio::sync::OnceCell;
 
-use super::cache::{Cache, CachedResponse, Key};
-use super::encoding::GZIP_LEVEL;
+use super::cache::{Cache, Entry, Key};
 use super::etag::ZipVersion;
-use super::scan::ScannedRow;
+use super::gzip::Checksum;
 
-/// The average number of rows per segment.
-const ROWS: u64 = 64;
-/// The uncompressed size at which a segment ends regardless of its IDs.
-const RAW_BYTES_MAX: usize = 2 << 20;
-/// A gzip header without a file name or time (RFC 1952).
-pub(crate) const HEADER: Bytes = Bytes::from_static(b"\x1f\x8b\x08\0\0\0\0\0\0\xff");
-
-/// Groups consecutive rows into segments.
+/// A run of listings in the format and encoding of a response.
 #[derive(Debug, Default)]
-pub(crate) struct Splitter {
-    rows: Vec<ScannedRow>,
-    raw_bytes: usize,
-}
-
-impl Splitter {
-    /// Adds a row, and returns the segment that it completes.
-    pub(crate) fn push(&mut self, row: ScannedRow) -> Option<Vec<ScannedRow>> {
-        self.raw_bytes += row.raw_bytes();
-        let is_last = hash(&row.id).is_multiple_of(ROWS) || self.raw_bytes >= RAW_BYTES_MAX;
-        self.rows.push(row);
-        is_last.then(|| std::mem::take(self).rows)
-    }
-
-    /// Returns the remaining rows, if there are any.
-    pub(crate) fn finish(&mut self) -> Option<Vec<ScannedRow>> {
-        Some(std::mem::take(self).rows).filter(|rows| !rows.is_empty())
-    }
-}
-
-/// A compressed part of a response.
-#[derive(Clone, Debug)]
 pub(crate) struct Segment {
-    pub(crate) deflated: Bytes,
-    /// The CRC-32 and length of the uncompressed text.
-    checksum: u32,
-    raw_bytes: u32,
+    /// The separator from the previous segment, followed by the listings.
+    pub(crate) bytes: Bytes,
+    /// The encoded length of the separator, which the first segment of a response omits.
+    pub(crate) separator_bytes: usize,
+    pub(crate) rows: usize,
+    /// For gzip, the checksum of the listings.
+    pub(crate) checksum: Checksum,
+    /// For the binary format, the dictionaries that the client needs.
+    pub(crate) dictionaries: BTreeSet<u32>,
 }
 
-impl Segment {
-    pub(crate) fn compress(text: &[u8]) -> std::io::Result<Segment> {
-        let mut encoder = DeflateEncoder::new(Vec::new(), Compression::new(GZIP_LEVEL));
-        encoder.write_all(text)?;
-        // A sync flush aligns the output without marking a block as final.
-        encoder.flush()?;
-        let deflated = Bytes::copy_from_slice(encoder.get_ref());
-        Ok(Segment { deflated, checksum: crc32fast::hash(text), raw_bytes: text.len() as u32 })
-    }
-
-    fn to_entry(&self, version: ZipVersion) -> CachedResponse {
-        let trailer = [self.checksum, self.raw_bytes].map(u32::to_le_bytes).concat();
-        CachedResponse { version, chunks: vec![self.deflated.clone(), trailer.into()], next: None }
-    }
-
-    fn from_entry(entry: &CachedResponse) -> Option<Segment> {
-        let [deflated, trailer] = &entry.chunks[..] else { return None };
-        let ([checksum, raw_bytes], []) = trailer.as_chunks() else { return None };
-        let [checksum, raw_bytes] = [*checksum, *raw_bytes].map(u32::from_le_bytes);
-        Some(Segment { deflated: deflated.clone(), checksum, raw_bytes })
+impl Entry for Segment {
+    fn bytes(&self) -> usize {
+        size_of::<Segment>() + self.bytes.len()
     }
 }
 
-/// The checksum and length of the segments sent so far.
-#[derive(Default)]
-pub(crate) struct Trailer {
-    checksum: Hasher,
-    raw_bytes: u32,
+/// The place of a segment in a response.
+#[derive(Clone, Debug)]
+pub(crate) struct Span {
+    pub(crate) last_id: String,
+    pub(crate) digest: Digest,
+    /// Whether it ends only because a cached segment follows.
+    pub(crate) is_fragment: bool,
 }
 
-impl Trailer {
-    pub(crate) fn add(&mut self, segment: &Segment) {
-        let Segment { checksum, raw_bytes, .. } = *segment;
-        self.checksum.combine(&Hasher::new_with_initial_len(checksum, raw_bytes.into()));
-        self.raw_bytes = self.raw_bytes.wrapping_add(raw_bytes);
-    }
+/// The segments of one version of a response.
+#[derive(Debug)]
+pub(crate) struct Manifest {
+    version: ZipVersion,
+    spans: Vec<Span>,
+    /// False if the response was too large, and only its beginning is listed.
+    is_complete: bool,
+    bytes_left: usize,
+}
 
-    /// Returns the final block, which stores the short text `end` uncompressed, and the trailer.
-    pub(crate) fn finish(mut self, end: &[u8]) -> Bytes {
-        const FINAL_STORED_BLOCK: u8 = 1;
-        self.checksum.update(end);
-        let length = end.len() as u16;
-        let lengths = [length, !length].map(u16::to_le_bytes).concat();
-        let sums = [self.checksum.finalize(), self.raw_bytes.wrapping_add(length.into())];
-        [&[FINAL_STORED_BLOCK], &lengths[..], end, &sums.map(u32::to_le_bytes).concat()]
-            .concat()
-            .into()
+impl Entry for Manifest {
+    fn bytes(&self) -> usize {
+        let ids: usize = self.spans.iter().map(|span| span.last_id.capacity()).sum();
+        self.spans.capacity() * size_of::<Span>() + ids
     }
 }
 
-/// Returns the cache key of a segment of the response `key`.
-pub(crate) fn key_of(key: &Key, version: ZipVersion, rows: &[ScannedRow], is_first: bool) -> Key {
-    let mut identity = [&version.history.to_le_bytes()[..], &[u8::from(is_first)]].concat();
-    for row in rows {
-        identity.extend_from_slice(&row.revision.0.to_le_bytes());
-        identity.extend_from_slice(&row.id);
-        identity.push(0);
+impl Manifest {
+    /// Starts a manifest that lists at most `bytes_max` bytes of segments.
+    pub(crate) fn new(version: ZipVersion, bytes_max: usize) -> Manifest {
+        Manifest { version, spans: Vec::new(), is_complete: true, bytes_left: bytes_max }
     }
-    identity.extend_from_slice(key.query.as_bytes());
-    Key { query: format!("segment {}", blake3::hash(&identity)).into(), ..key.clone() }
+
+    /// Lists the next segment, or returns `false` if the response has become too large.
+    pub(crate) fn try_push(&mut self, span: Span, segment: &Segment) -> bool {
+        self.is_complete &= segment.bytes.len() <= self.bytes_left && self.spans.len() < RANGES_MAX;
+        if self.is_complete {
+            self.bytes_left -= segment.bytes.len();
+            self.spans.push(span);
+        }
+        self.is_complete
+    }
+}
+
+/// Derives the cache keys of a response's manifest and segments.
+#[derive(Clone, Debug)]
+pub(crate) struct Keys {
+    response: Key,
+    scope: blake3::Hash,
+}
+
+impl Keys {
+    /// The binary format names the shard, and dictionaries whose IDs depend on the `history`.
+    pub(crate) fn new(response: Key, history: u64, shard: ShardId) -> Keys {
+        let scope = blake3::hash(format!("{history} {shard} {}", response.query).as_bytes());
+        Keys { response, scope }
+    }
+
+    pub(crate) fn manifest(&self) -> Key {
+        Key { query: format!("manifest {}", self.scope).into(), ..self.response }
+    }
+
+    pub(crate) fn segment(&self, digest: Digest) -> Key {
+        let hash = blake3::keyed_hash(self.scope.as_bytes(), &digest.0);
+        Key { query: hash.to_hex().as_str().into(), ..self.response }
+    }
+}
+
+/// The cached segments of a response. Holding them here keeps them available after an eviction.
+#[derive(Debug, Default)]
+pub(crate) struct Previous {
+    /// The version of the response, if the list is complete.
+    version: Option<ZipVersion>,
+    segments: Vec<(Span, Option<Arc<Segment>>)>,
+}
+
+impl Previous {
+    pub(crate) fn find(cache: &Cache, keys: &Keys) -> Previous {
+        let Some(manifest) = cache.find::<Manifest>(&keys.manifest()) else {
+            return Previous::default();
+        };
+        let find = |span: &Span| (span.clone(), cache.find(&keys.segment(span.digest)));
+        let segments = manifest.spans.iter().map(find).collect();
+        Previous { version: manifest.is_complete.then_some(manifest.version), segments }
+    }
+
+    /// Returns the whole response, if it has this version and no segment has been evicted.
+    pub(crate) fn whole(&self, version: ZipVersion) -> Option<Vec<Arc<Segment>>> {
+        self.version.filter(|own| *own == version)?;
+        self.segments.iter().map(|(_, segment)| segment.clone()).collect()
+    }
+
+    /// Returns the ranges to offer to the node, whose indices [`Previous::take`] accepts.
+    pub(crate) fn offer(&mut self) -> Vec<KnownRange> {
+        // The next range then covers the fragment's rows, so the two are resent and merged.
+        self.segments.retain(|(span, _)| !span.is_fragment);
+        let range = |(span, segment): &(Span, Option<Arc<Segment>>)| KnownRange {
+            last: Some(span.last_id.clone()),
+            digest: segment.as_ref().map(|_| span.digest),
+        };
+        let mut ranges: Vec<KnownRange> = self.segments.iter().map(range).collect();
+        // Appended listings join the last segment instead of forming one each.
+        if let (Some(_), Some(range)) = (self.version.take(), ranges.last_mut()) {
+            range.last = None;
+        }
+        ranges
+    }
+
+    /// Takes the segment of an offered range.
+    pub(crate) fn take(&mut self, index: usize) -> Option<(Span, Arc<Segment>)> {
+        let (span, segment) = self.segments.get_mut(index)?;
+        Some((span.clone(), segment.take()?))
+    }
 }
 
 /// Stores segments in the response cache, and coalesces concurrent misses.
 pub(crate) struct Segments {
     cache: Arc<Cache>,
-    pending: Mutex<HashMap<Key, Weak<OnceCell<Segment>>>>,
+    pending: Mutex<HashMap<Key, Weak<OnceCell<Arc<Segment>>>>>,
 }
 
 impl Segments {
@@ -134,15 +162,13 @@ impl Segments {
         Segments { cache, pending: Mutex::default() }
     }
 
-    /// Returns a segment, awaiting `compress` only if it is neither cached nor being compressed.
-    pub(crate) async fn get_or_compress<E>(
+    /// Returns a segment, awaiting `render` only if it is neither cached nor being rendered.
+    pub(crate) async fn get_or_render<E>(
         &self,
         key: Key,
-        version: ZipVersion,
-        compress: impl Future<Output = Result<Segment, E>>,
-    ) -> Result<Segment, E> {
-        let cached = || self.cache.get(&key).and_then(|entry| Segment::from_entry(&entry));
-        if let Some(segment) = cached() {
+        render: impl Future<Output = Result<Segment, E>>,
+    ) -> Result<Arc<Segment>, E> {
+        if let Some(segment) = self.cache.find(&key) {
             return Ok(segment);
         }
         let cell = {
@@ -153,8 +179,8 @@ impl Segments {
             cell
         };
         let fill = async || {
-            let segment = compress.await?;
-            self.cache.put(key.clone(), Arc::new(segment.to_entry(version)));
+            let segment = Arc::new(render.await?);
+            self.cache.put(key, segment.clone());
             Ok(segment)
         };
         cell.get_or_try_init(fill).await.cloned()
@@ -163,7 +189,6 @@ impl Segments {
 
 #[cfg(test)]
 mod tests {
-    use std::io::Read;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use platbook_protocol::{Seq, Zip};
@@ -171,49 +196,66 @@ mod tests {
     use super::*;
     use crate::read::encoding::Encoding;
 
-    #[test]
-    fn segments_form_one_gzip_member() {
-        for texts in [&[][..], &["[one"], &["[one", &",two".repeat(90_000), ",three"]] {
-            let (mut gzip, mut trailer) = (HEADER.to_vec(), Trailer::default());
-            for text in texts {
-                let segment = Segment::compress(text.as_bytes()).unwrap();
-                trailer.add(&segment);
-                gzip.extend_from_slice(&segment.deflated);
+    const VERSION: ZipVersion = ZipVersion { history: 1, seq: Seq(1) };
+
+    fn keys(history: u64) -> Keys {
+        let key = Key { zip: Zip::Unknown, query: "q".into(), encoding: Encoding::Gzip };
+        Keys::new(key, history, ShardId(1))
+    }
+
+    /// Caches a response of the one-byte segments `a` to `d`, of which `b` is a fragment.
+    fn cached(bytes_max: usize, evicted: &str) -> Arc<Cache> {
+        let cache = Cache::new(10_000, 10_000, Arc::default());
+        let mut manifest = Manifest::new(VERSION, bytes_max);
+        for id in ["a", "b", "c", "d"] {
+            let digest = Digest([id.as_bytes()[0]; 16]);
+            let segment = Segment { bytes: id.into(), ..Segment::default() };
+            manifest
+                .try_push(Span { last_id: id.into(), digest, is_fragment: id == "b" }, &segment);
+            if id != evicted {
+                cache.put(keys(1).segment(digest), Arc::new(segment));
             }
-            gzip.extend_from_slice(&trailer.finish(b"]"));
-            let mut decoded = String::new();
-            flate2::read::GzDecoder::new(&gzip[..]).read_to_string(&mut decoded).unwrap();
-            assert_eq!(decoded, texts.concat() + "]");
         }
+        cache.put(keys(1).manifest(), Arc::new(manifest));
+        cache
     }
 
     #[test]
-    fn an_insertion_changes_only_one_segment() {
-        let split = |skipped: usize| -> Vec<Vec<ScannedRow>> {
-            let row = |n: usize| ScannedRow { id: n.to_string().into(), ..ScannedRow::default() };
-            let mut splitter = Splitter::default();
-            (0..2_000).filter(|n| *n != skipped).filter_map(|n| splitter.push(row(n))).collect()
+    fn only_a_complete_response_of_the_same_version_is_served_whole() {
+        let is_whole = |cache: Arc<Cache>, history, seq| {
+            let version = ZipVersion { history, seq: Seq(seq) };
+            Previous::find(&cache, &keys(history)).whole(version).is_some()
         };
-        let (before, after) = (split(100), split(usize::MAX));
-        assert!(after.len() > 15);
-        assert_eq!(after.iter().filter(|segment| !before.contains(segment)).count(), 1);
+        assert!(is_whole(cached(4, ""), 1, 1));
+        assert!(!is_whole(cached(4, ""), 1, 2) && !is_whole(cached(4, ""), 2, 1));
+        assert!(!is_whole(cached(3, ""), 1, 1) && !is_whole(cached(4, "c"), 1, 1));
+    }
+
+    #[test]
+    fn fragments_and_evicted_segments_are_requested_again() {
+        let mut previous = Previous::find(&cached(4, "a"), &keys(1));
+        let ranges = previous.offer();
+        let offered: Vec<_> =
+            ranges.iter().map(|range| (range.last.as_deref(), range.digest.is_some())).collect();
+        assert_eq!(offered, [(Some("a"), false), (Some("c"), true), (None, true)]);
+        assert!(previous.take(0).is_none() && previous.take(3).is_none());
+        assert_eq!(previous.take(2).unwrap().1.bytes, "d");
     }
 
     #[tokio::test]
-    async fn concurrent_and_later_readers_share_one_compression() {
+    async fn concurrent_and_later_readers_share_one_rendering() {
         let segments = Segments::new(Cache::new(10_000, 10_000, Arc::default()));
-        let key = Key { zip: Zip::Unknown, query: "q".into(), encoding: Encoding::Gzip };
-        let (version, calls) = (ZipVersion { history: 1, seq: Seq(1) }, AtomicUsize::new(0));
+        let calls = AtomicUsize::new(0);
         let read = || {
-            segments.get_or_compress(key.clone(), version, async {
+            segments.get_or_render(keys(1).segment(Digest([0; 16])), async {
                 calls.fetch_add(1, Ordering::Relaxed);
                 tokio::task::yield_now().await;
-                Segment::compress(b"text")
+                Ok::<_, ()>(Segment::default())
             })
         };
         let (first, second) = tokio::try_join!(read(), read()).unwrap();
         let later = read().await.unwrap();
         assert_eq!(calls.load(Ordering::Relaxed), 1);
-        assert!(first.deflated == second.deflated && first.checksum == later.checksum);
+        assert!(Arc::ptr_eq(&first, &second) && Arc::ptr_eq(&first, &later));
     }
 }

@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
 
-use super::cache::CachedResponse;
+use super::cache::{CachedResponse, Entry};
 
 /// A body that signals end of stream with its last chunk and never yields an empty one. HTTP/2
 /// clients close the connection after receiving 100 empty frames.
@@ -17,7 +17,7 @@ pub(crate) struct BufferedBody {
     chunks: VecDeque<Bytes>,
     bytes: u64,
     /// Tells the cache that the chunks are still in memory.
-    _entry: Option<Arc<CachedResponse>>,
+    entries: Vec<Arc<dyn Entry>>,
 }
 
 impl BufferedBody {
@@ -25,13 +25,18 @@ impl BufferedBody {
         let chunks: VecDeque<Bytes> =
             chunks.iter().filter(|chunk| !chunk.is_empty()).cloned().collect();
         let bytes = chunks.iter().map(|chunk| chunk.len() as u64).sum();
-        BufferedBody { chunks, bytes, _entry: None }
+        BufferedBody { chunks, bytes, entries: Vec::new() }
     }
 
     /// Creates the body of a response that is, or will be, in the cache.
     pub(crate) fn of_entry(entry: Arc<CachedResponse>) -> BufferedBody {
-        let body = BufferedBody::new(&entry.chunks);
-        BufferedBody { _entry: Some(entry), ..body }
+        BufferedBody::new(&entry.chunks).holding(entry)
+    }
+
+    /// Keeps `entry` charged to the cache until the body has been sent.
+    pub(crate) fn holding(mut self, entry: Arc<dyn Entry>) -> BufferedBody {
+        self.entries.push(entry);
+        self
     }
 }
 

@@ -21,6 +21,7 @@ use crate::config::Ordering;
 use crate::dictionaries::Dictionaries;
 use crate::metrics::WarningCounts;
 use crate::problem::ApiError;
+use crate::read_priority::ReadPriority;
 
 /// Inputs up to this size are prepared inline, because a thread handoff would cost more.
 const INLINE_BYTES_MAX: usize = 32 << 10;
@@ -32,7 +33,9 @@ const CHUNK_BYTES: usize = 256 << 10;
 pub(crate) struct Preparer {
     worker: Arc<Worker>,
     dictionaries: Arc<Dictionaries>,
+    /// Writes have a pool of their own, so that reads never queue behind them.
     cpu: CpuPool,
+    priority: ReadPriority,
 }
 
 struct Worker {
@@ -97,14 +100,15 @@ impl Preparer {
         parser: Parser,
         dictionaries: Arc<Dictionaries>,
         trainer: Arc<Trainer>,
-        cpu: CpuPool,
+        priority: ReadPriority,
         rules: Rules,
     ) -> Preparer {
         let compressors = Mutex::default();
         Preparer {
             worker: Arc::new(Worker { parser, trainer, compressors, rules }),
             dictionaries,
-            cpu,
+            cpu: CpuPool::new(),
+            priority,
         }
     }
 
@@ -228,7 +232,7 @@ impl Preparer {
             let work = move || {
                 worker.records(chunk, times, zone.as_ref(), dictionary.as_deref(), is_deferred)
             };
-            async move { cpu.run(work).await }
+            async move { cpu.run_after(self.priority.yield_to_reads(), work).await }
         });
         for done in futures_util::future::join_all(jobs).await {
             outcomes.extend(done.map_err(lost)?);

@@ -182,6 +182,12 @@ async fn respond(
         if shared.away.contains(&me) {
             return Err(Broken);
         }
+        if name == "rescan" {
+            // Like an earlier release, so that the router falls back to a full scan.
+            let mut response = encoded(&Ok(()));
+            *response.status_mut() = http::StatusCode::NOT_FOUND;
+            return Ok(response);
+        }
         *shared.calls.entry(name.clone()).or_default() += 1;
         shared.faults.get_mut(name.as_str()).and_then(VecDeque::pop_front)
     };

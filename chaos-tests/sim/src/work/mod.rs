@@ -1,12 +1,13 @@
 //! The simulated workloads: concurrent clients ([`registers`]), queue ingestion ([`feed`]), a
-//! change stream consumer ([`follower`]), writes that are hard to order ([`ordering`]) and
-//! administrative operations ([`mover`]).
+//! change stream consumer ([`follower`]), writes that are hard to order ([`ordering`]), cached
+//! reads ([`zip_reader`]) and administrative operations ([`mover`]).
 
 pub(crate) mod feed;
 pub(crate) mod follower;
 pub(crate) mod mover;
 pub(crate) mod ordering;
 pub(crate) mod registers;
+pub(crate) mod zip_reader;
 
 use std::cell::Cell;
 use std::rc::Rc;

@@ -19,6 +19,7 @@ pub mod members;
 pub mod message;
 pub mod minify;
 pub mod model;
+pub mod outline;
 mod plan;
 mod postal;
 pub mod prepared;

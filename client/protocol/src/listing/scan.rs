@@ -228,6 +228,8 @@ impl<'a> Scan<'a> {
         let list = node.and_then(|node| node.list);
         if let Some(list) = list {
             self.found.lists[list].clear();
+            // Growing the list in steps would cost more than filling it.
+            self.found.lists[list].reserve((self.bytes.len() / 32).min(512));
         }
         self.at += 1;
         self.space();
@@ -292,6 +294,7 @@ impl<'a> Scan<'a> {
     }
 
     /// Scans a string. Returns the text between its quotes and whether it contains escapes.
+    #[inline(always)]
     fn string(&mut self) -> Result<(&'a str, bool), JsonError> {
         let start = self.at + 1;
         let mut escaped = false;

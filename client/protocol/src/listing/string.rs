@@ -1,33 +1,26 @@
-//! JSON strings: finding their end eight bytes at a time, checking and resolving their escapes.
+//! JSON strings: finding their end 16 bytes at a time, checking and resolving their escapes.
 
 use std::borrow::Cow;
+
+use wide::u8x16;
 
 use super::minify::JsonProblem;
 
 /// Returns the offset of the first quote, backslash or control character at or after `at`, or the
 /// length of `bytes` if there is none.
-#[inline]
+#[inline(always)]
 pub(super) fn skip_plain(bytes: &[u8], mut at: usize) -> usize {
-    while let Some(chunk) = bytes.get(at..).and_then(|rest| rest.first_chunk::<8>()) {
-        let stops = stops_in(u64::from_le_bytes(*chunk));
+    while let Some(chunk) = bytes.get(at..).and_then(|rest| rest.first_chunk()) {
+        let chunk = u8x16::from_array(*chunk);
+        let control = chunk.simd_eq(chunk.min(u8x16::splat(0x1f)));
+        let stops = (control | chunk.simd_eq(b'"') | chunk.simd_eq(b'\\')).to_bitmask();
         if stops != 0 {
-            return at + (stops.trailing_zeros() / 8) as usize;
+            return at + stops.trailing_zeros() as usize;
         }
-        at += 8;
+        at += 16;
     }
     let rest = bytes[at..].iter();
     at + rest.take_while(|&&b| b >= 0x20 && b != b'"' && b != b'\\').count()
-}
-
-/// Sets the high bit of each quote, backslash or control byte. Borrows can cause false positives
-/// above the first match, so only the lowest set bit is reliable.
-#[inline(always)]
-fn stops_in(word: u64) -> u64 {
-    const ONES: u64 = u64::from_le_bytes([1; 8]);
-    const HIGH: u64 = ONES << 7;
-    let zero_bytes = |x: u64| x.wrapping_sub(ONES) & !x & HIGH;
-    let control = word.wrapping_sub(ONES * 0x20) & !word & HIGH;
-    control | zero_bytes(word ^ (ONES * 0x22)) | zero_bytes(word ^ (ONES * 0x5c))
 }
 
 /// Validates the escape at `at` and returns its end, or the offset and kind of the error. Unpaired

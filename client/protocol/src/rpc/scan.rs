@@ -3,7 +3,81 @@
 
 use bincode::{Decode, Encode};
 
-use super::{Revision, ScanShard};
+use super::{Revision, Scan, ScanShard};
+use crate::Digest;
+
+/// The maximum number of ranges in a [`Rescan`].
+pub const RANGES_MAX: usize = 4_096;
+
+/// `POST /rpc/rescan`: like [`Scan`], but omits what the caller has or does not need. Rows have
+/// [digests](push_digest), and each unchanged range is replaced by a [marker](push_unchanged).
+///
+/// Earlier releases do not know this call. Their response to a [`Scan`] is a valid substitute.
+#[derive(Clone, Debug, Encode, Decode)]
+pub struct Rescan {
+    /// The scan.
+    pub scan: Scan,
+    /// Whether rows include their frames.
+    pub with_frames: bool,
+    /// Adjacent ranges of IDs, from the start of the ZIP. A scan of a page ignores them.
+    pub known: Vec<KnownRange>,
+}
+
+/// The IDs that follow the previous range, and the rows that the caller has for them.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct KnownRange {
+    /// The last ID of the range, or `None` if the range extends to the end of the ZIP.
+    pub last: Option<String>,
+    /// The [`RangeHasher`] digest of the caller's rows, or `None` if it has lost them.
+    pub digest: Option<Digest>,
+}
+
+impl KnownRange {
+    /// Returns whether the range ends before `id`.
+    pub fn precedes(&self, id: &str) -> bool {
+        self.last.as_deref().is_some_and(|last| last < id)
+    }
+}
+
+/// Identifies a sequence of rows by everything that a response can show of them.
+#[derive(Clone, Debug, Default)]
+pub struct RangeHasher(blake3::Hasher);
+
+impl RangeHasher {
+    /// Adds a row. `digest` is the hash of its listing.
+    pub fn add(&mut self, id: &[u8], revision: Revision, digest: Digest, summary: &[u8]) {
+        let mut head = [0; 28];
+        head[..16].copy_from_slice(&digest.0);
+        head[16..24].copy_from_slice(&revision.0.to_le_bytes());
+        head[24..26].copy_from_slice(&(id.len() as u16).to_le_bytes());
+        head[26..].copy_from_slice(&(summary.len() as u16).to_le_bytes());
+        self.0.update(&head).update(id).update(summary);
+    }
+
+    /// Returns the digest of the rows, and starts a new sequence.
+    pub fn finish(&mut self) -> Digest {
+        let hash = self.0.finalize();
+        self.0.reset();
+        Digest(*hash.as_bytes().first_chunk().expect("a BLAKE3 hash has 32 bytes"))
+    }
+}
+
+/// The tag of a listing's digest (16 bytes), which precedes its row.
+pub const DIGEST: u8 = 2;
+/// The tag that stands for the rows of a [`KnownRange`]. It is followed by its index (u16 LE).
+pub const UNCHANGED: u8 = 3;
+
+/// Appends the digest of the next row.
+pub fn push_digest(out: &mut Vec<u8>, digest: Digest) {
+    out.push(DIGEST);
+    out.extend_from_slice(&digest.0);
+}
+
+/// Appends the marker of an unchanged range, whose index is below [`RANGES_MAX`].
+pub fn push_unchanged(out: &mut Vec<u8>, index: usize) {
+    out.push(UNCHANGED);
+    out.extend_from_slice(&(index as u16).to_le_bytes());
+}
 
 /// `POST /rpc/resume-scan`: like [`ScanShard`], with [cursors](push_cursor) between the rows.
 #[derive(Clone, Debug, Encode, Decode)]

@@ -116,7 +116,15 @@ pub(in crate::store) fn groups_range(shard: ShardId) -> KeyRange {
 
 /// All rows of a ZIP.
 pub(in crate::store) fn zip_range(zip: Zip) -> KeyRange {
-    let lower = Key::Row(zip, "").encode();
+    ids_after(Key::Row(zip, "").encode())
+}
+
+/// The metadata of all rows of a ZIP.
+pub(in crate::store) fn zip_metadata_range(zip: Zip) -> KeyRange {
+    ids_after(Key::RowMetadata(zip, "").encode())
+}
+
+fn ids_after(lower: Vec<u8>) -> KeyRange {
     let mut upper = lower.clone();
     // The separator is 0, so replacing it with 1 bounds exactly this ZIP's rows.
     *upper.last_mut().expect("the separator ends the key") = 1;

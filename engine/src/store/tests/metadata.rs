@@ -7,7 +7,7 @@ use crate::store::{Compaction, Inspection};
 
 const ROWS: usize = 1_300;
 
-fn level_4(f: &mut Fixture, op: Op<'_>) -> OpOutcome {
+pub(super) fn level_4(f: &mut Fixture, op: Op<'_>) -> OpOutcome {
     let mut list = OpList::default();
     list.push(&op);
     let payload = command::ops_with_row_metadata(stamp(NOW), DAY, &[list.bytes()]);

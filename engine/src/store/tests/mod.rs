@@ -10,6 +10,7 @@ mod model;
 mod non_blocking;
 mod recovery;
 mod repairs;
+mod rescan;
 mod salvage;
 mod scan;
 mod scrub;

@@ -72,8 +72,8 @@ fn row<'a>(parser: &Parser, message: &'a Received) -> anyhow::Result<FeedRow<'a>
     Ok(FeedRow {
         id: listing.id.to_string(),
         zip: listing.zip.to_string(),
-        price: Summary::decode(&listing.summary)?.price.unwrap_or(0),
-        modified: listing.modified.map_or(message.sent, |time| time.at).0,
-        body: message.body.as_bytes(),
+        price: Summary::decode(&listing.summary)?.price.unwrap_or(0).try_into()?,
+        modified: listing.modified.map_or(message.sent, |time| time.at).0.try_into()?,
+        body: &message.body,
     })
 }

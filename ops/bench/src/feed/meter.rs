@@ -70,7 +70,7 @@ impl Meter<'_> {
 }
 
 /// Evicts the tables periodically. Returns only if that fails.
-async fn keep_evicting(data: Vec<PathBuf>) -> anyhow::Error {
+pub(super) async fn keep_evicting(data: Vec<PathBuf>) -> anyhow::Error {
     loop {
         let data = data.clone();
         let evicted = tokio::task::spawn_blocking(move || data.iter().for_each(|dir| evict(dir)));

@@ -3,11 +3,13 @@
 //!
 //! Each system is loaded from the [`queue`], and then receives random updates and a reload of the
 //! same [`workload`]. The [`meter`] keeps its tables out of the page cache, so that only its own
-//! caches hide the disk. PostgreSQL is fed by a [`consumer`] in this process.
+//! caches hide the disk. PostgreSQL is fed by a [`consumer`] in this process. The [`read_cases`]
+//! follow on new servers.
 
 mod consumer;
 mod meter;
 mod queue;
+mod read_cases;
 mod workload;
 mod zip_reads;
 
@@ -24,6 +26,7 @@ use serde_json::{Map, Value, json};
 
 use self::meter::{Measurement, Meter};
 use self::queue::{Phase, Queue};
+use self::read_cases::Comparison;
 use self::workload::{Traffic, Workload};
 use crate::ingest::shown;
 use crate::postgres::{Postgres, Wal};
@@ -59,6 +62,9 @@ pub(crate) struct FeedArgs {
     /// Also measure PostgreSQL, using the programs in this directory
     #[arg(long, value_name = "DIR")]
     postgres: Option<PathBuf>,
+    /// Measure only this part
+    #[arg(long, value_enum, value_name = "PART")]
+    only: Option<Part>,
     /// Random seed for the generated listings
     #[arg(long, value_name = "N", default_value_t = 1)]
     seed: u64,
@@ -67,6 +73,14 @@ pub(crate) struct FeedArgs {
     data: Option<PathBuf>,
     #[command(flatten)]
     output: OutputArgs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Part {
+    /// The load, updates and reload from the queue
+    Feed,
+    /// Reads of a ZIP and by ID, from at most 20,000 listings
+    Reads,
 }
 
 /// The named results of one system, in the order of measurement.
@@ -96,17 +110,21 @@ impl FeedArgs {
 pub(crate) async fn run(args: FeedArgs) -> anyhow::Result<()> {
     args.postgres.as_deref().map_or(Ok(()), Postgres::check)?;
     let workload = || Workload::try_new(args.seed, args.listings as usize, args.bytes as usize);
-    let own = measure_platbook(&args, args.scratch("platbook")?.path(), workload()?).await?;
-    let peer = match &args.postgres {
-        Some(bin) => {
-            measure_postgres(&args, bin, args.scratch("postgres")?.path(), workload()?).await?
+    let (mut own, mut peer, mut reads) = (Figures::new(), Figures::new(), Vec::new());
+    if args.only != Some(Part::Reads) {
+        own = measure_platbook(&args, args.scratch("platbook")?.path(), workload()?).await?;
+        if let Some(bin) = &args.postgres {
+            peer =
+                measure_postgres(&args, bin, args.scratch("postgres")?.path(), workload()?).await?;
         }
-        None => Vec::new(),
-    };
+    }
+    if args.only != Some(Part::Feed) {
+        reads = read_cases::measure(&args, args.scratch("reads")?.path()).await?;
+    }
     if own.iter().any(|(name, mib)| name == "table_mib" && *mib < CACHE_MIB) {
         tracing::warn!("the data fits in memory, unlike production data; raise --listings");
     }
-    publish(&args, &own, &peer)
+    publish(&args, &own, &peer, &reads)
 }
 
 fn record(figures: &mut Figures, phase: &str, measured: Measurement) {
@@ -156,6 +174,15 @@ async fn measure_platbook(
     let (updates, reads) = tokio::try_join!(meter.measure("mixed", mixed), reads)?;
     figures.push(("mixed_updates_per_second".to_string(), updates.per_second));
     figures.push(("mixed_gzip_zips_per_second".to_string(), reads));
+    let reads = zip_reads::latency_ms(&store, mixed.duration_max);
+    let (updates, busy) = tokio::try_join!(meter.measure("read latency", mixed), reads)?;
+    let idle = tokio::select! {
+        idle = zip_reads::latency_ms(&store, mixed.duration_max / 2) => idle?,
+        error = meter::keep_evicting(meter.servers.data.clone()) => return Err(error),
+    };
+    figures.push(("zip_uncached_idle_ms".to_string(), idle));
+    figures.push(("zip_uncached_during_updates_ms".to_string(), busy));
+    figures.push(("updates_per_second_during_uncached_zips".to_string(), updates.per_second));
     zip_reads::costs(&store, rows, (args.seconds as usize / 3).max(2), &mut figures).await?;
     let peaks = store.cluster.nodes.iter().map(|node| Ok(usage::of(node.pid())?.peak_bytes));
     let peak = peaks.collect::<anyhow::Result<Vec<u64>>>()?.into_iter().max().unwrap_or(0);
@@ -238,7 +265,36 @@ async fn measure_postgres(
 const COLUMNS: [Column; 3] =
     [table::text("FIGURE", 44), table::number("PLATBOOK", 12), table::number("POSTGRESQL", 12)];
 
-fn publish(args: &FeedArgs, own: &Figures, peer: &Figures) -> anyhow::Result<()> {
+const READ_COLUMNS: [Column; 5] = [
+    table::text("READ", 32),
+    table::number("PLATBOOK", 10),
+    table::number("JSON", 10),
+    table::number("JSONB", 10),
+    table::number("RATIO", 6),
+];
+
+fn print_reads(reads: &[Comparison]) -> anyhow::Result<()> {
+    if reads.is_empty() {
+        return Ok(());
+    }
+    output::line(&table::head(&READ_COLUMNS))?;
+    for Comparison { case, platbook, json, jsonb, ratio } in reads {
+        let cells =
+            [platbook, json, jsonb, ratio].map(|value| value.map(shown).unwrap_or_default());
+        output::line(&table::row(&READ_COLUMNS, [(*case).to_string()].into_iter().chain(cells)))?;
+    }
+    output::line(
+        "\nCosts are per listing. JSON and JSONB are PostgreSQL's column types (--postgres). A \
+         ratio above 1 means that Platbook beats both.\n",
+    )
+}
+
+fn publish(
+    args: &FeedArgs,
+    own: &Figures,
+    peer: &Figures,
+    reads: &[Comparison],
+) -> anyhow::Result<()> {
     let object = |figures: &Figures| -> Map<String, Value> {
         figures
             .iter()
@@ -249,11 +305,14 @@ fn publish(args: &FeedArgs, own: &Figures, peer: &Figures) -> anyhow::Result<()>
         "version": env!("CARGO_PKG_VERSION"), "optimised": !cfg!(debug_assertions),
         "listings": args.listings, "listing_bytes": args.bytes, "seconds": args.seconds,
         "changed_percent": args.changed, "platbook": object(own), "postgresql": object(peer),
+        "reads": reads,
     });
     match args.output.format() {
         Format::Json => output::line(&serde_json::to_string_pretty(&report)?),
         Format::Ndjson => output::line(&report.to_string()),
+        Format::Table if own.is_empty() => print_reads(reads),
         Format::Table => {
+            print_reads(reads)?;
             output::line(&table::head(&COLUMNS))?;
             for (name, value) in own {
                 let other = report["postgresql"][name].as_f64().map(shown).unwrap_or_default();

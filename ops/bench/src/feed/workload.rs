@@ -13,6 +13,7 @@ use rand::{RngExt, SeedableRng};
 use serde_json::{Map, Value, json};
 
 use crate::bodies::Bodies;
+use crate::drive::Listing;
 
 /// Number of distinct bodies. Their total size far exceeds that of a compression dictionary.
 const TEMPLATES: usize = 2_003;
@@ -21,7 +22,7 @@ const EXEMPLARS: usize = 4;
 const REPEATED: f64 = 0.7;
 /// The first listings fill this many large ZIPs.
 pub(super) const LARGE_ZIPS: usize = 4;
-const LARGE_ZIP_LISTINGS_MAX: usize = 5_000;
+pub(super) const LARGE_ZIP_LISTINGS_MAX: usize = 5_000;
 const OTHER_ZIPS: usize = 2_000;
 /// The modification time of version 0, in seconds since 1970.
 const MODIFIED_FROM: u64 = 1_760_000_000;
@@ -99,6 +100,20 @@ impl Workload {
                 (std::mem::replace(&mut self.cursor, next), self.random.random_bool(changed))
             }
         };
+        self.write(number, is_changed, out);
+    }
+
+    /// Returns a new version of a listing.
+    pub(super) fn update(&mut self, number: usize) -> anyhow::Result<Listing> {
+        let mut quoted = vec![b'"'];
+        let price = self.write(number, true, &mut quoted);
+        quoted.push(b'"');
+        let body = serde_json::from_slice::<String>(&quoted)?.into();
+        Ok(Listing { id: id(number), zip: self.zip(number).to_string(), price, body })
+    }
+
+    /// Appends a listing, and returns its price.
+    fn write(&mut self, number: usize, is_changed: bool, out: &mut Vec<u8>) -> u64 {
         self.versions[number] += u32::from(is_changed);
         let version = self.versions[number] as usize;
         let (zip, modified) = (self.zip(number), MODIFIED_FROM + version as u64);
@@ -110,7 +125,12 @@ impl Workload {
         );
         let _ = write!(out, r#"\"ModificationTimestamp\":{modified}000,"#);
         out.extend_from_slice(self.templates[(number + version) % self.templates.len()].as_bytes());
+        price as u64
     }
+}
+
+pub(super) fn id(number: usize) -> String {
+    format!("ACT{number:09}")
 }
 
 pub(super) fn large_zip(index: usize) -> usize {

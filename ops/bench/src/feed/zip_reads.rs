@@ -1,13 +1,15 @@
 //! Measures reads of the large ZIPs.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use platbook_chaos_tests::http;
+use platbook_chaos_tests::operator::now_ms;
 use platbook_protocol::records;
 
 use super::Figures;
 use super::workload::{LARGE_ZIPS, large_zip};
+use crate::reads::{HttpReader, quantile};
 use crate::store::Store;
 use crate::usage;
 
@@ -35,6 +37,24 @@ pub(super) async fn rate(store: &Store, until: Instant) -> anyhow::Result<f64> {
         reads += 1;
     }
     Ok(reads as f64 / began.elapsed().as_secs_f64())
+}
+
+/// Returns the median latency in milliseconds of uncached, uncompressed reads during `time`. The
+/// reader pauses between them, so that each one meets a feed at full speed.
+pub(super) async fn latency_ms(store: &Store, time: Duration) -> anyhow::Result<f64> {
+    let reader = HttpReader::new(&store.router_address, 1);
+    let (began, mut latencies) = (Instant::now(), Vec::new());
+    loop {
+        tokio::time::sleep((time / 10).min(Duration::from_secs(1))).await;
+        if !latencies.is_empty() && began.elapsed() >= time {
+            latencies.sort_unstable();
+            return Ok(quantile(&latencies, 50).as_secs_f64() * 1e3);
+        }
+        let zip = large_zip(latencies.len() % LARGE_ZIPS).to_string();
+        let asked = Instant::now();
+        reader.zip(0, &zip, &format!("?max_price={}", now_ms())).await?;
+        latencies.push(asked.elapsed());
+    }
 }
 
 /// Measures the router's CPU time per row in each format, on an otherwise idle cluster.

@@ -2,10 +2,10 @@
 
 use std::cmp::Reverse;
 
-use bytes::BytesMut;
+use tokio_postgres::Statement;
 
 use super::Postgres;
-use super::wire::{self, Connection};
+use super::connection::{Connection, Parameter};
 
 /// Maximum number of rows per statement.
 pub(crate) const FEED_ROWS: usize = 100;
@@ -14,15 +14,15 @@ const COLUMNS: usize = 5;
 pub(crate) struct FeedRow<'a> {
     pub(crate) id: String,
     pub(crate) zip: String,
-    pub(crate) price: u64,
-    pub(crate) modified: u64,
-    pub(crate) body: &'a [u8],
+    pub(crate) price: i64,
+    pub(crate) modified: i64,
+    pub(crate) body: &'a str,
 }
 
 /// A connection with a prepared statement for each batch size that it has used.
 pub(crate) struct FeedWriter {
     connection: Connection,
-    is_prepared: [bool; FEED_ROWS + 1],
+    statements: Vec<Option<Statement>>,
 }
 
 impl Postgres {
@@ -35,7 +35,7 @@ impl Postgres {
         let mut writers = Vec::new();
         for _ in 0..count {
             let connection = Connection::open(&self.addresses[0]).await?;
-            writers.push(FeedWriter { connection, is_prepared: [false; FEED_ROWS + 1] });
+            writers.push(FeedWriter { connection, statements: vec![None; FEED_ROWS + 1] });
         }
         Ok(writers)
     }
@@ -46,20 +46,17 @@ impl FeedWriter {
         // Locking rows in order prevents deadlocks, and a statement may update a row only once.
         rows.sort_by_cached_key(|row| (row.id.clone(), Reverse(row.modified)));
         rows.dedup_by(|later, first| later.id == first.id);
-        let name = format!("feed{}", rows.len());
-        if !std::mem::replace(&mut self.is_prepared[rows.len()], true) {
-            self.connection.prepare(&name, &statement(rows.len())).await?;
+        let client = &self.connection.0;
+        let prepared: &Statement = match &mut self.statements[rows.len()] {
+            Some(prepared) => prepared,
+            slot => slot.insert(client.prepare(&statement(rows.len())).await?),
+        };
+        let mut values: Vec<Parameter<'_>> = Vec::with_capacity(rows.len() * COLUMNS);
+        for row in &rows {
+            values.extend_from_slice(&[&row.id, &row.zip, &row.price, &row.modified, &row.body]);
         }
-        let numbers = |row: &FeedRow<'_>| [row.price, row.modified].map(|n| n.to_string());
-        let numbers: Vec<[String; 2]> = rows.iter().map(numbers).collect();
-        let values = rows.iter().zip(&numbers).flat_map(|(row, [price, modified])| {
-            [row.id.as_bytes(), row.zip.as_bytes(), price.as_bytes(), modified.as_bytes(), row.body]
-        });
-        let values: Vec<&[u8]> = values.collect();
-        let mut request = BytesMut::with_capacity(values.iter().map(|value| value.len() + 8).sum());
-        wire::put_execute(&mut request, &name, &values);
-        wire::put_sync(&mut request);
-        self.connection.exchange(&request, &mut |_| ()).await
+        client.execute(prepared, &values).await?;
+        Ok(())
     }
 }
 

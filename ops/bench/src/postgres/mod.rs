@@ -1,6 +1,8 @@
 //! A PostgreSQL primary and two synchronous standbys on loopback. A commit is acknowledged once the
 //! primary and `ANY 1` standby have flushed it.
 
+mod connection;
+mod documents;
 mod feed;
 mod replica;
 mod sink;
@@ -17,10 +19,11 @@ use nix::unistd::{Pid, Uid, User};
 use platbook_chaos_tests::cluster::free_addresses;
 use platbook_chaos_tests::{Process, Program, wait};
 
+use connection::Connection;
+pub(super) use documents::Documents;
 pub(super) use feed::{FEED_ROWS, FeedRow, FeedWriter};
 pub(super) use replica::Replica;
 pub(super) use sink::{PostgresSink, Writes};
-use wire::Connection;
 
 use super::usage::Servers;
 
@@ -134,7 +137,7 @@ impl Postgres {
         compression: Compression,
         clients: usize,
     ) -> anyhow::Result<PostgresSink> {
-        let mut connection = Connection::open(&self.addresses[0]).await?;
+        let connection = Connection::open(&self.addresses[0]).await?;
         let with = match compression {
             Compression::Default => "",
             Compression::Lz4 => "COMPRESSION lz4",
@@ -178,7 +181,7 @@ impl Postgres {
     pub(super) async fn syncs(&self) -> anyhow::Result<f64> {
         let mut sum = 0.0;
         for address in &self.addresses {
-            let mut connection = Connection::open(address).await?;
+            let connection = Connection::open(address).await?;
             let rows = connection.query("SELECT wal_sync FROM pg_stat_wal").await?;
             sum += number(&rows).context("parsing the WAL sync count")?;
         }
@@ -210,7 +213,7 @@ impl Postgres {
 
     /// Waits until every standby takes part in the quorum.
     async fn replicates(&self) -> anyhow::Result<()> {
-        let mut connection = Connection::open(&self.addresses[0]).await?;
+        let connection = Connection::open(&self.addresses[0]).await?;
         let sql = "SELECT count(*) FROM pg_stat_replication \
                    WHERE state = 'streaming' AND sync_state = 'quorum'";
         wait::until("every standby streams", READY_WITHIN, async || {

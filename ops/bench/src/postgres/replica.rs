@@ -21,7 +21,7 @@ pub(crate) struct Replica {
 
 /// Creates the publication and slot, which retain all subsequent changes.
 pub(super) async fn publish(address: &str) -> anyhow::Result<()> {
-    let mut connection = Connection::open(address).await?;
+    let connection = super::Connection::open(address).await?;
     let publication = format!("CREATE PUBLICATION {NAME} FOR TABLE listings");
     connection.query(&publication).await?;
     let slot = format!("SELECT pg_create_logical_replication_slot('{NAME}', 'pgoutput')");
@@ -30,19 +30,14 @@ pub(super) async fn publish(address: &str) -> anyhow::Result<()> {
 
 impl Replica {
     pub(super) async fn open(address: &str) -> anyhow::Result<Replica> {
-        let mut connection = Connection::open_with(address, &["replication", "database"]).await?;
+        let mut connection = Connection::open(address).await?;
         let start = format!(
             "START_REPLICATION SLOT {NAME} LOGICAL 0/0 \
              (proto_version '1', publication_names '{NAME}')"
         );
         connection.send(&wire::query(&start)).await?;
-        loop {
-            match connection.message().await? {
-                (b'W', _) => return Ok(Replica { connection, position: 0 }),
-                (b'E', body) => bail!("postgresql: {}", wire::error_text(&body)),
-                _ => {}
-            }
-        }
+        connection.wait_for(b'W').await?;
+        Ok(Replica { connection, position: 0 })
     }
 
     /// Waits for at least one change and returns the ids received.

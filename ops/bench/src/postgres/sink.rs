@@ -1,12 +1,13 @@
 //! Writing listings into a table, and reading them by the index.
 
 use std::fmt::Write as _;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
-use anyhow::Context;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
+use futures_util::SinkExt;
+use tokio_postgres::Statement;
 
-use super::wire::{self, Connection};
+use super::connection::{Connection, Parameter};
 use crate::drive::{Listing, Sink};
 use crate::reads::ReadProgress;
 
@@ -27,7 +28,26 @@ pub(crate) enum Writes {
 #[derive(Clone)]
 pub(crate) struct PostgresSink {
     writes: Writes,
-    connections: Arc<[Mutex<Option<Connection>>]>,
+    sessions: Arc<[Session]>,
+}
+
+struct Session {
+    connection: Connection,
+    upsert_one: Statement,
+    upsert_many: Statement,
+    copy: Statement,
+    zip: Statement,
+    min_price: Statement,
+    get: Statement,
+}
+
+/// A write that is ready to be sent.
+#[derive(Clone)]
+pub(crate) enum Request {
+    /// The ID, ZIP, price and body of each row.
+    Upsert(Arc<[(String, String, i64, String)]>),
+    /// Rows in the text format of `COPY`.
+    Copy(Bytes),
 }
 
 impl PostgresSink {
@@ -36,23 +56,28 @@ impl PostgresSink {
         writes: Writes,
         clients: usize,
     ) -> anyhow::Result<PostgresSink> {
-        let mut connections = Vec::new();
+        let mut sessions = Vec::new();
         for _ in 0..clients {
-            let mut connection = Connection::open(address).await?;
-            connection.prepare("upsert1", &upsert(1)).await?;
-            connection.prepare("upsert100", &upsert(ROWS)).await?;
+            let connection = Connection::open(address).await?;
+            let client = &connection.0;
             let zip = "SELECT body FROM listings WHERE zip = $1";
-            connection.prepare("zip", &format!("{zip} ORDER BY id")).await?;
-            connection.prepare("min_price", &format!("{zip} AND price >= $2 ORDER BY id")).await?;
-            connection.prepare("get", "SELECT body FROM listings WHERE id = $1").await?;
-            connections.push(Mutex::new(Some(connection)));
+            sessions.push(Session {
+                upsert_one: client.prepare(&upsert(1)).await?,
+                upsert_many: client.prepare(&upsert(ROWS)).await?,
+                copy: client.prepare(COPY).await?,
+                zip: client.prepare(&format!("{zip} ORDER BY id")).await?,
+                min_price: client.prepare(&format!("{zip} AND price >= $2 ORDER BY id")).await?,
+                get: client.prepare("SELECT body FROM listings WHERE id = $1").await?,
+                connection,
+            });
         }
-        Ok(PostgresSink { writes, connections: connections.into() })
+        Ok(PostgresSink { writes, sessions: sessions.into() })
     }
 
     /// Every listing of a ZIP, in the order of the ids.
     pub(crate) async fn zip(&self, reader: usize, zip: &str) -> anyhow::Result<ReadProgress> {
-        self.read(reader, "zip", &[zip.as_bytes()]).await
+        let session = self.session(reader);
+        session.connection.read(&session.zip, &[&zip]).await
     }
 
     /// Reads the listings of a ZIP priced at `price` or more.
@@ -62,41 +87,18 @@ impl PostgresSink {
         zip: &str,
         price: u64,
     ) -> anyhow::Result<ReadProgress> {
-        self.read(reader, "min_price", &[zip.as_bytes(), price.to_string().as_bytes()]).await
+        let session = self.session(reader);
+        session.connection.read(&session.min_price, &[&zip, &i64::try_from(price)?]).await
     }
 
     /// Reads one listing by id.
     pub(crate) async fn get(&self, reader: usize, id: &str) -> anyhow::Result<ReadProgress> {
-        self.read(reader, "get", &[id.as_bytes()]).await
+        let session = self.session(reader);
+        session.connection.read(&session.get, &[&id]).await
     }
 
-    async fn read(
-        &self,
-        reader: usize,
-        name: &str,
-        values: &[&[u8]],
-    ) -> anyhow::Result<ReadProgress> {
-        let mut request = BytesMut::new();
-        wire::put_execute(&mut request, name, values);
-        wire::put_sync(&mut request);
-        let mut seen = ReadProgress::start();
-        self.exchange(reader, &request, &mut |row| seen.add(1, row.len())).await?;
-        Ok(seen)
-    }
-
-    /// Runs one request on the client's dedicated connection.
-    async fn exchange(
-        &self,
-        client: usize,
-        request: &[u8],
-        on_row: &mut (impl FnMut(&[u8]) + Send),
-    ) -> anyhow::Result<()> {
-        let slot = &self.connections[client % self.connections.len()];
-        let taken = slot.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let mut connection = taken.context("the client's connection is already in use")?;
-        connection.exchange(request, on_row).await?;
-        *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(connection);
-        Ok(())
+    fn session(&self, client: usize) -> &Session {
+        &self.sessions[client % self.sessions.len()]
     }
 }
 
@@ -113,45 +115,64 @@ fn upsert(rows: usize) -> String {
 }
 
 impl Sink for PostgresSink {
-    type Request = Bytes;
+    type Request = Request;
 
-    fn request(&self, listings: &[Listing]) -> Bytes {
-        let prices: Vec<String> = listings.iter().map(|one| one.price.to_string()).collect();
-        let rows = listings.iter().zip(&prices).map(|(listing, price)| {
-            [listing.id.as_bytes(), listing.zip.as_bytes(), price.as_bytes(), &listing.body]
+    fn request(&self, listings: &[Listing]) -> Request {
+        let rows = listings.iter().map(|one| {
+            let body = String::from_utf8_lossy(&one.body).into_owned();
+            (one.id.clone(), one.zip.clone(), one.price.cast_signed(), body)
         });
-        if self.writes == Writes::Copy {
-            let mut copied = Vec::new();
-            for row in rows {
-                for (at, value) in row.into_iter().enumerate() {
-                    wire::put_copied(&mut copied, value);
-                    copied.push(if at == 3 { b'\n' } else { b'\t' });
-                }
-            }
-            return wire::copy(COPY, &copied);
-        }
-        let values: Vec<&[u8]> = rows.flatten().collect();
-        let mut request = BytesMut::new();
-        match listings.len() {
-            1 => wire::put_execute(&mut request, "upsert1", &values),
-            ROWS => wire::put_execute(&mut request, "upsert100", &values),
-            other => {
-                wire::put_parse(&mut request, "", &upsert(other));
-                wire::put_execute(&mut request, "", &values);
+        match self.writes {
+            Writes::Upsert => Request::Upsert(rows.collect()),
+            Writes::Copy => {
+                let lines = rows.map(|(id, zip, price, body)| {
+                    [id, zip, price.to_string(), body].map(|value| escaped(&value)).join("\t")
+                        + "\n"
+                });
+                Request::Copy(lines.collect::<String>().into())
             }
         }
-        wire::put_sync(&mut request);
-        request.freeze()
     }
 
-    async fn send(&self, client: usize, request: Bytes) -> anyhow::Result<()> {
-        self.exchange(client, &request, &mut |_| ()).await
+    async fn send(&self, client: usize, request: Request) -> anyhow::Result<()> {
+        let session = self.session(client);
+        let client = &session.connection.0;
+        match request {
+            Request::Copy(text) => {
+                let mut sink = std::pin::pin!(client.copy_in(&session.copy).await?);
+                sink.send(text).await?;
+                sink.finish().await?;
+            }
+            Request::Upsert(rows) => {
+                let statement = match rows.len() {
+                    1 => session.upsert_one.clone(),
+                    ROWS => session.upsert_many.clone(),
+                    other => client.prepare(&upsert(other)).await?,
+                };
+                let mut values: Vec<Parameter<'_>> = Vec::new();
+                for (id, zip, price, body) in rows.iter() {
+                    values.extend_from_slice(&[id, zip, price, body]);
+                }
+                client.execute(&statement, &values).await?;
+            }
+        }
+        Ok(())
     }
+}
+
+/// Escapes a value for the text format of `COPY`.
+fn escaped(value: &str) -> String {
+    value.replace('\\', r"\\").replace('\n', r"\n").replace('\r', r"\r").replace('\t', r"\t")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn copied_values_keep_their_tabs_and_backslashes() {
+        assert_eq!(escaped("a\tb\\c\nd\re"), r"a\tb\\c\nd\re");
+    }
 
     #[test]
     fn a_statement_has_a_value_for_every_column_of_every_row() {

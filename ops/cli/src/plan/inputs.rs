@@ -24,6 +24,10 @@ inputs! {
     Measured INGEST_US_PER_KB = 27.0;
     /// CPU time of a read by id, in all processes.
     Measured READ_US = 114.0;
+    /// Server CPU time to read a ZIP that is not cached, per KB of listings.
+    Measured ZIP_UNCACHED_US_PER_KB = 3.0;
+    /// The same after one write to a cached ZIP.
+    Measured ZIP_CACHED_US_PER_KB = 0.7;
     /// CPU time to stream a change to one consumer.
     Measured STREAM_US = 4.0;
     /// CPU time to write changes to the warehouse.

@@ -11,9 +11,9 @@ use platbook_node::default_log_bytes;
 use serde_json::{Value, json};
 
 use self::inputs::Origin;
-use self::model::{Machine, Workload};
+use self::model::{Bottleneck, Machine, Workload};
 use self::quantity::short;
-use self::system::{Audience, System};
+use self::system::{Audience, System, ZipReads};
 use crate::output::{self, Format, OutputArgs};
 use crate::servers::Strategy;
 use crate::table::{self, Column};
@@ -36,6 +36,16 @@ pub(crate) struct PlanArgs {
     #[arg(long, value_name = "PERCENT", default_value_t = 100)]
     #[arg(value_parser = clap::value_parser!(u32).range(0..=100))]
     rate_changed: u32,
+    /// Peak reads of a whole ZIP per second, as uncompressed JSON
+    #[arg(long, value_name = "N/s", value_parser = quantity::rate, default_value = "0/s")]
+    zip_reads: f64,
+    /// Average number of listings in a ZIP that is read
+    #[arg(long, value_name = "N", value_parser = quantity::count, default_value = "5000")]
+    zip_listings: f64,
+    /// Percentage of the ZIP reads that find the ZIP in the router's cache
+    #[arg(long, value_name = "PERCENT", default_value_t = 0)]
+    #[arg(value_parser = clap::value_parser!(u32).range(0..=100))]
+    zip_cached: u32,
     /// Number of users, such as 100M
     #[arg(long, value_name = "N", value_parser = quantity::count, default_value = "0")]
     users: f64,
@@ -153,6 +163,7 @@ fn plan(args: &PlanArgs) -> Value {
         network_rate: args.network,
         compaction: args.compaction,
     };
+    let zip_reads = zip_reads(args);
     let changed = f64::from(args.rate_changed) / 100.0;
     let (workload, nodes, limit) = match (args.nodes, args.listings) {
         (Some(nodes), _) => {
@@ -164,10 +175,13 @@ fn plan(args: &PlanArgs) -> Value {
             let log_seconds = f64::from(args.log_hours.unwrap_or(0)) * HOUR_SECONDS;
             let workload = Workload { listings, rate, changed, bytes: args.bytes, log_seconds };
             let (nodes, limit) = workload.nodes(&machine);
-            (workload, nodes, limit)
+            match zip_reads.nodes(&workload, &machine) {
+                more if more > nodes => (workload, more, Bottleneck::Network),
+                _ => (workload, nodes, limit),
+            }
         }
     };
-    let system = System { workload, audience: audience(args), machine };
+    let system = System { workload, audience: audience(args), zip_reads, machine };
     let components = system.components();
     let routers = components[0].replicas;
     let listings_per_node = workload.listings * model::COPIES / nodes as f64;
@@ -187,7 +201,8 @@ fn plan(args: &PlanArgs) -> Value {
         "memory_bytes_per_node":
             (model::NODE_BYTES + listings_per_node * model::MEMORY_PER_LISTING).round(),
         "dollars_a_month": nodes.saturating_add(routers).saturating_mul(args.node_price.into()),
-        "network_bytes_per_second": (workload.rate * workload.bytes + workload.log_rate()).round(),
+        "network_bytes_per_second": (workload.rate * workload.bytes + workload.log_rate()
+            + zip_reads.bytes_per_second(&workload)).round(),
         "cpu_us_per_change": workload.change_us(),
         "full_load_seconds": workload.load_seconds(nodes as f64, &machine).round(),
         "measured": measured(&machine),
@@ -207,6 +222,14 @@ fn plan(args: &PlanArgs) -> Value {
     plan
 }
 
+fn zip_reads(args: &PlanArgs) -> ZipReads {
+    ZipReads {
+        per_second: args.zip_reads,
+        listings: args.zip_listings.min(args.listings.unwrap_or(f64::MAX)),
+        cached: f64::from(args.zip_cached) / 100.0,
+    }
+}
+
 fn audience(args: &PlanArgs) -> Audience {
     Audience {
         users: args.users,
@@ -222,6 +245,17 @@ fn describe(system: &System, plan: &mut Value) {
     plan["users"] = system.audience.users.round().into();
     plan["requests_per_second"] = system.audience.requests.round().into();
     plan["emails_per_second"] = system.audience.emails().round().into();
+    let ZipReads { per_second, listings, cached } = system.zip_reads;
+    if per_second > 0.0 {
+        let links =
+            system.zip_reads.bytes_per_second(&system.workload) / system.machine.network_rate;
+        plan["zip_reads"] = json!({
+            "per_second": per_second,
+            "listings": listings,
+            "cached_percent": (cached * 100.0).round(),
+            "router_links_filled": (links * 10.0).round() / 10.0,
+        });
+    }
     plan["first_bottleneck"] = json!(limits.first());
     plan["limits"] = json!(limits);
     plan["measured_in_debug_builds"] = json!({});
@@ -336,7 +370,7 @@ fn print(plan: &Value) -> anyhow::Result<()> {
         line(name, &plan[name])?;
     }
     print_system(plan)?;
-    for group in ["history", "measured", "measured_in_debug_builds", "assumed"] {
+    for group in ["zip_reads", "history", "measured", "measured_in_debug_builds", "assumed"] {
         if let Some(values) = plan[group].as_object() {
             output::line(&format!("\n{}", group.replace('_', " ")))?;
             values.iter().try_for_each(|(name, value)| line(name, value))?;

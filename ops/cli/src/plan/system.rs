@@ -10,7 +10,7 @@ use platbook_protocol::token::SHARDS_MAX;
 use serde::Serialize;
 
 use super::inputs as cost;
-use super::model::{Machine, UTILIZATION, Workload};
+use super::model::{COMPRESSED_RATIO, Machine, UTILIZATION, Workload};
 
 const DAY_SECONDS: f64 = 86_400.0;
 /// The interval of the warehouse's derivation rounds, and the time allowed to refit all markets.
@@ -40,6 +40,34 @@ impl Audience {
     /// Returns the emails per second at the peak.
     pub(crate) fn emails(&self) -> f64 {
         self.users * self.emails_per_user_day / DAY_SECONDS * cost::EMAIL_PEAK_FACTOR
+    }
+}
+
+/// Reads of whole ZIPs as uncompressed JSON.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ZipReads {
+    pub(crate) per_second: f64,
+    /// The number of listings in a response.
+    pub(crate) listings: f64,
+    /// The share of the reads that find the ZIP in the router's cache.
+    pub(crate) cached: f64,
+}
+
+impl ZipReads {
+    pub(crate) fn bytes_per_second(&self, workload: &Workload) -> f64 {
+        self.per_second * self.listings * workload.bytes
+    }
+
+    /// Returns the number of nodes whose links carry the log and the rows of uncached reads.
+    pub(crate) fn nodes(&self, workload: &Workload, machine: &Machine) -> u64 {
+        let rows = self.bytes_per_second(workload) * (1.0 - self.cached) * COMPRESSED_RATIO;
+        needed((rows + workload.log_rate()) / machine.network_rate)
+    }
+
+    fn cores(&self, workload: &Workload) -> f64 {
+        let cost_us = self.cached * cost::ZIP_CACHED_US_PER_KB
+            + (1.0 - self.cached) * cost::ZIP_UNCACHED_US_PER_KB;
+        cores(self.bytes_per_second(workload) / 1e3, cost_us)
     }
 }
 
@@ -85,6 +113,7 @@ pub(crate) struct Limit {
 pub(crate) struct System {
     pub(crate) workload: Workload,
     pub(crate) audience: Audience,
+    pub(crate) zip_reads: ZipReads,
     pub(crate) machine: Machine,
 }
 
@@ -143,10 +172,16 @@ impl System {
         });
         // The Kafka bridge also reads each changed listing.
         let busy = self.workload.router_cores()
+            + self.zip_reads.cores(&self.workload)
             + self.per_change(cost::READ_US)
             + self.per_change(cost::STREAM_US * streams.map(|count| count as f64).sum::<f64>())
             + self.per_request(cost::READ_US * cost::LISTINGS_PER_REQUEST);
-        all.insert(0, Component::new("routers", needed(busy / self.machine.cores), busy));
+        // Large responses fill a router's network link before they occupy its cores.
+        let links = self.zip_reads.bytes_per_second(&self.workload) / self.machine.network_rate;
+        all.insert(
+            0,
+            Component::new("routers", needed(links.max(busy / self.machine.cores)), busy),
+        );
         all
     }
 

@@ -3,7 +3,7 @@
 
 use std::io::Read;
 
-use crate::installation::{client, cluster_with};
+use crate::installation::{client, cluster_with, report, run};
 use platbook_chaos_tests::operator::now_ms;
 use platbook_chaos_tests::{Cluster, Scrape, http};
 use platbook_client::changes::{ChangeOp, Event};
@@ -67,6 +67,41 @@ async fn check_gzip(cluster: &Cluster, client: &Client) {
     assert!(gzip_segments(cluster, "00001/listings", json).await < 1.0);
 }
 
+async fn check_reuse(cluster: &Cluster, client: &Client) {
+    const SCANNED: &str = "platbook_router_listings_scanned_total";
+    let router = &cluster.router_address;
+    let browser = ("accept-encoding", "gzip, deflate, br, zstd");
+    let json = ("accept", "application/json");
+    let binary = ("accept", platbook_protocol::records::MEDIA_TYPE);
+    let mut price = 0;
+    for (query, header) in [
+        ("", json),
+        ("", binary),
+        ("fields=A", json),
+        ("view=summary", json),
+        ("fields=B", browser),
+    ] {
+        let (mut scanned, mut encodings) = (0.0, Vec::new());
+        for _ in 0..3 {
+            price += 1;
+            let listing = json!({"ListingKey": "L500", "PostalCode": ZIP, "ListPrice": price});
+            client.put("L500", listing.to_string()).await.expect("the write succeeds");
+            let before = metric(router, SCANNED).await;
+            let path = format!("/v1/zips/{ZIP}/listings?{query}");
+            let response = http::get(router, &path, &[header]).await.expect("a response");
+            encodings.extend(response.header("content-encoding").map(String::from));
+            scanned = metric(router, SCANNED).await - before;
+        }
+        assert!((1.0..200.0).contains(&scanned), "{query} {header:?}: {scanned} rows were resent");
+        assert!(header != browser || encodings == ["zstd", "gzip", "gzip"], "{encodings:?}");
+    }
+    let args = ["zip", ZIP, "--view", "summary", "--max-price", "100", "-o"];
+    let printed = |format| run(cluster, &[&args[..], &[format]].concat());
+    assert_eq!(report(&printed("json"))[0]["price"], price);
+    let table = String::from_utf8(printed("table").stdout).expect("text");
+    assert!(table.contains("\nL500 ") && table.ends_with("\n1 listings\n"), "{table}");
+}
+
 async fn check_lazy(client: &Client) {
     let expected = client.zip(ZIP).collect().await.expect("the ZIP is read");
     for limit in [None, Some(500)] {
@@ -120,6 +155,7 @@ async fn reloads_gzip_segments_and_lazy_reads_match_the_ordinary_paths() {
     assert_eq!(listing.json::<serde_json::Value>().expect("JSON")["ListPrice"], 1_004);
 
     check_gzip(&cluster, &client).await;
+    check_reuse(&cluster, &client).await;
     check_lazy(&client).await;
     cluster.verify().await.expect("the replicas agree");
     cluster.stop().await.expect("the cluster stops");

@@ -40,3 +40,4 @@ mod stored;
 mod tokens;
 mod traces;
 mod transcripts;
+mod zip_cache;

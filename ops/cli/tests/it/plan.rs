@@ -110,3 +110,15 @@ fn the_fields_of_the_store_remain_and_extreme_inputs_are_accepted() {
         );
     }
 }
+
+#[test]
+fn zip_reads_add_routers_for_their_cpu_time_and_their_traffic() {
+    let routers = |flags: &str| {
+        let plan = plan(&format!("--listings 1M --bytes 10k --zip-reads 600/s {flags}"));
+        number(&plan, "components", "routers", "replicas")
+    };
+    assert_eq!(plan("--listings 1M --zip-reads 600/s")["limited_by"], "network");
+    // 30 GB per second, over links of 1 GB per second that are 60% used.
+    assert!((routers("--network 1G") - 50.0).abs() <= 1.0);
+    assert!(routers("--network 1T") > routers("--network 1T --zip-cached 100"));
+}

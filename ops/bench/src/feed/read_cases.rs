@@ -1,0 +1,280 @@
+//! Compares the reads that clients send with the same reads from PostgreSQL.
+//!
+//! Both systems hold only the large ZIPs, which fit in their memory. They run at the same time and
+//! take turns, so that a change in the machine's speed affects both.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::ensure;
+use http::{StatusCode, header};
+use serde::Serialize;
+
+use super::workload::{self, Workload};
+use super::{FeedArgs, NODE_ENV};
+use crate::drive::{Listing, Sink};
+use crate::postgres::{Documents, Postgres, Wal};
+use crate::reads::{HttpReader, ReadProgress, read_for};
+use crate::store::{Store, usual_shards};
+use crate::usage::Servers;
+
+const FIELDS: [&str; 8] = [
+    "ListingKey",
+    "ListPrice",
+    "BedroomsTotal",
+    "LivingArea",
+    "StandardStatus",
+    "Latitude",
+    "Longitude",
+    "City",
+];
+const BROWSER: &str = "gzip, deflate, br, zstd";
+const READERS: usize = 16;
+const ROUNDS: usize = 3;
+const BATCH: usize = 250;
+/// With this many listings, the cluster is certain to train a compression dictionary.
+const TRAINING_LISTINGS: usize = 10_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum View {
+    Whole,
+    /// Whole listings in the encodings that a browser accepts.
+    Compressed,
+    Fields,
+    Summary,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Case {
+    /// Server CPU time per listing, including one write before each read.
+    AfterWrite(View),
+    /// Server CPU time per listing for a query that the router has never seen.
+    Uncached(View),
+    /// Server CPU time per read by ID, with one client.
+    OneReader,
+    /// Reads by ID per second.
+    ManyReaders,
+}
+
+const CASES: [(&str, Case); 9] = [
+    ("zip_after_write_cpu_us", Case::AfterWrite(View::Whole)),
+    ("zip_browser_after_write_cpu_us", Case::AfterWrite(View::Compressed)),
+    ("zip_uncached_cpu_us", Case::Uncached(View::Whole)),
+    ("zip_browser_uncached_cpu_us", Case::Uncached(View::Compressed)),
+    ("fields_after_write_cpu_us", Case::AfterWrite(View::Fields)),
+    ("fields_uncached_cpu_us", Case::Uncached(View::Fields)),
+    ("summary_uncached_cpu_us", Case::Uncached(View::Summary)),
+    ("by_id_one_reader_cpu_us", Case::OneReader),
+    ("by_id_16_readers_per_second", Case::ManyReaders),
+];
+
+/// The medians of one case.
+#[derive(Debug, Serialize)]
+pub(super) struct Comparison {
+    pub(super) case: &'static str,
+    pub(super) platbook: Option<f64>,
+    pub(super) json: Option<f64>,
+    pub(super) jsonb: Option<f64>,
+    /// The advantage over the better column type. Below 1, PostgreSQL wins.
+    pub(super) ratio: Option<f64>,
+}
+
+#[derive(Clone)]
+enum Reader {
+    Platbook(HttpReader),
+    Postgres(Documents),
+}
+
+impl Reader {
+    async fn get(self, reader: usize, id: String) -> anyhow::Result<ReadProgress> {
+        let seen = match self {
+            Reader::Platbook(http) => http.listing(reader, &id).await?,
+            Reader::Postgres(table) => table.get(reader, &id).await?,
+        };
+        ensure!(seen.rows == 1, "{id} was not found");
+        Ok(seen)
+    }
+}
+
+/// The state that the turns of all systems share.
+struct Run<'a> {
+    store: &'a Store,
+    workload: Workload,
+    turn: Duration,
+    requests: usize,
+}
+
+pub(super) async fn measure(args: &FeedArgs, dir: &Path) -> anyhow::Result<Vec<Comparison>> {
+    tracing::info!("measuring reads");
+    let listings = workload::LARGE_ZIPS * workload::LARGE_ZIP_LISTINGS_MAX;
+    let listings = listings.min(args.listings as usize);
+    let workload = Workload::try_new(args.seed, listings, args.bytes as usize)?;
+    let store = Store::start_with_env(dir, usual_shards(), &NODE_ENV).await?;
+    let own = Reader::Platbook(HttpReader::new(&store.router_address, READERS));
+    let turn = Duration::from_secs(args.seconds) / 60;
+    let mut run = Run { store: &store, workload, turn, requests: 0 };
+    run.load(&own).await?;
+    if listings >= TRAINING_LISTINGS {
+        // The first listings were stored before the dictionary existed.
+        store.trained().await?;
+        run.load(&own).await?;
+    }
+    let mut systems = vec![(own, store.servers(dir))];
+    let mut postgres = None;
+    if let Some(bin) = &args.postgres {
+        let postgres = postgres.insert(Postgres::start(bin, dir, Wal::Replica).await?);
+        for kind in ["json", "jsonb"] {
+            let reader = Reader::Postgres(postgres.documents(kind, &FIELDS, READERS).await?);
+            run.load(&reader).await?;
+            systems.push((reader, postgres.servers()));
+        }
+        postgres.query("VACUUM ANALYZE").await?;
+        postgres.query("CHECKPOINT").await?;
+    }
+    let mut comparisons = Vec::new();
+    for (name, case) in CASES {
+        let mut samples: [Vec<f64>; 3] = Default::default();
+        for _ in 0..ROUNDS {
+            for ((reader, servers), samples) in systems.iter().zip(&mut samples) {
+                samples.extend(run.sample(case, reader, servers).await?);
+            }
+        }
+        tracing::info!(case = name, "measured");
+        comparisons.push(compare(name, case, samples));
+    }
+    if let Some(postgres) = postgres {
+        postgres.stop().await?;
+    }
+    store.cluster.stop().await?;
+    Ok(comparisons)
+}
+
+fn compare(name: &'static str, case: Case, samples: [Vec<f64>; 3]) -> Comparison {
+    let rounded = |value: f64| (value * 1e3).round() / 1e3;
+    let [platbook, json, jsonb] = samples.map(|mut samples| {
+        samples.sort_by(f64::total_cmp);
+        samples.get(samples.len() / 2).copied().map(rounded)
+    });
+    let ratio = platbook.zip(json.zip(jsonb)).map(|(own, (json, jsonb))| match case {
+        Case::ManyReaders => own / json.max(jsonb),
+        _ => json.min(jsonb) / own,
+    });
+    Comparison { case: name, platbook, json, jsonb, ratio: ratio.map(rounded) }
+}
+
+impl Run<'_> {
+    async fn load(&mut self, system: &Reader) -> anyhow::Result<()> {
+        for numbers in (0..self.workload.listings()).collect::<Vec<_>>().chunks(BATCH) {
+            self.write(system, numbers).await?;
+        }
+        Ok(())
+    }
+
+    async fn write(&mut self, system: &Reader, numbers: &[usize]) -> anyhow::Result<()> {
+        let listings = numbers.iter().map(|number| self.workload.update(*number));
+        let listings: Vec<Listing> = listings.collect::<anyhow::Result<_>>()?;
+        let sink = self.store.sink();
+        match system {
+            Reader::Platbook(_) => sink.send(0, sink.request(&listings)).await,
+            Reader::Postgres(table) => table.upsert(&listings).await,
+        }
+    }
+
+    /// Measures one turn. Returns `None` if the release under test does not support the case.
+    async fn sample(
+        &mut self,
+        case: Case,
+        system: &Reader,
+        servers: &Servers,
+    ) -> anyhow::Result<Option<f64>> {
+        let (Case::AfterWrite(view) | Case::Uncached(view)) = case else {
+            return self.sample_by_id(case, system, servers).await.map(Some);
+        };
+        let is_uncached = case == Case::Uncached(view);
+        // The router fills its cache on the first read, or for a browser on the second.
+        for _ in 0..if matches!(system, Reader::Platbook(_)) { 2 } else { 0 } {
+            if !self.read_zip(system, view, is_uncached).await? {
+                return Ok(None);
+            }
+        }
+        let (before, began, mut rows) = (servers.cpu()?, Instant::now(), 0);
+        while rows == 0 || began.elapsed() < self.turn {
+            self.read_zip(system, view, is_uncached).await?;
+            rows += self.workload.large_zip_listings();
+        }
+        Ok(Some(servers.cpu()?.saturating_sub(before).as_secs_f64() * 1e6 / rows as f64))
+    }
+
+    async fn sample_by_id(
+        &self,
+        case: Case,
+        system: &Reader,
+        servers: &Servers,
+    ) -> anyhow::Result<f64> {
+        let (system, listings) = (system.clone(), self.workload.listings());
+        let read = move |reader, number: usize| {
+            system.clone().get(reader, workload::id(number * 7_919 % listings))
+        };
+        let before = servers.cpu()?;
+        let readers = if case == Case::OneReader { 1 } else { READERS };
+        let done = read_for(readers, self.turn, read).await?;
+        let cpu = servers.cpu()?.saturating_sub(before);
+        Ok(match case {
+            Case::OneReader => cpu.as_secs_f64() * 1e6 / done.reads.max(1) as f64,
+            _ => done.reads as f64 / done.took.as_secs_f64(),
+        })
+    }
+
+    /// Reads the first large ZIP. Returns `false` if the router does not know the view.
+    async fn read_zip(
+        &mut self,
+        system: &Reader,
+        view: View,
+        is_uncached: bool,
+    ) -> anyhow::Result<bool> {
+        let (zip, rows) = (workload::large_zip(0).to_string(), self.workload.large_zip_listings());
+        self.requests += 1;
+        let mut query = Vec::new();
+        match is_uncached {
+            // Every listing matches, but each limit has its own cache entries.
+            true => query.push(format!("max_price={}", 1_000_000_000 + self.requests)),
+            false => self.write(system, &[self.requests * 7_919 % rows]).await?,
+        }
+        query.extend((view == View::Fields).then(|| format!("fields={}", FIELDS.join(","))));
+        query.extend((view == View::Summary).then(|| "view=summary".to_string()));
+        let found = match system {
+            Reader::Postgres(table) => {
+                table.zip(&zip, matches!(view, View::Whole | View::Compressed)).await?.rows
+            }
+            Reader::Platbook(http) => {
+                let path = format!("/v1/zips/{zip}/listings?{}", query.join("&"));
+                let accept =
+                    (view == View::Compressed).then_some((header::ACCEPT_ENCODING, BROWSER));
+                let response = http.get_with(0, &path, accept).await?;
+                if view == View::Summary && response.status == StatusCode::BAD_REQUEST {
+                    return Ok(false);
+                }
+                ensure!(response.status == StatusCode::OK, "{path}: {}", response.status);
+                if view == View::Compressed {
+                    // The lines of a compressed response cannot be counted.
+                    return Ok(true);
+                }
+                response.seen.rows
+            }
+        };
+        ensure!(found == rows, "{view:?}: received {found} of {rows} listings");
+        Ok(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_ratio_is_against_the_better_peer_and_above_one_for_a_win() {
+        let ratio = |case| compare("", case, [vec![9.0, 2.0, 1.0], vec![4.0], vec![8.0]]).ratio;
+        assert_eq!([Case::OneReader, Case::ManyReaders].map(ratio), [Some(2.0), Some(0.25)]);
+        assert_eq!(compare("", Case::OneReader, [vec![1.0], vec![], vec![]]).ratio, None);
+    }
+}
