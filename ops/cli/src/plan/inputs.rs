@@ -25,9 +25,9 @@ inputs! {
     /// CPU time of a read by id, in all processes.
     Measured READ_US = 114.0;
     /// Server CPU time to read a ZIP that is not cached, per KB of listings.
-    Measured ZIP_UNCACHED_US_PER_KB = 3.0;
+    Measured ZIP_UNCACHED_US_PER_KB = 3.1;
     /// The same after one write to a cached ZIP.
-    Measured ZIP_CACHED_US_PER_KB = 0.7;
+    Measured ZIP_CACHED_US_PER_KB = 1.0;
     /// CPU time to stream a change to one consumer.
     Measured STREAM_US = 4.0;
     /// CPU time to write changes to the warehouse.
@@ -43,9 +43,9 @@ inputs! {
     /// The size of a listing in the embedded index.
     Measured INDEX_BYTES_PER_SEARCHABLE_LISTING = 370.0;
     /// Memory of one comps replica per listing.
-    Measured COMPS_BYTES_PER_LISTING = 138.0;
+    Measured COMPS_BYTES_PER_LISTING = 173.0;
     /// CPU time to refit a market, per listing in it.
-    Measured COMPS_REFIT_US_PER_LISTING = 26.0;
+    Measured COMPS_REFIT_US_PER_LISTING = 37.0;
     /// Memory of the console per live stream.
     Measured CONSOLE_BYTES_PER_STREAM = 38_000.0;
 
