@@ -186,12 +186,17 @@ fn money(facts: &ListingInput<'_>, rng: &mut Chance) -> Value {
     })
 }
 
-/// Returns the first sentence of the remarks.
+/// Returns the start of the remarks, which agrees with the recorded facts.
 pub(crate) fn introduction(facts: &ListingInput<'_>) -> String {
     let sale = facts.sale;
     format!(
-        "Welcome to this {} bedroom, {} bath home of {} square feet in {}, built in {}.",
-        sale.bedrooms, sale.bathrooms, sale.living_area, facts.city, sale.built
+        "Welcome to this {} bedroom, {} bath home of {} square feet in {}, built in {}.{}",
+        sale.bedrooms,
+        sale.bathrooms,
+        sale.living_area,
+        facts.city,
+        sale.built,
+        CONDITION_REMARKS[(sale.condition.clamp(1, 5) - 1) as usize]
     )
 }
 
@@ -226,6 +231,14 @@ fn remarks(facts: &ListingInput<'_>, rng: &mut Chance) -> Value {
 
 const VIEWS: [&str; 4] = ["Lake", "Mountain", "Sound", "City"];
 const CONDITIONS: [&str; 5] = ["Fixer", "Fair", "Average", "Good", "Very Good"];
+/// What the remarks say about each of [`CONDITIONS`]. No other sentence describes the condition.
+const CONDITION_REMARKS: [&str; 5] = [
+    " It needs major repairs and is sold as-is.",
+    " It needs some updating.",
+    "",
+    " It is well maintained.",
+    " It is in excellent condition.",
+];
 const GROUNDS: [&str; 5] = ["Heights", "Park", "Ridge", "Meadows", "Landing"];
 const STREETS: [&str; 12] = [
     "Alder",
@@ -263,9 +276,9 @@ pub(crate) const SENTENCES: [&str; 12] = [
     "Wood floors run through the main level.",
     "The lower level has its own entrance and room for guests.",
     "Caf\u{e9}s and a \u{201c}farmers\u{2019} market\u{201d} are around the corner.",
-    "New roof, new furnace, fresh paint: move right in.",
+    "The porch, the hall, the stairs: all face the sun.",
     "The lot is level, fenced, and sunny.",
     "Quiet street, friendly neighbours \u{2014} come and see.",
-    "Bring your ideas; the bones are good.",
+    "Bring your books; the study is quiet.",
     "Storage everywhere, including a workshop behind the garage.",
 ];

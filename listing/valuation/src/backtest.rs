@@ -1,11 +1,11 @@
 //! Estimates every sale of a data set from the sales of earlier days.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::hedonic::median;
-use crate::model::Replay;
-use crate::{Block, BlockId, Interval, Market, MarketId, Sale};
+use crate::model::{Replay, test};
+use crate::{Block, BlockId, Interval, Market, MarketId, Sale, ZipIndex};
 
 const BASELINE_DAYS: i32 = 180;
 const BASELINE_SALES_MIN: usize = 5;
@@ -28,17 +28,32 @@ pub fn multi_parcel_sales(sales: &[Sale]) -> usize {
 pub fn backtest(sales: &[Sale], visit: &mut dyn FnMut(&Sale, Option<Interval>)) {
     let blocks: BTreeMap<_, _> =
         by_block(sales).into_iter().map(|(id, sales)| (id, Arc::new(Block::new(sales)))).collect();
-    for id in blocks.keys().copied().map(MarketId::of).collect::<BTreeSet<_>>() {
+    let mut zips = ZipIndex::default();
+    blocks.iter().for_each(|(id, block)| zips.replace(*id, None, block));
+    let mut subjects: BTreeMap<MarketId, Vec<&Sale>> = BTreeMap::new();
+    for sale in blocks.values().flat_map(|block| block.sales()) {
+        subjects.entry(zips.market(&sale.home)).or_default().push(sale);
+    }
+    for (id, mut subjects) in subjects {
         let market = Market::new(id.blocks().filter_map(|block| blocks.get(&block).cloned()));
-        let is_own = |sale: &&Sale| MarketId::of(BlockId::of(&sale.home)) == id;
+        let is_own = |sale: &&Sale| zips.market(&sale.home) == id;
+        // A sale without coordinates can be valued by a market that does not learn from it.
+        let is_guest = |sale: &Sale| !MarketId::reading(BlockId::of(&sale.home)).contains(&id);
+        subjects.retain(|sale| is_guest(sale));
+        subjects.extend(market.latest(usize::MAX, i32::MAX));
+        subjects.sort_by_key(|sale| sale.order());
         let mut replay = Replay::new(&market);
-        for sales in market.latest(usize::MAX, i32::MAX).chunk_by(|a, b| a.day == b.day) {
+        for sales in subjects.chunk_by(|a, b| a.day == b.day) {
             let predictor = replay.predictor(sales[0].day);
             let needed = predictor.as_ref().filter(|_| sales.iter().any(is_own));
             let calibration = needed.and_then(|predictor| replay.calibration(predictor));
             for sale in sales {
-                let both = calibration.zip(replay.step(predictor.as_ref(), sale));
+                let prediction = match is_guest(sale) {
+                    true => predictor.as_ref().and_then(|predictor| test(predictor, sale)),
+                    false => replay.step(predictor.as_ref(), sale),
+                };
                 if is_own(sale) {
+                    let both = calibration.zip(prediction);
                     visit(sale, both.map(|(calibration, found)| calibration.interval(&found)));
                 }
             }

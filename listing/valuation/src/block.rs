@@ -2,6 +2,7 @@
 //!
 //! Overlapping markets share blocks, so each sale is in memory once.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bincode::{Decode, Encode};
@@ -36,6 +37,8 @@ pub struct Block {
     by_day: Vec<u32>,
     /// The sales of each occupied cell, by date.
     cells: Vec<Vec<u32>>,
+    /// The sales of each known ZIP, by date.
+    zips: BTreeMap<u32, Vec<u32>>,
 }
 
 impl Block {
@@ -53,7 +56,27 @@ impl Block {
         let mut by_cell = by_day.clone();
         by_cell.sort_by_cached_key(cell);
         let cells = by_cell.chunk_by(|a, b| cell(a) == cell(b)).map(<[u32]>::to_vec).collect();
-        Block { sales, tree, by_day, cells }
+        let mut zips: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
+        for index in &by_day {
+            zips.entry(sales[*index as usize].home.details.zip).or_default().push(*index);
+        }
+        zips.remove(&0);
+        zips.values_mut().for_each(Vec::shrink_to_fit);
+        Block { sales, tree, by_day, cells, zips }
+    }
+
+    /// Returns each ZIP with its number of sales.
+    pub(crate) fn zips(&self) -> impl Iterator<Item = (u32, usize)> {
+        self.zips.iter().map(|(zip, sales)| (*zip, sales.len()))
+    }
+
+    /// Returns the sales of a ZIP and a period, oldest first.
+    pub(crate) fn in_zip(
+        &self,
+        zip: u32,
+        days: Range<i32>,
+    ) -> impl DoubleEndedIterator<Item = &Sale> {
+        self.slice(self.zips.get(&zip).map_or(&[], Vec::as_slice), days)
     }
 
     /// Returns the sales in no particular order.
@@ -104,6 +127,6 @@ pub(crate) fn qualify(sales: &mut Vec<Sale>) -> usize {
 fn deduplicate(sales: &mut Vec<Sale>, key: fn(&Sale) -> u64) {
     sales.sort_unstable_by_key(|sale| (key(sale), sale.order()));
     sales.dedup_by(|a, b| {
-        a.day == b.day && key(a) == key(b) && key(a) != 0 && a.home.is_same(&b.home)
+        a.day == b.day && key(a) == key(b) && key(a) != 0 && a.home.may_be_same(&b.home)
     });
 }

@@ -42,8 +42,7 @@ impl Abstention {
                 "only whole homes for sale of a known subtype are valued"
             }
             Abstention::NoLocation => {
-                "the listing has no valid latitude and longitude, and too few sales \
-                 are located only by its ZIP"
+                "the listing has no valid latitude and longitude, and its ZIP has too few sales"
             }
             Abstention::NoArea => "the listing has no living area between 200 and 20,000 sq ft",
             Abstention::FewSales => {
@@ -71,14 +70,13 @@ pub enum Confidence {
     Low,
     /// Between the other two.
     Medium,
-    /// The 80% interval is within ±15%.
+    /// The 80% interval is within ±15%, and the home is not known to need repair.
     High,
 }
 
 impl Confidence {
-    pub(crate) fn of(p10: f64, p90: f64, fifth_km: f32) -> Confidence {
+    pub(crate) fn of(p10: f64, p90: f64) -> Confidence {
         match (p90 / p10).ln() / 2.0 {
-            _ if fifth_km > 2.0 => Confidence::Low,
             ..=0.15 => Confidence::High,
             ..=0.3 => Confidence::Medium,
             _ => Confidence::Low,
@@ -141,6 +139,20 @@ impl Interval {
     }
 }
 
+/// How a comparable is related to the subject.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Relation {
+    /// Another home in the area.
+    #[default]
+    Nearby,
+    /// Another flat in the subject's building.
+    SameBuilding,
+    /// An earlier sale of the subject itself.
+    PreviousSale,
+}
+
 /// One row of the adjustment grid.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Comparable {
@@ -150,6 +162,12 @@ pub struct Comparable {
     pub km: f32,
     /// The weight, which may be slightly negative. All weights sum to 1.
     pub weight: f64,
+    /// The relation to the subject.
+    pub relation: Relation,
+    /// Whether the distance is unknown, because the subject was valued from its ZIP.
+    pub is_zip_only: bool,
+    /// Whether an analyst has added the sale.
+    pub is_added: bool,
     pub(crate) effects: Effects,
 }
 

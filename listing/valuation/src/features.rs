@@ -14,7 +14,7 @@ pub(crate) const FEATURES: [(&str, &[f32]); COUNT] = [
     ("basement", &[]),
     ("stories", &[0.5, 1.0]),
     ("garage", &[1.0, 2.0]),
-    ("condition", &[0.0, 1.0]),
+    ("condition", &[-1.0, 0.0, 1.0]),
     ("renovation", &[]),
     ("waterfront", &[]),
     ("view", &[]),
@@ -25,9 +25,11 @@ pub(crate) const FEATURES: [(&str, &[f32]); COUNT] = [
     ("condominium", &[]),
     ("multi_unit", &[]),
     ("manufactured", &[]),
+    ("floor", &[0.0, 1.0]),
 ];
-pub(crate) const COUNT: usize = 20;
+pub(crate) const COUNT: usize = 21;
 pub(crate) const AREA: usize = 0;
+pub(crate) const CONDITION: usize = 9;
 
 /// The value of each feature, if it is known.
 pub(crate) type Values = [Option<f32>; COUNT];
@@ -38,6 +40,10 @@ pub(crate) fn log_area(home: &Home) -> f32 {
 
 pub(crate) fn log_lot(home: &Home) -> Option<f32> {
     home.lot.map(|lot| (lot as f32 / 7_000.0).ln())
+}
+
+pub(crate) fn log_floor(home: &Home) -> Option<f32> {
+    home.details.floor.map(|floor| (f32::from(floor.max(1)) / 5.0).ln())
 }
 
 /// Returns the features of a home on a day. Asking prices have no date, and use a fixed year.
@@ -65,12 +71,19 @@ pub(crate) fn values(home: &Home, day: i32) -> Values {
         flag(home.kind == HomeType::Condominium),
         flag(home.kind == HomeType::MultiUnit),
         flag(home.kind == HomeType::Manufactured),
+        log_floor(home),
     ]
 }
 
 /// Returns the number of columns. Each feature has one for "unknown", a slope, and one per knot.
 pub(crate) fn columns() -> usize {
     FEATURES.iter().map(|(_, knots)| knots.len() + 2).sum()
+}
+
+/// Returns the columns of a feature's slope and knots.
+pub(crate) fn slope_columns(feature: usize) -> std::ops::Range<usize> {
+    let first: usize = FEATURES[..feature].iter().map(|(_, knots)| knots.len() + 2).sum();
+    first + 1..first + FEATURES[feature].1.len() + 2
 }
 
 /// Visits the feature, column and value of each nonzero entry, by ascending column.

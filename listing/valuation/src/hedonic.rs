@@ -4,7 +4,7 @@
 //! neighbours and do not absorb the price of a location.
 
 use crate::cholesky::Cholesky;
-use crate::features::{self, AREA, COUNT, Values};
+use crate::features::{self, AREA, CONDITION, COUNT, Values};
 use crate::market::Window;
 use crate::{Market, Sale};
 
@@ -14,8 +14,11 @@ const TREND_RIDGE: f64 = 10.0;
 const MONTH_RIDGE: f64 = 300.0;
 /// The penalty on a cell's intercept. It lets sparse markets learn from cells with one sale.
 const CELL_RIDGE: f64 = 0.1;
-/// The elasticity of price to living area, towards which small markets are shrunk.
-const AREA_PRIOR: f64 = 0.5;
+/// The slopes towards which small markets are shrunk: the elasticity of price to living area, and
+/// the log value of one grade of condition.
+const PRIORS: [(usize, f64); 2] = [(AREA, 0.5), (CONDITION, 0.07)];
+/// The further penalty that keeps a handful of sales from deciding the value of a renovation.
+const CONDITION_RIDGE: f64 = 10.0;
 const MONTH_DAYS: i32 = 30;
 /// Longer windows use steps of several months.
 const STEPS_MAX: i32 = 60;
@@ -82,7 +85,7 @@ impl Hedonic {
 
     pub(crate) fn effects(&self, values: &Values, day: i32) -> Effects {
         let mut effects = [0.0; COUNT + 1];
-        effects[AREA] = prior(values);
+        priors(values).for_each(|(feature, effect)| effects[feature] = effect);
         features::expand(values, |feature, column, value| {
             effects[feature] += self.coefficients[column] * value;
         });
@@ -93,8 +96,8 @@ impl Hedonic {
     }
 }
 
-fn prior(values: &Values) -> f64 {
-    AREA_PRIOR * f64::from(values[AREA].unwrap_or(0.0))
+fn priors(values: &Values) -> impl Iterator<Item = (usize, f64)> {
+    PRIORS.iter().map(|(at, slope)| (*at, slope * f64::from(values[*at].unwrap_or(0.0))))
 }
 
 /// Returns the upper median of a nonempty slice.
@@ -136,7 +139,7 @@ impl Equations<'_> {
         for sale in sales {
             let day = sale.day.min(self.calendar.last_day);
             let values = features::values(&sale.home, day);
-            let target = sale.log_price() - prior(&values);
+            let target = sale.log_price() - priors(&values).map(|(_, effect)| effect).sum::<f64>();
             features::expand(&values, |_, column, value| row.push((column, value)));
             row.extend(self.calendar.expand(day));
             self.add_row(&row, target, 1.0);
@@ -170,6 +173,9 @@ impl Equations<'_> {
         let size = self.vector.len();
         for column in 0..trend_column {
             self.add_row(&[(column, 1.0)], 0.0, RIDGE);
+        }
+        for column in features::slope_columns(CONDITION) {
+            self.add_row(&[(column, 1.0)], 0.0, CONDITION_RIDGE);
         }
         self.add_row(&[(trend_column, 1.0)], 0.0, TREND_RIDGE);
         let penalty = MONTH_RIDGE * f64::from(MONTH_DAYS) / f64::from(step_days);

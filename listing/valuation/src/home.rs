@@ -3,17 +3,21 @@
 use bincode::{Decode, Encode};
 use platbook_listing::sales::Closing;
 use platbook_listing::{Date, HomeIdentity, Market};
+use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::unlocated;
+use crate::{Details, unlocated};
 
 /// Kilometres per 10^-7 degrees of latitude.
 const KM_PER_UNIT: f32 = 111.2e-7;
 /// Parcel numbers and street addresses repeat, so they identify a home only within this distance.
 const SAME_HOME_KM: f32 = 1.0;
+/// The same for the names and addresses of buildings.
+const SAME_BUILDING_KM: f32 = 0.3;
 
 /// The types of home that can be valued.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, Encode)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, Encode, Deserialize, Serialize)]
+#[serde(rename_all = "snake_case")]
 pub enum HomeType {
     /// A detached house, or a home without a stated subtype.
     House,
@@ -48,6 +52,7 @@ impl Identity {
 /// The physical description of a home. Implausible values count as unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Decode, Encode)]
 pub struct Home {
+    pub(crate) details: Details,
     /// The listing, parcel and address.
     pub identity: Identity,
     /// Latitude and longitude in 10^-7 degrees.
@@ -98,16 +103,52 @@ impl Home {
         self.quarter_baths.map(|quarters| f32::from(quarters) / 4.0)
     }
 
+    /// Returns the home as if only its ZIP were known, or `None` if that is unknown too.
+    pub fn without_coordinates(&self) -> Option<Home> {
+        Some(Home { position: unlocated::position(self.details.zip, self.area.into())?, ..*self })
+    }
+
     /// Returns whether two records probably describe the same home.
     pub(crate) fn is_same(&self, other: &Home) -> bool {
+        // Many flats have the same position and area.
+        self.matches(other, self.kind != HomeType::Condominium)
+    }
+
+    /// Like [`Home::is_same`], but also true for flats that nothing tells apart.
+    pub(crate) fn may_be_same(&self, other: &Home) -> bool {
+        self.matches(other, true)
+    }
+
+    fn matches(&self, other: &Home, trusts_position: bool) -> bool {
+        let is_match = match self.home_identity().is_same(&other.home_identity()) {
+            Some(true) => self.is_within(other, SAME_HOME_KM),
+            Some(false) => false,
+            None => trusts_position && self.has_position_of(other) && self.area == other.area,
+        };
+        let floors = self.details.floor.zip(other.details.floor);
         self.identity.listing == other.identity.listing
-            || match self.home_identity().is_same(&other.home_identity()) {
-                Some(true) => Plane::at(self.position).km(other.position) < SAME_HOME_KM,
-                Some(false) => false,
-                None => {
-                    self.is_located() && self.position == other.position && self.area == other.area
-                }
-            }
+            || is_match && floors.is_none_or(|(one, another)| one == another)
+    }
+
+    fn is_within(&self, other: &Home, km: f32) -> bool {
+        match self.is_located() == other.is_located() {
+            true => Plane::at(self.position).km(other.position) < km,
+            false => self.details.zip == other.details.zip,
+        }
+    }
+
+    fn has_position_of(&self, other: &Home) -> bool {
+        self.is_located() && self.position == other.position
+    }
+
+    pub(crate) fn shares_building(&self, other: &Home) -> bool {
+        self.details.building != 0
+            && self.details.building == other.details.building
+            && self.is_within(other, SAME_BUILDING_KM)
+    }
+
+    pub(crate) fn shares_site(&self, other: &Home) -> bool {
+        self.has_position_of(other) || self.shares_building(other) || self.is_same(other)
     }
 }
 
@@ -130,11 +171,17 @@ impl Sale {
             home: self.home.home_identity(),
             position: Some(self.home.coordinates().into()),
             locality: 0,
-            market: Market::Sale,
+            market: if self.home.details.is_rental { Market::Lease } else { Market::Sale },
             day: Date(self.day),
             price: Some(self.price.into()),
             defect: None,
         }
+    }
+
+    /// Returns whether this is a price of the home itself. An asking price must never value its
+    /// own home, so there a doubtful match counts too.
+    pub(crate) fn is_of(&self, home: &Home) -> bool {
+        if self.day == 0 { home.may_be_same(&self.home) } else { home.is_same(&self.home) }
     }
 
     pub(crate) fn log_price(&self) -> f64 {

@@ -1,18 +1,21 @@
 //! Selects comparables, adjusts them to the subject and weights them by ordinary kriging.
 //!
-//! The covariance of two adjusted prices has terms for the street, the neighbourhood, similar homes
-//! and a local error in the scale of the adjustments. Variances are relative to the noise of one
-//! sale. `docs/comps.md` describes how the constants were chosen.
+//! The covariance of two adjusted prices has terms for the building, the street, the neighbourhood,
+//! similar homes and a local error in the scale of the adjustments. Variances are relative to the
+//! noise of one sale. `docs/comps.md` describes how the constants were chosen.
 
 use std::sync::Arc;
 
+use crate::candidates::Candidates;
 use crate::cholesky::{Cholesky, dot};
 use crate::features::{self, COUNT};
 use crate::hedonic::{Effects, Hedonic, median};
 use crate::home::Plane;
 use crate::market::Window;
-use crate::nearest::{Neighbour, Search};
-use crate::{Comparable, Home, Market, Sale};
+use crate::nearest::Neighbour;
+use crate::{Choice, Comparable, Confidence, Home, Market, Relation, weights};
+
+const BUILDING_VARIANCE: f32 = 0.5;
 
 const STREET_VARIANCE: f32 = 0.5;
 const STREET_KM: f32 = 0.15;
@@ -35,14 +38,13 @@ const BASEMENT_SCALE_PERCENT: f32 = 50.0;
 /// The assumed difference, in length scales, in a trait that a comparable omits.
 const UNKNOWN_DIFFERENCE: f32 = 0.3;
 
-/// The number of nearest sales from which the most similar are chosen.
-const CANDIDATES: usize = 200;
 const COMPARABLES: usize = 40;
 /// A comparable loses weight once its error exceeds this many standard deviations.
 const DAMPING_THRESHOLD: f64 = 1.5;
-/// Candidates of the subject's own type: the number sought, and the number required.
-const SAME_TYPE: usize = 20;
-const SAME_TYPE_MIN: usize = 5;
+/// The confidence is low if the fifth-nearest sale of the subject's type is further away.
+const CONFIDENT_KM: f32 = 2.0;
+/// The same if every comparable is this many times larger or smaller than the subject.
+const SIZE_RATIO_MAX: f32 = 2.0;
 /// A floor on the local noise, for neighbourhoods where all prices are equal.
 const NOISE_MIN: f64 = 0.01;
 
@@ -51,12 +53,12 @@ pub(crate) struct Prediction {
     pub(crate) log_price: f64,
     /// The standard deviation of `log_price`.
     pub(crate) deviation: f64,
-    /// The distance to the fifth-nearest sale of the same type.
-    pub(crate) fifth_km: f32,
+    /// The highest confidence that the evidence permits, however narrow the interval.
+    pub(crate) confidence_max: Confidence,
     pub(crate) comparables: Vec<Comparable>,
 }
 
-/// A home relative to the subject, which is the default value.
+/// A home relative to the subject.
 #[derive(Clone, Copy, Default)]
 struct Point {
     km: [f32; 2],
@@ -64,11 +66,17 @@ struct Point {
     traits: [f32; 8],
     /// Zero for the subject's type.
     kind: u8,
+    /// Zero unless the home is a flat.
+    building: u16,
     /// The net log adjustment for features.
     adjustment: f32,
 }
 
 impl Point {
+    fn subject(home: &Home) -> Point {
+        Point { building: home.details.building, ..Point::default() }
+    }
+
     fn covariance(&self, other: &Point) -> f32 {
         let squared = |a: &[f32], b: &[f32]| a.iter().zip(b).map(|(a, b)| (a - b) * (a - b)).sum();
         let km_squared: f32 = squared(&self.km, &other.km);
@@ -77,8 +85,10 @@ impl Point {
             + squared(&self.traits, &other.traits)
             + ((self.adjustment - other.adjustment) / ADJUSTMENT_SCALE).powi(2)
             + f32::from(self.kind != other.kind);
+        let shares_building = self.building != 0 && self.building == other.building;
         // The bound avoids subnormal numbers, which are slow.
-        STREET_VARIANCE * (-km / STREET_KM).max(-30.0).exp()
+        (STREET_VARIANCE + if shares_building { BUILDING_VARIANCE } else { 0.0 })
+            * (-km / STREET_KM).max(-30.0).exp()
             + NEIGHBOURHOOD_VARIANCE * (-km / NEIGHBOURHOOD_KM).exp()
             + SIMILAR_VARIANCE * (-difference.sqrt()).exp()
             + ADJUSTMENT_VARIANCE * self.adjustment * other.adjustment
@@ -107,44 +117,44 @@ pub(crate) struct Predictor {
 }
 
 impl Predictor {
-    /// Returns `None` if there are too few comparables. `excluded` has hashes of listing IDs.
-    pub(crate) fn predict(&self, home: &Home, excluded: &[u64]) -> Option<Prediction> {
-        let (candidates, fifth_km) = self.candidates(home, excluded)?;
-        let (chosen, mut points) = self.most_similar(home, &candidates);
-        let (mut comparables, unknown_variance) = self.adjust(home, &chosen);
+    /// Returns `None` if there are too few comparables.
+    pub(crate) fn predict(&self, home: &Home, choice: &Choice<'_>) -> Option<Prediction> {
+        let search = Candidates { market: &self.market, window: &self.window, home, choice };
+        let (candidates, fifth_km) = search.find()?;
+        let (mut chosen, mut points) = self.most_similar(home, choice, &candidates);
+        chosen.extend(search.previous());
+        let (mut comparables, unknown_variance) = self.adjust(home, choice, &chosen);
+        let previous = comparables.drain(points.len()..).next();
         for (point, comparable) in points.iter_mut().zip(&comparables) {
             point.adjustment = comparable.effects[..COUNT].iter().sum::<f64>() as f32;
         }
         let prices: Vec<f64> = comparables.iter().map(Comparable::log_adjusted_price).collect();
-        let (weights, variance) = weigh(&points, &prices)?;
+        let (weights, variance) = weigh(&Point::subject(home), &points, &prices)?;
         comparables.iter_mut().zip(&weights).for_each(|(one, weight)| one.weight = *weight);
-        let deviation = (variance + unknown_variance).sqrt();
-        Some(Prediction { log_price: dot(&weights, &prices), deviation, fifth_km, comparables })
-    }
-
-    fn candidates(&self, home: &Home, excluded: &[u64]) -> Option<(Vec<Neighbour<'_>>, f32)> {
-        let accepts = |sale: &Sale| {
-            !sale.predates_house()
-                && !home.is_same(&sale.home)
-                && !excluded.contains(&sale.home.identity.listing)
-        };
-        let has_type = |neighbour: &Neighbour<'_>| neighbour.sale.home.kind == home.kind;
-        let search = Search { home, days: self.window.days.clone(), kind: None, count: CANDIDATES };
-        let mut found = search.run(&self.market.blocks, accepts);
-        if found.iter().copied().filter(has_type).count() < SAME_TYPE {
-            let search = Search { kind: Some(home.kind), count: SAME_TYPE, ..search };
-            found.retain(|neighbour| !has_type(neighbour));
-            found.truncate(COMPARABLES - SAME_TYPE);
-            found.extend(search.run(&self.market.blocks, accepts));
+        if let Some(previous) = previous {
+            let age_days = self.window.as_of - previous.sale.day;
+            weights::add_previous(&mut comparables, previous, age_days);
         }
-        let fifth = found.iter().copied().filter(has_type).nth(SAME_TYPE_MIN - 1)?;
-        // An unknown distance counts as a long one, which makes the confidence low.
-        Some((found, if home.is_located() { fifth.km } else { f32::INFINITY }))
+        weights::favour_added(&mut comparables);
+        let has_like_size = comparables.iter().any(|one| {
+            (f32::from(one.sale.home.area) / f32::from(home.area)).ln().abs() < SIZE_RATIO_MAX.ln()
+        });
+        let confidence_max = match fifth_km {
+            _ if !has_like_size => Confidence::Low,
+            // No field says how much work a home needs.
+            ..=CONFIDENT_KM if home.needs_repair() => Confidence::Medium,
+            ..=CONFIDENT_KM => Confidence::High,
+            _ => Confidence::Low,
+        };
+        let deviation = (variance + unknown_variance).sqrt();
+        let log_price = weights::mean(&comparables);
+        Some(Prediction { log_price, deviation, confidence_max, comparables })
     }
 
     fn most_similar<'a>(
         &self,
         home: &Home,
+        choice: &Choice<'_>,
         candidates: &[Neighbour<'a>],
     ) -> (Vec<Neighbour<'a>>, Vec<Point>) {
         let plane = Plane::at(home.position);
@@ -157,15 +167,19 @@ impl Predictor {
                 (None, _) => 0.0,
             };
             Point {
-                km: plane.offset(sale.home.position),
+                km: if home.is_located() { plane.offset(sale.home.position) } else { [0.0; 2] },
+                building: sale.home.details.building,
                 traits: std::array::from_fn(difference),
                 kind: sale.home.kind as u8 ^ home.kind as u8,
                 adjustment: 0.0,
             }
         };
         let points: Vec<Point> = candidates.iter().map(locate).collect();
+        let subject = Point::subject(home);
         // The inverted bits of a positive float sort in descending order.
-        let ranks = points.iter().map(|point| !point.covariance(&Point::default()).to_bits());
+        let ranks = points.iter().zip(candidates).map(|(point, one)| {
+            if choice.includes(one.sale) { 0 } else { !point.covariance(&subject).to_bits() }
+        });
         let mut ranked: Vec<(u32, u32)> = ranks.zip(0..).collect();
         ranked.sort_unstable();
         let best = ranked.into_iter().take(COMPARABLES).map(|(_, index)| index as usize);
@@ -174,14 +188,26 @@ impl Predictor {
 
     /// Returns the adjusted sales, and the variance due to features that the subject omits. Such a
     /// feature is assumed to be typical of the comparables.
-    fn adjust(&self, home: &Home, chosen: &[Neighbour<'_>]) -> (Vec<Comparable>, f64) {
+    fn adjust(
+        &self,
+        home: &Home,
+        choice: &Choice<'_>,
+        chosen: &[Neighbour<'_>],
+    ) -> (Vec<Comparable>, f64) {
         let values = features::values(home, self.window.as_of);
         let own = self.hedonic.effects(&values, self.window.as_of);
         let compare = |Neighbour { sale, km }: &Neighbour<'_>| {
             let day = sale.day.min(self.window.as_of);
             let other = self.hedonic.effects(&features::values(&sale.home, day), day);
             let effects: Effects = std::array::from_fn(|index| own[index] - other[index]);
-            Comparable { sale: **sale, km: *km, weight: 0.0, effects }
+            let relation = match &sale.home {
+                other if home.is_same(other) => Relation::PreviousSale,
+                other if home.shares_building(other) => Relation::SameBuilding,
+                _ => Relation::Nearby,
+            };
+            let (is_zip_only, is_added) = (!home.is_located(), choice.includes(sale));
+            let (sale, km) = (**sale, *km);
+            Comparable { sale, km, weight: 0.0, relation, is_zip_only, is_added, effects }
         };
         let mut comparables: Vec<Comparable> = chosen.iter().map(compare).collect();
         let mut variance = 0.0;
@@ -200,7 +226,7 @@ impl Predictor {
 }
 
 /// Returns weights that sum to 1, and the variance of the weighted log price.
-fn weigh(points: &[Point], prices: &[f64]) -> Option<(Vec<f64>, f64)> {
+fn weigh(subject: &Point, points: &[Point], prices: &[f64]) -> Option<(Vec<f64>, f64)> {
     let size = points.len();
     let mut matrix = vec![0.0; size * size];
     for (index, row) in matrix.chunks_exact_mut(size).enumerate() {
@@ -219,14 +245,13 @@ fn weigh(points: &[Point], prices: &[f64]) -> Option<(Vec<f64>, f64)> {
             (error / (DAMPING_THRESHOLD * spread)).max(1.0).powi(3) - 1.0;
     }
     let factor = Cholesky::new(matrix, size)?;
-    let subject = Point::default();
-    let target: Vec<f64> = points.iter().map(|point| point.covariance(&subject).into()).collect();
+    let target: Vec<f64> = points.iter().map(|point| point.covariance(subject).into()).collect();
     let ones = factor.solve(vec![1.0; size]);
     let mut weights = factor.solve(target.clone());
     let multiplier = (1.0 - weights.iter().sum::<f64>()) / ones.iter().sum::<f64>();
     weights.iter_mut().zip(&ones).for_each(|(weight, one)| *weight += multiplier * one);
     let variance =
-        1.0 + f64::from(subject.covariance(&subject)) - dot(&weights, &target) + multiplier;
+        1.0 + f64::from(subject.covariance(subject)) - dot(&weights, &target) + multiplier;
     Some((weights, noise * noise * variance))
 }
 

@@ -2,6 +2,7 @@
 //!
 //! 1. A hedonic regression over the [`Market`] prices the differences between two homes.
 //! 2. The most similar nearby sales are adjusted to the subject and weighted by ordinary kriging.
+//!    The home's own previous sale takes a fixed share of the weight.
 //! 3. The market's recent out-of-time errors calibrate the interval and recentre the estimate.
 //!
 //! The crate has no clock and does no I/O. A [`Model`] depends only on the set of sales before its
@@ -12,8 +13,13 @@
 mod accuracy;
 mod backtest;
 mod block;
+mod candidates;
+mod caveat;
 mod cholesky;
+mod condition;
+mod details;
 mod estimate;
+mod facts;
 mod features;
 mod hedonic;
 mod home;
@@ -22,18 +28,30 @@ mod market;
 mod model;
 mod nearest;
 mod read;
+mod remarks;
 #[cfg(test)]
 mod tests;
 mod unlocated;
+mod weights;
+mod zips;
 
 pub use accuracy::{Accuracy, FlagAccuracy};
 pub use backtest::{backtest, multi_parcel_sales, zip_baseline};
 pub use block::{Block, BlockId};
-pub use estimate::{Abstention, Basis, Comparable, Confidence, Estimate, Interval, Level};
+pub use candidates::Choice;
+pub use caveat::{Caveat, Caveats};
+pub use condition::Condition;
+pub use details::Details;
+pub use estimate::{
+    Abstention, Basis, Comparable, Confidence, Estimate, Interval, Level, Relation,
+};
+pub use facts::Facts;
 pub use home::{Home, HomeType, Identity, Sale};
 pub use market::{Market, MarketId};
 pub use model::Model;
 pub use read::{Exclusion, can_be_bought, is_available, is_distressed};
+pub use remarks::Remarks;
+pub use zips::ZipIndex;
 
 /// Identifies the method and its constants. Change it whenever estimates change.
-pub const MODEL_VERSION: &str = "kriging-2";
+pub const MODEL_VERSION: &str = "kriging-3";

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use crate::hedonic::{Hedonic, OUTLIER_FACTOR};
 use crate::kriging::{Prediction, Predictor};
 use crate::market::Window;
-use crate::{Abstention, Basis, Confidence, Estimate, Home, Interval, Market, Sale};
+use crate::{Abstention, Basis, Choice, Confidence, Estimate, Home, Interval, Market, Sale};
 
 const CALIBRATION_SALES: usize = 2_000;
 const ERRORS_MIN: usize = 100;
@@ -35,15 +35,22 @@ impl Calibration {
         if sales.len() < ERRORS_MIN {
             return None;
         }
-        Calibration::new(sales.iter().map(|sale| error(sale, &predictor.predict(&sale.home, &[])?)))
+        Calibration::new(sales.iter().map(|sale| error(sale, &test(predictor, sale)?)))
     }
 
     pub(crate) fn interval(self, prediction: &Prediction) -> Interval {
-        let Prediction { log_price, deviation, fifth_km, .. } = *prediction;
+        let Prediction { log_price, deviation, confidence_max, .. } = *prediction;
         let [p02, p10, estimate, p90] = self.0.map(|error| (log_price + deviation * error).exp());
-        let confidence = Confidence::of(p10, p90, fifth_km);
+        let confidence = Confidence::of(p10, p90).min(confidence_max);
         Interval { p02, p10, estimate, p90, deviation, confidence }
     }
+}
+
+/// Predicts a known price. A landlord prices the flats of one site together, which would make
+/// rents look far more predictable than they are for a home that is not yet let.
+pub(crate) fn test(predictor: &Predictor, sale: &Sale) -> Option<Prediction> {
+    let other_sites_only = sale.home.details.is_rental;
+    predictor.predict(&sale.home, &Choice { other_sites_only, ..Choice::default() })
 }
 
 /// Returns the standardized error, unless it is so large that the price is probably wrong.
@@ -86,7 +93,7 @@ impl Replay<'_> {
         predictor: Option<&Predictor>,
         sale: &Sale,
     ) -> Option<Prediction> {
-        let prediction = predictor.and_then(|predictor| predictor.predict(&sale.home, &[]));
+        let prediction = predictor.and_then(|predictor| test(predictor, sale));
         if self.errors.len() == CALIBRATION_SALES {
             self.errors.pop_front();
         }
@@ -144,9 +151,34 @@ impl Model {
     ///
     /// Abstains if too few homes of the same type were sold nearby.
     pub fn estimate(&self, home: &Home, excluded: &[u64]) -> Result<Estimate, Abstention> {
+        self.estimate_with(home, &Choice { excluded, ..Choice::default() })
+    }
+
+    /// Finds the sales with these [ID hashes](crate::Identity::hash) that may value a home: those
+    /// in its market before the valuation date, other than its own price.
+    pub fn sales(&self, home: &Home, ids: &[u64]) -> Vec<Sale> {
+        let Predictor { market, window, .. } = &self.folds[0].0;
+        let all = market.blocks.iter().filter(|_| !ids.is_empty()).flat_map(|block| block.sales());
+        let wanted = all.filter(|sale| ids.contains(&sale.home.identity.listing));
+        let earlier = wanted.filter(|sale| sale.day < window.days.end);
+        earlier.filter(|sale| !sale.is_of(home)).copied().collect()
+    }
+
+    /// Values a home from an analyst's choice of comparables.
+    ///
+    /// # Errors
+    ///
+    /// Abstains if the choice leaves too few comparables.
+    pub fn estimate_with(&self, home: &Home, choice: &Choice<'_>) -> Result<Estimate, Abstention> {
         let fold = home.identity.listing % self.folds.len() as u64;
         let (predictor, calibration) = &self.folds[fold as usize];
-        let mut prediction = predictor.predict(home, excluded).ok_or(Abstention::FewSales)?;
+        let mut prediction = predictor.predict(home, choice).ok_or(Abstention::FewSales)?;
+        // A few hand-picked sales can agree closely without making the price any more certain.
+        if choice.is_restrictive()
+            && let Some(usual) = predictor.predict(home, &Choice::default())
+        {
+            prediction.deviation = prediction.deviation.max(usual.deviation);
+        }
         let interval = calibration.interval(&prediction);
         prediction.comparables.sort_by(|a, b| b.weight.total_cmp(&a.weight));
         Ok(Estimate {

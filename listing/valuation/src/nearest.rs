@@ -11,7 +11,7 @@ use crate::{Block, Home, HomeType, Sale, unlocated};
 const LEAF_SALES: usize = 32;
 /// Nodes that span more days are split by date, so that a long history does not slow searches.
 const SPAN_DAYS: i32 = 1_500;
-const RADIUS_KM: f32 = 25.0;
+pub(crate) const RADIUS_KM: f32 = 25.0;
 
 /// A range of sales and their bounds in latitude, longitude and date.
 #[derive(Debug)]
@@ -73,10 +73,12 @@ pub(crate) struct Search<'a> {
     pub(crate) days: Range<i32>,
     pub(crate) kind: Option<HomeType>,
     pub(crate) count: usize,
+    /// The greatest distance, if the home has coordinates.
+    pub(crate) km: f32,
 }
 
 impl Search<'_> {
-    /// Returns the nearest accepted sales within [`RADIUS_KM`], nearest first.
+    /// Returns the nearest accepted sales, nearest first.
     pub(crate) fn run<'a>(
         &self,
         blocks: &'a [Arc<Block>],
@@ -100,7 +102,7 @@ impl Search<'_> {
         let mut queue: BinaryHeap<_> =
             (0..blocks.len()).filter_map(|block| entry(block, 0)).collect();
         let mut found = Vec::with_capacity(2 * self.count);
-        let mut radius = if self.home.is_located() { RADIUS_KM } else { unlocated::RADIUS_KM };
+        let mut radius = if self.home.is_located() { self.km } else { unlocated::RADIUS_KM };
         while let Some(Reverse((km, block, index))) = queue.pop()
             && km <= radius.to_bits()
         {

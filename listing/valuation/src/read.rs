@@ -3,12 +3,17 @@
 use std::ops::RangeInclusive;
 
 use platbook_listing::names::{contains_any, is_any};
-use platbook_listing::{Feature, Field, HiddenReason, Listing, PropertyType, Status, Visibility};
+use platbook_listing::{
+    Date, Feature, Field, Frequency, HiddenReason, Listing, PropertyType, Status, Visibility,
+};
 
-use crate::{Abstention, Home, HomeType, Identity, Sale, unlocated};
+use crate::{
+    Abstention, Caveat, Caveats, Condition, Details, Facts, Home, HomeType, Identity, Remarks,
+    Sale, unlocated,
+};
 
 const PRICES: RangeInclusive<u64> = platbook_listing::sales::PRICE_MIN..=500_000_000;
-const AREAS: RangeInclusive<u32> = 200..=20_000;
+const MONTHLY_RENTS: RangeInclusive<u64> = 150..=100_000;
 /// Subtypes by parts of their names. The first match wins, and other subtypes are not valued.
 const SUBTYPES: [(Option<HomeType>, &str); 6] = [
     (
@@ -21,15 +26,6 @@ const SUBTYPES: [(Option<HomeType>, &str); 6] = [
     (Some(HomeType::MultiUnit), "plex|multifamily|twofamily|threefamily|2fam|3fam"),
     (Some(HomeType::House), "singlefam|onefam|1fam|detached|cabin|bungalow|patiohome|sitebuilt"),
 ];
-const CONDITIONS: [(i8, &str); 5] = [
-    (-2, "fixer|poor|teardown|needs|repairsmajor"),
-    (-1, "fair|belowaverage|repairscosmetic"),
-    (2, "verygood|excellent"),
-    (1, "good|aboveaverage|updated|remodeled|renovated|turnkey"),
-    (0, "average|resale"),
-];
-const DISTRESS: &str = "auction|foreclos|shortsale|realestateowned|bankowned|lenderowned|hudowned|\
-                        bankruptcy|noticeofdefault|sheriff";
 
 /// The reason why a listing is not a comparable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,16 +69,13 @@ pub fn is_available(status: Option<&str>) -> bool {
         .is_none_or(|name| matches!(Status::parse(name), Some(Status::Active | Status::ComingSoon)))
 }
 
-/// Returns whether the listing is an auction, a foreclosure or a short sale.
+/// Returns whether the fields or remarks state an auction, a foreclosure or a short sale.
 pub fn is_distressed(listing: &Listing<'_>) -> bool {
-    let describes = |text: &str| {
-        let mut words = text.split(|letter: char| !letter.is_alphanumeric());
-        !words.clone().any(|word| is_any(word, "no|not|non"))
-            && (contains_any(text, DISTRESS) || words.any(|word| is_any(word, "reo|hud")))
-    };
-    let labels = [Field::TransactionType, Field::MlsStatus, Field::Status];
-    listing.words(Field::SpecialListingConditions).iter().any(|text| describes(text))
-        || labels.into_iter().filter_map(|field| listing.text(field)).any(|text| describes(&text))
+    Caveats::of(listing).contains(Caveat::Distressed)
+}
+
+fn is_rental(listing: &Listing<'_>) -> bool {
+    listing.property_type() == Some(PropertyType::ResidentialLease)
 }
 
 fn home_type(listing: &Listing<'_>) -> Option<HomeType> {
@@ -94,7 +87,9 @@ fn home_type(listing: &Listing<'_>) -> Option<HomeType> {
     if listing.type_names().any(|name| name.contains("5+")) {
         return None;
     }
-    match (listing.property_type(), listing.sub_type()) {
+    let class =
+        if is_rental(listing) { Some(PropertyType::Residential) } else { listing.property_type() };
+    match (class, listing.sub_type()) {
         (Some(PropertyType::Residential), None) => Some(HomeType::House),
         (None, None) => listing.type_name().map_or(Some(HomeType::House), by_name),
         (Some(PropertyType::Residential) | None, Some(name)) => by_name(&name),
@@ -105,36 +100,84 @@ fn home_type(listing: &Listing<'_>) -> Option<HomeType> {
     }
 }
 
+fn within<T: Into<f64>>(value: Option<f64>, range: RangeInclusive<T>) -> Option<f64> {
+    let (low, high) = range.into_inner();
+    value.filter(|value| (low.into()..=high.into()).contains(value))
+}
+
+/// Identifies the building of a flat by its address, or else by its name or position.
+fn building(listing: &Listing<'_>) -> u16 {
+    let line = listing.home_address();
+    let name = line
+        .map(|line| line.split(" #").next().unwrap_or_default().to_string())
+        .or_else(|| Some(listing.text(Field::BuildingName)?.to_lowercase()))
+        .or_else(|| listing.coordinates().map(|(lat, lon)| format!("{lat:.6},{lon:.6}")));
+    name.map_or(0, |name| (Identity::hash(&name) as u16).max(1))
+}
+
+fn details(listing: &Listing<'_>, kind: HomeType) -> (Option<Condition>, Details) {
+    let text = listing.text(Field::PublicRemarks);
+    let remarks = text.as_deref().map(Remarks::read);
+    let (condition, is_condition_inferred) = Condition::read(listing, remarks.as_ref());
+    let is_flat = kind == HomeType::Condominium;
+    let floor = within(listing.number(Field::EntryLevel), Facts::FLOORS).filter(|_| is_flat);
+    let details = Details {
+        caveats: Caveats::with_remarks(listing, remarks.as_ref()),
+        is_condition_inferred,
+        is_rental: is_rental(listing),
+        floor: floor.map(|floor| floor as u8),
+        building: if is_flat { building(listing) } else { 0 },
+        listed_on: listing.listed_on().and_then(|date| date.0.try_into().ok()).unwrap_or(0),
+        zip: listing.zip().as_str().parse().unwrap_or(0),
+    };
+    (condition, details)
+}
+
 impl Home {
-    /// Extracts the features. It reads no price, assessment or remarks.
+    /// Extracts the features of a home for sale. It reads no price or assessment.
     ///
     /// # Errors
     ///
     /// Fails if the type is unsupported, or the location or living area is unusable.
     pub fn read(id: &str, listing: &Listing<'_>) -> Result<Home, Abstention> {
-        let kind = home_type(listing).ok_or(Abstention::UnsupportedType)?;
+        if is_rental(listing) {
+            return Err(Abstention::UnsupportedType);
+        }
+        Home::read_corrected(id, listing, &Facts::default())
+    }
+
+    /// Like [`Home::read`], but applies corrections and also accepts a home for rent.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the type is unsupported, or the location or living area is unusable.
+    pub fn read_corrected(id: &str, listing: &Listing<'_>, to: &Facts) -> Result<Home, Abstention> {
+        let kind =
+            to.home_type.or_else(|| home_type(listing)).ok_or(Abstention::UnsupportedType)?;
+        let (condition, details) = details(listing, kind);
         let point =
             listing.coordinates().filter(|(lat, lon)| lat.abs() < 85.0 && lon.abs() <= 180.0);
-        let area = listing.living_area().filter(|area| AREAS.contains(area));
+        let area = to.area.or_else(|| listing.living_area()?.try_into().ok());
+        let area = area.filter(|area| Facts::AREAS.contains(area));
         let position = point
             .map(|(lat, lon)| [lat, lon].map(|degrees| (degrees * 1e7).round() as i32))
-            .or_else(|| unlocated::position(listing.zip().as_str(), area.unwrap_or(1)))
+            .or_else(|| unlocated::position(details.zip, area.map_or(1, u32::from)))
             .ok_or(Abstention::NoLocation)?;
         let area = area.ok_or(Abstention::NoArea)?;
         let home = listing.home();
-        let within = |value: Option<f64>, low, high| value.filter(|v| (low..=high).contains(v));
-        let number = |field, low, high| within(listing.number(field), low, high);
         let has = |feature| listing.has(feature) == Some(true);
-        let built = number(Field::YearBuilt, 1700.0, 2100.0);
-        let renovated = number(Field::YearBuiltEffective, 1700.0, 2100.0).zip(built);
+        let count = |field, range| within::<u8>(listing.number(field), range).map(|n| n as u8);
+        let year = |field| within(listing.number(field), Facts::YEARS);
+        let built = year(Field::YearBuilt);
+        let renovated = year(Field::YearBuiltEffective).zip(built);
         // The lot of a condominium is usually that of the whole building.
         let lot = listing.lot_square_feet().filter(|_| kind != HomeType::Condominium);
-        let basement = number(Field::BelowGradeFinishedArea, 0.0, 1e4).unwrap_or(0.0);
-        let stories = number(Field::Stories, 1.0, 4.0).or(number(Field::StoriesTotal, 1.0, 4.0));
+        let basement = within(listing.number(Field::BelowGradeFinishedArea), 0.0..=1e4);
+        let basement = (100.0 * basement.unwrap_or(0.0) / f64::from(area)).round() as u8;
+        let stories = |field| within(listing.number(field), Facts::STORIES);
+        let stories = stories(Field::Stories).or(stories(Field::StoriesTotal));
         let no_garage = (listing.has(Feature::Garage) == Some(false)).then_some(0);
-        let condition = listing.words(Field::PropertyCondition).join(",");
-        let condition = CONDITIONS.iter().find(|(_, parts)| contains_any(&condition, parts));
-        Ok(Home {
+        let listed = Home {
             identity: Identity {
                 listing: Identity::hash(id),
                 parcel: home.parcel,
@@ -142,23 +185,25 @@ impl Home {
             },
             position,
             kind,
-            area: area as u16,
-            beds: listing.beds().filter(|beds| *beds <= 10).map(|beds| beds as u8),
+            area,
+            beds: within(listing.beds().map(f64::from), Facts::ROOMS).map(|beds| beds as u8),
             built: built.map(|year| year as u16),
-            lot: within(lot, 300.0, 5e6).map(|lot| lot as u32),
-            quarter_baths: within(listing.baths(), 0.5, 10.0).map(|n| (n * 4.0).round() as u8),
-            full_baths: number(Field::BathroomsFull, 0.0, 10.0).map(|count| count as u8),
+            lot: within(lot, Facts::LOTS).map(|lot| lot as u32),
+            quarter_baths: within(listing.baths(), Facts::BATHS).map(|n| (n * 4.0).round() as u8),
+            full_baths: count(Field::BathroomsFull, Facts::ROOMS),
             half_stories: stories.map(|count| (count * 2.0).round() as u8),
-            garage: number(Field::GarageSpaces, 0.0, 6.0).map(|count| count as u8).or(no_garage),
-            condition: condition.map(|(grade, _)| *grade),
-            basement_percent: (100.0 * basement / f64::from(area)).min(60.0).round() as u8,
+            garage: count(Field::GarageSpaces, Facts::GARAGES).or(no_garage),
+            condition: condition.map(Condition::grade),
+            basement_percent: basement.min(*Facts::BASEMENTS.end()),
             renovated_years: renovated.map_or(0, |(effective, built)| (effective - built) as u8),
             has_waterfront: has(Feature::Waterfront),
             has_view: has(Feature::View),
             has_pool: has(Feature::Pool),
             has_fireplace: has(Feature::Fireplace),
             has_cooling: has(Feature::AirConditioning),
-        })
+            details,
+        };
+        Ok(listed.corrected(to))
     }
 }
 
@@ -174,8 +219,11 @@ impl Sale {
         }
         let price = listing.close_price().filter(|_| listing.sale_defect().is_none());
         let sale = Sale::priced(id, listing, price)?;
-        if is_distressed(listing) {
+        if sale.home.details.caveats.contains(Caveat::Distressed) {
             return Err(Exclusion::Distressed);
+        }
+        if sale.home.details.caveats.contains(Caveat::Fractional) {
+            return Err(Exclusion::Home(Abstention::UnsupportedType));
         }
         Ok(Sale { day: listing.closed_on().ok_or(Exclusion::Date)?.0, ..sale })
     }
@@ -192,13 +240,49 @@ impl Sale {
         Sale::priced(id, listing, listing.list_price())
     }
 
-    fn priced(id: &str, listing: &Listing<'_>, price: Option<u64>) -> Result<Sale, Exclusion> {
-        use HiddenReason::{Deleted, Draft, Revoked};
-        if matches!(listing.visibility(), Visibility::Hidden(Revoked | Deleted | Draft)) {
-            return Err(Exclusion::Revoked);
+    /// Reads a lease at its agreed or asking monthly rent. A lease without any date of its own is
+    /// dated `seen_on`.
+    ///
+    /// # Errors
+    ///
+    /// Fails unless the listing is a current or closed long-term lease of a whole home.
+    pub fn leased(
+        id: &str,
+        listing: &Listing<'_>,
+        seen_on: Option<Date>,
+    ) -> Result<Sale, Exclusion> {
+        if !is_rental(listing) {
+            return Err(Exclusion::Home(Abstention::UnsupportedType));
         }
+        // A rent that found no tenant is not evidence.
+        let has_failed = listing.status().is_some_and(Status::is_off_market);
+        if has_failed && !listing.is_closed() {
+            return Err(Exclusion::Status);
+        }
+        check_not_revoked(listing)?;
+        let home = Home::read_corrected(id, listing, &Facts::default()).map_err(Exclusion::Home)?;
+        // Daily and weekly rents are for holidays.
+        let periods = listing.lease_frequency().and_then(Frequency::per_year);
+        let rent = listing.price().filter(|_| periods <= Some(12)).and_then(|rent| rent.monthly());
+        let rent = rent.filter(|rent| MONTHLY_RENTS.contains(rent)).ok_or(Exclusion::Price)?;
+        let modified = listing.modified_at().map(Date::of);
+        let day = listing.closed_on().or(listing.listed_on()).or(modified).or(seen_on);
+        let day = day.filter(|day| day.0 > 0).ok_or(Exclusion::Date)?.0;
+        Ok(Sale { home, price: rent as u32, day, is_imported: false })
+    }
+
+    fn priced(id: &str, listing: &Listing<'_>, price: Option<u64>) -> Result<Sale, Exclusion> {
+        check_not_revoked(listing)?;
         let home = Home::read(id, listing).map_err(Exclusion::Home)?;
         let price = price.filter(|price| PRICES.contains(price)).ok_or(Exclusion::Price)?;
         Ok(Sale { home, price: price as u32, day: 0, is_imported: false })
+    }
+}
+
+fn check_not_revoked(listing: &Listing<'_>) -> Result<(), Exclusion> {
+    use HiddenReason::{Deleted, Draft, Revoked};
+    match listing.visibility() {
+        Visibility::Hidden(Revoked | Deleted | Draft) => Err(Exclusion::Revoked),
+        _ => Ok(()),
     }
 }

@@ -89,14 +89,74 @@ fn an_asking_price_does_not_affect_its_own_estimate() {
 }
 
 #[test]
-fn earlier_sales_of_the_parcel_and_of_vacant_lots_are_not_comparables() {
+fn the_sale_of_a_vacant_lot_is_not_a_comparable() {
     let mut sales = sales(300);
     let subject = sales[299];
-    sales[0].home = subject.home;
-    sales[0].home.identity.listing = 1;
     sales[1].home = Home { identity: sales[1].home.identity, built: Some(2024), ..subject.home };
-    let comparables = estimate(&sales, &subject).comparables;
-    assert!(comparables.iter().all(|one| !sales[..2].contains(&one.sale)));
+    assert!(estimate(&sales, &subject).comparables.iter().all(|one| one.sale != sales[1]));
+}
+
+#[test]
+fn a_previous_sale_counts_only_if_it_is_another_earlier_transaction() {
+    let sales = sales(300);
+    let subject = sales[299];
+    let weight = |days_before: i32, percent: u32, listed_days_before: i32| {
+        let mut own = Sale { day: subject.day - days_before, ..subject };
+        own.price = own.price / 100 * percent;
+        own.home.identity.listing = 1;
+        let mut subject = subject;
+        subject.home.details.listed_on = (subject.day - listed_days_before) as u16;
+        let found = estimate(&[&sales[..], &[own]].concat(), &subject);
+        let row = found.comparables.into_iter().find(|one| one.sale == own)?;
+        assert_eq!(row.relation, Relation::PreviousSale);
+        Some(row.weight)
+    };
+    assert!(weight(900, 120, 0) > weight(900, 80, 0) && weight(900, 80, 0) > Some(0.0));
+    assert_eq!(weight(200, 80, 0), Some(0.0), "bought for renovation");
+    assert_eq!(weight(900, 1_000, 0), Some(0.0), "a typo");
+    assert_eq!(weight(20, 120, 0), None, "another record of this sale");
+    assert_eq!(weight(60, 120, 90), None, "the outcome of this listing");
+}
+
+#[test]
+fn a_flat_is_valued_from_its_floor_and_the_other_flats_in_its_building() {
+    let flat = |index: u32| {
+        let (building, floor) = (index % 8, 1 + index * 7 % 23);
+        let price = f64::from(300_000 + building % 2 * 90_000 + index) * f64::from(floor).powf(0.1);
+        let fields = json!({"PropertySubType": "Condo", "EntryLevel": floor,
+            "BuildingName": format!("Tower {building}"), "ClosePrice": price as u32});
+        Sale { day: FIRST_DAY + index as i32 / 4, ..read(&index.to_string(), fields).unwrap() }
+    };
+    let sales: Vec<_> = (0..200).map(flat).collect();
+    for subject in [206, 207].map(flat) {
+        let found = estimate(&sales, &subject);
+        assert!(found.interval.discount(subject.price.into()).abs() < 0.04, "{:?}", found.interval);
+        assert_eq!(found.comparables[0].relation, Relation::SameBuilding);
+    }
+}
+
+#[test]
+fn remarks_supply_a_missing_condition_even_where_no_sale_has_one() {
+    let model = Model::from_sales(&market(&sales(300)), FIRST_DAY + 50).unwrap();
+    let value = |fields| {
+        model.estimate(&read("x", fields).unwrap().home, &[]).unwrap().interval.estimate as u32
+    };
+    let texts = ["Uninhabitable", "Needs TLC", "A house", "Fully renovated"];
+    let values = texts.map(|text| value(json!({"PublicRemarks": text})));
+    assert!(values.is_sorted_by(|a, b| a < b), "{values:?}");
+    assert_eq!(value(json!({"PublicRemarks": texts[3], "PropertyCondition": "Fair"})), values[1]);
+}
+
+#[test]
+fn a_backtest_values_a_sale_without_coordinates_from_the_located_sales_of_its_zip() {
+    let mut sales = sales(400);
+    sales.iter_mut().for_each(|sale| sale.home.details.zip = 98_000 + sale.price % 2);
+    sales[399].home = sales[399].home.without_coordinates().unwrap();
+    let expected = estimate(&sales[..399], &sales[399]);
+    assert!(expected.comparables.iter().all(|one| one.sale.price % 2 == sales[399].price % 2));
+    let mut found = Vec::new();
+    backtest(&sales, &mut |sale, interval| found.extend((*sale == sales[399]).then_some(interval)));
+    assert_eq!(found, [Some(Interval { confidence: Confidence::Low, ..expected.interval })]);
 }
 
 #[test]
@@ -121,6 +181,8 @@ fn identical_sales_on_one_day_give_their_price() {
 fn too_few_sales_give_no_estimate() {
     assert!(Model::from_sales(&market(&sales(99)), FIRST_DAY + 50).is_none());
     let model = Model::from_sales(&market(&sales(100)), FIRST_DAY + 50).unwrap();
+    let mansion = read("x", json!({"LivingArea": 8_000})).unwrap().home;
+    assert_eq!(model.estimate(&mansion, &[]).unwrap().interval.confidence, Confidence::Low);
     for fields in [json!({"PropertySubType": "Condo"}), json!({"Latitude": 47.2})] {
         let home = read("x", fields).unwrap().home;
         assert_eq!(model.estimate(&home, &[]), Err(Abstention::FewSales));
@@ -133,7 +195,7 @@ fn the_tree_finds_the_same_neighbours_as_a_scan() {
     sales.iter_mut().for_each(|sale| sale.day = (sale.day - FIRST_DAY) * 40);
     let market = market(&sales);
     for Sale { home, day, .. } in sales.iter().step_by(37) {
-        let search = Search { home, days: day - 2_000..*day, kind: None, count: 50 };
+        let search = Search { home, days: day - 2_000..*day, kind: None, count: 50, km: 25.0 };
         let eligible = sales.iter().filter(|sale| search.days.contains(&sale.day));
         let mut all: Vec<f32> =
             eligible.map(|sale| Plane::at(home.position).km(sale.point())).collect();
@@ -159,6 +221,8 @@ fn only_ordinary_sales_of_whole_homes_are_comparables() {
         ("SpecialListingConditions", "Standard,RealEstateOwned", "distressed"),
         ("SpecialListingConditions", "REO", "distressed"),
         ("SpecialListingConditions", "Not a Short Sale", "accepted"),
+        ("PublicRemarks", "Bank-owned ranch", "distressed"),
+        ("PublicRemarks", "A 1/8 share", "unsupported_type"),
         ("SALE TYPE", "Foreclosure", "distressed"),
         ("ClosePrice", "$1", "no_plausible_price"),
         ("CloseDate", "", "no_closing_date"),

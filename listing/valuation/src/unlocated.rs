@@ -15,9 +15,9 @@ const ZIP_STEP: i32 = 1_500_000;
 /// The search radius that covers one ZIP.
 pub(crate) const RADIUS_KM: f32 = 1.0;
 
-/// Returns the position of a home, or `None` if `zip` is not five digits.
-pub(crate) fn position(zip: &str, area: u32) -> Option<[i32; 2]> {
-    let zip: i32 = zip.parse().ok()?;
+/// Returns the position of a home, or `None` if `zip` is 0.
+pub(crate) fn position(zip: u32, area: u32) -> Option<[i32; 2]> {
+    let zip = i32::try_from(zip).ok().filter(|zip| *zip > 0)?;
     let prefix = zip / 100;
     let offset = |market: i32, digit: i32| market * PREFIX_STEP + digit * ZIP_STEP + ZIP_STEP / 2;
     // Spreading a ZIP over 50 m by size makes the nearest sales those of the most similar homes.

@@ -4,7 +4,7 @@ use platbook_listing::{Field, Listing, Market, Price, PriceKind, Status};
 use platbook_protocol::TimeMs;
 use serde::Serialize;
 
-use crate::comps::{Comparable, Valuation};
+use crate::comps::{Comparable, Estimate, Valuation};
 use crate::notification::{Notification, is_history};
 use crate::saved::EventKind;
 
@@ -44,7 +44,10 @@ impl Card {
         let price_before = price_before.filter(|(price, before)| price.amount != *before);
         Card {
             id: id.to_string(),
-            headline: headline(event, listing),
+            headline: match valuation.and_then(|valuation| valuation.after_repair.as_ref()) {
+                Some(_) if event.kind == EventKind::Opportunity => "Renovation candidate".into(),
+                _ => headline(event, listing),
+            },
             price: price(listing),
             price_before: price_before.map(|(price, amount)| Price { amount, ..price }.to_string()),
             facts: facts(listing),
@@ -124,28 +127,38 @@ fn identify(id: &str, listing: &Listing<'_>) -> String {
     }
 }
 
+/// Compares the asking price with an estimate.
+fn compare(estimate: &Estimate, qualifier: &str) -> Option<String> {
+    let [median, low, high] = [estimate.median?, estimate.p10?, estimate.p90?].map(with_commas);
+    let percent = 100.0 * estimate.discount?;
+    let (size, side) = (percent.abs(), if percent < 0.0 { "above" } else { "below" });
+    Some(format!(
+        "{size:.0}% {side} the estimate of ${median}{qualifier} (80% range: ${low} to ${high})"
+    ))
+}
+
 fn explain(valuation: &Valuation) -> Option<Explanation> {
-    let [estimate, low, high] = [valuation.estimate?, valuation.p10?, valuation.p90?];
-    let percent = 100.0 * valuation.discount?;
     let as_of = valuation.as_of.as_ref().map(|day| format!(" as of {day}")).unwrap_or_default();
-    let caveat = valuation.reasons.iter().find(|reason| reason.kind == "land_lease");
-    let caveat = caveat.map(|reason| format!(". {}", reason.text)).unwrap_or_default();
-    let [estimate, low, high] = [estimate, low, high].map(with_commas);
+    let mut sentences = vec![compare(&valuation.as_is, &as_of)?];
+    sentences.extend(valuation.warnings().map(String::from));
+    let repaired = valuation.after_repair.as_ref();
+    sentences.extend(repaired.and_then(|it| compare(it, " after repair, before its cost")));
     let is_from_sales = valuation.basis.as_deref() == Some("sales");
     let describe = |home: &Comparable| {
         let verb = if is_from_sales { "sold for" } else { "listed at" };
         let date = home.date.as_ref().map(|date| format!(" on {date}")).unwrap_or_default();
         let mut parts = vec![format!("{verb} ${}{date}", with_commas(home.price))];
         parts.extend(rooms(home.beds, home.baths, home.area));
-        parts.push(format!("{:.1} km away", home.distance_km));
+        parts.push(match home.relation.as_deref() {
+            Some("previous_sale") => "this home".to_string(),
+            Some("same_building") => "same building".to_string(),
+            _ => format!("{:.1} km away", home.distance_km),
+        });
         let name = if home.address.is_empty() { &home.id } else { &home.address };
         format!("{name}: {}", parts.join(" · "))
     };
     Some(Explanation {
-        summary: format!(
-            "{percent:.0}% below the estimate of ${estimate}{as_of} \
-             (80% range: ${low} to ${high}){caveat}"
-        ),
+        summary: sentences.join(". "),
         heading: if is_from_sales { "Comparable sales" } else { "Comparable asking prices" },
         comparables: valuation.comparables.iter().map(describe).collect(),
         notice: valuation.notice.clone(),

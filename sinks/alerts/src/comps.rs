@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::remote::Remote;
-use crate::saved::SavedSearch;
+use crate::saved::{OpportunityKind, SavedSearch};
 
 const POLL_SECONDS: u64 = 20;
 const POLL_LIMITS: Limits =
@@ -24,16 +24,16 @@ pub(crate) const RETRY_DELAY_MS: u64 = 10_000;
 #[derive(Debug, Deserialize)]
 pub(crate) struct Valuation {
     pub(crate) asking_price: Option<u64>,
-    pub(crate) estimate: Option<u64>,
-    pub(crate) p10: Option<u64>,
-    pub(crate) p90: Option<u64>,
+    #[serde(flatten)]
+    pub(crate) as_is: Estimate,
+    /// Present if the home needs repair.
+    pub(crate) after_repair: Option<Estimate>,
     pub(crate) basis: Option<String>,
     pub(crate) as_of: Option<String>,
-    pub(crate) discount: Option<f64>,
     #[serde(default)]
-    pub(crate) reasons: Vec<Reason>,
-    level: Option<String>,
-    confidence: Option<String>,
+    reasons: Vec<Reason>,
+    #[serde(default)]
+    caveats: Vec<String>,
     distressed: bool,
     #[serde(default)]
     pub(crate) comparables: Vec<Comparable>,
@@ -41,20 +41,48 @@ pub(crate) struct Valuation {
 }
 
 #[derive(Debug, Deserialize)]
-pub(crate) struct Reason {
-    pub(crate) kind: String,
-    pub(crate) text: String,
+pub(crate) struct Estimate {
+    #[serde(rename = "estimate")]
+    pub(crate) median: Option<u64>,
+    pub(crate) p10: Option<u64>,
+    pub(crate) p90: Option<u64>,
+    pub(crate) discount: Option<f64>,
+    level: Option<String>,
+    confidence: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Reason {
+    kind: String,
+    text: String,
 }
 
 impl Valuation {
-    /// Returns whether this is an opportunity at the level and confidence that a search requires.
+    /// Returns whether this is an opportunity of the kind, level and confidence of a search.
     pub(crate) fn qualifies_for(&self, saved: &SavedSearch) -> bool {
         let meets = |found: &Option<String>, best: &str, minimum: &Option<String>| {
             found.as_deref() == Some(best) || (found.is_some() && found == minimum)
         };
+        let is_flagged = |estimate: &Estimate| {
+            meets(&estimate.level, "strong", &saved.level)
+                && meets(&estimate.confidence, "high", &saved.confidence)
+        };
+        let is_underpriced = is_flagged(&self.as_is);
+        let is_renovation = self.after_repair.as_ref().is_some_and(is_flagged);
         !self.distressed
-            && meets(&self.level, "strong", &saved.level)
-            && meets(&self.confidence, "high", &saved.confidence)
+            && match saved.kind {
+                None | Some(OpportunityKind::Underpriced) => is_underpriced,
+                Some(OpportunityKind::Bargain) => is_underpriced && self.after_repair.is_none(),
+                Some(OpportunityKind::Renovation) => is_renovation,
+                Some(OpportunityKind::All) => is_underpriced || is_renovation,
+            }
+    }
+
+    /// Returns the sentences that warn about the home.
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = &str> {
+        // The previous release of the comps service reports leased land without `caveats`.
+        let warns = |kind: &String| self.caveats.contains(kind) || kind == "land_lease";
+        self.reasons.iter().filter(move |one| warns(&one.kind)).map(|one| one.text.as_str())
     }
 }
 
@@ -69,6 +97,7 @@ pub(crate) struct Comparable {
     pub(crate) baths: Option<f64>,
     pub(crate) area: Option<u32>,
     pub(crate) distance_km: f64,
+    pub(crate) relation: Option<String>,
 }
 
 /// A page of the opportunity feed.
@@ -109,9 +138,18 @@ impl Comps {
             Some(cursor) => json!({"cursor": cursor, "wait": POLL_SECONDS, "comparables": 0}),
             None => json!({}),
         };
-        let request = self.remote.request(Method::POST, "/v1/opportunities/changes").await?;
-        let request = request.header(header::CONTENT_TYPE, "application/json");
-        let response = self.remote.http.send(request, body.to_string(), POLL_LIMITS).await?;
+        let send = async |body: String| {
+            let request = self.remote.request(Method::POST, "/v1/opportunities/changes").await?;
+            let request = request.header(header::CONTENT_TYPE, "application/json");
+            anyhow::Ok(self.remote.http.send(request, body, POLL_LIMITS).await?)
+        };
+        let mut all_kinds = body.clone();
+        all_kinds["kind"] = "all".into();
+        let mut response = send(all_kinds.to_string()).await?;
+        if response.status() == StatusCode::BAD_REQUEST {
+            // During an upgrade, the comps service may not know `kind` yet.
+            response = send(body.to_string()).await?;
+        }
         if response.status() != StatusCode::OK {
             return Err(self.remote.error(response.status(), response.body()));
         }

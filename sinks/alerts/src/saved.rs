@@ -14,8 +14,21 @@ const NAME_BYTES_MAX: usize = 200;
 const DEFAULT_HOUR: u8 = 8;
 
 /// The request fields that are not criteria.
-pub(crate) const SETTINGS: [&str; 8] =
-    ["email", "when", "events", "hour", "time_zone", "quiet", "level", "confidence"];
+pub(crate) const SETTINGS: [&str; 9] =
+    ["email", "when", "events", "hour", "time_zone", "quiet", "level", "confidence", "kind"];
+
+/// The opportunities that a search reports, as in the comps service's `kind` parameter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum OpportunityKind {
+    /// Homes that are cheap as they stand.
+    Underpriced,
+    /// Those of them that need no repair.
+    Bargain,
+    /// Homes that are cheap compared with their value after repair.
+    Renovation,
+    All,
+}
 
 /// How often a search sends email.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
@@ -79,6 +92,9 @@ pub(crate) struct SavedSearch {
     pub(crate) level: Option<String>,
     /// The minimum confidence of an opportunity, if it was specified.
     pub(crate) confidence: Option<String>,
+    /// The kind of opportunity, if it was specified.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) kind: Option<OpportunityKind>,
     /// Whether the search was saved with ZIP-limited credentials, which restricts its comparables.
     #[serde(default)]
     pub(crate) is_zip_limited: bool,
@@ -109,6 +125,7 @@ impl SavedSearch {
             is_ended: false,
             level: None,
             confidence: None,
+            kind: None,
             is_zip_limited: false,
         };
         for (name, text) in others {
@@ -121,6 +138,9 @@ impl SavedSearch {
         }
         if saved.email.is_empty() {
             return Err(bad("`email` is required"));
+        }
+        if saved.kind.is_some() && !saved.events.contains(&EventKind::Opportunity) {
+            return Err(bad("kind: applies only if `events` includes `opportunity`"));
         }
         if saved.events.is_empty() {
             saved.events = DEFAULT_EVENTS.to_vec();
@@ -146,6 +166,11 @@ impl SavedSearch {
             }
             "level" => self.level = Some(either(name, text, ["strong", "possible"])?),
             "confidence" => self.confidence = Some(either(name, text, ["high", "medium"])?),
+            "kind" => {
+                let unknown =
+                    |_| bad("kind: expected `underpriced`, `bargain`, `renovation` or `all`");
+                self.kind = serde_json::from_value(text.into()).map_err(unknown)?;
+            }
             "hour" => self.hour = hour(name, text)?,
             "time_zone" => {
                 let unknown = || bad("time_zone: expected a name such as `America/New_York`");
@@ -213,6 +238,9 @@ impl SavedSearch {
         if self.events.contains(&EventKind::Opportunity) {
             fields["level"] = "strong".into();
             fields["confidence"] = "high".into();
+        }
+        if let Some(kind) = self.kind {
+            fields["kind"] = serde_json::json!(kind);
         }
         for (name, value) in [("level", &self.level), ("confidence", &self.confidence)] {
             if let Some(value) = value {
@@ -290,6 +318,7 @@ mod tests {
             "email": "ada@example.com", "zip": ["98103", "98115"], "max_price": 500_000,
             "when": "daily", "hour": 7, "time_zone": "America/Los_Angeles", "quiet": "22-7",
             "events": ["price", "opportunity"], "level": "possible", "feature": ["pool", "view"],
+            "kind": "renovation",
         });
         let saved = SavedSearch::parse("ada", "home", given.to_string().as_bytes()).expect("valid");
         assert_eq!(saved.filter().unwrap().criteria.zips.len(), 2);
@@ -302,6 +331,18 @@ mod tests {
         }
         let stored = serde_json::to_vec(&saved).unwrap();
         assert_eq!(serde_json::from_slice::<SavedSearch>(&stored).unwrap(), saved);
+    }
+
+    #[test]
+    fn a_stored_search_with_a_kind_opens() {
+        let stored = r#"{"user":"ada","name":"leads","email":"ada@example.com",
+            "criteria":[["zip","98103"]],"when":"instant","events":["opportunity"],"hour":8,
+            "time_zone":"UTC","quiet":null,"created":1,"link":"x","is_confirmed":true,
+            "is_ended":false,"level":null,"confidence":null,"kind":"renovation",
+            "is_zip_limited":false}"#;
+        let saved: SavedSearch = serde_json::from_str(stored).unwrap();
+        assert_eq!(saved.kind, Some(OpportunityKind::Renovation));
+        assert_eq!(serde_json::to_string(&saved).unwrap(), stored.replace([' ', '\n'], ""));
     }
 
     #[test]

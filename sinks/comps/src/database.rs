@@ -3,12 +3,13 @@
 //! Rows and the resume token are committed together. A new snapshot starts a new epoch: its rows
 //! replace those of earlier epochs whatever their revisions, and its end removes the remainder.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::{PoisonError, RwLock};
 
 use anyhow::{Context, Result, ensure};
-use platbook_protocol::{Revision, codec};
+use platbook_protocol::Revision;
 use platbook_runtime::verify::Version;
 use platbook_valuation::BlockId;
 use redb::{ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
@@ -17,7 +18,8 @@ use serde::{Deserialize, Serialize};
 use crate::row::{Key, Row, Source, Update, key};
 
 /// Format 2 has the encoding of format 1, with other address hashes and with homes placed by ZIP.
-const FORMAT: u32 = 2;
+/// Format 3 adds leases and [`FLAGS`], and extends each row when it is next written.
+const FORMAT: u32 = 3;
 const CACHE_BYTES: usize = 16 << 20;
 
 /// The epoch, revision, liveness and row key (or 0) of a listing. Deletes are kept, because changes
@@ -27,6 +29,8 @@ type Entry = (u32, u64, bool, Key);
 const POSITION: TableDefinition<'_, (), &[u8]> = TableDefinition::new("position");
 const LISTINGS: TableDefinition<'_, &str, Entry> = TableDefinition::new("listings");
 const ROWS: TableDefinition<'_, Key, &[u8]> = TableDefinition::new("rows");
+/// When each current flag appeared, in Unix milliseconds.
+const FLAGS: TableDefinition<'_, Key, u64> = TableDefinition::new("flags");
 
 /// The position in the change stream, stored as JSON.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
@@ -55,6 +59,8 @@ impl Position {
 pub(crate) struct Replacement {
     pub(crate) old: Option<Row>,
     pub(crate) new: Option<Row>,
+    /// The time of the write, in Unix milliseconds.
+    pub(crate) at: u64,
 }
 
 pub(crate) struct Database {
@@ -64,13 +70,7 @@ pub(crate) struct Database {
 }
 
 fn decode(bytes: &[u8]) -> Result<Row> {
-    codec::decode_borrowed(bytes).context("corrupt row; delete the data directory to rebuild it")
-}
-
-pub(crate) fn encode(row: &Row) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(256);
-    codec::encode_into(row, &mut bytes);
-    bytes
+    Row::decode(bytes).context("corrupt row; delete the data directory to rebuild it")
 }
 
 fn version((_, revision, is_live, _): Entry) -> Version {
@@ -89,7 +89,9 @@ impl Database {
         let database = Database { path: dir.join("comps.redb"), file: RwLock::default() };
         database.reopen()?;
         database.write(|write| {
-            let found = position(&write.open_table(POSITION)?)?.format;
+            let mut positions = write.open_table(POSITION)?;
+            let stored = position(&positions)?;
+            let found = stored.format;
             ensure!(
                 found <= FORMAT,
                 "{} has the newer format {found}; upgrade Platbook, or delete it to rebuild",
@@ -97,6 +99,10 @@ impl Database {
             );
             write.open_table(LISTINGS)?;
             write.open_table(ROWS)?;
+            write.open_table(FLAGS)?;
+            // Imported sales are written in the new format before the first commit.
+            let upgraded = serde_json::to_vec(&Position { format: FORMAT, ..stored })?;
+            positions.insert((), upgraded.as_slice())?;
             Ok(())
         })?;
         Ok(database)
@@ -155,13 +161,37 @@ impl Database {
         })
     }
 
+    pub(crate) fn flag_times(&self) -> Result<BTreeMap<Key, u64>> {
+        self.read(|read| {
+            let flags = read.open_table(FLAGS)?;
+            flags
+                .iter()?
+                .map(|entry| Ok(entry.map(|(key, at)| (key.value(), at.value()))?))
+                .collect()
+        })
+    }
+
+    /// Records the flags that have appeared, and those that have ended as `None`.
+    pub(crate) fn save_flag_times(&self, changes: &BTreeMap<Key, Option<u64>>) -> Result<()> {
+        self.write(|write| {
+            let mut flags = write.open_table(FLAGS)?;
+            for (key, at) in changes {
+                match at {
+                    Some(at) => flags.insert(key, at)?,
+                    None => flags.remove(key)?,
+                };
+            }
+            Ok(())
+        })
+    }
+
     /// Replaces all imported sales.
     pub(crate) fn import(&self, sales: &[Row]) -> Result<()> {
         self.write(|write| {
             let mut rows = write.open_table(ROWS)?;
             rows.retain_in(Source::Imported.all_keys(), |_, _| false)?;
             for row in sales {
-                rows.insert(key(&row.sale), encode(row).as_slice())?;
+                rows.insert(key(&row.sale), row.encode().as_slice())?;
             }
             Ok(())
         })
@@ -196,13 +226,13 @@ impl Database {
     }
 
     /// Returns the blocks that have rows, once for each source.
-    pub(crate) fn blocks(&self) -> Result<Vec<BlockId>> {
+    pub(crate) fn blocks(&self) -> Result<Vec<(Source, BlockId)>> {
         let mut blocks = Vec::new();
         let mut next = 0;
         while let Some(Row { sale, .. }) = self.first_rows(next..=Key::MAX, 1)?.pop() {
             let block = BlockId::of(&sale.home);
             next = Source::of(&sale).keys(block).end() + 1;
-            blocks.push(block);
+            blocks.push((Source::of(&sale), block));
         }
         Ok(blocks)
     }
@@ -235,7 +265,7 @@ fn apply(
     let mut listings = write.open_table(LISTINGS)?;
     let mut rows = write.open_table(ROWS)?;
     let mut replaced = Vec::with_capacity(updates.len());
-    for Update { id, version: new, row } in updates {
+    for Update { id, version: new, mut row } in updates {
         let stored = listings.get(id.as_str())?.map(|entry| entry.value());
         if stored.is_some_and(|entry| entry.0 == position.epoch && version(entry) >= new) {
             continue;
@@ -244,16 +274,20 @@ fn apply(
         let new_key = row.as_ref().map_or(0, |row| key(&row.sale));
         listings.insert(id.as_str(), (position.epoch, new.revision.0, new.is_live, new_key))?;
         position.listings = position.listings + u64::from(new.is_live) - u64::from(was_live);
-        let mut old = None;
-        if let Some(row) = &row {
-            old = rows.insert(new_key, encode(row).as_slice())?.map(|bytes| decode(bytes.value()));
-        }
-        if old_key != 0 && old_key != new_key {
-            old = rows.remove(old_key)?.map(|bytes| decode(bytes.value()));
-        }
+        let old =
+            if old_key == 0 { None } else { rows.get(old_key)? }.map(|bytes| decode(bytes.value()));
         let old = old.transpose()?;
+        if let Some((new, old)) = row.as_mut().zip(old.as_ref()) {
+            new.inherit(old);
+        }
         if old != row {
-            replaced.push(Replacement { old, new: row });
+            if old.is_some() && old_key != new_key {
+                rows.remove(old_key)?;
+            }
+            if let Some(row) = &row {
+                rows.insert(new_key, row.encode().as_slice())?;
+            }
+            replaced.push(Replacement { old, new: row, at: new.revision.time().0 });
         }
     }
     Ok(replaced)

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use platbook_input::Record;
+use platbook_listing::Market;
 use platbook_listing::sales::Defect;
 use platbook_protocol::TimeMs;
 use platbook_protocol::listing::{Parsed, Parser};
@@ -13,9 +14,12 @@ use platbook_source::{Keys, Source, SourceArgs};
 use platbook_valuation::{Exclusion, Sale};
 use tracing::warn;
 
+use crate::engine::Tenure;
 use crate::row::Row;
 
 const REJECTED_SHOWN: usize = 5;
+/// The reason for skipping a home that is offered for rent.
+const LEASE: &str = "for_rent";
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct InputArgs {
@@ -66,12 +70,16 @@ impl InputArgs {
         read(&self.source.open(Keys::Given("subject".to_string()))?, path, visit)
     }
 
-    /// Returns the comparable sales by ID. As in the store, the newest version of an ID wins.
+    /// Returns the sales or the leases by ID. As in the store, the newest version of an ID wins.
     ///
     /// # Errors
     ///
     /// Fails if a file is unreadable or no record is usable.
-    pub(crate) fn sales(&self, paths: &[PathBuf]) -> Result<(Vec<Row>, Skipped)> {
+    pub(crate) fn comparables(
+        &self,
+        paths: &[PathBuf],
+        tenure: Tenure,
+    ) -> Result<(Vec<Row>, Skipped)> {
         let parser = platbook_listing::parser();
         let mut latest: BTreeMap<String, Candidate> = BTreeMap::new();
         let mut skipped = Skipped::new();
@@ -80,7 +88,7 @@ impl InputArgs {
         for path in paths {
             read(&source, path, &mut |record| {
                 let line = record.line;
-                match parse(&parser, record) {
+                match parse(&parser, record, tenure) {
                     Ok((id, new)) => {
                         let old = latest.get(&id).map(|old| old.modified);
                         if old.is_some() {
@@ -100,9 +108,16 @@ impl InputArgs {
         }
         let rows = latest.into_values().filter_map(|last| last.row.map_err(&mut skip).ok());
         let rows: Vec<Row> = rows.collect();
+        let (noun, needs) = match tenure {
+            Tenure::Sale if skipped.contains_key(LEASE) => {
+                ("sales", "`backtest --rents` reads leases, and a sale needs ClosePrice, CloseDate")
+            }
+            Tenure::Sale => ("sales", "a sale needs ClosePrice, CloseDate"),
+            Tenure::Lease => ("leases", "a lease needs the type Residential Lease, a rent, a date"),
+        };
         ensure!(
             !rows.is_empty(),
-            "found no usable sales (skipped: {}); a sale needs ClosePrice, CloseDate, LivingArea, \
+            "found no usable {noun} (skipped: {}); {needs}, LivingArea, \
              and coordinates or a ZIP. Check the columns with `platbook load --dry-run FILE`, and \
              map other names under [fields] in a --mapping file",
             describe(&skipped)
@@ -111,12 +126,18 @@ impl InputArgs {
     }
 }
 
-fn parse(parser: &Parser, record: Record) -> Result<(String, Candidate)> {
+fn parse(parser: &Parser, record: Record, tenure: Tenure) -> Result<(String, Candidate)> {
     match parser.message(&record.content?)? {
         Parsed::Upsert(upsert) => {
             let id = upsert.id.to_string();
             let listing = platbook_listing::read(&upsert.body);
-            let sale = Sale::closed(&id, &listing).map_err(|reason| match listing.sale_defect() {
+            let sale = match tenure {
+                Tenure::Sale => Sale::closed(&id, &listing),
+                Tenure::Lease => Sale::leased(&id, &listing, None),
+            };
+            let is_for_rent = listing.market() == Market::Lease && listing.is_offer();
+            let sale = sale.map_err(|reason| match listing.sale_defect() {
+                _ if is_for_rent && tenure == Tenure::Sale => LEASE,
                 Some(defect) if reason == Exclusion::Price && defect != Defect::Nominal => {
                     defect.name()
                 }

@@ -11,6 +11,8 @@ mod csv;
 mod database;
 mod engine;
 mod files;
+mod flag;
+mod price_age;
 mod profile;
 mod row;
 mod serve;
@@ -27,7 +29,9 @@ use platbook_program::shutdown::{self, interruptible};
 const EXAMPLES: &str = "Examples:
   platbook comps --router http://127.0.0.1:8080 --data platbook-comps
   platbook comps opportunities --zip 98103 --level strong
+  platbook comps opportunities --kind renovation --without-caveat teardown
   platbook comps estimate NWM2201934
+  platbook comps estimate NWM2201934 --max-km 1 --set condition=good
   platbook comps backtest sales.csv --plot accuracy.svg";
 
 /// Value listings from comparable sales and find underpriced homes
@@ -50,7 +54,7 @@ struct Cli {
 enum Action {
     /// Show the estimate and adjustment grid of a listing
     Estimate(cli::estimate::EstimateArgs),
-    /// List underpriced homes, most unusual first
+    /// List underpriced homes or renovation candidates, best lead first
     Opportunities(cli::opportunities::OpportunitiesArgs),
     /// Measure accuracy on files of past sales, without a cluster
     Backtest(backtest::BacktestArgs),

@@ -2,17 +2,21 @@
 
 use std::ops::RangeInclusive;
 
+use anyhow::Result;
 use bincode::{Decode, Encode};
 use platbook_client::Change;
 use platbook_client::changes::ChangeOp;
-use platbook_listing::{Listing, Visibility};
-use platbook_protocol::Zip;
+use platbook_listing::{Date, Listing, Visibility};
+use platbook_protocol::{TimeMs, Zip, codec};
 use platbook_runtime::verify::Version;
-use platbook_valuation::{BlockId, Sale, is_distressed};
+use platbook_valuation::{BlockId, Caveat, Details, Sale};
 
+use crate::price_age::PriceAge;
 use crate::profile::Profile;
 
 const ADDRESS_CHARS_MAX: usize = 200;
+/// The first byte of a row in format 3. Earlier rows start with an integer, which cannot.
+const FORMAT_3: u8 = 0xff;
 
 /// The origin of a row's price.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,11 +25,14 @@ pub(crate) enum Source {
     /// A sale from `--sales`.
     Imported = 2,
     Offered = 3,
+    /// An agreed or asking rent.
+    Leased = 4,
 }
 
 impl Source {
     pub(crate) fn of(sale: &Sale) -> Source {
         match sale {
+            _ if sale.home.details().is_rental => Source::Leased,
             Sale { is_imported: true, .. } => Source::Imported,
             Sale { day: 0, .. } => Source::Offered,
             _ => Source::Closed,
@@ -51,7 +58,7 @@ pub(crate) fn key(sale: &Sale) -> Key {
     Source::of(sale).keys(BlockId::of(&sale.home)).start() | Key::from(sale.home.identity.listing)
 }
 
-/// A comparable sale or a home on the market.
+/// A comparable sale or lease, or a home on the market.
 #[derive(Clone, Debug, PartialEq, Decode, Encode)]
 pub(crate) struct Row {
     pub(crate) sale: Sale,
@@ -61,10 +68,16 @@ pub(crate) struct Row {
     /// Whether the public may see the listing together with its location.
     pub(crate) is_locatable: bool,
     pub(crate) allows_valuation: bool,
-    pub(crate) is_distressed: bool,
     /// Present if the home is on the market and not hidden.
     pub(crate) profile: Option<Box<Profile>>,
+    /// Present if the home is on the market, unless the row predates format 3.
+    pub(crate) price_age: Option<PriceAge>,
+    /// The last asking price.
+    pub(crate) asking_price: Option<u64>,
 }
+
+/// A row in formats 1 and 2, whose last flag marks a distressed offer.
+type EarlierRow = (Sale, String, Zip, String, bool, bool, bool, Option<Box<Profile>>);
 
 impl Row {
     pub(crate) fn new(sale: Sale, id: &str, zip: Zip, listing: &Listing<'_>) -> Row {
@@ -76,21 +89,64 @@ impl Row {
             address: listing.address().to_string().chars().take(ADDRESS_CHARS_MAX).collect(),
             is_locatable: listing.visibility() == Visibility::Public,
             allows_valuation: listing.allows_valuation(),
-            is_distressed: is_offered && is_distressed(listing),
+            price_age: None,
+            asking_price: listing.list_price(),
             profile: if is_offered { Profile::of(listing).map(Box::new) } else { None },
         }
     }
 
-    /// Returns `None` if the listing is neither a comparable sale nor a home on the market.
-    pub(crate) fn read(id: &str, zip: Zip, body: &[u8]) -> Option<Row> {
-        let listing = platbook_listing::read(body);
-        let sale = Sale::closed(id, &listing).or_else(|_| Sale::offered(id, &listing)).ok()?;
-        Some(Row::new(sale, id, zip, &listing))
+    /// Returns `None` if the listing is neither a comparable nor a home on the market.
+    pub(crate) fn read(id: &str, zip: Zip, listing: &Listing<'_>, at: TimeMs) -> Option<Row> {
+        let sale = Sale::closed(id, listing).or_else(|_| Sale::offered(id, listing));
+        let sale = sale.or_else(|_| Sale::leased(id, listing, Some(Date::of(at)))).ok()?;
+        let price_age = (Source::of(&sale) == Source::Offered).then(|| PriceAge::read(listing, at));
+        Some(Row { price_age, ..Row::new(sale, id, zip, listing) })
+    }
+
+    /// Takes over the history of the price from the row that this one replaces.
+    pub(crate) fn inherit(&mut self, old: &Row) {
+        if Source::of(&old.sale) == Source::Offered {
+            let is_repriced = self.sale.price != old.sale.price;
+            self.price_age = self.price_age.map(|age| age.after(old.price_age, is_repriced));
+        }
+    }
+
+    fn has(&self, caveat: Caveat) -> bool {
+        self.sale.home.details().caveats.contains(caveat)
     }
 
     /// Returns the price that models may use.
     pub(crate) fn evidence(&self) -> Option<Sale> {
-        (!self.is_distressed).then_some(self.sale)
+        (!self.has(Caveat::Distressed) && !self.has(Caveat::Fractional)).then_some(self.sale)
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(256);
+        codec::encode_into(&(FORMAT_3, self), &mut bytes);
+        bytes
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Row> {
+        if let [FORMAT_3, row @ ..] = bytes {
+            return Ok(codec::decode_borrowed(row)?);
+        }
+        let mut completed = Vec::with_capacity(256);
+        codec::encode_into(&Details::default(), &mut completed);
+        completed.extend_from_slice(bytes);
+        let (mut sale, id, zip, address, is_locatable, allows_valuation, is_distressed, profile) =
+            codec::decode_borrowed::<EarlierRow>(&completed)?;
+        sale.home.set_caveats(is_distressed.then_some(Caveat::Distressed).into_iter().collect());
+        Ok(Row {
+            sale,
+            id,
+            zip,
+            address,
+            is_locatable,
+            allows_valuation,
+            profile,
+            price_age: None,
+            asking_price: None,
+        })
     }
 }
 
@@ -105,7 +161,8 @@ pub(crate) struct Update {
 impl Update {
     pub(crate) fn of(change: &Change) -> Update {
         let id = change.id.to_string();
-        let row = body(change).and_then(|body| Row::read(&id, change.zip, body));
+        let listing = body(change).map(platbook_listing::read);
+        let row = listing.and_then(|one| Row::read(&id, change.zip, &one, change.revision.time()));
         let version = Version { revision: change.revision, is_live: body(change).is_some() };
         Update { id, version, row }
     }

@@ -16,7 +16,7 @@ use tracing::info;
 
 use crate::api::{self, App};
 use crate::database::Database;
-use crate::engine::Engine;
+use crate::engine::{Engine, Tenure};
 use crate::files::{self, InputArgs};
 use crate::sink::{COMMIT_INTERVAL, CompsSink};
 
@@ -80,11 +80,11 @@ fn open(args: &ServeArgs) -> Result<Engine> {
     if args.sales.is_empty() {
         database.import(&[])?;
     } else {
-        let (rows, skipped) = args.input.sales(&args.sales)?;
+        let (rows, skipped) = args.input.comparables(&args.sales, Tenure::Sale)?;
         database.import(&rows)?;
         info!(sales = rows.len(), skipped = files::describe(&skipped), "imported --sales");
     }
-    Ok(Engine::new(database))
+    Engine::new(database)
 }
 
 async fn refit_continuously(app: &App) -> Result<()> {

@@ -45,6 +45,12 @@ pub(crate) async fn estimate(
     uri: Uri,
 ) -> ApiResult {
     params::listing_id(&id)?;
+    // The comps service sees the console's identity, and would use sales outside the ZIP limit.
+    let chooses = |(name, _): &(String, String)| name == "include" || name.starts_with("max_");
+    if reader.is_limited() && params::query(&uri, &["include", "exclude"])?.iter().any(chooses) {
+        let detail = "credentials that are limited to ZIPs cannot add or limit comparables here";
+        return Err(ApiError::new(Code::BadQuery, detail));
+    }
     let path = format!("/v1/estimates/{}?{}", encode(&id), public_query(&uri)?);
     let comps = configured(app.comps.as_ref(), "comps")?;
     let card = read_cards(&app, &reader, &[id]).await?.pop().flatten();
@@ -76,6 +82,9 @@ fn withhold_comparables(valuation: &mut Value, may_read: impl Fn(Zip) -> bool) {
         withheld.iter().chain([others]).filter_map(|one| one["weight"].as_f64()).sum();
     valuation["others"] = json!({"count": count, "weight": weight, "adjusted_price": null});
     valuation["comparables"] = shown.into();
+    if let Some(rent) = valuation.get_mut("rent").filter(|rent| rent.is_object()) {
+        withhold_comparables(rent, may_read);
+    }
 }
 
 #[cfg(test)]
@@ -89,7 +98,9 @@ mod tests {
             "comparables": [sale(Some("98103")), sale(Some("98004")), sale(None)],
             "others": {"count": 1, "weight": 0.25, "adjusted_price": 5},
         });
+        valuation["rent"] = valuation.clone();
         withhold_comparables(&mut valuation, |zip| zip.as_str() == "98103");
+        assert_eq!(valuation.as_object_mut().unwrap().remove("rent").unwrap(), valuation);
         let others = json!({"count": 3, "weight": 0.75, "adjusted_price": null});
         assert_eq!(valuation, json!({"comparables": [sale(Some("98103"))], "others": others}));
     }

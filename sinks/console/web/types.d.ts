@@ -110,6 +110,7 @@ interface Comparable {
   longitude: number;
   distance_km: number;
   zip_only?: boolean;
+  relation: string;
   price: number;
   date: string | null;
   area: number;
@@ -136,6 +137,7 @@ interface Estimate {
   as_of: string | null;
   recentring: number;
   reasons: { kind: string; text: string }[];
+  caveats?: string[];
   comparables: Comparable[];
   others: { count: number; weight: number; adjusted_price: number | null };
 }

@@ -19,9 +19,10 @@ use platbook_valuation::{Home, can_be_bought, is_available};
 use serde::Serialize;
 use tokio::time::{Instant, timeout_at};
 
-use super::params::{Params, Selection};
+use super::params::Params;
+use super::selection::Selection;
 use super::{App, Result, not_ready, opportunities, unavailable};
-use crate::engine::Flag;
+use crate::flag::Flags;
 use crate::row::body;
 use crate::valuation::Valuation;
 
@@ -198,13 +199,14 @@ fn classify(app: &App, selection: &Selection, change: &Change) -> Result<Option<
     };
     let listing = platbook_listing::read(body);
     let is_offered = can_be_bought(&listing) && selection.accepts_listing(change.zip, &listing);
-    let interval = match Home::read(change.id.as_str(), &listing) {
-        Ok(home) if is_offered || before.is_some() => app.market(&home)?.interval(&home),
+    let home = (is_offered || before.is_some()).then(|| Home::read(change.id.as_str(), &listing));
+    let valued = match home {
+        Some(Ok(home)) => Some(home).zip(app.market(&home)?.intervals(&home)),
         _ => None,
     };
     let is_flagged = |price: Option<u64>| {
-        let flag = interval.zip(price).and_then(|(found, price)| Flag::of(&found, price as f64));
-        flag.is_some_and(|flag| selection.accepts_flag(flag))
+        let flags = valued.and_then(|(home, intervals)| Flags::of(&home, &intervals, price?));
+        flags.is_some_and(|flags| selection.select(&flags).is_some())
     };
     let was_flagged = is_flagged(before.and_then(|before| before.price));
     if is_offered && is_flagged(listing.list_price()) {

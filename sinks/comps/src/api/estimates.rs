@@ -10,26 +10,26 @@ use platbook_api::{ApiError, Reader};
 use platbook_protocol::listing::{Parsed, minify};
 use platbook_protocol::problem::Code;
 use platbook_server::blocking::CpuPool;
-use platbook_valuation::{Abstention, Home};
 
-use super::explain::Subject;
+use super::overrides::Overrides;
 use super::params::{Params, View};
+use super::subject::Subject;
 use super::{App, Result};
-use crate::valuation::{Abstained, Valuation};
+use crate::valuation::Valuation;
 
 struct EstimateRequest {
     view: View,
-    excluded: Vec<u64>,
+    overrides: Overrides,
 }
 
 async fn accept(app: &App, reader: Reader, uri: &Uri) -> Result<EstimateRequest> {
-    let mut params = Params(params::query(uri, &["exclude"])?);
+    let mut params = Params(params::query(uri, &["exclude", "include"])?);
     let view = View::take(&mut params, reader, 10)?;
-    let excluded = params.excluded()?;
+    let overrides = Overrides::take(&mut params)?;
     let min_at = params.min_at()?;
     params.finish()?;
     app.ready(min_at).await?;
-    Ok(EstimateRequest { view, excluded })
+    Ok(EstimateRequest { view, overrides })
 }
 
 pub(super) async fn stored(
@@ -82,41 +82,5 @@ fn pool<'a>(app: &'a App, body: &[u8]) -> &'a CpuPool {
 }
 
 fn value(app: &App, subject: &Subject<'_>, request: &EstimateRequest) -> Result<Valuation> {
-    let EstimateRequest { view, excluded: unwanted } = request;
-    let abstain = |reason: &str, detail: &str| {
-        let abstained = Some(Abstained { reason: reason.into(), detail: detail.into() });
-        Ok(Valuation { abstained, ..subject.describe(app.today()) })
-    };
-    if !view.is_full && !subject.listing.allows_valuation() {
-        return abstain("opted_out", "the seller does not allow automated valuations to be shown");
-    }
-    let home = match Home::read(subject.id.as_deref().unwrap_or_default(), &subject.listing) {
-        Ok(home) => home,
-        Err(reason) => return abstain(reason.name(), reason.detail()),
-    };
-    let market = app.market(&home)?;
-    let closed_on =
-        subject.listing.closed_on().map(|date| date.0).filter(|day| *day <= app.today());
-    // Only visible comparables can be excluded, because the difference would reveal the others.
-    // Each exclusion admits another sale, which may be unwanted too.
-    let mut excluded = Vec::new();
-    loop {
-        let estimate = match market.estimate(&home, closed_on, &excluded) {
-            Ok(estimate) => estimate,
-            Err(_) if !home.is_located() => {
-                return abstain(Abstention::NoLocation.name(), Abstention::NoLocation.detail());
-            }
-            Err(reason) => return abstain(reason.name(), reason.detail()),
-        };
-        let count = excluded.len();
-        for comparable in estimate.comparables.iter().filter(|_| subject.is_locatable(view)) {
-            let hash = comparable.sale.home.identity.listing;
-            if unwanted.contains(&hash) && app.visible_row(&comparable.sale, view)?.is_some() {
-                excluded.push(hash);
-            }
-        }
-        if excluded.len() == count {
-            return app.explain(subject, &estimate, view);
-        }
-    }
+    Ok(app.value(subject, &request.view, &request.overrides)?.0)
 }

@@ -1,76 +1,41 @@
-//! Builds a [`Valuation`], showing only the listings that the caller may see.
+//! Values a listing and builds its [`Valuation`].
+
+use std::sync::Arc;
 
 use platbook_client::Versioned;
-use platbook_listing::{Date, Field, Listing, Visibility};
-use platbook_protocol::{Revision, Zip};
-use platbook_valuation::{
-    Basis, Comparable, Estimate, Level, MODEL_VERSION, Sale, can_be_bought, is_distressed,
-};
+use platbook_criteria::bad;
+use platbook_listing::Date;
+use platbook_protocol::Revision;
+use platbook_valuation::{Abstention, Estimate, Facts, Home, Interval, Model, Sale, can_be_bought};
 
-use super::params::{Selection, View};
-use super::{App, Result, unavailable};
-use crate::engine::Flag;
+use super::overrides::{Estimates, Overrides};
+use super::params::View;
+use super::selection::Selection;
+use super::subject::Subject;
+use super::{App, Result, grid, reasons, unavailable};
+use crate::engine::Tenure;
+use crate::flag::{Flags, Intervals};
 use crate::row::{Row, key};
-use crate::valuation::{Details, GridRow, NOTICE, Others, Reason, Valuation, money};
+use crate::valuation::{Abstained, AfterRepair, Details, Rent, Valuation, round};
 
-/// A concealed comparable is summarized in a group of at least this size.
-const GROUP_MIN: usize = 5;
-/// The mean of a group with less weight is meaningless, because weights may be negative.
-const GROUP_WEIGHT_MIN: f64 = 0.02;
+const OPTED_OUT: &str = "the seller does not allow automated valuations to be shown";
+const FEW_LEASES: &str = "a rent needs 100 leases in the market and 5 of this type within 25 km";
+const TOO_NARROW: &str = "the overrides leave too few comparables; widen the limits or add sales";
 
-/// A listing to be valued.
-pub(super) struct Subject<'a> {
-    pub(super) id: Option<String>,
-    pub(super) revision: Option<Revision>,
-    pub(super) zip: Zip,
-    pub(super) listing: Listing<'a>,
+/// A model that can value a home.
+struct Placed {
+    model: Arc<Model>,
+    /// The home, without its coordinates if the model has none.
+    home: Home,
+    estimate: Estimate,
 }
 
-fn zip_text(zip: Zip) -> Option<String> {
-    (zip != Zip::Unknown).then(|| zip.to_string())
+fn abstained(reason: Abstention) -> Option<Abstained> {
+    Some(Abstained::new(reason.name(), reason.detail()))
 }
 
-fn round(value: f64, decimals: i32) -> f64 {
-    (value * 10_f64.powi(decimals)).round() / 10_f64.powi(decimals)
-}
-
-impl Subject<'_> {
-    pub(super) fn stored(found: &Versioned) -> Subject<'_> {
-        Subject {
-            id: Some(found.id.to_string()),
-            revision: Some(found.revision),
-            zip: found.zip,
-            listing: platbook_listing::read(found.body()),
-        }
-    }
-
-    /// Returns the fields that do not depend on an estimate.
-    pub(super) fn describe(&self, today: i32) -> Valuation {
-        let listing = &self.listing;
-        let original = listing.money(Field::OriginalListPrice).zip(listing.list_price());
-        let time_on_market = listing.time_on_market(self.revision.map(Revision::time));
-        Valuation {
-            id: self.id.clone(),
-            revision: self.revision.map(|revision| revision.to_string()),
-            zip: zip_text(self.zip),
-            asking_price: listing.list_price(),
-            estimate: None,
-            abstained: None,
-            details: None,
-            distressed: is_distressed(listing),
-            price_cut: original.filter(|(first, now)| first > now).map(|(first, now)| first - now),
-            days_on_market: time_on_market.and_then(|time| time.days(Date(today))),
-            reasons: Vec::new(),
-            listing: listing.public_json(),
-            model: MODEL_VERSION.to_string(),
-            notice: NOTICE.to_string(),
-        }
-    }
-
-    /// Comparables would reveal a withheld address through their distances and weights.
-    pub(super) fn is_locatable(&self, view: &View) -> bool {
-        view.is_full || self.listing.visibility() == Visibility::Public
-    }
+fn whole(amount: f64) -> u64 {
+    amount.round() as u64
 }
 
 impl App {
@@ -81,170 +46,191 @@ impl App {
         selection: &Selection,
     ) -> Result<Option<Valuation>> {
         let subject = Subject::stored(found);
-        if selection.accepts_listing(found.zip, &subject.listing)
-            && let Ok(offer) = Sale::offered(found.id.as_str(), &subject.listing)
-            && let Ok(estimate) = self.market(&offer.home)?.estimate(&offer.home, None, &[])
-            && let Some(flag) = Flag::of(&estimate.interval, offer.price.into())
-            && selection.accepts_flag(flag)
+        if !selection.accepts_listing(found.zip, &subject.listing)
+            || Sale::offered(found.id.as_str(), &subject.listing).is_err()
         {
-            return self.explain(&subject, &estimate, &selection.view).map(Some);
+            return Ok(None);
         }
-        Ok(None)
+        let (valuation, flags) = self.value(&subject, &selection.view, &Overrides::default())?;
+        Ok(flags.and_then(|flags| selection.select(&flags)).map(|_| valuation))
     }
 
-    pub(super) fn explain(
+    pub(super) fn value(
         &self,
         subject: &Subject<'_>,
-        estimate: &Estimate,
         view: &View,
-    ) -> Result<Valuation> {
+        overrides: &Overrides,
+    ) -> Result<(Valuation, Option<Flags>)> {
         let mut valuation = subject.describe(self.today());
-        let interval = estimate.interval;
-        let price = valuation.asking_price.filter(|price| *price > 0).map(|price| price as f64);
-        let offer = price.filter(|_| can_be_bought(&subject.listing));
-        let itemized = if subject.is_locatable(view) { view.comparables } else { 0 };
-        let (comparables, others) = self.grid(estimate, view, itemized)?;
-        let details = Details {
-            p02: interval.p02.round() as u64,
-            p10: interval.p10.round() as u64,
-            p90: interval.p90.round() as u64,
-            confidence: interval.confidence,
-            basis: estimate.basis,
-            as_of: estimate.as_of.map(|day| Date(day.min(self.today())).to_string()),
-            discount: price.map(|price| round(interval.discount(price), 4)),
-            score: price.map(|price| round(interval.score(price), 3)),
-            level: offer.and_then(|price| interval.level(price)),
-            comparables,
-            others,
-            recentring: estimate.recentring,
-        };
-        valuation.estimate = Some(interval.estimate.round() as u64);
-        valuation.reasons = reasons(&valuation, &details, &subject.listing);
-        if estimate.comparables.iter().any(|one| !one.sale.home.is_located()) {
-            let text = "Estimated from the whole ZIP, because the listing has no coordinates";
-            valuation.reasons.push(Reason { kind: "zip_only".into(), text: text.into() });
+        let (mut flags, mut estimate) = (None, None);
+        match subject.home(&overrides.facts) {
+            _ if !view.is_full && !subject.listing.allows_valuation() => {
+                valuation.abstained = Some(Abstained::new("opted_out", OPTED_OUT));
+            }
+            Err(reason) => valuation.abstained = abstained(reason),
+            Ok(home) => {
+                valuation.facts = Some(grid::facts(&home, view));
+                if let Some(found) =
+                    self.estimate(&mut valuation, subject, &home, view, overrides)?
+                {
+                    flags = self.add_estimates(&mut valuation, subject, &home, view, &found)?;
+                    estimate = Some(found.as_is);
+                }
+                self.add_rent(&mut valuation, subject, &home, view)?;
+                self.add_history(&mut valuation, subject)?;
+            }
         }
-        valuation.details = Some(details);
-        Ok(valuation)
+        valuation.reasons = reasons::of(&valuation, subject, view, estimate.as_ref(), self.today());
+        Ok((valuation, flags))
     }
 
-    /// Returns the row of a comparable, unless it is concealed or has changed since the fit.
-    pub(super) fn visible_row(&self, sale: &Sale, view: &View) -> Result<Option<Row>> {
-        let row = self.engine.database.row(key(sale));
-        let row = row.map_err(|error| unavailable("read the database", error))?;
-        Ok(row.filter(|row| {
-            row.sale == *sale
-                && view.reader.may_read(&row.zip)
-                && (view.is_full || row.is_locatable)
-        }))
+    /// Finds a model for a home, falling back on its ZIP if the sales there lack coordinates.
+    fn place(&self, tenure: Tenure, home: &Home, closed_on: Option<i32>) -> Option<Placed> {
+        let by_zip = home.without_coordinates().filter(|_| home.is_located());
+        [Some(*home), by_zip].into_iter().flatten().find_map(|home| {
+            let model = self.engine.market(tenure, &home)?.model_before(closed_on)?;
+            Some(Placed { estimate: model.estimate(&home, &[]).ok()?, model, home })
+        })
     }
 
-    fn grid(
+    /// Estimates the price, and records the overrides or the reason for abstaining.
+    fn estimate(
         &self,
-        estimate: &Estimate,
+        valuation: &mut Valuation,
+        subject: &Subject<'_>,
+        home: &Home,
         view: &View,
-        itemized: usize,
-    ) -> Result<(Vec<GridRow>, Others)> {
-        let mut shown = Vec::new();
-        let mut rest = Vec::new();
-        let mut has_concealed = false;
-        // A short remainder is inspected too, since it must not expose a concealed sale.
-        let inspects_all = itemized + GROUP_MIN > estimate.comparables.len();
-        for comparable in &estimate.comparables {
-            let mut row = None;
-            if shown.len() < itemized || inspects_all {
-                row = self.visible_row(&comparable.sale, view)?;
-                has_concealed |= row.is_none();
+        overrides: &Overrides,
+    ) -> Result<Option<Estimates>> {
+        let closed_on = subject.listing.closed_on().map(|date| date.0);
+        let closed_on = closed_on.filter(|day| *day <= self.today());
+        let is_rental = home.details().is_rental;
+        if is_rental && overrides.is_restrictive() {
+            return Err(bad("the comparables of a rent cannot be added to or limited"));
+        }
+        // A market that awaits its first fit is a reason to retry, not to abstain.
+        self.market(home)?;
+        let place =
+            |home: &Home| (!is_rental).then(|| self.place(Tenure::Sale, home, closed_on))?;
+        let placed = place(home);
+        valuation.abstained = match placed {
+            Some(_) => Some(Abstained::new(Abstention::FewSales.name(), TOO_NARROW)),
+            None if is_rental => abstained(Abstention::UnsupportedType),
+            None if home.is_located() => abstained(Abstention::FewSales),
+            None => abstained(Abstention::NoLocation),
+        };
+        let found = match placed {
+            Some(Placed { estimate, .. }) if overrides.is_empty() && !home.needs_repair() => {
+                Some(Estimates { as_is: estimate, after_repair: None, excluded: Vec::new() })
             }
-            match row.filter(|_| shown.len() < itemized) {
-                Some(row) => shown.push((comparable, row)),
-                None => rest.push(comparable),
-            }
+            Some(Placed { model, home, .. }) => overrides.estimate(
+                self,
+                &model,
+                &home,
+                subject.is_locatable(view).then_some(view),
+            )?,
+            None => None,
+        };
+        valuation.abstained.take_if(|_| found.is_some());
+        if !overrides.is_empty() {
+            let listed = subject.home(&Facts::default()).ok();
+            let facts = [listed.map(|home| grid::facts(&home, view).values), Some(home.facts())];
+            let mut applied =
+                overrides.report(facts, found.as_ref().map_or(&[], |it| &it.excluded));
+            let unedited = listed.as_ref().and_then(place);
+            applied.unedited_estimate = unedited.map(|it| whole(it.estimate.interval.estimate));
+            valuation.overrides = Some(applied);
         }
-        while has_concealed
-            && rest.len() < GROUP_MIN
-            && let Some((last, _)) = shown.pop()
-        {
-            rest.push(last);
-        }
-        let weight = rest.iter().fold(0.0, |sum, one| sum + one.weight);
-        let log_contribution =
-            rest.iter().fold(0.0, |sum, one| sum + one.weight * one.log_adjusted_price());
-        let adjusted_price =
-            (weight >= GROUP_WEIGHT_MIN).then(|| round((log_contribution / weight).exp(), 2));
-        let rows = shown.into_iter().map(|(comparable, row)| grid_row(comparable, row)).collect();
-        Ok((rows, Others { count: rest.len(), weight, log_contribution, adjusted_price }))
+        Ok(found)
     }
-}
 
-/// Compounds the sizes of the adjustments. Their sum could be less than the net adjustment.
-fn gross_adjustment(fractions: impl Iterator<Item = f64>) -> f64 {
-    fractions.map(|fraction| 1.0 + fraction.abs()).product::<f64>() - 1.0
-}
-
-fn grid_row(comparable: &Comparable, row: Row) -> GridRow {
-    let Sale { home, price, day, is_imported } = comparable.sale;
-    let zip_only = !home.is_located();
-    let [latitude, longitude] = if zip_only { [0.0; 2] } else { home.coordinates() };
-    let adjusted_price = comparable.log_adjusted_price().exp();
-    let gross = gross_adjustment(comparable.adjustments().map(|(_, fraction)| fraction));
-    GridRow {
-        id: row.id,
-        source: if is_imported { "file" } else { "store" }.to_string(),
-        address: row.address,
-        zip: zip_text(row.zip),
-        latitude,
-        longitude,
-        distance_km: if zip_only { 0.0 } else { round(comparable.km.into(), 2) },
-        zip_only,
-        price: price.into(),
-        date: (day != 0).then(|| Date(day).to_string()),
-        area: home.area,
-        beds: home.beds,
-        baths: home.baths(),
-        year_built: home.built,
-        adjustments: comparable
-            .adjustments()
-            .map(|(name, by)| (name.into(), round(by, 10)))
-            .collect(),
-        net_adjustment: round(adjusted_price / f64::from(price) - 1.0, 4),
-        gross_adjustment: round(gross, 4),
-        adjusted_price: round(adjusted_price, 2),
-        weight: comparable.weight,
+    fn add_estimates(
+        &self,
+        valuation: &mut Valuation,
+        subject: &Subject<'_>,
+        home: &Home,
+        view: &View,
+        Estimates { as_is, after_repair, .. }: &Estimates,
+    ) -> Result<Option<Flags>> {
+        let interval = as_is.interval;
+        let price = valuation.whole_price();
+        let intervals = Intervals { as_is: interval, after_repair: *after_repair };
+        let offer = price.filter(|_| can_be_bought(&subject.listing));
+        let flags = offer.and_then(|price| Flags::of(home, &intervals, price));
+        let discount = |of: &Interval| price.map(|price| round(of.discount(price as f64), 4));
+        let score = |of: &Interval| price.map(|price| round(of.score(price as f64), 3));
+        valuation.estimate = Some(whole(interval.estimate));
+        valuation.kind = flags.map(|flags| flags.kind);
+        valuation.details = Some(Details {
+            p02: whole(interval.p02),
+            p10: whole(interval.p10),
+            p90: whole(interval.p90),
+            confidence: interval.confidence,
+            basis: as_is.basis,
+            as_of: self.as_of(as_is),
+            discount: discount(&interval),
+            score: score(&interval),
+            level: flags.and_then(|flags| Some(flags.as_is?.level)),
+            grid: self.grid(as_is, view, subject)?,
+        });
+        valuation.after_repair = after_repair.map(|interval| AfterRepair {
+            estimate: whole(interval.estimate),
+            p10: whole(interval.p10),
+            p90: whole(interval.p90),
+            confidence: interval.confidence,
+            discount: discount(&interval),
+            score: score(&interval),
+            level: flags.and_then(|flags| Some(flags.after_repair?.level)),
+        });
+        Ok(flags)
     }
-}
 
-fn reasons(valuation: &Valuation, details: &Details, listing: &Listing<'_>) -> Vec<Reason> {
-    let reference = match details.basis {
-        Basis::Sales => "the estimate",
-        Basis::Asking => "comparable asking prices",
-    };
-    let discount = details.discount.filter(|discount| *discount >= 0.01);
-    let days = |days| format!("{days} day{} on the market", if days == 1 { "" } else { "s" });
-    let is_suspect = details.level == Some(Level::Suspect);
-    let is_leased = listing.flag(Field::LandLeaseYN) == Some(true);
-    let reasons = [
-        ("discount", discount.map(|share| format!("{:.0}% below {reference}", 100.0 * share))),
-        ("price_cut", valuation.price_cut.map(|cut| format!("Price cut by {}", money(cut)))),
-        ("days_on_market", valuation.days_on_market.filter(|days| *days > 0).map(days)),
-        ("distressed", valuation.distressed.then(|| "Auction, foreclosure or short sale".into())),
-        ("land_lease", is_leased.then(|| "Leased land, which the estimate ignores".into())),
-        ("suspect", is_suspect.then(|| "The listing may contain an error".into())),
-    ];
-    let reason =
-        |(kind, text): (&str, Option<String>)| Some(Reason { kind: kind.to_string(), text: text? });
-    reasons.into_iter().filter_map(reason).collect()
-}
+    fn add_rent(
+        &self,
+        valuation: &mut Valuation,
+        subject: &Subject<'_>,
+        home: &Home,
+        view: &View,
+    ) -> Result<()> {
+        let Some(Placed { estimate, .. }) = self.place(Tenure::Lease, home, None) else {
+            valuation.rent_abstained = Some(Abstained::new("few_leases", FEW_LEASES));
+            return Ok(());
+        };
+        // The rent is a current one, so the price of a closed listing is too old for a yield.
+        let has_yield = !home.details().is_rental && !subject.listing.is_closed();
+        let price = valuation.whole_price().or(valuation.estimate).filter(|_| has_yield);
+        let rent = whole(estimate.interval.estimate);
+        valuation.rent = Some(Rent {
+            estimate: rent,
+            p10: whole(estimate.interval.p10),
+            p90: whole(estimate.interval.p90),
+            confidence: estimate.interval.confidence,
+            as_of: self.as_of(&estimate),
+            gross_yield: price.map(|price| round(12.0 * rent as f64 / price as f64, 4)),
+            grid: self.grid(&estimate, view, subject)?,
+        });
+        Ok(())
+    }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_gross_adjustment_is_at_least_the_net_adjustment() {
-        for [first, second] in [[0.2_f64, 0.15], [-0.2, -0.15], [0.2, -0.15]] {
-            let net = (1.0 + first) * (1.0 + second) - 1.0;
-            assert!(gross_adjustment([first, second].into_iter()) >= net.abs());
+    /// Adds the ages of the price and of the flag. The subject may be newer than its row.
+    fn add_history(&self, valuation: &mut Valuation, subject: &Subject<'_>) -> Result<()> {
+        let Some((id, at)) = subject.id.as_ref().zip(subject.revision.map(Revision::time)) else {
+            return Ok(());
+        };
+        let Some(mut row) = Row::read(id, subject.zip, &subject.listing, at) else { return Ok(()) };
+        let stored = self.engine.database.row(key(&row.sale));
+        if let Some(stored) = stored.map_err(|error| unavailable("read the database", error))? {
+            row.inherit(&stored);
         }
+        valuation.days_at_price = row.price_age.map(|age| age.days(self.today()));
+        if valuation.kind.is_some() && valuation.overrides.is_none() {
+            let recorded = self.engine.state().flagged_at.get(&key(&row.sale)).copied();
+            valuation.flagged_at = Some(recorded.unwrap_or(at.0));
+        }
+        Ok(())
+    }
+
+    fn as_of(&self, estimate: &Estimate) -> Option<String> {
+        estimate.as_of.map(|day| Date(day.min(self.today())).to_string())
     }
 }

@@ -6,9 +6,14 @@
 mod changes;
 mod estimates;
 mod explain;
+mod grid;
 mod opportunities;
+mod overrides;
 mod params;
+mod reasons;
+mod selection;
 mod status;
+mod subject;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +39,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::engine::{Engine, Fitted};
+use crate::engine::{Engine, Fitted, Tenure};
 use crate::sink::COMMIT_INTERVAL;
 
 const CONCURRENT_READS: usize = 16;
@@ -174,7 +179,9 @@ impl App {
     }
 
     fn market(&self, home: &Home) -> Result<Arc<Fitted>> {
-        self.engine.market(home).ok_or_else(|| not_ready("the listing's market is being fitted"))
+        self.engine
+            .market(Tenure::Sale, home)
+            .ok_or_else(|| not_ready("the listing's market is being fitted"))
     }
 
     /// Reads the listings that still exist, in the order of `ids`.

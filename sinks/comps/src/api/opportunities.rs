@@ -10,16 +10,34 @@ use platbook_api::Reader;
 use platbook_criteria::bad;
 use platbook_listing::HomeIndex;
 
-use super::params::{Params, Selection};
+use super::params::Params;
+use super::selection::Selection;
 use super::{App, Result};
+use crate::price_age::is_stale;
 use crate::profile;
 use crate::valuation::{NOTICE, OpportunityPage, Valuation};
 
 const LIMIT: usize = 20;
 const LIMIT_MAX: usize = 100;
 
-/// Orders by descending score and then by ID hash. In hexadecimal, it is the cursor.
+/// The position in the [`Order`], followed by the ID hash. In hexadecimal, it is the cursor.
 type Rank = u128;
+
+#[derive(Clone, Copy)]
+enum Order {
+    /// Homes without a drawback first, then fresh prices, then by score.
+    Best,
+    Score,
+    Newest,
+}
+
+/// The parameters that affect only the list, unlike a [`Selection`].
+struct Listed {
+    order: Order,
+    flagged_since: u64,
+    after: Rank,
+    limit: usize,
+}
 
 struct Ranked {
     total: usize,
@@ -39,12 +57,16 @@ pub(super) async fn list(
         let rank = Rank::from_str_radix(&text, 16).ok().filter(|_| text.len() == 32);
         rank.ok_or_else(|| bad("cursor: expected the `cursor` of the previous page"))
     })?;
+    let orders = [("best", Order::Best), ("score", Order::Score), ("newest", Order::Newest)];
+    let order = params.choice("sort", &orders)?;
+    let flagged_since = params.number("flagged_since", 0..=u64::MAX)?.unwrap_or(0);
+    let listed = Listed { order, flagged_since, after, limit };
     let min_at = params.min_at()?;
     params.finish()?;
     let at = app.ready(min_at).await?;
     let wanted = selection.clone();
     let Ranked { total, ids, next } =
-        app.compute(&app.threads, move |app| Ok(rank(app, &wanted, after, limit))).await?;
+        app.compute(&app.threads, move |app| Ok(rank(app, &wanted, &listed))).await?;
     let opportunities = explain(&app, selection, ids).await?;
     let cursor = next.map(|rank| format!("{rank:032x}"));
     if is_csv {
@@ -72,18 +94,30 @@ pub(super) async fn explain(
     explained.await
 }
 
-fn rank(app: &App, selection: &Selection, after: Rank, limit: usize) -> Ranked {
+fn rank(app: &App, selection: &Selection, listed: &Listed) -> Ranked {
+    let Listed { order, flagged_since, after, limit } = *listed;
+    let today = app.today();
     let matches = profile::matcher(&selection.filter);
     let state = app.engine.state();
-    let selected = state.opportunities.iter().filter(|(_, one)| {
-        selection.accepts_flag(one.flag)
-            && selection.accepts_terms(one.allows_valuation, one.is_distressed)
-            && matches(one.zip, &one.profile)
+    let selected = state.opportunities.iter().filter_map(|(key, one)| {
+        let is_allowed = one.allows_valuation || selection.view.is_full;
+        let flag = selection.select(&one.flags);
+        let flag = flag.filter(|_| is_allowed && matches(one.zip, &one.profile))?;
+        let flagged_at = *state.flagged_at.get(key).filter(|at| **at >= flagged_since)?;
+        // The inverted bits of a positive float sort in descending order.
+        let by_score = !flag.score.to_bits();
+        let position = match order {
+            Order::Best => {
+                let has_drawback = selection.has_drawback(&one.flags);
+                let is_stale = one.price_age.is_none_or(|age| is_stale(age.days(today)));
+                u64::from(has_drawback) << 63 | u64::from(is_stale) << 62 | by_score >> 2
+            }
+            Order::Score => by_score,
+            Order::Newest => !flagged_at,
+        };
+        Some((Rank::from(position) << 64 | Rank::from(*key as u64), one))
     });
-    // The inverted bits of a positive float sort in descending order.
-    let rank = |key: u128, score: f64| Rank::from(!score.to_bits()) << 64 | Rank::from(key as u64);
-    let mut selected: Vec<_> =
-        selected.map(|(key, one)| (rank(*key, one.flag.score), one)).collect();
+    let mut selected: Vec<_> = selected.collect();
     selected.sort_unstable_by_key(|(rank, one)| (one.zip, *rank));
     let mut total = 0;
     let mut best = std::collections::BinaryHeap::new();

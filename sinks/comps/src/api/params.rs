@@ -8,13 +8,10 @@ use axum::extract::{FromRequest, Request};
 use http::Method;
 use platbook_api::params::{self, Document};
 use platbook_api::{ApiError, Reader};
-use platbook_criteria::{Filter, MAY_REPEAT, bad};
-use platbook_listing::Listing;
-use platbook_protocol::Zip;
-use platbook_valuation::{Confidence, Identity, Level, is_distressed};
+use platbook_criteria::{MAY_REPEAT, bad};
+use serde::de::DeserializeOwned;
 
 use super::Result;
-use crate::engine::Flag;
 
 const COMPARABLES_MAX: usize = 100;
 
@@ -25,14 +22,15 @@ impl<S: Send + Sync> FromRequest<S> for Params {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, state: &S) -> Result<Params> {
+        let lists = [&MAY_REPEAT[..], &["caveat", "without_caveat"]].concat();
         if request.method() != Method::POST {
-            return params::query(request.uri(), &MAY_REPEAT).map(Params);
+            return params::query(request.uri(), &lists).map(Params);
         }
         if request.uri().query().is_some() {
             return Err(bad("a POST request takes its parameters in the body, not in the URL"));
         }
         let Document(body) = Document::from_request(request, state).await?;
-        params::object(&body, &MAY_REPEAT).map(Params)
+        params::object(&body, &lists).map(Params)
     }
 }
 
@@ -67,19 +65,30 @@ impl Params {
         self.number("min_at", 0..=u64::MAX)
     }
 
-    /// Returns the ID hashes of the comparables to leave out.
-    pub(super) fn excluded(&mut self) -> Result<Vec<u64>> {
-        let ids = std::iter::from_fn(|| self.text("exclude")).take(COMPARABLES_MAX + 1);
-        let hashes: Vec<u64> = ids.map(|id| Identity::hash(&id)).collect();
-        if hashes.len() > COMPARABLES_MAX {
-            return Err(bad(format!("exclude: the limit is {COMPARABLES_MAX} listings")));
+    /// Parses the name of an enum's variant.
+    pub(super) fn variant<T: DeserializeOwned>(&mut self, name: &str) -> Result<Option<T>> {
+        self.text(name).map(|text| variant(name, &text)).transpose()
+    }
+
+    /// Returns the distinct values of a repeated parameter.
+    pub(super) fn list(&mut self, name: &str, most: usize) -> Result<Vec<String>> {
+        let mut values: Vec<_> = std::iter::from_fn(|| self.text(name)).take(most + 1).collect();
+        if values.len() > most {
+            return Err(bad(format!("{name}: the limit is {most} values")));
         }
-        Ok(hashes)
+        values.sort();
+        values.dedup();
+        Ok(values)
     }
 
     pub(super) fn finish(self) -> Result<()> {
         self.0.first().map_or(Ok(()), |(name, _)| Err(bad(format!("unknown parameter `{name}`"))))
     }
+}
+
+pub(super) fn variant<T: DeserializeOwned>(name: &str, text: &str) -> Result<T> {
+    let parsed = serde_json::from_value(text.trim().to_lowercase().into());
+    parsed.map_err(|error| bad(format!("{name}: {error}").replace("variant", "value")))
 }
 
 /// How much of a valuation a response shows.
@@ -97,56 +106,5 @@ impl View {
             is_full: params.choice("view", &[("public", false), ("full", true)])?,
             comparables: params.number("comparables", 0..=COMPARABLES_MAX)?.unwrap_or(comparables),
         })
-    }
-}
-
-/// The opportunities that a caller wants and may see.
-pub(super) struct Selection {
-    pub(super) filter: Filter,
-    pub(super) view: View,
-    levels: &'static [Level],
-    confidence: Confidence,
-    discount_min: f64,
-    with_distressed: bool,
-}
-
-impl Selection {
-    pub(super) fn take(params: &mut Params, reader: Reader) -> Result<Selection> {
-        let filter = Filter::take(&mut params.0)?;
-        filter.criteria.check_cities()?;
-        reader.check(&filter.criteria.zips)?;
-        let levels: [(&str, &'static [Level]); 3] = [
-            ("possible", &[Level::Possible, Level::Strong]),
-            ("strong", &[Level::Strong]),
-            ("suspect", &[Level::Suspect]),
-        ];
-        let confidences = [("medium", Confidence::Medium), ("high", Confidence::High)];
-        Ok(Selection {
-            filter,
-            view: View::take(params, reader, 3)?,
-            levels: params.choice("level", &levels)?,
-            confidence: params.choice("confidence", &confidences)?,
-            discount_min: params.number("min_discount", 0.0..=1.0)?.unwrap_or(0.0),
-            with_distressed: params.choice("distressed", &[("false", false), ("true", true)])?,
-        })
-    }
-
-    pub(super) fn accepts_flag(&self, flag: Flag) -> bool {
-        self.levels.contains(&flag.level)
-            && flag.confidence >= self.confidence
-            && flag.discount >= self.discount_min
-    }
-
-    pub(super) fn accepts_terms(&self, allows_valuation: bool, is_distressed: bool) -> bool {
-        (allows_valuation || self.view.is_full) && (self.with_distressed || !is_distressed)
-    }
-
-    pub(super) fn accepts_listing(&self, zip: Zip, listing: &Listing<'_>) -> bool {
-        self.filter.matches(zip, listing)
-            && self.accepts_terms(listing.allows_valuation(), is_distressed(listing))
-    }
-
-    pub(super) fn accepts_zip(&self, zip: Zip) -> bool {
-        self.filter.criteria.zips.is_empty() || self.filter.criteria.zips.contains(&zip)
     }
 }

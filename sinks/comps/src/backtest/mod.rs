@@ -1,5 +1,6 @@
 //! `platbook comps backtest`: estimates each sale in a file from the sales of earlier days.
 
+mod flagged;
 mod plot;
 mod report;
 
@@ -14,6 +15,7 @@ use platbook_valuation::{Abstention, Interval, Sale, multi_parcel_sales, zip_bas
 
 use self::report::Report;
 use crate::csv;
+use crate::engine::Tenure;
 use crate::files::{self, InputArgs};
 use crate::row::Row;
 
@@ -34,6 +36,9 @@ pub(crate) struct BacktestArgs {
     #[arg(long, value_name = "PERCENT", default_value_t = 40)]
     #[arg(value_parser = clap::value_parser!(u8).range(1..=100))]
     latest: u8,
+    /// Estimate the monthly rents of leases instead, each without the others at its site
+    #[arg(long)]
+    rents: bool,
     /// Output format
     #[arg(short, long, value_name = "FORMAT", default_value = "table")]
     output: Format,
@@ -58,7 +63,8 @@ pub(crate) fn run(args: &BacktestArgs) -> Result<()> {
     for path in args.estimates.iter().chain(&args.plot) {
         check_destination(path, &args.files)?;
     }
-    let (rows, mut skipped) = args.input.sales(&args.files)?;
+    let tenure = if args.rents { Tenure::Lease } else { Tenure::Sale };
+    let (rows, mut skipped) = args.input.comparables(&args.files, tenure)?;
     let read = rows.len();
     let sales = rows.iter().filter(|row| row.zip == platbook_protocol::Zip::Unknown).count();
     if sales > 0 {

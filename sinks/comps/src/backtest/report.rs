@@ -8,7 +8,7 @@ use platbook_program::{output, table};
 use platbook_valuation::{Accuracy, Confidence, FlagAccuracy, Interval, Level, MODEL_VERSION};
 use serde::Serialize;
 
-use super::Outcome;
+use super::{Outcome, flagged};
 use crate::files::{self, Skipped};
 use crate::valuation::{money, percent, plain};
 
@@ -35,7 +35,10 @@ pub(super) struct Report {
     by_price: Vec<Group>,
     by_confidence: Vec<Group>,
     by_zip: Vec<Group>,
+    /// A simulation that overstates the value of a flag. It remains for existing programs.
     flags: Vec<FlagAccuracy>,
+    asking_prices: Vec<flagged::Results>,
+    rents: bool,
 }
 
 #[derive(Default, Serialize)]
@@ -106,66 +109,61 @@ impl Report {
         let pairs = pairs(&all);
         let flag =
             |(level, confidence)| CUTS.map(|cut| FlagAccuracy::of(&pairs, level, confidence, cut));
+        let rents = scored[0].row.sale.home.details().is_rental;
         Report {
             model: MODEL_VERSION,
             sales,
             skipped,
             scored_from: Date(scored[0].row.sale.day).to_string(),
             scored_to: Date(scored[scored.len() - 1].row.sale.day).to_string(),
-            overall: Group::new("Comparable sales".to_string(), &all),
+            overall: Group::new(format!("Comparable {}", noun(rents)), &all),
             by_price: all.chunks(all.len().div_ceil(PRICE_BANDS)).map(band).collect(),
             by_confidence: group_by(scored, |one| Some(one.interval?.confidence)),
             by_zip: group_by(scored, |one| Some(one.row.zip.to_string())),
             flags: FLAGS.map(flag).concat(),
+            asking_prices: if rents { Vec::new() } else { flagged::summarize(scored) },
+            rents,
         }
     }
 
     /// Prints the overall result last, where a terminal leaves it visible.
     pub(super) fn print(&self) -> Result<()> {
-        print_groups("ZIP", self.by_zip.iter())?;
-        print_groups("CLOSING PRICE", self.by_price.iter())?;
-        print_groups("CONFIDENCE", self.by_confidence.iter().rev())?;
-        self.print_flags()?;
+        print_groups(self.rents, "ZIP", self.by_zip.iter())?;
+        print_groups(
+            self.rents,
+            if self.rents { "MONTHLY RENT" } else { "CLOSING PRICE" },
+            self.by_price.iter(),
+        )?;
+        print_groups(self.rents, "CONFIDENCE", self.by_confidence.iter().rev())?;
+        if !self.rents {
+            flagged::print(&self.asking_prices)?;
+        }
         let name = "ZIP price per sq ft".to_string();
         let baseline = Group { name, comps: self.overall.baseline, baseline: None, ..self.overall };
-        print_groups("OVERALL", [&self.overall, &baseline].into_iter())?;
+        print_groups(self.rents, "OVERALL", [&self.overall, &baseline].into_iter())?;
         let Report { sales, scored_from, scored_to, .. } = self;
         output::line(&format!(
-            "Scored {} of {sales} usable sales ({scored_from} to {scored_to}), each from earlier \
+            "Scored {} of {sales} usable {} ({scored_from} to {scored_to}), each from earlier \
              days only.\nSkipped records: {}.\n{LEGEND}",
             self.overall.sales,
+            noun(self.rents),
             files::describe(&self.skipped)
         ))
     }
-
-    fn print_flags(&self) -> Result<()> {
-        let columns = [
-            table::text("FLAG", 8),
-            table::text("MIN CONFIDENCE", 14),
-            table::number("CUT", 5),
-            table::number("PRECISION", 9),
-            table::number("RECALL", 6),
-            table::number("UNCUT FLAGGED", 13),
-        ];
-        output::line("Flags, if 5% of homes were offered at a cut from their closing price:")?;
-        output::line(&table::head(&columns))?;
-        for flag in &self.flags {
-            let shares =
-                [Some(flag.cut), flag.precision, Some(flag.recall), Some(flag.false_positives)];
-            let names = [plain(flag.level), plain(flag.confidence)].into_iter();
-            output::line(&table::row(
-                &columns,
-                names.chain(shares.map(|one| plain(one.map(percent)))),
-            ))?;
-        }
-        output::line("")
-    }
 }
 
-fn print_groups<'a>(title: &'static str, groups: impl Iterator<Item = &'a Group>) -> Result<()> {
+fn noun(rents: bool) -> &'static str {
+    if rents { "leases" } else { "sales" }
+}
+
+fn print_groups<'a>(
+    rents: bool,
+    title: &'static str,
+    groups: impl Iterator<Item = &'a Group>,
+) -> Result<()> {
     let columns = [
         table::text(title, 22),
-        table::number("SALES", 7),
+        table::number(if rents { "LEASES" } else { "SALES" }, 7),
         table::number("VALUED", 6),
         table::number("ERROR", 6),
         table::number("BASELINE", 8),

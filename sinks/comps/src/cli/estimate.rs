@@ -6,12 +6,11 @@ use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use http::Method;
 use platbook_http::encode;
-use platbook_program::{output, table};
-use platbook_valuation::Basis;
+use platbook_program::output;
 
-use super::{DisplayArgs, Format, ServiceArgs, id_width, parse};
+use super::{DisplayArgs, Format, ServiceArgs, parameter, parse, report};
 use crate::files::InputArgs;
-use crate::valuation::{Details, GridRow, Valuation, money, percent, plain};
+use crate::valuation::{Limits, Valuation};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct EstimateArgs {
@@ -24,6 +23,22 @@ pub(crate) struct EstimateArgs {
     /// Leave out this comparable; may be repeated
     #[arg(long, value_name = "ID")]
     exclude: Vec<String>,
+    /// Add this sale to the comparables; may be repeated
+    #[arg(long, value_name = "ID")]
+    include: Vec<String>,
+    #[command(flatten)]
+    limits: Limits,
+    /// Correct a fact, such as `area=1850` or `condition=good`; may be repeated
+    ///
+    /// The facts are area, lot, beds, baths, full_baths, year_built, year_renovated, floor,
+    /// stories, garage and basement_percent (numbers); waterfront, view, pool, fireplace and
+    /// cooling (true or false); condition (poor, fair, average, good or excellent); and home_type
+    /// (house, townhouse, condominium, multi_unit or manufactured).
+    #[arg(long, value_name = "FACT=VALUE", value_parser = parameter)]
+    set: Vec<String>,
+    /// Show the comparable leases instead of the sales, and fail unless there is a rent estimate
+    #[arg(long, conflicts_with_all = ["exclude", "include", "km", "age_days", "area_difference"])]
+    rent: bool,
     /// Number of comparables to itemize
     #[arg(long, value_name = "N", default_value_t = 10)]
     comparables: usize,
@@ -40,6 +55,9 @@ pub(crate) async fn run(args: EstimateArgs) -> Result<()> {
     let service = args.service.connect()?;
     let mut query = format!("view={}&comparables={}", args.display.view(), args.comparables);
     query.extend(args.exclude.iter().map(|id| format!("&exclude={}", encode(id))));
+    query.extend(args.include.iter().map(|id| format!("&include={}", encode(id))));
+    query.extend(args.set.iter().map(|fact| format!("&set_{fact}")));
+    query += &super::query(args.limits);
     let valuation: Valuation = if let Some(file) = args.file {
         let body = tokio::task::spawn_blocking(move || only_listing(&args.input, &file)).await??;
         parse(&service.call(Method::POST, &format!("/v1/estimates?{query}"), body).await?)?
@@ -53,10 +71,16 @@ pub(crate) async fn run(args: EstimateArgs) -> Result<()> {
         Format::Csv => {
             output::line(&format!("{}\n{}", Valuation::CSV_HEADER, valuation.csv_line()))?
         }
-        Format::Table => print(&valuation)?,
+        Format::Table => report::print(&valuation, args.rent)?,
     }
-    if let Some(abstained) = valuation.abstained {
-        bail!("no estimate ({}): {}", abstained.reason, abstained.detail);
+    let (abstained, hint) = match (args.rent, valuation.rent) {
+        (true, Some(_)) => return Ok(()),
+        (true, None) => (valuation.rent_abstained.or(valuation.abstained), ""),
+        (false, Some(_)) => (valuation.abstained, "; pass --rent for the rent alone"),
+        (false, None) => (valuation.abstained, ""),
+    };
+    if let Some(abstained) = abstained {
+        bail!("no estimate ({}): {}{hint}", abstained.reason, abstained.detail);
     }
     Ok(())
 }
@@ -68,77 +92,4 @@ fn only_listing(input: &InputArgs, file: &Path) -> Result<Bytes> {
         Ok(())
     })?;
     listing.with_context(|| format!("{} contains no listing", file.display()))
-}
-
-fn print(valuation: &Valuation) -> Result<()> {
-    let Some((estimate, details)) = valuation.estimate.zip(valuation.details.as_ref()) else {
-        return Ok(());
-    };
-    let range = format!("80% interval {} to {}", money(details.p10), money(details.p90));
-    let basis = match details.basis {
-        Basis::Sales => format!("closed sales, as of {}", plain(&details.as_of)),
-        Basis::Asking => "asking prices, because the market has too few closed sales".to_string(),
-    };
-    for (label, text) in [
-        ("Listing", format!("{}  {}", plain(&valuation.id), valuation.address()).trim().into()),
-        ("Estimate", format!("{} ({range})", money(estimate))),
-        ("Confidence", plain(details.confidence)),
-        ("Basis", basis),
-        ("Asking", valuation.asking_price.map(money).unwrap_or_default()),
-        ("Flag", plain(details.level)),
-        ("Reasons", valuation.reasons_text()),
-    ] {
-        if !text.is_empty() {
-            output::line(&format!("{label:12}{}", text.replace(char::is_control, " ")))?;
-        }
-    }
-    print_grid(details)?;
-    output::line(&format!(
-        "\nThe estimate is the weighted geometric mean, times {:.4} for recent bias.\n\
-         NET compounds the adjustments; GROSS compounds them without their signs.\n{}",
-        details.recentring, valuation.notice
-    ))
-}
-
-fn print_grid(Details { comparables, others, .. }: &Details) -> Result<()> {
-    let columns = [
-        table::text("COMPARABLE", id_width(comparables.iter().map(|row| &row.id))),
-        table::number("WEIGHT", 6),
-        table::number("ADJUSTED", 11),
-        table::number("PRICE", 11),
-        table::number("NET", 7),
-        table::number("GROSS", 6),
-        table::text("SOLD", 10),
-        table::number("KM", 5),
-        table::number("SQ FT", 5),
-    ];
-    output::line(&format!("\n{}", table::head(&columns)))?;
-    for row in comparables {
-        let cells = [
-            row.id.clone(),
-            percent(row.weight),
-            money(row.adjusted_price.round() as u64),
-            money(row.price),
-            format!("{:+.1}%", 100.0 * row.net_adjustment),
-            percent(row.gross_adjustment),
-            plain(&row.date),
-            if row.zip_only { String::new() } else { format!("{:.2}", row.distance_km) },
-            row.area.to_string(),
-        ];
-        output::line(&format!("{}\n    {}", table::row(&columns, cells), adjustments(row)))?;
-    }
-    if others.count > 0 {
-        let price = others.adjusted_price.map(|price| money(price.round() as u64));
-        let cells = [format!("{} others", others.count), percent(others.weight), plain(price)];
-        output::line(&table::row(&columns, cells))?;
-    }
-    Ok(())
-}
-
-/// Lists the adjustments that do not round to zero, largest first.
-fn adjustments(row: &GridRow) -> String {
-    let mut all: Vec<_> = row.adjustments.iter().filter(|(_, by)| by.abs() >= 0.0005).collect();
-    all.sort_by(|a, b| b.1.abs().total_cmp(&a.1.abs()));
-    let all: Vec<_> = all.iter().map(|(name, by)| format!("{name} {:+.1}%", 100.0 * *by)).collect();
-    if all.is_empty() { "no adjustments".to_string() } else { all.join(", ") }
 }

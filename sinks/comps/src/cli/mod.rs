@@ -2,6 +2,7 @@
 
 pub(crate) mod estimate;
 pub(crate) mod opportunities;
+mod report;
 pub(crate) mod verify;
 
 use std::io::IsTerminal;
@@ -11,10 +12,12 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use http::{Method, StatusCode, header};
-use platbook_http::{Client, Endpoint, Limits, SecretUrl};
+use platbook_http::{Client, Endpoint, Limits, SecretUrl, encode};
 use platbook_tls::{Identity, IdentityUsage, Source};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+
+use crate::valuation::{plain, present_fields};
 
 const LIMITS: Limits = Limits { timeout: Duration::from_secs(60), response_bytes: 256 << 20 };
 /// How long a command waits for a service that is not ready.
@@ -117,6 +120,22 @@ impl Service {
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
     serde_json::from_slice(body).context("unexpected response; check the URL in --comps")
+}
+
+/// Returns `&name=value` for each value of each field.
+fn query(fields: impl serde::Serialize) -> String {
+    let mut query = String::new();
+    for (name, value) in &present_fields(fields) {
+        let values = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+        query.extend(values.iter().map(|value| format!("&{name}={}", encode(&plain(value)))));
+    }
+    query
+}
+
+/// Parses `NAME=VALUE` and encodes both parts for a query.
+fn parameter(text: &str) -> Result<String, &'static str> {
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
+    Ok(format!("{}={}", encode(name), encode(value)))
 }
 
 /// Returns a column width at which no ID is truncated.

@@ -2,24 +2,26 @@
 
 use std::collections::HashSet;
 
-use anyhow::{Context, Result};
-use platbook_http::encode;
+use anyhow::Result;
 use platbook_program::{output, table};
-use platbook_valuation::Basis;
+use platbook_valuation::{Basis, Caveat};
 use serde::Serialize;
 
-use super::{DisplayArgs, Format, ServiceArgs, id_width};
+use super::{DisplayArgs, Format, ServiceArgs, id_width, parameter, query};
 use crate::valuation::{OpportunityPage, Valuation, money, percent, plain};
 
 const PAGE_SIZE: usize = 100;
 const SHOWN_BY_DEFAULT: usize = 20;
+/// A fractional share is never an opportunity.
+const CAVEATS: [&str; 7] =
+    ["needs_work", "as_is", "teardown", "distressed", "restricted", "land_lease", "any"];
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct OpportunitiesArgs {
     #[command(flatten)]
     filters: Filters,
     /// Any other search filter, such as `feature=garage`; may be repeated
-    #[arg(long, value_name = "NAME=VALUE")]
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parameter)]
     filter: Vec<String>,
     /// Maximum number of results [default: 20; all for CSV and NDJSON]
     #[arg(long, value_name = "N")]
@@ -63,6 +65,19 @@ struct Filters {
     /// Include auctions, foreclosures and short sales
     #[arg(long)]
     distressed: bool,
+    /// `bargain` needs no repair; `renovation` is compared with the value after repair [default:
+    /// `underpriced`, which is any home that is cheap as it stands]
+    #[arg(long, value_parser = ["underpriced", "bargain", "renovation", "all"])]
+    kind: Option<String>,
+    /// Only homes with one of these caveats; may be repeated
+    #[arg(long, value_delimiter = ',', value_parser = CAVEATS)]
+    caveat: Vec<String>,
+    /// Leave out homes with this caveat; may be repeated
+    #[arg(long, value_name = "CAVEAT", value_delimiter = ',', value_parser = CAVEATS)]
+    without_caveat: Vec<String>,
+    /// Order [default: `best`, which puts homes without caveats and fresh prices first]
+    #[arg(long, value_parser = ["best", "score", "newest"])]
+    sort: Option<String>,
 }
 
 /// Parses a price in any form that a listing may use.
@@ -73,26 +88,16 @@ fn price(text: &str) -> Result<u64, &'static str> {
     amount.ok_or("expected a price such as 500000, $500,000 or 500k")
 }
 
-fn path(args: &OpportunitiesArgs) -> Result<String> {
+fn path(args: &OpportunitiesArgs) -> String {
     let mut path = format!("/v1/opportunities?view={}", args.display.view());
-    let filters = serde_json::to_value(&args.filters)?;
-    for (name, value) in filters.as_object().into_iter().flatten() {
-        let values = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
-        let given = values.iter().filter(|value| !value.is_null());
-        path.extend(given.map(|value| format!("&{name}={}", encode(&plain(value)))));
-    }
-    for filter in &args.filter {
-        let pair = filter.split_once('=');
-        let (name, value) =
-            pair.with_context(|| format!("--filter {filter}: expected NAME=VALUE"))?;
-        path += &format!("&{}={}", encode(name), encode(value));
-    }
-    Ok(path)
+    path += &query(&args.filters);
+    path.extend(args.filter.iter().map(|filter| format!("&{filter}")));
+    path
 }
 
 pub(crate) async fn run(args: OpportunitiesArgs) -> Result<()> {
     let service = args.service.connect()?;
-    let path = path(&args)?;
+    let path = path(&args);
     let is_export = matches!(args.display.format(), Format::Csv | Format::Ndjson);
     let default_limit = if is_export { usize::MAX } else { SHOWN_BY_DEFAULT };
     let limit = args.limit.map_or(default_limit, |limit| limit.get());
@@ -117,15 +122,16 @@ pub(crate) async fn run(args: OpportunitiesArgs) -> Result<()> {
             rows.try_for_each(|one| output::line(&one.csv_line()))
         }
         Format::Table if all.opportunities.is_empty() => output::line("No opportunities match."),
-        Format::Table => print(&all),
+        Format::Table => print(&all, args.filters.kind.as_deref() == Some("renovation")),
     }
 }
 
-fn print(OpportunityPage { total, opportunities, notice, .. }: &OpportunityPage) -> Result<()> {
+fn print(page: &OpportunityPage, is_after_repair: bool) -> Result<()> {
+    let OpportunityPage { total, opportunities, notice, .. } = page;
     let columns = [
         table::text("ID", id_width(opportunities.iter().filter_map(|one| one.id.as_ref()))),
         table::number("ASKING", 11),
-        table::number("ESTIMATE", 11),
+        table::number(if is_after_repair { "REPAIRED" } else { "ESTIMATE" }, 11),
         table::text("AS OF", 10),
         table::number("BELOW", 5),
         table::text("FLAG", 8),
@@ -137,26 +143,48 @@ fn print(OpportunityPage { total, opportunities, notice, .. }: &OpportunityPage)
     output::line(&table::head(&columns))?;
     for one in opportunities {
         let Some(details) = &one.details else { continue };
-        let distressed = if one.distressed { "[distressed] " } else { "" };
         let basis = if details.basis == Basis::Asking { "[asking basis] " } else { "" };
-        let is_leased = one.reasons.iter().any(|reason| reason.kind == "land_lease");
-        let land = if is_leased { "[leased land] " } else { "" };
+        let (estimate, discount, level, confidence) = match &one.after_repair {
+            Some(it) if is_after_repair => {
+                (Some(it.estimate), it.discount, it.level, it.confidence)
+            }
+            _ => (one.estimate, details.discount, details.level, details.confidence),
+        };
         let cells = [
             plain(&one.id),
             plain(one.asking_price.map(money)),
-            plain(one.estimate.map(money)),
+            plain(estimate.map(money)),
             plain(&details.as_of),
-            plain(details.discount.map(percent)),
-            plain(details.level),
-            plain(details.confidence),
+            plain(discount.map(percent)),
+            plain(level),
+            plain(confidence),
             plain(one.price_cut.map(money)),
             plain(one.days_on_market),
-            format!("{distressed}{land}{basis}{}", one.address()),
+            format!("{basis}{}", one.address()),
         ];
         output::line(&table::row(&columns, cells))?;
+        print_notes(one, is_after_repair)?;
     }
     let shown = opportunities.len();
     output::line(&format!("\n{shown} of {total}. Details: platbook comps estimate ID\n{notice}"))
+}
+
+/// Prints what can explain the price, below its row.
+fn print_notes(valuation: &Valuation, is_after_repair: bool) -> Result<()> {
+    let is_shown = |kind: &str| kind == "stale_price" || Caveat::parse(kind).is_some();
+    for reason in valuation.reasons.iter().filter(|reason| is_shown(&reason.kind)) {
+        output::line(&format!("    {}", reason.text))?;
+    }
+    if is_after_repair {
+        return output::line(&format!(
+            "    As it stands: {}",
+            plain(valuation.estimate.map(money))
+        ));
+    }
+    let Some(value) = &valuation.after_repair else { return Ok(()) };
+    let flag = value.discount.zip(value.level);
+    let flag = flag.map(|(by, level)| format!("; asks {} less ({})", percent(by), plain(level)));
+    output::line(&format!("    After repair: {}{}", money(value.estimate), plain(flag)))
 }
 
 #[cfg(test)]

@@ -3,16 +3,17 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use platbook_valuation::{Abstention, Basis, Estimate, Home, Interval, Market, Model};
+use platbook_valuation::{Basis, Home, Interval, Market, Model};
 
-use super::{Flag, Opportunity};
+use super::Opportunity;
+use crate::flag::{Flags, Intervals};
 use crate::row::Row;
 
 const PAST_MODELS_MAX: usize = 256;
 const CURRENT_DAYS: u32 = 60;
 
 /// A model that is fitted lazily, by the first request for its date.
-type LazyModel = Arc<OnceLock<Option<Model>>>;
+type LazyModel = Arc<OnceLock<Option<Arc<Model>>>>;
 
 /// An immutable snapshot of a market. The default is an empty one.
 #[derive(Default)]
@@ -20,13 +21,13 @@ pub(crate) struct Fitted {
     sales: Market,
     /// The date of the newest sale that is not in the future.
     newest: Option<i32>,
-    pub(crate) model: Option<Model>,
+    pub(crate) model: Option<Arc<Model>>,
     past: Mutex<VecDeque<(i32, LazyModel)>>,
 }
 
 impl Fitted {
     pub(super) fn new(sales: Market, newest: Option<i32>, model: Option<Model>) -> Fitted {
-        Fitted { sales, newest, model, past: Mutex::default() }
+        Fitted { sales, newest, model: model.map(Arc::new), past: Mutex::default() }
     }
 
     /// Returns whether a sale on `day` is a fair test of the model, unlike a load of past sales.
@@ -34,20 +35,14 @@ impl Fitted {
         self.newest.is_some_and(|newest| newest.abs_diff(day) <= CURRENT_DAYS)
     }
 
-    /// Values a home now, or from the sales before its closing date, which may require a fit.
-    pub(crate) fn estimate(
-        &self,
-        home: &Home,
-        closed_on: Option<i32>,
-        excluded: &[u64],
-    ) -> Result<Estimate, Abstention> {
-        let current = self.model.as_ref().ok_or(Abstention::FewSales)?;
+    /// Returns the current model, or that of the sales before a date, which may require a fit.
+    pub(crate) fn model_before(&self, closed_on: Option<i32>) -> Option<Arc<Model>> {
+        let current = self.model.clone()?;
         let Some(day) = closed_on.filter(|_| current.basis() == Basis::Sales) else {
-            return current.estimate(home, excluded);
+            return Some(current);
         };
-        let past = self.past_model(day);
-        let past = past.get_or_init(|| Model::from_sales(&self.sales, day));
-        past.as_ref().ok_or(Abstention::FewSales)?.estimate(home, excluded)
+        let fit = || Model::from_sales(&self.sales, day).map(Arc::new);
+        self.past_model(day).get_or_init(fit).clone()
     }
 
     fn past_model(&self, day: i32) -> LazyModel {
@@ -61,20 +56,27 @@ impl Fitted {
     }
 
     pub(crate) fn interval(&self, home: &Home) -> Option<Interval> {
-        Some(self.estimate(home, None, &[]).ok()?.interval)
+        Some(self.model.as_ref()?.estimate(home, &[]).ok()?.interval)
+    }
+
+    /// Returns the estimates that can flag a home.
+    pub(crate) fn intervals(&self, home: &Home) -> Option<Intervals> {
+        let as_is = home.is_located().then(|| self.interval(home))??;
+        Some(Intervals { as_is, after_repair: home.repaired().and_then(|it| self.interval(&it)) })
     }
 
     pub(super) fn assess(&self, row: &Row) -> Option<Box<Opportunity>> {
         let profile = row.profile.as_deref()?;
-        let flag = Flag::of(&self.interval(&row.sale.home)?, row.sale.price.into())?;
+        let home = &row.sale.home;
+        let flags = Flags::of(home, &self.intervals(home)?, row.sale.price.into())?;
         Some(Box::new(Opportunity {
             id: row.id.as_str().into(),
             zip: row.zip,
             price: row.sale.price.into(),
             home: row.sale.home.home_identity(),
-            flag,
+            flags,
             allows_valuation: row.allows_valuation,
-            is_distressed: row.is_distressed,
+            price_age: row.price_age,
             profile: profile.clone(),
         }))
     }

@@ -3,10 +3,12 @@
 //! A commit scores the changed listings with the current models, and queues the markets whose sales
 //! changed. A refit replaces a market's model and rescores its listings in the background.
 //! Once the queue is empty, the state depends only on the rows and the date, so replicas agree.
+//! The exceptions are the times of flags and of price changes, which record what a replica saw.
 //!
 //! All methods that take the database or fit a model block.
 
 mod fitted;
+mod layer;
 mod refit;
 mod scorecard;
 #[cfg(test)]
@@ -18,34 +20,18 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGua
 use anyhow::Result;
 use platbook_listing::HomeIdentity;
 use platbook_protocol::Zip;
-use platbook_valuation::{Block, BlockId, Confidence, Home, Interval, Level, MarketId, Sale};
+use platbook_valuation::{BlockId, Home, MarketId, Sale};
 
 pub(crate) use self::fitted::Fitted;
+use self::layer::Layer;
+pub(crate) use self::layer::Tenure;
 pub(crate) use self::scorecard::RunningAccuracy;
 use self::scorecard::Scorecard;
 use crate::database::{Database, Position, Replacement};
+use crate::flag::Flags;
+use crate::price_age::PriceAge;
 use crate::profile::Profile;
 use crate::row::{Key, Row, Source, Update, key};
-
-/// The assessment of a low asking price.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Flag {
-    pub(crate) level: Level,
-    pub(crate) confidence: Confidence,
-    pub(crate) discount: f64,
-    pub(crate) score: f64,
-}
-
-impl Flag {
-    pub(crate) fn of(interval: &Interval, price: f64) -> Option<Flag> {
-        Some(Flag {
-            level: interval.level(price)?,
-            confidence: interval.confidence,
-            discount: interval.discount(price),
-            score: interval.score(price),
-        })
-    }
-}
 
 /// A public listing whose asking price is flagged.
 #[derive(Clone, Debug, PartialEq)]
@@ -54,9 +40,9 @@ pub(crate) struct Opportunity {
     pub(crate) zip: Zip,
     pub(crate) home: HomeIdentity,
     pub(crate) price: u64,
-    pub(crate) flag: Flag,
+    pub(crate) flags: Flags,
     pub(crate) allows_valuation: bool,
-    pub(crate) is_distressed: bool,
+    pub(crate) price_age: Option<PriceAge>,
     pub(crate) profile: Profile,
 }
 
@@ -68,44 +54,57 @@ pub(crate) struct State {
     /// Whether every market has been fitted once.
     pub(crate) is_ready: bool,
     pub(crate) opportunities: BTreeMap<Key, Box<Opportunity>>,
-    pub(crate) markets: BTreeMap<MarketId, Arc<Fitted>>,
+    /// When each flag appeared. After a restart, it is known before the flags are.
+    pub(crate) flagged_at: BTreeMap<Key, u64>,
+    /// The changes to `flagged_at` that the database lacks.
+    unsaved: BTreeMap<Key, Option<u64>>,
     pub(crate) scorecard: Scorecard,
-    blocks: BTreeMap<BlockId, Arc<Block>>,
-    stale_blocks: BTreeSet<BlockId>,
-    stale_markets: BTreeSet<MarketId>,
+    pub(crate) sales: Layer,
+    pub(crate) leases: Layer,
     /// The markets that have enough sales, and therefore ignore changes to asking prices.
     based_on_sales: BTreeSet<MarketId>,
-    refitting: Option<MarketId>,
     /// The rows that commits have scored since the running refit published its model.
     rescored: BTreeSet<Key>,
 }
 
 impl State {
     pub(crate) fn pending_markets(&self) -> usize {
-        let running = self.refitting.filter(|market| !self.stale_markets.contains(market));
-        self.stale_markets.len() + running.iter().count()
+        self.sales.pending_markets() + self.leases.pending_markets()
     }
 
-    pub(crate) fn sales(&self) -> usize {
-        self.blocks.values().map(|block| block.sales().len()).sum()
+    fn layer(&self, tenure: Tenure) -> &Layer {
+        if tenure == Tenure::Sale { &self.sales } else { &self.leases }
+    }
+
+    fn layer_mut(&mut self, tenure: Tenure) -> &mut Layer {
+        if tenure == Tenure::Sale { &mut self.sales } else { &mut self.leases }
     }
 
     fn invalidate(&mut self, sale: &Sale) {
         let block = BlockId::of(&sale.home);
         let mut markets = MarketId::reading(block);
+        let tenure = Tenure::of(Source::of(sale));
         if Source::of(sale) == Source::Offered {
             markets.retain(|market| !self.based_on_sales.contains(market));
         } else {
-            self.stale_blocks.insert(block);
+            self.layer_mut(tenure).stale_blocks.insert(block);
         }
-        self.stale_markets.extend(markets);
+        self.layer_mut(tenure).stale_markets.extend(markets);
     }
 
-    fn set(&mut self, key: Key, opportunity: Option<Box<Opportunity>>) {
-        match opportunity {
-            Some(opportunity) => self.opportunities.insert(key, opportunity),
-            None => self.opportunities.remove(&key),
+    /// Replaces the flag of a row. A new flag has appeared at `at`, or with its price if later.
+    fn set(&mut self, key: Key, opportunity: Option<Box<Opportunity>>, at: u64) {
+        let Some(opportunity) = opportunity else {
+            self.opportunities.remove(&key);
+            self.unsaved.extend(self.flagged_at.remove(&key).map(|_| (key, None)));
+            return;
         };
+        self.flagged_at.entry(key).or_insert_with(|| {
+            let at = opportunity.price_age.map_or(self.resolved_ms, |age| age.written_at).max(at);
+            self.unsaved.insert(key, Some(at));
+            at
+        });
+        self.opportunities.insert(key, opportunity);
     }
 }
 
@@ -117,8 +116,9 @@ pub(crate) struct Engine {
 }
 
 impl Engine {
-    pub(crate) fn new(database: Database) -> Engine {
-        Engine { database, state: RwLock::default(), committing: Mutex::default() }
+    pub(crate) fn new(database: Database) -> Result<Engine> {
+        let state = RwLock::new(State { flagged_at: database.flag_times()?, ..State::default() });
+        Ok(Engine { database, state, committing: Mutex::default() })
     }
 
     pub(crate) fn state(&self) -> RwLockReadGuard<'_, State> {
@@ -130,11 +130,12 @@ impl Engine {
     }
 
     /// Returns the market of a home, or `None` while it awaits its first fit.
-    pub(crate) fn market(&self, home: &Home) -> Option<Arc<Fitted>> {
-        let id = MarketId::of(BlockId::of(home));
+    pub(crate) fn market(&self, tenure: Tenure, home: &Home) -> Option<Arc<Fitted>> {
         let state = self.state();
-        let is_pending = state.stale_markets.contains(&id) || state.refitting == Some(id);
-        state.markets.get(&id).cloned().or_else(|| (!is_pending).then(Arc::default))
+        let layer = state.layer(tenure);
+        let id = layer.zips.market(home);
+        let is_pending = layer.stale_markets.contains(&id) || layer.refitting == Some(id);
+        layer.markets.get(&id).cloned().or_else(|| (!is_pending).then(Arc::default))
     }
 
     /// Stores the updates with their position and scores the changed listings.
@@ -148,6 +149,16 @@ impl Engine {
             self.invalidate_all()?;
         }
         self.state_mut().position = position;
+        self.save_flag_times()
+    }
+
+    /// The caller holds `committing`, which keeps the saves in order.
+    fn save_flag_times(&self) -> Result<()> {
+        let changes = self.state().unsaved.clone();
+        if !changes.is_empty() {
+            self.database.save_flag_times(&changes)?;
+            self.state_mut().unsaved.retain(|key, at| changes.get(key) != Some(at));
+        }
         Ok(())
     }
 
@@ -163,11 +174,11 @@ impl Engine {
         self.state_mut().position.is_complete = false;
     }
 
-    fn replace(&self, Replacement { old, new }: Replacement, is_live: bool) {
+    fn replace(&self, Replacement { old, new, at }: Replacement, is_live: bool) {
         let is_sale = |row: &Row| Source::of(&row.sale) == Source::Closed;
         let mut opportunity = None;
         if let Some(row) = &new
-            && let Some(market) = self.market(&row.sale.home)
+            && let Some(market) = self.market(Tenure::Sale, &row.sale.home)
         {
             opportunity = market.assess(row);
             let is_new_sale = is_sale(row) && !old.as_ref().is_some_and(is_sale);
@@ -181,11 +192,15 @@ impl Engine {
         if evidence[0] != evidence[1] {
             evidence.iter().flatten().for_each(|sale| state.invalidate(sale));
         }
-        for (row, opportunity) in [(old, None), (new, opportunity)] {
-            let Some(Row { sale, .. }) = row else { continue };
-            state.set(key(&sale), opportunity);
-            if state.refitting == Some(MarketId::of(BlockId::of(&sale.home))) {
-                state.rescored.insert(key(&sale));
+        let id = |row: &Row| (key(&row.sale), MarketId::of(BlockId::of(&row.sale.home)));
+        let [old, new] = [old, new].map(|row| row.as_ref().map(id));
+        // Without a model, the flag is unknown rather than gone. The first refit decides it.
+        let scored = new.filter(|(_, market)| state.sales.markets.contains_key(market));
+        for (id, opportunity) in [(old.filter(|_| old != new), None), (scored, opportunity)] {
+            let Some((key, market)) = id else { continue };
+            state.set(key, opportunity, at);
+            if state.sales.refitting == Some(market) {
+                state.rescored.insert(key);
             }
         }
     }

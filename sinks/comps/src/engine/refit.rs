@@ -9,7 +9,7 @@ use std::sync::{Arc, PoisonError};
 use anyhow::Result;
 use platbook_valuation::{Block, BlockId, Market, MarketId, Model};
 
-use super::{Engine, Fitted};
+use super::{Engine, Fitted, Tenure};
 use crate::row::{Source, key};
 
 impl Engine {
@@ -17,61 +17,78 @@ impl Engine {
     pub(crate) fn invalidate_all(&self) -> Result<()> {
         let stored = self.database.blocks()?;
         let state = &mut *self.state_mut();
-        state.stale_markets.extend(stored.into_iter().flat_map(MarketId::reading));
-        state.stale_markets.extend(state.markets.keys());
-        state.stale_blocks.extend(state.stale_markets.iter().flat_map(|market| market.blocks()));
+        for (source, block) in stored {
+            state.layer_mut(Tenure::of(source)).stale_markets.extend(MarketId::reading(block));
+        }
+        for layer in [&mut state.sales, &mut state.leases] {
+            layer.stale_markets.extend(layer.markets.keys());
+            layer.stale_blocks.extend(layer.stale_markets.iter().flat_map(|id| id.blocks()));
+        }
         Ok(())
     }
 
     /// Refits each queued market once, ignoring sales after `today`.
     pub(crate) fn refit_pending(&self, today: i32) -> Result<()> {
-        let pending = self.state().stale_markets.clone();
-        for id in pending {
-            let mut state = self.state_mut();
-            state.stale_markets.remove(&id);
-            state.refitting = Some(id);
-            drop(state);
-            let result = self.refit(id, today);
-            let mut state = self.state_mut();
-            state.refitting = None;
-            state.rescored.clear();
-            if result.is_err() {
-                state.stale_markets.insert(id);
-                state.stale_blocks.extend(id.blocks());
-                return result;
-            }
+        for tenure in [Tenure::Sale, Tenure::Lease] {
+            let pending = self.state().layer(tenure).stale_markets.clone();
+            pending.into_iter().try_for_each(|id| self.refit_queued(tenure, id, today))?;
         }
         self.state_mut().is_ready = true;
         Ok(())
     }
 
-    fn refit(&self, id: MarketId, today: i32) -> Result<()> {
-        let fitted = Arc::new(self.fit(id, today)?);
-        {
-            let _committing = self.committing.lock().unwrap_or_else(PoisonError::into_inner);
-            let mut state = self.state_mut();
-            state.markets.insert(id, fitted.clone());
-            state.rescored.clear();
+    fn refit_queued(&self, tenure: Tenure, id: MarketId, today: i32) -> Result<()> {
+        let mut state = self.state_mut();
+        state.layer_mut(tenure).stale_markets.remove(&id);
+        state.layer_mut(tenure).refitting = Some(id);
+        drop(state);
+        let result = self.refit(tenure, id, today);
+        let mut state = self.state_mut();
+        state.rescored.clear();
+        let layer = state.layer_mut(tenure);
+        layer.refitting = None;
+        if result.is_err() {
+            layer.stale_markets.insert(id);
+            layer.stale_blocks.extend(id.blocks());
         }
-        let mut own = id.blocks().filter(|block| MarketId::of(*block) == id);
-        own.try_for_each(|block| self.rescore(block, &fitted))
+        result
     }
 
-    fn fit(&self, id: MarketId, today: i32) -> Result<Fitted> {
+    fn refit(&self, tenure: Tenure, id: MarketId, today: i32) -> Result<()> {
+        let fitted = Arc::new(self.fit(tenure, id, today)?);
+        let lock = || self.committing.lock().unwrap_or_else(PoisonError::into_inner);
+        let flagged_at = {
+            let _committing = lock();
+            let mut state = self.state_mut();
+            let old = state.layer_mut(tenure).markets.insert(id, fitted.clone());
+            state.rescored.clear();
+            // The flags of a first fit are not news, so they date from their prices.
+            if old.is_some_and(|old| old.model.is_some()) { state.resolved_ms } else { 0 }
+        };
+        if tenure == Tenure::Lease {
+            return Ok(());
+        }
+        let mut own = id.blocks().filter(|block| MarketId::of(*block) == id);
+        own.try_for_each(|block| self.rescore(block, &fitted, flagged_at))?;
+        let _committing = lock();
+        self.save_flag_times()
+    }
+
+    fn fit(&self, tenure: Tenure, id: MarketId, today: i32) -> Result<Fitted> {
         let mut blocks = Vec::new();
         for block in id.blocks() {
-            if self.state_mut().stale_blocks.remove(&block) {
-                let loaded = self.load(block, &[Source::Closed, Source::Imported])?;
-                self.state_mut().blocks.insert(block, loaded);
+            if self.state_mut().layer_mut(tenure).stale_blocks.remove(&block) {
+                let loaded = self.load(block, tenure.sources())?;
+                self.state_mut().layer_mut(tenure).set_block(block, loaded);
             }
-            blocks.extend(self.state().blocks.get(&block).cloned());
+            blocks.extend(self.state().layer(tenure).blocks.get(&block).cloned());
         }
         let sales = Market::new(blocks);
         let newest = sales.latest(1, today + 1).first().map(|sale| sale.day);
         let mut model = newest.and_then(|day| Model::from_sales(&sales, day + 1));
-        if model.is_some() {
+        if tenure == Tenure::Sale && model.is_some() {
             self.state_mut().based_on_sales.insert(id);
-        } else {
+        } else if tenure == Tenure::Sale {
             self.state_mut().based_on_sales.remove(&id);
             let offers = id.blocks().map(|block| self.load(block, &[Source::Offered]));
             model = Model::from_asking_prices(&Market::new(offers.collect::<Result<Vec<_>>>()?));
@@ -87,10 +104,10 @@ impl Engine {
         Ok(Arc::new(Block::new(sales)))
     }
 
-    fn rescore(&self, block: BlockId, fitted: &Fitted) -> Result<()> {
+    fn rescore(&self, block: BlockId, fitted: &Fitted, flagged_at: u64) -> Result<()> {
         let keys = Source::Offered.keys(block);
         let mut results: BTreeMap<_, _> =
-            self.state().opportunities.range(keys.clone()).map(|(key, _)| (*key, None)).collect();
+            self.state().flagged_at.range(keys.clone()).map(|(key, _)| (*key, None)).collect();
         self.database.scan(keys, &mut |row| {
             results.extend(fitted.assess(&row).map(|found| (key(&row.sale), Some(found))));
         })?;
@@ -98,7 +115,7 @@ impl Engine {
         for (key, opportunity) in results {
             // A commit has scored a newer version of such a row with the same model.
             if !state.rescored.contains(&key) {
-                state.set(key, opportunity);
+                state.set(key, opportunity, flagged_at);
             }
         }
         Ok(())

@@ -16,6 +16,7 @@ def check(url: str, listing: str) -> None:
         for method, operation in operations.items():
             body = {} if "requestBody" in operation else None
             target = url + path.format(id=listing)
+            target += "?set_beds=5&max_km=5" if "{id}" in path else ""
             response = requests.request(method, target, json=body, timeout=90)
             content = operation["responses"][str(response.status_code)].get("content")
             if content:

@@ -20,6 +20,8 @@ const KM_PER_MILE = 1.609344;
 /** Smaller adjustments would display as 0%. */
 const ADJUSTMENT_MIN = 0.0005;
 const STALE_MS = 180 * 86_400_000;
+/** @type {Record<string, string | undefined>} */
+const RELATIONS = { previous_sale: "This home", same_building: "Same building" };
 
 /**
  * Warns about estimates whose market has no recent sales.
@@ -74,17 +76,18 @@ export function rangeBar({ p10, p90, estimate, asking_price: asking }) {
 }
 
 /** @param {Estimate} valuation */
-export function reasons({ reasons, comparables: [best], basis }) {
+export function reasons({ reasons, caveats = [], comparables: [best], basis }) {
   // The discount is displayed separately, so its place goes to the strongest evidence for it.
-  const shown = reasons.filter(({ kind }) => kind !== "discount");
+  const shown = reasons.filter(({ kind }) => kind !== "discount" && kind !== "old_sales");
   if (best) {
     const price = `${basis === "sales" ? "sold for" : "asks"} ${shortMoney(best.price)}`;
     const adjusted = `${shortMoney(best.adjusted_price)} adjusted`;
     shown.unshift({ kind: "comparable", text: `Top comparable ${price} (${adjusted})` });
   }
+  const warnings = [...caveats, "suspect", "stale_price", "zip_only", "unpriced", "edited"];
   const items = shown.map(
     ({ kind, text }) =>
-      html`<li>${icon(kind === "suspect" || kind === "distressed" ? "alert" : "check")}${capitalize(text)}</li>`,
+      html`<li>${icon(warnings.includes(kind) ? "alert" : "check")}${capitalize(text)}</li>`,
   );
   return items.length ? html`<ul class="reasons">${items}</ul>` : nothing;
 }
@@ -157,7 +160,7 @@ export function comparables({ comparables: sales, others, recentring }, exclude)
   const rows = sales.map((sale, at) => {
     const miles = sale.zip_only ? "Same ZIP" : `${number(sale.distance_km / KM_PER_MILE)} mi`;
     const facts = [
-      miles,
+      RELATIONS[sale.relation] ?? miles,
       sale.beds && `${sale.beds} bd`,
       sale.baths && `${sale.baths} ba`,
       area(sale.area),

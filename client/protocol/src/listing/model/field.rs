@@ -241,6 +241,8 @@ catalog! {
     QualifiedSaleYN: Flag, Private, "QualifiedSale", "ValidSale", "ArmsLength";
     MultiParcelSaleYN: Flag, Private, "MultiParcelSale", "IsMultiSale";
     ParcelsSold: Count, Private, "NumParcelsSale", "NumberOfParcelsSold";
+    EntryLevel: Count, Public, "UnitFloor", "UnitFloorNumber", "FloorNumber", "UnitLevel";
+    BuildingName: Text, Private;
 }
 
 impl Field {

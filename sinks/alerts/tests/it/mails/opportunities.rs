@@ -84,9 +84,12 @@ async fn an_opportunity_is_emailed_once_with_three_comparables() {
     let mut comps = start_comps(&cluster, dir.path(), &address);
     wait_for_model(&address).await;
     let alerts = Alerts::start(&cluster, dir.path(), &[&format!("--comps=http://{address}")]).await;
-    for (user, beds) in [("analyst", 3), ("family", 5)] {
+    for (user, beds, kind) in
+        [("analyst", 3, "bargain"), ("family", 5, "all"), ("builder", 3, "renovation")]
+    {
         let search = json!({
             "email": "ada@example.com", "zip": "98103", "min_beds": beds, "events": ["opportunity"],
+            "kind": kind,
         });
         assert_eq!(alerts.save(&format!("{user}/searches/leads"), &search).await.0, 200);
     }
@@ -121,7 +124,15 @@ async fn an_opportunity_is_emailed_once_with_three_comparables() {
     alerts.expect_events("analyst", "lead:opportunity fair:opportunity").await;
     assert!(alerts.metric("comps_errors_total").await > 0.0);
 
+    // This price is low only compared with the value after repair.
+    let mut ruin = house(420_000);
+    ruin["UnitNumber"] = "ruin".into();
+    ruin["PublicRemarks"] = "Fire damage, not a short sale. Sold as-is.".into();
+    store.put("ruin", ruin.to_string()).await.unwrap();
     put(&store, "lead", 342_000).await;
+    let text = alerts.expect_events("builder", "ruin:opportunity").await;
+    assert!(text.starts_with("Renovation candidate: $420,000") && text.contains("after repair"));
+    assert!(text.contains("Needs work: “Fire damage”. Sold as is: “Sold as-is”"), "{text}");
     let events = "lead:opportunity fair:opportunity lead:opportunity";
     assert!(alerts.expect_events("analyst", events).await.starts_with("Opportunity: $342,000"));
     alerts.expect_events("family", "").await;

@@ -7,12 +7,19 @@ use super::*;
 #[test]
 fn king_county_meets_the_accuracy_targets() {
     let dir = tempfile::tempdir().unwrap();
-    fs::write(dir.path().join("sales"), ndjson(&sales(""))).unwrap();
+    let mut sales = sales("");
+    for sale in &mut sales {
+        sale["ListPrice"] = (sale["ClosePrice"].as_u64().unwrap() * 5 / 4).into();
+    }
+    fs::write(dir.path().join("sales"), ndjson(&sales)).unwrap();
     let report = run(dir.path(), "backtest sales -o json --estimates out.csv --plot out.svg");
     let report: Value = serde_json::from_str(&report.unwrap()).unwrap();
     let overall = &report["overall"];
     let number = |path| overall.pointer(path).unwrap().as_f64().unwrap();
-    assert!(number("/comps/median_error") <= 0.083, "{overall}");
+    assert!(number("/comps/median_error") <= 0.0805, "{overall}");
+    let flagged = &report["asking_prices"][1];
+    assert!(flagged["name"] == "possible" && flagged["near_estimate"] == 0.0, "{flagged}");
+    assert!((flagged["median_over_asking"].as_f64().unwrap() + 0.2).abs() < 1e-4, "{flagged}");
     assert!((0.77..=0.83).contains(&number("/comps/coverage")), "{overall}");
     assert!((0.13..0.16).contains(&number("/baseline/median_error")), "{overall}");
     assert!(number("/estimated") >= 0.97 * 8_654.0, "{overall}");
@@ -44,6 +51,7 @@ fn a_spreadsheet_is_read_and_every_unused_record_is_explained() {
         (table.as_str(), " --estimates ./in.csv", "is an input file"),
         (&table.replace("Sq Ft", "Size"), "", "no_area"),
         (&short, "", "100 earlier sales"),
+        (&short, " --rents", "no usable leases"),
         ("", "", "no usable sales"),
     ] {
         let error = backtest(text, flags).unwrap_err();

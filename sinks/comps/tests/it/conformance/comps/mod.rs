@@ -1,5 +1,6 @@
 //! Runs the program on the demo's King County sales.
 
+mod analyst;
 mod backtest;
 mod latency;
 mod privacy;

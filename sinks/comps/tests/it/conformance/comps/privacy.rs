@@ -33,6 +33,9 @@ async fn opt_outs_and_zip_limits_conceal_subjects_and_comparables() {
     let probe = format!("comparables=100&exclude={}", id(nearest[0]));
     assert_eq!(shown(service.estimate(&home, &probe).await), ([false, false, true], true));
     assert_eq!(shown(service.estimate(&home, "view=full").await).0, [true; 3]);
+    assert_eq!(service.estimate(&home, "comparables=100&max_km=2").await["others"]["count"], 0);
+    let added = format!("/v1/estimates/{}?include={}", id(&home), id(nearest[0]));
+    assert_eq!(http::get(&service.address, &added, &[]).await.unwrap().status, 400);
     assert_eq!(shown(as_partner(&store, &home, nearest[2]).await).0, [true, true, false]);
 
     let opted_out = json!({"InternetAutomatedValuationDisplayYN": false});

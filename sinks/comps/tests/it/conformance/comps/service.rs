@@ -25,11 +25,15 @@ async fn a_replica_that_was_killed_agrees_with_a_rebuild_and_a_backtest() {
     let position = killed.get("/v1/opportunities/changes").await;
     let rebuilt = store.comps("rebuilt", "");
     rebuilt.settle().await;
-    let found = killed.opportunities("").await;
+    let found = rebuilt.opportunities("").await;
     assert!(
         found.len() > 20 && found.is_sorted_by(|a, b| a["score"].as_f64() >= b["score"].as_f64())
     );
-    assert_eq!(found, rebuilt.opportunities("").await);
+    // Only the replica that was running saw the refits at which some flags appeared.
+    let undated = |all: &[Value]| -> Vec<Value> {
+        all.iter().map(|one| with(one, json!({"flagged_at": one["flagged_at"].is_u64()}))).collect()
+    };
+    assert_eq!(undated(&found), undated(&killed.opportunities("").await));
     found.iter().for_each(assert_grid_reproduces);
 
     let sold = &closed[900];
@@ -48,7 +52,6 @@ async fn a_replica_that_was_killed_agrees_with_a_rebuild_and_a_backtest() {
     rebuilt.settle().await;
     assert_eq!(rebuilt.estimate(sold, "").await["estimate"], valuation["estimate"]);
     assert_eq!(rebuilt.get("/v1/comps/status").await["accuracy"]["scored"], 1);
-    check_documentation(&rebuilt, id(sold)).await;
 }
 
 async fn check_pages_and_commands(store: &Store, service: &Service, all: &[Value]) {
@@ -99,7 +102,7 @@ async fn check_changes(store: &Store, replicas: [&Service; 2], mut page: Value, 
     assert_eq!(elsewhere.get(&path(&page)).await["gap"], true);
 }
 
-async fn check_documentation(service: &Service, listing: &str) {
+pub(super) async fn check_documentation(service: &Service, listing: &str) {
     let python = std::env::var("PLATBOOK_PYTHON").expect("`make test` sets PLATBOOK_PYTHON");
     let script = &package_file("tests/comps/openapi.py");
     let output = Command::new(python).args([script, &service.address, listing]).output().unwrap();

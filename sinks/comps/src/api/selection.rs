@@ -1,0 +1,111 @@
+//! The opportunities that a caller wants and may see.
+
+use platbook_api::Reader;
+use platbook_criteria::Filter;
+use platbook_listing::Listing;
+use platbook_protocol::Zip;
+use platbook_valuation::{Caveat, Caveats, Confidence, Level};
+
+use super::Result;
+use super::params::{Params, View, variant};
+use crate::flag::{Flag, Flags, Kind};
+
+const CAVEATS_MAX: usize = 20;
+
+/// The values of the `kind` parameter.
+#[derive(Clone, Copy, PartialEq)]
+enum Kinds {
+    /// Homes of either kind that are cheap in their present condition.
+    Underpriced,
+    Bargain,
+    /// Homes that are cheap compared with their value after repair.
+    Renovation,
+    All,
+}
+
+pub(super) struct Selection {
+    pub(super) filter: Filter,
+    pub(super) view: View,
+    kinds: Kinds,
+    levels: &'static [Level],
+    confidence: Confidence,
+    discount_min: f64,
+    /// Unless this is empty, a home must have one of these.
+    wanted: Caveats,
+    unwanted: Caveats,
+}
+
+fn caveats(params: &mut Params, name: &str) -> Result<Caveats> {
+    let values = params.list(name, CAVEATS_MAX)?;
+    let names = values.iter().flat_map(|value| value.split(','));
+    if names.clone().any(|text| text == "any") {
+        return Ok(Caveats::ALL);
+    }
+    names.map(|text| variant::<Caveat>(name, text)).collect()
+}
+
+impl Selection {
+    pub(super) fn take(params: &mut Params, reader: Reader) -> Result<Selection> {
+        let filter = Filter::take(&mut params.0)?;
+        filter.criteria.check_cities()?;
+        reader.check(&filter.criteria.zips)?;
+        let levels: [(&str, &'static [Level]); 3] = [
+            ("possible", &[Level::Possible, Level::Strong]),
+            ("strong", &[Level::Strong]),
+            ("suspect", &[Level::Suspect]),
+        ];
+        let kinds = [
+            ("underpriced", Kinds::Underpriced),
+            ("bargain", Kinds::Bargain),
+            ("renovation", Kinds::Renovation),
+            ("all", Kinds::All),
+        ];
+        let confidences = [("medium", Confidence::Medium), ("high", Confidence::High)];
+        let wanted = caveats(params, "caveat")?;
+        let with_distressed = params.choice("distressed", &[("false", false), ("true", true)])?
+            || wanted.contains(Caveat::Distressed);
+        let hidden = (!with_distressed).then_some(Caveat::Distressed);
+        Ok(Selection {
+            filter,
+            view: View::take(params, reader, 3)?,
+            kinds: params.choice("kind", &kinds)?,
+            levels: params.choice("level", &levels)?,
+            confidence: params.choice("confidence", &confidences)?,
+            discount_min: params.number("min_discount", 0.0..=1.0)?.unwrap_or(0.0),
+            wanted,
+            unwanted: caveats(params, "without_caveat")?.iter().chain(hidden).collect(),
+        })
+    }
+
+    /// Returns the flag under which a home is selected.
+    pub(super) fn select(&self, flags: &Flags) -> Option<Flag> {
+        let candidates = match self.kinds {
+            Kinds::Underpriced => [flags.as_is, None],
+            Kinds::Bargain => [flags.as_is.filter(|_| flags.kind == Kind::Bargain), None],
+            Kinds::Renovation => [flags.after_repair, None],
+            Kinds::All => [flags.after_repair, flags.as_is],
+        };
+        candidates.into_iter().flatten().find(|flag| {
+            self.levels.contains(&flag.level)
+                && flag.confidence >= self.confidence
+                && flag.discount >= self.discount_min
+                && (self.wanted.is_empty() || flags.caveats.intersects(self.wanted))
+                && !flags.caveats.intersects(self.unwanted)
+        })
+    }
+
+    /// Returns whether a home has a caveat that the caller is not looking for.
+    pub(super) fn has_drawback(&self, Flags { caveats, .. }: &Flags) -> bool {
+        let caveats =
+            if self.kinds == Kinds::Renovation { caveats.after_repair() } else { *caveats };
+        caveats.iter().any(|caveat| !self.wanted.contains(caveat))
+    }
+
+    pub(super) fn accepts_listing(&self, zip: Zip, listing: &Listing<'_>) -> bool {
+        self.filter.matches(zip, listing) && (listing.allows_valuation() || self.view.is_full)
+    }
+
+    pub(super) fn accepts_zip(&self, zip: Zip) -> bool {
+        self.filter.criteria.zips.is_empty() || self.filter.criteria.zips.contains(&zip)
+    }
+}

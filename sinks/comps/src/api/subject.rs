@@ -1,0 +1,63 @@
+//! The listing that a request values.
+
+use platbook_client::Versioned;
+use platbook_listing::{Date, Field, Listing, Visibility};
+use platbook_protocol::{Revision, Zip};
+use platbook_valuation::{Abstention, Caveat, Caveats, Facts, Home, MODEL_VERSION};
+
+use super::params::View;
+use crate::valuation::{NOTICE, Valuation};
+
+/// A listing to be valued.
+pub(super) struct Subject<'a> {
+    pub(super) id: Option<String>,
+    pub(super) revision: Option<Revision>,
+    pub(super) zip: Zip,
+    pub(super) listing: Listing<'a>,
+}
+
+pub(super) fn zip_text(zip: Zip) -> Option<String> {
+    (zip != Zip::Unknown).then(|| zip.to_string())
+}
+
+impl Subject<'_> {
+    pub(super) fn stored(found: &Versioned) -> Subject<'_> {
+        Subject {
+            id: Some(found.id.to_string()),
+            revision: Some(found.revision),
+            zip: found.zip,
+            listing: platbook_listing::read(found.body()),
+        }
+    }
+
+    pub(super) fn home(&self, corrections: &Facts) -> Result<Home, Abstention> {
+        Home::read_corrected(self.id.as_deref().unwrap_or_default(), &self.listing, corrections)
+    }
+
+    /// Returns the fields that do not depend on an estimate.
+    pub(super) fn describe(&self, today: i32) -> Valuation {
+        let listing = &self.listing;
+        let original = listing.money(Field::OriginalListPrice).zip(listing.list_price());
+        let time_on_market = listing.time_on_market(self.revision.map(Revision::time));
+        let caveats = Caveats::of(listing);
+        Valuation {
+            id: self.id.clone(),
+            revision: self.revision.map(|revision| revision.to_string()),
+            zip: zip_text(self.zip),
+            asking_price: listing.list_price(),
+            distressed: caveats.contains(Caveat::Distressed),
+            caveats: caveats.iter().collect(),
+            price_cut: original.filter(|(first, now)| first > now).map(|(first, now)| first - now),
+            days_on_market: time_on_market.and_then(|time| time.days(Date(today))),
+            listing: listing.public_json(),
+            model: MODEL_VERSION.to_string(),
+            notice: NOTICE.to_string(),
+            ..Valuation::default()
+        }
+    }
+
+    /// Comparables would reveal a withheld address through their distances and weights.
+    pub(super) fn is_locatable(&self, view: &View) -> bool {
+        view.is_full || self.listing.visibility() == Visibility::Public
+    }
+}
