@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use platbook_program::{output, table};
 use platbook_valuation::{Basis, Caveat};
 use serde::Serialize;
@@ -21,7 +21,7 @@ pub(crate) struct OpportunitiesArgs {
     #[command(flatten)]
     filters: Filters,
     /// Any other search filter, such as `feature=garage`; may be repeated
-    #[arg(long, value_name = "NAME=VALUE", value_parser = parameter)]
+    #[arg(long, value_name = "NAME=VALUE")]
     filter: Vec<String>,
     /// Maximum number of results [default: 20; all for CSV and NDJSON]
     #[arg(long, value_name = "N")]
@@ -88,16 +88,19 @@ fn price(text: &str) -> Result<u64, &'static str> {
     amount.ok_or("expected a price such as 500000, $500,000 or 500k")
 }
 
-fn path(args: &OpportunitiesArgs) -> String {
+fn path(args: &OpportunitiesArgs) -> Result<String> {
     let mut path = format!("/v1/opportunities?view={}", args.display.view());
     path += &query(&args.filters);
-    path.extend(args.filter.iter().map(|filter| format!("&{filter}")));
-    path
+    for filter in &args.filter {
+        let pair = parameter(filter).map_err(|error| anyhow!("--filter {filter}: {error}"))?;
+        path += &format!("&{pair}");
+    }
+    Ok(path)
 }
 
 pub(crate) async fn run(args: OpportunitiesArgs) -> Result<()> {
     let service = args.service.connect()?;
-    let path = path(&args);
+    let path = path(&args)?;
     let is_export = matches!(args.display.format(), Format::Csv | Format::Ndjson);
     let default_limit = if is_export { usize::MAX } else { SHOWN_BY_DEFAULT };
     let limit = args.limit.map_or(default_limit, |limit| limit.get());
