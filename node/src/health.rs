@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
-use platbook_server::blocking::blocking;
 use tokio::sync::SetOnce;
 use tokio::time::Instant;
 use tracing::{error, warn};
@@ -208,7 +207,7 @@ async fn keep(
     mark: impl FnOnce(&DataDir) -> Result<(), NodeError> + Send + 'static,
 ) {
     let own = node.clone();
-    let kept = blocking(move || mark(own.data())).await;
+    let kept = node.write(move || mark(own.data())).await;
     if !matches!(kept, Ok(Ok(()))) {
         error!(?kept, "failed to persist the disk fault marker");
     }
@@ -222,7 +221,7 @@ async fn watch_disk(node: Arc<Node>) {
             return node.poison(format!("store: {reason}"));
         }
         let store = node.disk().store.clone();
-        if let Ok(Err(error)) = blocking(move || store.restore_write_limits()).await {
+        if let Ok(Err(error)) = node.write(move || store.restore_write_limits()).await {
             warn!(%error, "failed to record the write limits");
         }
         let mut leads = false;
@@ -245,7 +244,7 @@ async fn trim(node: Arc<Node>) {
         sampled_at = Instant::now();
         node.health().log_bytes_per_second.store(rate, Ordering::Relaxed);
         let (log, now) = (node.disk().log.clone(), clocks::retention_time(&node));
-        let collected = blocking(move || log.collect(now)).await;
+        let collected = node.write(move || log.collect(now)).await;
         let held_back = match collected {
             Ok(Ok(collected)) => collected.held_back,
             Ok(Err(error)) => {

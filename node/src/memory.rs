@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use platbook_server::blocking::blocking;
 use tokio::time::Instant;
 
 use crate::node::Node;
@@ -73,7 +72,7 @@ pub(crate) async fn watch(node: Arc<Node>) {
         {
             continue;
         }
-        let resized = blocking(move || {
+        let resized = node.write(move || {
             // Freed blocks stay resident until the heap is trimmed.
             let trimmed_in = may_trim.then(trim_heap);
             let resident = resident_bytes().unwrap_or(resident);

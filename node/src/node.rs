@@ -12,7 +12,7 @@ use platbook_protocol::map::ShardMap;
 use platbook_protocol::planted::Bug;
 use platbook_protocol::{NodeId, ReplicaId, ShardId};
 use platbook_server::Security;
-use platbook_server::blocking::blocking;
+use platbook_server::blocking::{WorkLost, blocking};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -217,6 +217,20 @@ impl Node {
         });
     }
 
+    /// Runs blocking work that changes the data directory. Cancelling its caller does not stop such
+    /// work, so shutdown waits for the work itself.
+    pub(crate) async fn write<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, WorkLost> {
+        let running = self.tasks.token();
+        blocking(move || {
+            let _running = running;
+            work()
+        })
+        .await
+    }
+
     pub(crate) fn memory(&self) -> Memory {
         self.memory
     }
@@ -236,7 +250,7 @@ impl Node {
     /// Adopts a map that another node sent.
     pub(crate) async fn accept_form(self: &Arc<Node>, first_map: ShardMap) -> Result<(), String> {
         let node = self.clone();
-        let adopted = blocking(move || node.belong(first_map, ReplicaId(0)));
+        let adopted = self.write(move || node.belong(first_map, ReplicaId(0)));
         adopted.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())
     }
 

@@ -88,7 +88,7 @@ async fn keep(node: &Arc<Node>, map: &Arc<ShardMap>) -> bool {
             own.data().raise_level(own.config().node(), kept.level)?;
             own.data().keep_map(&kept)
         };
-        match blocking(write).await {
+        match node.write(write).await {
             Ok(Ok(())) => break,
             Ok(Err(error)) => error!(%error, "failed to persist the shard map; retrying"),
             Err(_) => return false,
@@ -118,7 +118,7 @@ async fn free_left(node: &Arc<Node>, map: &ShardMap) -> bool {
         let unused = map.shard(id).is_some_and(|shard| !here(&shard));
         let (store, log, slots) =
             (node.disk().store.clone(), node.disk().log.clone(), map.first_slots(id));
-        let freed = blocking(move || {
+        let freed = node.write(move || {
             if unused {
                 store.destroy(id, slots)?;
             }
@@ -137,7 +137,7 @@ async fn free_left(node: &Arc<Node>, map: &ShardMap) -> bool {
 /// Returns whether anything was deleted.
 async fn free_unplaced(node: &Arc<Node>, map: &Arc<ShardMap>) -> bool {
     let (own, store, map) = (node.config().node(), node.disk().store.clone(), map.clone());
-    let freed = blocking(move || {
+    let freed = node.write(move || {
         let mut is_any = false;
         for id in map.transitions.origins.keys() {
             if map.replica_on(*id, own).is_none() && store.has(*id)? {
@@ -313,7 +313,7 @@ async fn give_up(node: &Arc<Node>, shard: &Shard) {
     node.raft_groups().remove(shard.id());
     shard.stop().await;
     let (store, log) = (shard.store().clone(), node.disk().log.clone());
-    let freed = blocking(move || {
+    let freed = node.write(move || {
         // Remove the log last: cleanup after a crash finds leftover replicas by their logs.
         store.destroy()?;
         log.remove_group(replica)?;

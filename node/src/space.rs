@@ -17,7 +17,6 @@ use std::time::Duration;
 use platbook_engine::command::{self, Command};
 use platbook_engine::store::Compaction;
 use platbook_protocol::op::Op;
-use platbook_server::blocking::blocking;
 use tracing::{error, info, warn};
 
 use crate::config::{DISK_FREE_PERCENT, LOG_SEGMENT_BYTES_MIN, NodeConfig};
@@ -198,7 +197,7 @@ pub(crate) async fn watch(node: Arc<Node>) {
             false => info!(free, table_bytes, "enabling compactions"),
         }
         // The change takes effect even if RocksDB cannot write its options file.
-        if let Ok(Err(error)) = blocking(move || store.pause_compactions(must_pause)).await {
+        if let Ok(Err(error)) = node.write(move || store.pause_compactions(must_pause)).await {
             warn!(%error, "failed to record the compaction setting");
         }
     }

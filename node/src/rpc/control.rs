@@ -206,7 +206,7 @@ pub(super) async fn prepare_level(node: &Arc<Node>, body: Bytes) -> Result<(), R
         return Err(RpcError::BadRequest { reason });
     }
     let own = node.clone();
-    let raised = blocking(move || own.data().raise_level(own.config().node(), level)).await;
+    let raised = node.write(move || own.data().raise_level(own.config().node(), level)).await;
     let unavailable = |reason| RpcError::Unavailable { shard: ShardId::SYSTEM, reason };
     raised.map_err(|e| unavailable(e.to_string()))?.map_err(|e| unavailable(e.to_string()))
 }
