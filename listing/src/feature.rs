@@ -102,6 +102,9 @@ impl Listing<'_> {
             let count = match feature {
                 Feature::Garage => self.number(Field::GarageSpaces),
                 Feature::Fireplace => self.number(Field::FireplacesTotal),
+                Feature::Basement => {
+                    self.number(Field::BelowGradeFinishedArea).filter(|area| *area > 0.0)
+                }
                 _ => None,
             };
             let mut found = count.is_some_and(|count| count > 0.0);

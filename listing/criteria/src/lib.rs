@@ -11,6 +11,7 @@ mod keys;
 mod measure;
 mod number;
 pub mod place;
+mod plural;
 pub mod public;
 
 pub use criteria::{Criteria, Limits, MAY_REPEAT, bad, places, value};
@@ -18,6 +19,7 @@ pub use filter::{Filter, PURCHASE_MIN};
 pub use keys::{city_key, key, status_key, subtype_key};
 pub use measure::{Measure, Range};
 pub use number::NumericField;
+pub use plural::make_singular;
 // Unlike a type alias, a re-export keeps `use Number::Price` working.
 #[deprecated(note = "renamed to `NumericField`")]
 #[doc(hidden)]

@@ -71,6 +71,10 @@ impl Service {
     }
 }
 
+/// The street map that a visitor can choose. Nothing is loaded from it before that.
+const OFFERED_TILES: (&str, &str) =
+    ("PLATBOOK_CONSOLE_OFFER_TILES", "https://tile.openstreetmap.org/{z}/{x}/{y}.png");
+
 /// The running services. Dropping this kills them; each resumes from its checkpoint on restart.
 pub(crate) struct Services {
     running: Vec<Running>,
@@ -158,6 +162,9 @@ impl Services {
             }
             Service::Warehouse | Service::Backup => command.args(["--every", "5", "--to"]).arg(dir),
             Service::Console => {
+                if std::env::var_os(OFFERED_TILES.0).is_none() {
+                    command.env(OFFERED_TILES.0, OFFERED_TILES.1);
+                }
                 command.arg("--operator").arg(format!("--monitor=ingest=http://{}", plan.ingest))
             }
         };

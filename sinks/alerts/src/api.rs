@@ -6,6 +6,7 @@
 
 mod accounts;
 mod backup;
+mod entries;
 mod links;
 mod preview;
 mod sign_in;
@@ -49,6 +50,8 @@ pub(crate) fn routes(app: Arc<App>) -> Router {
             "/v1/users/{user}/favourites/{id}",
             put(accounts::add_favourite).delete(accounts::remove_favourite),
         )
+        .route("/v1/users/{user}/entries/{kind}", get(entries::list))
+        .route("/v1/users/{user}/entries/{kind}/{id}", put(entries::save).delete(entries::remove))
         .route("/v1/sign-in-links", post(sign_in::issue))
         .route("/v1/sign-ins", post(sign_in::consume))
         .route("/v1/backup", get(backup::download))

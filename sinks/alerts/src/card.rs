@@ -8,6 +8,8 @@ use crate::comps::{Comparable, Estimate, Valuation};
 use crate::notification::{Notification, is_history};
 use crate::saved::EventKind;
 
+const KM_PER_MILE: f64 = 1.609_344;
+
 /// The template values for one listing.
 #[derive(Debug, Serialize)]
 pub(crate) struct Card {
@@ -93,7 +95,7 @@ fn rooms(beds: Option<u16>, baths: Option<f64>, area: Option<u32>) -> impl Itera
     let parts = [
         beds.map(|beds| if beds == 0 { "Studio".to_string() } else { count(beds.into(), "bed") }),
         baths.map(|baths| count(baths, "bath")),
-        area.map(|area| format!("{} sqft", with_commas(area.into()))),
+        area.map(|area| format!("{} sq ft", with_commas(area.into()))),
     ];
     parts.into_iter().flatten()
 }
@@ -152,7 +154,7 @@ fn explain(valuation: &Valuation) -> Option<Explanation> {
         parts.push(match home.relation.as_deref() {
             Some("previous_sale") => "this home".to_string(),
             Some("same_building") => "same building".to_string(),
-            _ => format!("{:.1} km away", home.distance_km),
+            _ => format!("{:.2} mi away", home.distance_km / KM_PER_MILE),
         });
         let name = if home.address.is_empty() { &home.id } else { &home.address };
         format!("{name}: {}", parts.join(" · "))

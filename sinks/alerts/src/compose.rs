@@ -5,7 +5,7 @@ use lettre::message::header::{HeaderName, HeaderValue};
 use lettre::message::{Mailbox, MultiPart, SinglePart};
 use minijinja::{Environment, context};
 
-use crate::saved::SavedSearch;
+use crate::saved::{EventKind, SavedSearch};
 use crate::select::Selection;
 use crate::state::outbox::Email;
 
@@ -52,9 +52,12 @@ impl Composer {
             card.page = self.listing_page.as_ref().map(|page| page.replace("{id}", &id));
         }
         let count = cards.len() + more;
+        let are_opportunities =
+            listed.iter().all(|(_, event)| event.kind == EventKind::Opportunity);
+        let noun = if are_opportunities { "opportunities" } else { "updates" };
         let subject = match &cards[..] {
             [home] if count == 1 => format!("{}: {}, {}", home.headline, home.price, home.address),
-            _ => format!("{count} homes: {}", saved.name),
+            _ => format!("{count} {noun} for your search: {}", saved.name),
         };
         let unsubscribe = self.link("u", saved);
         let parts = context! {

@@ -66,10 +66,11 @@ impl Valuation {
         let is_flagged = |estimate: &Estimate| {
             meets(&estimate.level, "strong", &saved.level)
                 && meets(&estimate.confidence, "high", &saved.confidence)
+                && estimate.discount >= saved.refinements.min_discount
         };
         let is_underpriced = is_flagged(&self.as_is);
         let is_renovation = self.after_repair.as_ref().is_some_and(is_flagged);
-        !self.distressed
+        saved.refinements.accept_caveats(&self.caveats, self.distressed)
             && match saved.kind {
                 None | Some(OpportunityKind::Underpriced) => is_underpriced,
                 Some(OpportunityKind::Bargain) => is_underpriced && self.after_repair.is_none(),
@@ -145,6 +146,7 @@ impl Comps {
         };
         let mut all_kinds = body.clone();
         all_kinds["kind"] = "all".into();
+        all_kinds["distressed"] = true.into();
         let mut response = send(all_kinds.to_string()).await?;
         if response.status() == StatusCode::BAD_REQUEST {
             // During an upgrade, the comps service may not know `kind` yet.

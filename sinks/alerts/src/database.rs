@@ -10,6 +10,7 @@ use std::collections::HashSet;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use crate::entry::{Entry, EntryKind};
 use crate::matching::{Bucket, BucketQuery, Cursor, Ranges};
 use crate::postgres::Postgres;
 use crate::profile::Profile;
@@ -115,6 +116,11 @@ operations! {
     /// Returns `false` if the user has too many favourites.
     add_favourite(user: String, id: String, now: u64) -> bool;
     remove_favourite(user: String, id: String) -> ();
+    /// Returns a user's entries of one kind, by ID.
+    entries(user: String, kind: EntryKind) -> Vec<Entry>;
+    /// Creates or replaces an entry. Returns `false` if the user has too many of its kind.
+    save_entry(user: String, entry: Entry) -> bool;
+    remove_entry(user: String, kind: EntryKind, id: String) -> ();
     /// Counts a request for a sign-in link, or returns `false` if it exceeds a rate limit.
     admit_sign_in(address: &str, client: Option<&str>, now: u64) -> bool;
     /// Stores a link under the hash of its token.

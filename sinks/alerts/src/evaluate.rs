@@ -5,10 +5,13 @@
 //! each records how far the scan of the searches has come. Memory therefore does not depend on the
 //! number of matches, and a crash neither repeats nor skips one.
 
+use std::collections::HashMap;
+
 use platbook_runtime::SinkError;
 use tokio_util::sync::CancellationToken;
 
 use crate::app::App;
+use crate::keywords::Text;
 use crate::matching::{Candidate, Cursor, PAGE_PAIRS, Scan};
 use crate::notification::{Comparison, Versions};
 use crate::profile::Profile;
@@ -65,7 +68,7 @@ async fn evaluate(
         batch.iter().filter_map(|(id, transition)| Some((id, Versions::new(transition)?))).unzip();
     let comparisons: Vec<Comparison<'_>> = versions.iter().map(Versions::compare).collect();
     let listings = comparisons.iter().map(|one| (one.after.0, &one.after.1)).collect();
-    let mut scan = Scan::new(listings, resume.unwrap_or_default());
+    let mut scan = Scan::new(listings, resume.unwrap_or_default()).with_ids(ids.iter().copied());
     let mut is_stored = resume.is_some();
     loop {
         let mut matches = Vec::new();
@@ -83,12 +86,33 @@ async fn evaluate(
                 }
             }
         }
+        drop_without_keywords(app, &mut matches).await;
         let due = app.clock.wall().0 + app.wait_ms / GROUPING_DIVISOR;
         app.database.notify(matches, step(batch, is_stored, scan.cursor())?, due).await?;
         is_stored = true;
         if scan.cursor().is_none() || stop.is_cancelled() {
             return Ok(());
         }
+    }
+}
+
+/// Keeps listings that lack a search's keywords from filling its queue. Profiles have no text, so
+/// this reads the store. If that fails, the matches stay, and are checked when they are rendered.
+async fn drop_without_keywords(app: &App, matches: &mut Vec<Match>) {
+    const READ_MAX: usize = 100;
+    let with_keywords = matches.iter().filter(|one| !one.saved.refinements.keywords.is_empty());
+    let mut ids: Vec<String> = with_keywords.map(|one| one.listing.clone()).collect();
+    ids.sort_unstable();
+    ids.dedup();
+    for ids in ids.chunks(READ_MAX) {
+        let Ok(found) = app.client.compare(ids.iter().map(String::as_str)).await else { return };
+        let texts = ids.iter().zip(found).filter_map(|(id, stored)| {
+            Some((id, Text::of(&platbook_listing::read(stored?.body()))))
+        });
+        let texts: HashMap<_, _> = texts.collect();
+        matches.retain(|Match { listing, saved, .. }| {
+            texts.get(listing).is_none_or(|text| text.has_all(&saved.refinements.keywords))
+        });
     }
 }
 

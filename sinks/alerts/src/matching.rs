@@ -24,6 +24,8 @@ use crate::state::Result;
 const ZIP_KEY: Bucket = 0x7f << 56;
 /// Tags the key of a city bucket.
 const CITY_KEY: Bucket = 0x7e << 56;
+/// Tags the key of the bucket of a favourite.
+const LISTING_KEY: Bucket = 0x7d << 56;
 /// The bucket for areas that are too large to cover with [`CELLS_MAX`] cells.
 const ANYWHERE: Bucket = 0;
 /// The zoom levels at which areas are indexed.
@@ -82,8 +84,17 @@ fn zip_bucket(zip: Zip) -> Bucket {
 
 /// A hash collision only adds candidates.
 fn city_bucket(city: &str) -> Bucket {
-    let hash = blake3::hash(city_key(city).as_bytes());
-    CITY_KEY | hash.as_bytes()[..7].iter().fold(0, |key, byte| key << 8 | i64::from(*byte))
+    CITY_KEY | hash(&city_key(city))
+}
+
+/// Returns the bucket of the searches that follow a listing as a favourite.
+pub(crate) fn listing_bucket(id: &str) -> Bucket {
+    LISTING_KEY | hash(id)
+}
+
+fn hash(text: &str) -> Bucket {
+    let hash = blake3::hash(text.as_bytes());
+    hash.as_bytes()[..7].iter().fold(0, |key, byte| key << 8 | i64::from(*byte))
 }
 
 /// Returns the buckets and the prefilter of a search, or `None` if it is not indexed.
@@ -94,6 +105,9 @@ pub(crate) fn index_entries(saved: &SavedSearch) -> Option<(Vec<Bucket>, Ranges)
     // A match must lie in all areas, so indexing any one of them is sufficient.
     let mut keys: Vec<Bucket> =
         match criteria.areas.iter().find_map(|area| area.cells(&LEVELS, CELLS_MAX)) {
+            _ if saved.refinements.favourites => {
+                saved.listings.iter().map(|id| listing_bucket(id)).collect()
+            }
             _ if !criteria.zips.is_empty() => {
                 criteria.zips.iter().copied().map(zip_bucket).collect()
             }
@@ -165,6 +179,16 @@ impl Scan {
             }
         }
         Scan { cursor: (!probes.is_empty()).then_some(cursor), probes }
+    }
+
+    /// Also visits the searches for favourites, given the IDs of the listings in their order.
+    pub(crate) fn with_ids<'a>(mut self, ids: impl Iterator<Item = &'a String>) -> Scan {
+        // This bucket has every listing's probe, in the same order.
+        let probes = self.probes.get(&ANYWHERE).cloned().unwrap_or_default();
+        for (id, probe) in ids.zip(probes) {
+            self.probes.entry(listing_bucket(id)).or_default().push(probe);
+        }
+        self
     }
 
     /// Returns the position from which a new scan would continue, or `None` at the end.

@@ -91,7 +91,8 @@ async fn notify(app: &App, flagged: &[Flagged], cursor: &str) -> Result<()> {
     let due = app.clock.wall().0 + app.wait_ms + app.wait_ms / GROUPING_DIVISOR + RESOLVE_MS;
     let parsed: Vec<_> = flagged.iter().map(|one| one.profile.listing()).collect();
     let zips: Vec<_> = flagged.iter().map(|one| one.profile.zip).collect();
-    let mut scan = Scan::new(zips.into_iter().zip(&parsed).collect(), Cursor::default());
+    let scan = Scan::new(zips.into_iter().zip(&parsed).collect(), Cursor::default());
+    let mut scan = scan.with_ids(flagged.iter().map(|one| &one.id));
     let mut matches = Vec::new();
     while scan.cursor().is_some() {
         for Candidate { search, saved, filter, listings } in scan.next_page(&app.database).await? {

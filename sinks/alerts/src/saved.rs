@@ -6,6 +6,7 @@ use platbook_protocol::Zip;
 use platbook_protocol::problem::Code;
 use serde::{Deserialize, Serialize};
 
+use crate::refinements::{self, Refinements};
 use crate::{address, schedule};
 
 /// The maximum number of values in a list such as `zip`.
@@ -98,6 +99,11 @@ pub(crate) struct SavedSearch {
     /// Whether the search was saved with ZIP-limited credentials, which restricts its comparables.
     #[serde(default)]
     pub(crate) is_zip_limited: bool,
+    #[serde(flatten)]
+    pub(crate) refinements: Refinements,
+    /// The user's favourites if the search is limited to them. The database keeps them current.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) listings: Vec<String>,
 }
 
 impl SavedSearch {
@@ -105,7 +111,8 @@ impl SavedSearch {
     pub(crate) fn parse(user: &str, name: &str, body: &[u8]) -> Result<SavedSearch, ApiError> {
         check_name("user", user)?;
         check_name("name", name)?;
-        let all = parse_fields(body)?;
+        let mut all = parse_fields(body)?;
+        let refinements = Refinements::take(&mut all)?;
         let mut others = all.clone();
         let criteria = Filter::take(&mut others)?.criteria;
         criteria.check_cities()?;
@@ -127,11 +134,14 @@ impl SavedSearch {
             confidence: None,
             kind: None,
             is_zip_limited: false,
+            refinements,
+            listings: Vec::new(),
         };
         for (name, text) in others {
             saved.set(&name, &text)?;
         }
-        if criteria.zips.is_empty() && criteria.cities.is_empty() && criteria.areas.is_empty() {
+        let places = criteria.zips.len() + criteria.cities.len() + criteria.areas.len();
+        if places == 0 && !saved.refinements.favourites {
             return Err(bad(
                 "a location is required: set `zip`, `city`, `bounds`, `polygon` or `near`",
             ));
@@ -139,8 +149,10 @@ impl SavedSearch {
         if saved.email.is_empty() {
             return Err(bad("`email` is required"));
         }
-        if saved.kind.is_some() && !saved.events.contains(&EventKind::Opportunity) {
-            return Err(bad("kind: applies only if `events` includes `opportunity`"));
+        if (saved.kind.is_some() || saved.refinements.concern_opportunities())
+            && !saved.events.contains(&EventKind::Opportunity)
+        {
+            return Err(bad("`kind`, `min_discount` and caveats need the event `opportunity`"));
         }
         if saved.events.is_empty() {
             saved.events = DEFAULT_EVENTS.to_vec();
@@ -184,7 +196,9 @@ impl SavedSearch {
                 self.quiet =
                     Some(QuietHours { from: hour(name, from)?, until: hour(name, until)? });
             }
-            "q" => return Err(bad("q: a saved search takes filters, such as `city`, but no text")),
+            "q" => {
+                return Err(bad("q: a saved search takes filters, such as `city`, and `keywords`"));
+            }
             _ => return Err(bad(format!("unknown field `{name}`"))),
         }
         Ok(())
@@ -197,7 +211,7 @@ impl SavedSearch {
 
     /// Returns whether the search sends email.
     pub(crate) fn is_active(&self) -> bool {
-        self.is_confirmed && !self.is_ended
+        self.is_confirmed && !self.is_ended && !self.refinements.paused
     }
 
     /// Takes over the history of the search that this one replaces.
@@ -238,6 +252,9 @@ impl SavedSearch {
         if self.events.contains(&EventKind::Opportunity) {
             fields["level"] = "strong".into();
             fields["confidence"] = "high".into();
+        }
+        for (name, value) in serde_json::json!(self.refinements).as_object().into_iter().flatten() {
+            fields[name] = value.clone();
         }
         if let Some(kind) = self.kind {
             fields["kind"] = serde_json::json!(kind);
@@ -280,7 +297,7 @@ pub(crate) fn check_name(field: &str, text: &str) -> Result<(), ApiError> {
 
 /// Converts a request body to parameters, and limits the length of its lists.
 pub(crate) fn parse_fields(body: &[u8]) -> Result<Vec<(String, String)>, ApiError> {
-    let lists = [&MAY_REPEAT[..], &["events"]].concat();
+    let lists = [&MAY_REPEAT[..], &["events"], &refinements::LISTS].concat();
     let pairs = params::object(body, &lists)?;
     for list in lists {
         let count = pairs.iter().filter(|(name, _)| name == list).count();
@@ -334,12 +351,14 @@ mod tests {
     }
 
     #[test]
-    fn a_stored_search_with_a_kind_opens() {
+    fn a_stored_search_with_every_optional_field_opens() {
         let stored = r#"{"user":"ada","name":"leads","email":"ada@example.com",
             "criteria":[["zip","98103"]],"when":"instant","events":["opportunity"],"hour":8,
             "time_zone":"UTC","quiet":null,"created":1,"link":"x","is_confirmed":true,
             "is_ended":false,"level":null,"confidence":null,"kind":"renovation",
-            "is_zip_limited":false}"#;
+            "is_zip_limited":false,"keywords":["porch"],"min_discount":0.25,"caveat":["any"],
+            "without_caveat":["teardown"],"distressed":true,"favourites":true,"paused":true,
+            "listings":["A"]}"#;
         let saved: SavedSearch = serde_json::from_str(stored).unwrap();
         assert_eq!(saved.kind, Some(OpportunityKind::Renovation));
         assert_eq!(serde_json::to_string(&saved).unwrap(), stored.replace([' ', '\n'], ""));

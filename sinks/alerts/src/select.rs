@@ -15,8 +15,10 @@ use platbook_protocol::Zip;
 
 use crate::card::Card;
 use crate::comps::{Comps, Valuation};
+use crate::keywords::Text;
 use crate::notification::Notification;
 use crate::recent_homes::Mention;
+use crate::refinements::Refinements;
 use crate::saved::{EventKind, includes_zip};
 use crate::state::notifications::DueSearch;
 
@@ -99,9 +101,11 @@ pub(crate) async fn select(
     pending.sort_by_key(|(_, event)| {
         (event.opportunity_price.is_none(), event.kind, Reverse(event.at))
     });
+    let Refinements { keywords, favourites, .. } = &due.saved.refinements;
+    pending.retain(|(id, _)| !favourites || due.saved.listings.contains(id));
     let mut selector = Selector { comps, due, filter, found: Selection::default() };
     for batch in pending.chunks(READ_MAX) {
-        if selector.found.cards.len() == SHOWN_MAX {
+        if selector.found.cards.len() == SHOWN_MAX && keywords.is_empty() {
             selector.found.more += batch.len();
             continue;
         }
@@ -120,6 +124,7 @@ pub(crate) async fn select(
             let home = (zip, listing.home());
             if let Some(listing) = listing.into_public()
                 && filter.matches_ignoring_status(zip, &listing)
+                && (keywords.is_empty() || Text::of(&listing).has_all(keywords))
             {
                 selector.add(id, home, event.clone(), &listing).await;
             }

@@ -140,6 +140,7 @@ fn interpret(change: &Change) -> (Update, Vec<matching::Bucket>) {
         listing.count_warnings();
         if !change.is_state {
             buckets = matching::buckets(change.zip, &listing);
+            buckets.push(matching::listing_bucket(change.id.as_str()));
         }
         profile = Some(Profile::new(change.zip, &listing));
     }

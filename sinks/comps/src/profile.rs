@@ -15,7 +15,7 @@ const UNKNOWN: u64 = u64::MAX;
 #[derive(Clone, Debug, PartialEq, Decode, Encode)]
 pub(crate) struct Profile {
     measures: [u64; Measure::ALL.len()],
-    place: Option<Place>,
+    pub(crate) place: Option<Place>,
     city: u64,
     status: u64,
     subtype: u64,
@@ -29,6 +29,10 @@ fn bits(is_set: impl Fn(Feature) -> bool) -> u32 {
 }
 
 impl Profile {
+    pub(crate) fn measure(&self, of: Measure) -> Option<u64> {
+        Some(self.measures[of as usize]).filter(|value| *value != UNKNOWN)
+    }
+
     /// Returns `None` if the listing is hidden.
     pub(crate) fn of(listing: &Listing<'_>) -> Option<Profile> {
         let listing = listing.clone().into_public()?;
@@ -61,7 +65,6 @@ pub(crate) fn matcher(filter: &Filter) -> impl Fn(Zip, &Profile) -> bool {
         filter.markets.is_empty() || filter.markets.iter().any(|name| name == Market::Sale.name());
     move |zip, profile| {
         let accepts = |wanted: &BTreeSet<u64>, hash| wanted.is_empty() || wanted.contains(&hash);
-        let measure = |of: Measure| Some(profile.measures[of as usize]).filter(|n| *n != UNKNOWN);
         has_sales
             && (zips.is_empty() || zips.contains(&zip))
             && accepts(&cities, profile.city)
@@ -70,7 +73,7 @@ pub(crate) fn matcher(filter: &Filter) -> impl Fn(Zip, &Profile) -> bool {
             && profile.types.iter().any(|hash| accepts(&types, *hash))
             && profile.features & required == required
             && profile.features & excluded == 0
-            && ranges.iter().all(|range| range.contains(measure(range.of)))
+            && ranges.iter().all(|range| range.contains(profile.measure(range.of)))
             && criteria.areas.iter().all(|area| profile.place.is_some_and(|at| area.contains(at)))
     }
 }

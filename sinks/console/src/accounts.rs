@@ -12,14 +12,14 @@ use axum::extract::{FromRequestParts, Path, State};
 use axum::response::Response;
 use bytes::Bytes;
 use http::request::Parts;
-use http::{HeaderMap, Method};
+use http::{HeaderMap, HeaderValue, Method, header};
 use platbook_api::params::{self, Document};
 use platbook_api::{ApiError, Reader};
 use platbook_criteria::bad;
 use platbook_http::encode;
 use platbook_protocol::problem::Code;
 use platbook_server::Grant;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use crate::api::{ApiResult, configured, not_found, take_array};
 use crate::app::App;
@@ -82,6 +82,35 @@ pub(crate) async fn forward(
     headers: HeaderMap,
 ) -> ApiResult<Response> {
     configured(app.alerts.as_ref(), "alerts")?.forward(method, &path, &headers, Bytes::new()).await
+}
+
+/// Forwards a `PUT` with its body.
+pub(crate) async fn put(
+    State(app): State<Arc<App>>,
+    UserPath { path, .. }: UserPath,
+    Document(body): Document,
+) -> ApiResult<Response> {
+    let alerts = configured(app.alerts.as_ref(), "alerts")?;
+    alerts.forward(Method::PUT, &path, &HeaderMap::new(), body).await
+}
+
+/// Adds a favourite. A signed-in user also gets the search that reports its price cuts.
+pub(crate) async fn favour(
+    State(app): State<Arc<App>>,
+    UserPath { path, session }: UserPath,
+) -> ApiResult<Response> {
+    let alerts = configured(app.alerts.as_ref(), "alerts")?;
+    if let Some(Session { sub, email: Some(email), .. }) = session {
+        let path = format!("/v1/users/{}/searches/Favourites", encode(&sub));
+        let search = json!({"email": email, "favourites": true, "events": ["price"]}).to_string();
+        // An existing search may be paused or unsubscribed, and must stay so. Any other refusal
+        // is no reason to lose the favourite; the saved page then offers the emails.
+        let create_only = [(header::IF_NONE_MATCH, HeaderValue::from_static("*"))];
+        alerts
+            .forward(Method::PUT, &path, &create_only.into_iter().collect(), search.into())
+            .await?;
+    }
+    alerts.forward(Method::PUT, &path, &HeaderMap::new(), Bytes::new()).await
 }
 
 /// Saves a search. A signed-in user's emails can go only to the address of the account.

@@ -1,6 +1,7 @@
 //! The console's routes and the permission that each one requires.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::State;
@@ -21,6 +22,11 @@ use crate::operations::{self, reports};
 use crate::{
     accounts, basemap, events, files, history, listings, market, places, search, valuations,
 };
+
+/// A change stream reconnects indefinitely, so reading a ZIP needs a deadline of its own.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+const FAILING_TIMEOUT: Duration = Duration::from_secs(4);
+const STORE_UNAVAILABLE: &str = "listings are unavailable right now: try again in a few minutes";
 
 pub(crate) type ApiResult<T = Json<Value>> = Result<T, ApiError>;
 
@@ -49,7 +55,9 @@ fn account_routes() -> Router<Arc<App>> {
         .route("/api/account/searches", get(accounts::forward))
         .route("/api/account/searches/{name}", put(accounts::save).delete(accounts::forward))
         .route("/api/account/favourites", get(accounts::forward))
-        .route("/api/account/favourites/{id}", put(accounts::forward).delete(accounts::forward))
+        .route("/api/account/favourites/{id}", put(accounts::favour).delete(accounts::forward))
+        .route("/api/account/entries/{kind}", get(accounts::forward))
+        .route("/api/account/entries/{kind}/{id}", put(accounts::put).delete(accounts::forward))
         .route("/api/account/mails", get(accounts::emails))
         .route("/api/alerts/users/{user}", delete(accounts::forward))
         .route("/api/alerts/users/{user}/searches", get(accounts::forward))
@@ -78,6 +86,10 @@ pub(crate) fn routes(app: Arc<App>) -> Router {
         .route("/api/reductions/{zip}", get(market::reductions))
         .route("/api/opportunities", get(valuations::opportunities))
         .route("/api/estimates/{id}", get(valuations::estimate))
+        .route("/api/estimates", get(valuations::estimates))
+        .route("/api/leads", get(valuations::leads))
+        .route("/api/rankings", get(market::rankings))
+        .route("/api/related/{id}", get(market::related))
         .route("/api/places", get(places::get))
         .route("/api/map/land/{tile}", get(basemap::land))
         .route("/api/map/outlines", get(basemap::outlines))
@@ -139,12 +151,26 @@ async fn forbid_caching(mut response: Response) -> Response {
 }
 
 pub(crate) fn store_error(error: Error) -> ApiError {
-    if let Some(code) = error.problem().and_then(|problem| problem.known_code()) {
-        return ApiError::new(code, format!("store request failed: {error}"));
+    let code = error.problem().and_then(|problem| problem.known_code());
+    if let Some((code, problem)) = code.zip(error.problem()).filter(|(_, it)| it.status < 500) {
+        return ApiError::new(code, problem.detail.clone());
     }
-    // A connection error contains an internal address, which end users should not see.
+    // The cause names shards or internal addresses, which mean nothing to a visitor.
     tracing::warn!(%error, "store request failed");
-    ApiError::new(Code::ShardUnavailable, "the listing store is unavailable: try again later")
+    ApiError::new(code.unwrap_or(Code::ShardUnavailable), STORE_UNAVAILABLE)
+}
+
+/// Runs a read of the store, but gives up early if the store is known to be failing.
+pub(crate) async fn read_store<T>(
+    app: &App,
+    read: impl Future<Output = Result<T, Error>>,
+) -> ApiResult<T> {
+    // Other shards may still work, so the read is tried even then.
+    let timeout = if app.freshness.stale_for().is_some() { FAILING_TIMEOUT } else { READ_TIMEOUT };
+    let result = tokio::time::timeout(timeout, read).await;
+    result
+        .map_err(|_| ApiError::new(Code::ShardUnavailable, STORE_UNAVAILABLE))?
+        .map_err(store_error)
 }
 
 /// Returns an optional service, or an error that names the flag that configures it.

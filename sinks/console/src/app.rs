@@ -13,8 +13,9 @@ use crate::auth::SignIn;
 use crate::basemap::Basemap;
 use crate::cache::{Cache, Expiring};
 use crate::events::Streams;
+use crate::freshness::Freshness;
 use crate::live::Live;
-use crate::market::Mirror;
+use crate::market::{Mirror, RankingCache};
 use crate::operations::Sampler;
 use crate::service::Service;
 use crate::warehouse::Warehouse;
@@ -29,6 +30,9 @@ pub(crate) struct App {
     /// The directory of chaos test reports.
     pub(crate) reports: Option<PathBuf>,
     pub(crate) live: Live,
+    pub(crate) freshness: Freshness,
+    /// Whether listing pages name the agent.
+    pub(crate) with_agents: bool,
     pub(crate) streams: Streams,
     /// Whether pages load pictures from the hosts named in listings.
     pub(crate) with_pictures: bool,
@@ -39,6 +43,7 @@ pub(crate) struct App {
     /// The content security policy of the pages.
     pub(crate) policy: HeaderValue,
     pub(crate) markets: Cache<Zip, Mirror>,
+    pub(crate) rankings: RankingCache,
     /// Limits the concurrent reads of whole ZIPs.
     pub(crate) zip_reads: Semaphore,
     /// The positions of map labels, by the SHA-256 of the query that locates them.

@@ -48,6 +48,9 @@ pub(crate) struct MapArgs {
     /// Street map: a raster tile URL with {z}, {x} and {y}, or a Protomaps PMTiles file
     #[arg(long, value_name = "URL|FILE", env = "PLATBOOK_CONSOLE_TILES")]
     tiles: Option<String>,
+    /// Without --tiles, a raster tile URL that is loaded only for visitors who choose streets
+    #[arg(long, value_name = "URL", env = "PLATBOOK_CONSOLE_OFFER_TILES")]
+    offer_tiles: Option<String>,
     /// Credit for the outlines and tiles, shown on maps
     #[arg(long, value_name = "TEXT", env = "PLATBOOK_CONSOLE_MAP_ATTRIBUTION")]
     map_attribution: Option<String>,
@@ -55,7 +58,13 @@ pub(crate) struct MapArgs {
 
 enum Tiles {
     Template(String),
-    Archive { file: Arc<std::fs::File>, bytes: u64, zoom_max: u8 },
+    /// A template that each visitor must choose first.
+    Offered(String),
+    Archive {
+        file: Arc<std::fs::File>,
+        bytes: u64,
+        zoom_max: u8,
+    },
 }
 
 /// The configured layers.
@@ -73,16 +82,22 @@ impl Basemap {
         let tiles = args
             .tiles
             .map(|source| open_tiles(&source).with_context(|| format!("invalid --tiles {source}")));
+        let offered = args.offer_tiles.map(|url| match open_tiles(&url) {
+            Ok(Tiles::Template(url)) => Ok(Tiles::Offered(url)),
+            _ => anyhow::bail!("invalid --offer-tiles: expected a URL with {{z}}, {{x}} and {{y}}"),
+        });
         Ok(Basemap {
             outlines: outlines.transpose()?,
-            tiles: tiles.transpose()?,
+            tiles: tiles.or(offered).transpose()?,
             attribution: args.map_attribution,
         })
     }
 
     /// Returns the tile server as a source for the content security policy, or an empty string.
     pub(crate) fn tile_origin(&self) -> String {
-        let Some(Tiles::Template(url)) = &self.tiles else { return String::new() };
+        let Some(Tiles::Template(url) | Tiles::Offered(url)) = &self.tiles else {
+            return String::new();
+        };
         url.split('/').take(3).collect::<Vec<_>>().join("/").replace("{s}", "*")
     }
 
@@ -91,6 +106,7 @@ impl Basemap {
         match &self.tiles {
             Some(Tiles::Template(url)) => map["tiles"] = url.as_str().into(),
             Some(Tiles::Archive { zoom_max, .. }) => map["archive_zoom"] = (*zoom_max).into(),
+            Some(Tiles::Offered(url)) => map["offered_tiles"] = url.as_str().into(),
             None => {}
         }
         map

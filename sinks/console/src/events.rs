@@ -158,6 +158,16 @@ impl Subscription {
     }
 }
 
+/// Tells the browser when the data becomes stale, and when it is current again.
+async fn report_staleness(app: &App, to: &mpsc::Sender<Event>) -> Option<()> {
+    loop {
+        let age = json!({"age_ms": app.freshness.became_stale().await.as_millis()});
+        to.send(Event::default().event("stale").data(age.to_string())).await.ok()?;
+        app.freshness.became_fresh().await;
+        to.send(Event::default().event("fresh").data("{}")).await.ok()?;
+    }
+}
+
 fn everything() -> Event {
     Event::default().event("everything").data("{}")
 }
@@ -201,6 +211,7 @@ pub(crate) async fn subscribe(
     tokio::spawn(async move {
         tokio::select! {
             _ = subscription.send(&app, cursor, &sender) => {}
+            _ = report_staleness(&app, &sender) => {}
             () = sender.closed() => {}
             () = reader.ended() => {}
             () = app.streams.stop.cancelled() => {}

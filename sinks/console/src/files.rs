@@ -87,9 +87,10 @@ pub(crate) fn policy(tile_origin: &str) -> anyhow::Result<HeaderValue> {
 /// Serves a static file, or `index.html` for paths that the client-side router handles.
 pub(crate) async fn get(State(app): State<Arc<App>>, uri: Uri, headers: HeaderMap) -> Response {
     let name = uri.path().trim_start_matches('/');
+    let names_listing = name.starts_with("listing/") || name.starts_with("valuation/");
     let file = match FILES.get(name) {
         Some(file) => file,
-        None if name.starts_with("listing/") || !name.contains('.') => &FILES["index.html"],
+        None if names_listing || !name.contains('.') => &FILES["index.html"],
         None => return StatusCode::NOT_FOUND.into_response(),
     };
     ([(header::CONTENT_SECURITY_POLICY, app.policy.clone())], file.respond(&headers))

@@ -13,8 +13,9 @@ use platbook_api::params::{self, Segment};
 use platbook_listing::read;
 use serde_json::json;
 
-use crate::api::{ApiResult, store_error};
+use crate::api::{ApiResult, read_store};
 use crate::app::App;
+use crate::contact::Contact;
 use crate::timeline::{self, Snapshot};
 use crate::warehouse::Version;
 
@@ -27,7 +28,7 @@ pub(crate) async fn get(
     let id = params::listing_id(&id)?;
     let empty = Json(json!([]));
     let Some(warehouse) = &app.warehouse else { return Ok(empty) };
-    let current = app.client.get(id.as_str()).await.map_err(store_error)?;
+    let current = read_store(&app, app.client.get(id.as_str())).await?;
     if let Some(current) = &current
         && !(reader.may_read(&current.zip) && read(current.listing.body()).is_public())
     {
@@ -50,8 +51,9 @@ pub(crate) async fn timeline(
     Segment(id): Segment,
 ) -> ApiResult {
     let id = params::listing_id(&id)?;
-    let current = app.client.get(id.as_str()).await.map_err(store_error)?;
+    let current = read_store(&app, app.client.get(id.as_str())).await?;
     let current = current.filter(|current| reader.may_read(&current.zip));
+    let contact = current.as_ref().map(|found| Contact::read(found.body(), app.with_agents));
     let Some(mut current) =
         current.and_then(|found| Snapshot::of(&read(found.listing.body()), None))
     else {
@@ -68,5 +70,6 @@ pub(crate) async fn timeline(
         current.modified_on.get_or_insert(app.today());
     }
     versions.push(current);
-    Ok(Json(json!({"events": timeline::events(&versions), "incomplete": is_incomplete})))
+    let events = timeline::events(&versions);
+    Ok(Json(json!({"events": events, "incomplete": is_incomplete, "contact": contact})))
 }

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
@@ -17,14 +16,12 @@ use platbook_protocol::problem::Code;
 use platbook_protocol::{TimeMs, Zip};
 use serde_json::{Value, json};
 
-use crate::api::{ApiResult, store_error};
+use crate::api::{ApiResult, read_store};
 use crate::app::App;
 use crate::card::needs_storage_time;
 
 /// The maximum number of cards per response.
 const ZIP_CARDS_MAX: usize = 500;
-/// A change stream reconnects indefinitely, so reading a ZIP needs a separate deadline.
-const ZIP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum number of IDs per request from a ZIP-limited caller. The router limits other
 /// callers.
 pub(crate) const IDS_MAX: usize = 100;
@@ -59,8 +56,8 @@ pub(crate) async fn read_cards(
         }
         singles.extend(0..ids.len());
     } else {
-        let listings = app.client.compare(ids.iter().map(String::as_str)).await;
-        for (at, listing) in listings.map_err(store_error)?.into_iter().enumerate() {
+        let listings = app.client.compare(ids.iter().map(String::as_str));
+        for (at, listing) in read_store(app, listings).await?.into_iter().enumerate() {
             match listing {
                 Some(listing) if needs_storage_time(listing.body()) => singles.push(at),
                 Some(listing) => cards[at] = card(app, &ids[at], listing.body(), None),
@@ -69,8 +66,8 @@ pub(crate) async fn read_cards(
         }
     }
     let reads: Vec<_> = singles.iter().map(|at| app.client.get(ids[*at].as_str())).collect();
-    let found = stream::iter(reads).buffered(CONCURRENT_READS).try_collect::<Vec<_>>().await;
-    for (at, found) in singles.into_iter().zip(found.map_err(store_error)?) {
+    let found = stream::iter(reads).buffered(CONCURRENT_READS).try_collect::<Vec<_>>();
+    for (at, found) in singles.into_iter().zip(read_store(app, found).await?) {
         if let Some(found) = found.filter(|found| reader.may_read(&found.zip)) {
             cards[at] = card(app, &ids[at], found.body(), Some(found.revision.time()));
         }
@@ -80,10 +77,13 @@ pub(crate) async fn read_cards(
 
 /// Handles `GET /api/listings?ids=a,b`.
 pub(crate) async fn by_id(State(app): State<Arc<App>>, reader: Reader, uri: Uri) -> ApiResult {
-    let ids = params::raw_value(&uri, "ids").filter(|ids| !ids.is_empty());
+    Ok(Json(json!({"listings": read_cards(&app, &reader, &named_ids(&uri)?).await?})))
+}
+
+pub(crate) fn named_ids(uri: &Uri) -> ApiResult<Vec<String>> {
+    let ids = params::raw_value(uri, "ids").filter(|ids| !ids.is_empty());
     let ids = ids.ok_or_else(|| bad("missing parameter `ids`: pass comma-separated IDs"))?;
-    let ids = ids.split(',').map(params::decode).collect::<ApiResult<Vec<String>>>()?;
-    Ok(Json(json!({"listings": read_cards(&app, &reader, &ids).await?})))
+    ids.split(',').map(params::decode).collect()
 }
 
 /// Handles `GET /api/zips/{zip}`. The next page is `?after=ID`, with the response's `next`.
@@ -96,18 +96,7 @@ pub(crate) async fn by_zip(
     let zip = params::zip(&zip)?;
     reader.check(&[zip])?;
     let after = params::decode(params::raw_value(&uri, "after").unwrap_or_default())?;
-    with_zip_deadline(zip, read_zip(&app, zip, &after)).await.map(Json)
-}
-
-pub(crate) async fn with_zip_deadline<T>(
-    zip: Zip,
-    read: impl Future<Output = Result<T, Error>>,
-) -> ApiResult<T> {
-    let page = tokio::time::timeout(ZIP_TIMEOUT, read).await.map_err(|_| {
-        let detail = format!("reading ZIP {zip} timed out after {ZIP_TIMEOUT:?}: try again later");
-        ApiError::new(Code::ShardUnavailable, detail)
-    })?;
-    page.map_err(store_error)
+    read_store(&app, read_zip(&app, zip, &after)).await.map(Json)
 }
 
 async fn read_zip(app: &App, zip: Zip, after: &str) -> Result<Value, Error> {

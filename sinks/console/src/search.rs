@@ -88,7 +88,8 @@ pub(crate) fn public_query(uri: &Uri) -> ApiResult<&str> {
 pub(crate) fn restricted_query(reader: &Reader, uri: &Uri) -> ApiResult<String> {
     let mut query = public_query(uri)?.to_string();
     let Some(prefixes) = reader.caller().and_then(Caller::zip_prefixes) else { return Ok(query) };
-    let mut zips = named_zips(&params::query(uri, &MAY_REPEAT)?)?;
+    let lists = [&MAY_REPEAT[..], &["caveat", "without_caveat"]].concat();
+    let mut zips = named_zips(&params::query(uri, &lists)?)?;
     if zips.is_empty() {
         zips = expand(prefixes).unwrap_or_default();
         query.extend(zips.iter().map(|zip| format!("&zip={zip}")));

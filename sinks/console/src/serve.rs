@@ -20,6 +20,7 @@ use crate::auth::SignInArgs;
 use crate::basemap::{Basemap, MapArgs};
 use crate::cache::Cache;
 use crate::events::Streams;
+use crate::freshness::Freshness;
 use crate::live::Live;
 use crate::operations::Sampler;
 use crate::service::Service;
@@ -27,6 +28,7 @@ use crate::warehouse::Warehouse;
 use crate::{api, files, sink};
 
 const MARKETS_CACHED: usize = 64;
+const RANKED_ZIPS_CACHED: usize = 512;
 const LABELS_CACHED: usize = 4_096;
 const ZIP_READS_MAX: usize = 16;
 
@@ -73,6 +75,9 @@ pub struct ServeArgs {
     /// Show listing pictures; the hosts that serve them can track visitors
     #[arg(long, env = "PLATBOOK_CONSOLE_PICTURES")]
     pictures: bool,
+    /// Show agents' names and contact details even with sign-in, if the feed's licence permits
+    #[arg(long, env = "PLATBOOK_CONSOLE_AGENT_CONTACTS")]
+    agent_contacts: bool,
     /// Enable administrative actions: retry quarantined messages and verify the services
     #[arg(long, env = "PLATBOOK_CONSOLE_OPERATOR")]
     operator: bool,
@@ -106,7 +111,7 @@ pub async fn run(args: ServeArgs, stop: CancellationToken) -> anyhow::Result<()>
         }
         Ok(())
     };
-    tokio::try_join!(serve, sink::run(&app.live, &app.client, &monitor, &stop))?;
+    tokio::try_join!(serve, sink::run(&app.live, &app.freshness, &app.client, &monitor, &stop))?;
     Ok(())
 }
 
@@ -132,6 +137,9 @@ fn open(args: ServeArgs, url: &str, streams: Streams) -> anyhow::Result<App> {
         warehouse: args.warehouse.map(|location| Warehouse::new(location, args.client.env())),
         reports: args.reports,
         live: Live::new(),
+        freshness: Freshness::new(),
+        with_agents: args.agent_contacts || sign_in.is_none(),
+        rankings: Cache::new(RANKED_ZIPS_CACHED),
         streams,
         with_pictures: args.pictures,
         may_operate: args.operator,

@@ -9,6 +9,7 @@ use http::{HeaderMap, Method, StatusCode, header, request};
 use platbook_api::ApiError;
 use platbook_http::{Client, Endpoint, Limits};
 use platbook_protocol::problem::{Code, Problem};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::api::ApiResult;
@@ -45,12 +46,10 @@ impl Service {
 
     async fn call(&self, request: request::Builder, body: Bytes) -> ApiResult<(StatusCode, Bytes)> {
         let request = request.header(header::CONTENT_TYPE, "application/json");
-        let response = self.send(request, body, LIMITS).await.map_err(|error| {
-            // The error contains an internal address, which end users should not see.
-            tracing::warn!(service = self.name, %error, "request failed");
-            let detail = format!("the {} service is unavailable: try again later", self.name);
-            ApiError::new(Code::NotReady, detail)
-        })?;
+        let response = self
+            .send(request, body, LIMITS)
+            .await
+            .map_err(|error| self.unavailable(Code::NotReady, &error))?;
         Ok((response.status(), response.into_body()))
     }
 
@@ -62,6 +61,19 @@ impl Service {
     /// Gets a JSON object, or the service's own error.
     pub(crate) async fn json(&self, path: &str) -> ApiResult<Value> {
         self.parse(self.call(self.endpoint.request(Method::GET, path), Bytes::new()).await?)
+    }
+
+    /// Like [`Service::json`], for a response with a type.
+    pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> ApiResult<T> {
+        serde_json::from_value(self.json(path).await?)
+            .map_err(|error| self.unavailable(Code::NotReady, &error))
+    }
+
+    /// Logs a cause that may contain internal addresses, and returns an error for visitors.
+    fn unavailable(&self, code: Code, error: &dyn std::fmt::Display) -> ApiError {
+        tracing::warn!(service = self.name, %error, "request failed");
+        let name = if self.name == "comps" { "valuation" } else { &self.name };
+        ApiError::new(code, format!("the {name} service is unavailable: try again later"))
     }
 
     /// Sends a JSON object and returns the response as [`Service::json`] does.
@@ -81,7 +93,11 @@ impl Service {
         }
         let code = body["code"].as_str().and_then(Code::try_parse).unwrap_or(Code::NotReady);
         let unexpected = format!("unexpected response from the {} service ({status})", self.name);
-        Err(ApiError::new(code, body["detail"].as_str().unwrap_or(&unexpected)))
+        let detail = body["detail"].as_str().unwrap_or(&unexpected);
+        if status.is_server_error() && code != Code::OutcomeUnknown {
+            return Err(self.unavailable(code, &detail));
+        }
+        Err(ApiError::new(code, detail))
     }
 
     /// Sends a request with the precondition in `headers`, and relays any response.

@@ -14,6 +14,7 @@ use platbook_runtime::{
 };
 use tokio_util::sync::CancellationToken;
 
+use crate::freshness::Freshness;
 use crate::live::{BATCH_MAX, Changed, Live};
 
 /// Changes within this interval are sent to browsers together.
@@ -22,13 +23,19 @@ pub(crate) const COMMIT_INTERVAL: Duration = Duration::from_millis(50);
 /// Consumes the change stream until `stop`.
 pub(crate) async fn run(
     live: &Live,
+    freshness: &Freshness,
     client: &Client,
     monitor: &Monitor,
     stop: &CancellationToken,
 ) -> anyhow::Result<()> {
     let options = StreamOptions { snapshot: false, bodies: false, ..StreamOptions::default() };
     loop {
-        let mut sink = LiveSink { live: live.clone(), token: None, pending: Vec::new() };
+        let mut sink = LiveSink {
+            live: live.clone(),
+            freshness: freshness.clone(),
+            token: None,
+            pending: Vec::new(),
+        };
         if consume(&mut sink, client, options, monitor, stop).await? == Ended::Stopped {
             return Ok(());
         }
@@ -38,6 +45,7 @@ pub(crate) async fn run(
 /// Publishes one uninterrupted run of changes.
 struct LiveSink {
     live: Live,
+    freshness: Freshness,
     token: Option<Token>,
     pending: Vec<Changed>,
 }
@@ -60,6 +68,7 @@ impl Sink for LiveSink {
     }
 
     async fn commit(&mut self, progress: &Progress) -> Result<Flow, SinkError> {
+        self.freshness.confirm(progress.resolved);
         if self.token.replace(progress.token.clone()).is_none() {
             self.live.invalidate();
         }

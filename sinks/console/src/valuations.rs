@@ -4,19 +4,66 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
-use http::Uri;
+use axum::response::{IntoResponse, Response};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use http::{HeaderMap, Uri, header};
 use platbook_api::params::{self, Segment};
 use platbook_api::{ApiError, Reader};
+use platbook_criteria::bad;
 use platbook_http::encode;
 use platbook_protocol::Zip;
 use platbook_protocol::problem::Code;
+use platbook_server::Caller;
 use serde_json::{Value, json};
 
 use crate::api::{ApiResult, configured, take_array};
 use crate::app::App;
 use crate::card::abridge;
-use crate::listings::read_cards;
+use crate::files::File;
+use crate::listings::{IDS_MAX, named_ids, read_cards};
 use crate::search::{public_query, restricted_query};
+
+/// The number of opportunities that a page can sort and map.
+const LEADS_MAX: usize = 2_000;
+const CONCURRENT_ESTIMATES: usize = 8;
+
+/// Handles `GET /api/leads`: all opportunities in brief. An unchanged list is not sent again.
+pub(crate) async fn leads(
+    State(app): State<Arc<App>>,
+    reader: Reader,
+    uri: Uri,
+    headers: HeaderMap,
+) -> ApiResult<Response> {
+    let query = restricted_query(&reader, &uri)?;
+    let path = format!("/v1/opportunities?format=brief&limit={LEADS_MAX}&{query}");
+    let page = configured(app.comps.as_ref(), "comps")?.json(&path).await?;
+    let response = File::new("application/json", page.to_string().into()).respond(&headers);
+    // The page sends the tag itself, so no cache needs to store one caller's list.
+    Ok(([(header::CACHE_CONTROL, "no-store")], response).into_response())
+}
+
+/// Handles `GET /api/estimates?ids=a,b`. It omits the listings that the caller may not see.
+pub(crate) async fn estimates(State(app): State<Arc<App>>, reader: Reader, uri: Uri) -> ApiResult {
+    let ids = named_ids(&uri)?;
+    if ids.len() > IDS_MAX {
+        return Err(bad(format!("ids: the limit is {IDS_MAX}")));
+    }
+    let (comps, reader) = (configured(app.comps.as_ref(), "comps")?, &reader);
+    let cards = read_cards(&app, reader, &ids).await?;
+    let visible = ids.into_iter().zip(cards).filter_map(|(id, card)| Some((id, card?)));
+    let reads = visible.map(|(id, card)| async move {
+        // The home's previous sale may take one row, and a list shows the best other one.
+        match comps.json(&format!("/v1/estimates/{}?comparables=2", encode(&id))).await {
+            Err(error) if error.code() == Code::NotFound => Ok(None),
+            found => found.map(|valuation| Some(present(valuation, card, reader))),
+        }
+    });
+    let found: Vec<_> = stream::iter(reads.collect::<Vec<_>>())
+        .buffered(CONCURRENT_ESTIMATES)
+        .try_collect()
+        .await?;
+    Ok(Json(json!({"estimates": found.into_iter().flatten().collect::<Value>()})))
+}
 
 /// Handles `GET /api/opportunities`.
 pub(crate) async fn opportunities(
@@ -45,13 +92,14 @@ pub(crate) async fn estimate(
     uri: Uri,
 ) -> ApiResult {
     params::listing_id(&id)?;
-    // The comps service sees the console's identity, and would use sales outside the ZIP limit.
-    let chooses = |(name, _): &(String, String)| name == "include" || name.starts_with("max_");
-    if reader.is_limited() && params::query(&uri, &["include", "exclude"])?.iter().any(chooses) {
-        let detail = "credentials that are limited to ZIPs cannot add or limit comparables here";
-        return Err(ApiError::new(Code::BadQuery, detail));
+    let query = public_query(&uri)?;
+    let mut path = format!("/v1/estimates/{}?{query}", encode(&id));
+    // The comps service sees the console's identity, and would let edits probe other ZIPs.
+    if let Some(prefixes) = reader.caller().and_then(Caller::zip_prefixes)
+        && !query.is_empty()
+    {
+        path += &format!("&visible_zips={}", encode(&prefixes.join(",")));
     }
-    let path = format!("/v1/estimates/{}?{}", encode(&id), public_query(&uri)?);
     let comps = configured(app.comps.as_ref(), "comps")?;
     let card = read_cards(&app, &reader, &[id]).await?.pop().flatten();
     let card = card.ok_or_else(|| ApiError::new(Code::ListingNotFound, "no such listing"))?;

@@ -12,6 +12,7 @@ const ROUTES = [
   [/^\/$/, () => import("./pages/search.js")],
   [/^\/opportunities$/, () => import("./pages/opportunities.js")],
   [/^\/listing\/([^/]+)$/, () => import("./pages/listing.js")],
+  [/^\/valuation\/([^/]+)$/, () => import("./pages/valuation.js")],
   [/^\/compare$/, () => import("./pages/compare.js")],
   [/^\/zip$/, () => import("./pages/markets.js")],
   [/^\/zip\/([^/]+)$/, () => import("./pages/market.js")],

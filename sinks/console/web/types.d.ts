@@ -18,7 +18,13 @@ interface About {
   user: string | null;
   email: string | null;
   sign_in: { email: boolean; oidc: boolean; origin: string } | null;
-  map: { outlines: boolean; attribution: string | null; tiles?: string; archive_zoom?: number };
+  map: {
+    outlines: boolean;
+    attribution: string | null;
+    tiles?: string;
+    offered_tiles?: string;
+    archive_zoom?: number;
+  };
 }
 
 interface Price {
@@ -62,6 +68,8 @@ interface Card {
   monthly_fee: number | null;
   days_on_market: number | null;
   highlights?: string[];
+  /** Added by the pages that show estimates on cards. */
+  valuation?: Estimate;
 }
 
 interface Term {
@@ -70,6 +78,8 @@ interface Term {
   label: string;
   params: Record<string, string[]>;
   q_without: string;
+  negated: boolean;
+  synonyms?: string;
   /** Terms of the same group are alternatives. */
   group: number;
 }
@@ -102,7 +112,12 @@ interface Places {
   homes: Point[];
 }
 
+type Facts = Record<string, string | number | boolean | null>;
+
 interface Comparable {
+  facts: Facts;
+  added: boolean;
+  gross_adjustment: number;
   id: string;
   source: "store" | "file";
   address: string;
@@ -138,11 +153,63 @@ interface Estimate {
   recentring: number;
   reasons: { kind: string; text: string }[];
   caveats?: string[];
+  kind: "bargain" | "renovation" | null;
+  flagged_at: number | null;
+  facts: Facts;
+  after_repair: Pick<
+    Estimate,
+    "estimate" | "p10" | "p90" | "discount" | "level" | "confidence"
+  > | null;
+  rent:
+    | (Pick<Estimate, "estimate" | "p10" | "p90" | "confidence"> & { gross_yield: number | null })
+    | null;
+  overrides: { unedited_estimate: number | null } | null;
+  /** The result of the user's saved edits, which lists add. */
+  edited?: number | null;
   comparables: Comparable[];
   others: { count: number; weight: number; adjusted_price: number | null };
 }
 
-type Valuation = Estimate | { estimate: null; abstained: { detail: string } };
+type Valuation =
+  | Estimate
+  | ({ estimate: null; abstained: { detail: string }; facts: Facts | null } & Pick<
+      Estimate,
+      "card" | "rent" | "reasons" | "caveats"
+    >);
+
+/** An opportunity without its valuation. */
+interface Lead {
+  id: string;
+  at: Point | null;
+  price: number;
+  discount: number;
+  area: number | null;
+  flagged_at: number;
+}
+
+type EntryKind = "notes" | "dismissals" | "valuations" | "visits";
+
+interface Entry {
+  id: string;
+  text: string;
+  price: number | null;
+  updated: number;
+}
+
+type PlaceFigure =
+  "price" | "annual_change" | "inventory" | "days" | "sale_to_list" | "opportunities";
+type RankedPlace = { zip: string | null; city: string | null; sales: number } & Record<
+  PlaceFigure,
+  number | null
+>;
+
+interface Ranking {
+  cities: RankedPlace[];
+  zips: RankedPlace[];
+  until: string | null;
+  pending: number;
+  partial: boolean;
+}
 
 interface Opportunities {
   total: number;
@@ -154,6 +221,7 @@ interface Opportunities {
 interface Timeline {
   events: { day: string | null; event: string; price: Price | null }[];
   incomplete: boolean;
+  contact?: Record<"agent" | "phone" | "email" | "office_phone" | "attribution", string | null>;
 }
 
 interface Summary {
@@ -176,10 +244,13 @@ interface MarketReport {
   total: number;
   hits: Card[];
   cuts: Card[];
+  months: Month[];
 }
 
 type TrendColumn = "median_close_price" | "median_close_price_per_area" | "closed" | "new";
-type Month = { month: string } & Partial<Record<TrendColumn, number | null>>;
+type Month = { month: string; sales?: number; incomplete?: boolean } & Partial<
+  Record<TrendColumn, number | null>
+>;
 
 interface SavedSearch {
   name: string;
@@ -187,6 +258,9 @@ interface SavedSearch {
   when: string;
   events: string[];
   ended: boolean;
+  paused?: boolean;
+  favourites?: boolean;
+  keywords?: string[];
   confirmed: boolean;
   undeliverable?: string;
   [filter: string]: unknown;

@@ -60,6 +60,8 @@ struct ReportedTerm {
     group: usize,
     params: BTreeMap<String, Vec<String>>,
     q_without: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    synonyms: Option<&'static str>,
 }
 
 impl Page {
@@ -81,6 +83,7 @@ impl Page {
                 group: term.group,
                 params,
                 q_without: term.remove_from(query),
+                synonyms: term.synonyms,
             }
         });
         Page {

@@ -15,7 +15,9 @@ use serde_json::{Value, json};
 
 use super::ApiResult;
 use crate::app::App;
+use crate::keywords::Text;
 use crate::notification::is_wanted;
+use crate::refinements::Refinements;
 use crate::saved::{SETTINGS, parse_fields};
 
 const ZIPS_MAX: usize = 10;
@@ -29,6 +31,10 @@ pub(super) async fn preview(
     Document(body): Document,
 ) -> ApiResult<Json<Value>> {
     let mut pairs = parse_fields(&body)?;
+    let Refinements { keywords, favourites, .. } = Refinements::take(&mut pairs)?;
+    if favourites {
+        return Err(bad("favourites: a preview has no user"));
+    }
     let filter = Filter::take(&mut pairs)?.with_implied_market();
     filter.criteria.check_cities()?;
     let criteria = &filter.criteria;
@@ -55,7 +61,11 @@ pub(super) async fn preview(
                 Some(listed) => listed >= since,
                 None => listing.listed_on_or_counted(now) > Some(Date::of(since)),
             };
-            if is_recent && is_wanted(&filter, &listing) && filter.matches(*zip, &listing) {
+            if is_recent
+                && is_wanted(&filter, &listing)
+                && filter.matches(*zip, &listing)
+                && Text::of(&listing).has_all(&keywords)
+            {
                 found.push(json!({
                     "address": listing.address().to_string(),
                     "price": listing.summary().price,

@@ -11,7 +11,7 @@ use crate::state;
 use crate::state::records::Record;
 
 /// The format level of a backup, which is the same for both back ends.
-const FORMAT: u32 = 2;
+const FORMAT: u32 = 3;
 /// Well above the largest search that a request can save.
 const LINE_BYTES_MAX: u64 = 32 << 20;
 
@@ -34,13 +34,15 @@ pub(crate) struct Counts {
     searches: u64,
     accounts: u64,
     favourites: u64,
+    entries: u64,
     suppressions: u64,
 }
 
 impl fmt::Display for Counts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "searches: {}, accounts: {}, ", self.searches, self.accounts)?;
-        write!(f, "favourites: {}, suppressions: {}", self.favourites, self.suppressions)
+        write!(f, "favourites: {}, suppressions: {}", self.favourites, self.suppressions)?;
+        if self.entries > 0 { write!(f, ", entries: {}", self.entries) } else { Ok(()) }
     }
 }
 
@@ -94,6 +96,7 @@ pub(crate) fn read(
             Record::Account { .. } => counts.accounts += 1,
             Record::Favourite { .. } => counts.favourites += 1,
             Record::Suppression { .. } => counts.suppressions += 1,
+            Record::Entry { .. } => counts.entries += 1,
             Record::Reported { .. } => {}
         }
         visit(record)?;

@@ -2,7 +2,7 @@
 
 use tokio_postgres::Row;
 
-use super::{Postgres, Session, decode, suppressions, text, truncate, unsigned};
+use super::{Postgres, Session, decode, searches, suppressions, text, truncate, unsigned};
 use crate::state::Result;
 use crate::state::accounts::{
     Account, FAVOURITES_MAX, Favourite, SignInLink, random_secret, token_hash,
@@ -47,14 +47,17 @@ impl Postgres {
         if fits {
             let sql = "INSERT INTO favourites VALUES ($1, $2, $3) ON CONFLICT DO NOTHING";
             session.execute(sql, &[&user, &id, &now.cast_signed()]).await?;
+            searches::follow_favourites(&mut session, &user).await?;
         }
         session.commit().await.map(|()| fits)
     }
 
     pub(crate) async fn remove_favourite(&self, user: String, id: String) -> Result<()> {
-        let mut session = self.begin().await?;
+        let user = text(&user);
+        let mut session = self.begin_for(&user).await?;
         let sql = "DELETE FROM favourites WHERE user_id = $1 AND listing = $2";
-        session.execute(sql, &[&text(&user), &text(&id)]).await?;
+        session.execute(sql, &[&user, &text(&id)]).await?;
+        searches::follow_favourites(&mut session, &user).await?;
         session.commit().await
     }
 
@@ -120,7 +123,7 @@ impl Postgres {
 
 pub(super) async fn has_users(session: &mut Session) -> Result<bool> {
     let sql = "SELECT EXISTS (SELECT FROM searches) OR EXISTS (SELECT FROM accounts)
-        OR EXISTS (SELECT FROM favourites)";
+        OR EXISTS (SELECT FROM favourites) OR EXISTS (SELECT FROM entries)";
     Ok(session.one(sql, &[]).await?.get(0))
 }
 
@@ -145,10 +148,11 @@ async fn upsert(
     Ok(account(&session.one(sql, &[&user, &email, &random_secret(), &now.cast_signed()]).await?))
 }
 
-/// Deletes a user's account, favourites and sign-in links.
+/// Deletes a user's account, favourites, entries and sign-in links.
 pub(super) async fn delete(session: &mut Session, user: &str) -> Result<()> {
     let sql = "WITH
         favourites AS (DELETE FROM favourites WHERE user_id = $1),
+        entries AS (DELETE FROM entries WHERE user_id = $1),
         links AS (DELETE FROM sign_in_links WHERE user_id = $1)
         DELETE FROM accounts WHERE user_id = $1 RETURNING email";
     let row = session.optional(sql, &[&user]).await?;

@@ -17,6 +17,7 @@
 
 mod accounts;
 mod config;
+mod entries;
 mod lease;
 mod notifications;
 mod outbox;
@@ -41,7 +42,7 @@ pub(crate) use self::transfer::Import;
 use crate::state::{Result, StateError};
 
 /// The format level of `schema.sql`.
-const FORMAT: u32 = 2;
+const FORMAT: u32 = 3;
 /// How long a claim on a search or an email lasts unless it is renewed.
 pub(crate) const CLAIM_SECONDS: u32 = 10;
 
@@ -94,6 +95,7 @@ impl Postgres {
         if !row.get::<_, bool>(2) {
             tracing::info!("creating the tables in the schema platbook_alerts");
             session.batch(include_str!("schema.sql")).await?;
+            session.batch(include_str!("entries.sql")).await?;
         }
         let found: u32 = session.metadata("format").await?.context("the schema has no format")?;
         ensure!(
@@ -101,8 +103,13 @@ impl Postgres {
             "database format {found} is newer than the supported format {FORMAT}; upgrade Platbook"
         );
         session.commit().await?;
-        if found < FORMAT {
+        if found < 2 {
             self.upgrade().await?;
+        }
+        if found < FORMAT {
+            let mut session = self.begin().await?;
+            session.batch(include_str!("entries.sql")).await?;
+            session.commit().await?;
         }
         Ok(())
     }

@@ -32,6 +32,9 @@ impl Postgres {
         } else if !insert(&mut session, &saved).await? {
             return session.commit().await.map(|()| SaveOutcome::Full);
         }
+        if saved.refinements.favourites {
+            follow_favourites(&mut session, &saved.user).await?;
+        }
         // Saving a search asserts that its address is valid.
         suppressions::lift(&mut session, &saved.email).await?;
         session.commit().await.map(|()| SaveOutcome::Stored(Box::new(saved)))
@@ -232,4 +235,17 @@ async fn count(session: &mut Session, user: &str, change: i64) -> Result<()> {
         ON CONFLICT (slot) DO UPDATE SET active = search_counts.active + $2";
     let slot = lock_key("user", user).rem_euclid(COUNT_SLOTS);
     session.execute(sql, &[&slot, &change]).await.map(drop)
+}
+
+/// Copies a user's favourites into the searches that are limited to them. The user is locked.
+pub(super) async fn follow_favourites(session: &mut Session, user: &str) -> Result<()> {
+    for (id, old) in lock(session, user, None).await? {
+        if old.refinements.favourites {
+            let sql = "SELECT listing FROM favourites WHERE user_id = $1 ORDER BY listing";
+            let listings =
+                session.query(sql, &[&user]).await?.iter().map(|row| row.get(0)).collect();
+            replace(session, id, &old, &SavedSearch { listings, ..old.clone() }).await?;
+        }
+    }
+    Ok(())
 }

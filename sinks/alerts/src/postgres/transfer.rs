@@ -56,6 +56,9 @@ impl Postgres {
         for_each(&mut session, "favourites", sql, |row| {
             emit(Record::Favourite { user: row.get(0), id: row.get(1), created: unsigned(row, 2) })
         })?;
+        for_each(&mut session, "entries", "SELECT user_id, json FROM entries", |row| {
+            emit(Record::Entry { user: row.get(0), entry: decode(row, 1)? })
+        })?;
         let sql = "SELECT address, reason FROM suppressions";
         for_each(&mut session, "suppressions", sql, |row| {
             emit(Record::Suppression { address: row.get(0), reason: row.get(1) })
@@ -72,7 +75,7 @@ impl Postgres {
         let mut session = Session::open_bulk(&self.pool).await?;
         session.begin().await?;
         ensure!(lease::seize(&mut session).await?, "the database is in use; stop the service");
-        session.batch("LOCK searches, accounts, favourites IN EXCLUSIVE MODE").await?;
+        session.batch("LOCK searches, accounts, favourites, entries IN EXCLUSIVE MODE").await?;
         ensure!(
             !accounts::has_users(&mut session).await?,
             "the database already has user data; choose an empty --database"
@@ -163,6 +166,7 @@ impl Import {
             Record::Favourite { user, id, created } => {
                 self.add(Row::Favourite { user: &user, listing: &id, created })
             }
+            Record::Entry { user, entry } => self.add(Row::Entry { user: &user, entry }),
             Record::Suppression { address, reason } => {
                 self.add(Row::Suppression { address: &address, reason: &reason })
             }
@@ -210,6 +214,11 @@ impl Import {
             }
             Row::Favourite { user, listing, created } => {
                 self.push("favourites", &[field(user), field(listing), number(created)])
+            }
+            Row::Entry { user, entry } => {
+                let fields =
+                    [field(user), field(entry.kind.name()), field(&entry.id), json(&entry)?];
+                self.push("entries", &fields)
             }
             Row::SignInLink { user, hash, link } => {
                 let fields = [field(user), field(hash), number(link.expires), json(&link)?];

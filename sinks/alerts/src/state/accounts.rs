@@ -3,7 +3,7 @@
 use redb::{ReadTransaction, ReadableTable, WriteTransaction};
 use serde::{Deserialize, Serialize};
 
-use super::{ACCOUNTS, FAVOURITES, Result, SIGN_IN_LINKS, get, put, suppressions};
+use super::{ACCOUNTS, ENTRIES, FAVOURITES, Result, SIGN_IN_LINKS, get, put, suppressions};
 
 pub(crate) const FAVOURITES_MAX: usize = 1_000;
 
@@ -45,7 +45,7 @@ pub(crate) fn token_hash(token: &str) -> String {
 }
 
 /// Returns the first string after `user`, which ends the range of that user's keys.
-fn successor(user: &str) -> String {
+pub(super) fn successor(user: &str) -> String {
     format!("{user}\0")
 }
 
@@ -75,7 +75,7 @@ pub(crate) fn revoke_sessions(write: &WriteTransaction, user: &str) -> Result<()
     put(&mut table, user, &Account { generation: random_secret(), ..account })
 }
 
-/// Deletes a user's account, favourites and sign-in links.
+/// Deletes a user's account, favourites, entries and sign-in links.
 pub(super) fn delete(write: &WriteTransaction, user: &str) -> Result<()> {
     let mut accounts = write.open_table(ACCOUNTS)?;
     if let Some(Account { email: Some(email), .. }) = get(&accounts, user)? {
@@ -83,6 +83,7 @@ pub(super) fn delete(write: &WriteTransaction, user: &str) -> Result<()> {
     }
     accounts.remove(user)?;
     let end = successor(user);
+    write.open_table(ENTRIES)?.retain_in((user, "", "")..(&end[..], "", ""), |_, _| false)?;
     write.open_table(FAVOURITES)?.retain_in((user, "")..(&end[..], ""), |_, _| false)?;
     write.open_table(SIGN_IN_LINKS)?.retain_in((user, "")..(&end[..], ""), |_, _| false)?;
     Ok(())

@@ -7,6 +7,7 @@ use redb::{ReadTransaction, ReadableTable, WriteTransaction};
 use serde_json::Value;
 
 use super::accounts::{self, Account, Favourite, SignInLink};
+use super::entries;
 use super::notifications::{self, DueSearch, Match, Rendered};
 use super::outbox::{self, Claims, Email, Exchange};
 use super::profiles::{self, Baseline};
@@ -17,6 +18,7 @@ use super::{
     METADATA, OPPORTUNITY_CURSOR, POSITION, Position, Result, SEARCHES, State, get_by_id, index,
     metadata, set_metadata,
 };
+use crate::entry::{Entry, EntryKind};
 use crate::matching::{Bucket, BucketQuery, Cursor, Ranges};
 use crate::profile::Profile;
 use crate::saved::SavedSearch;
@@ -44,6 +46,9 @@ impl Embedded {
                 _ => {}
             }
             let stored = searches::save(write, saved)?;
+            if let Some((_, saved)) = stored.as_ref().filter(|it| it.1.refinements.favourites) {
+                searches::follow_favourites(write, &saved.user)?;
+            }
             Ok(stored.map_or(SaveOutcome::Full, |(_, saved)| SaveOutcome::Stored(Box::new(saved))))
         };
         self.state.write(save).await
@@ -250,11 +255,36 @@ impl Embedded {
     }
 
     pub(crate) async fn add_favourite(&self, user: String, id: String, now: u64) -> Result<bool> {
-        self.state.write(move |write| accounts::add_favourite(write, &user, &id, now)).await
+        let add = move |write: &WriteTransaction| {
+            let fits = accounts::add_favourite(write, &user, &id, now)?;
+            searches::follow_favourites(write, &user).map(|()| fits)
+        };
+        self.state.write(add).await
     }
 
     pub(crate) async fn remove_favourite(&self, user: String, id: String) -> Result<()> {
-        self.state.write(move |write| accounts::remove_favourite(write, &user, &id)).await
+        let remove = move |write: &WriteTransaction| {
+            accounts::remove_favourite(write, &user, &id)?;
+            searches::follow_favourites(write, &user)
+        };
+        self.state.write(remove).await
+    }
+
+    pub(crate) async fn entries(&self, user: String, kind: EntryKind) -> Result<Vec<Entry>> {
+        self.state.read(move |read| entries::list(read, &user, kind)).await
+    }
+
+    pub(crate) async fn save_entry(&self, user: String, entry: Entry) -> Result<bool> {
+        self.state.write(move |write| entries::save(write, &user, &entry)).await
+    }
+
+    pub(crate) async fn remove_entry(
+        &self,
+        user: String,
+        kind: EntryKind,
+        id: String,
+    ) -> Result<()> {
+        self.state.write(move |write| entries::remove(write, &user, kind, &id)).await
     }
 
     pub(crate) async fn admit_sign_in(

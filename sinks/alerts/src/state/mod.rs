@@ -8,6 +8,7 @@
 
 pub(crate) mod accounts;
 mod embedded;
+mod entries;
 mod index;
 pub(crate) mod notifications;
 pub(crate) mod outbox;
@@ -36,7 +37,8 @@ use crate::matching::Cursor;
 pub(crate) const DATABASE_FILE: &str = "alerts.redb";
 /// The format level that this build writes. Level 2 adds tables and optional fields, and level 3
 /// the index of searches. Level 4 adds the recent homes, and indexes cities without accents.
-pub(crate) const FORMAT: u32 = 4;
+/// Level 5 adds the entries of users, and the refinements of searches.
+pub(crate) const FORMAT: u32 = 5;
 const CACHE_BYTES: usize = 128 << 20;
 
 /// The metadata key of the [`Position`].
@@ -85,6 +87,8 @@ const REPORTED: TableDefinition<'_, (u64, &str), u64> = TableDefinition::new("re
 const ACCOUNTS: TableDefinition<'_, &str, Json> = TableDefinition::new("accounts");
 /// The creation time of each favourite, by user and listing ID.
 const FAVOURITES: TableDefinition<'_, (&str, &str), u64> = TableDefinition::new("favourites");
+/// Notes, dismissals, saved valuations and visits, by user, kind and ID.
+const ENTRIES: TableDefinition<'_, (&str, &str, &str), Json> = TableDefinition::new("entries");
 /// Unused sign-in links, by user and the hash of the token.
 const SIGN_IN_LINKS: TableDefinition<'_, (&str, &str), Json> = TableDefinition::new("sign_ins");
 
@@ -174,6 +178,7 @@ impl State {
             write.open_table(RECENT_HOMES)?;
             write.open_table(ACCOUNTS)?;
             write.open_table(FAVOURITES)?;
+            write.open_table(ENTRIES)?;
             write.open_table(SIGN_IN_LINKS)?;
             write.open_table(PROFILES)?;
             index::build(&write)?;

@@ -8,10 +8,11 @@ use super::accounts::{self, Account, SignInLink};
 use super::notifications::Schedule;
 use super::outbox::Email;
 use super::{
-    ACCOUNTS, FAVOURITES, METADATA, NOTIFICATIONS, OUTBOX, PROFILES, REPORTED, Result, SCHEDULES,
-    SEARCHES, SENT, SIGN_IN_LINKS, SUPPRESSIONS, TRANSITIONS, get_by_id, searches, suppressions,
-    transitions,
+    ACCOUNTS, ENTRIES, FAVOURITES, METADATA, NOTIFICATIONS, OUTBOX, PROFILES, REPORTED, Result,
+    SCHEDULES, SEARCHES, SENT, SIGN_IN_LINKS, SUPPRESSIONS, TRANSITIONS, entries, get_by_id,
+    searches, suppressions, transitions,
 };
+use crate::entry::Entry;
 use crate::saved::SavedSearch;
 use crate::transition::Transition;
 
@@ -35,6 +36,10 @@ pub(crate) enum Record {
         user: String,
         id: String,
         created: u64,
+    },
+    Entry {
+        user: String,
+        entry: Entry,
     },
     Suppression {
         address: String,
@@ -64,6 +69,7 @@ pub(crate) fn export(
         let (user, id) = key.value();
         emit(Record::Favourite { user: user.into(), id: id.into(), created: created.value() })?;
     }
+    entries::for_each(read, |user, entry| emit(Record::Entry { user: user.into(), entry }))?;
     // Suppressions come last, because importing a search lifts the one on its address.
     for row in read.open_table(SUPPRESSIONS)?.iter()? {
         let (address, reason) = row?;
@@ -85,6 +91,7 @@ pub(crate) enum Row<'a> {
     Delivery { user: &'a str, id: u64, at: u64, json: &'a str },
     Suppression { address: &'a str, reason: &'a str },
     Account(Account),
+    Entry { user: &'a str, entry: Entry },
     Favourite { user: &'a str, listing: &'a str, created: u64 },
     SignInLink { user: &'a str, hash: &'a str, link: SignInLink },
 }
@@ -122,6 +129,7 @@ pub(crate) fn rows(
         let (user, hash) = key.value();
         emit(Row::SignInLink { user, hash, link: serde_json::from_slice(link.value())? })?;
     }
+    entries::for_each(read, |user, entry| emit(Row::Entry { user, entry }))?;
     pipeline_rows(read, emit)
 }
 
@@ -166,6 +174,7 @@ fn pipeline_rows(
 pub(crate) fn has_users(read: &ReadTransaction) -> Result<bool> {
     Ok(!read.open_table(SEARCHES)?.is_empty()?
         || !read.open_table(ACCOUNTS)?.is_empty()?
+        || !read.open_table(ENTRIES)?.is_empty()?
         || !read.open_table(FAVOURITES)?.is_empty()?)
 }
 
@@ -188,6 +197,7 @@ pub(crate) fn import(
         Record::Favourite { user, id, created } => {
             write.open_table(FAVOURITES)?.insert((&user[..], &id[..]), created)?;
         }
+        Record::Entry { user, entry } => entries::insert(write, &user, &entry)?,
         Record::Suppression { address, reason } => suppressions::add(write, &address, &reason)?,
     }
     Ok(())

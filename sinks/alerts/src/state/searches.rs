@@ -3,7 +3,7 @@
 use redb::{ReadTransaction, ReadableTable, WriteTransaction};
 
 use super::{
-    LINKS, METADATA, NAMES, NOTIFICATIONS, RECENT_HOMES, REPORTED, Result, SCHEDULES,
+    FAVOURITES, LINKS, METADATA, NAMES, NOTIFICATIONS, RECENT_HOMES, REPORTED, Result, SCHEDULES,
     SCHEDULES_DUE, SEARCHES, SENT, get, get_by_id, put, put_by_id,
 };
 use crate::saved::SavedSearch;
@@ -114,6 +114,24 @@ pub(crate) fn save(
     put_by_id(&mut searches, id, &saved)?;
     index::update(write, id, None, Some(&saved))?;
     Ok(Some((id, saved)))
+}
+
+/// Copies a user's favourites into the searches that are limited to them.
+pub(super) fn follow_favourites(write: &WriteTransaction, user: &str) -> Result<()> {
+    let end = accounts::successor(user);
+    let keys = || (user, "")..(&end[..], "");
+    let mut searches = write.open_table(SEARCHES)?;
+    let favourites = write.open_table(FAVOURITES)?;
+    for row in write.open_table(NAMES)?.range(keys())? {
+        let id = row?.1.value();
+        let old = get_by_id::<SavedSearch>(&searches, id)?;
+        let Some(old) = old.filter(|old| old.refinements.favourites) else { continue };
+        let listings = favourites.range(keys())?.map(|row| Ok(row?.0.value().1.to_string()));
+        let new = SavedSearch { listings: listings.collect::<Result<_>>()?, ..old.clone() };
+        index::update(write, id, Some(&old), Some(&new))?;
+        put_by_id(&mut searches, id, &new)?;
+    }
+    Ok(())
 }
 
 /// Returns a search by user and name.

@@ -45,6 +45,18 @@ fn formats_2_to_4_open() -> Result<()> {
     ["alerts-2.tar.gz", "alerts-3.tar.gz", "alerts-4.tar.gz"].into_iter().try_for_each(check_sample)
 }
 
+#[test]
+fn format_5_opens_with_its_entries() -> Result<()> {
+    let (_dir, state) = open("alerts-5.tar.gz", "*");
+    let read = state.0.begin_read()?;
+    let dismissal = entries::list(&read, "ada", crate::entry::EntryKind::Dismissals)?.remove(0);
+    let expected = r#"{"kind":"dismissals","id":"A","text":"Noisy","price":2500,"updated":"#;
+    assert!(serde_json::to_string(&dismissal)?.starts_with(expected), "{dismissal:?}");
+    let bucket = crate::matching::listing_bucket("A");
+    assert!(index::occupied(&read, vec![bucket])?.contains(&bucket));
+    Ok(())
+}
+
 fn check_sample(sample: &str) -> Result<()> {
     let (dir, state) = open(sample, "*");
     let read = state.0.begin_read()?;

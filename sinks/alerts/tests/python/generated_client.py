@@ -55,6 +55,9 @@ call("revoke_sessions", "ada", status=204)
 call("add_favourite", "ada", "a", status=204)
 assert call("list_favourites", "ada").favourites[0].id == "a"
 call("remove_favourite", "ada", "a", status=204)
+call("save_entry", "ada", "notes", "a", body=models.EntryContent(text="Damp"), status=204)
+assert call("list_entries", "ada", "notes").entries[0].text == "Damp"
+call("remove_entry", "ada", "notes", "a", status=204)
 
 report = b"Content-Type: message/delivery-status\n\nReporting-MTA: dns; x\n\n"
 report += b"Final-Recipient: rfc822; a@b.c\nAction: failed\nStatus: 5.1.1\n"

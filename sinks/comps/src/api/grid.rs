@@ -21,7 +21,7 @@ impl App {
         let row = row.map_err(|error| unavailable("read the database", error))?;
         Ok(row.filter(|row| {
             row.sale == *sale
-                && view.reader.may_read(&row.zip)
+                && view.shows_comparables_in(row.zip)
                 && (view.is_full || row.is_locatable)
         }))
     }

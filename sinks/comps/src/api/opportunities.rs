@@ -7,18 +7,27 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::header;
 use platbook_api::Reader;
-use platbook_criteria::bad;
+use platbook_criteria::{Measure, bad};
 use platbook_listing::HomeIndex;
+use serde::Serialize;
 
 use super::params::Params;
 use super::selection::Selection;
 use super::{App, Result};
 use crate::price_age::is_stale;
 use crate::profile;
-use crate::valuation::{NOTICE, OpportunityPage, Valuation};
+use crate::valuation::{NOTICE, OpportunityPage, Valuation, round};
 
 const LIMIT: usize = 20;
 const LIMIT_MAX: usize = 100;
+const BRIEFS_MAX: usize = 10_000;
+
+#[derive(Clone, Copy, PartialEq)]
+enum Format {
+    Json,
+    Csv,
+    Brief,
+}
 
 /// The position in the [`Order`], followed by the ID hash. In hexadecimal, it is the cursor.
 type Rank = u128;
@@ -39,10 +48,24 @@ struct Listed {
     limit: usize,
 }
 
+/// What is known about an opportunity without reading its listing.
+#[derive(Serialize)]
+struct Brief {
+    id: String,
+    /// The latitude and longitude, unless the address is withheld.
+    at: Option<[f64; 2]>,
+    price: u64,
+    discount: f64,
+    area: Option<u64>,
+    flagged_at: u64,
+}
+
+#[derive(Serialize)]
 struct Ranked {
     total: usize,
-    ids: Vec<String>,
-    next: Option<Rank>,
+    briefs: Vec<Brief>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cursor: Option<String>,
 }
 
 pub(super) async fn list(
@@ -51,8 +74,10 @@ pub(super) async fn list(
     mut params: Params,
 ) -> Result<Response> {
     let selection = Arc::new(Selection::take(&mut params, reader)?);
-    let limit = params.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT);
-    let is_csv = params.choice("format", &[("json", false), ("csv", true)])?;
+    let formats = [("json", Format::Json), ("csv", Format::Csv), ("brief", Format::Brief)];
+    let format = params.choice("format", &formats)?;
+    let limit_max = if format == Format::Brief { BRIEFS_MAX } else { LIMIT_MAX };
+    let limit = params.number("limit", 1..=limit_max)?.unwrap_or(LIMIT);
     let after = params.text("cursor").map_or(Ok(0), |text| {
         let rank = Rank::from_str_radix(&text, 16).ok().filter(|_| text.len() == 32);
         rank.ok_or_else(|| bad("cursor: expected the `cursor` of the previous page"))
@@ -65,11 +90,14 @@ pub(super) async fn list(
     params.finish()?;
     let at = app.ready(min_at).await?;
     let wanted = selection.clone();
-    let Ranked { total, ids, next } =
-        app.compute(&app.threads, move |app| Ok(rank(app, &wanted, &listed))).await?;
+    let ranked = app.compute(&app.threads, move |app| Ok(rank(app, &wanted, &listed))).await?;
+    if format == Format::Brief {
+        return Ok(Json(ranked).into_response());
+    }
+    let Ranked { total, briefs, cursor } = ranked;
+    let ids = briefs.into_iter().map(|brief| brief.id).collect();
     let opportunities = explain(&app, selection, ids).await?;
-    let cursor = next.map(|rank| format!("{rank:032x}"));
-    if is_csv {
+    if format == Format::Csv {
         let lines: String = opportunities.iter().map(|one| one.csv_line() + "\n").collect();
         let media_type = [(header::CONTENT_TYPE, "text/csv; charset=utf-8")];
         let cursor = cursor.map(|cursor| [("platbook-cursor", cursor)]);
@@ -115,17 +143,16 @@ fn rank(app: &App, selection: &Selection, listed: &Listed) -> Ranked {
             Order::Score => by_score,
             Order::Newest => !flagged_at,
         };
-        Some((Rank::from(position) << 64 | Rank::from(*key as u64), one))
+        Some((Rank::from(position) << 64 | Rank::from(*key as u64), one, flag.discount, flagged_at))
     });
     let mut selected: Vec<_> = selected.collect();
-    selected.sort_unstable_by_key(|(rank, one)| (one.zip, *rank));
+    selected.sort_unstable_by_key(|(rank, one, ..)| (one.zip, *rank));
     let mut total = 0;
-    let mut best = std::collections::BinaryHeap::new();
-    let mut has_more = false;
+    let mut best = Vec::new();
     for zip in selected.chunk_by(|a, b| a.1.zip == b.1.zip) {
         // A home with several listings appears once, under the best one that the filter selects.
         let mut homes = HomeIndex::default();
-        for (rank, one) in zip {
+        for entry @ (rank, one, ..) in zip {
             if homes
                 .get(&one.home)
                 .any(|(home, price)| one.home.is_same_offer(&home, [one.price, price]))
@@ -135,18 +162,19 @@ fn rank(app: &App, selection: &Selection, listed: &Listed) -> Ranked {
             homes.insert(one.home, (one.home, one.price));
             total += 1;
             if *rank > after {
-                best.push((*rank, &one.id));
-            }
-            if best.len() > limit {
-                best.pop();
-                has_more = true;
+                best.push(*entry);
             }
         }
     }
-    let next = best.peek().filter(|_| has_more).map(|(rank, _)| *rank);
-    Ranked {
-        total,
-        next,
-        ids: best.into_sorted_vec().iter().map(|(_, id)| id.to_string()).collect(),
-    }
+    best.sort_unstable_by_key(|(rank, ..)| *rank);
+    let cursor = (best.len() > limit).then(|| format!("{:032x}", best[limit - 1].0));
+    let briefs = best.into_iter().take(limit).map(|(_, one, discount, flagged_at)| Brief {
+        id: one.id.to_string(),
+        at: one.profile.place.map(|place| [place.lat, place.lon]),
+        price: one.price,
+        discount: round(discount, 4),
+        area: one.profile.measure(Measure::Area),
+        flagged_at,
+    });
+    Ranked { total, briefs: briefs.collect(), cursor }
 }

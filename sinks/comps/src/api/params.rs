@@ -9,6 +9,7 @@ use http::Method;
 use platbook_api::params::{self, Document};
 use platbook_api::{ApiError, Reader};
 use platbook_criteria::{MAY_REPEAT, bad};
+use platbook_protocol::Zip;
 use serde::de::DeserializeOwned;
 
 use super::Result;
@@ -97,12 +98,20 @@ pub(super) struct View {
     /// Whether display and valuation opt-outs are ignored.
     pub(super) is_full: bool,
     pub(super) comparables: usize,
+    /// Comma-separated prefixes that narrow the reader's ZIPs, for a caller that acts for another.
+    visible_zips: Option<String>,
 }
 
 impl View {
+    pub(super) fn shows_comparables_in(&self, zip: Zip) -> bool {
+        let names = |prefixes: &String| prefixes.split(',').any(|it| zip.as_str().starts_with(it));
+        self.reader.may_read(&zip) && self.visible_zips.as_ref().is_none_or(names)
+    }
+
     pub(super) fn take(params: &mut Params, reader: Reader, comparables: usize) -> Result<View> {
         Ok(View {
             reader,
+            visible_zips: params.text("visible_zips"),
             is_full: params.choice("view", &[("public", false), ("full", true)])?,
             comparables: params.number("comparables", 0..=COMPARABLES_MAX)?.unwrap_or(comparables),
         })

@@ -3,6 +3,9 @@
 //! The first request for a ZIP reads it into a [`Mirror`]; later ones read only the changes.
 
 mod mirror;
+mod months;
+mod ranking;
+mod related;
 mod statistics;
 
 use std::cmp::Reverse;
@@ -16,16 +19,19 @@ use platbook_api::Reader;
 use platbook_api::params::{self, Segment};
 use platbook_criteria::bad;
 use platbook_listing::{Date, Market};
+use platbook_protocol::Zip;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 pub(crate) use self::mirror::Mirror;
+pub(crate) use self::ranking::{RankingCache, rankings};
+pub(crate) use self::related::related;
 use self::statistics::{Row, Stage};
-use crate::api::{ApiResult, configured};
+use crate::api::{ApiResult, configured, read_store};
 use crate::app::App;
 use crate::card::abridge;
-use crate::listings::{IDS_MAX, read_cards, with_zip_deadline};
+use crate::listings::{IDS_MAX, read_cards};
 
 const MARKETS: [Market; 3] = [Market::Sale, Market::Lease, Market::Land];
 const PAGE_SIZE: usize = 12;
@@ -118,6 +124,7 @@ fn report(rows: &BTreeMap<String, Row>, selection: &Selection, today: Date) -> R
         "stages": summaries,
         "stage": stage,
         "recent_sales": sales,
+        "months": months::rolling(closed.as_deref().unwrap_or_default(), today),
         "histogram": stages.get(&stage).and_then(|rows| statistics::histogram(rows)),
         "total": hits.len(),
     });
@@ -134,6 +141,22 @@ fn report(rows: &BTreeMap<String, Row>, selection: &Selection, today: Date) -> R
     }
 }
 
+/// Brings the mirror of a ZIP up to date, and visits its rows.
+async fn with_rows<T>(
+    app: &App,
+    zip: Zip,
+    visit: impl FnOnce(&BTreeMap<String, Row>) -> T,
+) -> ApiResult<T> {
+    let requested = Instant::now();
+    let read = async {
+        let mut mirror = app.markets.entry(zip).lock_owned().await;
+        let _slot = app.zip_reads.acquire().await;
+        mirror.refresh(&app.client, zip, requested).await?;
+        Ok(visit(&mirror.rows))
+    };
+    read_store(app, read).await
+}
+
 /// Handles `GET /api/markets/{zip}`.
 pub(crate) async fn get(
     State(app): State<Arc<App>>,
@@ -144,14 +167,8 @@ pub(crate) async fn get(
     let zip = params::zip(&zip)?;
     reader.check(&[zip])?;
     let selection = Selection::parse(&uri)?;
-    let requested = Instant::now();
-    let read = async {
-        let mut mirror = app.markets.entry(zip).lock_owned().await;
-        let _slot = app.zip_reads.acquire().await;
-        mirror.refresh(&app.client, zip, requested).await?;
-        Ok(report(&mirror.rows, &selection, app.today()))
-    };
-    let Report { mut page, hits, cuts } = with_zip_deadline(zip, read).await?;
+    let Report { mut page, hits, cuts } =
+        with_rows(&app, zip, |rows| report(rows, &selection, app.today())).await?;
     page["zip"] = zip.as_str().into();
     for (name, ids) in [("hits", hits), ("cuts", cuts)] {
         let cards = read_cards(&app, &reader, &ids).await?;

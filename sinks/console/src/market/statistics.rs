@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 
 use platbook_criteria::Measure;
 use platbook_listing::sales::{Closing, Defect, screen};
-use platbook_listing::{Date, Field, Listing, Market, PriceKind, Status, TimeOnMarket};
+use platbook_listing::{
+    Date, Field, HomeIdentity, Listing, Market, PriceKind, Status, TimeOnMarket,
+};
 use platbook_protocol::TimeMs;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -29,7 +31,7 @@ pub(super) enum Stage {
 
 /// The figures of one public listing.
 #[derive(Clone, Debug)]
-pub(super) struct Row {
+pub(crate) struct Row {
     pub(super) market: Market,
     pub(super) stage: Stage,
     /// The closing price of a closed listing, otherwise the asking price. Rents are monthly.
@@ -41,8 +43,11 @@ pub(super) struct Row {
     pub(super) cut_at: Option<u64>,
     area: Option<u32>,
     closing: Option<Box<Closing>>,
-    time_on_market: Option<TimeOnMarket>,
-    city: Option<Box<str>>,
+    /// Empty if the address is withheld.
+    pub(super) home: HomeIdentity,
+    pub(super) asking_price: Option<u64>,
+    pub(super) time_on_market: Option<TimeOnMarket>,
+    pub(super) city: Option<Box<str>>,
 }
 
 impl Row {
@@ -74,6 +79,8 @@ impl Row {
             area: listing.living_area(),
             time_on_market: listing.time_on_market(Some(TimeMs(stored_at))),
             closing,
+            home: listing.home(),
+            asking_price: listing.list_price(),
             city: listing
                 .address()
                 .city
@@ -82,7 +89,7 @@ impl Row {
         })
     }
 
-    fn unrounded_price_per_sqft(&self) -> Option<f64> {
+    pub(super) fn unrounded_price_per_sqft(&self) -> Option<f64> {
         Some(self.price_per_sqft.and(self.price)? as f64 / f64::from(self.area?))
     }
 }
@@ -100,11 +107,11 @@ pub(super) fn screened(closed: &[&Row]) -> Vec<Row> {
     closed.iter().copied().filter_map(screen_row).collect()
 }
 
-fn median(values: impl Iterator<Item = u64>) -> Option<f64> {
+pub(super) fn median(values: impl Iterator<Item = u64>) -> Option<f64> {
     median_f64(values.map(|value| value as f64))
 }
 
-fn median_f64(values: impl Iterator<Item = f64>) -> Option<f64> {
+pub(super) fn median_f64(values: impl Iterator<Item = f64>) -> Option<f64> {
     let mut values: Vec<f64> = values.collect();
     values.sort_unstable_by(f64::total_cmp);
     let upper = *values.get(values.len() / 2)?;

@@ -68,7 +68,8 @@ export function accountTests() {
     await see(page, "Email me a link");
     await audit(page, "sign-in");
     const used = await signIn(page, "buyer@example.com");
-    await see(page, "will not be filtered by: craftsman");
+    await see(page.getByRole("dialog"), /craftsman/);
+    assert.equal(await page.getByText("will not be filtered").count(), 0);
     await page.getByLabel("Name").fill("Starter homes ");
     await audit(page, "save-search");
     await press(page, "Save");
@@ -77,9 +78,14 @@ export function accountTests() {
     await page.getByLabel("Name").fill("Starter homes");
     await press(page, "Save");
     await see(page, "You already have a search named");
-    await write([home("over-budget"), home("match", { ListPrice: 590_000 })]);
+    const craftsman = { PublicRemarks: "A Craftsman near the lake." };
+    await write([
+      home("over-budget", craftsman),
+      home("other-style", { ListPrice: 591_000, UnparsedAddress: "12 Sample Way" }),
+      home("match", { ListPrice: 590_000, ...craftsman }),
+    ]);
     const links = await takeEmail("buyer@example.com", "/listing/match");
-    assert(!links.some((link) => link.includes("over-budget")));
+    assert(!links.some((link) => /over-budget|other-style/.test(link)));
     await page.goto(links.find((link) => link.includes("/listing/")));
     await press(page, /^Favourite/);
     await page.locator("[aria-pressed=true]").waitFor();

@@ -1,5 +1,6 @@
 // Browser sessions that record script errors, policy violations and requests to other hosts.
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { fileURLToPath } from "node:url";
 import { PATIENCE_MS, takeEmail, urls } from "./site.mjs";
@@ -70,6 +71,12 @@ export const search = async (page, text) => {
   await page.keyboard.press("Enter");
   await page.locator("[aria-busy=false]").waitFor();
 };
+
+/** @param {Page} page */
+export async function exported(page) {
+  const [download] = await Promise.all([page.waitForEvent("download"), press(page, "Export CSV")]);
+  return readFileSync(await download.path(), "utf8");
+}
 
 /** @type {(page: Page, email: string) => Promise<string>} Signs in and returns the link used. */
 export const signIn = async (page, email) => {

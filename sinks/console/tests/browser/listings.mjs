@@ -1,16 +1,10 @@
 // Opportunities, listings, comparisons and markets, and their live updates.
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
+
 import { it } from "node:test";
-import { audit, follow, press, search, see, visit } from "./chromium.mjs";
+import { audit, exported, follow, press, search, see, visit } from "./chromium.mjs";
 import { home, startConsole } from "./fixture.mjs";
 import { amend, json, kill, until, urls, write } from "./site.mjs";
-
-/** @param {import("./chromium.mjs").Page} page */
-async function exported(page) {
-  const [download] = await Promise.all([page.waitForEvent("download"), press(page, "Export CSV")]);
-  return readFileSync(await download.path(), "utf8");
-}
 
 export function listingTests() {
   it("lets an analyst find an opportunity, inspect its comparables, compare and export", async () => {
@@ -35,7 +29,10 @@ export function listingTests() {
     const estimate = await page.locator(".figure").innerText();
     await press(page, "Exclude comparable 1");
     await until(async () => (await page.locator(".figure").innerText()) !== estimate);
+    const edited = await page.locator(".figure").innerText();
     await follow(page, "Compare side by side");
+    await see(page, edited);
+    await see(page, `Edited from ${estimate}`);
     await see(page.locator(".best"), "$480,000");
     await see(page, "Home A");
     await see(page, "Similar homes");
@@ -53,8 +50,12 @@ export function listingTests() {
     await see(page.locator("tr", { hasText: "Dec 1, 2024" }), "$660,000");
     await see(page.locator("tr", { hasText: "Aug 1, 2024" }), "$699,000");
     await follow(page, "Markets");
-    await see(page, "Largest markets");
+    await press(page, "Median price");
+    await see(page.locator("tbody tr").first(), "Seattle");
+    await press(page, "Median price");
+    await see(page.locator("tbody tr").first(), "Bellevue");
     await audit(page, "markets");
+    await search(page, "seattle wa");
     await follow(page, "98103");
     await page.getByLabel("Another ZIP").fill("98004 ");
     await press(page, "Compare");
@@ -62,6 +63,9 @@ export function listingTests() {
     await see(page.locator("time-chart"), "98004");
     await see(page, "−$220K");
     await see(page, "−$33K");
+    await page.getByText(/median of three months, with\s+\d+ to \d+ closings/).click();
+    await see(page.locator("details tbody"), "Incomplete");
+    await page.getByText(/median of three months/).click();
     await audit(page, "market");
     await press(page, "For rent");
     await see(page.locator(".statistics"), "$2,400/mo");

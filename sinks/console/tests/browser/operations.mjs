@@ -38,6 +38,8 @@ export function operationsTests() {
     await see(verdict, "Healthy");
     await see(page.locator(".statistics"), /\d s ago/);
     await audit(page, "operations");
+    const visitor = await visit(`${urls.web}/listing/bargain`);
+    await see(visitor.locator("#header"), /^Live$/);
     processes.node3.kill("SIGSTOP");
     await see(verdict, "Node 3 is unreachable");
     await see(verdict, "Reads and writes continue");
@@ -62,5 +64,17 @@ export function operationsTests() {
     test.diagnostic(`during it, the status took ${times[0]} ms, and a whole reload ${times[1]} ms`);
     assert.equal(await page.locator("[data-label=Leader]", { hasText: "None" }).count(), 3);
     await audit(page, "outage");
+    await see(visitor.locator("#header"), /Stale: \d+ .*old/);
+    await see(visitor, "$480,000");
+    await visitor.goto(`${urls.web}/listing/reduced`);
+    await see(visitor.locator("main"), /Try again/i);
+    await see(visitor.locator("#header"), /Stale: /);
+    assert.doesNotMatch(
+      await visitor.locator("main").innerText(),
+      /attempts|shard|request failed/i,
+    );
+    await audit(visitor, "stale");
+    for (const name of ["node2", "node3"]) processes[name].kill("SIGCONT");
+    await see(visitor.locator("#header"), /^Live$/);
   });
 }

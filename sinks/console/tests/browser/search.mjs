@@ -66,6 +66,7 @@ export function searchTests() {
     await press(page, "Show more");
     await press(page, "Show more");
     const link = page.locator(".cover").nth(55);
+    await page.locator(".card .estimate").nth(55).waitFor();
     await link.hover();
     const before = { text: await link.innerText(), scroll: await page.evaluate(() => scrollY) };
     const prices = (await page.locator(".price b").allInnerTexts()).map(

@@ -1,6 +1,7 @@
 // The browser tests run in order against one installation. The last one breaks it.
 import { after, afterEach, before, describe } from "node:test";
 import { accountTests } from "./accounts.mjs";
+import { analystTests } from "./analyst.mjs";
 import { browser, closePages } from "./chromium.mjs";
 import { startSite, valuationsReady, writeExamples } from "./fixture.mjs";
 import { listingTests } from "./listings.mjs";
@@ -19,5 +20,6 @@ describe("the web application", () => {
   searchTests();
   accountTests();
   listingTests();
+  analystTests();
   operationsTests();
 });

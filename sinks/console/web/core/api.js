@@ -2,7 +2,7 @@
 import { sentence } from "./format.js";
 
 /** The most listings that one request may return. */
-const BATCH_MAX = 100;
+export const BATCH_MAX = 100;
 const TIMEOUT_MS = 35_000;
 
 export class RequestError extends Error {
@@ -24,6 +24,14 @@ export class RequestError extends Error {
  * @returns {Promise<T>}
  */
 export async function request(path, options = {}) {
+  return (await exchange(path, options)).body;
+}
+
+/**
+ * @param {string} path
+ * @param {RequestInit} options
+ */
+async function exchange(path, options) {
   const signal = AbortSignal.any([AbortSignal.timeout(TIMEOUT_MS), options.signal ?? []].flat());
   const disconnected = () => {
     const outcome = options.method ? " The change may not have been saved." : "";
@@ -33,7 +41,7 @@ export async function request(path, options = {}) {
   const text = await response.text().catch(disconnected);
   const isJson = response.headers.get("content-type")?.includes("json");
   const body = text && isJson ? JSON.parse(text) : null;
-  if (response.ok && (isJson || !text)) return body;
+  if (response.status === 304 || (response.ok && (isJson || !text))) return { response, body };
   const detail = body?.detail ?? `unexpected response from the server (${response.status})`;
   throw new RequestError(sentence(detail).replace(/`(.*?)`/g, "“$1”"), response.status);
 }
@@ -80,10 +88,23 @@ export const readTimeline = (id, signal) =>
   request(`/api/timeline/${encodeURIComponent(id)}`, { signal });
 
 /**
- * Values a listing without the comparables in `excluded`.
- * @type {(id: string, signal: AbortSignal, excluded?: string[]) => Promise<Valuation>}
+ * Returns a function that fetches JSON, and returns the same object for as long as it is unchanged.
+ * @template T
+ * @returns {(path: string, signal: AbortSignal) => Promise<T>}
  */
-export const readValuation = (id, signal, excluded = []) => {
-  const query = new URLSearchParams(excluded.map((sale) => ["exclude", sale]));
-  return request(`/api/estimates/${encodeURIComponent(id)}?${query}`, { signal });
-};
+export function conditionalReader() {
+  /** @type {{tag: string, value: T} | undefined} */
+  let last;
+  return async (path, signal) => {
+    const known = last;
+    const headers = known && { "If-None-Match": known.tag };
+    const { response, body } = await exchange(path, {
+      signal,
+      headers,
+      referrerPolicy: "no-referrer",
+    });
+    if (known && response.status === 304) return known.value;
+    last = { tag: response.headers.get("etag") ?? "", value: body };
+    return body;
+  };
+}

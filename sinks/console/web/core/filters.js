@@ -4,8 +4,33 @@ import { area, capitalize, date, lot, money, number, percent } from "./format.js
 /** @type {Record<string, string>} */
 export const MARKETS = { sale: "For sale", lease: "For rent", land: "Land" };
 
-/** The filters that apply only to opportunities and that an alert can store. */
-export const MINIMUMS = ["level", "confidence"];
+/** The filters that apply only to opportunities. */
+export const MINIMUMS = [
+  "level",
+  "confidence",
+  "kind",
+  "min_discount",
+  "distressed",
+  "caveat",
+  "without_caveat",
+];
+
+/** @type {Record<string, string>} */
+export const KINDS = {
+  bargain: "Bargains",
+  renovation: "Renovation candidates",
+  all: "Both kinds",
+};
+/** @type {Record<string, string>} */
+export const CAVEATS = {
+  needs_work: "Needs work",
+  as_is: "Sold as is",
+  teardown: "Teardown",
+  distressed: "Distressed",
+  restricted: "Restricted",
+  land_lease: "Leased land",
+};
+export const KM_PER_MILE = 1.609344;
 
 /** @type {Record<string, (value: string) => string>} */
 const CAPTIONS = {
@@ -20,7 +45,10 @@ const CAPTIONS = {
   bounds: () => "Map area",
   polygon: () => "Drawn area",
   near: (point) => `Near ${point}`,
-  km: (km) => `Within ${km} km`,
+  km: (km) => `Within ${number(Number(km) / KM_PER_MILE)} mi`,
+  kind: (kind) => KINDS[kind] ?? capitalize(kind),
+  caveat: (name) => CAVEATS[name] ?? "With a caveat",
+  without_caveat: (name) => (CAVEATS[name] ? `Not: ${CAVEATS[name].toLowerCase()}` : "No caveats"),
   min_beds: (beds) => `${beds}+ beds`,
   min_baths: (baths) => `${baths}+ baths`,
   min_year: (year) => `Built ${year} or later`,
@@ -54,11 +82,15 @@ export const isFilter = (name) => Object.hasOwn(CAPTIONS, name) || /^(min|max)_/
  */
 export const filtersOf = (params) =>
   new URLSearchParams(
-    [...params].filter(([name, value]) => isFilter(name) && value && value !== "any"),
+    [...params].filter(
+      ([name, value]) => isFilter(name) && value && (value !== "any" || name.endsWith("caveat")),
+    ),
   );
 
 /** @param {[string, string]} filter */
 export function caption([name, value]) {
+  if (name === "keywords")
+    return `${value[0] === "-" ? "Without " : ""}“${value.replace(/^-|\|.*/g, "")}”`;
   if (Object.hasOwn(CAPTIONS, name)) return CAPTIONS[name](value);
   const measure = name.slice(4);
   const amount = Object.hasOwn(MEASURES, measure)
@@ -112,7 +144,40 @@ export function withTerms(params, terms) {
           alternatives.flatMap((term) => term.params[name]),
         ),
       );
-    if (!isApplied) omitted.push(alternatives.map((term) => term.label).join(" or "));
+    // A state only tells cities apart, which filters cannot.
+    const isQualifier =
+      alternatives[0].kind === "state" &&
+      terms.some(({ kind }) => kind === "city" || kind === "zip");
+    if (!isApplied && !isQualifier)
+      omitted.push(alternatives.map((term) => term.label).join(" or "));
   }
   return { filters: filtersOf(filters), omitted };
+}
+
+/**
+ * Like `withTerms`, but expresses plain words as the `keywords` of a saved search.
+ * @param {URLSearchParams} params
+ * @param {Term[]} terms
+ */
+export function withKeywords(params, terms) {
+  const groups = [...new Set(terms.map((term) => term.group))].map((group) =>
+    terms.filter((term) => term.group === group),
+  );
+  const words = groups.filter((group) =>
+    group.every((term) => term.kind === "text" && (group.length === 1 || !term.negated)),
+  );
+  const found = withTerms(
+    params,
+    terms.filter((term) => term.kind !== "sort" && !words.flat().includes(term)),
+  );
+  for (const group of words) {
+    const phrases = group.map(
+      (term) => term.synonyms ?? (term.negated ? term.label.replace(/^\S+ /, "") : term.label),
+    );
+    found.filters.append(
+      "keywords",
+      (group[0].negated ? "-" : "") + phrases.join("|").replace(/["“”]/g, ""),
+    );
+  }
+  return found;
 }

@@ -21,6 +21,7 @@ export const shortMoney = formatter({
   maximumSignificantDigits: 3,
 });
 export const percent = formatter({ style: "percent" });
+export const share = formatter({ style: "percent", minimumFractionDigits: 1 });
 export const change = formatter({
   style: "percent",
   signDisplay: "exceptZero",
@@ -61,6 +62,10 @@ export const date = (day) =>
 /** @param {number} ms */
 export const time = (ms) =>
   new Date(ms).toLocaleString("en-US", { dateStyle: "medium", timeStyle: "short" });
+
+/** @param {number} ms A time in the past. */
+export const ago = (ms) =>
+  Date.now() - ms < 90_000 ? "just now" : `${duration((Date.now() - ms) / 1000)} ago`;
 
 /** @param {Maybe<number>} seconds */
 export function duration(seconds) {

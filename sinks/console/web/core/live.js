@@ -6,7 +6,7 @@ import { redraw } from "./html.js";
  * @typedef {{ids?: string[], zips?: string[]}} Topics
  * @typedef {{kind: "watch", tab: string, topics: Topics}
  *   | {kind: "changed", ids?: string[], tabs?: string[]}
- *   | {kind: "state", state: typeof connection}
+ *   | {kind: "state", state: typeof connection, since?: number}
  *   | {kind: "elected"}} Message
  */
 
@@ -18,8 +18,10 @@ const SILENCE_MS_MAX = 35_000;
 const QUERY_LENGTH_MAX = 7000;
 const TOPICS_MAX = 1000;
 
-/** @type {"connecting" | "live" | "disconnected"} */
+/** @type {"connecting" | "live" | "stale" | "disconnected"} */
 export let connection = "connecting";
+/** While the connection is stale, the time up to which the data is complete. */
+export let staleSince = 0;
 
 const channel = navigator.locks ? new BroadcastChannel("live-updates") : null;
 const tab = Math.random().toString(36).slice(2);
@@ -62,6 +64,7 @@ function receive(message) {
   } else if (message.kind === "state") {
     if (connection === message.state) return;
     connection = message.state;
+    staleSince = message.since ?? 0;
     redraw();
   } else if (message.kind === "elected") {
     send({ kind: "watch", tab, topics });
@@ -114,6 +117,15 @@ function open() {
     send({ kind: "state", state: "live" });
     send({ kind: "changed", tabs: waiting });
   };
+  stream.addEventListener("stale", (event) => {
+    expectEvent();
+    send({ kind: "state", state: "stale", since: Date.now() - JSON.parse(event.data).age_ms });
+  });
+  stream.addEventListener("fresh", () => {
+    expectEvent();
+    send({ kind: "state", state: "live" });
+    send({ kind: "changed" });
+  });
   for (const name of ["message", "everything", "heartbeat"]) {
     stream.addEventListener(name, (event) => {
       expectEvent();

@@ -33,6 +33,9 @@ export function setQuery(changes, replace = false) {
 /** @param {string} id */
 export const listingPath = (id) => `/listing/${encodeURIComponent(id)}`;
 
+/** @param {string} id */
+export const valuationPath = (id) => `/valuation/${encodeURIComponent(id)}`;
+
 export const signInPath = () =>
   location.pathname === "/sign-in"
     ? location.pathname + location.search

@@ -3,12 +3,15 @@
 import { about } from "../core/account.js";
 import { request } from "../core/api.js";
 import { colour, darkMode, loadLibrary } from "../core/html.js";
+import { rasterTiles } from "./streets.js";
 
 // basemap/generate.py defines these.
 const DETAIL_ZOOM = 7;
 const TILE_UNITS = 4096;
 const WORLD_UNITS = 16_384;
 const TILE_PIXELS = 256;
+const OSM_CREDIT =
+  '© <a href="https://www.openstreetmap.org/copyright" target="_blank">OpenStreetMap</a> contributors';
 /** Layers from bottom to top. Water covers ZIP areas, which often extend into it. */
 const PANES = ["homes", "outlines", "water", "labels"];
 
@@ -82,11 +85,12 @@ function shorelines() {
   });
 }
 
-export const hasStreets = () => Boolean(about.map.tiles) || about.map.archive_zoom != null;
+export const hasStreets = () => Boolean(rasterTiles()) || about.map.archive_zoom != null;
 
 async function ground() {
-  const { tiles, archive_zoom: maxDataZoom } = about.map;
-  if (tiles) return L.tileLayer(tiles, { referrerPolicy: "origin" });
+  const [tiles, maxDataZoom] = [rasterTiles(), about.map.archive_zoom];
+  const attribution = tiles?.includes("openstreetmap.org/") ? OSM_CREDIT : "";
+  if (tiles) return L.tileLayer(tiles, { referrerPolicy: "origin", attribution });
   if (maxDataZoom == null) return shorelines();
   await loadLibrary("protomaps");
   const flavor = darkMode.matches ? "dark" : "light";
@@ -146,5 +150,6 @@ export function addBasemap(map, signal, onError) {
     }
   };
   darkMode.addEventListener("change", draw, { signal });
+  addEventListener("streetschange", draw, { signal });
   draw();
 }

@@ -4,9 +4,10 @@ import { html, loadLibrary, nothing, render } from "../core/html.js";
 import { query, remember } from "../core/navigation.js";
 import { icon } from "../ui/icons.js";
 import { toast } from "../ui/states.js";
-import { addBasemap, hasStreets } from "./basemap.js";
+import { addBasemap } from "./basemap.js";
 import { PinLayer } from "./pins.js";
 import { boundsParameter, PlaceLayer } from "./places.js";
+import { streetsButton } from "./streets.js";
 
 await loadLibrary("leaflet");
 
@@ -36,6 +37,7 @@ export class HomeMap {
   });
   onMove = () => {};
   #tools = Object.assign(document.createElement("div"), { className: "map-tools" });
+  #links = Object.assign(document.createElement("div"), { className: "map-links" });
   #area = L.polygon([], { className: "drawn-area", interactive: false, renderer: L.svg() });
   /** @type {import("./pins.js").Pin[]} */
   #pins = [];
@@ -63,7 +65,7 @@ export class HomeMap {
     this.#signal = signal;
     this.#update = update;
     const canvas = document.createElement("div");
-    this.element.append(canvas, this.#tools);
+    this.element.append(canvas, this.#tools, this.#links);
     this.#map = L.map(canvas, {
       minZoom: 2,
       maxZoom: 18,
@@ -78,8 +80,10 @@ export class HomeMap {
       dragging: Boolean(update) || !L.Browser.mobile,
     });
     addBasemap(this.#map, signal, toast);
+    L.control.scale({ metric: false }).addTo(this.#map);
+    addEventListener("streetschange", () => this.#schedule(), { signal });
     this.#pinLayer = new PinLayer(this.#map);
-    this.#placeLayer = about.search && !hasStreets() ? new PlaceLayer(this.#map, signal) : null;
+    this.#placeLayer = about.search ? new PlaceLayer(this.#map, signal) : null;
     this.#map.addLayer(this.#area).on("click", ({ latlng }) => this.#addCorner(latlng.wrap()));
     this.#map.on("moveend", () => {
       this.#wasMoved = true;
@@ -148,7 +152,19 @@ export class HomeMap {
     this.#placeLayer?.drawLabels(covered);
     this.#area.setLatLngs(this.#corners ?? pointsOf("polygon"));
     this.element.classList.toggle("drawing", Boolean(this.#corners));
+    render(
+      html`${streetsButton()}<a class="button" href=${this.#externalUrl()} target="_blank" rel="noreferrer">Open in OpenStreetMap</a>`,
+      this.#links,
+    );
     if (this.#update) render(this.#toolsView(), this.#tools);
+  }
+
+  /** The same view on another site, with a marker if the map is about one home. */
+  #externalUrl() {
+    const { lat, lng } = this.#map.getCenter();
+    const home = !this.#update && this.#pins.find((pin) => pin.kind === "accent");
+    const marker = home ? `?mlat=${home.at[0]}&mlon=${home.at[1]}` : "";
+    return `https://www.openstreetmap.org/${marker}#map=${this.#map.getZoom()}/${lat.toFixed(5)}/${lng.toFixed(5)}`;
   }
 
   /** @param {L.LatLng} point */

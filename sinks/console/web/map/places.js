@@ -1,6 +1,7 @@
-// Place names and built-up areas, which the server derives from the listings in view.
+// Place names and the positions of homes, which the server derives from the listings in view.
 import { request } from "../core/api.js";
 import { colour, darkMode } from "../core/html.js";
+import { hasStreets } from "./basemap.js";
 import { boxAround } from "./pins.js";
 
 const ZOOM_MIN = 8;
@@ -48,6 +49,7 @@ export class PlaceLayer {
   constructor(map, signal) {
     this.#map = map.addLayer(this.#labels).addLayer(this.#homes);
     map.on("moveend", () => this.#load());
+    addEventListener("streetschange", () => this.#load(), { signal });
     darkMode.addEventListener("change", () => this.#drawHomes(), { signal });
     signal.addEventListener("abort", () => this.#request.abort());
   }
@@ -59,7 +61,10 @@ export class PlaceLayer {
     const zoom = this.#map.getZoom();
     const path = `/api/places?bounds=${boundsParameter(this.#map.getBounds())}&zoom=${zoom}`;
     try {
-      this.#places = zoom < ZOOM_MIN ? { labels: [], homes: [] } : await request(path, { signal });
+      this.#places =
+        zoom < ZOOM_MIN || hasStreets()
+          ? { labels: [], homes: [] }
+          : await request(path, { signal });
     } catch {
       // The map remains usable with its previous names.
       return;
@@ -70,12 +75,21 @@ export class PlaceLayer {
 
   #drawHomes() {
     const zoom = this.#map.getZoom();
-    const passes = [{ fillColor: colour("built-up"), radius: Math.max(13, 2 ** (zoom - 9)) }];
-    if (zoom >= HOMES_ZOOM) passes.push({ fillColor: colour("building"), radius: zoom / 6 });
+    // Half the side of a house, in pixels.
+    const half = zoom < HOMES_ZOOM ? 1 : Math.max(1.5, 2 ** (zoom - 14));
+    const style = {
+      fillColor: colour("boundary"),
+      pane: "homes",
+      stroke: false,
+      fillOpacity: 0.7,
+      interactive: false,
+    };
     this.#homes.clearLayers();
-    for (const pass of passes) {
-      const style = { ...pass, pane: "homes", stroke: false, fillOpacity: 1, interactive: false };
-      for (const at of this.#places.homes) this.#homes.addLayer(L.circleMarker(at, style));
+    for (const at of this.#places.homes) {
+      const corners = [-half, half].map((by) =>
+        this.#map.unproject(this.#map.project(at).add([by, by])),
+      );
+      this.#homes.addLayer(L.rectangle(L.latLngBounds(corners), style));
     }
   }
 

@@ -1,8 +1,10 @@
 // Homes side by side. The URL lists them, so a comparison can be shared.
 import { about } from "../core/account.js";
-import { readCards, readTimeline, readValuation, request } from "../core/api.js";
+import { readCards, readTimeline, request } from "../core/api.js";
 import { COMPARED_MAX, compared, comparePath, setCompared } from "../core/comparison.js";
 import { downloadCsv } from "../core/csv.js";
+import { loadEntries } from "../core/entries.js";
+import { readValuation, savedEdits } from "../core/estimates.js";
 import {
   area,
   capitalize,
@@ -37,6 +39,10 @@ const LETTERS = "ABCDE";
 const SUGGESTIONS_MAX = 4;
 const { min, max } = Math;
 
+/** @param {Home} home */
+const editNote = ({ valuation }) =>
+  valuation?.overrides && `Edited from ${money(valuation.overrides.unedited_estimate)}`;
+
 /** @type {Row[]} */
 const ROWS = [
   {
@@ -51,6 +57,7 @@ const ROWS = [
     format: money,
     needsEstimate: true,
   },
+  { label: "Edits", value: editNote, csv: {} },
   {
     label: "80% range",
     value: ({ valuation: range }) => range && `${shortMoney(range.p10)}–${shortMoney(range.p90)}`,
@@ -62,12 +69,12 @@ const ROWS = [
     },
   },
   {
-    label: "Asking vs. estimate",
-    value: (home) => home.valuation?.discount,
+    label: "Compared with estimate",
+    value: (home) => discount(home),
     format: difference,
     best: max,
     needsEstimate: true,
-    csv: { "Discount to estimate": (home) => home.valuation?.discount },
+    csv: { "Discount to estimate": (home) => discount(home) },
   },
   { label: "Price per sq ft", value: (home) => home.price_per_sqft, format: money, best: min },
   { label: "Bedrooms", value: (home) => home.listing.BedroomsTotal, best: max },
@@ -142,6 +149,8 @@ const columnHeader = (home, at, remove) => html`<th scope="col">
 /** @param {Home[]} homes */
 function exportCsv(homes) {
   const columns = ROWS.flatMap((row) => Object.entries(row.csv ?? { [row.label]: row.value }));
+  // Spreadsheets refer to columns by position, so this one stays last.
+  columns.push(["Edits", editNote]);
   const rows = homes.map((home) => {
     const { StandardStatus: status, Price: price } = home.listing;
     return [
@@ -206,6 +215,12 @@ async function readEach(ids, read) {
   return new Map(ids.map((id, at) => [id, values[at]]));
 }
 
+/** @param {Home} home Compares the displayed price, which may be a sold price, with the estimate. */
+function discount({ valuation, listing: { Price: price } }) {
+  if (!valuation || price?.label !== "Sold price") return valuation?.discount;
+  return Number((1 - price.amount / valuation.estimate).toFixed(4));
+}
+
 /** @param {import("../core/page.js").Page} page */
 export function show(page) {
   let ids = requestedIds().slice(0, COMPARED_MAX);
@@ -215,8 +230,18 @@ export function show(page) {
     const wanted = ids;
     return (await readCards(wanted, signal)).map((home, at) => ({ id: wanted[at], home }));
   }, live);
+  // A listing page passes on its edits, which may not be saved.
+  const passed = new URLSearchParams(location.search);
+  passed.delete("ids");
+  /** @param {string} id */
+  const edits = (id) =>
+    id === passed.get("subject") ? new URLSearchParams(passed.get("edits") ?? "") : savedEdits(id);
+  const own = page.load(() => loadEntries("valuations"));
   const valuations = page.load(
-    (signal) => readEach(about.comps ? ids : [], (id) => readValuation(id, signal)),
+    (signal) =>
+      own.loaded.then(() =>
+        readEach(about.comps ? ids : [], (id) => readValuation(id, signal, edits(id))),
+      ),
     { ...live, lags: true },
   );
   const timelines = page.load((signal) => readEach(ids, (id) => readTimeline(id, signal)), live);
@@ -225,7 +250,11 @@ export function show(page) {
   /** @param {string[]} chosen */
   function choose(chosen) {
     ids = [...new Set(chosen)].slice(0, COMPARED_MAX);
-    history.replaceState(null, "", comparePath(ids));
+    history.replaceState(
+      null,
+      "",
+      comparePath(ids) + (ids.length && passed.size ? `&${passed}` : ""),
+    );
     setCompared(ids);
     for (const resource of [listings, valuations, timelines, suggestions]) resource.reload();
   }

@@ -1,7 +1,15 @@
 // One home: its facts, price history, estimate and comparable sales.
 import { about } from "../core/account.js";
-import { readCards, readTimeline, readValuation } from "../core/api.js";
+import { readCards, readTimeline, request } from "../core/api.js";
 import { COMPARED_MAX, comparePath } from "../core/comparison.js";
+import { loadEntries } from "../core/entries.js";
+import {
+  changeEdits,
+  currentEdits,
+  excluding,
+  readValuation,
+  withEdits,
+} from "../core/estimates.js";
 import {
   area,
   capitalize,
@@ -12,16 +20,18 @@ import {
   MISSING,
   money,
   number,
-  sentence,
 } from "../core/format.js";
 import { html, nothing } from "../core/html.js";
-import { query, setQuery } from "../core/navigation.js";
+import { valuationPath } from "../core/navigation.js";
 import { HomeMap } from "../map/map.js";
 import { actions, badges, locality, picture, pinOf, price, title } from "../ui/card.js";
 import { priceChart } from "../ui/chart.js";
+import { comparablePin, comparables } from "../ui/comparables.js";
+import { contactPanel, relatedPanel } from "../ui/home-story.js";
 import { badge, panel, statistics, table } from "../ui/layout.js";
 import { fullPage, loaded } from "../ui/states.js";
-import { comparablePin, comparables, summary } from "../ui/valuation.js";
+import { annotations, noteButton } from "../ui/triage.js";
+import { summary } from "../ui/valuation.js";
 
 /** Nearby sales change the estimate without changing the listing. */
 const ESTIMATE_POLL_MS = 15_000;
@@ -86,31 +96,44 @@ const priceHistory = (home, timeline) => {
   });
   return html`${priceChart([{ label: "Price", home, timeline }])}
     ${table(["Date", "Event", "Price"], rows.reverse())}
+    ${about.warehouse ? nothing : html`<p class="note">This site keeps no history, so the home may have had earlier prices that its listing does not state.</p>`}
     ${timeline.incomplete ? html`<p class="notice warn">Earlier changes are unavailable right now.</p>` : nothing}`;
 };
 
 /** @param {Card} home */
-function header(home) {
-  const pictures = home.listing.Pictures.map((url, at) => picture(url, `Photo ${at + 1}`));
+function gallery({ listing }) {
+  const pictures = listing.Pictures.map((url, at) => picture(url, `Photo ${at + 1}`));
+  return pictures.length
+    ? html`<section class="gallery" tabindex="0" aria-label="Photos">${pictures}</section>`
+    : nothing;
+}
+
+/** @type {(home: Card, hasNotes: boolean) => unknown} */
+const header = (home, hasNotes) => {
   const market = html`<a href="/zip/${home.zip}">Prices and trends in ${home.zip}</a>`;
   return html`<div class="listing-header">
       <div class="stack"><div class="badges">${badges(home)}</div><h1>${title(home)}</h1>
         <p class="row muted"><span>${joined([locality(home), home.listing.PropertySubType])}</span>
           ${home.zip === "unknown" ? nothing : market}</p></div>
-      <div class="stack">${price(home)}${actions(home)}</div></div>
-    ${pictures.length ? html`<section class="gallery" tabindex="0" aria-label="Photos">${pictures}</section>` : nothing}`;
-}
+      <div class="stack">${price(home)}<div class="row">${actions(home)}${hasNotes ? noteButton(home) : nothing}</div></div></div>`;
+};
 
 /**
  * @param {import("../core/page.js").Page} page
  * @param {string} id
  */
 export function show(page, id) {
-  const excluded = () => query().getAll("exclude");
+  const excluded = () => currentEdits(id).getAll("exclude");
+  const own = page.load(() => loadEntries("notes", "dismissals", "valuations"));
+  /** @type {import("../core/page.js").Resource<{listings: Card[]}>} */
+  const related = page.load(
+    (signal) => request(`/api/related/${encodeURIComponent(id)}`, { signal }),
+    { live: true },
+  );
   const listing = page.load(async (signal) => (await readCards([id], signal))[0], { live: true });
   const timeline = page.load((signal) => readTimeline(id, signal), { live: true });
   const valuation = about.comps
-    ? page.load((signal) => readValuation(id, signal, excluded()), {
+    ? page.load((signal) => own.loaded.then(() => readValuation(id, signal, currentEdits(id))), {
         live: true,
         lags: true,
         pollMs: ESTIMATE_POLL_MS,
@@ -118,9 +141,9 @@ export function show(page, id) {
     : null;
   const map = new HomeMap(page.signal);
 
-  /** @param {string[]} exclude */
-  function setExcluded(exclude) {
-    setQuery({ exclude }, true);
+  /** @param {import("../core/navigation.js").Changes} changes */
+  function edit(changes) {
+    changeEdits(id, changes);
     valuation?.reload();
   }
 
@@ -129,13 +152,14 @@ export function show(page, id) {
     const stored = estimate.comparables
       .filter((sale) => sale.source === "store")
       .map((sale) => sale.id);
-    const restore = html`<span role="status">Estimate: <b>${money(estimate.estimate)}</b></span>
-      <button @click=${() => setExcluded([])}>Restore ${excluded().length} excluded</button>`;
+    const restore = html`<span role="status">Edited estimate: <b>${money(estimate.estimate)}</b></span>
+      <button @click=${() => edit({ exclude: null })}>Restore ${excluded().length} excluded</button>`;
+    const edits = new URLSearchParams({ subject: id, edits: `${currentEdits(id)}` });
     return panel(
       estimate.basis === "sales" ? "Comparable sales" : "Comparable listings",
-      comparables(estimate, (sale) => setExcluded([...excluded(), sale])),
+      comparables(estimate, (sale) => edit(excluding(id, sale))),
       html`<div class="row">${excluded().length ? restore : nothing}
-        <a class="button" href=${comparePath([id, ...stored].slice(0, COMPARED_MAX - 1))}>Compare side by side</a></div>`,
+        <a class="button" href="${comparePath([id, ...stored].slice(0, COMPARED_MAX - 1))}&${edits}">Compare side by side</a></div>`,
     );
   }
 
@@ -145,21 +169,23 @@ export function show(page, id) {
     const pins = pinOf(home);
     if (pins[0]) pins[0].kind = "accent";
     pins.push(...(estimate?.comparables.flatMap(comparablePin) ?? []));
+    const next = html`<a class="button primary" href=${withEdits(valuationPath(id), currentEdits(id))}>Make your valuation</a>`;
     const estimateView =
       valuation &&
-      loaded(valuation, (found) =>
-        found.estimate == null
-          ? html`<p class="muted">${sentence(found.abstained.detail)}</p>`
-          : summary(found),
+      panel(
+        "Estimate",
+        loaded(valuation, summary),
+        home.listing.Market === "sale" ? next : nothing,
       );
-    return html`${header(home)}${keyFacts(home)}
-      <div class="columns">
+    return html`${header(home, about.alerts && Boolean(own.value))}${annotations(home)}${gallery(home)}${keyFacts(home)}
+      <div class="columns story">
         <div class="stack">${panel("About this home", description(home))}
           ${panel(
             "Price history",
             loaded(timeline, (found) => priceHistory(home, found)),
-          )}</div>
-        <div class="stack">${estimateView && panel("Estimate", estimateView)}
+          )}${loaded(related, relatedPanel)}</div>
+        <div class="stack">${estimateView && html`<div class="leading">${estimateView}</div>`}
+          ${contactPanel(home, timeline.value?.contact)}
           ${pins.length ? map.show(pins, `${pins.length}`) : nothing}</div></div>
       ${estimate?.comparables.length ? evidence(estimate) : nothing}`;
   }
@@ -167,10 +193,12 @@ export function show(page, id) {
   page.topics = () => ({ ids: [id] });
   page.view = () => {
     const search = html`<a class="button primary" href="/">Search homes</a>`;
-    return html`<div class="container stack">${loaded(listing, (home) =>
-      home
-        ? view(home)
-        : fullPage("Home not available", "It is no longer listed, or the link is wrong.", search),
+    return html`<div class="container stack">${!listing.value && listing.error ? html`<h1>This home cannot be shown right now</h1>` : nothing}${loaded(
+      listing,
+      (home) =>
+        home
+          ? view(home)
+          : fullPage("Home not available", "It is no longer listed, or the link is wrong.", search),
     )}</div>`;
   };
 }

@@ -16,10 +16,11 @@ import { html, nothing } from "../core/html.js";
 import { listingPath, query, setQuery } from "../core/navigation.js";
 import { HomeMap } from "../map/map.js";
 import { cards, facts, pinOf, price, title } from "../ui/card.js";
-import { chart } from "../ui/chart.js";
 import { chip, segments, select, zipForm } from "../ui/controls.js";
 import { badge, panel, statistics, table } from "../ui/layout.js";
+import { applyText } from "../ui/place-box.js";
 import { empty, loaded, toast } from "../ui/states.js";
+import { trendChart } from "../ui/trends.js";
 
 /** @typedef {import("../ui/controls.js").Update} Update */
 
@@ -27,7 +28,6 @@ const PAGE_SIZE = 12;
 const CUTS_MAX = 6;
 const OTHER_ZIPS_MAX = 4;
 const TRENDS_POLL_MS = 60_000;
-const GAP_YEARS_MAX = 3;
 const STAGES = {
   active: "Active",
   pending: "Pending",
@@ -102,71 +102,8 @@ function priceCuts(all) {
   ]);
   return rows.length
     ? table(["Home", "Price", "Cut"], rows)
-    : html`<p class="muted">No recent price cuts.</p>`;
+    : html`<p class="muted">No recent price cuts are known. One can take an hour to appear.</p>`;
 }
-
-/**
- * Returns a point for every month from the first value to the last, so that gaps are visible.
- * @param {Month[]} months
- * @param {TrendColumn} column
- */
-function monthly(months, column) {
-  const values = new Map(
-    months.filter((row) => row[column]).map((row) => [Date.parse(row.month), row[column]]),
-  );
-  const last = Math.max(...values.keys());
-  /** @type {import("../ui/chart.js").Series["points"]} */
-  const points = [];
-  const day = new Date(Math.min(...values.keys()));
-  for (; +day <= last; day.setUTCMonth(day.getUTCMonth() + 1)) {
-    points.push([+day / 1000, values.get(+day) ?? (column.startsWith("median") ? null : 0)]);
-  }
-  return points;
-}
-
-/** @param {Month} row */
-const yearOf = (row) => new Date(row.month).getUTCFullYear();
-
-/**
- * Groups the years of `months` into periods, because a long gap would fill most of a chart.
- * @param {Month[]} months
- */
-function periodsOf(months) {
-  /** @type {{first: number, last: number}[]} */
-  const periods = [];
-  for (const year of months.map(yearOf).sort((a, b) => a - b)) {
-    const period = periods.at(-1);
-    if (period && year - period.last <= GAP_YEARS_MAX) period.last = year;
-    else periods.push({ first: year, last: year });
-  }
-  return periods;
-}
-
-/**
- * @type {(zips: {zip: string, months: Month[]}[], trend: [TrendColumn, string],
- *   update: Update) => unknown}
- */
-const trendChart = (zips, [column, name], update) => {
-  const periods = periodsOf(zips.flatMap(({ months }) => months.filter((row) => row[column])));
-  const shown = periods.find(({ first }) => `${first}` === query().get("period")) ?? periods.at(-1);
-  if (!shown) return html`<p class="muted">No history yet.</p>`;
-  /** @param {Month} row */
-  const isShown = (row) => yearOf(row) >= shown.first && yearOf(row) <= shown.last;
-  const series = zips.map(({ zip, months }) => ({
-    label: zip,
-    points: monthly(months.filter(isShown), column),
-  }));
-  const options = periods.map(({ first, last }) => [
-    `${first}`,
-    first === last ? `${first}` : `${first}–${last}`,
-  ]);
-  const choice = segments("Period", options, `${shown.first}`, (period) => update({ period }));
-  const scale = column.startsWith("median")
-    ? { format: money, tick: shortMoney }
-    : { format: number, fromZero: true };
-  return html`${periods.length > 1 ? html`<div class="row">${choice}</div>` : nothing}
-    ${chart(`${name} by month`, { series, unit: "month", ...scale })}`;
-};
 
 /** @param {MarketReport[]} reports */
 function comparison(reports) {
@@ -228,10 +165,15 @@ export function show(page, zip) {
     },
     { live: true },
   );
+  const trendsOffered = TRENDS.filter(([column]) => about.warehouse || column.startsWith("median"));
+  const chosenTrend = () =>
+    trendsOffered.find(([column]) => column === query().get("trend")) ?? TRENDS[0];
+  // The medians are part of each report. Only the counts need the warehouse's history.
+  const isCount = () => !chosenTrend()[0].startsWith("median");
   const trends = page.load(
     async (signal) => {
       await reports.loaded;
-      const wanted = about.warehouse ? (reports.value ?? []) : [];
+      const wanted = isCount() ? (reports.value ?? []) : [];
       return Promise.all(
         wanted.map(async ({ zip, market }) => {
           /** @type {{months: Month[]}} */
@@ -264,9 +206,17 @@ export function show(page, zip) {
     reductions.reload();
   };
 
-  /** @param {string} other */
-  function addZip(other) {
-    if (others().length < OTHER_ZIPS_MAX) update({ vs: [...others(), other] });
+  /** @param {URLSearchParams} place */
+  async function addPlace(place) {
+    let zips = place.getAll("zip");
+    if (!zips.length && place.has("city") && about.search) {
+      /** @type {SearchResults} */
+      const { facets } = await request(`/api/search?${place}&facets=true&limit=1`);
+      zips = facets?.zip?.map(({ name }) => name) ?? [];
+    }
+    if (!zips.length) toast("No ZIP was found for that place.");
+    else if (others().length < OTHER_ZIPS_MAX)
+      update({ vs: [...others(), ...zips.slice(0, OTHER_ZIPS_MAX)] });
     else toast(`You can compare up to ${OTHER_ZIPS_MAX + 1} ZIPs. Remove one first.`);
   }
 
@@ -278,22 +228,16 @@ export function show(page, zip) {
     );
     if (!markets.length)
       return empty("No listings in this ZIP", "They appear here as soon as they are listed.");
-    const trend = TRENDS.find(([column]) => column === query().get("trend")) ?? TRENDS[0];
-    const trendMenu = select("Trend", TRENDS, trend[0], (trend) => update({ trend }));
+    const trend = chosenTrend();
+    /** @param {{zip: string, months: Month[]}[]} zips */
+    const trendView = (zips) => trendChart(zips, trend, update);
+    const trendMenu = select("Trend", trendsOffered, trend[0], (trend) => update({ trend }));
     const hasChoice = markets.some(([key]) => key !== "sale" || key !== report.market);
     const cuts = [...report.cuts, ...(reductions.value ?? [])];
     return html`${hasChoice ? segments("Market", markets, report.market, (market) => update({ market, stage: null, offset: null })) : nothing}
       ${statistics(figures(report).filter(([, value]) => value !== MISSING))}
       ${all.length > 1 ? comparison(all) : nothing}
-      ${
-        about.warehouse
-          ? panel(
-              "Monthly trends",
-              loaded(trends, (zips) => trendChart(zips, trend, update)),
-              trendMenu,
-            )
-          : nothing
-      }
+      ${panel("Monthly trends", isCount() ? loaded(trends, trendView) : trendView(all), trendMenu)}
       <div class="columns">${panel("Price distribution", distribution(report))}
         ${panel("Recent price cuts", cuts.length ? priceCuts(cuts) : loaded(reductions, priceCuts))}</div>
       ${listings(report, map, update)}`;
@@ -303,7 +247,7 @@ export function show(page, zip) {
   page.topics = () => ({ zips: reports.value?.map((report) => report.zip) });
   page.view = () => html`<div class="container stack">
     <div class="heading"><h1>${reports.value?.[0].city ?? "ZIP"} ${zip}</h1><div class="row">
-      ${zipForm("Another ZIP", "Compare", addZip)}
+      ${zipForm("Another ZIP", "Compare", (text) => applyText(text, (place) => addPlace(place).catch(toast)))}
       ${about.search ? html`<a class="button" href="/?zip=${encodeURIComponent(zip)}">Search here</a>` : nothing}</div></div>
     <div class="chips">${others().map((other) => chip(`ZIP ${other}`, () => update({ vs: others().filter((one) => one !== other) })))}</div>
     ${loaded(reports, view)}</div>`;

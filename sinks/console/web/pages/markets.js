@@ -1,31 +1,99 @@
-// The entry to the market pages.
+// Where to look: the cities and ZIPs of a region, ranked by their figures.
 import { about } from "../core/account.js";
 import { request } from "../core/api.js";
-import { plural } from "../core/format.js";
+import { change, date, money, number, plural, share } from "../core/format.js";
 import { html, nothing } from "../core/html.js";
-import { navigate } from "../core/navigation.js";
-import { zipForm } from "../ui/controls.js";
-import { loaded } from "../ui/states.js";
+import { navigate, query, setQuery } from "../core/navigation.js";
+import { filterChips, segments } from "../ui/controls.js";
+import { table } from "../ui/layout.js";
+import { placeBox } from "../ui/place-box.js";
+import { sorted, sorting } from "../ui/sorting.js";
+import { empty, loaded, toast } from "../ui/states.js";
 
-/** @param {SearchResults} results */
-function largest({ facets }) {
-  const zips = facets?.zip?.map(
-    ({ name, listings }) => html`<div class="card">
-    <a class="cover figure" href="/zip/${name}">${name}</a>
-    <p class="note">${plural(listings, "listing")}, including past sales</p></div>`,
-  );
-  return zips?.length
-    ? html`<h2>Largest markets</h2><div class="cards tiles">${zips}</div>`
-    : nothing;
+const POLL_MS = 60_000;
+const SORTS = {
+  "Median price": "price",
+  "Annual change": "-annual_change",
+  "For sale": "-inventory",
+  "Days on market": "days",
+  "Sale to list": "-sale_to_list",
+  Opportunities: "-opportunities",
+};
+
+/** @param {URLSearchParams} params */
+const regionOf = (params) =>
+  new URLSearchParams([...params].filter(([name]) => name === "city" || name === "zip"));
+
+/** @param {RankedPlace} place */
+function cells(place) {
+  const { zip, city, opportunities } = place;
+  const filter = new URLSearchParams([zip ? ["zip", zip] : ["city", `${city}`]]);
+  return [
+    zip
+      ? html`<a href="/zip/${zip}">${zip}</a> <small>${city}</small>`
+      : html`<a href="/zip?${filter}">${city}</a>`,
+    html`${money(place.price)} <small>${plural(place.sales, "sale")}</small>`,
+    change(place.annual_change),
+    number(place.inventory),
+    number(place.days),
+    share(place.sale_to_list),
+    opportunities
+      ? html`<a href="/opportunities?${filter}" aria-label="${number(opportunities)} in ${zip ?? city}">${number(opportunities)}</a>`
+      : number(opportunities),
+  ];
 }
+
+/** @type {(ranking: Ranking, change: import("../ui/controls.js").Update) => unknown} */
+const rankingView = ({ cities, zips, until, pending, partial }, choose) => {
+  if (pending)
+    return html`<p class="notice" role="status">Computing the figures: ${plural(pending, "ZIP")} to go…</p>`;
+  if (!zips.length) return empty("No homes for sale or sold here", "Try another city or ZIP.");
+  const by = query().get("by") ?? (regionOf(query()).size || !cities.length ? "zip" : "city");
+  const order = query().get("sort") ?? (about.comps ? "-opportunities" : "-inventory");
+  const { heading, menu } = sorting(SORTS, order, (sort) => choose({ sort }));
+  const columns = [by === "zip" ? "ZIP" : "City", ...Object.keys(SORTS)];
+  return html`<section class="panel"><div class="heading">
+      ${segments(
+        "Rank",
+        [
+          ["city", "Cities"],
+          ["zip", "ZIPs"],
+        ],
+        by,
+        (by) => choose({ by }),
+      )}${menu}</div>
+    ${partial ? html`<p class="notice">Only the largest ${number(zips.length)} ZIPs count, so a city may be incomplete. Enter a city for its own ZIPs.</p>` : nothing}
+    ${table(columns, sorted(by === "zip" ? zips : cities, order).map(cells), [], heading)}
+    <p class="note">Prices and sale-to-list ratios are medians of the year to ${date(until)}, the latest sale in
+      any of these places; a ZIP's own page counts back from its own latest sale. The annual change compares
+      the price per square foot in the last three months with a year earlier, and needs ten sales in each.
+      Days on market describe the homes for sale. Figures can be five minutes old.</p></section>`;
+};
 
 /** @param {import("../core/page.js").Page} page */
 export function show(page) {
-  /** @type {(signal: AbortSignal) => Promise<SearchResults>} */
-  const read = (signal) => request("/api/search?facets=true&limit=1", { signal });
-  const results = about.search ? page.load(read, { pollMs: 15_000 }) : null;
-  page.view = () => html`<div class="container stack"><h1>Markets</h1>
-    <p class="lead">Prices, trends and recent price cuts for any ZIP.</p>
-    ${zipForm("ZIP code", "View market", (zip) => navigate(`/zip/${zip}`))}
-    ${results && loaded(results, largest)}</div>`;
+  /** @type {(signal: AbortSignal) => Promise<Ranking>} */
+  const read = async (signal) => {
+    /** @type {Ranking} */
+    const found = await request(`/api/rankings?${regionOf(query())}`, { signal });
+    if (found.pending) ranking?.refresh();
+    return found;
+  };
+  const ranking = about.search ? page.load(read, { pollMs: POLL_MS }) : null;
+  const box = placeBox(page, (filters) => {
+    if (filters.getAll("zip").length === 1) navigate(`/zip/${filters.get("zip")}`);
+    else if (about.search) navigate(`/zip?${regionOf(filters)}`);
+    else toast("Enter a five-digit ZIP code.");
+  });
+  /** @type {import("../ui/controls.js").Update} */
+  const update = (changes) => {
+    setQuery(changes);
+    if ("city" in changes || "zip" in changes) ranking?.reload();
+    else page.draw();
+  };
+  page.view =
+    () => html`<div class="container stack" aria-busy=${Boolean(ranking?.isLoading)}><h1>Markets</h1>
+    <p class="lead">Compare cities and ZIPs, then open one for its trends or its opportunities.</p>
+    <div class="row region">${box.view()}</div><div class="chips">${filterChips(update)}</div>
+    ${ranking && loaded(ranking, (found) => rankingView(found, update))}</div>`;
 }

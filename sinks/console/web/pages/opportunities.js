@@ -1,100 +1,171 @@
-// Homes priced below their estimate, ranked by the comps service.
-import { about } from "../core/account.js";
-import { readPages } from "../core/api.js";
+// The list through which an analyst works. It polls for all opportunities in brief, sorts and maps
+// them itself, and reads the valuations of those that it displays.
+import { about, favourites } from "../core/account.js";
+import { conditionalReader, readCards, readPages } from "../core/api.js";
 import { downloadCsv } from "../core/csv.js";
-import { caption, filtersOf } from "../core/filters.js";
-import { joined, money, number, percent, plural } from "../core/format.js";
+import { entries, isDismissed, loadEntries } from "../core/entries.js";
+import { readEstimates } from "../core/estimates.js";
+import { CAVEATS, caption, filtersOf, KINDS } from "../core/filters.js";
+import { money, number, percent, plural } from "../core/format.js";
 import { html, nothing, repeat } from "../core/html.js";
-import { listingPath, query, setQuery } from "../core/navigation.js";
+import { query, setQuery } from "../core/navigation.js";
+import { asChanges, NO_PLACE } from "../core/understand.js";
+import { recordVisit } from "../core/visit.js";
 import { HomeMap } from "../map/map.js";
-import { actions, facts, locality, pinOf, price, title } from "../ui/card.js";
-import { BEDS, filterChips, filterMenu, PRICES, select } from "../ui/controls.js";
+import { preview } from "../ui/card.js";
+import { filterChips, filterMenu, PRICES, segments, select } from "../ui/controls.js";
+import { openFilters } from "../ui/filter-dialog.js";
 import { icon } from "../ui/icons.js";
+import { table } from "../ui/layout.js";
+import {
+  CSV_COLUMNS,
+  opportunityCard,
+  opportunityCells,
+  TABLE_COLUMNS,
+} from "../ui/opportunity.js";
+import { placeBox } from "../ui/place-box.js";
 import { listAndMap, resultCount, showMore } from "../ui/results.js";
-import { resumeSaving, saveSearch } from "../ui/save-search.js";
-import { SearchBox } from "../ui/search-box.js";
-import { empty, loaded, notEnabled, toast } from "../ui/states.js";
-import { confidence, level, rangeBar, reasons, staleNotice } from "../ui/valuation.js";
-
-/** A new opportunity is not among the watched listings, so the page also polls. */
-const POLL_MS = 4000;
-const EXPORT_ROWS_MAX = 10_000;
-
-/** @type {Record<string, (row: Estimate) => Maybe<string | number>>} */
-const COLUMNS = {
-  id: ({ card }) => card.id,
-  address: ({ card }) => card.address,
-  zip: ({ card }) => card.zip,
-  asking_price: (row) => row.asking_price,
-  estimate: (row) => row.estimate,
-  estimate_low: (row) => row.p10,
-  estimate_high: (row) => row.p90,
-  discount: (row) => row.discount,
-  confidence: (row) => row.confidence,
-  level: (row) => row.level,
-  score: (row) => row.score,
-  valuation_date: (row) => row.as_of,
-  beds: ({ card }) => card.listing.BedroomsTotal,
-  baths: ({ card }) => card.listing.Baths,
-  sqft: ({ card }) => card.listing.LivingArea,
-  price_per_sqft: ({ card }) => card.price_per_sqft,
-  days_on_market: ({ card }) => card.days_on_market,
-  reasons: (row) => row.reasons.map((reason) => reason.text).join(" | "),
-  url: ({ card }) => location.origin + listingPath(card.id),
-};
+import { resumeSaving, saveLabel, saveSearch } from "../ui/save-search.js";
+import { sorted, sorting } from "../ui/sorting.js";
+import { empty, failure, loaded, notEnabled, toast } from "../ui/states.js";
+import { enableShortcuts } from "../ui/triage.js";
+import { staleNotice } from "../ui/valuation.js";
 
 /**
- * @param {number} count
- * @param {AbortSignal} signal
+ * @typedef {import("../ui/controls.js").Update} Update
+ * @typedef {Pick<Lead, "id" | "price" | "flagged_at">} Sortable
  */
-async function read(count, signal) {
-  const filters = `${filtersOf(query())}`;
-  /** @type {Opportunities[]} */
-  const pages = await readPages(`/api/opportunities?comparables=1&${filters}`, count, signal);
-  const byId = new Map(
-    pages.flatMap((page) => page.opportunities).map((row) => [row.card.id, row]),
-  );
-  return { ...pages[0], filters, opportunities: [...byId.values()] };
-}
+
+/** A new opportunity is not among the watched listings, so the page also polls. */
+const POLL_MS = 10_000;
+const EXPORT_ROWS_MAX = 10_000;
+const SORTS = {
+  Discount: "-discount",
+  Asking: "price",
+  Estimate: "-estimate",
+  Area: "-area",
+  Flagged: "-flagged_at",
+};
+
+/** @type {(names: string[]) => {name: string}[]} */
+const choices = (names) => names.map((name) => ({ name }));
+const FILTER_CHOICES = {
+  level: choices(["strong"]),
+  confidence: choices(["high"]),
+  distressed: choices(["true"]),
+  without_caveat: choices(["any", ...Object.keys(CAVEATS).filter((name) => name !== "distressed")]),
+  caveat: choices(Object.keys(CAVEATS)),
+  subtype: choices(["Single Family Residence", "Townhouse", "Condominium"]),
+  feature: choices(["basement", "garage", "view", "waterfront", "pool", "fireplace"]),
+};
+
+/** The time of the newest flag that the previous visit displayed. */
+let seen = Infinity;
+
+/** @type {(lead: Sortable) => boolean} A dismissed home that has returned is new too. */
+const isNew = ({ id, price, flagged_at: at }) =>
+  !isDismissed(id, price) &&
+  (at > seen || (entries.dismissals.has(id) && !favourites.includes(id)));
+
+/** @type {Record<string, [label: string, includes: (lead: Sortable) => boolean]>} */
+const PILES = {
+  open: ["Open", ({ id, price }) => !isDismissed(id, price)],
+  new: ["New", isNew],
+  shortlist: ["Shortlist", ({ id }) => favourites.includes(id)],
+  dismissed: ["Dismissed", ({ id, price }) => isDismissed(id, price)],
+};
+const pile = () => Object.keys(PILES).find((name) => name === query().get("show")) ?? "open";
+const order = () => query().get("sort") ?? "";
 
 /** @param {AbortSignal} signal */
 async function exportCsv(signal) {
   toast("Preparing the export…");
-  const { opportunities, total } = await read(EXPORT_ROWS_MAX, signal);
-  const rows = opportunities.map((row) => Object.values(COLUMNS).map((value) => value(row)));
-  downloadCsv("opportunities.csv", [Object.keys(COLUMNS), ...rows]);
-  toast(`Exported ${number(rows.length)} of ${plural(total, "home")}.`);
+  /** @type {Opportunities[]} */
+  const pages = await readPages(
+    `/api/opportunities?comparables=0&${filtersOf(query())}`,
+    EXPORT_ROWS_MAX,
+    signal,
+  );
+  // A home whose rank changed between two pages can be on both.
+  const byId = new Map(
+    pages.flatMap((page) => page.opportunities).map((row) => [row.card.id, row]),
+  );
+  const valued = await readEstimates(
+    [...entries.valuations.keys()].filter((id) => byId.has(id)),
+    signal,
+  );
+  const all = [...byId].map(([id, row]) => ({
+    ...row,
+    edited: valued.get(id)?.edited,
+    id,
+    price: row.asking_price ?? 0,
+    flagged_at: row.flagged_at ?? 0,
+    area: row.card.listing.LivingArea,
+  }));
+  const rows = sorted(all.filter(PILES[pile()][1]), order()).map((row) =>
+    Object.values(CSV_COLUMNS).map((value) => value(row)),
+  );
+  downloadCsv("opportunities.csv", [Object.keys(CSV_COLUMNS), ...rows]);
+  toast(`Exported ${number(rows.length)} of ${plural(pages[0].total, "home")}.`);
 }
 
-/** @type {(row: Estimate, at: number) => unknown} */
-const opportunity = (row, at) => html`<article class="card opportunity" data-home=${row.card.id}>
-  <div class="card-top"><div class="numbered"><span class="rank">${at + 1}</span><div>
-    <h2><a class="cover" href=${listingPath(row.card.id)}>${title(row.card)}</a></h2>
-    <p class="note"><span>${joined([locality(row.card), row.card.listing.ListOfficeName])}</span>
-      <span>${facts(row.card)}</span></p>
-    </div></div>${actions(row.card)}</div>
-  <div class="valuation"><dl>
-    <div><dt>Discount</dt><dd class="discount">${percent(row.discount)}</dd></div>
-    <div><dt>Asking</dt><dd>${price(row.card)}</dd></div>
-    <div><dt>Estimate</dt><dd>${money(row.estimate)}</dd></div></dl>${rangeBar(row)}</div>
-  <div class="evidence">${reasons(row)}<div class="badges">${level(row)}${confidence(row)}</div></div></article>`;
+/** @type {(lead: Lead, signal: AbortSignal) => import("../map/pins.js").Pin[]} */
+const pins = ({ id, at, price, discount }, signal) => {
+  const popup = () =>
+    readCards([id], signal).then(([home]) => (home ? preview(home) : "No longer listed"), failure);
+  return at
+    ? [{ id, at, kind: "accent", label: `−${percent(discount)}`, name: money(price), popup }]
+    : [];
+};
 
-/** @type {(row: Estimate) => import("../map/pins.js").Pin[]} */
-const pins = (row) =>
-  pinOf(row.card).map((pin) => ({ ...pin, kind: "accent", label: `−${percent(row.discount)}` }));
-
-/** @param {import("../ui/controls.js").Update} update */
+/** @param {Update} update */
 function menus(update) {
-  const sales = [
-    ["", "Standard sales"],
-    ["true", "Include distressed"],
-  ];
+  const kinds = Object.entries({ "": "Below estimate", ...KINDS });
   return html`<div class="menus">
-    ${filterMenu("Price", "max_price", PRICES, update)}${filterMenu("Beds", "min_beds", BEDS, update)}
-    ${filterMenu("Discount", "min_discount", [0.15, 0.2, 0.25, 0.3], update)}
-    ${filterMenu("Confidence", "confidence", ["high"], update)}
-    ${select("Sale type", sales, query().get("distressed"), (distressed) => update({ distressed }))}</div>`;
+    <button @click=${() => openFilters(FILTER_CHOICES, [], update)}>${icon("filter")}Filters</button>
+    ${select("Kind", kinds, query().get("kind"), (kind) => update({ kind }))}
+    ${filterMenu("Price", "max_price", PRICES, update)}
+    ${filterMenu("Discount", "min_discount", [0.15, 0.2, 0.25, 0.3], update)}</div>`;
 }
+
+/** @param {HomeMap} map */
+function save(map) {
+  const filters = filtersOf(query());
+  const omitted = filters.get("level") === "suspect" ? [caption(["level", "suspect"])] : [];
+  // The defaults of an alert are narrower than those of this list.
+  if (filters.get("level") !== "strong") filters.set("level", "possible");
+  if (!filters.has("confidence")) filters.set("confidence", "medium");
+  saveSearch(filters, { events: ["opportunity"], omitted, mapArea: map.view?.bounds });
+}
+
+/** @type {(leads: Lead[], rows: Map<string, Estimate>, heading: (name: string) => unknown) => unknown} */
+const list = (leads, rows, heading) => {
+  const usesRepairs = ["renovation", "all"].includes(`${query().get("kind")}`);
+  const items = leads.flatMap((lead) => {
+    const row = rows.get(lead.id);
+    return row
+      ? [
+          {
+            row,
+            lead,
+            isNew: isNew(lead),
+            isAfterRepair: usesRepairs && Boolean(row.after_repair?.level),
+          },
+        ]
+      : [];
+  });
+  return html`${staleNotice([...rows.values()])}
+    ${
+      query().has("table")
+        ? html`<div class="panel">${table(
+            TABLE_COLUMNS,
+            items.map(opportunityCells),
+            items.map(({ lead }) => lead.id),
+            heading,
+          )}</div>`
+        : repeat(items, ({ lead }) => lead.id, opportunityCard)
+    }`;
+};
 
 /** @param {import("../core/page.js").Page} page */
 export function show(page) {
@@ -102,70 +173,106 @@ export function show(page) {
     page.view = () => notEnabled("Opportunities", "--comps");
     return;
   }
-  const results = page.load((signal) => read(resultCount(), signal), {
-    live: true,
-    pollMs: POLL_MS,
-  });
-  /** @type {import("../ui/controls.js").Update} */
+  /** @type {(path: string, signal: AbortSignal) => Promise<{total: number, briefs: Lead[]}>} */
+  const readLeads = conditionalReader();
+  const own = page.load(() => loadEntries("notes", "dismissals", "valuations", "visits"));
+  const leads = page.load(
+    async (signal) => {
+      const [found] = await Promise.all([
+        readLeads(`/api/leads?${filtersOf(query())}`, signal),
+        own.loaded,
+      ]);
+      if (!document.hidden && !own.error)
+        seen = recordVisit(Math.max(0, ...found.briefs.map((lead) => lead.flagged_at)));
+      return found;
+    },
+    { live: true, lags: true, pollMs: POLL_MS },
+  );
+  const selected = () => {
+    const all = leads.value?.briefs.filter(PILES[pile()][1]) ?? [];
+    return sorted(
+      all.map((lead) => ({ ...lead, estimate: lead.price / (1 - lead.discount) })),
+      order(),
+    );
+  };
+  const displayed = () => selected().slice(0, resultCount());
+  let requested = "";
+  const details = page.load(
+    async (signal) => {
+      await leads.loaded;
+      requested = JSON.stringify(displayed());
+      return readEstimates(
+        displayed().map(({ id }) => id),
+        signal,
+      );
+    },
+    { live: true },
+  );
+  /** @type {Update} */
   const update = (changes) => {
     setQuery(changes);
-    results.reload();
+    leads.reload();
   };
-  const box = new SearchBox(page, {
-    label: "City or ZIP",
-    placeholder: "Add a city or ZIP",
-    kinds: ["city", "zip"],
-    onSubmit(text) {
-      const zips = text.match(/\b\d{5}\b/g);
-      const name = zips ? "zip" : "city";
-      const places = new Set([...query().getAll(name), ...(zips ?? [text.split(",")[0]])]);
-      box.text = "";
-      if (text) update({ zip: null, city: null, bounds: null, polygon: null, [name]: [...places] });
-    },
+  const box = placeBox(page, (filters) => {
+    // Another city or ZIP is added to those of its kind, and replaces any other place.
+    const kinds = ["zip", "city"].filter((name) => filters.has(name));
+    for (const name of kinds)
+      for (const old of query().getAll(name))
+        if (!filters.has(name, old)) filters.append(name, old);
+    update({ ...(kinds.length ? NO_PLACE : {}), ...asChanges(filters) });
   });
   const map = new HomeMap(page.signal, update);
 
-  function save() {
-    const filters = filtersOf(query());
-    const unsupported = [...filters].filter(
-      ([name, value]) => name === "min_discount" || name === "distressed" || value === "suspect",
+  /** @param {{total: number, briefs: Lead[]}} found */
+  function results({ total, briefs }) {
+    const { heading, menu } = sorting(SORTS, order(), (sort) => update({ sort }), [
+      ["", "Best first"],
+    ]);
+    const piles = Object.entries(PILES)
+      .slice(0, about.alerts ? undefined : 2)
+      .map(([name, [label, includes]]) => [
+        name,
+        `${label} ${number(briefs.filter(includes).length)}`,
+      ]);
+    const none = empty(
+      total ? "Nothing here" : "No opportunities right now",
+      "Remove a filter, or keep this page open to see new ones.",
     );
-    for (const [name] of unsupported) filters.delete(name);
-    // The defaults of an alert are narrower than those of this list.
-    if (!filters.has("level")) filters.set("level", "possible");
-    if (!filters.has("confidence")) filters.set("confidence", "medium");
-    const omitted = unsupported.map(caption);
-    saveSearch(filters, { events: ["opportunity"], omitted, mapArea: map.view?.bounds });
+    return html`<div class="heading">${segments("Show", piles, pile(), (show) => update({ show }))}${menu}</div>
+      ${total > briefs.length ? html`<p class="notice">This page has the best ${number(briefs.length)}. Add a place to see the rest.</p>` : nothing}
+      ${selected().length ? loaded(details, (rows) => list(displayed(), rows, heading)) : none}
+      ${showMore(selected().length, details)}`;
   }
 
-  resumeSaving(page, save);
-  page.topics = () => ({ ids: results.value?.opportunities.map((row) => row.card.id) });
+  enableShortcuts(page.signal);
+  resumeSaving(page, () => save(map));
+  page.topics = () => ({ ids: displayed().map(({ id }) => id) });
   page.view = () => {
-    const { value, isLoading } = results;
-    if (!isLoading) map.show(value?.opportunities.flatMap(pins) ?? [], value?.filters ?? "");
-    const alert = html`<button class="primary" @click=${save}>${icon("bell")}<span>Save search</span></button>`;
-    const list = html`<div class="heading">
+    const { value, isLoading } = leads;
+    if (requested && requested !== JSON.stringify(displayed())) {
+      requested = "";
+      queueMicrotask(() => details.reload());
+    }
+    if (!isLoading)
+      map.show(
+        selected().flatMap((lead) => pins(lead, page.signal)),
+        `${filtersOf(query())}`,
+      );
+    const isTable = query().has("table");
+    const alert = html`<button class="primary" @click=${() => save(map)}>${icon("bell")}<span>${saveLabel()}</span></button>`;
+    const content = html`<div class="heading">
         <h1 aria-live="polite">${value ? plural(value.total, "opportunity", "opportunities") : "Opportunities"}</h1>
-        <button ?disabled=${!value?.total} @click=${() => exportCsv(page.signal).catch(toast)}>
-          ${icon("download")}Export CSV</button></div>
-      <p class="lead">Homes priced below comparable sales. A smaller discount can rank higher
-        if its estimate is more certain.</p>
-      ${staleNotice(value?.opportunities ?? [])}
-      <div class="chips">${filterChips(update)}</div>
-      ${loaded(results, ({ opportunities, total, notice }) =>
-        total
-          ? html`${repeat(opportunities, (row) => row.card.id, opportunity)}
-          ${showMore(total, results)}<p class="note">${notice}</p>`
-          : empty(
-              "No opportunities right now",
-              "Remove a filter, or keep this page open to see new ones.",
-            ),
-      )}`;
+        <div class="row"><button @click=${() => update({ table: isTable ? null : "1" })}>${isTable ? "Cards and map" : "Table"}</button>
+          <button ?disabled=${!value?.total} @click=${() => exportCsv(page.signal).catch(toast)}>${icon("download")}Export CSV</button></div></div>
+      <p class="lead">Leads to inspect, not appraisals. Fresh prices without caveats come first.
+        <span class="keys"><kbd>J</kbd> <kbd>K</kbd> move${about.alerts ? html`, <kbd>S</kbd> shortlist, <kbd>N</kbd> note, <kbd>D</kbd> dismiss` : nothing}</span></p>
+      <div class="chips">${filterChips(update)}</div>${failure(own.error)}${loaded(leads, results)}`;
+    const toolbar = html`${box.view()}${menus(update)}${about.alerts ? alert : nothing}`;
     return listAndMap(
-      html`${box.view()}${menus(update)}${about.alerts ? alert : nothing}`,
-      list,
-      map.element,
-      isLoading,
+      toolbar,
+      content,
+      isTable ? null : map.element,
+      isLoading || details.isLoading,
     );
   };
 }

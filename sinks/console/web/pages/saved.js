@@ -1,17 +1,26 @@
 // The user's favourites, saved searches, emails and account.
 import { about, favourites, loadFavourites, toggleFavourite } from "../core/account.js";
 import { readCards, request } from "../core/api.js";
+import { entries, loadEntries, setEntry } from "../core/entries.js";
+import { readEstimates, savedOffer } from "../core/estimates.js";
 import { caption, isFilter, MINIMUMS } from "../core/filters.js";
-import { joined, time } from "../core/format.js";
+import { joined, money, time } from "../core/format.js";
 import { html, nothing } from "../core/html.js";
-import { card } from "../ui/card.js";
+import { listingPath, valuationPath } from "../core/navigation.js";
+import { card, title } from "../ui/card.js";
 import { openDialog } from "../ui/dialog.js";
 import { badge, panel } from "../ui/layout.js";
-import { EVENTS, FREQUENCIES } from "../ui/save-search.js";
+import { EVENTS, FREQUENCIES, searchPath } from "../ui/save-search.js";
 import { empty, fullPage, loaded, notEnabled, signInButton, toast } from "../ui/states.js";
 
 const POLL_MS = 5000;
 const AREAS = ["bounds", "polygon", "near"];
+/** @type {[EntryKind, string][]} */
+const OWN = [
+  ["valuations", "Valuations"],
+  ["notes", "Notes"],
+  ["dismissals", "Dismissed"],
+];
 
 /** @param {SavedSearch} search */
 function filtersOf(search) {
@@ -24,36 +33,96 @@ function filtersOf(search) {
 }
 
 /** @param {SavedSearch} search */
-function delivery({ ended, undeliverable, confirmed, when }) {
+function delivery({ ended, undeliverable, confirmed, paused, when }) {
+  if (paused) return badge("Paused");
   if (ended) return badge("Unsubscribed");
   if (undeliverable) return badge(`Undeliverable: ${undeliverable}`, "bad");
   return confirmed ? badge(FREQUENCIES[when], "good") : badge("Awaiting confirmation", "warn");
 }
 
-/** @type {(search: SavedSearch, onDeleted: () => unknown) => unknown} */
-const searchView = (search, onDeleted) => {
+/** @type {(search: SavedSearch) => string} The page that shows what a search matches. */
+const pageOf = (search) => {
+  const linked = filtersOf(search);
+  if (`${search.events}` === "opportunity" && !linked.has("market") && !search.keywords)
+    return `/opportunities?${linked}`;
+  for (const name of MINIMUMS) linked.delete(name);
+  /** @param {string} keyword */
+  const typed = (keyword) => {
+    const phrases = keyword
+      .replace(/^-/, "")
+      .split("|")
+      .map((phrase) => `"${phrase}"`);
+    return keyword[0] === "-" ? `-${phrases.join(" -")}` : phrases.join(" or ");
+  };
+  if (search.keywords) linked.set("q", search.keywords.map(typed).join(" "));
+  return `/?${linked}`;
+};
+
+/** @type {(search: SavedSearch, onChanged: () => unknown) => unknown} */
+const searchView = (search, onChanged) => {
+  const { user, name, created, confirmed, ended, undeliverable, ...fields } = search;
   const filters = filtersOf(search);
+  for (const keyword of search.keywords ?? []) filters.append("keywords", keyword);
   const remove = () =>
     openDialog({
       title: "Delete this search?",
-      body: html`<p>You will no longer get emails for “${search.name}”.</p>`,
+      body: html`<p>You will no longer get emails for “${name}”.</p>`,
       action: "Delete",
       isDestructive: true,
-      submit: () =>
-        request(`/api/account/searches/${encodeURIComponent(search.name)}`, {
-          method: "DELETE",
-        }).then(onDeleted),
+      submit: () => request(searchPath(name), { method: "DELETE" }).then(onChanged),
     });
-  const path =
-    `${search.events}` === "opportunity" && !filters.has("market") ? "/opportunities" : "/";
-  const linked = new URLSearchParams(filters);
-  if (path === "/") for (const name of MINIMUMS) linked.delete(name);
+  const label = search.paused || ended ? "Resume" : "Pause";
+  const body = JSON.stringify({ ...fields, paused: label === "Pause" });
+  const toggle = () => request(searchPath(name), { method: "PUT", body }).then(onChanged, toast);
+  const edit = html`<a class="button" aria-label="Edit ${name}" href="${pageOf(search)}&${new URLSearchParams({ edit: name })}">Edit</a>
+    <button aria-label="Delete ${name}" @click=${remove}>Delete</button>`;
   return html`<div class="entry"><div class="stack">
-      <p class="row"><a href="${path}?${linked}"><b>${search.name}</b></a>${delivery(search)}</p>
+      <p class="row">${search.favourites ? html`<b>${name}</b>` : html`<a href=${pageOf(search)}><b>${name}</b></a>`}${delivery(search)}</p>
       <div class="badges">${[...filters].map((filter) => badge(caption(filter)))}</div>
-      <p class="note">${joined([...search.events.map((event) => EVENTS[event]), search.email])}</p>
-      ${search.ended ? html`<p class="note">To get emails again, open this search and save it.</p>` : nothing}</div>
-    <button aria-label="Delete ${search.name}" @click=${remove}>Delete</button></div>`;
+      <p class="note">${joined([...search.events.map((event) => EVENTS[event]), search.email])}</p></div>
+    <div class="row"><button aria-label="${label} ${name}" @click=${toggle}>${label}</button>${search.favourites ? nothing : edit}</div></div>`;
+};
+
+/** @param {() => unknown} onSaved */
+function followFavourites(onSaved) {
+  openDialog({
+    title: "Email price cuts",
+    action: "Save",
+    body: html`<label>Email <input name="email" type="email" value=${about.email ?? ""} ?readonly=${about.sign_in} required></label>`,
+    submit(fields) {
+      const body = JSON.stringify({
+        email: fields.get("email"),
+        favourites: true,
+        events: ["price"],
+      });
+      return request(searchPath("Favourites"), {
+        method: "PUT",
+        headers: { "If-None-Match": "*" },
+        body,
+      }).then(onSaved);
+    },
+  });
+}
+
+/** @param {Maybe<Estimate>} valuation */
+function figures(valuation) {
+  if (!valuation) return nothing;
+  const { edited, estimate } = valuation;
+  return html`<p>${edited ? "Edited estimate" : "Estimate"} <b>${money(edited ?? estimate)}</b>,
+    maximum offer <b>${money(savedOffer(valuation))}</b></p>`;
+}
+
+/** @type {(kind: EntryKind, homes: Map<string, Card | null>) => unknown} */
+const entriesView = (kind, homes) => {
+  const all = [...entries[kind].values()].sort((a, b) => b.updated - a.updated);
+  if (!all.length) return html`<p class="muted">None yet.</p>`;
+  return all.map(({ id, text, updated }) => {
+    const home = homes.get(id);
+    const name = home ? title(home) : `Listing ${id}`;
+    return html`<div class="entry"><div class="stack"><a href=${(kind === "valuations" ? valuationPath : listingPath)(id)}>${name}</a>
+        ${kind === "valuations" ? figures(home?.valuation) : html`<p class="remarks">${text}</p>`}<p class="note">${time(updated)}</p></div>
+      <button aria-label="Remove ${name} from ${kind}" @click=${() => setEntry(kind, id, null).catch(toast)}>Remove</button></div>`;
+  });
 };
 
 /** @param {Email} email */
@@ -87,7 +156,7 @@ function accountView() {
   const remove = () =>
     openDialog({
       title: "Delete your account?",
-      body: html`<p>This permanently deletes your saved searches, favourites and email history.</p>`,
+      body: html`<p>This permanently deletes your saved searches, favourites, notes, dismissals, valuations and email history.</p>`,
       action: "Delete permanently",
       isDestructive: true,
       submit: () => signOut("/api/account"),
@@ -125,6 +194,18 @@ export function show(page) {
     { live: true },
   );
 
+  const annotated = page.load(async (signal) => {
+    await loadEntries(...OWN.map(([kind]) => kind));
+    const ids = [...new Set(OWN.flatMap(([kind]) => [...entries[kind].keys()]))];
+    const valued = about.comps ? [...entries.valuations.keys()] : [];
+    // The notes stay readable while valuations are unavailable.
+    const estimates = await readEstimates(valued, signal).catch(() => null);
+    const cards = await readCards(ids, signal);
+    return new Map(
+      cards.map((home, at) => [ids[at], home && { ...home, valuation: estimates?.get(home.id) }]),
+    );
+  });
+
   page.topics = () => ({ ids: favourites });
   page.view = () => {
     const searchList = loaded(saved, ({ searches }) =>
@@ -137,9 +218,13 @@ export function show(page) {
         ? mails.map(emailView)
         : empty("No emails yet", "Alerts from the last 30 days appear here."),
     );
+    const isFollowed = saved.value?.searches.some((search) => search.favourites) ?? true;
+    const follow = html`<button @click=${() => followFavourites(() => saved.reload())}>Email me price cuts</button>`;
     return html`<div class="container stack"><h1>Saved</h1>
       <div class="columns">${panel("Searches", searchList)}${panel("Recent emails", emailList)}</div>
-      <h2>Favourites</h2>${loaded(homes, favouritesView)}
+      <div class="heading"><h2>Favourites <small>(your shortlist)</small></h2>${isFollowed ? nothing : follow}</div>
+      ${loaded(homes, favouritesView)}
+      ${loaded(annotated, (found) => html`<div class="columns thirds">${OWN.map(([kind, label]) => panel(label, entriesView(kind, found)))}</div>`)}
       ${about.sign_in ? panel("Account", accountView()) : nothing}</div>`;
   };
 }

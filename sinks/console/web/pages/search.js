@@ -1,20 +1,24 @@
 // Search: one box, filters, and the results as a list and on a map.
 import { about } from "../core/account.js";
 import { readPages } from "../core/api.js";
-import { filtersOf, MARKETS, withTerms } from "../core/filters.js";
+import { loadEntries } from "../core/entries.js";
+import { filtersOf, MARKETS, withKeywords } from "../core/filters.js";
 import { plural } from "../core/format.js";
 import { html, nothing } from "../core/html.js";
-import { query, setQuery } from "../core/navigation.js";
+import { navigate, query, setQuery } from "../core/navigation.js";
+import { DEALS } from "../core/understand.js";
 import { clusterPins, corners, readClusters } from "../map/clusters.js";
 import { HomeMap } from "../map/map.js";
 import { cards, pinOf } from "../ui/card.js";
 import { BEDS, chip, filterChips, filterMenu, PRICES, RENTS, select } from "../ui/controls.js";
 import { openFilters } from "../ui/filter-dialog.js";
 import { icon } from "../ui/icons.js";
+import { applyText } from "../ui/place-box.js";
 import { listAndMap, resultCount, showMore } from "../ui/results.js";
-import { resumeSaving, saveSearch } from "../ui/save-search.js";
+import { resumeSaving, saveLabel, saveSearch } from "../ui/save-search.js";
 import { SearchBox } from "../ui/search-box.js";
-import { empty, loaded } from "../ui/states.js";
+import { estimatesOf, exportSearch } from "../ui/search-export.js";
+import { empty, loaded, toast } from "../ui/states.js";
 import { show as showMarkets } from "./markets.js";
 
 /**
@@ -51,15 +55,27 @@ const DEFAULTS = [
   {},
 ];
 
+const sortParameter = () =>
+  query().get("sort") ? `&sort=${encodeURIComponent(`${query().get("sort")}`)}` : "";
+
+const asksForDeals = () => about.comps && `${query().get("q")}`.search(DEALS) >= 0;
+
+/** Replaces a search for deals with the opportunities that match the rest of it. */
+const openDeals = () =>
+  applyText(`${query().get("q")}`, (filters) => {
+    for (const [name, value] of filtersOf(query()))
+      if (!filters.has(name)) filters.set(name, value);
+    // Otherwise Back would return to this search, and leave it again.
+    setQuery({ q: null, prefix: null }, true);
+    navigate(`/opportunities?${filters}`);
+  });
+
 /**
  * @param {AbortSignal} signal
  * @returns {Promise<Results>}
  */
 async function search(signal) {
   const params = query();
-  const sort = params.get("sort")
-    ? `&${new URLSearchParams({ sort: `${params.get("sort")}` })}`
-    : "";
   /** @type {Map<string, Results>} */
   const tried = new Map();
   /** @type {Results | undefined} */
@@ -80,7 +96,7 @@ async function search(signal) {
     if (tried.has(`${filters}`)) continue;
     /** @type {SearchResults[]} */
     const pages = await readPages(
-      `/api/search?${filters}${sort}&facets=true&highlight=true`,
+      `/api/search?${filters}${sortParameter()}&facets=true&highlight=true`,
       resultCount(),
       signal,
     );
@@ -102,7 +118,13 @@ async function search(signal) {
 }
 
 /** @type {(results: Results, update: Update) => unknown} */
-const noResults = ({ relaxations = [] }, update) => {
+const noResults = ({ relaxations = [], terms }, update) => {
+  if (asksForDeals())
+    return empty(
+      "Looking for deals?",
+      "Opportunities are homes priced below their estimate.",
+      html`<button class="primary" @click=${openDeals}>Show opportunities</button>`,
+    );
   if (!query().size)
     return empty("No listings yet", "Homes appear here as soon as they are loaded.");
   const choices = relaxations.map(
@@ -111,7 +133,9 @@ const noResults = ({ relaxations = [] }, update) => {
   );
   return empty(
     "No homes match",
-    "Remove a filter, or save the search to hear about new matches.",
+    terms.some(({ kind }) => kind === "text")
+      ? "Neighbourhoods, landmarks and open houses are found only if a listing mentions them. Try a city or ZIP, or draw the area on the map."
+      : "Remove a filter, or save the search to hear about new matches.",
     html`${choices}<a class="button" href="/">Clear all</a>`,
   );
 };
@@ -206,8 +230,23 @@ export function show(page) {
       ? "Address, city, ZIP"
       : "Address, city, ZIP, or “3 bed under 600k”",
     onType: (q) => update({ q, bounds: null, prefix: q && "true" }, query().has("prefix")),
-    onSubmit: (q) => update({ q, bounds: null }, query().has("prefix")),
+    onSubmit(q) {
+      update({ q, bounds: null }, query().has("prefix"));
+      if (asksForDeals()) openDeals();
+    },
   });
+  if (asksForDeals()) openDeals();
+  const own = page.load(() => loadEntries("valuations"));
+  /** The homes and prices for which estimates were last requested. */
+  let valued = "";
+  const estimates = page.load(
+    async (signal) => {
+      // Caveats make a card taller, so the scroll position is restored only after this load.
+      await Promise.all([own.loaded, results.loaded]);
+      return estimatesOf(results.value?.hits ?? [], signal);
+    },
+    { live: true },
+  );
   box.text = query().get("q") ?? "";
   const map = new HomeMap(page.signal, update);
   const updateMap = followResults(page, map);
@@ -218,7 +257,7 @@ export function show(page) {
     // The default status is left out, so that the alert can report a sale.
     const applied = filtersOf(results.value.filters);
     if (!query().has("status")) applied.delete("status");
-    const { filters, omitted } = withTerms(applied, terms());
+    const { filters, omitted } = withKeywords(applied, terms());
     saveSearch(filters, { events: ["new", "price", "status"], omitted, mapArea: map.view?.bounds });
   }
 
@@ -227,17 +266,25 @@ export function show(page) {
   page.view = () => {
     const { value, isLoading } = results;
     if (!isLoading) updateMap(value ?? null);
+    const homes =
+      value?.hits.map((hit) => ({ ...hit, valuation: estimates.value?.get(hit.id) })) ?? [];
+    const shown = `${homes.map(({ id, listing }) => [id, listing.Price?.amount])}`;
+    if (shown !== valued) estimates.refresh();
+    valued = shown;
+    const download = () =>
+      exportSearch(`${value?.filters}${sortParameter()}`, page.signal).catch(toast);
     const saveButton = html`<button class="primary" ?disabled=${!value || isLoading} @click=${save}>
-      ${icon("bell")}<span>Save search</span></button>`;
+      ${icon("bell")}<span>${saveLabel()}</span></button>`;
     const toolbar = html`${box.view()}${menus(value, update)}${about.alerts ? saveButton : nothing}`;
     const list = html`<div class="heading">
         <h1 aria-live="polite">${value ? plural(value.total, "home") : "Search"}</h1>
-        ${select("Sort", SORTS, query().get("sort"), (sort) => update({ sort }))}</div>
+        <div class="row">${select("Sort", SORTS, query().get("sort"), (sort) => update({ sort }))}
+          <button class="compact" aria-label="Export CSV" ?disabled=${!value?.total} @click=${download}>${icon("download")}<span>Export CSV</span></button></div></div>
       <div class="chips">${terms().map((term) => chip(term.label, () => update({ q: term.q_without })))}
         ${filterChips(update)}</div>
       ${loaded(results, (found) =>
         found.total
-          ? html`${notes(found)}${cards(found.hits)}${showMore(found.total, results)}`
+          ? html`${notes(found)}${cards(homes)}${showMore(found.total, results)}`
           : noResults(found, update),
       )}`;
     return listAndMap(toolbar, list, map.element, isLoading);

@@ -17,6 +17,7 @@ import { listingPath } from "../core/navigation.js";
 import { icon } from "./icons.js";
 import { badge } from "./layout.js";
 import { toast } from "./states.js";
+import { caveatBadges, kind, ownEstimate } from "./valuation.js";
 
 const NEW_DAYS = 7;
 const EXCERPT_LEAD = 30;
@@ -92,13 +93,13 @@ function toggleCompared(id) {
 }
 
 /** @param {Card} home */
-export function actions(home) {
+export function actions(home, withFavourite = about.alerts) {
   const favourite = html`<button title="Favourite" aria-label="Favourite ${title(home)}"
     aria-pressed=${favourites.includes(home.id)} @click=${() => toggleFavourite(home.id).catch(toast)}>
     ${icon("heart")}<span>Favourite</span></button>`;
   return html`<div class="actions"><button title="Compare" aria-label="Compare ${title(home)}"
     aria-pressed=${compared.includes(home.id)} @click=${() => toggleCompared(home.id)}>
-    ${icon("compare")}<span>Compare</span></button>${about.alerts ? favourite : nothing}</div>`;
+    ${icon("compare")}<span>Compare</span></button>${withFavourite ? favourite : nothing}</div>`;
 }
 
 /** @type {(url: Maybe<string>, alt?: string) => unknown} */
@@ -129,6 +130,10 @@ function highlighter({ highlights = [] }) {
   return { mark, excerpt };
 }
 
+/** @param {Estimate} valuation */
+const estimateLine = (valuation) => html`<p class="estimate">Estimate ${money(valuation.estimate)}
+  ${kind(valuation)} ${caveatBadges(valuation)} ${ownEstimate(valuation)}</p>`;
+
 /** @type {(home: Card, controls?: unknown) => unknown} */
 export const card = (home, controls = actions(home)) => {
   const { listing, price_per_sqft: perFoot, days_on_market: days } = home;
@@ -141,7 +146,7 @@ export const card = (home, controls = actions(home)) => {
   ];
   return html`<article class="card" data-home=${home.id}>${picture(listing.Pictures[0])}
     <div class="card-top">${price(home)}${controls}</div>
-    <p class="facts">${facts(home)}</p>
+    <p class="facts">${facts(home)}</p>${home.valuation && estimateLine(home.valuation)}
     <a class="cover" href=${listingPath(home.id)}>${mark(home.street ? home.address : title(home))}</a>
     ${excerpt(listing.PublicRemarks)}<p class="note">${joined(details)}</p>
     <div class="badges">${badges(home)}

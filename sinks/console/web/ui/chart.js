@@ -5,7 +5,8 @@ import { colour, darkMode, html, loadLibrary, nothing } from "../core/html.js";
 await loadLibrary("uplot");
 
 /**
- * @typedef {{label: string, points: [seconds: number, value: Maybe<number>][]}} Series
+ * @typedef {{label: string, points: [seconds: number, value: Maybe<number>][], tone?: number,
+ *   isDashed?: boolean}} Series
  * @typedef {(value: Maybe<number>) => string} Format
  * @typedef {{series: Series[], unit: "second" | "day" | "month", format: Format, tick?: Format,
  *   fromZero?: boolean}} Chart A chart of days shows values that hold until the next point.
@@ -66,12 +67,17 @@ const options = ({ series, unit, format, tick = format, fromZero }, width) => {
     series: [
       { label: unit === "second" ? "Time" : "Date", value: (_, seconds) => when(seconds) },
       ...series.map(
-        /** @returns {import("uplot").Series} */ ({ label }, at) => ({
+        /** @returns {import("uplot").Series} */ ({ label, tone, isDashed }, index) => ({
           label,
+          dash: isDashed ? [4, 5] : undefined,
           width: 2,
-          stroke: colour(`series-${at}`),
+          stroke: colour(`series-${tone ?? index}`),
           fill: series.length === 1 ? `${colour("series-0")}18` : undefined,
-          points: { show: true, size: unit === "second" ? 2.5 : 6, fill: colour(`series-${at}`) },
+          points: {
+            show: true,
+            size: unit === "second" ? 2.5 : 6,
+            fill: colour(isDashed ? "surface" : `series-${tone ?? index}`),
+          },
           value: (_, value) => format(value),
           ...(unit === "day" && { paths: uPlot.paths.stepped?.({ align: 1 }) }),
         }),

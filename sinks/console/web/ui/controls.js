@@ -81,10 +81,9 @@ export const checkbox = (name, value, label, isChecked) => html`<label class="ch
 export const zipForm = (label, action, open) => {
   /** @param {Event} event */
   const onSubmit = (event) => {
-    open(`${submitted(event).get("zip")}`.trim().slice(0, 5));
+    open(`${submitted(event).get("zip")}`.trim());
     /** @type {HTMLFormElement} */ (event.target).reset();
   };
   return html`<form class="row zip-form" @submit=${onSubmit}>
-    <input name="zip" aria-label=${label} placeholder=${label} inputmode="numeric" required
-      pattern=" *[0-9]{5}(-[0-9]{4})? *" title="A five-digit ZIP code"><button>${action}</button></form>`;
+    <input name="zip" aria-label=${label} placeholder=${label} required><button>${action}</button></form>`;
 };

@@ -1,5 +1,5 @@
 // The dialog with all search filters and the facet counts of the current results.
-import { withTerms } from "../core/filters.js";
+import { caption, withTerms } from "../core/filters.js";
 import { capitalize, number } from "../core/format.js";
 import { html, nothing } from "../core/html.js";
 import { query } from "../core/navigation.js";
@@ -15,8 +15,15 @@ const RANGES = {
   year: "Year built",
   price_per_sqft: "Price per sq ft ($)",
   hoa: "HOA fee ($/month)",
+  stories: "Stories",
+  garage: "Garage spaces",
 };
 const FACETS = {
+  level: "Level",
+  confidence: "Confidence",
+  distressed: "Sale type",
+  without_caveat: "Leave out",
+  caveat: "Only with one of these caveats",
   subtype: "Home type",
   type: "Property type",
   feature: "Features",
@@ -69,7 +76,7 @@ function edits(fields, shown, terms) {
 }
 
 /**
- * @param {SearchResults["facets"]} facets
+ * @param {Maybe<Record<string, {name: string, listings?: number}[]>>} facets
  * @param {Term[]} terms The conditions in the search text.
  * @param {import("./controls.js").Update} update
  */
@@ -88,7 +95,8 @@ export function openFilters(facets, terms, update) {
     const values = [...new Set([...chosen, ...[...counts.keys()].slice(0, FACET_VALUES_MAX)])];
     if (!values.length) return nothing;
     const boxes = values.map((value) => {
-      const text = html`${capitalize(value)} <small>${number(counts.get(value))}</small>`;
+      const count = counts.get(value);
+      const text = html`${name === "zip" ? value : caption([name, value])} <small>${count && number(count)}</small>`;
       return checkbox(name, value, text, chosen.includes(value));
     });
     return html`<fieldset><legend>${label}</legend><div class="checks">${boxes}</div></fieldset>`;

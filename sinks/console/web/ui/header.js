@@ -1,8 +1,9 @@
 // The site header: navigation, the state of the live connection, and the account.
 import { about } from "../core/account.js";
 import { compared, comparePath } from "../core/comparison.js";
+import { duration } from "../core/format.js";
 import { html, nothing, render } from "../core/html.js";
-import { connection } from "../core/live.js";
+import { connection, staleSince } from "../core/live.js";
 import { signInPath } from "../core/navigation.js";
 import { icon } from "./icons.js";
 
@@ -36,9 +37,11 @@ const controls = () => html`
   </nav>
   <div class="header-end">
     ${connection === "live" ? html`<span class="live">Live</span>` : nothing}
+    ${connection === "stale" ? html`<span class="badge warn">Stale: ${duration((Date.now() - staleSince) / 1000)} old</span>` : nothing}
     ${about.administrator ? link("/cluster", "Operations", "pulse") : nothing}
     ${account()}
   </div>
+  ${connection === "stale" ? html`<p class="offline" role="alert">Listings are not being updated, and some pages may not load.</p>` : nothing}
   ${
     connection === "disconnected"
       ? html`<p class="offline" role="alert">Disconnected. Data may be out of date. Reconnecting…</p>`
@@ -52,3 +55,4 @@ export function drawHeader() {
 }
 
 addEventListener("redraw", drawHeader);
+setInterval(() => connection === "stale" && drawHeader(), 1000);

@@ -21,13 +21,19 @@ export const badge = (text, tone = "") => html`<span class="badge ${tone}">${tex
  * @param {string[]} columns
  * @param {unknown[][]} rows
  * @param {string[]} homes The ID of the map pin that belongs to each row.
+ * @param {(name: string) => unknown} heading
  */
-export function table(columns, rows, homes = []) {
+export function table(
+  columns,
+  rows,
+  homes = [],
+  heading = (name) => html`<th scope="col">${name}</th>`,
+) {
   /** @type {(value: unknown, at: number) => unknown} */
   const cell = (value, at) =>
     at ? html`<td data-label=${columns[at]}>${value}</td>` : html`<th scope="row">${value}</th>`;
   return html`<table class=${columns.length > 3 ? "stacks" : ""}>
-    <thead><tr>${columns.map((name) => html`<th scope="col">${name}</th>`)}</tr></thead>
+    <thead><tr>${columns.map(heading)}</tr></thead>
     <tbody>${rows.map((row, at) => html`<tr data-home=${homes[at] ?? nothing}>${row.map(cell)}</tr>`)}
     </tbody></table>`;
 }

@@ -34,9 +34,9 @@ function toggleMap() {
   redraw();
 }
 
-/** @type {(toolbar: unknown, list: unknown, map: Element, isBusy: boolean) => unknown} */
+/** @type {(toolbar: unknown, list: unknown, map: Element | null, isBusy: boolean) => unknown} */
 export const listAndMap = (toolbar, list, map, isBusy) => html`
-  <div class="explorer ${showsMap ? "shows-map" : ""}">
+  <div class="explorer ${showsMap ? "shows-map" : ""} ${map ? "" : "unmapped"}">
     <div class="toolbar">${toolbar}</div>
     <div class="results stack" aria-busy=${isBusy}>${list}</div>${map}
     <button class="map-toggle" @click=${toggleMap}>

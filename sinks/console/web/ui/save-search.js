@@ -2,7 +2,7 @@
 import { about } from "../core/account.js";
 import { request } from "../core/api.js";
 import { caption, MINIMUMS } from "../core/filters.js";
-import { html, nothing } from "../core/html.js";
+import { html, nothing, redraw } from "../core/html.js";
 import { navigate, query, setQuery, signInPath } from "../core/navigation.js";
 import { checkbox } from "./controls.js";
 import { openDialog } from "./dialog.js";
@@ -20,11 +20,18 @@ export const EVENTS = {
 /** @type {Record<string, string>} */
 export const FREQUENCIES = { instant: "Immediately", daily: "Daily", weekly: "Weekly" };
 
+/** @param {string} name */
+export const searchPath = (name) => `/api/account/searches/${encodeURIComponent(name)}`;
+
+/** The `edit` parameter names the saved search that a page is changing. */
+export const saveLabel = () => (query().has("edit") ? "Update search" : "Save search");
+
 /**
  * @param {URLSearchParams} filters
  * @param {FormData} fields
+ * @param {SavedSearch} [old]
  */
-async function save(filters, fields) {
+async function save(filters, fields, old) {
   const name = `${fields.get("name")}`.trim();
   if (!fields.has("events")) throw new Error("Choose at least one kind of update.");
   const names = [...filters.keys()].filter(
@@ -35,12 +42,18 @@ async function save(filters, fields) {
     email: fields.get("email") ?? undefined,
     when: fields.get("when"),
     events: fields.getAll("events"),
-    time_zone: Intl.DateTimeFormat().resolvedOptions().timeZone,
+    time_zone: old?.time_zone ?? Intl.DateTimeFormat().resolvedOptions().timeZone,
+    hour: old?.hour,
+    quiet: old?.quiet,
+    paused: old?.paused,
   });
-  const options = { method: "PUT", headers: { "If-None-Match": "*" }, body };
-  await request(`/api/account/searches/${encodeURIComponent(name)}`, options).catch((error) => {
+  const headers = name === old?.name ? undefined : { "If-None-Match": "*" };
+  await request(searchPath(name), { method: "PUT", headers, body }).catch((error) => {
     throw error.status === 412 ? new Error(`You already have a search named “${name}”.`) : error;
   });
+  if (old && name !== old.name) await request(searchPath(old.name), { method: "DELETE" });
+  setQuery({ edit: null }, true);
+  redraw();
   toast(html`Search saved. <a href="/saved">View saved searches</a>`);
 }
 
@@ -49,7 +62,7 @@ async function save(filters, fields) {
  * @param {{events: string[], omitted: string[], mapArea: Maybe<string>}} options `omitted` names
  *   the conditions that an alert cannot apply. `mapArea` is the location if `filters` has none.
  */
-export function saveSearch(filters, { events, omitted, mapArea }) {
+export async function saveSearch(filters, { events, omitted, mapArea }) {
   if (!LOCATIONS.some((name) => filters.has(name))) {
     if (!mapArea)
       return toast("Add a city or ZIP, or choose an area on the map, to save this search.");
@@ -59,25 +72,35 @@ export function saveSearch(filters, { events, omitted, mapArea }) {
     setQuery({ save: "1", bounds: filters.get("bounds") }, true);
     return navigate(signInPath());
   }
+  /** @type {Maybe<{searches: SavedSearch[]}>} */
+  const saved = query().has("edit")
+    ? await request("/api/account/searches").catch(toast)
+    : { searches: [] };
+  if (!saved) return;
+  const old = saved.searches.find(({ name }) => name === query().get("edit"));
+  // The search page has no controls for the conditions of opportunities, so they stay as they are.
+  if (old && !events.includes("opportunity"))
+    for (const name of MINIMUMS)
+      for (const value of [old[name] ?? []].flat()) filters.append(name, `${value}`);
   const captions = [...filters].map(caption);
   const nameParts = [...filters].filter(([name]) => !MINIMUMS.includes(name)).map(caption);
   const kinds = Object.entries(EVENTS).filter(([event]) => event !== "opportunity" || about.comps);
   const recipient = about.sign_in
     ? html`<p class="note">Emails go to ${about.email ?? "your verified address"}.</p>`
-    : html`<label>Email <input name="email" type="email" autocomplete="email" required></label>`;
+    : html`<label>Email <input name="email" type="email" autocomplete="email" value=${old?.email ?? ""} required></label>`;
   openDialog({
-    title: "Save search",
+    title: saveLabel(),
     action: "Save",
-    submit: (fields) => save(filters, fields),
+    submit: (fields) => save(filters, fields, old),
     body: html`<div class="badges">${captions.map((text) => badge(text))}</div>
       ${omitted.length ? html`<p class="notice warn">Emails will not be filtered by: ${omitted.join(", ")}.</p>` : nothing}
       <label>Name <input name="name" required maxlength="60" pattern=".*[^ .].*"
-        value=${nameParts.slice(0, 3).join(", ").slice(0, 60)}></label>
+        value=${old?.name ?? nameParts.slice(0, 3).join(", ").slice(0, 60)}></label>
       <fieldset><legend>Email me about</legend><div class="checks">
-        ${kinds.map(([event, label]) => checkbox("events", event, label, events.includes(event)))}
+        ${kinds.map(([event, label]) => checkbox("events", event, label, (old?.events ?? events).includes(event)))}
       </div></fieldset>
       <label>Frequency <select name="when">
-        ${Object.entries(FREQUENCIES).map(([key, text]) => html`<option value=${key}>${text}</option>`)}
+        ${Object.entries(FREQUENCIES).map(([key, text]) => html`<option value=${key} ?selected=${key === old?.when}>${text}</option>`)}
       </select></label>${recipient}`,
   });
 }

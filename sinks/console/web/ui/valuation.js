@@ -1,27 +1,13 @@
 // An estimate and the evidence for it.
-import {
-  area,
-  capitalize,
-  change,
-  date,
-  joined,
-  money,
-  number,
-  percent,
-  plural,
-  shortMoney,
-} from "../core/format.js";
+import { CAVEATS } from "../core/filters.js";
+import { capitalize, date, money, percent, sentence, share, shortMoney } from "../core/format.js";
 import { html, nothing } from "../core/html.js";
-import { listingPath } from "../core/navigation.js";
 import { icon } from "./icons.js";
-import { badge, table } from "./layout.js";
+import { badge } from "./layout.js";
 
-const KM_PER_MILE = 1.609344;
-/** Smaller adjustments would display as 0%. */
-const ADJUSTMENT_MIN = 0.0005;
 const STALE_MS = 180 * 86_400_000;
-/** @type {Record<string, string | undefined>} */
-const RELATIONS = { previous_sale: "This home", same_building: "Same building" };
+/** The reasons that pages display separately. */
+const SEPARATE = ["discount", "old_sales", "edited"];
 
 /**
  * Warns about estimates whose market has no recent sales.
@@ -54,6 +40,20 @@ export const confidence = ({ confidence }) =>
     { high: "good", medium: "", low: "warn" }[confidence],
   );
 
+/** @param {Estimate} valuation */
+export const kind = ({ kind, level }) => {
+  if (kind === "renovation") return badge("Renovation", "warn");
+  return kind && level !== "suspect" ? badge("Bargain", "good") : nothing;
+};
+
+/** @param {Estimate} valuation */
+export const caveatBadges = ({ caveats = [] }) =>
+  caveats.map((name) => html`${badge(CAVEATS[name] ?? capitalize(name), "warn")} `);
+
+/** @param {Estimate} valuation */
+export const ownEstimate = ({ edited }) =>
+  edited ? badge(`Your edited estimate: ${money(edited)}`) : nothing;
+
 /** @param {number} discount */
 export const difference = (discount) =>
   `${percent(Math.abs(discount))} ${discount < 0 ? "above" : "below"}`;
@@ -75,19 +75,19 @@ export function rangeBar({ p10, p90, estimate, asking_price: asking }) {
       <span><i class="likely"></i> 80% range ${shortMoney(p10)}–${shortMoney(p90)}</span></p></div>`;
 }
 
-/** @param {Estimate} valuation */
-export function reasons({ reasons, caveats = [], comparables: [best], basis }) {
-  // The discount is displayed separately, so its place goes to the strongest evidence for it.
-  const shown = reasons.filter(({ kind }) => kind !== "discount" && kind !== "old_sales");
+/** @param {Pick<Estimate, "reasons" | "caveats"> & Partial<Pick<Estimate, "comparables" | "basis">>} valuation */
+export function reasons({ reasons, caveats = [], comparables: [best] = [], basis }) {
+  const shown = reasons.filter(({ kind }) => !SEPARATE.includes(kind));
   if (best) {
     const price = `${basis === "sales" ? "sold for" : "asks"} ${shortMoney(best.price)}`;
     const adjusted = `${shortMoney(best.adjusted_price)} adjusted`;
     shown.unshift({ kind: "comparable", text: `Top comparable ${price} (${adjusted})` });
   }
-  const warnings = [...caveats, "suspect", "stale_price", "zip_only", "unpriced", "edited"];
+  const warnings = [...caveats, "suspect", "stale_price", "zip_only", "unpriced"];
+  shown.sort((a, b) => Number(caveats.includes(b.kind)) - Number(caveats.includes(a.kind)));
   const items = shown.map(
     ({ kind, text }) =>
-      html`<li>${icon(warnings.includes(kind) ? "alert" : "check")}${capitalize(text)}</li>`,
+      html`<li class=${caveats.includes(kind) ? "caveat" : ""}>${icon(warnings.includes(kind) ? "alert" : "check")}${capitalize(text)}</li>`,
   );
   return items.length ? html`<ul class="reasons">${items}</ul>` : nothing;
 }
@@ -103,91 +103,27 @@ function priceGap({ card: { listing }, estimate, discount }) {
   return badge(`Asking price is ${difference(discount)}`, discount > 0 ? "good" : "");
 }
 
-/** @param {Estimate} valuation */
+/** @param {Valuation} valuation */
+function rentLine({ rent }) {
+  if (!rent) return nothing;
+  const gain = rent.gross_yield ? `, a gross yield of ${share(rent.gross_yield)}` : "";
+  return html`<p>Estimated rent: <b>${money(rent.estimate)}/mo</b>${gain}
+    <small>(80% range ${money(rent.p10)}–${money(rent.p90)}, ${rent.confidence} confidence)</small></p>`;
+}
+
+/** @param {Valuation} valuation */
 export function summary(valuation) {
-  const { estimate, as_of: day, basis, notice } = valuation;
+  if (valuation.estimate == null)
+    return html`<p class="muted">${sentence(valuation.abstained.detail)}</p>${reasons(valuation)}${rentLine(valuation)}`;
+  const { estimate, as_of: day, basis, notice, overrides } = valuation;
+  const unedited = overrides?.unedited_estimate;
   const source =
     basis === "asking"
       ? "Based on asking prices, because this market has too few closing prices."
       : `Based on sales up to ${date(day)}.`;
   return html`<p class="figure">${money(estimate)}</p>
-    <div class="badges">${level(valuation)}${confidence(valuation)}${priceGap(valuation)}</div>
+    ${overrides ? html`<p class="notice warn">${icon("pen")}<span>Edited estimate.${unedited ? ` Without the edits, it is ${money(unedited)}.` : ""}</span></p>` : nothing}
+    <div class="badges">${kind(valuation)}${level(valuation)}${confidence(valuation)}${priceGap(valuation)}</div>
     ${staleNotice([valuation])}
-    ${rangeBar(valuation)}${reasons(valuation)}<p class="note">${source} ${notice}</p>`;
-}
-
-/** @param {Comparable} sale */
-const saleLink = ({ id, address, source }) =>
-  source === "store" ? html`<a href=${listingPath(id)}>${address || id}</a>` : address || id;
-
-/**
- * Returns the pin of a comparable, unless it is located only by its ZIP.
- * @param {Comparable} sale
- * @param {number} at
- * @returns {import("../map/pins.js").Pin[]}
- */
-export function comparablePin(sale, at) {
-  if (sale.zip_only) return [];
-  return [
-    {
-      id: sale.id,
-      at: [sale.latitude, sale.longitude],
-      label: `${at + 1}`,
-      name: sale.address,
-      keepsLabel: true,
-      popup: () => html`<div class="preview"><b>${money(sale.price)}</b>
-        <span>Adjusted to ${money(sale.adjusted_price)}</span>${saleLink(sale)}</div>`,
-    },
-  ];
-}
-
-/** @param {Comparable} sale */
-function adjustments(sale) {
-  const items = Object.entries(sale.adjustments)
-    .filter(([, fraction]) => Math.abs(fraction) >= ADJUSTMENT_MIN)
-    .sort(([, a], [, b]) => Math.abs(b) - Math.abs(a))
-    .map(([name, fraction]) =>
-      badge(`${capitalize(name.replaceAll("_", " "))} ${change(fraction)}`),
-    );
-  return html`<div class="badges adjustments">${items}</div>`;
-}
-
-/**
- * @param {Estimate} valuation
- * @param {(id: string) => void} exclude
- */
-export function comparables({ comparables: sales, others, recentring }, exclude) {
-  const rows = sales.map((sale, at) => {
-    const miles = sale.zip_only ? "Same ZIP" : `${number(sale.distance_km / KM_PER_MILE)} mi`;
-    const facts = [
-      RELATIONS[sale.relation] ?? miles,
-      sale.beds && `${sale.beds} bd`,
-      sale.baths && `${sale.baths} ba`,
-      area(sale.area),
-    ];
-    return [
-      html`<div class="numbered"><span class="rank">${at + 1}</span>
-        <div>${saleLink(sale)}<p class="note">${joined(facts)}</p></div></div>`,
-      html`${money(sale.price)}<p class="note nowrap">${date(sale.date)}</p>`,
-      html`<b>${money(sale.adjusted_price)}</b><p class="note">${change(sale.net_adjustment)}</p>`,
-      percent(sale.weight),
-      adjustments(sale),
-      html`<button aria-label="Exclude comparable ${at + 1}" @click=${() => exclude(sale.id)}>Exclude</button>`,
-    ];
-  });
-  const columns = ["Comparable", "Price", "Adjusted", "Weight", "Adjustments", "Action"];
-  const average = others.adjusted_price
-    ? `, adjusted to ${money(others.adjusted_price)} on average`
-    : "";
-  const rest = `The remaining ${percent(others.weight)} of the weight is on ${plural(others.count, "other home")}`;
-  return html`${table(
-    columns,
-    rows,
-    sales.map((sale) => sale.id),
-  )}
-    <p class="note">Each price is adjusted for its differences from this home. An adjustment holds
-      everything else constant: another bedroom in the same living area means smaller rooms, and can
-      lower the price. The estimate is the
-      weighted geometric mean of the adjusted prices, corrected by ${change(recentring - 1)} for the
-      model's recent bias in this market. ${others.count ? `${rest}${average}.` : ""}</p>`;
+    ${rangeBar(valuation)}${reasons(valuation)}${rentLine(valuation)}<p class="note">${source} ${notice}</p>`;
 }

@@ -36,13 +36,22 @@ impl Parser<'_> {
     /// Reads `sold in 2014` or `sold in the last 90 days`. The index has only the closing year, so
     /// a period is widened to calendar years, which the label states.
     pub(super) fn closed_in(&self, at: usize) -> Option<Proposal> {
-        let (end, first, last) = self.closing_years(self.tokens.find(at, "sold|closed")?)?;
+        // In `sold in Kent last 6 months`, a place separates the period from its verb.
+        let detached = || {
+            let start = self.tokens.skip(self.tokens.skip(at, "in|within"), "the");
+            let is_sold = (0..at).any(|before| self.tokens.is(before, "sold|closed"));
+            (is_sold && self.tokens.is(start, "last|past|this")).then_some(at)
+        };
+        let (end, first, last) =
+            self.closing_years(self.tokens.find(at, "sold|closed").or_else(detached)?)?;
         let label = match first == last {
             true => format!("Sold in {last}"),
             false => format!("Sold in {first}–{last}"),
         };
         let years = Tag::ClosedIn.any_of((first..=last).map(|year| year.to_string()));
-        Some((end, Term::new(Kind::Status, label, years).with("status", "Closed")))
+        // Two statuses would be alternatives, but a detached period narrows the earlier `sold`.
+        let kind = if detached().is_some() { Kind::Range } else { Kind::Status };
+        Some((end, Term::new(kind, label, years).with("status", "Closed")))
     }
 
     /// Returns the end of a year or period, and its first and last year.

@@ -154,7 +154,10 @@ impl Parser<'_> {
                 let term = Term::new(Kind::Sort, label, None).with("sort", name);
                 Term { sort: Sort::parse(name).ok(), ..term }
             }
-            Meaning::Synonyms => Term::new(Kind::Text, typed, mentioned(patterns)),
+            Meaning::Synonyms => Term {
+                synonyms: Some(patterns),
+                ..Term::new(Kind::Text, typed, mentioned(patterns))
+            },
             Meaning::Idiom => Term::new(Kind::Text, typed, described(typed)),
         };
         Some((end, term))

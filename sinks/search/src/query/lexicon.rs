@@ -156,7 +156,7 @@ pub(super) const KEYWORDS: &[(&str, Meaning)] = &[
     ("withdrawn", Meaning::Status(&[Status::Withdrawn])),
     ("studio|studio apartment|studio apt", Meaning::Range("Studio", Measure::Beds, None, Some(0))),
     (
-        "single story|single storey|single level|one story|1 story|one level|one floor",
+        "single story|single storey|single level|one story|1 story|one level|one floor|rambler",
         Meaning::Range("1 story", Measure::Stories, Some(100), Some(100)),
     ),
     ("pre war|prewar", Meaning::Range("Built 1939 or earlier", Measure::Year, None, Some(1939))),

@@ -49,6 +49,8 @@ pub(crate) struct Term {
     /// The request parameters that come closest to the term, if there are any.
     pub(crate) params: Vec<(String, String)>,
     pub(crate) is_negated: bool,
+    /// The `|`-separated phrases that the term stands for, if there are several.
+    pub(crate) synonyms: Option<&'static str>,
     /// Terms of the same group are alternatives.
     pub(crate) group: usize,
     pub(super) condition: Option<Condition>,
@@ -67,6 +69,7 @@ impl Term {
             label: label.into(),
             params: Vec::new(),
             is_negated: false,
+            synonyms: None,
             group: 0,
             condition: condition.into(),
             sort: None,

@@ -94,19 +94,7 @@ pub(crate) fn joined(text: &str) -> String {
 fn push_singular(word: &str, out: &mut String) {
     let start = out.len();
     push_folded(word, out);
-    let (removed, added) = match &out.as_bytes()[start..] {
-        word if word.len() < 4 || word[word.len() - 1] != b's' => return,
-        [.., b's' | b'u' | b'0'..=b'9', b's'] | b"this" | b"tennis" | b"news" => return,
-        b"shelves" | b"leaves" | b"halves" => (3, "f"),
-        b"buses" => (2, ""),
-        b"movies" | b"prairies" | b"niches" => (1, ""),
-        [_, _, .., b'i', b'e', b's'] => (3, "y"),
-        [.., b'c' | b's', b'h', b'e', b's'] | [.., b's', b's', b'e', b's'] => (2, ""),
-        [.., b'x', b'e', b's'] => (2, ""),
-        _ => (1, ""),
-    };
-    out.truncate(out.len() - removed);
-    out.push_str(added);
+    platbook_criteria::make_singular(out, start);
 }
 
 pub(crate) fn singular(word: &str) -> String {

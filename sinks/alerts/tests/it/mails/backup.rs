@@ -23,7 +23,7 @@ fn assert_corrupt_copies_are_refused(dir: &Path, backup: &str) {
         (backup.replace("98103", "98104"), "checksum"),
         (backup[..backup.rfind("{\"checksum").unwrap()].to_string(), "truncated"),
         (backup.repeat(2), "extra data"),
-        (backup.replace("backup\":2", "backup\":9"), "upgrade"),
+        (backup.replace("backup\":3", "backup\":9"), "upgrade"),
         (String::new(), "expected an uncompressed file"),
     ] {
         fs::write(dir.join("corrupt"), text).unwrap();
@@ -71,12 +71,15 @@ async fn a_restore_keeps_searches_and_links_and_repeats_no_email() {
     alerts.call(None, "POST /v1/bounces", BOUNCE).await;
     alerts.status("PUT /v1/users/ada/account").await;
     alerts.status("PUT /v1/users/ada/favourites/last").await;
+    alerts.call(None, "PUT /v1/users/ada/entries/notes/last", r#"{"text":"a\n\u0000\\"}"#).await;
     let mut before = Vec::new();
-    for path in ["ada/searches", "bob/searches", "ada/favourites", "ada/account"] {
+    for path in
+        ["ada/entries/notes", "ada/searches", "bob/searches", "ada/favourites", "ada/account"]
+    {
         before.push((path, alerts.get(&format!("/v1/users/{path}")).await));
     }
     let output = run(dir, &format!("backup --alerts http://{} --to copy", alerts.address));
-    let counts = "(searches: 2, accounts: 1, favourites: 1, suppressions: 1)\n";
+    let counts = "(searches: 2, accounts: 1, favourites: 1, suppressions: 1, entries: 1)\n";
     assert_eq!(output.unwrap(), format!("wrote copy {counts}"));
     assert_eq!(fs::metadata(dir.join("copy")).unwrap().permissions().mode() & 0o777, 0o600);
     assert_corrupt_copies_are_refused(dir, &fs::read_to_string(dir.join("copy")).unwrap());

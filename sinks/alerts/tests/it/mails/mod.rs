@@ -2,6 +2,7 @@
 
 mod access;
 mod accounts;
+mod analyst;
 mod backup;
 mod delivery;
 mod feeds;

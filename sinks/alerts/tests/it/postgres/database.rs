@@ -44,7 +44,7 @@ fn extract(dir: &Path, sample: &str, pattern: &str) {
 
 async fn snapshot(alerts: &Alerts) -> Vec<Value> {
     let mut found = vec![alerts.get("/v1/suppressions").await];
-    for list in ["searches", "favourites", "account", "mails"] {
+    for list in ["searches", "favourites", "account", "mails", "entries/notes"] {
         found.push(alerts.get(&format!("/v1/users/ada/{list}")).await);
     }
     found
@@ -83,6 +83,7 @@ async fn a_migration_keeps_links_sessions_queues_and_the_position() {
     assert_eq!(old.save("ada/searches/a%5C%22%C3%A9", &digest).await.0, 200);
     old.status("PUT /v1/users/ada/account").await;
     old.status("PUT /v1/users/ada/favourites/%5CN").await;
+    old.call(None, "PUT /v1/users/ada/entries/notes/%5CN", r#"{"text":"a\tb"}"#).await;
     let recipients = json!([{"emailAddress": "eve@example.com"}]);
     let complaint = json!({"complaintFeedbackType": "a\tb\n", "complainedRecipients": recipients});
     old.post("/v1/bounces", json!({"complaint": complaint})).await;
@@ -206,6 +207,20 @@ async fn the_stored_sample_of_the_schema_opens() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_stored_schema_and_backup_of_format_3_keep_their_entries() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = store(dir.path(), 1).await.unwrap();
+    let postgres = Postgres::start().await;
+    extract(dir.path(), "alerts-5.tar.gz", "*");
+    let restored = run(dir.path(), "restore --from backup.ndjson --data restored").unwrap();
+    assert!(restored.contains("entries: 1"), "{restored}");
+    let dump = dir.path().join("postgres.sql").display().to_string();
+    postgres.tool("psql", &["--set=ON_ERROR_STOP=1", "-c", "SET ROLE alerts", "-f", &dump]);
+    let alerts = Alerts::on(&cluster, dir.path(), Some(&postgres.url()), &[]).await;
+    assert_eq!(alerts.get("/v1/users/ada/entries/dismissals").await["entries"][0]["price"], 2_500);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn format_1_is_upgraded_and_its_accented_cities_are_indexed_again() {
     let accent = "UPDATE searches SET json = replace(json, 'Kent', 'Ként');
         UPDATE buckets SET bucket = bucket + 1";
@@ -228,5 +243,6 @@ async fn check_sample(sample: &str, edit: &str) {
     let alerts = Alerts::on(&cluster, dir.path(), Some(&postgres.url()), &[]).await;
     assert_eq!(alerts.get("/v1/users/ada/account").await["email"], "ada@example.com");
     assert_eq!(alerts.get("/v1/users/ada/favourites").await["favourites"][0]["id"], "A");
+    assert_eq!(alerts.status("PUT /v1/users/ada/entries/visits/page").await, 204);
     assert!(alerts.expect_events("ada", "A:price").await.contains("$2,500"));
 }

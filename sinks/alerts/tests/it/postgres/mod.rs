@@ -4,6 +4,8 @@
 
 #[path = "../mails/accounts.rs"]
 mod accounts;
+#[path = "../mails/analyst.rs"]
+mod analyst;
 #[path = "../mails/backup.rs"]
 mod backup;
 mod benchmark;

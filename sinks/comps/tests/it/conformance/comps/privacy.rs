@@ -36,6 +36,7 @@ async fn opt_outs_and_zip_limits_conceal_subjects_and_comparables() {
     assert_eq!(service.estimate(&home, "comparables=100&max_km=2").await["others"]["count"], 0);
     let added = format!("/v1/estimates/{}?include={}", id(&home), id(nearest[0]));
     assert_eq!(http::get(&service.address, &added, &[]).await.unwrap().status, 400);
+    assert_eq!(shown(service.estimate(&home, "visible_zips=2,980").await).0, [false; 3]);
     assert_eq!(shown(as_partner(&store, &home, nearest[2]).await).0, [true, true, false]);
 
     let opted_out = json!({"InternetAutomatedValuationDisplayYN": false});

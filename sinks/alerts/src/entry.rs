@@ -1,0 +1,68 @@
+//! What a user records about a listing or a page. Names are stored and appear in the API.
+
+use platbook_api::ApiError;
+use platbook_criteria::bad;
+use serde::{Deserialize, Serialize};
+
+/// The number of entries of one kind that a user can have.
+pub(crate) const ENTRIES_MAX: usize = 2_000;
+const TEXT_CHARS_MAX: usize = 4_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum EntryKind {
+    Notes,
+    /// The text is the reason, and the price is the asking price that the user rejected.
+    Dismissals,
+    /// The text is the query of an edited valuation.
+    Valuations,
+    /// The ID names a page, and the text marks the newest item that the user has seen on it.
+    Visits,
+}
+
+impl EntryKind {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            EntryKind::Notes => "notes",
+            EntryKind::Dismissals => "dismissals",
+            EntryKind::Valuations => "valuations",
+            EntryKind::Visits => "visits",
+        }
+    }
+}
+
+/// The part of an entry that the user supplies.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Content {
+    text: String,
+    price: Option<u64>,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub(crate) struct Entry {
+    pub(crate) kind: EntryKind,
+    pub(crate) id: String,
+    text: String,
+    price: Option<u64>,
+    /// In Unix milliseconds.
+    updated: u64,
+}
+
+impl Entry {
+    pub(crate) fn new(
+        kind: EntryKind,
+        id: String,
+        content: Content,
+        now: u64,
+    ) -> Result<Entry, ApiError> {
+        let Content { text, price } = content;
+        if text.chars().count() > TEXT_CHARS_MAX {
+            return Err(bad(format!("text: the limit is {TEXT_CHARS_MAX} characters")));
+        }
+        if price.is_some() != (kind == EntryKind::Dismissals) {
+            return Err(bad("price: a dismissal needs one, and other entries have none"));
+        }
+        Ok(Entry { kind, id, text, price, updated: now })
+    }
+}

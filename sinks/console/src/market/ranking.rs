@@ -1,0 +1,236 @@
+//! Compares the cities and ZIPs of a region, for homes for sale.
+//!
+//! Search names the region's ZIPs. Their recent rows are cached, and a request that cannot read all
+//! of them in time reports its progress instead of figures that would cover only part of a city.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::State;
+use http::{Method, Uri};
+use platbook_api::{Reader, params};
+use platbook_criteria::{MAY_REPEAT, city_key};
+use platbook_http::encode;
+use platbook_listing::{Date, Market};
+use platbook_protocol::Zip;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tokio::time::Instant;
+
+use super::statistics::{self, Row, Stage, median, median_f64};
+use super::with_rows;
+use crate::api::{ApiResult, configured, take_array};
+use crate::app::App;
+use crate::cache::Expiring;
+use crate::search::restricted_query;
+
+const ZIPS_MAX: usize = 150;
+/// The number of values at which search cuts a facet short.
+const FACET_VALUES_MAX: usize = 50;
+const AGE_MAX: Duration = Duration::from_secs(300);
+/// After this long, a request starts reading no further ZIP.
+const READ_TIME: Duration = Duration::from_secs(5);
+const YEAR_DAYS: i32 = 365;
+const QUARTER_DAYS: i32 = 91;
+/// The sales that each of two periods needs for a change between them.
+const CHANGE_SALES_MIN: usize = 10;
+
+/// The active listings of a ZIP with their IDs, and its recent sales.
+type Recent = Arc<Vec<(Option<String>, Row)>>;
+pub(crate) type RankingCache = Expiring<Zip, Recent>;
+
+#[derive(Deserialize)]
+struct Faceted {
+    facets: Facets,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Facets {
+    city: Vec<Facet>,
+    zip: Vec<Facet>,
+}
+
+#[derive(Deserialize)]
+struct Facet {
+    name: String,
+}
+
+#[derive(Default, Serialize)]
+pub(crate) struct Ranking {
+    cities: Vec<Place>,
+    zips: Vec<Place>,
+    /// The date of the region's latest sale, on which all periods end.
+    until: Option<String>,
+    /// The number of ZIPs that are still to be read. Until it is 0, there are no places.
+    pending: usize,
+    /// Whether the region has more ZIPs than were ranked.
+    partial: bool,
+}
+
+#[derive(Debug, Serialize)]
+struct Place {
+    zip: Option<String>,
+    city: Option<String>,
+    sales: usize,
+    price: Option<f64>,
+    annual_change: Option<f64>,
+    inventory: usize,
+    days: Option<f64>,
+    sale_to_list: Option<f64>,
+    opportunities: Option<usize>,
+}
+
+/// Returns the ZIPs of the region's largest cities, and whether there are more.
+async fn region(app: &App, query: &str, names_city: bool) -> ApiResult<(BTreeSet<Zip>, bool)> {
+    let search = configured(app.search.as_ref(), "search")?;
+    let path = format!("/v1/search?facets=true&body=false&limit=1&{query}");
+    let parse = |facets: &[Facet]| -> BTreeSet<Zip> {
+        let zips = facets.iter().filter_map(|zip| Zip::try_parse(&zip.name));
+        zips.filter(|zip| *zip != Zip::Unknown).collect()
+    };
+    let Facets { city: cities, zip } = search.get::<Faceted>(&path).await?.facets;
+    let mut zips = parse(&zip);
+    if zip.len() < FACET_VALUES_MAX || names_city || cities.is_empty() {
+        return Ok((zips, zip.len() == FACET_VALUES_MAX));
+    }
+    let mut is_partial = cities.len() == FACET_VALUES_MAX;
+    for city in cities {
+        let found: Faceted = search.get(&format!("{path}&city={}", encode(&city.name))).await?;
+        is_partial |= found.facets.zip.len() == FACET_VALUES_MAX;
+        let more = &zips | &parse(&found.facets.zip);
+        if more.len() > ZIPS_MAX {
+            return Ok((zips, true));
+        }
+        zips = more;
+    }
+    Ok((zips, is_partial))
+}
+
+fn recent(rows: &BTreeMap<String, Row>, today: Date) -> Recent {
+    let at =
+        |stage| rows.iter().filter(move |(_, it)| it.market == Market::Sale && it.stage == stage);
+    let mut sales =
+        statistics::screened(&at(Stage::Closed).map(|(_, row)| row).collect::<Vec<_>>());
+    sales.retain(|row| row.price.is_some() && row.day <= Some(today));
+    let last = sales.iter().filter_map(|row| row.day).max();
+    sales.retain(|row| row.day > last.map(|day| Date(day.0 - YEAR_DAYS - QUARTER_DAYS)));
+    let active = at(Stage::Active).map(|(id, row)| (Some(id.clone()), row.clone()));
+    Arc::new(active.chain(sales.into_iter().map(|row| (None, row))).collect())
+}
+
+/// Returns the IDs of the opportunities, or `None` if they are unavailable or too many.
+async fn flagged(app: &App, zips: &BTreeSet<Zip>) -> Option<BTreeSet<String>> {
+    let zips: Vec<&str> = zips.iter().map(Zip::as_str).collect();
+    let request = json!({"format": "brief", "limit": 10_000, "zip": zips});
+    let comps = app.comps.as_ref().filter(|_| !zips.is_empty())?;
+    let mut page = comps.submit(Method::POST, "/v1/opportunities", &request).await.ok()?;
+    let briefs = take_array(&mut page, "briefs");
+    let ids = briefs.iter().filter_map(|brief| brief["id"].as_str().map(String::from));
+    page.get("cursor").is_none().then(|| ids.collect())
+}
+
+fn place(
+    rows: &[&(Option<String>, Row)],
+    [until, today]: [Date; 2],
+    flagged: Option<&BTreeSet<String>>,
+) -> Place {
+    let active = || rows.iter().filter_map(|(id, row)| Some((id.as_ref()?, row)));
+    let sold = |end: i32, days: i32| {
+        let period = Some(Date(end - days + 1))..=Some(Date(end));
+        rows.iter()
+            .filter(move |(id, row)| id.is_none() && period.contains(&row.day))
+            .map(|it| &it.1)
+    };
+    let year = || sold(until.0, YEAR_DAYS);
+    let [now, before] = [until.0, until.0 - YEAR_DAYS].map(|end| {
+        let prices = || sold(end, QUARTER_DAYS).filter_map(Row::unrounded_price_per_sqft);
+        median_f64(prices()).filter(|_| prices().count() >= CHANGE_SALES_MIN)
+    });
+    Place {
+        zip: None,
+        city: statistics::city(rows.iter().map(|(_, row)| row)).map(String::from),
+        sales: year().count(),
+        price: median(year().filter_map(|row| row.price)),
+        annual_change: now.zip(before).map(|(now, before)| now / before - 1.0),
+        inventory: active().count(),
+        days: median(
+            active().filter_map(|(_, row)| row.time_on_market?.days(today)).map(u64::from),
+        ),
+        sale_to_list: median_f64(
+            year().filter_map(|it| Some(it.price? as f64 / it.asking_price? as f64)),
+        ),
+        opportunities: flagged.map(|ids| active().filter(|(id, _)| ids.contains(*id)).count()),
+    }
+}
+
+/// Handles `GET /api/rankings`, whose parameters select the region as in a search.
+pub(crate) async fn rankings(
+    State(app): State<Arc<App>>,
+    reader: Reader,
+    uri: Uri,
+) -> ApiResult<Json<Ranking>> {
+    let named = params::query(&uri, &MAY_REPEAT)?.into_iter().filter(|(name, _)| name == "city");
+    let named: Vec<String> = named.map(|(_, city)| city_key(&city)).collect();
+    let (zips, partial) =
+        region(&app, &restricted_query(&reader, &uri)?, !named.is_empty()).await?;
+    let (started, today) = (Instant::now(), app.today());
+    let mut loaded = Vec::new();
+    for &zip in &zips {
+        if started.elapsed() > READ_TIME {
+            return Ok(Json(Ranking { pending: zips.len() - loaded.len(), ..Ranking::default() }));
+        }
+        let load = with_rows(&app, zip, |rows| recent(rows, today));
+        loaded.push(app.rankings.get_or_load(zip, AGE_MAX, load).await?);
+    }
+    let flagged = flagged(&app, &zips).await;
+    let all = || loaded.iter().flat_map(|rows| rows.iter());
+    let until = all().filter(|(id, _)| id.is_none()).filter_map(|(_, row)| row.day).max();
+    let place = |rows: Vec<_>| place(&rows, [until.unwrap_or(today), today], flagged.as_ref());
+    let mut cities: BTreeMap<String, Vec<_>> = BTreeMap::new();
+    for (city, row) in all().filter_map(|row| Some((row.1.city.as_deref()?, row))) {
+        cities.entry(city_key(city)).or_default().push(row);
+    }
+    // A neighbour that shares one ZIP with a named city is not covered.
+    cities.retain(|city, _| named.is_empty() || named.contains(city));
+    let zips = zips.iter().zip(&loaded).filter(|(_, rows)| !rows.is_empty());
+    let zips = zips
+        .map(|(zip, rows)| Place { zip: Some(zip.to_string()), ..place(rows.iter().collect()) });
+    Ok(Json(Ranking {
+        cities: cities.into_values().map(place).collect(),
+        zips: zips.collect(),
+        until: until.map(|day| day.to_string()),
+        pending: 0,
+        partial,
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_annual_change_compares_equal_quarters_and_asking_prices_stay_apart() {
+        let row = |fields: String| {
+            let body = format!(r#"{{"SqFt":1000,"ListPrice":500000,{fields}}}"#);
+            Row::of(platbook_listing::read(body.as_bytes()), 0).unwrap()
+        };
+        let sale = |ago: i32, price| {
+            row(format!(r#""CloseDate":"{}","ClosePrice":{price}"#, Date(20_000 - ago)))
+        };
+        let sales = (0..10).flat_map(|n| [sale(n, 600_000), sale(365 + n, 400_000)]);
+        let all = [row(r#""Status":"Active""#.to_string())].into_iter().chain(sales);
+        let rows =
+            recent(&all.enumerate().map(|(id, row)| (id.to_string(), row)).collect(), Date(20_050));
+        let rows: Vec<_> = rows.iter().collect();
+        let found = place(&rows, [Date(20_000); 2], Some(&["0".to_string()].into()));
+        assert_eq!((found.sales, found.inventory, found.opportunities), (10, 1, Some(1)));
+        assert_eq!(
+            [found.price, found.annual_change, found.sale_to_list],
+            [6e5, 0.5, 1.2].map(Some)
+        );
+        assert_eq!(place(&rows[2..], [Date(20_000); 2], None).annual_change, None);
+    }
+}

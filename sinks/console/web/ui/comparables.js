@@ -1,0 +1,123 @@
+// The comparables of an estimate, as a table and as map pins.
+import { KM_PER_MILE } from "../core/filters.js";
+import {
+  area,
+  capitalize,
+  change,
+  date,
+  joined,
+  lot,
+  money,
+  number,
+  percent,
+  plural,
+} from "../core/format.js";
+import { html, nothing } from "../core/html.js";
+import { listingPath } from "../core/navigation.js";
+import { badge, table } from "./layout.js";
+
+/** Smaller adjustments would display as 0%. */
+const ADJUSTMENT_MIN = 0.0005;
+/** A comparable whose price changes by more than this is weak evidence. */
+const NET_MAX = 0.25;
+const GROSS_MAX = 0.5;
+/** @type {Record<string, string | undefined>} */
+const RELATIONS = { previous_sale: "This home", same_building: "Same building" };
+const AMENITIES = ["waterfront", "view", "pool", "fireplace", "cooling"];
+
+/** @param {Comparable} sale */
+const saleLink = ({ id, address, source }) =>
+  source === "store" ? html`<a href=${listingPath(id)}>${address || id}</a>` : address || id;
+
+/**
+ * Returns the pin of a comparable, unless it is located only by its ZIP.
+ * @param {Comparable} sale
+ * @param {number} at
+ * @returns {import("../map/pins.js").Pin[]}
+ */
+export function comparablePin(sale, at) {
+  if (sale.zip_only) return [];
+  const popup = () => html`<div class="preview"><b>${money(sale.price)}</b>
+    <span>Adjusted to ${money(sale.adjusted_price)}</span>${saleLink(sale)}</div>`;
+  return [
+    {
+      id: sale.id,
+      at: [sale.latitude, sale.longitude],
+      label: `${at + 1}`,
+      name: sale.address,
+      keepsLabel: true,
+      popup,
+    },
+  ];
+}
+
+/** @type {(facts?: Facts) => string} Lists everything for which a price can be adjusted. */
+const describe = (facts = {}) =>
+  joined([
+    facts.home_type !== "house" && `${facts.home_type ?? ""}`.replace("_", "-"),
+    facts.beds && `${facts.beds} bd`,
+    facts.baths && `${facts.baths} ba`,
+    facts.area && area(Number(facts.area)),
+    facts.lot && `${lot(Number(facts.lot))} lot`,
+    facts.year_built && `built ${facts.year_built}`,
+    facts.condition &&
+      `${facts.condition} condition${facts.condition_inferred ? " (from remarks)" : ""}`,
+    facts.floor && `floor ${facts.floor}`,
+    facts.stories && plural(Number(facts.stories), "story", "stories"),
+    facts.garage && `${facts.garage}-car garage`,
+    facts.basement_percent && `${facts.basement_percent}% basement`,
+    ...AMENITIES.filter((name) => facts[name]),
+  ]);
+
+/** @param {Comparable} sale */
+function adjustments(sale) {
+  const items = Object.entries(sale.adjustments)
+    .filter(([, fraction]) => Math.abs(fraction) >= ADJUSTMENT_MIN)
+    .sort(([, a], [, b]) => Math.abs(b) - Math.abs(a))
+    .map(([name, fraction]) =>
+      badge(`${capitalize(name.replaceAll("_", " "))} ${change(fraction)}`),
+    );
+  const isWeak = Math.abs(sale.net_adjustment) > NET_MAX || sale.gross_adjustment > GROSS_MAX;
+  return html`<div class="badges adjustments">${isWeak ? badge("Large adjustment: weak evidence", "warn") : nothing}${items}</div>`;
+}
+
+/** @param {Estimate} valuation */
+function remainder({ others: { count, weight, adjusted_price: price } }) {
+  if (!count) return "";
+  const homes = plural(count, "other home");
+  if (weight < 0.005)
+    return `The weights above total 100% or more, and ${homes} only offset what these sales have in common.`;
+  return `The remaining ${percent(weight)} of the weight is on ${homes}${price ? `, adjusted to ${money(price)} on average` : ""}.`;
+}
+
+/**
+ * @param {Estimate} valuation
+ * @param {(id: string) => void} exclude
+ */
+export function comparables(valuation, exclude) {
+  const { comparables: sales, recentring, facts } = valuation;
+  const rows = sales.map((sale, at) => {
+    const miles = sale.zip_only ? "Same ZIP" : `${number(sale.distance_km / KM_PER_MILE)} mi`;
+    return [
+      html`<div class="numbered"><span class="rank">${at + 1}</span>
+        <div>${saleLink(sale)} ${sale.added ? badge("Added", "good") : nothing}
+          <p class="note">${joined([RELATIONS[sale.relation] ?? miles, describe(sale.facts)])}</p></div></div>`,
+      html`${money(sale.price)}<p class="note nowrap">${date(sale.date)}</p>`,
+      html`<b>${money(sale.adjusted_price)}</b><p class="note">${change(sale.net_adjustment)}</p>`,
+      percent(sale.weight),
+      adjustments(sale),
+      html`<button aria-label="Exclude comparable ${at + 1}" @click=${() => exclude(sale.id)}>Exclude</button>`,
+    ];
+  });
+  const columns = ["Comparable", "Price", "Adjusted", "Weight", "Adjustments", "Action"];
+  return html`<p class="note"><b>Valued as:</b> ${describe(facts)}</p>
+    <div class="grid">${table(
+      columns,
+      rows,
+      sales.map((sale) => sale.id),
+    )}</div>
+    <p class="note">Each price is adjusted for its differences from this home. An adjustment holds
+      everything else constant: another bedroom in the same living area means smaller rooms, and can
+      lower the price. The estimate is the weighted geometric mean of the adjusted prices, corrected by
+      ${change(recentring - 1)} for the model's recent bias in this market. ${remainder(valuation)}</p>`;
+}

@@ -1,0 +1,62 @@
+// Exports the results of a search.
+import { about } from "../core/account.js";
+import { readPages } from "../core/api.js";
+import { downloadCsv } from "../core/csv.js";
+import { readEstimates } from "../core/estimates.js";
+import { number, plural } from "../core/format.js";
+import { listingPath } from "../core/navigation.js";
+import { toast } from "./states.js";
+
+const ROWS_MAX = 2000;
+
+/** @type {Record<string, (home: Card) => Maybe<string | number>>} */
+const COLUMNS = {
+  id: (home) => home.id,
+  address: (home) => home.address,
+  zip: (home) => home.zip,
+  status: ({ listing }) => listing.StandardStatus,
+  price: ({ listing }) => listing.Price?.amount,
+  price_kind: ({ listing: { Price: price } }) => price && price.label + price.unit,
+  close_date: ({ listing }) => listing.CloseDate,
+  estimate: ({ valuation }) => valuation?.estimate,
+  edited_estimate: ({ valuation }) => valuation?.edited,
+  caveats: ({ valuation }) => valuation?.caveats?.join(" "),
+  beds: ({ listing }) => listing.BedroomsTotal,
+  baths: ({ listing }) => listing.Baths,
+  sqft: ({ listing }) => listing.LivingArea,
+  lot_sqft: ({ listing }) => listing.LotSizeSquareFeet,
+  year_built: ({ listing }) => listing.YearBuilt,
+  days_on_market: (home) => home.days_on_market,
+  url: (home) => location.origin + listingPath(home.id),
+};
+
+/**
+ * Values the homes for sale. A sold one would need a model of its own for its closing date.
+ * @type {(homes: Card[], signal: AbortSignal) => Promise<Map<string, Estimate>>}
+ */
+export const estimatesOf = (homes, signal) => {
+  const offers = homes.filter(
+    ({ listing }) =>
+      about.comps && listing.Market === "sale" && listing.StandardStatus !== "Closed",
+  );
+  return readEstimates(
+    offers.map(({ id }) => id),
+    signal,
+  );
+};
+
+/** @type {(params: string, signal: AbortSignal) => Promise<void>} */
+export const exportSearch = async (params, signal) => {
+  toast("Preparing the export…");
+  /** @type {SearchResults[]} */
+  const pages = await readPages(`/api/search?${params}`, ROWS_MAX, signal);
+  const homes = [
+    ...new Map(pages.flatMap((page) => page.hits).map((hit) => [hit.id, hit])).values(),
+  ];
+  const estimates = await estimatesOf(homes, signal);
+  const rows = homes.map((home) =>
+    Object.values(COLUMNS).map((value) => value({ ...home, valuation: estimates.get(home.id) })),
+  );
+  downloadCsv("homes.csv", [Object.keys(COLUMNS), ...rows]);
+  toast(`Exported ${number(rows.length)} of ${plural(pages[0].total, "home")}.`);
+};
