@@ -242,6 +242,10 @@ trino: setup ## Check that Trino returns the same rows as `platbook sql` (needs 
 	@$(BUILD) --bin platbook --bin platbook-warehouse
 	@ops/setup/trino.sh $(TEST) --test sql -- --ignored trino::
 
+minio: setup ## Run the bucket tests of the warehouse and the backup against MinIO (needs micromamba)
+	@prefix=$$(ops/setup/from-conda.sh minio 2025.01.20 minio-server=2025.01.20.14.49.07); \
+	    MINIO=$$prefix/bin/minio $(NEXTEST) -E 'test(/^bucket::/) & !test(another_region)'
+
 flink: build ## Read the Kafka bridge's Debezium events with Flink (needs a JDK, version 17 or newer)
 	@FLINK_LIB=$$(ops/setup/flink.sh) $(TEST) --test kafka -- --ignored flink
 
@@ -281,6 +285,10 @@ bench-comps: build ## Measure the CPU time, memory and latency of comps
 
 bench-warehouse: build ## Measure the warehouse's cost per round and its compaction backlog
 	@$(TEST) --lib --test warehouse -- --ignored --nocapture warehouse_benchmark
+
+bench-warehouse-costs: setup-build ## Measure the warehouse's inputs of `platbook plan` in an optimised build
+	@cargo build --locked --profile dist --package platbook-warehouse
+	@python3 ops/bench/warehouse_costs.py "$(CARGO_TARGET_DIR)/dist/platbook-warehouse"
 
 bench-growth: setup setup-package ## Measure scaling by listings, shards and nodes; update docs/benchmarks (ARGS=...)
 	@cargo build --locked --release --workspace $(BENCH_PROGRAMS)

@@ -20,6 +20,7 @@ jobs:
           - make test-postgres
           - make engines
           - make trino
+          - make minio
           - make flink
           - make sim
           - make bite

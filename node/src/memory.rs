@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use platbook_server::blocking::blocking;
 use tokio::time::Instant;
 
 use crate::node::Node;
@@ -72,7 +73,7 @@ pub(crate) async fn watch(node: Arc<Node>) {
         {
             continue;
         }
-        let resized = node.write(move || {
+        let resized = blocking(move || {
             // Freed blocks stay resident until the heap is trimmed.
             let trimmed_in = may_trim.then(trim_heap);
             let resident = resident_bytes().unwrap_or(resident);

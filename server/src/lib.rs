@@ -49,6 +49,7 @@ mod tasks;
 mod timed_stream;
 pub mod trace;
 
+pub use access::admission::{Admission, Denial};
 pub use access::audit::{Administrative, Messages};
 pub use access::caller::Caller;
 pub use access::permission::{Grant, Permission, RequiredAccess};

@@ -1,5 +1,6 @@
 //! The TLS and authentication settings of a server.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use platbook_tls::{Dialer, Identity, IdentityUsage, Source};
 use crate::access::credentials::Access;
 use crate::access::refusal::Refusals;
 use crate::clock::Clock;
-use crate::error::AccessError;
+use crate::error::{AccessError, ListenError};
 use crate::metrics::Page;
 
 /// The security-related flags of a server.
@@ -58,6 +59,12 @@ impl Security {
     /// Returns settings without TLS or authentication. Non-loopback addresses require `insecure`.
     pub fn plain(insecure: bool) -> Security {
         Security { insecure, ..Security::default() }
+    }
+
+    /// Fails if listening on `address` would serve remote clients in plaintext unasked.
+    pub(crate) fn check_address(&self, address: SocketAddr) -> Result<(), ListenError> {
+        let is_allowed = address.ip().is_loopback() || self.identity.is_some() || self.insecure;
+        if is_allowed { Ok(()) } else { Err(ListenError::NotLoopback { address }) }
     }
 
     /// Returns a dialer that connects to nodes with this process's certificate.

@@ -57,10 +57,7 @@ impl Server {
         security: Security,
         mut limits: Limits,
     ) -> Result<Server, ListenError> {
-        let is_safe = address.ip().is_loopback() || security.identity.is_some();
-        if !is_safe && !security.insecure {
-            return Err(ListenError::NotLoopback { address });
-        }
+        security.check_address(address)?;
         let connections = Capacity::reserve(limits.connections_max).connections;
         if connections < limits.connections_max {
             let configured = limits.connections_max;

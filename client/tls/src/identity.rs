@@ -144,9 +144,23 @@ impl Identity {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let keys = self.keys();
-        let own = keys.own.as_ref().ok_or_else(no_certificate)?;
-        let stream = TlsAcceptor::from(own.server.clone()).accept(stream).await?;
+        self.accept_protocol(stream, None).await
+    }
+
+    /// Like [`Identity::accept`], but offers the given ALPN protocol, if any, in place of HTTP.
+    pub async fn accept_protocol<S>(
+        &self,
+        stream: S,
+        protocol: Option<&str>,
+    ) -> io::Result<(Stream<S>, Option<PeerCertificate>)>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        let mut config = self.keys().own.as_ref().ok_or_else(no_certificate)?.server.clone();
+        if let Some(protocol) = protocol {
+            Arc::make_mut(&mut config).alpn_protocols = vec![protocol.into()];
+        }
+        let stream = TlsAcceptor::from(config).accept(stream).await?;
         let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let read = |shown| PeerCertificate::read(shown).ok_or_else(damaged);
         let shown = shown.map(read).transpose()?;

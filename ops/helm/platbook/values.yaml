@@ -82,6 +82,12 @@ warehouse:
   to: ""
   # The replicas share the shards as a consumer group.
   replicas: 1
+  # Runs `rebuild` or `verify` as an Indexed Job whose parts divide the slot ranges. Every upgrade of
+  # the release starts it again, so empty `command` once it has finished.
+  job:
+    command: ""
+    parts: 16
+    parallelism: 4
   resources:
     requests: {cpu: 500m, memory: 2Gi}
     limits: {memory: 2Gi}

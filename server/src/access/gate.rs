@@ -111,14 +111,25 @@ impl Gate {
         {
             return Err(Refusal::new(Reason::Page, reason));
         }
+        let need = (self.needs)(request.method(), request.uri().path());
+        self.authorize(bearer(request.headers()), peer, need).await
+    }
+
+    /// Checks a token, or else the peer's certificate. An unreadable token matters only if
+    /// credentials are needed.
+    pub(super) async fn authorize(
+        &self,
+        token: Result<Option<&str>, Reason>,
+        peer: &Peer,
+        need: RequiredAccess,
+    ) -> Result<Option<Caller>, Refusal> {
         if !peer.is_encrypted && !self.serves_plain() {
             return Err(Reason::TlsRequired.into());
         }
-        let need = (self.needs)(request.method(), request.uri().path());
         let (Some(access), false) = (&self.security.access, need == RequiredAccess::Nothing) else {
             return Ok(None);
         };
-        let caller = match (bearer(request.headers())?, &peer.certificate) {
+        let caller = match (token?, &peer.certificate) {
             (Some(token), _) => access.authenticate_token(token).await?,
             (None, Some(certificate)) => access.of_certificate(certificate)?,
             (None, None) if self.is_open() => return Ok(None),

@@ -8,6 +8,7 @@
 //! checked on every request. Signature verification is limited to one CPU core, so a flood of new
 //! tokens cannot starve authenticated callers.
 
+pub(crate) mod admission;
 pub(crate) mod audit;
 pub(crate) mod caller;
 pub(crate) mod credentials;

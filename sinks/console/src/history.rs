@@ -54,13 +54,13 @@ pub(crate) async fn timeline(
     let current = read_store(&app, app.client.get(id.as_str())).await?;
     let current = current.filter(|current| reader.may_read(&current.zip));
     let contact = current.as_ref().map(|found| Contact::read(found.body(), app.with_agents));
-    let Some(mut current) =
-        current.and_then(|found| Snapshot::of(&read(found.listing.body()), None))
+    let Some((zip, mut current)) = current
+        .and_then(|found| Some((found.zip, Snapshot::of(&read(found.listing.body()), None)?)))
     else {
         return Ok(Json(json!({"events": [], "incomplete": false})));
     };
     let earlier = match &app.warehouse {
-        Some(warehouse) => warehouse.snapshots(&id).await,
+        Some(warehouse) => warehouse.snapshots(&id, zip).await,
         None => Ok(Vec::new()),
     };
     let is_incomplete = earlier.is_err();

@@ -31,6 +31,7 @@ mod search;
 pub mod serve;
 mod service;
 mod sink;
+mod sql;
 mod timeline;
 mod valuations;
 mod warehouse;

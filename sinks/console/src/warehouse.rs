@@ -1,14 +1,11 @@
 //! Queries and verifies the warehouse by running `platbook-sql` and `platbook-warehouse`.
-//!
-//! Subprocesses keep the query engine and its memory use out of the console. Each one is killed
-//! when its deadline passes or its request is cancelled.
 
 use std::collections::VecDeque;
 use std::ffi::OsString;
 use std::process::Stdio;
 use std::time::Duration;
 
-use anyhow::{Context, anyhow, ensure};
+use anyhow::{Context, anyhow};
 use platbook_api::ApiError;
 use platbook_api::job::Job;
 use platbook_listing::{Field, Listing, Mapping, Market, read};
@@ -17,7 +14,6 @@ use platbook_protocol::problem::Code;
 use platbook_protocol::{ListingId, Zip};
 use platbook_server::Clock;
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -25,16 +21,17 @@ use tokio::time::timeout;
 use crate::api::ApiResult;
 use crate::cache::Expiring;
 use crate::card::price_json;
+use crate::sql::Sql;
 use crate::timeline::Snapshot;
 
-const CONCURRENT_QUERIES: usize = 2;
+const CONCURRENT_QUERIES: usize = 8;
 /// The deadline of a query, including its wait for a free slot.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(20);
 /// Verification reads the whole store, so this deadline only ends runs that are stuck.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(12 * 3_600);
 /// A result contains at most this many of its last rows.
 const ROWS_MAX: usize = 10_000;
-/// Pages reload on every change, and each query starts a process, so results are cached briefly.
+/// Pages reload on every change, so results are cached briefly.
 const RESULTS_CACHED: usize = 256;
 const RESULT_AGE_MAX: Duration = Duration::from_secs(30);
 const VERSIONS: &str = "SELECT changed_at, zip, body FROM listing_changes \
@@ -43,6 +40,7 @@ const VERSIONS: &str = "SELECT changed_at, zip, body FROM listing_changes \
 /// A handle to the warehouse's tables.
 pub(crate) struct Warehouse {
     location: String,
+    sql: Sql,
     slots: Semaphore,
     snapshots: Expiring<ListingId, Vec<(Zip, Snapshot)>>,
     reports: Expiring<(&'static str, Zip, &'static str), Vec<Value>>,
@@ -103,6 +101,7 @@ impl Warehouse {
     pub(crate) fn new(location: String, env: Vec<(&'static str, OsString)>) -> Warehouse {
         Warehouse {
             location,
+            sql: Sql::default(),
             slots: Semaphore::new(CONCURRENT_QUERIES),
             snapshots: Expiring::new(RESULTS_CACHED),
             reports: Expiring::new(RESULTS_CACHED),
@@ -111,15 +110,21 @@ impl Warehouse {
         }
     }
 
-    /// Returns the versions of a listing, oldest first.
+    /// Returns all versions of a listing, oldest first. This reads a part of every file.
     pub(crate) async fn versions(&self, id: &ListingId) -> ApiResult<Vec<Version>> {
         with_deadline(self.query(&[VERSIONS, id.as_str()], Version::parse)).await
     }
 
-    /// Returns the public versions of a listing, oldest first, from the cache if possible.
-    pub(crate) async fn snapshots(&self, id: &ListingId) -> ApiResult<Vec<(Zip, Snapshot)>> {
+    /// Returns the public versions that make up the price history of a listing that is now in
+    /// `zip`, oldest first, from the cache if possible.
+    pub(crate) async fn snapshots(
+        &self,
+        id: &ListingId,
+        zip: Zip,
+    ) -> ApiResult<Vec<(Zip, Snapshot)>> {
         let load = async {
-            let versions = self.query(&[VERSIONS, id.as_str()], Version::parse).await?;
+            let versions =
+                self.query(&["@timeline", id.as_str(), zip.as_str()], Version::parse).await?;
             Ok(versions.into_iter().filter_map(|one| Some((one.zip, one.snapshot?))).collect())
         };
         with_deadline(self.snapshots.get_or_load(id.clone(), RESULT_AGE_MAX, load)).await
@@ -145,32 +150,20 @@ impl Warehouse {
         convert: fn(Value) -> anyhow::Result<T>,
     ) -> anyhow::Result<Vec<T>> {
         let _slot = self.slots.acquire().await?;
-        let mut child = subprocess("platbook-sql", "sinks/sql")?
-            .args(["--at", &self.location, "-o", "ndjson", "--memory-mib", "256"])
-            // The subprocess enforces the deadline too, in case the console is killed.
-            .args(["--seconds", &QUERY_TIMEOUT.as_secs().to_string()])
-            // Without `--`, an ID that starts with a hyphen would be parsed as a flag.
-            .arg("--")
-            .args(query)
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .context("cannot start platbook-sql")?;
-        let mut lines = BufReader::new(child.stdout.take().context("stdout is not piped")?).lines();
-        let read = async move {
-            let mut rows = VecDeque::new();
-            while let Some(row) = lines.next_line().await? {
-                if rows.len() == ROWS_MAX {
-                    rows.pop_front();
-                }
-                rows.push_back(convert(serde_json::from_str(&row).context("invalid row")?)?);
-            }
-            anyhow::Ok(rows)
+        let command = || {
+            let mut command = subprocess("platbook-sql", "sinks/sql")?;
+            command.args(["@pipe", "--at", &self.location, "--memory-mib", "512"]);
+            command.args(["--seconds", &QUERY_TIMEOUT.as_secs().to_string()]);
+            Ok(command)
         };
-        let exit = async { anyhow::Ok(child.wait_with_output().await?) };
-        let (rows, output) = tokio::try_join!(read, exit)?;
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "platbook-sql: {}: {}", output.status, stderr.trim());
+        let mut result = self.sql.query(query, command).await?;
+        let mut rows = VecDeque::new();
+        while let Some(row) = result.next().await? {
+            if rows.len() == ROWS_MAX {
+                rows.pop_front();
+            }
+            rows.push_back(convert(row)?);
+        }
         Ok(rows.into())
     }
 

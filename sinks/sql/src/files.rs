@@ -1,11 +1,11 @@
 //! A DataFusion table provider for one version of a warehouse table.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use async_trait::async_trait;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
-use datafusion::common::{DFSchema, ScalarValue};
+use datafusion::common::{DFSchema, ScalarValue, plan_err};
 use datafusion::datasource::TableType;
 use datafusion::datasource::listing::PartitionedFile;
 use datafusion::datasource::physical_plan::{FileGroup, FileScanConfigBuilder, ParquetSource};
@@ -14,15 +14,14 @@ use datafusion::datasource::table_schema::TableSchema;
 use datafusion::error::Result;
 use datafusion::execution::object_store::ObjectStoreUrl;
 use datafusion::logical_expr::utils::conjunction;
-use datafusion::logical_expr::{Expr, TableProviderFilterPushDown};
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator, TableProviderFilterPushDown};
 use datafusion::physical_optimizer::pruning::PruningPredicateBuilder;
 use datafusion::physical_plan::ExecutionPlan;
-use platbook_delta::action::Add;
 use platbook_warehouse::column::Column;
-use platbook_warehouse::month::Month;
-use platbook_warehouse::table::Table;
+use platbook_warehouse::lookup::files_of_zips;
 
-use crate::prune::{self, DataFile};
+use crate::engine::Pinned;
+use crate::prune;
 
 /// `IN` lists of up to this many values prune files.
 const IN_LIST_MAX: usize = 1_000;
@@ -32,33 +31,44 @@ const IN_LIST_MAX: usize = 1_000;
 pub(crate) struct Files {
     url: ObjectStoreUrl,
     schema: TableSchema,
-    files: Vec<DataFile>,
+    table: Weak<Pinned>,
 }
 
 impl Files {
-    /// Creates a provider for the current snapshot of `table`, whose storage is registered as
-    /// `url`.
+    /// Creates a provider for `table`, whose storage is registered as `url`.
     pub(crate) fn new(
         url: &ObjectStoreUrl,
-        table: &Table,
+        table: Weak<Pinned>,
         columns: impl Iterator<Item = Column>,
     ) -> Files {
         let fields = columns.map(|column| Field::new(column.name, column.kind.arrow(), true));
         let month = Arc::new(Field::new(prune::MONTH, DataType::Utf8, true));
         let schema = Schema::new(fields.collect::<Vec<Field>>());
-        let file = |(month, file): (Option<Month>, &Add)| DataFile {
-            path: table.path_of(file).to_string(),
-            size: u64::try_from(file.size).unwrap_or(0),
-            month,
-            stats: file.stats.clone(),
-        };
         Files {
             url: url.clone(),
             schema: TableSchema::builder(Arc::new(schema))
                 .with_table_partition_cols(vec![month])
                 .build(),
-            files: table.files().map(file).collect(),
+            table,
         }
+    }
+}
+
+/// Returns the only ZIPs that a filter accepts, if it names them.
+fn zips_of(filter: &Expr) -> Option<Vec<String>> {
+    let is_zip = |side: &Expr| side.try_as_col().is_some_and(|column| column.name == "zip");
+    let text = |side: &Expr| Some(side.as_literal()?.try_as_str()??.to_string());
+    match filter {
+        Expr::InList(list) if !list.negated && is_zip(&list.expr) => {
+            list.list.iter().map(text).collect()
+        }
+        Expr::BinaryExpr(BinaryExpr { left, op, right }) => match op {
+            Operator::Eq if is_zip(left) => Some(vec![text(right)?]),
+            Operator::And => zips_of(left).or_else(|| zips_of(right)),
+            Operator::Or => Some([zips_of(left)?, zips_of(right)?].concat()),
+            _ => None,
+        },
+        _ => None,
     }
 }
 
@@ -87,6 +97,14 @@ impl TableProvider for Files {
         filters: &[Expr],
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
+        let Some(table) = self.table.upgrade() else {
+            return plan_err!("cannot read a table that the query does not name");
+        };
+        let candidates =
+            match filters.iter().find_map(zips_of).filter(|zips| zips.len() <= IN_LIST_MAX) {
+                Some(zips) => files_of_zips(&table, &zips),
+                None => table.files().collect(),
+            };
         let mut source = ParquetSource::new(self.schema.clone())
             .with_table_parquet_options(state.default_table_options().parquet);
         let mut pruning = None;
@@ -100,15 +118,18 @@ impl TableProvider for Files {
             source = source.with_predicate(predicate);
         }
         // A filter that cannot be evaluated on the bounds, such as a failing cast, prunes nothing.
-        let matching = pruning.and_then(|pruning| prune::matching(&self.files, &pruning).ok());
-        let mut by_size = matching.unwrap_or_else(|| self.files.iter().collect());
-        by_size.sort_by_key(|file| std::cmp::Reverse(file.size));
+        let matching = pruning.and_then(|pruning| prune::matching(&candidates, &pruning).ok());
+        let mut by_size = matching.unwrap_or(candidates);
+        by_size.sort_by_key(|(_, file)| std::cmp::Reverse(file.size));
         // Distribute the files evenly, one group per thread.
         let groups = state.config().target_partitions().clamp(1, by_size.len().max(1));
         let mut files = vec![Vec::new(); groups];
-        for (at, file) in by_size.into_iter().enumerate() {
-            let month = ScalarValue::Utf8(file.month.map(|month| month.to_string()));
-            let file = PartitionedFile::new(file.path.clone(), file.size);
+        for (at, (month, file)) in by_size.into_iter().enumerate() {
+            let month = ScalarValue::Utf8(month.map(|month| month.to_string()));
+            let file = PartitionedFile::new(
+                table.path_of(file).to_string(),
+                u64::try_from(file.size).unwrap_or(0),
+            );
             files[at % groups].push(file.with_partition_values(vec![month]));
         }
         let config = FileScanConfigBuilder::new(self.url.clone(), Arc::new(source))

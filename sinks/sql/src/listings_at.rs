@@ -4,16 +4,16 @@
 //! ordering them by the same rules as `listing_history`.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use datafusion::catalog::{TableFunctionArgs, TableFunctionImpl, TableProvider};
 use datafusion::common::{ScalarValue, plan_err};
 use datafusion::datasource::ViewTable;
 use datafusion::error::Result;
+use datafusion::execution::SessionState;
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
-use datafusion::prelude::SessionContext;
 use futures_util::FutureExt;
 use platbook_protocol::TimeMs;
 use platbook_protocol::listing::parse_time;
@@ -21,15 +21,17 @@ use platbook_warehouse::column::Kind;
 use platbook_warehouse::fold::last_whole_month;
 use platbook_warehouse::history;
 use platbook_warehouse::month::Month;
-use platbook_warehouse::table::Table;
 
+use crate::engine::Pinned;
 use crate::query::NOW;
+
+pub(crate) const NAME: &str = "listings_at";
 
 /// The function, with the tables that it reads.
 pub(crate) struct ListingsAt {
-    pub(crate) context: SessionContext,
-    pub(crate) changes: Table,
-    pub(crate) history: Option<Table>,
+    pub(crate) state: SessionState,
+    pub(crate) changes: Weak<Pinned>,
+    pub(crate) history: Weak<Pinned>,
     pub(crate) now: TimeMs,
     /// The query parameters `$1`, `$2` and so on.
     pub(crate) values: Vec<String>,
@@ -49,6 +51,7 @@ impl TableFunctionImpl for ListingsAt {
                 Some(NOW) => Some(self.now),
                 value => value.and_then(parse_time),
             },
+            [Expr::Literal(text, _)] if text.try_as_str() == Some(Some(NOW)) => Some(self.now),
             [time] => time_of(time),
             _ => None,
         };
@@ -57,7 +60,7 @@ impl TableFunctionImpl for ListingsAt {
         };
         let query = self.query(at);
         // All tables are registered, so planning completes without waiting.
-        let planned = self.context.state().create_logical_plan(&query).boxed().now_or_never();
+        let planned = self.state.create_logical_plan(&query).boxed().now_or_never();
         let Some(plan) = planned else {
             return plan_err!("cannot plan listings_at: a table is missing");
         };
@@ -73,13 +76,8 @@ impl ListingsAt {
     }
 
     fn query(&self, at: TimeMs) -> String {
-        let history = self.history.as_ref();
-        let whole = history.and_then(|history| last_whole_month(&self.changes, history, at));
-        let names: Vec<&str> = history::columns_of_changes()
-            .map(|column| column.name)
-            .filter(|name| *name != "op")
-            .collect();
-        let names = names.join(", ");
+        let tables = self.changes.upgrade().zip(self.history.upgrade());
+        let whole = tables.and_then(|(changes, history)| last_whole_month(&changes, &history, at));
         let month = Month::of(at);
         let time = |time: TimeMs| format!("to_timestamp_millis({})", time.0);
         let (since, before) = match whole {
@@ -89,21 +87,31 @@ impl ListingsAt {
                 format!(
                     "UNION ALL SELECT {}, 'upsert' AS op, 0 AS source FROM listing_history \
                      WHERE month = '{whole}' AND valid_to >= {}",
-                    names.replace("changed_at", "version_from AS changed_at"),
+                    names().replace("changed_at", "version_from AS changed_at"),
                     time(whole.next().start())
                 ),
             ),
         };
-        format!(
-            "SELECT {names} FROM (SELECT *, row_number() OVER \
-             (PARTITION BY zip, id ORDER BY source DESC, revision DESC) AS place FROM \
-             (SELECT {names}, op, CASE reason WHEN 'import' THEN 1 ELSE 2 END AS source \
-             FROM listing_changes \
-             WHERE {since} month <= '{month}' AND changed_at <= {} {before})) \
-             WHERE place = 1 AND op = 'upsert'",
-            time(at)
-        )
+        select(&time(at), &format!("{since} month <= '{month}' AND"), &before)
     }
+}
+
+fn names() -> String {
+    let names = history::columns_of_changes().map(|column| column.name);
+    names.filter(|name| *name != "op").collect::<Vec<_>>().join(", ")
+}
+
+/// Returns the function as a query that other engines can run too. `months` restricts the changes,
+/// and `before` adds the versions that precede them.
+pub(crate) fn select(time: &str, months: &str, before: &str) -> String {
+    let names = names();
+    format!(
+        "SELECT {names} FROM (SELECT *, row_number() OVER \
+         (PARTITION BY zip, id ORDER BY source DESC, revision DESC) AS place FROM \
+         (SELECT {names}, op, CASE reason WHEN 'import' THEN 1 ELSE 2 END AS source \
+         FROM listing_changes WHERE {months} changed_at <= {time} {before})) \
+         WHERE place = 1 AND op = 'upsert'"
+    )
 }
 
 /// Evaluates a constant expression, such as `now() - INTERVAL '7 days'`, to a time.

@@ -3,57 +3,56 @@
 //! It pins the latest version of each table, binds the [`query`]'s parameters, and streams the
 //! result to [`mod@print`] or [`plot`].
 
+mod duckdb;
+mod engine;
 mod files;
 mod gaps;
+mod json;
 mod listings_at;
+mod pipe;
 mod plot;
 mod print;
 mod prune;
 mod query;
+mod serve;
 mod trino;
+mod warnings;
 
 use std::io::Read;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use clap::error::ErrorKind::MissingRequiredArgument;
-use clap::{CommandFactory, Parser};
-use datafusion::catalog::TableFunctionImpl;
-use datafusion::execution::context::SQLOptions;
-use datafusion::execution::memory_pool::FairSpillPool;
-use datafusion::execution::object_store::ObjectStoreUrl;
-use datafusion::execution::runtime_env::RuntimeEnvBuilder;
-use datafusion::prelude::{SessionConfig, SessionContext};
+use clap::{CommandFactory, Parser, Subcommand};
 use platbook_program::logging::{self, LoggingArgs};
 use platbook_program::output;
 use platbook_program::run::{self, EXIT_FAILURE};
 use platbook_program::settings::{Invocation, Scope, SettingsArgs};
 use platbook_program::shutdown::interruptible;
-use platbook_server::Clock;
 use platbook_storage::Location;
-use platbook_warehouse::error::WarehouseError;
-use platbook_warehouse::table::Table;
-use platbook_warehouse::{changes, history, market};
 
-use crate::files::Files;
-use crate::listings_at::ListingsAt;
+use crate::engine::Engine;
 use crate::print::Format;
 use crate::query::Query;
 
-/// The minimum memory that sorting needs.
-const MEMORY_MIB_MIN: usize = 64;
+/// The query with which the console starts a [`pipe`].
+const PIPE: &str = "@pipe";
 
 /// Query the warehouse with SQL
 ///
 /// Tables: listing_changes has one row per change; listing_history has the validity interval of
 /// each version; listing_events has new listings, price changes and closings by date; zip_days has
 /// daily sale statistics per ZIP, and market_days adds leases and land; warehouse_gaps lists missed
-/// changes.
+/// changes; listing_sales has each sale with its asking price and its home.
 /// listings_at('2026-11-01 12:00') returns the listings as of that time.
 #[derive(Debug, Parser)]
 #[command(name = "platbook-sql", max_term_width = 100, arg_required_else_help = true)]
 #[command(after_help = query::predefined())]
+#[command(
+    disable_help_subcommand = true,
+    args_conflicts_with_subcommands = true,
+    subcommand_negates_reqs = true
+)]
 struct Cli {
     #[command(flatten)]
     settings: SettingsArgs,
@@ -61,8 +60,8 @@ struct Cli {
     logging: LoggingArgs,
     /// SQL text, `-` to read it from standard input, or a predefined query such as `@prices`
     // A query can start with a `--` comment.
-    #[arg(allow_hyphen_values = true, value_name = "SQL|@NAME")]
-    query: String,
+    #[arg(allow_hyphen_values = true, value_name = "SQL|@NAME", required = true)]
+    query: Option<String>,
     /// Values to bind to $1, $2 and so on
     #[arg(value_name = "VALUE")]
     values: Vec<String>,
@@ -87,6 +86,14 @@ struct Cli {
     /// Print a predefined query in Trino's dialect instead of running it
     #[arg(long, conflicts_with = "duckdb")]
     trino: bool,
+    #[command(subcommand)]
+    action: Option<Action>,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Serve read-only queries to psql, pandas and other PostgreSQL clients
+    Serve(serve::ServeArgs),
 }
 
 fn main() {
@@ -97,13 +104,25 @@ fn main() {
 fn act(invocation: Invocation<Cli>) -> anyhow::Result<()> {
     let mut cli = invocation.cli;
     logging::start(&cli.logging)?;
-    if cli.query == "-" {
-        cli.query.clear();
-        std::io::stdin().read_to_string(&mut cli.query).context("reading the query")?;
+    if let Some(Action::Serve(args)) = cli.action.take() {
+        return serve::run(args);
     }
-    let query = Query::of(&cli.query, std::mem::take(&mut cli.values))?;
+    let mut text = cli.query.take().unwrap_or_default();
+    let longest = Duration::from_secs(cli.seconds);
+    if let (PIPE, Some(at)) = (text.as_str(), &cli.at) {
+        return interruptible(
+            async { pipe::run(Engine::new(at, cli.memory_mib)?, longest).await },
+            false,
+        );
+    }
+    ensure!(text != "serve", "put the options after the command: platbook sql serve --at LOCATION");
+    if text == "-" {
+        text.clear();
+        std::io::stdin().read_to_string(&mut text).context("reading the query")?;
+    }
+    let query = Query::of(&text, std::mem::take(&mut cli.values))?;
     if cli.trino {
-        ensure!(Query::is_predefined(&cli.query), "--trino translates only predefined queries");
+        ensure!(Query::is_predefined(&text), "--trino translates only predefined queries");
         return output::line(&trino::translate(&query)?);
     }
     // clap's `required_unless_present` would ignore a value from the configuration file.
@@ -112,9 +131,8 @@ fn act(invocation: Invocation<Cli>) -> anyhow::Result<()> {
         Cli::command().bin_name("platbook sql").error(MissingRequiredArgument, message).exit();
     };
     if cli.duckdb {
-        return print_for_duckdb(at, &query);
+        return output::line(&duckdb::translate(at, &query)?);
     }
-    let longest = Duration::from_secs(cli.seconds);
     interruptible(
         async {
             match tokio::time::timeout(longest, execute(&cli, at, &query)).await {
@@ -127,85 +145,17 @@ fn act(invocation: Invocation<Cli>) -> anyhow::Result<()> {
 }
 
 async fn execute(cli: &Cli, at: &Location, query: &Query) -> anyhow::Result<()> {
-    let context = context(cli, at, query).await?;
-    let read_only = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false);
-    let rows = context.sql_with_options(&query.sql, read_only).await?;
-    let rows = rows.with_param_values(query.scalars())?.execute_stream().await?;
+    let mut session = Engine::new(at, cli.memory_mib)?.session(query).await?;
+    let planned = session.plan(query).await;
+    // A warning can also explain why planning has failed.
+    session.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    let rows = planned?.execute_stream().await?;
+    drop(session);
     if cli.plot {
         plot::print(rows).await
     } else {
         print::print(rows, cli.output.unwrap_or_else(Format::detect)).await
     }
-}
-
-/// Creates a session with the latest version of every table.
-async fn context(cli: &Cli, at: &Location, query: &Query) -> anyhow::Result<SessionContext> {
-    let pool = Arc::new(FairSpillPool::new(cli.memory_mib.max(MEMORY_MIB_MIN) << 20));
-    let runtime = RuntimeEnvBuilder::new().with_memory_pool(pool).build_arc()?;
-    let mut config = SessionConfig::new().with_information_schema(true);
-    config.options_mut().execution.parquet.pushdown_filters = true;
-    config.options_mut().set("datafusion.execution.time_zone", "+00:00")?;
-    let context = SessionContext::new_with_config_rt(config, runtime);
-    let storage = at.open()?;
-    let clock = Clock::system();
-    let url = ObjectStoreUrl::parse("platbook://warehouse")?;
-    context.register_object_store(url.as_ref(), storage.clone());
-    let changes = Table::open(storage.clone(), changes::TABLE, clock.clone()).await?;
-    let files = Files::new(&url, &changes, changes::columns());
-    context.register_table(changes::TABLE, Arc::new(files))?;
-    context.register_table(gaps::TABLE, Arc::new(gaps::table(&changes)?))?;
-    let mut of_history = None;
-    for name in [history::TABLE, market::TABLE, market::ALL_MARKETS_TABLE, market::EVENTS_TABLE] {
-        let table = match Table::open(storage.clone(), name, clock.clone()).await {
-            // The derived tables are created by the first round of maintenance.
-            Err(WarehouseError::Missing { .. }) => {
-                if query.mentions(name) {
-                    tracing::warn!(
-                        "{name} does not exist yet; run `platbook warehouse compact --at {at}`"
-                    );
-                }
-                continue;
-            }
-            opened => opened?,
-        };
-        let files = match name {
-            history::TABLE => Files::new(&url, &table, history::columns()),
-            market::ALL_MARKETS_TABLE => Files::new(&url, &table, market::all_markets_columns()),
-            market::EVENTS_TABLE => Files::new(&url, &table, market::event_columns()),
-            _ => Files::new(&url, &table, market::columns()),
-        };
-        context.register_table(name, Arc::new(files))?;
-        if name == history::TABLE {
-            of_history = Some(table);
-        }
-    }
-    let at = ListingsAt {
-        context: context.clone(),
-        changes,
-        history: of_history,
-        now: clock.wall(),
-        values: query.values.clone(),
-    };
-    let function: Arc<dyn TableFunctionImpl> = Arc::new(at);
-    context.register_udtf("listings_at", function);
-    Ok(context)
-}
-
-/// Prints statements that run the query on the same tables in DuckDB.
-fn print_for_duckdb(at: &Location, query: &Query) -> anyhow::Result<()> {
-    if query.mentions("listings_at") {
-        bail!("DuckDB has no listings_at: filter listing_history on valid_from and valid_to");
-    }
-    let quoted = |path: String| format!("'{}'", path.replace('\'', "''"));
-    output::line("INSTALL delta; LOAD delta;")?;
-    // A warehouse that has not been upgraded yet lacks these tables.
-    let optional = [market::ALL_MARKETS_TABLE, market::EVENTS_TABLE];
-    let optional = optional.into_iter().filter(|name| query.mentions(name));
-    for name in [changes::TABLE, history::TABLE, market::TABLE].into_iter().chain(optional) {
-        let path = quoted(format!("{at}/{name}"));
-        output::line(&format!("CREATE VIEW {name} AS FROM delta_scan({path});"))?;
-    }
-    output::line(&query.for_duckdb())
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use datafusion::common::pruning::PruningStatistics;
 use datafusion::common::{Column, ScalarValue};
 use datafusion::error::Result;
 use datafusion::physical_optimizer::pruning::PruningPredicate;
+use platbook_delta::action::Add;
 use platbook_protocol::listing::model::Date;
 use platbook_warehouse::month::Month;
 use serde_json::Value;
@@ -24,26 +25,19 @@ const CHUNK_FILES: usize = 1_024;
 /// Other Delta writers truncate strings to this length, so such a maximum can be too low.
 const TRUNCATED_BYTES: usize = 32;
 
-/// A data file as the Delta log describes it.
-#[derive(Debug)]
-pub(crate) struct DataFile {
-    pub(crate) path: String,
-    pub(crate) size: u64,
-    pub(crate) month: Option<Month>,
-    /// The column bounds as JSON.
-    pub(crate) stats: Option<String>,
-}
+/// A data file and its partition.
+type DataFile<'a> = (Option<Month>, &'a Add);
 
 /// Returns the files that may contain rows for which the predicate holds.
 pub(crate) fn matching<'a>(
-    files: &'a [DataFile],
+    files: &[DataFile<'a>],
     predicate: &PruningPredicate,
-) -> Result<Vec<&'a DataFile>> {
+) -> Result<Vec<DataFile<'a>>> {
     let mut kept = Vec::new();
     for files in files.chunks(CHUNK_FILES) {
-        let parse = |file: &DataFile| {
+        let parse = |(month, file): &DataFile<'_>| {
             let stats = serde_json::from_str(file.stats.as_deref().unwrap_or_default());
-            (file.month, stats.unwrap_or_default())
+            (*month, stats.unwrap_or_default())
         };
         let chunk = Chunk { schema: predicate.schema(), files: files.iter().map(parse).collect() };
         let may_match = predicate.prune(&chunk)?;

@@ -10,6 +10,10 @@ const PREFIX: char = '@';
 /// The parameter value that `listings_at` interprets as the current time.
 pub(crate) const NOW: &str = "now";
 
+/// The view with one row per qualified sale, in SQL that DuckDB and Trino accept too.
+pub(crate) const SALES: &str = "listing_sales";
+pub(crate) const SALES_SQL: &str = include_str!("queries/listing_sales.sql");
+
 /// A predefined query.
 struct Predefined {
     name: &'static str,
@@ -19,7 +23,7 @@ struct Predefined {
     sql: &'static str,
 }
 
-const ALL: [Predefined; 8] = [
+const ALL: [Predefined; 10] = [
     Predefined {
         name: "market",
         values: "ZIP [TIME]",
@@ -75,6 +79,19 @@ FROM listing_history WHERE id IN ($1) AND valid_from = version_from ORDER BY val
         values: "ZIP [MARKET]",
         description: "Price cuts of the last 30 days on listings that are still active",
         sql: include_str!("queries/reductions.sql"),
+    },
+    Predefined {
+        name: "sale_to_list",
+        values: "ZIP",
+        description: "Median ratio of the closing price to the last asking price, by month",
+        sql: "SELECT month, median(close_price / list_price) AS sale_to_list, count(*) AS sales
+FROM listing_sales WHERE zip = $1 AND list_price > 0 GROUP BY month ORDER BY month",
+    },
+    Predefined {
+        name: "resales",
+        values: "ZIP",
+        description: "Repeat sales of the same home, with the previous price",
+        sql: include_str!("queries/resales.sql"),
     },
 ];
 
@@ -139,6 +156,11 @@ impl Query {
     /// Returns whether the SQL text contains a lowercase name, ignoring case.
     pub(crate) fn mentions(&self, name: &str) -> bool {
         self.sql.to_lowercase().contains(name)
+    }
+
+    /// Returns whether the query names a table, or a view of it.
+    pub(crate) fn reads(&self, table: &str) -> bool {
+        self.mentions(table) || (self.mentions(SALES) && SALES_SQL.contains(table))
     }
 
     /// Returns the parameters as DataFusion values.

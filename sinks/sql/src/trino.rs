@@ -6,7 +6,8 @@
 use anyhow::Context;
 use platbook_protocol::listing::parse_time;
 
-use crate::query::{NOW, Query};
+use crate::listings_at;
+use crate::query::{NOW, Query, SALES, SALES_SQL};
 
 const REPLACEMENTS: [(&str, &str); 3] = [
     ("date_part('year', ", "year("),
@@ -19,14 +20,17 @@ const LISTINGS_AT: &str = "listings_at($2) WHERE";
 /// Returns a predefined query as a Trino statement, with its parameters as string literals.
 pub(crate) fn translate(query: &Query) -> anyhow::Result<String> {
     let mut sql = expand_medians(query.sql.trim());
+    if query.mentions(SALES) {
+        sql = format!("WITH {SALES} AS ({SALES_SQL})\n{sql}");
+    }
     for (from, to) in REPLACEMENTS {
         sql = sql.replace(from, to);
     }
     if let Some(time) = query.values.get(1).filter(|_| sql.contains(LISTINGS_AT)) {
         let time = timestamp(time)?;
-        let history =
-            format!("listing_history WHERE valid_from <= {time}\nAND valid_to > {time} AND");
-        sql = sql.replace(LISTINGS_AT, &history);
+        let months = format!("month <= date_format({time}, '%Y-%m') AND");
+        sql = sql
+            .replace(LISTINGS_AT, &format!("({}) WHERE", listings_at::select(&time, &months, "")));
     }
     // Parameters come last and in one pass, so no rule ever applies to their text.
     let mut pieces = sql.split('$');

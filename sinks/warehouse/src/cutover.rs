@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 
 use platbook_delta::action::{Action, Domain};
+use platbook_delta::scope::Scope;
 use platbook_delta::snapshot::Snapshot;
 use platbook_program::spill::{PARTITIONS, Spill, SpillWriter};
 use platbook_protocol::TimeMs;
@@ -48,6 +49,14 @@ pub(crate) async fn mark_complete(table: &mut Table) -> Result<(), WarehouseErro
     // Only the first process to get here sets the time.
     table.commit("SET COMPLETE", &[domain(COMPLETE, Some(now))], is_missing).await?;
     Ok(())
+}
+
+/// Completes the cutover, given a handle without files. Only a pending import needs the files.
+pub(crate) async fn finish(header: &Table) -> Result<(), WarehouseError> {
+    if !header.snapshot().domains.contains_key(IMPORTED) {
+        return Ok(());
+    }
+    close_imported(&mut header.sibling(header.name(), Scope::all()).await?).await
 }
 
 /// Records listings that appear only in imports as deleted at the time of the first snapshot.

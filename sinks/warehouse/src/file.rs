@@ -17,7 +17,9 @@ use crate::error::WarehouseError;
 use crate::history::{VALID_FROM, VALID_TO};
 
 /// Rows per row group, the unit that readers can skip.
-const GROUP_ROWS: usize = 16_384;
+pub(crate) const GROUP_ROWS: usize = 16_384;
+/// The compressed size of a row group. A merge holds one of each input in memory.
+const GROUP_BYTES: usize = 8 << 20;
 
 /// The trade-off between CPU time and file size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +69,7 @@ impl FileWriter {
         let mut properties = WriterProperties::builder()
             .set_compression(Compression::ZSTD(ZstdLevel::try_new(effort.level())?))
             .set_max_row_group_row_count(Some(GROUP_ROWS))
+            .set_max_row_group_bytes(Some(GROUP_BYTES))
             .set_column_bloom_filter_enabled(id.clone(), true)
             .set_column_bloom_filter_max_ndv(id.clone(), GROUP_ROWS as u64)
             .set_column_dictionary_enabled(id, false)

@@ -7,6 +7,7 @@ use arrow_cast::display::array_value_to_string;
 use arrow_schema::DataType;
 use object_store::memory::InMemory;
 use platbook_delta::action::Action;
+use platbook_delta::scope::Scope;
 use platbook_protocol::{Revision, TimeMs};
 use platbook_server::Clock;
 
@@ -27,7 +28,13 @@ pub(crate) fn cell(column: &ArrayRef, row: usize) -> String {
 /// Creates an empty `listing_changes` table.
 pub(crate) async fn table() -> Table {
     let storage = Arc::new(InMemory::new());
-    let table = Table::open_or_create(storage, changes::TABLE, Clock::system(), changes::columns());
+    let table = Table::open_or_create(
+        storage,
+        changes::TABLE,
+        Clock::system(),
+        changes::columns(),
+        Scope::all(),
+    );
     table.await.expect("the table is created")
 }
 

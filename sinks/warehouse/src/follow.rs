@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use platbook_client::ClientFlags;
 use platbook_client::group::Group;
+use platbook_delta::scope::Scope;
 use platbook_delta::snapshot::Snapshot;
 use platbook_runtime::listen::{ListenDefaults, ProbeArgs};
 use platbook_runtime::{ClusterIdentity, Gap, GroupSink, Monitor, SinkError, Until, consume_group};
@@ -18,7 +19,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::calendar::ZoneArgs;
 use crate::changes::{self, columns};
-use crate::housekeeping::{self, Maintenance};
+use crate::housekeeping;
+use crate::maintenance::Maintenance;
 use crate::member::{Member, Pace};
 use crate::metrics::{Metrics, log_warnings};
 use crate::position::TablePosition;
@@ -86,8 +88,14 @@ pub async fn run(args: FollowArgs, stop: CancellationToken) -> anyhow::Result<()
     let _probes =
         args.probes.serve_with(&args.client, &monitor, args.until_now, metrics.clone()).await?;
     let storage = location.open_or_create().await?;
-    let mut table =
-        Table::open_or_create(storage.clone(), changes::TABLE, clock.clone(), columns()).await?;
+    let mut table = Table::open_or_create(
+        storage.clone(),
+        changes::TABLE,
+        clock.clone(),
+        columns(),
+        Scope::header(),
+    )
+    .await?;
     args.zone.save(&mut table).await?;
     tracing::info!(tables = %location, version = table.snapshot().version, "following");
     let client = args.client.connect()?;
@@ -98,6 +106,7 @@ pub async fn run(args: FollowArgs, stop: CancellationToken) -> anyhow::Result<()
     };
     let pace = Pace { every, idle: if args.until_now { IDLE } else { every } };
     let opened = CancellationToken::new();
+    let changes = table.clone();
     let mut sink = Warehouse {
         table,
         source: source.clone(),
@@ -109,12 +118,12 @@ pub async fn run(args: FollowArgs, stop: CancellationToken) -> anyhow::Result<()
     if args.until_now {
         consume_group(&mut sink, &client, Until::CaughtUp, &monitor, &stop).await?;
         log_warnings();
-        return Ok(housekeeping::once(storage, &clock).await?);
+        return housekeeping::once(changes, &source).await;
     }
     let housekeeping = async {
         opened.cancelled().await;
         let monitor = monitor.clone();
-        Maintenance { storage, clock, source, monitor, metrics, every }.run().await
+        Maintenance { changes, source, monitor, metrics, every }.run().await
     };
     tokio::select! {
         ended = consume_group(&mut sink, &client, Until::Stopped, &monitor, &stop) => ended,

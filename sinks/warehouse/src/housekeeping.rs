@@ -1,29 +1,20 @@
-//! Maintenance: compaction, updating the derived tables, and deleting expired files.
-//!
-//! Every member of the consumer group compacts its share of the files continuously. The member
-//! with the lowest shard also does everything else. The two run concurrently, so neither a rebuild
-//! nor a large import delays compaction.
+//! The steps of maintenance: compaction, updating the derived tables, writing checkpoints, and
+//! deleting expired files. A command runs them once, and the members of the group continuously.
 
-use std::convert::Infallible;
-use std::sync::Arc;
-use std::time::Duration;
-
-use object_store::ObjectStore;
+use platbook_delta::scope::Scope;
 use platbook_program::output::{self, Format, OutputArgs};
-use platbook_runtime::Monitor;
+use platbook_protocol::SlotRange;
 use platbook_server::Clock;
 use platbook_storage::Location;
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::compact::{Selection, Share, merge_all, merge_next};
-use crate::derive::{Mode, STATE_TABLE, derive};
+use crate::compact::{Plan, Selection, merge_all};
+use crate::derive::{Mode, STATE_TABLE, derive_slots};
 use crate::error::WarehouseError;
-use crate::metrics::Metrics;
 use crate::source::Source;
-use crate::table::Table;
+use crate::table::{Table, optional};
 use crate::vacuum::delete_unused;
-use crate::{changes, cutover, history, market};
+use crate::{audit, changes, cutover, history, market, ranges};
 
 const TABLES: [&str; 6] = [
     changes::TABLE,
@@ -33,13 +24,8 @@ const TABLES: [&str; 6] = [
     market::EVENTS_TABLE,
     STATE_TABLE,
 ];
-/// The number of commit intervals between updates of the derived tables, and after a failed one.
-const ROUND_COMMITS: u32 = 60;
-const RETRY_COMMITS: u32 = 5;
-/// The maximum time between updates of the derived tables.
-const ROUND_MAX: Duration = Duration::from_secs(60 * 60);
-/// The maximum time between two checks of which member has the lowest shard.
-const ELECTION_MAX: Duration = Duration::from_secs(10);
+/// A checkpoint is due after this many commits.
+pub(crate) const CHECKPOINT_COMMITS: u64 = 100;
 
 /// Arguments of `platbook warehouse compact`.
 #[derive(Debug, clap::Args)]
@@ -54,10 +40,11 @@ pub struct CompactArgs {
 /// Runs one round of maintenance immediately and writes checkpoints.
 pub async fn run(args: CompactArgs) -> anyhow::Result<()> {
     let storage = args.at.open()?;
-    let clock = Clock::system();
-    let done = maintain(storage.clone(), &clock, Selection::Small).await?;
-    for name in TABLES {
-        Table::open(storage.clone(), name, clock.clone()).await?.checkpoint().await;
+    let table = Table::open_scope(storage, changes::TABLE, Clock::system(), Scope::header());
+    let mut table = table.await?;
+    let done = maintain(&table, Selection::Small).await?;
+    if let Some(version) = checkpoint(&mut table, 1).await? {
+        tracing::error!("{}", audit::describe(version));
     }
     match args.output.format() {
         Format::Ndjson => output::line(&done.to_string()),
@@ -70,135 +57,74 @@ pub async fn run(args: CompactArgs) -> anyhow::Result<()> {
 }
 
 /// Runs one round. The group must have caught up with the store.
-pub(crate) async fn once(
-    storage: Arc<dyn ObjectStore>,
-    clock: &Clock,
-) -> Result<(), WarehouseError> {
-    let mut table = Table::open(storage.clone(), changes::TABLE, clock.clone()).await?;
-    cutover::mark_complete(&mut table).await?;
-    let done = maintain(storage, clock, Selection::Due(Share::ALL)).await?;
+pub(crate) async fn once(mut changes: Table, source: &Source) -> anyhow::Result<()> {
+    changes.refresh().await?;
+    cutover::mark_complete(&mut changes).await?;
+    let done = maintain(&changes, Selection::Due).await?;
+    if let Some(version) = checkpoint(&mut changes, CHECKPOINT_COMMITS).await? {
+        recover(&mut changes, source, version).await?;
+        anyhow::bail!("{}; then run this command again", audit::describe(version));
+    }
     tracing::info!(%done, "housekeeping");
     Ok(())
 }
 
-async fn maintain(
-    storage: Arc<dyn ObjectStore>,
-    clock: &Clock,
-    selection: Selection,
-) -> Result<Value, WarehouseError> {
-    let mut table = Table::open(storage.clone(), changes::TABLE, clock.clone()).await?;
-    cutover::close_imported(&mut table).await?;
-    let (merged, into) = merge_all(&mut table, selection).await?;
+async fn maintain(changes: &Table, selection: Selection) -> Result<Value, WarehouseError> {
+    cutover::finish(changes).await?;
+    let plan = Plan::whole(selection);
+    let mut table = changes.sibling(changes::TABLE, plan.scope()).await?;
+    let (merged, into) = merge_all(&mut table, &plan).await?;
     drop(table);
-    let months = derive(storage.clone(), clock, Mode::Incremental).await?.months;
-    let deleted = vacuum(&storage, clock).await?;
+    let months = derive_slots(changes, ranges::ALL, Mode::Incremental).await?.months;
+    let deleted = vacuum(changes, &[ranges::ALL]).await?;
     Ok(json!({"merged": merged, "into": into, "deleted": deleted, "months": months}))
 }
 
-/// Deletes expired data and log files, and returns their number.
-async fn vacuum(storage: &Arc<dyn ObjectStore>, clock: &Clock) -> Result<usize, WarehouseError> {
+/// Deletes the expired files of the ranges that start in `slots`, and returns their number. The
+/// logs belong to the first range.
+pub(crate) async fn vacuum(changes: &Table, slots: &[SlotRange]) -> Result<usize, WarehouseError> {
     let mut deleted = 0;
     for name in TABLES {
-        let mut table = Table::open(storage.clone(), name, clock.clone()).await?;
-        deleted += delete_unused(&mut table).await? + table.shorten_log().await?;
+        deleted += delete_unused(changes, name, slots).await?;
+        if ranges::any_contains(slots, ranges::ALL.first)
+            && let Some(table) = optional(changes.header_of(name).await)?
+        {
+            deleted += table.shorten_log().await?;
+        }
     }
     Ok(deleted)
 }
 
-/// The background work of one group member.
-pub(crate) struct Maintenance {
-    pub(crate) storage: Arc<dyn ObjectStore>,
-    pub(crate) clock: Clock,
-    pub(crate) source: Source,
-    pub(crate) monitor: Monitor,
-    pub(crate) metrics: Arc<Metrics>,
-    /// The commit interval.
-    pub(crate) every: Duration,
+/// Writes a checkpoint of each table that has had `commits` since its last one. Returns the version
+/// of `listing_changes` that reveals an overwritten commit, if any.
+pub(crate) async fn checkpoint(
+    changes: &mut Table,
+    commits: u64,
+) -> Result<Option<u64>, WarehouseError> {
+    changes.refresh().await?;
+    let mut loss = audit::find_loss(changes, None).await?;
+    for name in TABLES {
+        let Some(table) = optional(changes.header_of(name).await)? else { continue };
+        if table.snapshot().version >= table.last_checkpoint().await?.unwrap_or(0) + commits {
+            let version = table.checkpoint().await?;
+            if name == changes::TABLE {
+                // A commit may have been overwritten just before the checkpoint read it.
+                loss = audit::find_loss(&table, version).await?;
+            }
+        }
+    }
+    Ok(loss)
 }
 
-impl Maintenance {
-    /// Runs until the future is dropped.
-    pub(crate) async fn run(&self) -> Infallible {
-        tokio::select! {
-            never = self.keep_compacting() => never,
-            never = self.keep_deriving() => never,
-        }
-    }
-
-    async fn share(&self) -> Option<Share> {
-        // The consumer reports an unreachable store.
-        self.source.share().await.unwrap_or_else(|error| {
-            tracing::debug!(?error, "the members of the group are unknown");
-            None
-        })
-    }
-
-    async fn open(&self) -> Result<Table, WarehouseError> {
-        Table::open(self.storage.clone(), changes::TABLE, self.clock.clone()).await
-    }
-
-    async fn keep_compacting(&self) -> Infallible {
-        let mut table = None;
-        loop {
-            match self.compact(&mut table).await {
-                Ok(true) => continue,
-                Ok(false) => {}
-                Err(error) => {
-                    self.monitor
-                        .record_error(&anyhow::Error::new(error).context("compaction failed"));
-                }
-            }
-            sleep(self.every).await;
-        }
-    }
-
-    /// Performs at most one merge, and returns whether to look for the next one immediately.
-    async fn compact(&self, cached: &mut Option<Table>) -> Result<bool, WarehouseError> {
-        let Some(share) = self.share().await else {
-            self.metrics.backlog_files.set(0);
-            self.metrics.backlog_bytes.set(0);
-            return Ok(false);
-        };
-        let mut table = match cached.take() {
-            Some(table) => table,
-            None => self.open().await?,
-        };
-        table.refresh().await?;
-        let merged = merge_next(&mut table, Selection::Due(share), &self.metrics).await?;
-        *cached = Some(table);
-        Ok(merged.is_some_and(|(inputs, outputs)| outputs < inputs))
-    }
-
-    async fn keep_deriving(&self) -> Infallible {
-        self.source.group().caught_up().await;
-        loop {
-            let began = Instant::now();
-            if !self.share().await.is_some_and(Share::is_first) {
-                sleep(self.every.min(ELECTION_MAX)).await;
-                continue;
-            }
-            let commits = match self.round().await {
-                Ok(()) => ROUND_COMMITS,
-                Err(error) => {
-                    self.monitor
-                        .record_error(&anyhow::Error::new(error).context("housekeeping failed"));
-                    RETRY_COMMITS
-                }
-            };
-            sleep_until(began + (self.every * commits).min(ROUND_MAX)).await;
-        }
-    }
-
-    async fn round(&self) -> Result<(), WarehouseError> {
-        let mut table = self.open().await?;
-        cutover::mark_complete(&mut table).await?;
-        cutover::close_imported(&mut table).await?;
-        drop(table);
-        let derived = derive(self.storage.clone(), &self.clock, Mode::Incremental).await?;
-        self.metrics.derived_rows.add(derived.rows as u64);
-        self.metrics.derived_at.set((self.clock.wall().0 / 1_000) as i64);
-        let deleted = vacuum(&self.storage, &self.clock).await?;
-        tracing::info!(rows = derived.rows, months = derived.months, deleted, "housekeeping");
-        Ok(())
-    }
+/// Makes the group store the listings that an overwritten commit has lost.
+pub(crate) async fn recover(
+    changes: &mut Table,
+    source: &Source,
+    version: u64,
+) -> anyhow::Result<()> {
+    // The index may have the lost rows, so it must be invalid before the snapshot is compared with
+    // it. The record ends the search for this loss, so it comes last.
+    audit::announce(changes).await?;
+    source.restart_snapshot().await?;
+    Ok(audit::record(changes, version).await?)
 }

@@ -13,6 +13,7 @@
 //!
 //! [Delta Lake]: https://github.com/delta-io/delta/blob/master/PROTOCOL.md
 
+mod audit;
 mod calendar;
 pub mod changes;
 pub mod column;
@@ -31,6 +32,8 @@ pub mod history;
 pub mod housekeeping;
 pub mod import;
 mod listing;
+pub mod lookup;
+mod maintenance;
 pub mod market;
 mod member;
 mod merge;
@@ -39,7 +42,7 @@ pub mod month;
 mod pending;
 mod position;
 pub mod progress;
-mod reader;
+mod ranges;
 pub mod rebuild;
 pub mod repair;
 mod resync;

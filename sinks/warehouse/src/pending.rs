@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use platbook_client::changes::Event;
 use platbook_client::group::Batch;
-use platbook_protocol::TimeMs;
+use platbook_protocol::{Slot, SlotRange, TimeMs};
 
 use crate::changes::{Row, encode};
 use crate::error::WarehouseError;
 use crate::file::Encoded;
 use crate::listing::Interpreter;
 use crate::month::Month;
+use crate::ranges::Layout;
 use crate::resync::{Deletion, Verdict};
 
 /// The approximate size of a row without its listing body.
@@ -47,16 +48,20 @@ impl Pending {
         self.deletions.push(deletion);
     }
 
-    /// Encodes one file for each month that has rows.
+    /// Encodes one file for each month and range that has rows.
     pub(crate) fn encode(
         &self,
         now: TimeMs,
         interpreter: &Interpreter,
-    ) -> Result<Vec<(Month, Encoded)>, WarehouseError> {
+        layout: &Layout,
+    ) -> Result<Vec<(Month, SlotRange, Encoded)>, WarehouseError> {
         let current = Month::of(now);
-        let mut months: BTreeMap<Month, Vec<Row<'_>>> = BTreeMap::new();
-        for deletion in &self.deletions {
-            months.entry(current).or_default().push(deletion.row(now));
+        let place = |row: &Row<'_>| {
+            (row.month(current), layout.range_of(Slot::of(row.zip.as_bytes())).first)
+        };
+        let mut files: BTreeMap<(Month, Slot), Vec<Row<'_>>> = BTreeMap::new();
+        for row in self.deletions.iter().map(|deletion| deletion.row(now)) {
+            files.entry(place(&row)).or_default().push(row);
         }
         for (batch, verdicts) in &self.batches {
             for (event, verdict) in batch.events().iter().zip(verdicts) {
@@ -68,9 +73,11 @@ impl Pending {
                         Row { revision, changed_at: now, ..Row::of(change) }
                     }
                 };
-                months.entry(row.month(current)).or_default().push(row);
+                files.entry(place(&row)).or_default().push(row);
             }
         }
-        months.into_iter().map(|(month, rows)| Ok((month, encode(rows, interpreter)?))).collect()
+        let file =
+            |((month, slot), rows)| Ok((month, layout.range_of(slot), encode(rows, interpreter)?));
+        files.into_iter().map(file).collect()
     }
 }

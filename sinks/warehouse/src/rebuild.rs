@@ -18,6 +18,7 @@ use arrow_schema::ArrowError;
 use arrow_select::zip::zip;
 use futures_util::TryStreamExt;
 use platbook_delta::action::Add;
+use platbook_delta::scope::Scope as Files;
 use platbook_program::output;
 use platbook_protocol::TimeMs;
 use platbook_server::Clock;
@@ -27,9 +28,10 @@ use serde_json::json;
 use crate::calendar::ZoneArgs;
 use crate::changes::{self, BODY, MODEL, previous_price, previous_status};
 use crate::column::{BatchBuilder, Value};
-use crate::derive::{Mode, derive};
+use crate::derive::{Mode, Watermark, derive_slots, open_state};
 use crate::error::WarehouseError;
 use crate::listing::{self, Interpreter};
+use crate::ranges::{self, Part};
 use crate::rewrite::replace_file;
 use crate::table::{Committed, Table};
 use crate::{metrics, scan};
@@ -40,6 +42,9 @@ pub struct RebuildArgs {
     /// Location of the tables
     #[arg(long, value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_WAREHOUSE")]
     at: Location,
+    /// Rebuild only one of COUNT shares of the slot ranges; INDEX starts at 0
+    #[arg(long, value_name = "INDEX/COUNT", default_value = "0/1")]
+    part: Part,
     #[command(flatten)]
     zone: ZoneArgs,
 }
@@ -52,10 +57,19 @@ pub struct RebuildArgs {
 pub async fn run(args: RebuildArgs) -> anyhow::Result<()> {
     let storage = args.at.open()?;
     let clock = Clock::system();
-    let mut table = Table::open(storage.clone(), changes::TABLE, clock.clone()).await?;
-    args.zone.save(&mut table).await?;
-    let files = reinterpret(&mut table, Scope::AnyMapping).await?;
-    let months = derive(storage, &clock, Mode::Rebuild).await?.months;
+    let mut header = Table::open_scope(storage, changes::TABLE, clock, Files::header()).await?;
+    args.zone.save(&mut header).await?;
+    let mut files = 0;
+    let mut months = 0;
+    let all = Watermark::ranges(&open_state(&header).await?);
+    let own: Vec<_> = all.iter().filter(|range| args.part.0.contains(range.first)).collect();
+    tracing::info!("this run rebuilds {} of the {} slot ranges", own.len(), all.len());
+    for &range in own {
+        let mut table = header.sibling(changes::TABLE, ranges::scope(&[range])).await?;
+        files += reinterpret(&mut table, Scope::AnyMapping).await?;
+        drop(table);
+        months = months.max(derive_slots(&header, range, Mode::Rebuild).await?.months);
+    }
     metrics::log_warnings();
     output::line(&json!({"files": files, "months": months}).to_string())
 }

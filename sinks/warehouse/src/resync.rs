@@ -5,13 +5,14 @@
 //! version of each listing in the affected slots. Listings are assigned to shards by the slot of
 //! their ZIP, never by the `shard` column, which names the owner at the time of writing.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use platbook_protocol::{Slot, SlotRange, TimeMs};
 
 use crate::changes::{Op, Reason, Row, digest};
+use crate::derive::latest::{self, Source};
 use crate::error::WarehouseError;
-use crate::stored::{StoredRow, key, visit_file};
+use crate::stored::{StoredRow, key};
 use crate::table::Table;
 
 /// A listing that is live in the table but no longer exists in the store.
@@ -66,7 +67,7 @@ struct Entry {
 #[derive(Debug, Default)]
 pub(crate) struct Baseline {
     slots: Vec<SlotRange>,
-    scanned: BTreeSet<String>,
+    scanned: BTreeMap<String, Source>,
     entries: HashMap<u128, Entry>,
 }
 
@@ -80,20 +81,26 @@ impl Baseline {
         table: &Table,
         slots: Vec<SlotRange>,
     ) -> Result<(), WarehouseError> {
-        let files = &table.snapshot().files;
-        let is_reusable = slots.iter().all(|range| self.slots.contains(range))
-            && self.scanned.iter().all(|path| files.contains_key(path));
+        let files = latest::sources(table, &slots).await?;
+        let is_reusable =
+            slots == self.slots && self.scanned.keys().all(|path| files.contains_key(path));
         if !is_reusable {
             *self = Baseline { slots, ..Baseline::default() };
         }
         self.entries.values_mut().for_each(|entry| entry.received = 0);
-        for file in files.values() {
-            if !self.scanned.contains(&file.path) {
-                visit_file(table, file, |row| self.insert(&row)).await?;
-                self.scanned.insert(file.path.clone());
+        for (path, file) in files {
+            if self.scanned.contains_key(&path) {
+                continue;
             }
+            file.visit(|row| self.insert(&row)).await?;
+            self.scanned.insert(path, file);
         }
         Ok(())
+    }
+
+    /// Returns the files from which the baseline was read.
+    pub(crate) fn files(&self) -> Vec<Source> {
+        self.scanned.values().cloned().collect()
     }
 
     fn covered_slot(&self, zip: &str) -> Option<Slot> {

@@ -12,9 +12,9 @@ use crate::compact::removed;
 use crate::error::WarehouseError;
 use crate::file::{Effort, FileWriter};
 use crate::month::Month;
-use crate::scan;
 use crate::stored::{self, StoredRow};
 use crate::table::{Committed, Table};
+use crate::{ranges, scan};
 
 /// Rows per batch, including listing bodies.
 const BATCH_ROWS: usize = 1_024;
@@ -57,7 +57,9 @@ pub(crate) async fn replace_file(
     let mut actions = vec![removed(file, now.0 as i64, true)];
     if writer.rows() > 0 {
         let month = month.unwrap_or(Month::of(now));
-        actions.push(Action::Add(table.write(month, writer.finish()?).await?));
+        let is_clustered = ranges::is_clustered(&file.path);
+        let copy = table.write_in(month, ranges::of(&file.path), is_clustered, writer.finish()?);
+        actions.push(Action::Add(copy.await?));
     }
     table.commit(operation, &actions, |table| table.files.contains_key(&file.path)).await
 }

@@ -19,10 +19,11 @@ use parquet::basic::Type;
 use parquet::file::metadata::RowGroupMetaData;
 use parquet::file::statistics::Statistics;
 use platbook_delta::action::Add;
+use platbook_delta::reader::FileReader;
 
 use crate::column::{Column, arrow_schema};
 use crate::error::WarehouseError;
-use crate::reader::FileReader;
+use crate::ranges;
 use crate::table::Table;
 
 /// Rows per batch for scans that omit listing bodies.
@@ -47,6 +48,29 @@ impl ZipRange {
         let first = zips.next()?;
         let last = zips.next_back().unwrap_or(first);
         Some(ZipRange { first: first.to_string(), last: last.to_string() })
+    }
+
+    /// Returns the bounds in a file's statistics.
+    pub(crate) fn of_file(file: &Add) -> Option<ZipRange> {
+        #[derive(serde::Deserialize)]
+        #[serde(rename_all = "camelCase")]
+        struct Stats {
+            min_values: Bound,
+            max_values: Bound,
+        }
+        #[derive(serde::Deserialize)]
+        struct Bound {
+            zip: String,
+        }
+        let stats: Stats = serde_json::from_str(file.stats.as_deref()?).ok()?;
+        Some(ZipRange { first: stats.min_values.zip, last: stats.max_values.zip })
+    }
+
+    /// Returns whether a file can have rows in this range. Only the statistics of clustered files
+    /// are used: they are narrow, and no other engine or earlier release has written them.
+    pub(crate) fn may_be_in(&self, file: &Add) -> bool {
+        let bounds = ranges::is_clustered(&file.path).then(|| ZipRange::of_file(file)).flatten();
+        bounds.is_none_or(|zips| self.overlaps(zips.first.as_bytes(), zips.last.as_bytes()))
     }
 
     /// Returns whether this range overlaps the given bounds.

@@ -10,11 +10,10 @@ use platbook_client::{Client, Error, Event, Token, WriteError};
 use platbook_delta::snapshot::Snapshot;
 use platbook_protocol::problem::Code;
 use platbook_protocol::token::Position;
-use platbook_protocol::{Seq, Slot, SlotRange};
+use platbook_protocol::{Seq, ShardId, Slot, SlotRange};
 use platbook_runtime::SinkError;
 use serde_json::{Value, json};
 
-use crate::compact::Share;
 use crate::position::{TablePosition, decode};
 use crate::progress;
 
@@ -37,9 +36,33 @@ pub(crate) struct Shard {
 }
 
 impl Topology {
+    pub(crate) async fn read(client: &Client) -> Result<Topology, SinkError> {
+        let status = client.admin().cluster().await?;
+        let shards = status["shards"].as_array().into_iter().flatten().filter_map(|shard| {
+            let slot = |name: &str| shard["slots"][name].as_u64()?.try_into().ok().map(Slot);
+            let parsed = Shard {
+                slots: SlotRange { first: slot("first")?, last: slot("last")? },
+                split_at: decimal(&shard["split_from"]["seq"]),
+                is_splitting: shard["splitting"] == true,
+            };
+            Some((shard["id"].as_u64()?.try_into().ok()?, parsed))
+        });
+        Ok(Topology { epoch: status["epoch"].as_u64().unwrap_or(0), shards: shards.collect() })
+    }
+
     pub(crate) fn split_at(&self, shard: u32) -> Option<u64> {
         self.shards.get(&shard)?.split_at
     }
+}
+
+/// A member's share of the maintenance. It maintains the ranges that start in its shards.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Share {
+    pub(crate) slots: Vec<SlotRange>,
+    /// Whether another member holds a shard too.
+    pub(crate) has_peers: bool,
+    /// The slots of every shard.
+    pub(crate) shards: Vec<SlotRange>,
 }
 
 /// The group's acknowledged position in one shard.
@@ -65,29 +88,27 @@ impl Source {
     }
 
     pub(crate) async fn topology(&self) -> Result<Topology, SinkError> {
-        let status = self.client.admin().cluster().await?;
-        let shards = status["shards"].as_array().into_iter().flatten().filter_map(|shard| {
-            let slot = |name: &str| shard["slots"][name].as_u64()?.try_into().ok().map(Slot);
-            let parsed = Shard {
-                slots: SlotRange { first: slot("first")?, last: slot("last")? },
-                split_at: decimal(&shard["split_from"]["seq"]),
-                is_splitting: shard["splitting"] == true,
-            };
-            Some((shard["id"].as_u64()?.try_into().ok()?, parsed))
-        });
-        Ok(Topology { epoch: status["epoch"].as_u64().unwrap_or(0), shards: shards.collect() })
+        Topology::read(&self.client).await
     }
 
-    /// Returns this member's share of the maintenance, or `None` while it holds no shard.
-    pub(crate) async fn share(&self) -> Result<Option<Share>, SinkError> {
+    /// Returns this member's share of the maintenance.
+    pub(crate) async fn share(&self) -> Result<Share, SinkError> {
         let status = self.group().show().await?.unwrap_or_default();
-        let members = status["members"].as_array().into_iter().flatten().filter_map(|member| {
-            let lowest = member["shards"].as_array()?.iter().filter_map(Value::as_u64).min()?;
-            Some((lowest, member["member"].as_str()?))
-        });
-        let members: BTreeMap<u64, &str> = members.collect();
-        let index = members.values().position(|member| *member == self.member);
-        Ok(index.map(|index| Share { index, members: members.len() }))
+        let Topology { shards, .. } = self.topology().await?;
+        let all = shards.iter().filter(|(id, _)| **id != ShardId::SYSTEM.0);
+        let mut share =
+            Share { shards: all.map(|(_, shard)| shard.slots).collect(), ..Share::default() };
+        for member in status["members"].as_array().into_iter().flatten() {
+            let ids = member["shards"].as_array().into_iter().flatten();
+            for shard in ids.filter_map(|id| shards.get(&id.as_u64()?.try_into().ok()?)) {
+                if member["member"] == self.member {
+                    share.slots.push(shard.slots);
+                } else {
+                    share.has_peers = true;
+                }
+            }
+        }
+        Ok(share)
     }
 
     /// Returns the offset in each shard, or `None` for a shard that is unavailable. The map is

@@ -6,13 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use futures_util::TryStreamExt;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, PutPayload};
 use platbook_delta::action::{Action, Add, CommitInfo, Format, Metadata, Protocol};
 use platbook_delta::error::LogError;
 use platbook_delta::log::{Log, Outcome};
+use platbook_delta::scope::Scope;
 use platbook_delta::snapshot::Snapshot;
-use platbook_protocol::TimeMs;
+use platbook_protocol::SlotRange;
 use platbook_server::Clock;
 use serde_json::{Value as Json, json};
 
@@ -20,12 +22,11 @@ use crate::column::{Column, Kind, delta_field};
 use crate::error::WarehouseError;
 use crate::file::Encoded;
 use crate::month::Month;
+use crate::{audit, changes, ranges};
 
 /// The partition column of every table.
 pub(crate) const MONTH: Column = Column::new("month", Kind::Text);
 
-/// The number of commits between checkpoints.
-const CHECKPOINT_EVERY: u64 = 100;
 /// How long checkpoints keep tombstones. This exceeds the vacuum grace period, because a tombstone
 /// is the only evidence that a file of another writer may be deleted.
 const REMOVED_MS: u64 = 2 * crate::vacuum::GRACE_MS as u64;
@@ -38,6 +39,7 @@ pub struct Table {
     name: &'static str,
     storage: Arc<dyn ObjectStore>,
     log: Log,
+    scope: Scope,
     snapshot: Snapshot,
     /// The commit that produced `snapshot`.
     head: Option<CommitInfo>,
@@ -60,11 +62,40 @@ impl Table {
         name: &'static str,
         clock: Clock,
     ) -> Result<Table, WarehouseError> {
+        Table::open_scope(storage, name, clock, Scope::all()).await
+    }
+
+    /// Opens a table of the same warehouse.
+    pub(crate) async fn sibling(
+        &self,
+        name: &'static str,
+        scope: Scope,
+    ) -> Result<Table, WarehouseError> {
+        Table::open_scope(self.storage.clone(), name, self.clock.clone(), scope).await
+    }
+
+    /// Returns the latest version of a table of the same warehouse, for uses that need no files.
+    pub(crate) async fn header_of(&self, name: &'static str) -> Result<Table, WarehouseError> {
+        if name != self.name {
+            return self.sibling(name, Scope::header()).await;
+        }
+        let mut table = self.clone();
+        table.refresh().await?;
+        Ok(table)
+    }
+
+    /// Like [`Table::open`], but the handle lists only the files within `scope`.
+    pub async fn open_scope(
+        storage: Arc<dyn ObjectStore>,
+        name: &'static str,
+        clock: Clock,
+        scope: Scope,
+    ) -> Result<Table, WarehouseError> {
         let log = Log::new(storage.clone(), &Path::from(name));
-        let found = log.snapshot().await.map_err(|source| log_error(name, source))?;
+        let found = log.snapshot_of(&scope).await.map_err(|source| log_error(name, source))?;
         let missing = || WarehouseError::Missing { table: name.to_string() };
         let snapshot = found.ok_or_else(missing)?;
-        let mut table = Table { name, storage, log, snapshot, head: None, clock };
+        let mut table = Table { name, storage, log, scope, snapshot, head: None, clock };
         table.head = table.commit_info(table.snapshot.version).await?;
         Ok(table)
     }
@@ -75,8 +106,10 @@ impl Table {
         name: &'static str,
         clock: Clock,
         columns: impl Iterator<Item = Column>,
+        scope: Scope,
     ) -> Result<Table, WarehouseError> {
-        let mut table = match Table::open(storage.clone(), name, clock.clone()).await {
+        let open = || Table::open_scope(storage.clone(), name, clock.clone(), scope.clone());
+        let mut table = match open().await {
             Err(WarehouseError::Missing { .. }) => {
                 let log = Log::new(storage.clone(), &Path::from(name));
                 let actions = [
@@ -86,7 +119,7 @@ impl Table {
                 let info = CommitInfo::new("CREATE TABLE", clock.wall().0 as i64);
                 // If two processes create the table concurrently, both open the winner's.
                 log.commit(0, &info, &actions).await.map_err(|source| log_error(name, source))?;
-                Table::open(storage, name, clock).await?
+                open().await?
             }
             opened => opened?,
         };
@@ -120,8 +153,7 @@ impl Table {
 
     /// Returns the data files with their partitions.
     pub fn files(&self) -> impl Iterator<Item = (Option<Month>, &Add)> {
-        let month = |file: &Add| file.partition_values.get(MONTH.name)?.parse().ok();
-        self.snapshot.files.values().map(move |file| (month(file), file))
+        self.snapshot.files.values().map(|file| (month_of(file), file))
     }
 
     /// Returns the storage path of a file.
@@ -164,17 +196,31 @@ impl Table {
     /// Returns [`WarehouseError::RolledBack`] if the snapshot is no longer part of the log.
     pub(crate) async fn advance(&mut self) -> Result<(), WarehouseError> {
         self.check_head().await?;
-        match self.log.newest(Some(self.snapshot.clone())).await {
-            Ok(Some(snapshot)) if snapshot.version == self.snapshot.version => Ok(()),
-            Ok(Some(snapshot)) => {
-                self.head = self.commit_info(snapshot.version).await?;
-                self.snapshot = snapshot;
-                Ok(())
-            }
-            // Log cleanup has deleted the next commits, so start from a checkpoint.
-            Ok(None) | Err(LogError::Gap { .. }) => self.reopen().await,
+        match self.apply_commits().await {
+            Ok(true) => Ok(()),
+            // After a gap, log cleanup has deleted the next commits, so start from a checkpoint.
+            Ok(false) | Err(LogError::Gap { .. }) => self.reopen().await,
             Err(source) => Err(log_error(self.name, source)),
         }
+    }
+
+    /// Applies whole commits in place. Returns `false` at one that reports an overwritten commit,
+    /// which the snapshot may include.
+    async fn apply_commits(&mut self) -> Result<bool, LogError> {
+        let mut commits = self.log.commits_from(self.snapshot.version + 1).await?;
+        while let Some((version, actions)) = commits.try_next().await? {
+            let head = actions.iter().find_map(|action| match action {
+                Action::CommitInfo(info) => Some(info.clone()),
+                _ => None,
+            });
+            if head.as_ref().is_some_and(|info| info.operation == audit::RECOVER) {
+                return Ok(false);
+            }
+            actions.into_iter().for_each(|action| self.scope.apply(&mut self.snapshot, action));
+            self.snapshot.version = version;
+            self.head = head;
+        }
+        self.snapshot.check_protocol().map(|()| true)
     }
 
     /// Fails if the snapshot is no longer part of the log. Committing on top of it would leave a
@@ -188,7 +234,7 @@ impl Table {
     }
 
     async fn reopen(&mut self) -> Result<(), WarehouseError> {
-        *self = Table::open(self.storage.clone(), self.name, self.clock.clone()).await?;
+        *self = self.sibling(self.name, self.scope.clone()).await?;
         Ok(())
     }
 
@@ -214,9 +260,20 @@ impl Table {
 
     /// Writes a data file, which stays invisible until the returned action is committed.
     pub(crate) async fn write(&self, month: Month, file: Encoded) -> Result<Add, WarehouseError> {
+        self.write_in(month, ranges::ALL, false, file).await
+    }
+
+    /// Like [`Table::write`], for a file whose rows are all in `range`.
+    pub(crate) async fn write_in(
+        &self,
+        month: Month,
+        range: SlotRange,
+        is_clustered: bool,
+        file: Encoded,
+    ) -> Result<Add, WarehouseError> {
         let month = month.to_string();
         let add = Add {
-            path: format!("{}={month}/{:032x}.parquet", MONTH.name, rand::random::<u128>()),
+            path: ranges::new_path(&format!("{}={month}", MONTH.name), range, is_clustered),
             partition_values: BTreeMap::from([(MONTH.name.to_string(), month)]),
             size: file.bytes.len() as i64,
             modification_time: self.clock.wall().0 as i64,
@@ -258,18 +315,22 @@ impl Table {
                 return Ok(Committed::Outdated);
             }
             self.check_head().await?;
+            self.snapshot.check_protocol().map_err(|source| log_error(self.name, source))?;
+            let mut actions = actions.to_vec();
+            if self.name == changes::TABLE {
+                actions.extend(audit::stamps(&self.snapshot, &actions));
+            }
             let version = self.snapshot.version + 1;
             let info = CommitInfo::new(operation, self.clock.wall().0 as i64);
-            let outcome = self.log.commit(version, &info, actions).await;
+            let outcome = self.log.commit(version, &info, &actions).await;
             match outcome.map_err(|source| log_error(self.name, source))? {
                 Outcome::Taken => self.advance().await?,
                 Outcome::Committed => {
-                    actions.iter().cloned().for_each(|action| self.snapshot.apply(action));
+                    for action in actions {
+                        self.scope.apply(&mut self.snapshot, action);
+                    }
                     self.snapshot.version = version;
                     self.head = Some(info);
-                    if version.is_multiple_of(CHECKPOINT_EVERY) {
-                        self.checkpoint().await;
-                    }
                     return Ok(Committed::Done);
                 }
             }
@@ -279,16 +340,38 @@ impl Table {
     /// Deletes expired log files and returns their number.
     pub(crate) async fn shorten_log(&self) -> Result<usize, WarehouseError> {
         let before = self.clock.wall().0.saturating_sub(COMMITS_MS) as i64;
-        self.log.shorten(before).await.map_err(|source| log_error(self.name, source))
+        let expired = self.log.shorten(before).await.map_err(|source| self.log_error(source))?;
+        Ok(expired + self.log.thin_checkpoints().await.map_err(|source| self.log_error(source))?)
     }
 
-    /// Writes a checkpoint. A failure is only logged, because checkpoints merely speed up readers.
-    pub(crate) async fn checkpoint(&self) {
-        let TimeMs(now) = self.clock.wall();
-        let since = now.saturating_sub(REMOVED_MS) as i64;
-        if let Err(error) = self.log.checkpoint(&self.snapshot, since).await {
-            tracing::warn!(table = self.name, %error, "failed to write a checkpoint");
-        }
+    /// Writes a checkpoint of the latest version, and returns that version.
+    pub(crate) async fn checkpoint(&self) -> Result<Option<u64>, WarehouseError> {
+        let since = self.clock.wall().0.saturating_sub(REMOVED_MS) as i64;
+        self.log.merge_checkpoint(since).await.map_err(|source| self.log_error(source))
+    }
+
+    pub(crate) async fn last_checkpoint(&self) -> Result<Option<u64>, WarehouseError> {
+        self.log.last_checkpoint().await.map_err(|source| self.log_error(source))
+    }
+
+    pub(crate) fn log(&self) -> &Log {
+        &self.log
+    }
+
+    pub(crate) fn log_error(&self, source: LogError) -> WarehouseError {
+        log_error(self.name, source)
+    }
+}
+
+pub(crate) fn month_of(file: &Add) -> Option<Month> {
+    file.partition_values.get(MONTH.name)?.parse().ok()
+}
+
+/// Converts the error for a table that does not exist to `None`.
+pub fn optional(opened: Result<Table, WarehouseError>) -> Result<Option<Table>, WarehouseError> {
+    match opened {
+        Err(WarehouseError::Missing { .. }) => Ok(None),
+        opened => opened.map(Some),
     }
 }
 

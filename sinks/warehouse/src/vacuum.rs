@@ -10,23 +10,40 @@ use futures_util::TryStreamExt;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStoreExt};
 use platbook_delta::action::Remove;
+use platbook_delta::scope::Scope;
+use platbook_protocol::SlotRange;
 
 use crate::error::WarehouseError;
 use crate::month::Month;
-use crate::table::Table;
+use crate::ranges;
+use crate::table::{Table, optional};
 
 /// How long an unused file is kept.
 pub(crate) const GRACE_MS: i64 = 7 * 24 * 60 * 60 * 1_000;
 
-/// Deletes the files whose grace period has expired, and returns their number.
-pub(crate) async fn delete_unused(table: &mut Table) -> Result<usize, WarehouseError> {
-    let listed = table.storage().list(Some(&Path::from(table.name())));
-    let listed: Vec<ObjectMeta> = listed.try_collect().await?;
-    // Refresh after listing, so that files committed in the meantime count as live.
-    table.refresh().await?;
+/// Deletes the expired files of a table whose range starts in `slots`, and returns their number.
+pub(crate) async fn delete_unused(
+    changes: &Table,
+    name: &'static str,
+    slots: &[SlotRange],
+) -> Result<usize, WarehouseError> {
+    let slots = slots.to_vec();
+    let is_own = move |path: &str| ranges::any_contains(&slots, ranges::of(path).first);
+    let mut all = changes.storage().list(Some(&Path::from(name)));
+    let mut listed: Vec<ObjectMeta> = Vec::new();
+    let mut newest = 0;
+    while let Some(file) = all.try_next().await? {
+        newest = newest.max(file.last_modified.timestamp_millis());
+        let path = file.location.as_ref().get(name.len() + 1..).unwrap_or_default();
+        if !path.starts_with("_delta_log/") && is_own(path) {
+            listed.push(file);
+        }
+    }
+    // Open after listing, so that files committed in the meantime count as live.
+    let table = changes.sibling(name, Scope::files(is_own).with_tombstones()).await;
+    let Some(table) = optional(table)? else { return Ok(0) };
     // The local clock may be ahead of the storage's, so the newest file bounds the current time.
-    let newest = listed.iter().map(|file| file.last_modified.timestamp_millis()).max();
-    let now = newest.unwrap_or(0).min(table.clock().wall().0 as i64);
+    let now = newest.min(table.clock().wall().0 as i64);
     let live: BTreeSet<Path> = table.files().map(|(_, file)| table.path_of(file)).collect();
     let tombstones = table.snapshot().removed.values();
     let tombstones: BTreeMap<Path, &Remove> =
@@ -60,6 +77,7 @@ fn unused_since(
     }
     let path = path.as_ref().strip_prefix(table)?.strip_prefix('/')?;
     let (month, name) = path.strip_prefix("month=")?.strip_suffix(".parquet")?.split_once('/')?;
+    let name = if ranges::label(path).is_some() { name.rsplit('-').next()? } else { name };
     let is_generated = name.len() == 32 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
     (is_generated && month.parse::<Month>().is_ok()).then_some(modified)
 }
@@ -79,5 +97,7 @@ mod tests {
         assert_eq!(unused_since("t", &own, 5, Some(&removed(None))), None);
         assert_eq!(unused_since("t", &own, 5, None), Some(5));
         assert_eq!(unused_since("t", &foreign, 5, None), None);
+        let clustered = Path::from(ranges::new_path("t/month=2026-12", ranges::ALL, true));
+        assert_eq!(unused_since("t", &clustered, 5, None), Some(5));
     }
 }

@@ -5,10 +5,10 @@
 use std::time::Duration;
 
 use anyhow::ensure;
-use platbook_client::ClientFlags;
 use platbook_client::changes::Filter;
+use platbook_client::{Client, ClientFlags};
 use platbook_program::output;
-use platbook_protocol::{Revision, TimeMs};
+use platbook_protocol::{Revision, ShardId, SlotRange, TimeMs};
 use platbook_runtime::verify::{
     Difference, Keep, PARTITIONS, Report, Version, VersionWriter, Versions, compare_partition,
     scan_store,
@@ -19,6 +19,8 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use crate::changes;
+use crate::ranges::{self, Part};
+use crate::source::Topology;
 use crate::stored::visit;
 use crate::table::Table;
 
@@ -36,6 +38,9 @@ pub struct VerifyArgs {
     /// Seconds to wait for the tables to catch up
     #[arg(long, value_name = "SECONDS", default_value_t = 90)]
     within: u64,
+    /// Verify only one of COUNT shares of the store's shards; INDEX starts at 0
+    #[arg(long, value_name = "INDEX/COUNT", default_value = "0/1")]
+    part: Part,
     #[command(flatten)]
     client: ClientFlags,
 }
@@ -47,15 +52,19 @@ pub struct VerifyArgs {
 /// Fails if they still differ after `--within` seconds, or if either cannot be read.
 pub async fn run(args: VerifyArgs) -> anyhow::Result<()> {
     let clock = Clock::system();
-    let mut table = Table::open(args.at.open()?, changes::TABLE, clock.clone()).await?;
-    let started = clock.wall();
+    let storage = args.at.open()?;
     let client = args.client.connect()?;
-    let store = scan_store(&client, Filter::default(), |change| {
-        key(change.zip.as_str(), change.id.as_str())
-    })
-    .await?;
+    let (filter, slots) = select(&client, args.part).await?;
+    let mut table =
+        Table::open_scope(storage, changes::TABLE, clock.clone(), ranges::scope(&slots)).await?;
+    let started = clock.wall();
+    let store = if slots.is_empty() {
+        VersionWriter::create()?.finish(Keep::Greatest)?
+    } else {
+        scan_store(&client, filter, |change| key(change.zip.as_str(), change.id.as_str())).await?
+    };
     let deadline = Instant::now() + Duration::from_secs(args.within);
-    let mut report = compare(&store, &scan_table(&table).await?, started)?;
+    let mut report = compare(&store, &scan_table(&table, &slots).await?, started)?;
     let mut next_progress = Instant::now();
     while report.different > 0 && Instant::now() < deadline {
         if Instant::now() >= next_progress {
@@ -70,7 +79,7 @@ pub async fn run(args: VerifyArgs) -> anyhow::Result<()> {
         let version = table.snapshot().version;
         table.refresh().await?;
         if table.snapshot().version != version {
-            report = compare(&store, &scan_table(&table).await?, started)?;
+            report = compare(&store, &scan_table(&table, &slots).await?, started)?;
         }
     }
     let Report { listings, missing, outdated, gone, different, ids } = report;
@@ -81,15 +90,27 @@ pub async fn run(args: VerifyArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Returns a filter for the shards that start in a part, and their slots.
+async fn select(client: &Client, Part(part): Part) -> anyhow::Result<(Filter, Vec<SlotRange>)> {
+    if part == ranges::ALL {
+        return Ok((Filter::default(), vec![part]));
+    }
+    let mut shards = Topology::read(client).await?.shards;
+    shards.retain(|id, shard| ShardId(*id) != ShardId::SYSTEM && part.contains(shard.slots.first));
+    let filter = shards.keys().map(|id| ShardId(*id)).fold(Filter::default(), Filter::shard);
+    Ok((filter, shards.values().map(|shard| shard.slots).collect()))
+}
+
 fn key(zip: &str, id: &str) -> String {
     format!("{zip}/{id}")
 }
 
-async fn scan_table(table: &Table) -> anyhow::Result<Versions> {
+async fn scan_table(table: &Table, slots: &[SlotRange]) -> anyhow::Result<Versions> {
     let mut writer = VersionWriter::create()?;
     let mut result = Ok(());
     visit(table, |row| {
-        if result.is_ok() && !row.is_imported() {
+        let is_selected = slots.iter().any(|range| ranges::has_zip(*range, row.zip));
+        if result.is_ok() && is_selected && !row.is_imported() {
             let version = Version { revision: Revision(row.revision), is_live: row.is_live };
             result = writer.push(&key(row.zip, row.id), version);
         }

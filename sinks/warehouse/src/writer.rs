@@ -21,9 +21,9 @@ use crate::listing::Interpreter;
 use crate::pending::Pending;
 use crate::position::{TablePosition, decode};
 use crate::progress::{self, cluster_number};
+use crate::ranges::Layout;
 use crate::resync::{Baseline, Deletion};
 use crate::source::{Source, Topology};
-use crate::stored::visit_file;
 use crate::table::{Committed, Table};
 
 /// The size at which buffered rows are written to files.
@@ -189,9 +189,8 @@ impl Writer {
             return Ok(());
         }
         // The baseline keeps only hashes, so the ids are read from the table again.
-        let files: Vec<Add> = self.table.snapshot().files.values().cloned().collect();
-        for file in &files {
-            visit_file(&self.table, file, |row| {
+        for file in self.baseline.files() {
+            file.visit(|row| {
                 if let Some(position) = connection.resync_of(row.zip)
                     && self.baseline.take_missing(&row)
                 {
@@ -254,9 +253,11 @@ impl Writer {
         }
         let now = self.table.clock().wall();
         let interpreter = Interpreter::of(&self.table)?;
-        let files =
-            tokio::task::spawn_blocking(move || pending.encode(now, &interpreter)).await??;
-        let writes = files.into_iter().map(|(month, file)| self.table.write(month, file));
+        let layout = Layout::of(&self.table);
+        let encode = move || pending.encode(now, &interpreter, &layout);
+        let files = tokio::task::spawn_blocking(encode).await??.into_iter();
+        let writes =
+            files.map(|(month, range, file)| self.table.write_in(month, range, false, file));
         self.files.extend(try_join_all(writes).await?);
         Ok(())
     }

@@ -32,8 +32,16 @@ inputs! {
     Measured STREAM_US = 4.0;
     /// CPU time to write changes to the warehouse.
     Measured WAREHOUSE_US_PER_KB = 9.5;
-    /// CPU time to compact a listing.
-    Measured COMPACTION_US = 400.0;
+    /// CPU time to merge a listing of 10 KB twice, and then cluster it.
+    Measured COMPACTION_US = 519.0;
+    /// CPU time of a derivation round per listing. A busy feed makes it rewrite all of them.
+    Measured ROUND_US_PER_LISTING = 8.0;
+    /// Its additional CPU time per new change.
+    Measured ROUND_US_PER_CHANGE = 7.2;
+    /// CPU time of a checkpoint of the warehouse's log, per file or tombstone.
+    Measured CHECKPOINT_US_PER_ENTRY = 3.3;
+    /// Memory of a process that lists all files of the warehouse.
+    Measured WAREHOUSE_LIST_BYTES_PER_FILE = 1_386.0;
     /// CPU time to back up changes.
     Measured BACKUP_US_PER_KB = 8.4;
     /// CPU time to publish changes to Kafka.
@@ -75,8 +83,7 @@ inputs! {
     Measured OPENSEARCH_US_PER_CHANGE = 1_370.0;
     /// The size of a listing in one copy of the OpenSearch index.
     Measured OPENSEARCH_BYTES_PER_LISTING = 867.0;
-    /// CPU time of a derivation round per new change and per listing. A busy feed touches every ZIP
-    /// range, so a round rewrites all listings. The figure includes a small round's fixed costs.
+    /// A released field of the output. The model uses the costs of a round above.
     MeasuredInDebug DERIVATION_US_PER_ROW = 140.0;
 
     /// CPU time to apply a change in comps, which parses it as embedded search does.
@@ -99,6 +106,8 @@ inputs! {
     Assumed EMAIL_PEAK_FACTOR = 2.5;
     /// The time that the relay takes to accept an email.
     Assumed SMTP_SECONDS = 0.05;
+    /// The time for which a commit occupies the warehouse's log: four requests to a bucket.
+    Assumed WAREHOUSE_COMMIT_SECONDS = 0.2;
     /// The largest primary shard in OpenSearch.
     Assumed OPENSEARCH_SHARD_BYTES = 30e9;
 }

@@ -181,7 +181,11 @@ fn plan(args: &PlanArgs) -> Value {
             }
         }
     };
-    let system = System { workload, audience: audience(args), zip_reads, machine };
+    let shards = workload.shards(machine.cores * nodes as f64);
+    let warehouse_bytes = warehouse_bytes(args, &workload);
+    let audience = audience(args);
+    let system =
+        System { workload, audience, zip_reads, machine, shards: shards as f64, warehouse_bytes };
     let components = system.components();
     let routers = components[0].replicas;
     let listings_per_node = workload.listings * model::COPIES / nodes as f64;
@@ -194,7 +198,7 @@ fn plan(args: &PlanArgs) -> Value {
         "nodes": nodes,
         "limited_by": limit.name(),
         "routers": routers,
-        "shards": workload.shards(machine.cores * nodes as f64),
+        "shards": shards,
         "disk_bytes_per_node": (table_bytes / nodes as f64).round(),
         "log_bytes_per_node": log_bytes,
         "log_window_seconds": log_seconds.round(),
@@ -210,16 +214,21 @@ fn plan(args: &PlanArgs) -> Value {
     });
     plan["components"] = json!(components);
     describe(&system, &mut plan);
-    if let Some(history) = args.history {
-        let first = workload.listings * workload.bytes;
-        let changed = (history - first).max(0.0) * f64::from(args.changed) / 100.0;
-        let bytes = (first.min(history) + changed) * model::WAREHOUSE_RATIO;
+    if args.history.is_some() {
         plan["history"] = json!({
-            "bytes": bytes.round(),
-            "dollars_a_month": (bytes / 1e9 * args.price).round(),
+            "bytes": warehouse_bytes.round(),
+            "dollars_a_month": (warehouse_bytes / 1e9 * args.price).round(),
         });
     }
     plan
+}
+
+/// Returns the stored size of the history, or without one, of a single snapshot.
+fn warehouse_bytes(args: &PlanArgs, workload: &Workload) -> f64 {
+    let first = workload.listings * workload.bytes;
+    let history = args.history.unwrap_or(first);
+    let changed = (history - first).max(0.0) * f64::from(args.changed) / 100.0;
+    (first.min(history) + changed) * model::WAREHOUSE_RATIO
 }
 
 fn zip_reads(args: &PlanArgs) -> ZipReads {

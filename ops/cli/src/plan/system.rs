@@ -15,6 +15,12 @@ use super::model::{COMPRESSED_RATIO, Machine, UTILIZATION, Workload};
 const DAY_SECONDS: f64 = 86_400.0;
 /// The interval of the warehouse's derivation rounds, and the time allowed to refit all markets.
 const HOUR_SECONDS: f64 = 3_600.0;
+/// The size of a warehouse writer's buffer, and of a compacted file.
+const WAREHOUSE_FILE_BYTES: f64 = (128 << 20) as f64;
+/// The warehouse's default intervals of commits and checkpoints, and the lifetime of a tombstone.
+const COMMIT_SECONDS: f64 = 54.0;
+const CHECKPOINT_SECONDS: f64 = 300.0;
+const TOMBSTONE_SECONDS: f64 = 14.0 * DAY_SECONDS;
 /// How long alerts keeps its delivery log.
 const LOG_DAYS: f64 = 30.0;
 /// The console's default limit on live streams, and alerts' default of `--smtp-connections`.
@@ -115,6 +121,9 @@ pub(crate) struct System {
     pub(crate) audience: Audience,
     pub(crate) zip_reads: ZipReads,
     pub(crate) machine: Machine,
+    pub(crate) shards: f64,
+    /// The stored size of `listing_changes`.
+    pub(crate) warehouse_bytes: f64,
 }
 
 /// Returns the number of units that serve `demand` units at the target utilization.
@@ -151,15 +160,13 @@ impl System {
 
     /// Returns all components except the storage nodes. The routers come first.
     pub(crate) fn components(&self) -> Vec<Component> {
-        let warehouse =
-            self.per_kb(cost::WAREHOUSE_US_PER_KB) + self.per_change(cost::COMPACTION_US);
         let Workload { rate, bytes, .. } = self.workload;
         let ingest = cores(rate, cost::INGEST_US_PER_KB * bytes / 1e3);
         let mut all = vec![Component::divided("ingesters", ingest)];
         all.extend(self.search());
         all.extend([self.alerts(), self.postgresql(), self.comps(), self.console()]);
         all.extend([
-            Component::divided("warehouse", warehouse + self.derivation_cores()),
+            Component::divided("warehouse", self.warehouse_cores()),
             Component::divided("backup", self.per_kb(cost::BACKUP_US_PER_KB)),
             self.kafka(),
         ]);
@@ -269,22 +276,61 @@ impl System {
     }
 
     fn derivation_cores(&self) -> f64 {
-        self.per_change(cost::DERIVATION_US_PER_ROW) + self.hourly(cost::DERIVATION_US_PER_ROW)
+        self.per_change(cost::ROUND_US_PER_CHANGE) + self.hourly(cost::ROUND_US_PER_LISTING)
+    }
+
+    fn warehouse_cores(&self) -> f64 {
+        self.per_kb(cost::WAREHOUSE_US_PER_KB + cost::COMPACTION_US / 10.0)
+            + self.derivation_cores()
+    }
+
+    fn warehouse_limits(&self) -> [(&'static str, f64, &'static str); 5] {
+        let members = (needed(self.warehouse_cores()).max(REPLICAS_MIN) as f64).min(self.shards);
+        let changes = self.workload.changes();
+        let writes = changes * self.workload.bytes / WAREHOUSE_FILE_BYTES
+            + changes.min(members / COMMIT_SECONDS);
+        let new_files = writes * self.shards / members;
+        // A merge turns eight files into one.
+        let merges = new_files / 7.0;
+        let files = self.warehouse_bytes / WAREHOUSE_FILE_BYTES;
+        let entries = files + (new_files + merges) * TOMBSTONE_SECONDS;
+        [
+            (
+                "warehouse derivation",
+                self.derivation_cores() / self.shards,
+                "one core derives each shard's range, within an hour",
+            ),
+            (
+                "warehouse ranges",
+                self.warehouse_cores() / self.shards,
+                "one member does all the work of a shard's range; split the shards",
+            ),
+            (
+                "warehouse commits",
+                (writes + merges) * cost::WAREHOUSE_COMMIT_SECONDS,
+                "all members append to one log",
+            ),
+            (
+                "warehouse checkpoint",
+                cores(entries / CHECKPOINT_SECONDS, cost::CHECKPOINT_US_PER_ENTRY),
+                "one member rewrites the list of files every five minutes",
+            ),
+            (
+                "warehouse file list",
+                files * cost::WAREHOUSE_LIST_BYTES_PER_FILE / self.machine.memory_bytes,
+                "each SQL server and console holds the list of files in memory",
+            ),
+        ]
     }
 
     /// Returns the limits, starting with the highest load.
     pub(crate) fn limits(&self) -> Vec<Limit> {
         let shards_bytes = SHARDS_MAX as f64 * SHARD_BYTES_MAX as f64;
-        let mut all = [
+        let mut all = vec![
             (
                 "alerts matching",
                 self.matching_cores(),
                 "one core of one replica compares every change with the saved searches",
-            ),
-            (
-                "warehouse derivation",
-                self.derivation_cores(),
-                "one member updates the derived tables, which are late if that takes over an hour",
             ),
             (
                 "comps changes",
@@ -312,7 +358,10 @@ impl System {
                 "the number of shards is limited, and oversized shards move slowly",
             ),
         ];
+        all.extend(self.warehouse_limits());
         all.sort_by(|a, b| b.1.total_cmp(&a.1));
-        all.map(|(name, load, reason)| Limit { name, load: rounded(load), reason }).into()
+        all.into_iter()
+            .map(|(name, load, reason)| Limit { name, load: rounded(load), reason })
+            .collect()
     }
 }

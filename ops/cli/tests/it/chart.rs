@@ -72,7 +72,9 @@ fn every_manifest_matches_the_kubernetes_schema() {
     let changing = "search.engine.url=https://engine,search.engine.buildOnly=true,\
                     alerts.enabled=true,alerts.database.secret=database,\
                     alerts.database.migrate=true,settings=alerts.smtp = 'smtp://relay'";
-    let all = [ALL, &replicated, changing].map(|values| render(values).expect(values));
+    let job = "warehouse.to=s3://bucket/a,warehouse.job.command=verify,warehouse.job.parts=8";
+    let all = [ALL, &replicated, changing, job].map(|values| render(values).expect(values));
+    assert!(all[3].contains("completions: 8") && all[3].contains("- $(JOB_COMPLETION_INDEX)/8"));
     for release in ["1.32", "1.37"] {
         check(&all.concat(), release);
     }

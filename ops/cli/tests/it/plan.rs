@@ -5,7 +5,7 @@ use std::process::Command;
 use platbook_chaos_tests::beside::package_file;
 use serde_json::Value;
 
-const MISSION: &str = "--listings 200M --rate 16667/s --users 100M";
+const MISSION: &str = "--listings 200M --rate 16667/s --users 100M --history 800TB --changed 100";
 
 fn text(flags: &str, format: &str) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_platbook"));

@@ -11,4 +11,7 @@ pub mod action;
 mod checkpoint;
 pub mod error;
 pub mod log;
+pub mod reader;
+pub mod scope;
 pub mod snapshot;
+mod upkeep;

@@ -5,28 +5,35 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use object_store::path::Path;
-use object_store::{Error as StorageError, ObjectStore, ObjectStoreExt, PutMode, PutPayload};
+use object_store::{
+    Error as StorageError, GetOptions, ObjectStore, ObjectStoreExt, PutMode, PutPayload,
+};
+use parquet::errors::ParquetError;
 use serde::{Deserialize, Serialize};
 
 use crate::action::{Action, CommitInfo};
-use crate::checkpoint;
+use crate::checkpoint::{self, CheckpointError};
 use crate::error::LogError;
+use crate::reader::FileReader;
+use crate::scope::Scope;
 use crate::snapshot::Snapshot;
 
 /// The number of commits that are read concurrently.
 const READS_MAX: usize = 16;
 /// The number of attempts before a commit's outcome is reported as unknown.
 const ATTEMPTS_MAX: u32 = 5;
+/// How much of each end of a commit is searched for its provenance.
+const END_BYTES: u64 = 16 << 10;
 /// The initial retry delay, which doubles after each attempt.
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// The log of a table. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Log {
-    storage: Arc<dyn ObjectStore>,
-    folder: Path,
+    pub(crate) storage: Arc<dyn ObjectStore>,
+    pub(crate) folder: Path,
 }
 
 /// The outcome of a commit.
@@ -58,7 +65,7 @@ impl Log {
         self.folder.clone().join(format!("{version:020}.json"))
     }
 
-    fn checkpoint_path(&self, version: u64) -> Path {
+    pub(crate) fn checkpoint_path(&self, version: u64) -> Path {
         self.folder.clone().join(format!("{version:020}.checkpoint.parquet"))
     }
 
@@ -111,9 +118,20 @@ impl Log {
 
     /// Reads the latest version, or returns `None` if the table does not exist.
     pub async fn snapshot(&self) -> Result<Option<Snapshot>, LogError> {
+        self.snapshot_of(&Scope::all()).await
+    }
+
+    /// Like [`Log::snapshot`], but with only the files within `scope`.
+    pub async fn snapshot_of(&self, scope: &Scope) -> Result<Option<Snapshot>, LogError> {
+        let base = self.base(scope).await?;
+        self.replay(base, scope).await
+    }
+
+    /// Reads the latest readable checkpoint.
+    pub(crate) async fn base(&self, scope: &Scope) -> Result<Option<Snapshot>, LogError> {
         if let Some(version) = self.last_checkpoint().await? {
-            match self.checkpointed(version).await {
-                Ok(snapshot) => return self.newest(Some(snapshot)).await,
+            match self.checkpointed(version, scope).await {
+                Ok(snapshot) => return Ok(Some(snapshot)),
                 Err(error) => tracing::warn!(%error, version, "skipping an unreadable checkpoint"),
             }
         }
@@ -123,17 +141,40 @@ impl Log {
             .filter_map(|name| name.strip_suffix(".checkpoint.parquet")?.parse().ok())
             .collect();
         for version in versions.into_iter().rev() {
-            match self.checkpointed(version).await {
-                Ok(snapshot) => return self.newest(Some(snapshot)).await,
+            match self.checkpointed(version, scope).await {
+                Ok(snapshot) => return Ok(Some(snapshot)),
                 Err(error) => tracing::warn!(%error, version, "skipping an unreadable checkpoint"),
             }
         }
-        self.newest(None).await
+        Ok(None)
     }
 
     /// Applies all commits after a snapshot.
     pub async fn newest(&self, from: Option<Snapshot>) -> Result<Option<Snapshot>, LogError> {
-        let next = from.as_ref().map_or(0, |snapshot| snapshot.version + 1);
+        self.replay(from, &Scope::all()).await
+    }
+
+    async fn replay(
+        &self,
+        mut snapshot: Option<Snapshot>,
+        scope: &Scope,
+    ) -> Result<Option<Snapshot>, LogError> {
+        let next = snapshot.as_ref().map_or(0, |snapshot| snapshot.version + 1);
+        let mut commits = self.commits_from(next).await?;
+        while let Some((version, actions)) = commits.try_next().await? {
+            let table = snapshot.get_or_insert_default();
+            actions.into_iter().for_each(|action| scope.apply(table, action));
+            table.version = version;
+        }
+        snapshot.iter().try_for_each(Snapshot::check_protocol)?;
+        Ok(snapshot)
+    }
+
+    /// Streams the version and the actions of each commit from `next` to the latest.
+    pub async fn commits_from(
+        &self,
+        next: u64,
+    ) -> Result<impl Stream<Item = Result<(u64, Vec<Action>), LogError>> + Unpin, LogError> {
         let listed = match next.checked_sub(1) {
             Some(last) => {
                 self.storage.list_with_offset(Some(&self.folder), &self.commit_path(last))
@@ -145,7 +186,7 @@ impl Log {
         let versions = names.filter_map(|name| name.strip_suffix(".json")?.parse::<u64>().ok());
         // A listing that races with writers can omit commits, so rely only on its maximum.
         let end = versions.max().map_or(next, |last| last + 1);
-        let read = |version| async move {
+        let read = move |version| async move {
             match self.actions(&self.commit_path(version)).await {
                 Err(LogError::Storage(StorageError::NotFound { .. })) => {
                     Err(LogError::Gap { missing: version, found: end - 1 })
@@ -153,17 +194,7 @@ impl Log {
                 actions => Ok((version, actions?)),
             }
         };
-        let mut read = stream::iter(next..end).map(read).buffered(READS_MAX);
-        let mut snapshot = from;
-        while let Some((version, actions)) = read.try_next().await? {
-            let table = snapshot.get_or_insert_default();
-            actions.into_iter().for_each(|action| table.apply(action));
-            table.version = version;
-        }
-        match snapshot.as_ref().and_then(|table| table.protocol.as_ref()?.unknown()) {
-            Some(unknown) => Err(LogError::Unsupported(unknown)),
-            None => Ok(snapshot),
-        }
+        Ok(stream::iter(next..end).map(read).buffered(READS_MAX))
     }
 
     /// Writes a checkpoint, verifies it by reading it back, and then updates `_last_checkpoint`.
@@ -173,7 +204,7 @@ impl Log {
         let actions = table.actions(removed_since);
         let file = checkpoint::encode(&actions).map_err(|error| malformed(&path, error))?;
         self.storage.put(&path, PutPayload::from(file)).await?;
-        match self.checkpointed(table.version).await {
+        match self.checkpointed(table.version, &Scope::all()).await {
             Ok(found) if found.has_content_of(table) => {}
             Err(error @ LogError::Storage(_)) => return Err(error),
             Ok(_) | Err(_) => {
@@ -182,9 +213,14 @@ impl Log {
                 return Err(malformed(&path, "the checkpoint failed read-back verification"));
             }
         }
-        let last = LastCheckpoint { version: table.version, size: actions.len() };
+        self.write_hint(table.version, actions.len()).await
+    }
+
+    pub(crate) async fn write_hint(&self, version: u64, size: usize) -> Result<(), LogError> {
+        let path = self.hint_path();
+        let last = LastCheckpoint { version, size };
         let hint = serde_json::to_vec(&last).map_err(|error| malformed(&path, error))?;
-        self.storage.put(&self.hint_path(), PutPayload::from(hint)).await?;
+        self.storage.put(&path, PutPayload::from(hint)).await?;
         Ok(())
     }
 
@@ -217,7 +253,8 @@ impl Log {
             files.push((version, file.location));
         }
         let Some(&base) = checkpoints.range(..=oldest_retained).next_back() else { return Ok(0) };
-        self.checkpointed(base).await?;
+        // This reads every column, but keeps no file in memory.
+        self.checkpointed(base, &Scope::files(|_| false).with_tombstones()).await?;
         files.retain(|(version, _)| *version < base);
         // Deleting the oldest files first keeps the log contiguous after a crash.
         files.sort();
@@ -234,11 +271,22 @@ impl Log {
     ///
     /// A writer uses it to check that its snapshot is still part of the log.
     pub async fn commit_info(&self, version: u64) -> Result<Option<CommitInfo>, LogError> {
-        let actions = self.commit_actions(version).await?.unwrap_or_default();
-        Ok(actions.into_iter().find_map(|action| match action {
-            Action::CommitInfo(info) => Some(info),
-            _ => None,
-        }))
+        let path = self.commit_path(version);
+        let options = GetOptions { range: Some((0..END_BYTES).into()), ..GetOptions::default() };
+        let start = match self.storage.get_opts(&path, options).await {
+            Err(StorageError::NotFound { .. }) => return Ok(None),
+            start => start?,
+        };
+        let size = start.meta.size;
+        let mut found = find_info(&start.bytes().await?);
+        // A commit can list thousands of files, but writers put the provenance first or last.
+        if size > END_BYTES && matches!(found, Ok(None)) {
+            found = find_info(&self.storage.get_range(&path, size - END_BYTES..size).await?);
+        }
+        if found.is_err() {
+            found = find_info(&self.read(&path).await?);
+        }
+        found.map_err(|error| malformed(&path, error))
     }
 
     /// Returns the actions of a commit, or `None` if the commit is missing.
@@ -250,7 +298,7 @@ impl Log {
     }
 
     /// Returns the version in `_last_checkpoint`, if any.
-    async fn last_checkpoint(&self) -> Result<Option<u64>, LogError> {
+    pub async fn last_checkpoint(&self) -> Result<Option<u64>, LogError> {
         match self.read(&self.hint_path()).await {
             // The file is only a hint, so a corrupt one is ignored.
             Ok(hint) => Ok(serde_json::from_slice(&hint).ok().map(|l: LastCheckpoint| l.version)),
@@ -259,13 +307,32 @@ impl Log {
         }
     }
 
-    async fn checkpointed(&self, version: u64) -> Result<Snapshot, LogError> {
-        let path = self.checkpoint_path(version);
-        let actions = checkpoint::decode(self.read(&path).await?);
+    async fn checkpointed(&self, version: u64, scope: &Scope) -> Result<Snapshot, LogError> {
         let mut snapshot = Snapshot { version, ..Snapshot::default() };
-        let actions = actions.map_err(|error| malformed(&path, error))?;
-        actions.into_iter().for_each(|action| snapshot.apply(action));
+        let mut batches = self.read_checkpoint(version, scope.clone()).await?;
+        while let Some(actions) = batches.try_next().await? {
+            actions.into_iter().for_each(|action| scope.apply(&mut snapshot, action));
+            tokio::task::yield_now().await;
+        }
         Ok(snapshot)
+    }
+
+    pub(crate) async fn read_checkpoint(
+        &self,
+        version: u64,
+        scope: Scope,
+    ) -> Result<impl Stream<Item = Result<Vec<Action>, LogError>> + Unpin, LogError> {
+        let path = self.checkpoint_path(version);
+        let size = self.storage.head(&path).await?.size;
+        let file = FileReader { storage: self.storage.clone(), path: path.clone(), size };
+        let failed = move |error| match error {
+            CheckpointError::Parquet(ParquetError::External(cause)) => match cause.downcast() {
+                Ok(error) => LogError::Storage(*error),
+                Err(cause) => malformed(&path, cause),
+            },
+            error => malformed(&path, error),
+        };
+        Ok(checkpoint::decode(file, scope).await.map_err(&failed)?.map_err(failed))
     }
 
     async fn actions(&self, path: &Path) -> Result<Vec<Action>, LogError> {
@@ -283,6 +350,17 @@ impl Log {
     }
 }
 
-fn malformed(path: &Path, reason: impl ToString) -> LogError {
+fn find_info(text: &[u8]) -> serde_json::Result<Option<CommitInfo>> {
+    for at in memchr::memmem::find_iter(text, "\"commitInfo\"") {
+        let start = memchr::memrchr(b'\n', &text[..at]).unwrap_or(0);
+        let action = serde_json::Deserializer::from_slice(&text[start..]).into_iter().next();
+        if let Some(Action::CommitInfo(info)) = action.transpose()? {
+            return Ok(Some(info));
+        }
+    }
+    Ok(None)
+}
+
+pub(crate) fn malformed(path: &Path, reason: impl ToString) -> LogError {
     LogError::Malformed { file: path.to_string(), reason: reason.to_string() }
 }

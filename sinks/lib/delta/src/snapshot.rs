@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::action::{Action, Add, Domain, Metadata, Protocol, Remove, Transaction};
+use crate::error::LogError;
 
 /// A table at one version.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,6 +49,12 @@ impl Snapshot {
                 self.domains.insert(domain, configuration);
             }
         }
+    }
+
+    /// Fails if the table requires features that this crate does not support.
+    pub fn check_protocol(&self) -> Result<(), LogError> {
+        let unknown = self.protocol.as_ref().and_then(Protocol::unknown);
+        unknown.map_or(Ok(()), |unknown| Err(LogError::Unsupported(unknown)))
     }
 
     /// Compares two snapshots, ignoring tombstones, which writers may expire differently.

@@ -1,8 +1,10 @@
 //! Plots a query result as text on a terminal, or otherwise as SVG.
 //!
 //! The first column is the horizontal axis, and each numeric column is a series. A text column
-//! groups the rows, for example into one series per ZIP or listing.
+//! groups the rows, for example into one series per ZIP or listing. Numbers, times and months are
+//! drawn as lines, and any other text as bars.
 
+mod bars;
 mod svg;
 mod terminal;
 
@@ -10,18 +12,20 @@ use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 
 use anyhow::ensure;
-use datafusion::arrow::array::{Array, Float64Array, RecordBatch};
-use datafusion::arrow::compute::cast;
+use datafusion::arrow::array::{Array, AsArray, Float64Array, RecordBatch};
+use datafusion::arrow::compute::{cast, concat_batches};
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
 use datafusion::execution::SendableRecordBatchStream;
 use futures_util::TryStreamExt;
 use platbook_program::output;
+use platbook_warehouse::month::Month;
 
 /// The maximum number of rows in a plot.
 const POINTS_MAX: usize = 100_000;
 /// The maximum number of series, limited by distinguishable colours.
 const LINES_MAX: usize = 8;
+const CATEGORIES_MAX: usize = 200;
 
 /// A plot's series, by name.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -29,6 +33,8 @@ struct Plot {
     lines: BTreeMap<String, Vec<(f64, f64)>>,
     /// The two ends of the horizontal axis.
     ends: Option<(End, End)>,
+    /// If the axis consists of categories, the name of each position.
+    categories: Vec<String>,
 }
 
 /// A position on the horizontal axis, and its label.
@@ -38,35 +44,69 @@ type End = (f64, String);
 pub(crate) async fn print(mut rows: SendableRecordBatchStream) -> anyhow::Result<()> {
     let mut plot = Plot::default();
     let mut points = 0;
+    let mut batches = Vec::new();
     while let Some(batch) = rows.try_next().await? {
         points += batch.num_rows();
         ensure!(
             points <= POINTS_MAX,
             "cannot plot more than {POINTS_MAX} rows; aggregate them, for example by week"
         );
-        plot.add(&batch)?;
+        batches.push(batch);
     }
+    ensure!(points > 0, "nothing to plot: the query returned no rows");
+    // The kind of the axis depends on all its values.
+    plot.add(&concat_batches(batches[0].schema_ref(), &batches)?)?;
     let lines = plot.lines.len();
     ensure!(
         lines > 0,
         "nothing to plot: select an axis column, such as a day, followed by numeric columns"
     );
-    ensure!(lines <= LINES_MAX, "cannot plot {lines} series; select at most {LINES_MAX}");
-    if io::stdout().is_terminal() {
-        output::text(&terminal::draw(&plot))
-    } else {
-        output::text(&svg::draw(&plot))
-    }
+    ensure!(
+        lines <= LINES_MAX,
+        "cannot plot {lines} series; select at most {LINES_MAX}, or omit --plot"
+    );
+    output::text(&match (plot.categories.is_empty(), io::stdout().is_terminal()) {
+        (true, true) => terminal::draw(&plot),
+        (true, false) => svg::draw(&plot),
+        (false, true) => bars::text(&plot),
+        (false, false) => bars::svg(&plot),
+    })
 }
 
 impl Plot {
+    /// Returns each row's position on the horizontal axis.
+    fn places(&mut self, rows: &RecordBatch) -> anyhow::Result<Float64Array> {
+        let kind = rows.column(0).data_type();
+        if kind.is_numeric() || kind.is_temporal() {
+            return numbers(rows, 0);
+        }
+        let names = cast(rows.column(0), &DataType::Utf8)?;
+        let names = names.as_string::<i32>();
+        let start = |name: Option<&str>| Some(name?.parse::<Month>().ok()?.start().0 as f64);
+        let months: Float64Array = names.iter().map(start).collect();
+        if months.null_count() == names.null_count() {
+            return Ok(months);
+        }
+        let mut places = Vec::new();
+        for name in names.iter().map(|name| name.unwrap_or("(null)")) {
+            let known = self.categories.iter().position(|known| known == name);
+            places.push(known.unwrap_or(self.categories.len()) as f64);
+            self.categories.extend(known.is_none().then(|| name.to_string()));
+            ensure!(
+                self.categories.len() <= CATEGORIES_MAX,
+                "cannot plot more than {CATEGORIES_MAX} categories; add a LIMIT"
+            );
+        }
+        Ok(places.into())
+    }
+
     fn add(&mut self, rows: &RecordBatch) -> anyhow::Result<()> {
         let schema = rows.schema();
         let options = FormatOptions::default()
             .with_timestamp_tz_format(Some("%Y-%m-%d %H:%M"))
             .with_timestamp_format(Some("%Y-%m-%d %H:%M"));
         let shown = |at: usize| ArrayFormatter::try_new(rows.column(at), &options);
-        let places = numbers(rows, 0)?;
+        let places = self.places(rows)?;
         let labels = shown(0)?;
         let is_text = |at: &usize| {
             matches!(schema.field(*at).data_type(), DataType::Utf8 | DataType::Utf8View)
@@ -92,7 +132,7 @@ impl Plot {
                 if place > greatest.0 {
                     *greatest = end();
                 }
-                if values.is_valid(row) {
+                if values.is_valid(row) && values.value(row).is_finite() {
                     self.lines.entry(name).or_default().push((place, values.value(row)));
                 }
             }
@@ -156,6 +196,23 @@ mod tests {
     use datafusion::arrow::array::{ArrayRef, Date32Array, Int64Array, StringArray};
 
     use super::*;
+
+    #[test]
+    fn months_are_times_and_zips_are_categories() {
+        let plot = |names: [&str; 2]| {
+            let names: ArrayRef = Arc::new(StringArray::from(names.to_vec()));
+            let counts: ArrayRef = Arc::new(Int64Array::from(vec![3, -1]));
+            let mut plot = Plot::default();
+            plot.add(&RecordBatch::try_from_iter([("x", names), ("n", counts)]).unwrap()).unwrap();
+            plot
+        };
+        let months = plot(["2026-02", "2025-12"]);
+        assert!(months.categories.is_empty() && months.ends.unwrap().0.1 == "2025-12");
+        let block = "\u{2588}".repeat(10);
+        let expected = format!("98103 {:10}{} 3\n02134 {block} -1\n", "", block.repeat(3));
+        assert_eq!(bars::text(&plot(["98103", "02134"])), expected);
+        assert!(bars::svg(&plot(["<a>", "b"])).contains("&lt;a&gt;"));
+    }
 
     #[test]
     fn text_columns_group_series_along_a_date_axis() {

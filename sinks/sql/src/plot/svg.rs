@@ -12,7 +12,7 @@ const TOP: f64 = 40.0;
 const BOTTOM: f64 = 30.0;
 /// The number of horizontal grid lines.
 const MARKS: usize = 5;
-const COLOURS: [&str; 8] =
+pub(super) const COLOURS: [&str; 8] =
     ["#1f6f5c", "#c2571a", "#5b4bb5", "#2f7fc1", "#b3273d", "#8a7a12", "#5f6b73", "#111111"];
 
 /// Returns a complete SVG document.
@@ -77,7 +77,7 @@ pub(super) fn draw(plot: &Plot) -> String {
 }
 
 /// Escapes text and drops control characters, most of which XML forbids.
-fn escaped(text: &str) -> String {
+pub(super) fn escaped(text: &str) -> String {
     let clean: String = text.chars().filter(|sign| !sign.is_control()).collect();
     clean.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }

@@ -66,6 +66,6 @@ pub(super) fn draw(plot: &Plot) -> String {
 }
 
 /// Replaces control characters, so data cannot inject terminal escapes.
-fn clean(name: &str) -> String {
+pub(super) fn clean(name: &str) -> String {
     name.chars().map(|sign| if sign.is_control() { ' ' } else { sign }).collect()
 }

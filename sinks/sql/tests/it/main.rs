@@ -1,7 +1,9 @@
 //! The integration tests of `platbook-sql`.
 
+mod analysis;
 mod pruning;
 mod queries;
+mod serve;
 #[path = "../../../warehouse/tests/it/store/mod.rs"]
 mod store;
 mod trino;

@@ -28,6 +28,9 @@ fn warehouse(dir: &Path) -> Warehouse {
 /// Returns the data files that a query opens.
 fn opened(warehouse: &Warehouse, words: &[&str]) -> Vec<String> {
     let mut command = python();
+    if let Ok(requests) = std::fs::File::open(warehouse.dir.with_file_name("requests")) {
+        command.stdin(requests);
+    }
     command.args(["-c", include_str!("../opened_files.py")]).arg(&warehouse.dir).arg(BINARY);
     let output = command.args(words).arg("--at").arg(&warehouse.dir).output().expect("Python runs");
     succeeded(&output);
@@ -74,6 +77,9 @@ fn a_query_opens_only_the_files_that_can_match() {
     }
     let bound = ["SELECT id FROM listing_changes WHERE zip = $1", "10003"];
     assert_eq!(opened(&warehouse, &bound).len(), 1);
+    let request = r#"[1,["@timeline","L3","10003"]]"#;
+    std::fs::write(dir.path().join("requests"), request).expect("the file is written");
+    assert_eq!(opened(&warehouse, &["@pipe"]).len(), 1);
     assert_eq!(opened(&warehouse, &["@market", "99999"]), [] as [&str; 0]);
     for query in [
         "SELECT active FROM zip_days WHERE day BETWEEN '2025-03-01' AND '2025-03-31'",
@@ -85,6 +91,46 @@ fn a_query_opens_only_the_files_that_can_match() {
         let is_march = |file: &String| file.contains("month=2025-03");
         assert!(!files.is_empty() && files.iter().all(is_march), "{query}: {files:?}");
     }
+}
+
+#[test]
+fn a_page_and_a_zip_query_open_few_files_of_a_divided_warehouse() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let warehouse = Warehouse::offline(dir.path());
+    let file = dir.path().join("snapshot.csv");
+    for month in 1..=6 {
+        // Every listing changes in every month, but its price only once.
+        let row = |at| format!("L{at},{},{},{month}\n", 10_000 + at, 500_000 - month / 4);
+        let rows: String = (0..40).map(row).collect();
+        std::fs::write(&file, format!("ListingKey,PostalCode,ListPrice,PhotosCount\n{rows}"))
+            .expect("it is written");
+        warehouse.act(&[
+            "import",
+            file.to_str().expect("UTF-8"),
+            "--as-of",
+            &format!("2026-0{month}-15"),
+        ]);
+    }
+    warehouse.divide(4);
+    warehouse.run("compact");
+    assert_eq!(warehouse.run("status")["files"], 24);
+    assert_eq!(
+        opened(&warehouse, &["SELECT id FROM listing_changes WHERE zip = '10020'"]).len(),
+        6
+    );
+    let filters = [
+        "zip IN ('10001', '10002', '10003', '10004')",
+        "zip = '10001' OR id = 'L9'",
+        "zip <> '10001'",
+    ];
+    assert_complete(&warehouse, "listing_history", &filters);
+    std::fs::write(dir.path().join("requests"), r#"[1,["@timeline","L20","10020"]]"#)
+        .expect("it is written");
+    let files = opened(&warehouse, &["@pipe"]);
+    assert!(files.len() == 2 && files[1].contains("2026-04"), "{files:?}");
+    assert_eq!(warehouse.act(&["forget", "L20"])["rows"], 6);
+    assert_eq!(warehouse.query("SELECT count(DISTINCT id) FROM listing_history")[0][0], 39);
+    warehouse.count_rows();
 }
 
 #[test]

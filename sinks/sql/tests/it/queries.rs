@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 const BINARY: &str = env!("CARGO_BIN_EXE_platbook-sql");
 
 /// Returns the CSV results of `platbook sql` and of DuckDB for the `--duckdb` statements.
-fn both(tables: &Path, words: &[&str]) -> (String, String) {
+pub(crate) fn both(tables: &Path, words: &[&str]) -> (String, String) {
     let text = |output: Output| {
         let error = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "{words:?}: {error}");
@@ -21,13 +21,13 @@ fn both(tables: &Path, words: &[&str]) -> (String, String) {
     };
     let typed = text(sql(tables, words[0], &[&words[1..], &["--duckdb"]].concat()));
     let quiet = "SET enable_progress_bar = false";
-    let args = ["-csv", "-bail", "-cmd", quiet, "-c", &typed];
+    let args = ["-csv", "-bail", "-nullvalue", "", "-cmd", quiet, "-c", &typed];
     let duckdb = Command::new("duckdb").args(args).output();
     let ours = text(sql(tables, words[0], &[&words[1..], &["-o", "csv"]].concat()));
     (ours, text(duckdb.expect("make setup installs it")))
 }
 
-fn sql(tables: &Path, query: &str, flags: &[&str]) -> Output {
+pub(crate) fn sql(tables: &Path, query: &str, flags: &[&str]) -> Output {
     let mut command = Command::new(BINARY);
     command.arg(query).arg("--at").arg(tables).args(flags).output().expect("the program runs")
 }
@@ -70,16 +70,14 @@ fn predefined_queries(warehouse: &Warehouse) {
 
 /// Runs the example queries of the manual.
 fn documented_queries(warehouse: &Warehouse) {
-    let page = package_text("../../docs/warehouse.md");
+    let page = package_text("../../docs/sql.md");
     let examples = page.split("```sql").nth(1).and_then(|rest| rest.split("```").next());
     let examples = examples.expect("the page has queries").split(';').map(str::trim);
     let examples: Vec<&str> = examples.filter(|example| !example.is_empty()).collect();
     assert!(examples.len() > 4, "{examples:?}");
     for example in examples {
         rows(&warehouse.dir, example);
-        if !example.contains("listings_at") {
-            warehouse.query(example);
-        }
+        both(&warehouse.dir, &[example]);
     }
 }
 

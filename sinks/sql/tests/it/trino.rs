@@ -60,7 +60,7 @@ impl Trino {
     async fn register(tables: &Path) -> Trino {
         let url = std::env::var("TRINO").expect("`make trino` sets TRINO");
         let trino = Trino { url, schema: format!("platbook_{}", Clock::system().wall()) };
-        let page = package_text("../../docs/warehouse.md");
+        let page = package_text("../../docs/sql.md");
         let example = &page[page.find("CREATE SCHEMA").expect("the manual has the statements")..];
         let example = example
             .replace("platbook", &trino.schema)
@@ -119,9 +119,10 @@ fn listing(number: usize, step: usize, today: i32) -> Option<Value> {
         "ListPrice": (number != 18).then_some(price),
         "OnMarketDate": day(first),
         "BedroomsTotal": number % 6,
-        "LivingArea": 700 + number * 7,
+        "LivingArea": 700 + number % 30 * 7,
+        "ParcelNumber": format!("0-{}", number % 30),
         "LotSizeSquareFeet": 4_000 + number,
-        "UnparsedAddress": format!("{number} O'Brien Street"),
+        "UnparsedAddress": format!("{} O'Brien Street", number % 30 + 1),
     });
     if step == closes {
         listing["ClosePrice"] = json!(price - number);
@@ -141,6 +142,7 @@ async fn fill(warehouse: &Warehouse, client: &Client, today: i32) -> u64 {
         let day = Date(today - age).to_string();
         warehouse.act(&["import", file.to_str().expect("UTF-8"), "--as-of", &day]);
     }
+    warehouse.divide(4);
     let mut between = 0;
     for step in SNAPSHOTS.len() - 1..SNAPSHOTS.len() + 2 {
         between = quiet_moment().await;
@@ -195,6 +197,7 @@ async fn trino_returns_the_same_rows_for_every_predefined_query() {
     cases.extend(
         [vec![], vec![&*past], vec![&*between]].map(|t| [vec!["@market", "98103"], t].concat()),
     );
+    cases.extend(["@sale_to_list", "@resales"].map(|name| vec![name, "98103"]));
     cases.extend(["L1", "L7", "L9", "L22"].map(|id| vec!["@history", id]));
     for name in ["@prices", "@days", "@trends", "@reductions", "@cuts"] {
         let first = if name == "@cuts" { month } else { "98103" };

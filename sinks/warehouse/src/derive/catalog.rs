@@ -14,7 +14,7 @@ use arrow_select::take::take_record_batch;
 use futures_util::TryStreamExt;
 use object_store::ObjectStoreExt;
 use platbook_delta::action::Add;
-use platbook_protocol::TimeMs;
+use platbook_protocol::{SlotRange, TimeMs};
 use serde_json::Value;
 use tokio::task::spawn_blocking;
 
@@ -22,12 +22,15 @@ use super::Limits;
 use super::plan::Part;
 use super::tables::{ROLE, Role, Tables};
 use crate::column::{Column, Kind};
+use crate::compact::distribute;
 use crate::error::WarehouseError;
 use crate::file::encode_batch;
 use crate::month::Month;
+use crate::ranges;
 use crate::scan::{self, ZipRange, filter_zips};
 
-/// Parts grow with the number of listings to keep about this many, which keeps the logs small.
+/// Parts grow with the number of listings to keep about this many in all ranges together, which
+/// keeps the logs small.
 const PARTS: usize = 512;
 /// Parts do not grow beyond this target, which limits memory use.
 const PART_ROWS_MAX: usize = 200_000;
@@ -35,6 +38,8 @@ const PART_ROWS_MAX: usize = 200_000;
 const ZIP_ROWS: usize = 31;
 /// The number of appended files of similar size that triggers a merge.
 const TIER_FILES: usize = 4;
+/// The factor by which the other files can grow with the parts.
+const GROWTH_MAX: usize = 4;
 
 /// Returns the partition of the listings' state, which does not belong to any month.
 pub(super) fn listings_month() -> Month {
@@ -197,7 +202,7 @@ impl Catalog {
         batches.retain(|batch| batch.num_rows() > 0);
         let rows = concat_batches(&role.schema(), &batches)?;
         drop(batches);
-        let pieces = self.cut(role, &rows, self.limits.file_rows_min);
+        let pieces = self.cut(role, &rows, self.grown(self.limits.file_rows_min));
         self.exchange(role, month, &files, pieces).await
     }
 
@@ -208,7 +213,7 @@ impl Catalog {
         month: Month,
         rows: RecordBatch,
     ) -> Result<(), WarehouseError> {
-        let pieces = self.cut(role, &rows, self.limits.merged_rows);
+        let pieces = self.cut(role, &rows, self.grown(self.limits.merged_rows));
         self.exchange(role, month, &[], pieces).await?;
         while let Some(files) = self.full_tier(role, month) {
             let mut batches = Vec::new();
@@ -217,7 +222,7 @@ impl Catalog {
             }
             let sort = move || sorted(&concat_batches(&role.schema(), &batches)?);
             let rows = spawn_blocking(sort).await??;
-            let pieces = self.cut(role, &rows, self.limits.merged_rows);
+            let pieces = self.cut(role, &rows, self.grown(self.limits.merged_rows));
             self.exchange(role, month, &files, pieces).await?;
         }
         Ok(())
@@ -225,8 +230,9 @@ impl Catalog {
 
     fn full_tier(&self, role: Role, month: Month) -> Option<Vec<File>> {
         let mut tiers: BTreeMap<u32, Vec<File>> = BTreeMap::new();
-        for file in self.listed(role, month).iter().filter(|f| f.rows < self.limits.merged_rows) {
-            let tier = (self.limits.merged_rows / file.rows.max(1)).ilog(TIER_FILES).min(3);
+        let merged_rows = self.grown(self.limits.merged_rows);
+        for file in self.listed(role, month).iter().filter(|file| file.rows < merged_rows) {
+            let tier = (merged_rows / file.rows.max(1)).ilog(TIER_FILES).min(3);
             let files = tiers.entry(tier).or_default();
             files.push(file.clone());
             if files.len() == TIER_FILES {
@@ -275,6 +281,33 @@ impl Catalog {
         Ok(())
     }
 
+    /// Copies all rows into separate files for each of the `pieces`, and returns those files.
+    pub(super) async fn divided(
+        &self,
+        pieces: &[SlotRange],
+    ) -> Result<BTreeMap<String, Add>, WarehouseError> {
+        let mut copies = BTreeMap::new();
+        for (&(role, month), files) in &self.files {
+            let mut batches = Vec::new();
+            for (at, file) in files.iter().enumerate() {
+                batches.extend(self.read_file(role, file).await?);
+                // Several files are divided together, or the copies would be tiny.
+                let rows: usize = batches.iter().map(RecordBatch::num_rows).sum();
+                if rows < self.limits.buffer_rows && at + 1 < files.len() {
+                    continue;
+                }
+                let rows = concat_batches(&role.schema(), &std::mem::take(&mut batches))?;
+                let is_sorted = rows["zip"].as_string::<i32>().iter().is_sorted();
+                let rows = if is_sorted { rows } else { sorted(&rows)? };
+                for (piece, rows) in distribute(rows, pieces)? {
+                    let add = write(&self.tables, role, month, piece, rows).await?;
+                    copies.insert(add.path.clone(), add);
+                }
+            }
+        }
+        Ok(copies)
+    }
+
     async fn read_file(&self, role: Role, file: &File) -> Result<Vec<RecordBatch>, WarehouseError> {
         let rows = scan::rows_as(self.tables.of(role), &file.add, role.schema(), None, scan::ROWS);
         rows.await?.try_collect().await
@@ -291,9 +324,7 @@ impl Catalog {
         let files = self.files.entry((role, month)).or_default();
         files.retain(|file| old.iter().all(|old| old.add.path != file.add.path));
         for rows in pieces {
-            let encoded = spawn_blocking(move || encode_batch(&rows)).await??;
-            let mut add = self.tables.of(role).write(month, encoded).await?;
-            add.partition_values.insert(ROLE.to_string(), role.name().to_string());
+            let add = write(&self.tables, role, month, self.tables.range, rows).await?;
             self.written.insert(add.path.clone());
             let file = File::of(add)?;
             files.insert(files.partition_point(|other| other.zips.first <= file.zips.first), file);
@@ -319,7 +350,13 @@ impl Catalog {
     fn part_rows(&self) -> usize {
         let parts = self.listed(Role::Listings, listings_month()).iter();
         let listings: usize = parts.map(|file| file.rows).sum();
-        (listings / PARTS).clamp(self.limits.part_rows, PART_ROWS_MAX)
+        let parts = (PARTS * ranges::width(self.tables.range)).div_ceil(ranges::width(ranges::ALL));
+        (listings / parts).clamp(self.limits.part_rows, PART_ROWS_MAX)
+    }
+
+    /// Scales a file size with the size of a part.
+    fn grown(&self, rows: usize) -> usize {
+        rows * (self.part_rows() / self.limits.part_rows).min(GROWTH_MAX)
     }
 
     /// Cuts sorted rows at the first boundary of a part after every `rows_min` rows. The state of
@@ -352,6 +389,19 @@ impl Catalog {
         });
         slices.collect()
     }
+}
+
+async fn write(
+    tables: &Tables,
+    role: Role,
+    month: Month,
+    range: SlotRange,
+    rows: RecordBatch,
+) -> Result<Add, WarehouseError> {
+    let encoded = spawn_blocking(move || encode_batch(&rows)).await??;
+    let mut add = tables.of(role).write_in(month, range, false, encoded).await?;
+    add.partition_values.insert(ROLE.to_string(), role.name().to_string());
+    Ok(add)
 }
 
 /// Divides ZIPs with the given numbers of rows into pieces of at least `target`, and returns the

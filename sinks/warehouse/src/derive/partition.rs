@@ -16,16 +16,18 @@ use arrow_ipc::writer::StreamWriter;
 use arrow_select::concat::concat_batches;
 use arrow_select::take::take_record_batch;
 use futures_util::TryStreamExt;
+use platbook_protocol::SlotRange;
 use tokio::task::spawn_blocking;
 
 use super::plan::{Slice, hull, range_of};
 use super::{Input, Limits};
 use crate::column::Column;
 use crate::error::WarehouseError;
-use crate::history;
 use crate::month::Month;
+use crate::ranges::has_zip;
 use crate::scan::{self, ZipRange};
 use crate::table::Table;
+use crate::{changes, history};
 
 /// The fixed memory use of a batch, in rows.
 const BATCH_OVERHEAD_ROWS: usize = 32;
@@ -52,22 +54,28 @@ pub(super) struct Partitions {
 }
 
 impl Partitions {
-    /// Reads the rows of `files` that belong to the sorted `slices`.
+    /// Reads the rows of `files` that belong to `slots` and to the sorted `slices`.
     pub(super) async fn read(
         changes: &Table,
+        slots: SlotRange,
         files: &[Input],
         slices: &[Slice],
         limits: Limits,
     ) -> Result<Partitions, WarehouseError> {
         let ranges: Vec<ZipRange> = slices.iter().map(|slice| slice.zips.clone()).collect();
         let hull = hull(&ranges);
-        let columns: Vec<Column> = history::columns_of_changes().collect();
+        let indexed =
+            changes::columns().filter(|column| ["shard", "seq", "digest"].contains(&column.name));
+        let columns: Vec<Column> = history::columns_of_changes().chain(indexed).collect();
         let mut partitions = Partitions::default();
         for (month, file) in files {
+            if hull.as_ref().is_some_and(|zips| !zips.may_be_in(file)) {
+                continue;
+            }
             let batches = scan::rows(changes, file, &columns, hull.as_ref(), scan::ROWS).await?;
             let mut batches = std::pin::pin!(batches);
             while let Some(batch) = batches.try_next().await? {
-                partitions.add(*month, &batch, &ranges)?;
+                partitions.add(*month, &batch, slots, &ranges)?;
                 if partitions.buffered_rows > limits.buffer_rows {
                     let spill = move || partitions.spill().map(|()| partitions);
                     partitions = spawn_blocking(spill).await?.map_err(failed)?;
@@ -81,11 +89,14 @@ impl Partitions {
         &mut self,
         month: Month,
         batch: &RecordBatch,
+        slots: SlotRange,
         ranges: &[ZipRange],
     ) -> Result<(), WarehouseError> {
         let mut indices: BTreeMap<usize, Vec<u32>> = BTreeMap::new();
         for (row, zip) in batch["zip"].as_string::<i32>().iter().enumerate() {
-            if let Some(slice) = zip.and_then(|zip| range_of(ranges, zip)) {
+            if let Some(slice) =
+                zip.filter(|zip| has_zip(slots, zip)).and_then(|zip| range_of(ranges, zip))
+            {
                 indices.entry(slice).or_default().push(row as u32);
             }
         }

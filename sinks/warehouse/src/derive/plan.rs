@@ -4,12 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use arrow_array::cast::AsArray;
 use futures_util::TryStreamExt;
+use platbook_protocol::SlotRange;
 
 use super::{Input, Limits};
 use crate::changes::MODEL;
 use crate::column::{Column, Kind};
 use crate::error::WarehouseError;
 use crate::listing::Interpreter;
+use crate::ranges::has_zip;
 use crate::rebuild::{Scope, warn_of_other_mapping};
 use crate::scan::{self, ZipRange};
 use crate::table::Table;
@@ -55,9 +57,10 @@ pub(super) struct Census {
 }
 
 impl Census {
-    /// Counts the rows of `files`, or those in the sorted `ranges`.
+    /// Counts the rows of `files` in `slots`, or only those in the sorted `ranges`.
     pub(super) async fn take(
         changes: &Table,
+        slots: SlotRange,
         files: &[Input],
         ranges: Option<&[ZipRange]>,
     ) -> Result<Census, WarehouseError> {
@@ -66,12 +69,17 @@ impl Census {
         let mut census = Census::default();
         let mut has_other_mapping = false;
         for (_, file) in files {
+            if hull.as_ref().is_some_and(|zips| !zips.may_be_in(file)) {
+                continue;
+            }
             let batches = scan::rows(changes, file, &COLUMNS, hull.as_ref(), scan::ROWS).await?;
             let mut batches = std::pin::pin!(batches);
             while let Some(batch) = batches.try_next().await? {
                 let zips: Vec<&str> = batch["zip"].as_string::<i32>().iter().flatten().collect();
                 for run in zips.chunk_by(|a, b| a == b) {
-                    if ranges.is_none_or(|ranges| range_of(ranges, run[0]).is_some()) {
+                    if has_zip(slots, run[0])
+                        && ranges.is_none_or(|ranges| range_of(ranges, run[0]).is_some())
+                    {
                         *census.rows.entry(run[0].to_string()).or_default() += run.len();
                     }
                 }

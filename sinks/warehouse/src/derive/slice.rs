@@ -11,6 +11,7 @@ use arrow_select::filter::filter_record_batch;
 use tokio::task::spawn_blocking;
 
 use super::catalog::{Catalog, listings_month};
+use super::index;
 use super::partition::Rows;
 use super::tables::Role;
 use crate::error::WarehouseError;
@@ -47,6 +48,21 @@ pub(super) async fn apply(
     drop(days);
     apply_history(catalog, zips, rows, period).await?;
     Ok(stale)
+}
+
+/// Applies `rows` to the index.
+pub(super) async fn apply_index(
+    catalog: &mut Catalog,
+    zips: &ZipRange,
+    rows: Rows,
+) -> Result<(), WarehouseError> {
+    if rows.is_empty() {
+        return Ok(());
+    }
+    let stored = catalog.read(Role::Index, listings_month(), zips).await?;
+    let [index, departures] = spawn_blocking(move || index::update(&stored, &rows)).await??;
+    catalog.replace(Role::Index, listings_month(), zips, index).await?;
+    catalog.append(Role::Departures, listings_month(), departures).await
 }
 
 async fn apply_events(

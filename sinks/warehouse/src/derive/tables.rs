@@ -6,6 +6,8 @@ use arrow_schema::SchemaRef;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::ObjectStoreExt;
 use platbook_delta::action::{Action, Add, Domain};
+use platbook_delta::snapshot::Snapshot;
+use platbook_protocol::SlotRange;
 
 use super::watermark::Watermark;
 use crate::column::{Column, arrow_schema};
@@ -13,10 +15,10 @@ use crate::compact::removed;
 use crate::error::WarehouseError;
 use crate::fold::SOURCE;
 use crate::table::{Committed, Table};
-use crate::{history, market};
+use crate::{history, market, ranges};
 
 /// The directory of the state table. The last component is its format level.
-pub(crate) const STATE_TABLE: &str = "_derivation/1";
+pub const STATE_TABLE: &str = "_derivation/1";
 /// The partition value that holds a file's [`Role`] in the state table.
 pub(super) const ROLE: &str = "role";
 /// The number of files whose existence is checked concurrently.
@@ -24,7 +26,7 @@ const CHECKS_MAX: usize = 16;
 
 /// A class of files that are updated in the same way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Role {
+pub(crate) enum Role {
     /// The state of the listings. Each file is one part.
     Listings,
     /// The state of the daily statistics.
@@ -35,10 +37,14 @@ pub(super) enum Role {
     ImmutableEvents,
     MarketDays,
     ZipDays,
+    /// The [index](super::index).
+    Index,
+    /// The listings that have moved out of a ZIP.
+    Departures,
 }
 
 /// The stored name of each role, and the index of its public table.
-const ROLES: [(Role, &str, Option<usize>); 8] = [
+const ROLES: [(Role, &str, Option<usize>); 10] = [
     (Role::Listings, "listings", None),
     (Role::Cells, "cells", None),
     (Role::OpenIntervals, "open", Some(0)),
@@ -47,6 +53,8 @@ const ROLES: [(Role, &str, Option<usize>); 8] = [
     (Role::ImmutableEvents, "immutable", Some(1)),
     (Role::MarketDays, "market-days", Some(2)),
     (Role::ZipDays, "zip-days", Some(3)),
+    (Role::Index, "index", None),
+    (Role::Departures, "departures", None),
 ];
 const PUBLIC: [&str; 4] =
     [history::TABLE, market::EVENTS_TABLE, market::ALL_MARKETS_TABLE, market::TABLE];
@@ -62,7 +70,7 @@ fn columns(table: usize) -> Vec<Column> {
 
 impl Role {
     /// Returns the role of a file that the state table lists.
-    pub(super) fn of(file: &Add) -> Option<Role> {
+    pub(crate) fn of(file: &Add) -> Option<Role> {
         let name = file.partition_values.get(ROLE)?;
         ROLES.iter().find(|role| role.1 == name).map(|role| role.0)
     }
@@ -79,29 +87,42 @@ impl Role {
         self.table().is_some()
     }
 
-    pub(super) fn schema(self) -> SchemaRef {
+    pub(crate) fn schema(self) -> SchemaRef {
         self.table().map_or_else(market::state_schema, |table| arrow_schema(columns(table)))
     }
 }
 
+/// The tables, with only the files of one range.
 #[derive(Clone, Debug)]
 pub(super) struct Tables {
+    pub(super) range: SlotRange,
     pub(super) state: Table,
     public: Vec<Table>,
 }
 
 impl Tables {
     /// Opens or creates the tables next to `changes`.
-    pub(super) async fn open(changes: &Table) -> Result<Tables, WarehouseError> {
+    pub(super) async fn open(changes: &Table, range: SlotRange) -> Result<Tables, WarehouseError> {
         let open = |name: &'static str, columns: Vec<Column>| {
             let storage = changes.storage().clone();
-            Table::open_or_create(storage, name, changes.clock().clone(), columns.into_iter())
+            Table::open_or_create(
+                storage,
+                name,
+                changes.clock().clone(),
+                columns.into_iter(),
+                ranges::scope(&[range]),
+            )
         };
         let mut public = Vec::new();
         for (index, name) in PUBLIC.into_iter().enumerate() {
             public.push(open(name, columns(index)).await?);
         }
-        Ok(Tables { state: open(STATE_TABLE, Vec::new()).await?, public })
+        Ok(Tables { range, state: open(STATE_TABLE, Vec::new()).await?, public })
+    }
+
+    /// Returns `false` if the range has been divided.
+    pub(super) fn has_range(&self) -> bool {
+        Watermark::ranges(&self.state).contains(&self.range)
     }
 
     /// Returns the table in whose directory the files of a role are.
@@ -116,29 +137,56 @@ impl Tables {
     ///
     /// Fails before changing a table if one of its files no longer exists.
     pub(super) async fn publish(&mut self) -> Result<(), WarehouseError> {
+        self.state.refresh().await?;
+        if Watermark::of(&self.state, self.range).is_none() {
+            return Ok(());
+        }
+        let mut wider = self.publish_own().await?;
+        while let Some(range) = wider {
+            wider = Tables::open(&self.state, range).await?.publish_own().await?;
+        }
+        Ok(())
+    }
+
+    /// Publishes this range. If a file also has rows of others, as after a division or another
+    /// engine's compaction, it instead returns the range that must be published in one commit.
+    async fn publish_own(&mut self) -> Result<Option<SlotRange>, WarehouseError> {
+        let range = self.range;
         for (index, table) in self.public.iter_mut().enumerate() {
             loop {
                 // The state is read after the table, so an older round never replaces a newer one.
+                table.refresh().await?;
                 self.state.refresh().await?;
-                if Watermark::of(&self.state).is_none() {
-                    return Ok(());
-                }
                 let state = self.state.snapshot();
+                let paths = table.snapshot().files.keys().chain(state.files.keys());
+                let hull = paths.map(|path| ranges::of(path)).fold(range, ranges::hull);
+                if hull != range {
+                    return Ok(Some(hull));
+                }
                 let mut files = state.files.clone();
                 files.retain(|_, file| Role::of(file).and_then(Role::table) == Some(index));
                 for file in files.values_mut() {
                     file.partition_values.remove(ROLE);
                 }
-                let mut domains = state.domains.clone();
+                let mut domains = domains_of(state, range);
                 domains.retain(|key, _| table.name() == history::TABLE && key.starts_with(SOURCE));
                 check_existence(table, &files).await?;
-                if commit_contents(table, &files, &domains).await? == Committed::Done {
+                if commit_contents(table, range, &files, &domains).await? == Committed::Done {
                     break;
                 }
             }
         }
-        Ok(())
+        Ok(None)
     }
+}
+
+/// Returns Platbook's domains that concern a range.
+fn domains_of(table: &Snapshot, range: SlotRange) -> BTreeMap<String, String> {
+    let own = table
+        .domains
+        .iter()
+        .filter(|(key, _)| key.starts_with("platbook.") && ranges::touches(key, &[range]));
+    own.map(|(key, value)| (key.clone(), value.clone())).collect()
 }
 
 /// Fails unless all `files` that the table does not list yet are in the storage.
@@ -154,9 +202,11 @@ async fn check_existence(
     Ok(())
 }
 
-/// Sets the files of a table and its `platbook.` domains, unless it has changed since it was read.
+/// Sets the files and domains of a range, unless they have changed since they were read. The table
+/// must list only that range's files.
 pub(super) async fn commit_contents(
     table: &mut Table,
+    range: SlotRange,
     files: &BTreeMap<String, Add>,
     domains: &BTreeMap<String, String>,
 ) -> Result<Committed, WarehouseError> {
@@ -166,8 +216,8 @@ pub(super) async fn commit_contents(
     let mut actions: Vec<Action> = old.map(|file| removed(file, now, true)).collect();
     let new = files.values().filter(|file| !before.files.contains_key(&file.path));
     actions.extend(new.cloned().map(Action::Add));
-    let own = before.domains.keys().filter(|key| key.starts_with("platbook."));
-    for key in own.filter(|key| !domains.contains_key(*key)).chain(domains.keys()) {
+    let own = domains_of(before, range);
+    for key in own.keys().filter(|key| !domains.contains_key(*key)).chain(domains.keys()) {
         let value = domains.get(key);
         if value != before.domains.get(key) {
             actions.push(Action::DomainMetadata(Domain {
@@ -180,6 +230,7 @@ pub(super) async fn commit_contents(
     if actions.is_empty() {
         return Ok(Committed::Done);
     }
-    let version = before.version;
-    table.commit("WRITE", &actions, |table| table.version == version).await
+    let paths: Vec<String> = before.files.keys().cloned().collect();
+    let is_same = |now: &Snapshot| now.files.keys().eq(&paths) && domains_of(now, range) == own;
+    table.commit("WRITE", &actions, is_same).await
 }

@@ -5,16 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::ObjectStoreExt;
 use platbook_delta::action::{Action, Add, CommitInfo};
-use platbook_protocol::TimeMs;
+use platbook_protocol::{SlotRange, TimeMs};
 use serde::{Deserialize, Serialize};
 
 use super::plan::Census;
 use super::{Input, input};
 use crate::calendar::Calendar;
 use crate::error::WarehouseError;
-use crate::table::{MONTH, Table};
+use crate::table::{Table, month_of};
+use crate::{audit, ranges};
 
-/// Domain key of the watermark in the state table.
+/// Domain key of a range's watermark in the state table. Before its first round, the value is null.
 const WATERMARK: &str = "platbook.watermark";
 /// Increase this when the definition of a derived column changes, which causes a rebuild.
 const DEFINITIONS: u32 = 3;
@@ -24,18 +25,24 @@ const AHEAD_MS_MAX: u64 = 24 * 60 * 60 * 1_000;
 const READS_MAX: usize = 16;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Watermark {
+pub(crate) struct Watermark {
     definitions: u32,
     time_zone: String,
     /// The id and version of `listing_changes`.
     table: String,
-    pub(super) version: u64,
+    pub(crate) version: u64,
     /// The commit with that version, which reveals whether the table was rolled back.
     commit: Option<CommitInfo>,
     /// The time of the round, in milliseconds since 1970.
     time: u64,
     /// Whether the round used rows whose columns must be recomputed.
     pub(super) has_outdated_rows: bool,
+    /// Whether the range has an index, which earlier releases did not write.
+    #[serde(default)]
+    pub(crate) has_index: bool,
+    /// The [`audit::count`] at that version.
+    #[serde(default)]
+    commits: Option<i64>,
 }
 
 /// The changes to `listing_changes` since a watermark.
@@ -48,8 +55,16 @@ pub(super) struct Increment {
 }
 
 impl Watermark {
-    pub(super) fn of(state: &Table) -> Option<Watermark> {
-        serde_json::from_str(state.snapshot().domains.get(WATERMARK)?).ok()
+    pub(crate) fn of(state: &Table, range: SlotRange) -> Option<Watermark> {
+        serde_json::from_str(state.snapshot().domains.get(&ranges::domain(WATERMARK, range))?).ok()
+    }
+
+    /// Returns the ranges into which the derived tables are divided.
+    pub(crate) fn ranges(state: &Table) -> Vec<SlotRange> {
+        let keys = state.snapshot().domains.range(WATERMARK.to_string()..).map(|(key, _)| key);
+        let found: Vec<_> =
+            keys.take_while(|key| key.starts_with(WATERMARK)).map(|key| ranges::of(key)).collect();
+        if found.is_empty() { vec![ranges::ALL] } else { found }
     }
 
     /// Returns the watermark of a round that starts now. Its time does not follow a clock that is
@@ -69,16 +84,19 @@ impl Watermark {
             commit: changes.head().cloned(),
             time: previous.filter(|time| *time <= now + AHEAD_MS_MAX).unwrap_or(0).max(now),
             has_outdated_rows: false,
+            has_index: true,
+            commits: Some(audit::count(changes.snapshot())),
         }
     }
 
-    pub(super) fn time(&self) -> TimeMs {
+    pub(crate) fn time(&self) -> TimeMs {
         TimeMs(self.time)
     }
 
     /// Returns the domain's key and value.
-    pub(super) fn domain(&self) -> (String, String) {
-        (WATERMARK.to_string(), serde_json::to_string(self).expect("strings and numbers serialize"))
+    pub(super) fn domain(watermark: Option<&Watermark>, range: SlotRange) -> (String, String) {
+        let value = serde_json::to_string(&watermark).expect("strings and numbers serialize");
+        (ranges::domain(WATERMARK, range), value)
     }
 
     /// Returns the changes up to `next`, or `None` if the derived tables must be rebuilt.
@@ -86,6 +104,7 @@ impl Watermark {
         &self,
         changes: &Table,
         next: &Watermark,
+        range: SlotRange,
     ) -> Result<Option<Increment>, WarehouseError> {
         let day = |time: TimeMs| Calendar::of(changes).map(|calendar| calendar.day(time));
         let is_continued = self.definitions == next.definitions
@@ -102,16 +121,18 @@ impl Watermark {
         let versions = stream::iter(self.version + 1..=next.version);
         let mut commits =
             versions.map(|version| changes.commit_actions(version)).buffered(READS_MAX);
+        let mut count = self.commits;
         while let Some(actions) = commits.try_next().await? {
-            match actions.map_or(Effect::Unknown, Effect::of) {
+            let actions = actions.filter(|actions| audit::continues(&mut count, actions));
+            match actions.map_or(Effect::Unknown, |actions| Effect::of(actions, range)) {
                 Effect::Append(files) => increment.files.extend(files),
                 Effect::Delete { removed, added } => {
-                    increment.stale.extend(shrunk_zips(changes, &removed, &added).await?);
+                    increment.stale.extend(shrunk_zips(changes, range, &removed, &added).await?);
                 }
                 Effect::Unknown => return Ok(None),
             }
         }
-        Ok(Some(increment))
+        Ok(count.is_none_or(|_| count == next.commits).then_some(increment))
     }
 }
 
@@ -127,7 +148,8 @@ enum Effect {
 }
 
 impl Effect {
-    fn of(actions: Vec<Action>) -> Effect {
+    fn of(actions: Vec<Action>, range: SlotRange) -> Effect {
+        let is_own = |path: &str| ranges::touches(path, &[range]);
         let mut operation = None;
         let mut added = Vec::new();
         let mut removed = Vec::new();
@@ -136,15 +158,17 @@ impl Effect {
                 Action::CommitInfo(info) if info.engine_info.starts_with("Platbook/") => {
                     operation = Some(info.operation);
                 }
-                Action::Add(file) if file.data_change => {
-                    let month = file.partition_values.get(MONTH.name).and_then(|m| m.parse().ok());
-                    added.push(input(month, file));
+                Action::Add(file) if file.data_change && is_own(&file.path) => {
+                    added.push(input(month_of(&file), file));
                 }
-                Action::Remove(file) if file.data_change => removed.push(file.path),
+                Action::Remove(file) if file.data_change && is_own(&file.path) => {
+                    removed.push(file.path)
+                }
                 _ => {}
             }
         }
         match operation.as_deref() {
+            Some(audit::RECOVER) => Effect::Unknown,
             Some("DELETE") => Effect::Delete { removed, added },
             Some(_) if removed.is_empty() => Effect::Append(added),
             None if removed.is_empty() && added.is_empty() => Effect::Append(added),
@@ -156,6 +180,7 @@ impl Effect {
 /// Returns the ZIPs that have fewer rows in the `added` files than in the `removed` ones.
 async fn shrunk_zips(
     changes: &Table,
+    range: SlotRange,
     removed: &[String],
     added: &[Input],
 ) -> Result<Vec<String>, WarehouseError> {
@@ -172,8 +197,8 @@ async fn shrunk_zips(
         };
         files.push(input(None, file));
     }
-    let before = Census::take(changes, &files, None).await?.rows;
-    let after = Census::take(changes, added, None).await?.rows;
+    let before = Census::take(changes, range, &files, None).await?.rows;
+    let after = Census::take(changes, range, added, None).await?.rows;
     let shrunk = before.into_iter().filter(|(zip, rows)| after.get(zip) != Some(rows));
     Ok(shrunk.map(|(zip, _)| zip).collect())
 }

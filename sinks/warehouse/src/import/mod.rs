@@ -12,6 +12,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, ensure};
 use platbook_delta::action::{Action, Add};
+use platbook_delta::scope::Scope;
 use platbook_delta::snapshot::Snapshot;
 use platbook_input::Record;
 use platbook_program::max_deletes::{MaxDeletes, is_allowed};
@@ -113,7 +114,8 @@ pub async fn run(args: ImportArgs) -> anyhow::Result<()> {
     let clock = Clock::system();
     let now = clock.wall();
     let storage = args.at.open_or_create().await?;
-    let mut table = Table::open_or_create(storage, changes::TABLE, clock, columns()).await?;
+    let mut table =
+        Table::open_or_create(storage, changes::TABLE, clock, columns(), Scope::all()).await?;
     let at = Calendar::of(&table)?.resolve(as_of.in_zone(args.zone.time_zone.as_ref()));
     ensure!(at < now, "--as-of {} is not in the past", args.as_of);
     // From that time on, the change stream is more precise than any snapshot.

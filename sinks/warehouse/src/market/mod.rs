@@ -8,7 +8,7 @@ mod closings;
 mod days;
 mod events;
 mod inventory;
-mod state;
+pub(crate) mod state;
 #[cfg(test)]
 mod tests;
 mod update;

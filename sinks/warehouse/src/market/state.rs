@@ -28,7 +28,7 @@ pub(crate) fn schema() -> SchemaRef {
 }
 
 /// Iterates over the ZIP, id and encoded value of each record.
-pub(super) fn records(batches: &[RecordBatch]) -> impl Iterator<Item = (&str, &str, &[u8])> {
+pub(crate) fn records(batches: &[RecordBatch]) -> impl Iterator<Item = (&str, &str, &[u8])> {
     batches.iter().flat_map(|rows| {
         let zips = rows["zip"].as_string::<i32>();
         let ids = rows["id"].as_string::<i32>();
@@ -37,13 +37,13 @@ pub(super) fn records(batches: &[RecordBatch]) -> impl Iterator<Item = (&str, &s
     })
 }
 
-pub(super) fn decode<'a, T: BorrowDecode<'a, ()>>(bytes: &'a [u8]) -> Result<T, WarehouseError> {
+pub(crate) fn decode<'a, T: BorrowDecode<'a, ()>>(bytes: &'a [u8]) -> Result<T, WarehouseError> {
     codec::decode_borrowed(bytes).map_err(|error| WarehouseError::State(error.to_string()))
 }
 
 /// Builds a batch of records.
 #[derive(Default)]
-pub(super) struct StateBuilder {
+pub(crate) struct StateBuilder {
     zips: StringBuilder,
     ids: StringBuilder,
     values: BinaryBuilder,
@@ -51,7 +51,7 @@ pub(super) struct StateBuilder {
 }
 
 impl StateBuilder {
-    pub(super) fn push(&mut self, zip: &str, id: &str, value: &impl Encode) {
+    pub(crate) fn push(&mut self, zip: &str, id: &str, value: &impl Encode) {
         let mut buffer = std::mem::take(&mut self.buffer);
         buffer.clear();
         codec::encode_into(value, &mut buffer);
@@ -69,13 +69,13 @@ impl StateBuilder {
         }
     }
 
-    pub(super) fn push_encoded(&mut self, zip: &str, id: &str, value: &[u8]) {
+    pub(crate) fn push_encoded(&mut self, zip: &str, id: &str, value: &[u8]) {
         self.zips.append_value(zip);
         self.ids.append_value(id);
         self.values.append_value(value);
     }
 
-    pub(super) fn finish(mut self) -> Result<RecordBatch, ArrowError> {
+    pub(crate) fn finish(mut self) -> Result<RecordBatch, ArrowError> {
         let columns: Vec<ArrayRef> = vec![
             Arc::new(self.zips.finish()),
             Arc::new(self.ids.finish()),

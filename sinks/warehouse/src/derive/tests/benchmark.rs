@@ -6,6 +6,7 @@ use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
 use object_store::local::LocalFileSystem;
 use platbook_delta::action::Action;
+use platbook_delta::scope::Scope;
 use platbook_program::output;
 use platbook_protocol::listing::parse_time;
 use rand::rngs::StdRng;
@@ -13,7 +14,7 @@ use rand::{RngExt, SeedableRng};
 use serde_json::json;
 
 use crate::changes::{Op, Reason, Row, encode};
-use crate::compact::{Selection, Share, merge_all};
+use crate::compact::{Plan, Selection, merge_all};
 use crate::derive::*;
 use crate::fixtures::row;
 use crate::listing::Interpreter;
@@ -73,15 +74,20 @@ async fn measure(commits: usize) -> Duration {
     let storage = Arc::new(LocalFileSystem::new_with_prefix(dir.path()).unwrap());
     let end = parse_time("2024-03-20 13:00").unwrap();
     let clock = Clock::from_fn(move || end);
-    let table =
-        Table::open_or_create(storage.clone(), changes::TABLE, clock.clone(), changes::columns());
+    let table = Table::open_or_create(
+        storage.clone(),
+        changes::TABLE,
+        clock.clone(),
+        changes::columns(),
+        Scope::all(),
+    );
     let mut table = table.await.unwrap();
     let mut rng = StdRng::seed_from_u64(1);
     let mut writing = Duration::ZERO;
     let mut compacting = Duration::ZERO;
     for ago in (0..commits as u64).rev() {
         writing += write(&mut table, &mut rng, TimeMs(end.0 - ago * INTERVAL_MS)).await;
-        let merge = async { merge_all(&mut table, Selection::Due(Share::ALL)).await.unwrap() };
+        let merge = async { merge_all(&mut table, &Plan::whole(Selection::Due)).await.unwrap() };
         compacting += timed(merge).await;
     }
     let round = async || derive(storage.clone(), &clock, Mode::Incremental).await.unwrap();

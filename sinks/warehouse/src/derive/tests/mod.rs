@@ -1,6 +1,7 @@
 //! Compares incrementally derived tables with tables that are built from all changes at once.
 
 mod benchmark;
+mod index;
 
 use futures_util::TryStreamExt;
 use object_store::ObjectStoreExt;
@@ -19,7 +20,7 @@ use super::*;
 use crate::calendar::ZoneArgs;
 use crate::changes::{Op, Reason, Row, encode};
 use crate::column::Column;
-use crate::compact::{Selection, merge_all};
+use crate::compact::{Plan, Selection, merge_all};
 use crate::fixtures::{cell, row, table};
 use crate::fold::last_whole_month;
 use crate::listing::Interpreter;
@@ -84,8 +85,9 @@ impl Warehouse {
     }
 
     async fn derive(&self) -> Derived {
-        let storage = self.changes.storage().clone();
-        derive_within(storage, &self.clock(), Mode::Incremental, SMALL).await.unwrap()
+        derive_within(&self.open(changes::TABLE).await, ranges::ALL, Mode::Incremental, SMALL)
+            .await
+            .unwrap()
     }
 
     /// Runs a round as if the process died after committing to only `commits` of the [`LOGS`].
@@ -118,7 +120,9 @@ impl Warehouse {
             let bytes = storage.get(&file.location).await.unwrap().bytes().await.unwrap();
             copy.put(&file.location, bytes.into()).await.unwrap();
         }
-        derive(copy.clone(), &self.clock(), Mode::Rebuild).await.unwrap();
+        // The reference is never divided.
+        let changes = Table::open(copy.clone(), changes::TABLE, self.clock()).await.unwrap();
+        derive_range(&changes, ranges::ALL, Mode::Rebuild).await.unwrap();
         for (name, columns) in [
             (history::TABLE, history::columns().collect::<Vec<_>>()),
             (market::EVENTS_TABLE, market::event_columns().collect()),
@@ -288,11 +292,18 @@ async fn simulate(seed: u64) -> [usize; 2] {
         warehouse.now.0 += feed.pick(&[1, 1, 5, 13, 30, 30, 100, 400]) * HOUR_MS;
         let rows = feed.advance(from, warehouse.now);
         warehouse.append(&rows.iter().map(Written::row).collect::<Vec<_>>()).await;
+        if round % 10 == 0 {
+            let shards = SlotRange::partition(1 << (round / 10));
+            Layout::refine(&mut warehouse.changes, &shards[..=round / 10]).await.unwrap();
+        }
+        index::assert_latest_rows(&warehouse).await;
         let mut is_plain = false;
         match feed.rng.random_range(0..12) {
             0..3 => warehouse.derive_until_killed(feed.rng.random_range(0..LOGS.len())).await,
             3 => drop(tokio::join!(warehouse.derive(), warehouse.derive())),
-            4 => drop(merge_all(&mut warehouse.changes, Selection::Small).await.unwrap()),
+            4 => drop(
+                merge_all(&mut warehouse.changes, &Plan::whole(Selection::Small)).await.unwrap(),
+            ),
             5 => warehouse.forget(&format!("L{}", feed.rng.random_range(0..LISTINGS))).await,
             _ => is_plain = !rows.is_empty(),
         }
@@ -326,7 +337,7 @@ async fn a_round_reads_only_new_rows_and_rewrites_only_their_part() {
     assert_eq!(warehouse.derive().await.rows, ZIPS);
     let before = warehouse.open(history::TABLE).await;
     warehouse.put(3..4, 900).await;
-    merge_all(&mut warehouse.changes, Selection::Small).await.unwrap();
+    merge_all(&mut warehouse.changes, &Plan::whole(Selection::Small)).await.unwrap();
     assert_eq!(warehouse.derive().await.rows, 1);
     let after = warehouse.open(history::TABLE).await;
     assert_eq!([before.files().count(), after.snapshot().removed.len()], [4, 1]);
@@ -381,6 +392,7 @@ async fn lost_files_and_a_restored_log_cause_a_rebuild() {
 async fn the_stored_state_of_each_level_is_continued() {
     continue_sample("tests/stored/derivation-1.tar.gz").await;
     continue_sample("tests/stored/columns-3.tar.gz").await;
+    continue_sample("tests/stored/derivation-3.tar.gz").await;
 }
 
 async fn continue_sample(path: &str) {
@@ -391,8 +403,9 @@ async fn continue_sample(path: &str) {
     let storage = Arc::new(LocalFileSystem::new_with_prefix(dir.path().join("warehouse")).unwrap());
     let changes = Table::open(storage, changes::TABLE, Clock::system()).await.unwrap();
     let mut warehouse = Warehouse { changes, now: TimeMs(0) };
+    let range = Watermark::ranges(&warehouse.open(STATE_TABLE).await)[0];
     warehouse.now.0 =
-        Watermark::of(&warehouse.open(STATE_TABLE).await).unwrap().time().0 + 48 * HOUR_MS;
+        Watermark::of(&warehouse.open(STATE_TABLE).await, range).unwrap().time().0 + 48 * HOUR_MS;
     let body = br#"{"StandardStatus":"Active","ListPrice":480000}"#;
     let cut = Row {
         zip: "97024",
@@ -402,4 +415,5 @@ async fn continue_sample(path: &str) {
     warehouse.append(&[cut]).await;
     assert_eq!(warehouse.derive().await.rows, 1);
     warehouse.assert_equals_rebuild("sample").await;
+    index::assert_latest_rows(&warehouse).await;
 }

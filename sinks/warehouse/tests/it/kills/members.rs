@@ -118,7 +118,7 @@ async fn derived_tables_equal_a_rebuild_after_kills_and_a_split() {
         write_until(&client, &mut rng, &members, DERIVED_AT).await;
     }
 
-    // The other member takes over from the one that has updated the derived tables.
+    // The other member takes over the ranges of one that has updated its derived tables.
     let mut members = Vec::from(members);
     let first = usize::from(members[1].metric(DERIVED_AT).await > Some(0.0));
     members.remove(first);
@@ -133,9 +133,38 @@ async fn derived_tables_equal_a_rebuild_after_kills_and_a_split() {
     assert!(
         incremental[0].as_array().into_iter().flatten().all(|table| table[0].as_u64() > Some(10))
     );
-    warehouse.act(&["rebuild"]);
+    assert!(warehouse.run("status")["ranges"].as_u64() > Some(1));
+    let mut listings = 0;
+    for part in ["0/2", "1/2"] {
+        warehouse.act(&["rebuild", "--part", part]);
+        let report = warehouse.act(&["verify", "--router", &warehouse.router, "--part", part]);
+        listings += report["listings"].as_u64().expect("a number");
+    }
+    assert_eq!(warehouse.verify()["listings"], listings);
     assert_eq!(incremental, digests(&warehouse, &today));
     warehouse.count_rows();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_listings_of_an_overwritten_commit_are_stored_again() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let cluster = beside::store(dir.path(), 1).await.expect("a store");
+    let client = client(&cluster);
+    let warehouse = Warehouse::of(&cluster, dir.path());
+    warehouse.catch_up();
+    let _member = Member::start(&warehouse, "a");
+    let mut versions = Vec::new();
+    // These listings share a ZIP, so the later commits hide the loss from the stream position.
+    for number in [0, 3, 6] {
+        crate::store::put(&client, number, 1_000).await;
+        warehouse.verify();
+        versions.push(warehouse.version());
+    }
+    warehouse.write_commit(versions[0], "");
+    assert_eq!(warehouse.verify()["listings"], 3);
+    assert_eq!(warehouse.run("status")["overwritten_before"], versions[0] + 1);
+    warehouse.run("compact");
+    assert_eq!(warehouse.query("SELECT count(*) FROM listing_changes"), json!([[3]]));
 }
 
 /// With a commit per second, a minute produces as many files as an hour does by default.

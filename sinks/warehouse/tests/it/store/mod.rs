@@ -87,6 +87,29 @@ impl Warehouse {
         succeeded(&output.expect("Python runs"));
     }
 
+    /// Divides the tables into equal slot ranges, as the members of a group would.
+    pub(crate) fn divide(&self, ranges: usize) {
+        let boundary = |at: usize| {
+            let domain = format!("platbook.range-{}", (at << 16) / ranges);
+            json!({"domainMetadata": {"domain": domain, "configuration": "{}", "removed": false}})
+                .to_string()
+                + "\n"
+        };
+        self.write_commit(self.version() + 1, &(1..ranges).map(boundary).collect::<String>());
+    }
+
+    pub(crate) fn version(&self) -> u64 {
+        self.run("status")["version"].as_u64().expect("a number")
+    }
+
+    /// Creates or overwrites a commit of `listing_changes`.
+    pub(crate) fn write_commit(&self, version: u64, actions: &str) {
+        let path = self.dir.join(format!("listing_changes/_delta_log/{version:020}.json"));
+        let info =
+            json!({"commitInfo": {"timestamp": Clock::system().wall().0, "operation": "TEST"}});
+        std::fs::write(path, format!("{info}\n{actions}")).expect("the commit is written");
+    }
+
     /// Creates a warehouse in a bucket.
     pub(crate) fn in_bucket(
         cluster: &Cluster,

@@ -15,10 +15,13 @@ use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
 
 /// A file of known size.
 #[derive(Clone, Debug)]
-pub(crate) struct FileReader {
-    pub(crate) storage: Arc<dyn ObjectStore>,
-    pub(crate) path: Path,
-    pub(crate) size: u64,
+pub struct FileReader {
+    /// The store that holds the file.
+    pub storage: Arc<dyn ObjectStore>,
+    /// The location in that store.
+    pub path: Path,
+    /// The size in bytes.
+    pub size: u64,
 }
 
 fn failed(error: object_store::Error) -> ParquetError {

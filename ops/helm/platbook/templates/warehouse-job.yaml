@@ -1,0 +1,25 @@
+{{- $job := .Values.warehouse.job | default dict }}
+{{- with $job.command }}
+{{- $parts := $job.parts | default 16 | int }}
+{{- $at := required "warehouse.job requires warehouse.to" $.Values.warehouse.to }}
+{{- $args := list "warehouse" . "--at" $at "--part" (printf "$(JOB_COMPLETION_INDEX)/%d" $parts) }}
+{{- /* A Job's pods are immutable, so each revision has its own Job. Its labels differ from the
+members', whose Service and disruption budget must not select it. */}}
+{{- $labels := dict "root" $ "component" "warehouse-job" "suffix" (printf "job-%d" $.Release.Revision) }}
+apiVersion: batch/v1
+kind: Job
+metadata:
+  {{- include "platbook.metadata" $labels | nindent 2 }}
+spec:
+  completionMode: Indexed
+  completions: {{ $parts }}
+  parallelism: {{ $job.parallelism | default 4 }}
+  backoffLimitPerIndex: 2
+  template:
+    metadata:
+      labels:
+        {{- include "platbook.labels" $labels | nindent 8 }}
+    spec:
+      restartPolicy: Never
+      {{- include "platbook.pod" (dict "root" $ "component" "warehouse" "values" $.Values.warehouse "role" "client" "args" $args) | nindent 6 }}
+{{- end }}

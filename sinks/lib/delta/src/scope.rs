@@ -1,0 +1,69 @@
+//! Selects the part of a table's state that a process keeps in memory.
+
+use std::fmt;
+use std::sync::Arc;
+
+use crate::action::Action;
+use crate::snapshot::Snapshot;
+
+type Filter = dyn Fn(&str) -> bool + Send + Sync;
+
+/// The files of a snapshot. Every snapshot has the protocol, metadata, transactions and domains.
+#[derive(Clone)]
+pub struct Scope {
+    paths: Option<Arc<Filter>>,
+    bytes_max: i64,
+    pub(crate) has_tombstones: bool,
+}
+
+impl fmt::Debug for Scope {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Scope").field("has_files", &self.has_files()).finish_non_exhaustive()
+    }
+}
+
+impl Scope {
+    /// Selects no files, which is enough for appending.
+    pub fn header() -> Scope {
+        Scope { paths: None, bytes_max: i64::MAX, has_tombstones: false }
+    }
+
+    /// Selects the live files whose path satisfies `filter`.
+    pub fn files(filter: impl Fn(&str) -> bool + Send + Sync + 'static) -> Scope {
+        Scope { paths: Some(Arc::new(filter)), ..Scope::header() }
+    }
+
+    /// Selects all files and tombstones.
+    pub fn all() -> Scope {
+        Scope::files(|_| true).with_tombstones()
+    }
+
+    /// Adds the tombstones of the selected paths.
+    pub fn with_tombstones(self) -> Scope {
+        Scope { has_tombstones: true, ..self }
+    }
+
+    /// Omits files that are larger than `bytes_max`.
+    pub fn up_to(self, bytes_max: i64) -> Scope {
+        Scope { bytes_max, ..self }
+    }
+
+    pub(crate) fn has_files(&self) -> bool {
+        self.paths.is_some()
+    }
+
+    pub(crate) fn includes(&self, path: &str) -> bool {
+        self.paths.as_ref().is_some_and(|filter| filter(path))
+    }
+
+    /// Applies an action to a snapshot that has this scope.
+    pub fn apply(&self, snapshot: &mut Snapshot, action: Action) {
+        match action {
+            Action::Add(file) if file.size > self.bytes_max || !self.includes(&file.path) => {}
+            Action::Remove(file) if !(self.has_tombstones && self.includes(&file.path)) => {
+                snapshot.files.remove(&file.path);
+            }
+            action => snapshot.apply(action),
+        }
+    }
+}

@@ -1,0 +1,211 @@
+//! Plans queries against the latest version of the tables.
+//!
+//! A table's log is read when a query first names the table, and then followed. A session pins the
+//! versions that it has read only until its plan has chosen the files.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use datafusion::execution::context::SQLOptions;
+use datafusion::execution::memory_pool::FairSpillPool;
+use datafusion::execution::object_store::ObjectStoreUrl;
+use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
+use datafusion::prelude::{DataFrame, SessionConfig, SessionContext};
+use object_store::ObjectStore;
+use platbook_delta::scope::Scope;
+use platbook_server::Clock;
+use platbook_storage::Location;
+use platbook_warehouse::column::Column;
+use platbook_warehouse::error::WarehouseError;
+use platbook_warehouse::lookup::{Freshness, STATE_TABLE, index_scope};
+use platbook_warehouse::table::{Table, optional};
+use platbook_warehouse::{changes, history, market};
+use tokio::sync::{OwnedRwLockReadGuard, RwLock};
+use tokio::time::Instant;
+
+use crate::files::Files;
+use crate::listings_at::{self, ListingsAt};
+use crate::query::{Query, SALES, SALES_SQL};
+use crate::{gaps, json, warnings};
+
+/// The minimum memory that sorting needs.
+const MEMORY_MIB_MIN: usize = 64;
+/// Rows per batch in a query of listing bodies. The memory limit does not count batches in flight.
+const BODY_ROWS: usize = 1_024;
+pub(crate) const TABLES: [&str; 5] = [
+    changes::TABLE,
+    history::TABLE,
+    market::TABLE,
+    market::ALL_MARKETS_TABLE,
+    market::EVENTS_TABLE,
+];
+
+/// A version of a table that does not change while it is held.
+pub(crate) type Pinned = OwnedRwLockReadGuard<Followed, Table>;
+
+#[derive(Debug, Default)]
+pub(crate) struct Followed {
+    table: Option<Table>,
+    /// When the last successful read of the log began.
+    read_at: Option<Instant>,
+}
+
+/// A table whose log is shared by all sessions.
+#[derive(Clone)]
+pub(crate) struct Handle {
+    storage: Arc<dyn ObjectStore>,
+    name: &'static str,
+    scope: Scope,
+    state: Arc<RwLock<Followed>>,
+}
+
+impl Handle {
+    /// Returns a version that has every commit made before this call, or `None` without a table.
+    pub(crate) async fn pin(&self) -> Result<Option<Pinned>, WarehouseError> {
+        let Handle { storage, name, scope, state } = self.clone();
+        let asked = Some(Instant::now());
+        // A task of its own finishes the first read of a long log even if the query times out.
+        let read = tokio::spawn(async move {
+            let mut state = state.write_owned().await;
+            if state.read_at < asked {
+                let began = Instant::now();
+                match &mut state.table {
+                    Some(table) => table.refresh().await?,
+                    none => {
+                        *none = optional(
+                            Table::open_scope(storage, name, Clock::system(), scope).await,
+                        )?
+                    }
+                }
+                state.read_at = Some(began);
+            }
+            Ok(OwnedRwLockReadGuard::try_map(state.downgrade(), |state| state.table.as_ref()).ok())
+        });
+        read.await?
+    }
+}
+
+/// The tables and the memory that all queries of a process share.
+pub(crate) struct Engine {
+    at: Location,
+    url: ObjectStoreUrl,
+    runtime: Arc<RuntimeEnv>,
+    tables: [Handle; 5],
+    /// `listing_changes` and the derivation state, both without files.
+    header: Handle,
+    state: Handle,
+    pub(crate) index: Handle,
+}
+
+impl Engine {
+    pub(crate) fn new(at: &Location, memory_mib: usize) -> anyhow::Result<Engine> {
+        let pool = Arc::new(FairSpillPool::new(memory_mib.max(MEMORY_MIB_MIN) << 20));
+        let runtime = RuntimeEnvBuilder::new().with_memory_pool(pool).build_arc()?;
+        let storage = at.open()?;
+        let url = ObjectStoreUrl::parse("platbook://warehouse")?;
+        runtime.register_object_store(url.as_ref(), storage.clone());
+        // No statement may name a file. Without this store, none could be read if one did.
+        runtime.deregister_object_store(ObjectStoreUrl::local_filesystem().as_ref())?;
+        let handle =
+            |name, scope| Handle { storage: storage.clone(), name, scope, state: Arc::default() };
+        Ok(Engine {
+            at: at.clone(),
+            url,
+            runtime,
+            tables: TABLES.map(|name| handle(name, Scope::files(|_| true))),
+            header: handle(changes::TABLE, Scope::header()),
+            state: handle(STATE_TABLE, Scope::header()),
+            index: handle(STATE_TABLE, index_scope()),
+        })
+    }
+
+    /// Returns `listing_changes` without its files.
+    pub(crate) async fn header(&self) -> Result<Table, WarehouseError> {
+        let missing = || WarehouseError::Missing { table: changes::TABLE.to_string() };
+        Ok(self.header.pin().await?.ok_or_else(missing)?.clone())
+    }
+
+    /// Creates a session in which `query` can be planned.
+    pub(crate) async fn session(&self, query: &Query) -> anyhow::Result<Session> {
+        let mut config = SessionConfig::new().with_information_schema(true);
+        config.options_mut().execution.parquet.pushdown_filters = true;
+        config.options_mut().set("datafusion.execution.time_zone", "+00:00")?;
+        if query.mentions(changes::TABLE) {
+            config = config.with_batch_size(BODY_ROWS);
+        }
+        let mut context = SessionContext::new_with_config_rt(config, self.runtime.clone());
+        json::register(&mut context)?;
+        let header = self.header().await?;
+        context.register_table(gaps::TABLE, Arc::new(gaps::table(&header)?))?;
+        let mut session = Session { context, pins: BTreeMap::new(), warnings: Vec::new() };
+        if TABLES[1..].iter().any(|name| query.reads(name)) {
+            let freshness = Freshness::of(&header, self.state.pin().await?.as_deref());
+            session.warnings.extend(warnings::staleness(freshness, &self.at));
+        }
+        // Every session pins in this order, so no two can wait for each other.
+        for (at, handle @ Handle { name, .. }) in self.tables.iter().enumerate() {
+            if query.reads(name) || (at < 2 && query.mentions(listings_at::NAME)) {
+                // The derived tables are created by the first round of maintenance.
+                let Some(pinned) = handle.pin().await? else { continue };
+                session.pins.insert(name, Arc::new(pinned));
+            }
+            let files = Files::new(&self.url, session.table(name), columns(name).into_iter());
+            session.context.register_table(*name, Arc::new(files))?;
+        }
+        let lists_tables =
+            ["show", "information_schema", "pg_"].iter().any(|word| query.mentions(word));
+        let has_sales = [history::TABLE, market::EVENTS_TABLE]
+            .iter()
+            .all(|name| session.context.table_exist(*name).unwrap_or(false));
+        if has_sales && (lists_tables || query.mentions(SALES)) {
+            let view = session.context.sql(SALES_SQL).await?.into_view();
+            session.context.register_table(SALES, view)?;
+        }
+        let function = ListingsAt {
+            state: session.context.state(),
+            changes: session.table(changes::TABLE),
+            history: session.table(history::TABLE),
+            now: Clock::system().wall(),
+            values: query.values.clone(),
+        };
+        session.context.register_udtf(listings_at::NAME, Arc::new(function));
+        Ok(session)
+    }
+}
+
+fn columns(table: &str) -> Vec<Column> {
+    match table {
+        changes::TABLE => changes::columns().collect(),
+        history::TABLE => history::columns().collect(),
+        market::ALL_MARKETS_TABLE => market::all_markets_columns().collect(),
+        market::EVENTS_TABLE => market::event_columns().collect(),
+        _ => market::columns().collect(),
+    }
+}
+
+/// The context of one query. Drop it once the query has started, because it delays later ones.
+pub(crate) struct Session {
+    pub(crate) context: SessionContext,
+    pins: BTreeMap<&'static str, Arc<Pinned>>,
+    /// Reasons why the result may not be what the user expects.
+    pub(crate) warnings: Vec<String>,
+}
+
+/// Returns the options that forbid every change.
+pub(crate) fn read_only() -> SQLOptions {
+    SQLOptions::new().with_allow_ddl(false).with_allow_dml(false)
+}
+
+impl Session {
+    fn table(&self, name: &str) -> Weak<Pinned> {
+        self.pins.get(name).map(Arc::downgrade).unwrap_or_default()
+    }
+
+    /// Plans a query and binds its parameters.
+    pub(crate) async fn plan(&mut self, query: &Query) -> anyhow::Result<DataFrame> {
+        let rows = self.context.sql_with_options(&query.sql, read_only()).await?;
+        let rows = rows.with_param_values(query.scalars())?;
+        self.warnings.extend(warnings::about(rows.logical_plan()));
+        Ok(rows)
+    }
+}

@@ -1,0 +1,14 @@
+SELECT e.zip, e.id, v.revision, e.day, e.month, e.comparable_price AS close_price,
+  CAST(v.list_price AS DOUBLE) AS list_price,
+  CAST(v.original_list_price AS DOUBLE) AS original_list_price, e.area, e.days_listed, v.city,
+  CASE WHEN v.parcel IS NOT NULL OR v.home_address IS NOT NULL
+    THEN e.zip || '/' || coalesce(v.parcel, '') || '/' || coalesce(v.home_address, '') END AS home
+FROM listing_events AS e LEFT JOIN (
+  SELECT zip, id, revision, close_price, list_price, original_list_price, city, home_address,
+    CASE WHEN regexp_replace(parcel_number, '[1-8]', '') <> parcel_number
+      AND parcel_number NOT LIKE '%E+%'
+      THEN ltrim(lower(translate(parcel_number, '-./ ', '')), '0') END AS parcel,
+    row_number() OVER (PARTITION BY zip, id, close_price ORDER BY valid_from DESC) AS place
+  FROM listing_history WHERE standard_status = 'Closed' AND visibility <> 'hidden'
+) AS v ON v.zip = e.zip AND v.id = e.id AND v.close_price = e.price AND v.place = 1
+WHERE e.event = 'closed' AND e.market = 'sale' AND e.comparable_price IS NOT NULL

@@ -1,0 +1,180 @@
+//! Encrypts and authenticates a connection. A client presents a certificate, or a token as its
+//! password. User and database names are ignored.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{SinkExt, StreamExt};
+use pgwire::api::auth::{self, DefaultServerParameterProvider};
+use pgwire::api::{ClientInfo, DefaultClient, PgWireConnectionState as State};
+use pgwire::messages::response::{GssEncResponse, SslResponse};
+use pgwire::messages::startup::{Authentication, SecretKey};
+use pgwire::messages::{
+    PgWireBackendMessage as Out, PgWireFrontendMessage as In, SslNegotiationMetaMessage as Request,
+};
+use pgwire::tokio::server::PgWireMessageServerCodec;
+use platbook_server::{Caller, Clock, Denial, Peer, Permission};
+use platbook_tls::Stream;
+use tokio::io::{AsyncReadExt, Join, ReadHalf, Take, WriteHalf};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_util::codec::Framed;
+
+use super::catalog::VERSION;
+use super::connection::Connection;
+use super::{Failure, Server, code};
+
+const MESSAGE_BYTES_MAX: u64 = 1 << 20;
+/// The time allowed for each stage of the startup, and for sending an error.
+pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+
+type Tcp = Stream<TcpStream>;
+pub(super) type Socket =
+    Framed<Join<Take<ReadHalf<Tcp>>, WriteHalf<Tcp>>, PgWireMessageServerCodec<()>>;
+
+fn frame(stream: Tcp, peer: &Peer) -> Socket {
+    let (read, write) = tokio::io::split(stream);
+    let client = DefaultClient::new(peer.address, peer.is_encrypted);
+    Framed::new(tokio::io::join(read.take(0), write), PgWireMessageServerCodec::new(client))
+}
+
+/// Reads the next message, within the size limit.
+pub(super) async fn receive(socket: &mut Socket) -> Result<In, Failure> {
+    socket.get_mut().reader_mut().set_limit(MESSAGE_BYTES_MAX);
+    match socket.next().await {
+        Some(Ok(message)) => Ok(message),
+        _ if socket.get_ref().reader().limit() == 0 => {
+            Err(Failure::new(code::LIMIT, "a query or its parameters exceed 1 MiB"))
+        }
+        Some(Err(error)) => Err(Failure::new(code::PROTOCOL, error)),
+        None => Err(Failure::new(code::PROTOCOL, "the connection was closed")),
+    }
+}
+
+/// A client's credentials, which are checked again for every query.
+pub(super) struct Credentials {
+    peer: Peer,
+    token: Option<String>,
+}
+
+impl Credentials {
+    async fn admit(&self, server: &Server) -> Result<Option<Caller>, Denial> {
+        let now = Clock::system().wall().0 / 1_000;
+        if self.peer.certificate.as_ref().is_some_and(|certificate| certificate.ends < now) {
+            return Err(Denial::Rejected("the certificate has expired".to_string()));
+        }
+        // The tables have hidden listings of every ZIP, as an export does.
+        match server.admission.admit(&self.peer, self.token.as_deref(), Permission::Follow).await? {
+            Some(caller) if caller.is_limited() => Err(Denial::Forbidden),
+            caller => Ok(caller),
+        }
+    }
+
+    pub(super) async fn check(&self, server: &Server) -> Result<Option<Caller>, Failure> {
+        self.admit(server).await.map_err(|denial| self.refuse(denial))
+    }
+
+    fn refuse(&self, denial: Denial) -> Failure {
+        let reason = match &denial {
+            Denial::Unencrypted => "this port requires TLS; use sslmode=verify-full",
+            Denial::Forbidden => "queries require the follow permission without a ZIP limit",
+            Denial::Rejected(reason) => reason,
+            _ => "use a token as the password, or present a client certificate",
+        };
+        tracing::info!(target: "audit", from = %self.peer.address, refused = reason, "SQL session");
+        Failure::new(code::CREDENTIALS, reason)
+    }
+}
+
+/// Serves one connection until it ends.
+pub(super) async fn serve(server: Arc<Server>, tcp: TcpStream, address: SocketAddr) {
+    let (mut socket, peer) = match timeout(STEP_TIMEOUT, encrypt(&server, tcp, address)).await {
+        Ok(Ok(opened)) => opened,
+        failed => return tracing::debug!(%address, error = ?failed.map(Result::err), "no session"),
+    };
+    if let Err(failure) = session(&server, &mut socket, peer).await {
+        // The client may be gone already.
+        let _ =
+            timeout(STEP_TIMEOUT, socket.send(Out::ErrorResponse(failure.info("FATAL").into())))
+                .await;
+    }
+    let _ = timeout(STEP_TIMEOUT, socket.close()).await;
+}
+
+async fn encrypt(
+    server: &Server,
+    tcp: TcpStream,
+    address: SocketAddr,
+) -> Result<(Socket, Peer), Failure> {
+    tcp.set_nodelay(true)?;
+    let peer = Peer { address, is_encrypted: false, certificate: None };
+    let mut socket = frame(Stream::Plain(tcp), &peer);
+    let identity = loop {
+        let refusal = match (receive(&mut socket).await?, server.admission.identity()) {
+            (In::SslNegotiation(Request::PostgresSsl(_)), Some(identity)) => break identity,
+            (In::SslNegotiation(Request::PostgresSsl(_)), None) => {
+                Out::SslResponse(SslResponse::Refuse)
+            }
+            (In::SslNegotiation(Request::PostgresGss(_)), _) => {
+                Out::GssEncResponse(GssEncResponse::Refuse)
+            }
+            _ => return Ok((socket, peer)),
+        };
+        socket.send(refusal).await?;
+    };
+    socket.send(Out::SslResponse(SslResponse::Accept)).await?;
+    // This drops any buffered plaintext, which must not pass for a part of the encrypted session.
+    let (read, write) = socket.into_inner().into_inner();
+    let Stream::Plain(tcp) = read.into_inner().unsplit(write) else {
+        return Err(Failure::new(code::PROTOCOL, "the connection is already encrypted"));
+    };
+    let (stream, certificate) = identity.accept_protocol(tcp, Some("postgresql")).await?;
+    let peer = Peer { address, is_encrypted: true, certificate: certificate.map(Arc::new) };
+    Ok((frame(stream, &peer), peer))
+}
+
+async fn session(server: &Server, socket: &mut Socket, peer: Peer) -> Result<(), Failure> {
+    socket.set_state(State::AwaitingStartup);
+    match timeout(STEP_TIMEOUT, receive(socket)).await?? {
+        In::Startup(startup) => auth::protocol_negotiation(socket, &startup).await?,
+        In::CancelRequest(request) => {
+            server.cancellations.cancel(request.pid, &request.secret_key).await;
+            return Ok(());
+        }
+        _ => return Err(Failure::new(code::PROTOCOL, "expected a startup message")),
+    }
+    socket.set_state(State::AuthenticationInProgress);
+    let mut credentials = Credentials { peer, token: None };
+    let caller = match credentials.admit(server).await {
+        Err(Denial::Anonymous) => {
+            socket.send(Out::Authentication(Authentication::CleartextPassword)).await?;
+            if let In::PasswordMessageFamily(reply) =
+                timeout(STEP_TIMEOUT, receive(socket)).await??
+            {
+                credentials.token = Some(reply.into_password()?.password.trim().to_string());
+            }
+            credentials.check(server).await?
+        }
+        admitted => admitted.map_err(|denial| credentials.refuse(denial))?,
+    };
+    let full = |_| Failure::new(code::CONNECTIONS, "too many sessions; see --connections-max");
+    let _permit = server.sessions.try_acquire().map_err(full)?;
+    let (pid, key) = (rand::random::<i32>() & i32::MAX, SecretKey::I32(rand::random()));
+    let (cancel, _registration) = server.cancellations.register(pid, key.clone());
+    socket.set_pid_and_secret_key(pid, key);
+    let mut parameters = DefaultServerParameterProvider::default();
+    parameters.server_version = VERSION.to_string();
+    parameters.client_encoding = Some("UTF8".to_string());
+    parameters.default_transaction_read_only = true;
+    parameters.is_superuser = false;
+    auth::finish_authentication(socket, &parameters).await?;
+    let serving = Connection::new(server, socket, &credentials).run(&cancel);
+    let Some(caller) = caller else { return serving.await };
+    let from = credentials.peer.address;
+    tracing::info!(target: "audit", %from, subject = %caller.name, "SQL session");
+    tokio::select! {
+        ended = serving => ended,
+        () = caller.ended() => Err(Failure::new(code::CREDENTIALS, "the credentials have ended")),
+    }
+}

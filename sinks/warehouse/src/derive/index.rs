@@ -1,0 +1,125 @@
+//! The index: one record per listing and ZIP, with its latest revision and the times of its price
+//! and status changes. It answers questions that would otherwise read a range's whole history.
+//! This module performs no I/O.
+
+use std::collections::BTreeMap;
+
+use arrow_array::cast::AsArray;
+use arrow_array::types::{Date32Type, Int64Type, TimestampMicrosecondType};
+use arrow_array::{Array, ArrayRef, RecordBatch};
+use arrow_schema::DataType;
+use bincode::{Decode, Encode};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::partition::Rows;
+use crate::error::WarehouseError;
+use crate::market::state::{StateBuilder, decode, records};
+use crate::month::Month;
+use crate::stored::{self, StoredRow};
+
+/// A version is marked if it differs from the previous one in any of these columns.
+const SIGNIFICANT: [&str; 8] = [
+    "list_price",
+    "close_price",
+    "standard_status",
+    "visibility",
+    "market",
+    "lease_frequency",
+    "status_on",
+    "price_change_timestamp",
+];
+/// Beyond this number, the oldest marks except the first are dropped.
+const MARKS_MAX: usize = 64;
+
+/// The stored value. Changing its encoding requires a new format level.
+#[derive(Debug, Default, Encode, Decode)]
+pub(crate) struct Entry {
+    /// The revision of the latest row from the store, whether it is live, and its digest.
+    pub(crate) latest: Option<(u64, bool, i64)>,
+    /// The start of the partition and the `changed_at` of each marked version, in milliseconds.
+    pub(crate) marks: Vec<(u64, u64)>,
+    /// The hash of the significant columns of the last marked version.
+    terms: u64,
+    has_moved: bool,
+}
+
+struct Change<'a> {
+    row: StoredRow<'a>,
+    month: u64,
+    terms: u64,
+    is_move: bool,
+}
+
+impl Entry {
+    fn apply(&mut self, Change { row, month, terms, is_move }: &Change<'_>) {
+        if !row.is_imported() {
+            let digest = if row.is_live { row.digest } else { 0 };
+            self.latest = self.latest.max(Some((row.revision, row.is_live, digest)));
+        }
+        self.has_moved |= is_move;
+        if std::mem::replace(&mut self.terms, *terms) != *terms && row.is_live {
+            if self.marks.len() == MARKS_MAX {
+                self.marks.remove(1);
+            }
+            self.marks.push((*month, row.changed_at.0));
+        }
+    }
+}
+
+fn hash(column: &ArrayRef, row: usize, seed: u64) -> u64 {
+    let number = match column.data_type() {
+        _ if column.is_null(row) => return xxh3_64_with_seed(b"", seed),
+        DataType::Utf8 => {
+            return xxh3_64_with_seed(column.as_string::<i32>().value(row).as_bytes(), seed);
+        }
+        DataType::Int64 => column.as_primitive::<Int64Type>().value(row),
+        DataType::Date32 => column.as_primitive::<Date32Type>().value(row).into(),
+        _ => column.as_primitive::<TimestampMicrosecondType>().value(row),
+    };
+    xxh3_64_with_seed(&number.to_le_bytes(), seed)
+}
+
+fn changes(month: Month, batch: &RecordBatch) -> impl Iterator<Item = Change<'_>> {
+    let columns = SIGNIFICANT.map(|name| &batch[name]);
+    let ops = batch["op"].as_string::<i32>();
+    let month = month.start().0;
+    stored::rows(batch).enumerate().map(move |(at, row)| Change {
+        row,
+        month,
+        terms: columns.iter().fold(0, |seed, column| hash(column, at, seed)),
+        is_move: ops.value(at) == "moved",
+    })
+}
+
+/// Applies `rows` to the `stored` index of a ZIP range. Returns the new index, and a record for
+/// each listing that has left its ZIP for the first time.
+pub(super) fn update(
+    stored: &[RecordBatch],
+    rows: &Rows,
+) -> Result<[RecordBatch; 2], WarehouseError> {
+    let mut listings: BTreeMap<(&str, &str), Vec<Change<'_>>> = BTreeMap::new();
+    for (month, batches) in rows {
+        for change in batches.iter().flat_map(|batch| changes(*month, batch)) {
+            listings.entry((change.row.zip, change.row.id)).or_default().push(change);
+        }
+    }
+    let mut index = StateBuilder::default();
+    let mut departures = StateBuilder::default();
+    let mut stored = records(stored).peekable();
+    for (key, mut changes) in listings {
+        while let Some((zip, id, value)) = stored.next_if(|(zip, id, _)| (*zip, *id) < key) {
+            index.push_encoded(zip, id, value);
+        }
+        let known = stored.next_if(|(zip, id, _)| (*zip, *id) == key);
+        let mut entry = known.map_or(Ok(Entry::default()), |(.., value)| decode(value))?;
+        let had_moved = entry.has_moved;
+        changes.sort_by_key(|change| (change.row.changed_at, change.row.revision));
+        changes.iter().for_each(|change| entry.apply(change));
+        index.push(key.0, key.1, &entry);
+        if entry.has_moved && !had_moved {
+            departures.push_encoded(key.0, key.1, &[]);
+        }
+    }
+    stored.for_each(|(zip, id, value)| index.push_encoded(zip, id, value));
+    Ok([index.finish()?, departures.finish()?])
+}

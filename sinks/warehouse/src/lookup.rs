@@ -1,0 +1,163 @@
+//! What readers can learn about the tables without scanning them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use arrow_array::RecordBatch;
+use futures_util::TryStreamExt;
+use platbook_delta::action::Add;
+use platbook_protocol::{Slot, TimeMs, Zip};
+use tokio::sync::Mutex;
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::derive::index::Entry;
+use crate::derive::{Role, Watermark};
+pub use crate::derive::{STATE_TABLE, index_scope};
+use crate::error::WarehouseError;
+use crate::market::state::{decode, records};
+use crate::month::Month;
+use crate::scan::{self, ZipRange};
+use crate::table::{Table, month_of};
+use crate::{audit, ranges};
+
+/// How long before a round a change can have happened that the writers had not yet committed. One
+/// that took longer is found after the next round.
+const LAG_MS: u64 = 15 * 60 * 1_000;
+
+fn only(zip: &str) -> ZipRange {
+    ZipRange { first: zip.to_string(), last: zip.to_string() }
+}
+
+/// Returns the files that can have rows of any of the ZIPs. Those of other ranges are not visited.
+pub fn files_of_zips<'a>(table: &'a Table, zips: &[String]) -> Vec<(Option<Month>, &'a Add)> {
+    let zips: Vec<_> = zips.iter().map(|zip| (Slot::of(zip.as_bytes()), only(zip))).collect();
+    let all = &table.snapshot().files;
+    let mut found = Vec::new();
+    let mut rest = all.range(String::new()..);
+    while let Some((path, file)) = rest.next() {
+        let (range, prefix) = ranges::label(path).unwrap_or((ranges::ALL, path));
+        let mut inside = zips.iter().filter(|(slot, _)| range.contains(*slot)).peekable();
+        if inside.peek().is_none() {
+            // The files of one month and range are adjacent.
+            rest = all.range(format!("{prefix}{}", char::MAX)..);
+        } else if inside.any(|(_, zip)| zip.may_be_in(file)) {
+            found.push((month_of(file), file));
+        }
+    }
+    found
+}
+
+/// How the derived tables relate to `listing_changes`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Freshness {
+    /// The time of the oldest range's last round, or `None` if a range has had none.
+    pub as_of: Option<TimeMs>,
+    /// Whether the derived tables reflect every committed change.
+    pub is_current: bool,
+}
+
+impl Freshness {
+    /// Compares `listing_changes` with the [`STATE_TABLE`]. Neither handle needs to list files.
+    pub fn of(changes: &Table, state: Option<&Table>) -> Freshness {
+        let watermarks: Option<Vec<Watermark>> = state.and_then(|state| {
+            Watermark::ranges(state).into_iter().map(|range| Watermark::of(state, range)).collect()
+        });
+        let changed = audit::last_change(changes.snapshot());
+        watermarks.map_or_else(Freshness::default, |all| Freshness {
+            as_of: all.iter().map(Watermark::time).min(),
+            is_current: all.iter().all(|watermark| watermark.version >= changed),
+        })
+    }
+}
+
+/// The rows of `listing_changes` that make up a listing's price history.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Versions {
+    /// The listing's present ZIP and those that it has left.
+    pub zips: BTreeSet<String>,
+    /// The partition and the time of each known change of its price or status.
+    pub marks: Vec<(Month, TimeMs)>,
+    /// The time from which any row can be such a change.
+    pub since: TimeMs,
+}
+
+/// The sorted hash of each moved listing's ID, with the ZIP that it has left.
+type Departures = Vec<(u64, Zip)>;
+
+/// Finds the versions of listings. It caches the files that list moved listings.
+#[derive(Debug, Default)]
+pub struct Locator(Mutex<BTreeMap<String, Departures>>);
+
+impl Locator {
+    /// Looks up a listing that is now in `zip`. `state` is the [`STATE_TABLE`] with at least its
+    /// [`index_scope`]. Returns `None` if the index has not been built yet.
+    pub async fn versions(
+        &self,
+        state: &Table,
+        zip: &str,
+        id: &str,
+    ) -> Result<Option<Versions>, WarehouseError> {
+        let mut zips = self.earlier_zips(state, id).await?;
+        zips.insert(zip.to_string());
+        let mut marks = Vec::new();
+        let mut since = u64::MAX;
+        for zip in &zips {
+            let range =
+                Watermark::ranges(state).into_iter().find(|range| ranges::has_zip(*range, zip));
+            let watermark = range.and_then(|range| Watermark::of(state, range));
+            let Some(watermark) = watermark.filter(|found| found.has_index) else {
+                return Ok(None);
+            };
+            since = since.min(watermark.time().0.saturating_sub(LAG_MS));
+            for (_, file) in files_of_zips(state, std::slice::from_ref(zip)) {
+                if Role::of(file) != Some(Role::Index)
+                    || ZipRange::of_file(file).is_some_and(|zips| !zips.contains(zip))
+                {
+                    continue;
+                }
+                let batches = read(state, file, Some(&only(zip))).await?;
+                if let Some((.., value)) = records(&batches).find(|row| row.1 == id && row.0 == zip)
+                {
+                    let found = decode::<Entry>(value)?.marks.into_iter();
+                    marks.extend(found.map(|(month, at)| (Month::of(TimeMs(month)), TimeMs(at))));
+                }
+            }
+        }
+        Ok(Some(Versions { zips, marks, since: TimeMs(since) }))
+    }
+
+    async fn earlier_zips(
+        &self,
+        state: &Table,
+        id: &str,
+    ) -> Result<BTreeSet<String>, WarehouseError> {
+        let files = &state.snapshot().files;
+        let mut cached = self.0.lock().await;
+        cached.retain(|path, _| files.contains_key(path));
+        for file in files.values() {
+            if Role::of(file) == Some(Role::Departures) && !cached.contains_key(&file.path) {
+                let batches = read(state, file, None).await?;
+                let mut moved: Departures = records(&batches)
+                    .map(|(zip, id, _)| {
+                        (xxh3_64(id.as_bytes()), Zip::try_parse(zip).unwrap_or(Zip::Unknown))
+                    })
+                    .collect();
+                moved.sort_by_key(|(hash, _)| *hash);
+                cached.insert(file.path.clone(), moved);
+            }
+        }
+        let wanted = xxh3_64(id.as_bytes());
+        let found = cached.values().flat_map(|moved| {
+            let first = moved.partition_point(|(hash, _)| *hash < wanted);
+            moved[first..].iter().take_while(|(hash, _)| *hash == wanted)
+        });
+        Ok(found.map(|(_, zip)| zip.as_str().to_string()).collect())
+    }
+}
+
+async fn read(
+    state: &Table,
+    file: &Add,
+    zips: Option<&ZipRange>,
+) -> Result<Vec<RecordBatch>, WarehouseError> {
+    scan::rows_as(state, file, Role::Index.schema(), zips, scan::ROWS).await?.try_collect().await
+}

@@ -1,0 +1,210 @@
+//! The background work of one group member.
+//!
+//! A member compacts, derives and vacuums the ranges that start in its shards. The member with the
+//! first slot also divides the ranges and maintains the logs. Safety rests only on conditional
+//! commits, so members that disagree about their shares merely waste work.
+
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use platbook_protocol::SlotRange;
+use platbook_runtime::{Gap, Monitor};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use crate::compact::{Plan, Selection, merge_next};
+use crate::derive::{self, Mode};
+use crate::error::WarehouseError;
+use crate::housekeeping::{self, CHECKPOINT_COMMITS};
+use crate::metrics::Metrics;
+use crate::ranges::{self, Layout};
+use crate::source::{Share, Source};
+use crate::table::Table;
+use crate::{audit, changes, cutover};
+
+/// The number of commit intervals between rounds of a range, and after a failed one.
+const ROUND_COMMITS: u32 = 60;
+const RETRY_COMMITS: u32 = 5;
+/// The maximum time between rounds of a range.
+const ROUND_MAX: Duration = Duration::from_secs(60 * 60);
+/// The number of commit intervals between checks of the logs.
+const LOG_COMMITS: u32 = 5;
+/// The maximum time between two checks of which shards this member holds.
+const SHARE_MAX: Duration = Duration::from_secs(10);
+
+pub(crate) struct Maintenance {
+    /// `listing_changes`, without its files.
+    pub(crate) changes: Table,
+    pub(crate) source: Source,
+    pub(crate) monitor: Monitor,
+    pub(crate) metrics: Arc<Metrics>,
+    /// The commit interval.
+    pub(crate) every: Duration,
+}
+
+/// The slots of the shards that this member holds.
+type Slots = watch::Receiver<Vec<SlotRange>>;
+
+/// The state of the loop that derives.
+struct Rounds {
+    changes: Table,
+    state: Option<Table>,
+    /// When the next round of each range is due.
+    due: HashMap<SlotRange, Instant>,
+    vacuum_due: Instant,
+}
+
+impl Maintenance {
+    /// Runs until the future is dropped. The loops are concurrent, so a rebuild delays no other.
+    pub(crate) async fn run(&self) -> Infallible {
+        let (sender, slots) = watch::channel(Vec::new());
+        tokio::select! {
+            never = self.keep_sharing(sender) => never,
+            never = self.keep_compacting(slots.clone()) => never,
+            never = self.keep_deriving(slots.clone()) => never,
+            never = self.keep_logs(slots) => never,
+        }
+    }
+
+    fn report(&self, error: impl Into<anyhow::Error>, what: &'static str) {
+        self.monitor.record_error(&error.into().context(what));
+    }
+
+    async fn keep_sharing(&self, slots: watch::Sender<Vec<SlotRange>>) -> Infallible {
+        let mut changes = self.changes.clone();
+        loop {
+            // The consumer reports an unreachable store.
+            let share = self.source.share().await.unwrap_or_else(|error| {
+                tracing::debug!(?error, "the members of the group are unknown");
+                Share::default()
+            });
+            if share.has_peers && ranges::any_contains(&share.slots, ranges::ALL.first) {
+                let refined = async {
+                    changes.refresh().await?;
+                    Layout::refine(&mut changes, &share.shards).await
+                };
+                if let Err(error) = refined.await {
+                    self.report(error, "cannot divide the ranges");
+                }
+            }
+            slots.send_replace(share.slots);
+            sleep(self.every.min(SHARE_MAX)).await;
+        }
+    }
+
+    async fn keep_compacting(&self, slots: Slots) -> Infallible {
+        let mut cached = None;
+        loop {
+            let slots = slots.borrow().clone();
+            match self.compact(Plan { slots, ..Plan::whole(Selection::Due) }, &mut cached).await {
+                Ok(true) => continue,
+                Ok(false) => {}
+                Err(error) => self.report(error, "compaction failed"),
+            }
+            sleep(self.every).await;
+        }
+    }
+
+    /// Performs at most one merge, and returns whether to look for the next one immediately.
+    async fn compact(
+        &self,
+        plan: Plan,
+        cached: &mut Option<(Plan, Table)>,
+    ) -> Result<bool, WarehouseError> {
+        let mut table = match cached.take() {
+            Some((before, table)) if before == plan => table,
+            _ => self.changes.sibling(changes::TABLE, plan.scope()).await?,
+        };
+        table.refresh().await?;
+        let merged = merge_next(&mut table, &plan, &self.metrics).await?;
+        *cached = Some((plan, table));
+        Ok(merged.is_some_and(|(inputs, _)| inputs > 0))
+    }
+
+    async fn keep_logs(&self, slots: Slots) -> Infallible {
+        let mut changes = self.changes.clone();
+        loop {
+            sleep(self.every * LOG_COMMITS).await;
+            let is_first = ranges::any_contains(&slots.borrow(), ranges::ALL.first);
+            if is_first && let Err(error) = self.check_logs(&mut changes).await {
+                self.report(error, "cannot maintain the logs");
+            }
+        }
+    }
+
+    async fn check_logs(&self, changes: &mut Table) -> anyhow::Result<()> {
+        if let Some(version) = housekeeping::checkpoint(changes, CHECKPOINT_COMMITS).await? {
+            tracing::error!("{}", audit::describe(version));
+            self.monitor.record_gap(Gap::RolledBack);
+            housekeeping::recover(changes, &self.source, version).await?;
+        }
+        Ok(())
+    }
+
+    fn after(&self, commits: u32) -> Instant {
+        Instant::now() + (self.every * commits).min(ROUND_MAX)
+    }
+
+    async fn keep_deriving(&self, mut slots: Slots) -> Infallible {
+        self.source.group().caught_up().await;
+        let changes = self.changes.clone();
+        let mut rounds =
+            Rounds { changes, state: None, due: HashMap::new(), vacuum_due: Instant::now() };
+        // The watched share can predate this member's first connection.
+        let mut own = self.source.share().await.unwrap_or_default().slots;
+        loop {
+            if let Err(error) = self.derive(&own, &mut rounds).await {
+                self.report(error, "housekeeping failed");
+                tokio::time::sleep_until(self.after(RETRY_COMMITS)).await;
+            }
+            // The sender outlives this loop.
+            let _ = slots.changed().await;
+            own = slots.borrow().clone();
+        }
+    }
+
+    /// Runs the rounds that are due.
+    async fn derive(&self, slots: &[SlotRange], rounds: &mut Rounds) -> Result<(), WarehouseError> {
+        let Rounds { changes, state, due, vacuum_due } = rounds;
+        changes.refresh().await?;
+        let state = match state {
+            Some(state) => state,
+            None => state.insert(derive::open_state(changes).await?),
+        };
+        let own = derive::ranges_in(changes, state, slots).await?;
+        due.retain(|range, at| own.contains(range) && *at > Instant::now());
+        for range in own {
+            if due.contains_key(&range) {
+                continue;
+            }
+            let mut next = self.after(ROUND_COMMITS);
+            // One failing range must not starve the others.
+            if let Err(error) = self.round(changes, range).await {
+                self.report(error, "housekeeping failed");
+                next = self.after(RETRY_COMMITS);
+            }
+            due.insert(range, next);
+        }
+        if !slots.is_empty() && *vacuum_due <= Instant::now() {
+            *vacuum_due = self.after(ROUND_COMMITS);
+            let deleted = housekeeping::vacuum(changes, slots).await?;
+            tracing::debug!(deleted, "deleted expired files");
+        }
+        Ok(())
+    }
+
+    async fn round(&self, changes: &mut Table, range: SlotRange) -> Result<(), WarehouseError> {
+        if range.first == ranges::ALL.first {
+            cutover::mark_complete(changes).await?;
+            cutover::finish(changes).await?;
+        }
+        let derive::Derived { rows, months } =
+            derive::derive_range(changes, range, Mode::Incremental).await?;
+        self.metrics.derived_rows.add(rows as u64);
+        self.metrics.derived_at.set((changes.clock().wall().0 / 1_000) as i64);
+        tracing::info!(slots = %range, rows, months, "housekeeping");
+        Ok(())
+    }
+}
