@@ -227,7 +227,7 @@ console:
   # Show the ingesters, warehouse, backup and Kafka bridge on the operations page. With
   # `tls.source=secret`, the client certificate must name their Services.
   monitor: true
-  # Read price histories and trends from `warehouse.to`. Raise the memory limit to 1Gi.
+  # Read price histories and trends from `warehouse.to`. Raise the memory limit to 2Gi.
   warehouse: false
   # Map layers. `mapVolume` is mounted at /map, for example {configMap: {name: ...}}.
   outlines: ""
@@ -236,7 +236,7 @@ console:
   mapVolume: {}
   resources:
     requests: {cpu: 100m, memory: 256Mi}
-    limits: {memory: 512Mi}
+    limits: {memory: 1Gi}
   nodeSelector: {}
   tolerations: []
   affinity: {}

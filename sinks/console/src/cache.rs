@@ -1,45 +1,82 @@
-//! A bounded cache in which concurrent requests for one key share a single load.
+//! A cache that is bounded by bytes, in which concurrent requests for one key share a single load.
 
-use std::collections::HashMap;
 use std::hash::Hash;
-use std::sync::{Arc, PoisonError};
+use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::Mutex;
+use lru::LruCache;
+use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::Instant;
 
-type Entries<K, V> = HashMap<K, (Instant, Arc<Mutex<V>>)>;
+/// The charge for a short key and the bookkeeping of its entry.
+const ENTRY_BYTES: usize = 512;
 
-/// Evicts the least recently used entry when it is full.
+struct Entries<K, V> {
+    /// The values with their sizes.
+    values: LruCache<K, (usize, Arc<Mutex<V>>)>,
+    bytes: usize,
+}
+
+/// Evicts the least recently used entries when it is full. It always keeps one, however large.
 pub(crate) struct Cache<K, V> {
-    capacity: usize,
+    bytes_max: usize,
+    heap_bytes: Box<dyn Fn(&V) -> usize + Send + Sync>,
     entries: std::sync::Mutex<Entries<K, V>>,
 }
 
 /// A cache of values that expire.
 pub(crate) type Expiring<K, V> = Cache<K, Option<(Instant, V)>>;
 
-impl<K: Clone + Eq + Hash, V: Default> Cache<K, V> {
-    pub(crate) fn new(capacity: usize) -> Self {
-        Cache { capacity, entries: std::sync::Mutex::default() }
-    }
+/// Exclusive access to a value. Its size is charged on release, also after a cancelled load.
+pub(crate) struct Entry<'a, K: Eq + Hash, V> {
+    cache: &'a Cache<K, V>,
+    key: K,
+    pub(crate) value: OwnedMutexGuard<V>,
+}
 
-    /// Returns the entry for `key`. The caller locks it while loading, so that others wait.
-    pub(crate) fn entry(&self, key: K) -> Arc<Mutex<V>> {
-        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
-        let value = entries.remove(&key).map(|(_, value)| value).unwrap_or_default();
-        if entries.len() >= self.capacity {
-            let oldest = entries.iter().min_by_key(|(_, (used, _))| *used);
-            if let Some(oldest) = oldest.map(|(key, _)| key.clone()) {
-                entries.remove(&oldest);
-            }
+impl<K: Eq + Hash, V> Drop for Entry<'_, K, V> {
+    fn drop(&mut self) {
+        let size = ENTRY_BYTES + (self.cache.heap_bytes)(&self.value);
+        let Entries { values, bytes } = &mut *self.cache.entries();
+        // The entry may have been evicted and replaced while it was in use.
+        if let Some((charged, value)) = values.get_mut(&self.key)
+            && Arc::ptr_eq(value, OwnedMutexGuard::mutex(&self.value))
+        {
+            *bytes = *bytes + size - std::mem::replace(charged, size);
         }
-        entries.insert(key, (Instant::now(), value.clone()));
-        value
+        while *bytes > self.cache.bytes_max && values.len() > 1 {
+            *bytes -= values.pop_lru().map_or(0, |(_, (charged, _))| charged);
+        }
     }
 }
 
-impl<K: Clone + Eq + Hash, V: Clone> Expiring<K, V> {
+impl<K, V> Cache<K, V> {
+    fn entries(&self) -> MutexGuard<'_, Entries<K, V>> {
+        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<K: Clone + Eq + Hash, V: Default> Cache<K, V> {
+    pub(crate) fn new(
+        bytes_max: usize,
+        heap_bytes: impl Fn(&V) -> usize + Send + Sync + 'static,
+    ) -> Self {
+        let entries = Entries { values: LruCache::unbounded(), bytes: 0 }.into();
+        Cache { bytes_max, heap_bytes: Box::new(heap_bytes), entries }
+    }
+
+    /// Returns the entry for `key`. Other callers wait while this one loads it.
+    pub(crate) async fn entry(&self, key: K) -> Entry<'_, K, V> {
+        let value = self.entries().values.get_or_insert(key.clone(), Default::default).1.clone();
+        Entry { cache: self, key, value: value.lock_owned().await }
+    }
+}
+
+impl<K: Clone + Eq + Hash, V: Clone + 'static> Expiring<K, V> {
+    pub(crate) fn expiring(bytes_max: usize, heap_bytes: fn(&V) -> usize) -> Self {
+        Self::new(bytes_max, move |entry| entry.as_ref().map_or(0, |(_, value)| heap_bytes(value)))
+    }
+
     /// Returns a value that is younger than `age_max`, or loads one. Errors are not cached.
     pub(crate) async fn get_or_load<E>(
         &self,
@@ -47,12 +84,12 @@ impl<K: Clone + Eq + Hash, V: Clone> Expiring<K, V> {
         age_max: Duration,
         load: impl Future<Output = Result<V, E>>,
     ) -> Result<V, E> {
-        let mut entry = self.entry(key).lock_owned().await;
-        if let Some((_, value)) = entry.as_ref().filter(|(at, _)| at.elapsed() < age_max) {
+        let mut entry = self.entry(key).await;
+        if let Some((_, value)) = entry.value.as_ref().filter(|(at, _)| at.elapsed() < age_max) {
             return Ok(value.clone());
         }
         let value = load.await?;
-        *entry = Some((Instant::now(), value.clone()));
+        *entry.value = Some((Instant::now(), value.clone()));
         Ok(value)
     }
 }
@@ -63,7 +100,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn values_expire_and_the_least_recently_used_is_evicted() {
-        let cache: Expiring<char, usize> = Cache::new(2);
+        let cache: Expiring<char, usize> = Cache::expiring(2 * ENTRY_BYTES, |_| 0);
         let mut loaded_at = Vec::new();
         for (second, key) in "abacaba".chars().enumerate() {
             let load = async { Ok::<_, ()>(second) };
@@ -71,5 +108,18 @@ mod tests {
             tokio::time::advance(Duration::from_secs(1)).await;
         }
         assert_eq!(loaded_at, [0, 1, 0, 3, 0, 5, 6]);
+    }
+
+    #[tokio::test]
+    async fn many_small_values_leave_a_large_one_until_another_grows() {
+        let cache: Cache<usize, usize> = Cache::new(1_000_000, |size| *size);
+        *cache.entry(0).await.value = 600_000;
+        for key in 1..500 {
+            drop(cache.entry(key).await);
+        }
+        assert_eq!(*cache.entry(0).await.value, 600_000);
+        *cache.entry(1).await.value = 600_000;
+        assert_eq!(cache.entries().bytes, 600_000 + ENTRY_BYTES);
+        assert_eq!(*cache.entry(0).await.value, 0);
     }
 }

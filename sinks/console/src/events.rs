@@ -124,8 +124,9 @@ impl Subscription {
     }
 
     /// Returns the events for one batch: the IDs that may be named, then `everything` if needed.
-    async fn events(&self, app: &App, batch: &[Changed]) -> Vec<Event> {
-        let watched: Vec<&Changed> = batch.iter().filter(|changed| self.matches(changed)).collect();
+    async fn events(&self, app: &App, batch: &[Changed], candidates: &[usize]) -> Vec<Event> {
+        let candidates = candidates.iter().map(|at| &batch[*at]);
+        let watched: Vec<&Changed> = candidates.filter(|changed| self.matches(changed)).collect();
         let lookups: Vec<_> = watched.iter().map(|changed| is_hidden(app, changed)).collect();
         let hidden: Vec<bool> = stream::iter(lookups).buffered(LOOKUPS_PER_STREAM).collect().await;
         let visible = watched.iter().zip(&hidden).filter(|(_, is_hidden)| !**is_hidden);
@@ -144,9 +145,9 @@ impl Subscription {
     async fn send(&self, app: &App, mut cursor: Cursor, to: &mpsc::Sender<Event>) -> Option<()> {
         to.send(Event::default().comment("connected")).await.ok()?;
         loop {
-            let (number, update) = cursor.next().await?;
+            let (number, update) = cursor.next().await;
             let mut events = match update {
-                Update::Batch(batch) => self.events(app, &batch).await,
+                Update::Batch(batch, candidates) => self.events(app, &batch, &candidates).await,
                 Update::Everything => vec![everything()],
             };
             // Only the last event advances the browser's position, so an interrupted batch repeats.
@@ -204,7 +205,7 @@ pub(crate) async fn subscribe(
     let Ok(slot) = app.streams.slots.clone().try_acquire_owned() else {
         return Ok(app.streams.reject(version));
     };
-    let cursor = app.live.cursor(after);
+    let cursor = app.live.cursor(after, &subscription.ids, &subscription.zips);
     let (sender, receiver) = mpsc::channel(1);
     // Lookups are shared between streams. A separate task completes them even if this browser
     // stops reading and its response body is no longer polled.

@@ -22,14 +22,14 @@ use crate::cache::Cache;
 use crate::events::Streams;
 use crate::freshness::Freshness;
 use crate::live::Live;
+use crate::market::{Mirror, RankingCache};
 use crate::operations::Sampler;
 use crate::service::Service;
 use crate::warehouse::Warehouse;
 use crate::{api, files, sink};
 
-const MARKETS_CACHED: usize = 64;
-const RANKED_ZIPS_CACHED: usize = 512;
-const LABELS_CACHED: usize = 4_096;
+const MARKETS_CACHE_BYTES: usize = 128 << 20;
+const LABELS_CACHE_BYTES: usize = 2 << 20;
 const ZIP_READS_MAX: usize = 16;
 
 #[derive(Debug)]
@@ -139,16 +139,16 @@ fn open(args: ServeArgs, url: &str, streams: Streams) -> anyhow::Result<App> {
         live: Live::new(),
         freshness: Freshness::new(),
         with_agents: args.agent_contacts || sign_in.is_none(),
-        rankings: Cache::new(RANKED_ZIPS_CACHED),
+        rankings: RankingCache::new(),
         streams,
         with_pictures: args.pictures,
         may_operate: args.operator,
         sign_in,
         policy: files::policy(&basemap.tile_origin()).context("invalid --tiles")?,
         basemap,
-        markets: Cache::new(MARKETS_CACHED),
+        markets: Cache::new(MARKETS_CACHE_BYTES, Mirror::heap_bytes),
         zip_reads: Semaphore::new(ZIP_READS_MAX),
-        centres: Cache::new(LABELS_CACHED),
+        centres: Cache::expiring(LABELS_CACHE_BYTES, |_| 0),
         sampler: Sampler::new(targets),
         clock: Clock::system(),
     })

@@ -32,7 +32,9 @@ const VERIFY_TIMEOUT: Duration = Duration::from_secs(12 * 3_600);
 /// A result contains at most this many of its last rows.
 const ROWS_MAX: usize = 10_000;
 /// Pages reload on every change, so results are cached briefly.
-const RESULTS_CACHED: usize = 256;
+const RESULTS_CACHE_BYTES: usize = 16 << 20;
+/// The charge for one field of a report: its name, a number or short text, and its share of a map.
+const FIELD_BYTES: usize = 160;
 const RESULT_AGE_MAX: Duration = Duration::from_secs(30);
 const VERSIONS: &str = "SELECT changed_at, zip, body FROM listing_changes \
                         WHERE id = $1 AND op = 'upsert' ORDER BY changed_at, revision";
@@ -103,8 +105,12 @@ impl Warehouse {
             location,
             sql: Sql::default(),
             slots: Semaphore::new(CONCURRENT_QUERIES),
-            snapshots: Expiring::new(RESULTS_CACHED),
-            reports: Expiring::new(RESULTS_CACHED),
+            snapshots: Expiring::expiring(RESULTS_CACHE_BYTES, |all: &Vec<_>| {
+                size_of_val(&all[..])
+            }),
+            reports: Expiring::expiring(RESULTS_CACHE_BYTES, |rows: &Vec<Value>| {
+                rows.iter().filter_map(Value::as_object).map(|row| row.len() * FIELD_BYTES).sum()
+            }),
             env,
             verified: Job::default(),
         }

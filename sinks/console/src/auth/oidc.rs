@@ -76,7 +76,7 @@ impl Provider {
             secret,
             redirect,
             http: Client::new(),
-            metadata: Expiring::new(1),
+            metadata: Expiring::expiring(0, |_| 0),
         }
     }
 

@@ -20,6 +20,13 @@ pub(crate) struct Mirror {
 }
 
 impl Mirror {
+    pub(crate) fn heap_bytes(&self) -> usize {
+        // Insertion in order leaves the nodes of the map half full.
+        let slot = 2 * size_of::<(String, Row)>();
+        let rows = self.rows.iter().map(|(id, row)| slot + id.len() + row.heap_bytes());
+        rows.sum::<usize>() + self.token.as_ref().map_or(0, |token| token.as_str().len())
+    }
+
     /// Applies every change that was acknowledged before `requested`.
     pub(super) async fn refresh(
         &mut self,

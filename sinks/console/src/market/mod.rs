@@ -149,10 +149,10 @@ async fn with_rows<T>(
 ) -> ApiResult<T> {
     let requested = Instant::now();
     let read = async {
-        let mut mirror = app.markets.entry(zip).lock_owned().await;
+        let mut mirror = app.markets.entry(zip).await;
         let _slot = app.zip_reads.acquire().await;
-        mirror.refresh(&app.client, zip, requested).await?;
-        Ok(visit(&mirror.rows))
+        mirror.value.refresh(&app.client, zip, requested).await?;
+        Ok(visit(&mirror.value.rows))
     };
     read_store(app, read).await
 }

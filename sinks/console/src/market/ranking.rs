@@ -15,6 +15,7 @@ use platbook_criteria::{MAY_REPEAT, city_key};
 use platbook_http::encode;
 use platbook_listing::{Date, Market};
 use platbook_protocol::Zip;
+use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::Instant;
@@ -27,6 +28,9 @@ use crate::cache::Expiring;
 use crate::search::restricted_query;
 
 const ZIPS_MAX: usize = 150;
+/// A ranking completes only if its rows fit. This allows 1.7 MB for each of its ZIPs.
+const ROWS_CACHE_BYTES: usize = 256 << 20;
+const REGIONS_CACHE_BYTES: usize = 1 << 20;
 /// The number of values at which search cuts a facet short.
 const FACET_VALUES_MAX: usize = 50;
 const AGE_MAX: Duration = Duration::from_secs(300);
@@ -39,7 +43,28 @@ const CHANGE_SALES_MIN: usize = 10;
 
 /// The active listings of a ZIP with their IDs, and its recent sales.
 type Recent = Arc<Vec<(Option<String>, Row)>>;
-pub(crate) type RankingCache = Expiring<Zip, Recent>;
+/// The ZIPs of a region's largest cities, and whether there are more.
+type Region = (BTreeSet<Zip>, bool);
+
+pub(crate) struct RankingCache {
+    rows: Expiring<Zip, Recent>,
+    /// Large regions, by the SHA-256 of their query, which includes the caller's ZIP limit.
+    regions: Expiring<Vec<u8>, Region>,
+}
+
+impl RankingCache {
+    pub(crate) fn new() -> RankingCache {
+        let rows = Expiring::expiring(ROWS_CACHE_BYTES, |rows: &Recent| {
+            let own =
+                rows.iter().map(|(id, row)| id.as_ref().map_or(0, String::len) + row.heap_bytes());
+            size_of_val(&rows[..]) + own.sum::<usize>()
+        });
+        let regions = Expiring::expiring(REGIONS_CACHE_BYTES, |(zips, _): &Region| {
+            2 * zips.len() * size_of::<Zip>()
+        });
+        RankingCache { rows, regions }
+    }
+}
 
 #[derive(Deserialize)]
 struct Faceted {
@@ -83,8 +108,19 @@ struct Place {
     opportunities: Option<usize>,
 }
 
-/// Returns the ZIPs of the region's largest cities, and whether there are more.
-async fn region(app: &App, query: &str, names_city: bool) -> ApiResult<(BTreeSet<Zip>, bool)> {
+/// Caches regions as large as a state or the country, whose facets are costly and change slowly.
+async fn region(app: &App, query: &str, names_city: bool) -> ApiResult<Region> {
+    let key = digest(&SHA256, query.as_bytes()).as_ref().to_vec();
+    let mut entry = app.rankings.regions.entry(key).await;
+    if let Some((_, region)) = entry.value.as_ref().filter(|(at, _)| at.elapsed() < AGE_MAX) {
+        return Ok(region.clone());
+    }
+    let region = find_region(app, query, names_city).await?;
+    *entry.value = (region.0.len() >= FACET_VALUES_MAX).then(|| (Instant::now(), region.clone()));
+    Ok(region)
+}
+
+async fn find_region(app: &App, query: &str, names_city: bool) -> ApiResult<Region> {
     let search = configured(app.search.as_ref(), "search")?;
     let path = format!("/v1/search?facets=true&body=false&limit=1&{query}");
     let parse = |facets: &[Facet]| -> BTreeSet<Zip> {
@@ -183,7 +219,7 @@ pub(crate) async fn rankings(
             return Ok(Json(Ranking { pending: zips.len() - loaded.len(), ..Ranking::default() }));
         }
         let load = with_rows(&app, zip, |rows| recent(rows, today));
-        loaded.push(app.rankings.get_or_load(zip, AGE_MAX, load).await?);
+        loaded.push(app.rankings.rows.get_or_load(zip, AGE_MAX, load).await?);
     }
     let flagged = flagged(&app, &zips).await;
     let all = || loaded.iter().flat_map(|rows| rows.iter());

@@ -51,6 +51,10 @@ pub(crate) struct Row {
 }
 
 impl Row {
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.closing.as_deref().map_or(0, size_of_val) + self.city.as_deref().map_or(0, str::len)
+    }
+
     /// Returns `None` for a hidden listing. `stored_at` is in Unix milliseconds.
     pub(super) fn of(listing: Listing<'_>, stored_at: u64) -> Option<Row> {
         let closing = listing.closing().map(Box::new);
