@@ -28,7 +28,27 @@ fn bits(is_set: impl Fn(Feature) -> bool) -> u32 {
     Feature::ALL.iter().fold(0, |bits, feature| bits << 1 | u32::from(is_set(*feature)))
 }
 
+/// A place under which flags are indexed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Locality {
+    Zip(Zip),
+    City(u64),
+}
+
+/// Returns disjoint places that contain all matches of a filter, or none if it names no place.
+pub(crate) fn localities(filter: &Filter) -> BTreeSet<Locality> {
+    let city = |name: &String| Locality::City(Identity::hash(&city_key(name)));
+    match &filter.criteria.zips[..] {
+        [] => filter.criteria.cities.iter().map(city).collect(),
+        zips => zips.iter().copied().map(Locality::Zip).collect(),
+    }
+}
+
 impl Profile {
+    pub(crate) fn localities(&self, zip: Zip) -> [Locality; 2] {
+        [Locality::Zip(zip), Locality::City(self.city)]
+    }
+
     pub(crate) fn measure(&self, of: Measure) -> Option<u64> {
         Some(self.measures[of as usize]).filter(|value| *value != UNKNOWN)
     }
@@ -94,7 +114,10 @@ mod tests {
         for (name, value) in conditions.split(' ').filter_map(|pair| pair.split_once('=')) {
             let filter = Filter::take(&mut vec![(name.into(), value.into())]).unwrap();
             for listing in [home, &withheld, "{}"].map(str::as_bytes).map(platbook_listing::read) {
-                let found = matcher(&filter)(Zip::Unknown, &Profile::of(&listing).unwrap());
+                let profile = Profile::of(&listing).unwrap();
+                let found = matcher(&filter)(Zip::Unknown, &profile);
+                let own = profile.localities(Zip::Unknown).into();
+                assert!(!found || localities(&filter).is_subset(&own), "{name}={value}");
                 assert_eq!(found, filter.matches(Zip::Unknown, &listing), "{name}={value}");
             }
         }

@@ -127,7 +127,8 @@ fn rank(app: &App, selection: &Selection, listed: &Listed) -> Ranked {
     let today = app.today();
     let matches = profile::matcher(&selection.filter);
     let state = app.engine.state();
-    let selected = state.opportunities.iter().filter_map(|(key, one)| {
+    let candidates = state.opportunities_in(profile::localities(&selection.filter));
+    let selected = candidates.filter_map(|(key, one)| {
         let is_allowed = one.allows_valuation || selection.view.is_full;
         let flag = selection.select(&one.flags);
         let flag = flag.filter(|_| is_allowed && matches(one.zip, &one.profile))?;

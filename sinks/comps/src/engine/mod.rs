@@ -30,7 +30,7 @@ use self::scorecard::Scorecard;
 use crate::database::{Database, Position, Replacement};
 use crate::flag::Flags;
 use crate::price_age::PriceAge;
-use crate::profile::Profile;
+use crate::profile::{Locality, Profile};
 use crate::row::{Key, Row, Source, Update, key};
 
 /// A public listing whose asking price is flagged.
@@ -54,6 +54,8 @@ pub(crate) struct State {
     /// Whether every market has been fitted once.
     pub(crate) is_ready: bool,
     pub(crate) opportunities: BTreeMap<Key, Box<Opportunity>>,
+    /// The keys of `opportunities` in each ZIP and city.
+    by_locality: BTreeMap<Locality, BTreeSet<Key>>,
     /// When each flag appeared. After a restart, it is known before the flags are.
     pub(crate) flagged_at: BTreeMap<Key, u64>,
     /// The changes to `flagged_at` that the database lacks.
@@ -70,6 +72,17 @@ pub(crate) struct State {
 impl State {
     pub(crate) fn pending_markets(&self) -> usize {
         self.sales.pending_markets() + self.leases.pending_markets()
+    }
+
+    /// Returns the opportunities in `places`, or all of them if it is empty.
+    pub(crate) fn opportunities_in(
+        &self,
+        places: BTreeSet<Locality>,
+    ) -> impl Iterator<Item = (&Key, &Opportunity)> {
+        let all = places.is_empty().then_some(&self.opportunities).into_iter().flatten();
+        let keys = places.into_iter().filter_map(|place| self.by_locality.get(&place)).flatten();
+        let local = keys.filter_map(|key| self.opportunities.get_key_value(key));
+        all.chain(local).map(|(key, one)| (key, &**one))
     }
 
     fn layer(&self, tenure: Tenure) -> &Layer {
@@ -94,8 +107,15 @@ impl State {
 
     /// Replaces the flag of a row. A new flag has appeared at `at`, or with its price if later.
     fn set(&mut self, key: Key, opportunity: Option<Box<Opportunity>>, at: u64) {
+        let old = self.opportunities.remove(&key);
+        for place in old.iter().flat_map(|old| old.profile.localities(old.zip)) {
+            let keys = self.by_locality.entry(place).or_default();
+            keys.remove(&key);
+            if keys.is_empty() {
+                self.by_locality.remove(&place);
+            }
+        }
         let Some(opportunity) = opportunity else {
-            self.opportunities.remove(&key);
             self.unsaved.extend(self.flagged_at.remove(&key).map(|_| (key, None)));
             return;
         };
@@ -104,6 +124,9 @@ impl State {
             self.unsaved.insert(key, Some(at));
             at
         });
+        for place in opportunity.profile.localities(opportunity.zip) {
+            self.by_locality.entry(place).or_default().insert(key);
+        }
         self.opportunities.insert(key, opportunity);
     }
 }

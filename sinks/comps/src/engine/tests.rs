@@ -67,7 +67,7 @@ fn assert_equals_rebuild(engine: &Engine, last: Vec<Update>) {
         // A rebuild has not seen the earlier prices.
         opportunities.values_mut().for_each(|one| one.price_age = None);
         let comparables = [&state.sales, &state.leases].map(Layer::comparables);
-        (state.position.listings, comparables, opportunities)
+        (state.position.listings, comparables, opportunities, state.by_locality.clone())
     });
     assert!(expected.2.len() > 5, "the feed has too few opportunities to compare");
     assert_eq!(found, expected);
