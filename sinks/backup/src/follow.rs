@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::archive::{Archive, Series, newest, shown};
+use crate::growth::next_base;
 use crate::partition::Partition;
 use crate::writer::{Backup, Job, OTHER_CLUSTER, Until, Writer};
 use crate::{expiry, group};
@@ -38,7 +39,7 @@ pub struct FollowArgs {
     #[arg(long, value_name = "SECONDS", default_value_t = 10)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=3_600))]
     every: u64,
-    /// Days between full snapshots; a recent snapshot shortens a restore
+    /// Days between full snapshots. One is taken earlier when the changes outnumber the listings
     #[arg(long, value_name = "DAYS", default_value_t = 7)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=3_650))]
     base_days: u64,
@@ -141,6 +142,10 @@ async fn until_now(job: Job, cluster: ClusterIdentity) -> anyhow::Result<()> {
     let now = job.now();
     let mut writer = open(&backup, partial(&found).or(recent)).await?;
     writer.follow(Until::at(now)).await?;
+    if writer.growth.borrow().is_outgrown() && !job.stop.is_cancelled() {
+        writer = Writer::begin(&backup)?;
+        writer.follow(Until::at(now)).await?;
+    }
     ensure!(!job.stop.is_cancelled(), INTERRUPTED);
     tracing::info!(until = %shown(writer.written()), "the backup has caught up");
     job.stop.run_until_cancelled(expire(&job)).await.unwrap_or(Ok(()))
@@ -182,9 +187,10 @@ async fn write_series(job: &Job, cluster: ClusterIdentity) -> anyhow::Result<()>
     while !stop.is_cancelled() {
         // The current series continues until its successor has a complete snapshot.
         let until = Until::default();
+        let due = next_base(current.growth.subscribe(), delay);
         let successor = async {
             if next.is_none() {
-                if stop.run_until_cancelled(tokio::time::sleep(delay)).await.is_none() {
+                if stop.run_until_cancelled(due).await.is_none() {
                     return Ok(None);
                 }
                 tracing::info!("starting a new full snapshot");

@@ -8,6 +8,7 @@ mod archive;
 mod expiry;
 pub mod follow;
 mod group;
+mod growth;
 mod lines;
 mod name;
 mod partition;

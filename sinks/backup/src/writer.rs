@@ -23,6 +23,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::archive::{Appended, Archive, Series, shown};
+use crate::growth::Growth;
 use crate::lines::{FileEncoder, OrderingPosition};
 use crate::name::{Kind, Name};
 use crate::partition::{self, Partition};
@@ -164,6 +165,7 @@ pub(crate) struct Writer {
     backup: Backup,
     until: Until,
     encoder: FileEncoder,
+    pub(crate) growth: watch::Sender<Growth>,
     series: u32,
     /// The last file and the resume token at its end.
     last: Option<(Name, Token)>,
@@ -197,6 +199,7 @@ impl Writer {
             until: Until::default(),
             encoder: FileEncoder::new()?,
             series,
+            growth: watch::Sender::default(),
             last: None,
             last_written_at: Instant::now(),
             shards: Vec::new(),
@@ -221,6 +224,7 @@ impl Writer {
             written_ordering: trailer.ordering,
             is_complete: series.from().is_some(),
             newest: last.at,
+            growth: watch::Sender::new(series.files.iter().fold(Growth::default(), Growth::with)),
             newest_row: if is_open { backup.job.now() } else { TimeMs(0) },
             ..Writer::empty(backup, last.series)?
         })
@@ -252,7 +256,9 @@ impl Writer {
 
     fn start_new_series(&mut self) -> Result<(), SinkError> {
         let next = Writer::begin(&self.backup).map_err(SinkError::Fatal)?;
-        *self = Writer { until: self.until.clone(), shards: self.shards.clone(), ..next };
+        let growth = self.growth.clone();
+        growth.send_replace(Growth::default());
+        *self = Writer { until: self.until.clone(), growth, shards: self.shards.clone(), ..next };
         tracing::warn!(series = self.series, "starting a new series");
         Ok(())
     }
@@ -358,6 +364,7 @@ impl Writer {
             self.is_complete = true;
         }
         self.last = Some((name, token.clone()));
+        self.growth.send_modify(|growth| *growth = growth.with(&name));
         self.written_ordering.clone_from(&self.ordering);
         self.last_written_at = Instant::now();
         Ok(())

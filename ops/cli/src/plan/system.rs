@@ -167,7 +167,8 @@ impl System {
         all.extend([self.alerts(), self.postgresql(), self.comps(), self.console()]);
         all.extend([
             Component::divided("warehouse", self.warehouse_cores()),
-            Component::divided("backup", self.per_kb(cost::BACKUP_US_PER_KB)),
+            // At the peak, snapshots copy as many rows as change.
+            Component::divided("backup", 2.0 * self.per_kb(cost::BACKUP_US_PER_KB)),
             self.kafka(),
         ]);
         // The replicas of a consumer group read the stream once between them.

@@ -8,6 +8,7 @@ use std::process::Command;
 use crate::backup::{Backup, Listings, empty_cluster, listings, report, time};
 use crate::store;
 use crate::store::{client, cluster, id, program, put, quiet_moment, succeeded};
+use futures_util::future::join_all;
 use platbook_client::Client;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -122,6 +123,25 @@ async fn an_impossible_restore_fails_with_the_reason() {
     std::fs::write(&damaged, intact).expect("is writable");
     let loaded = report(&backup.restore(&empty, &["--resume"]));
     assert_eq!(loaded, json!({"listings": 4, "deletes": 0, "refused": 0}));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_series_whose_changes_outgrow_its_snapshot_gets_a_successor() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let cluster = empty_cluster(&dir.path().join("store"), 1, &[]).await;
+    let client = client(&cluster);
+    let backup = Backup::of(&cluster, &dir.path().join("backup"), &[]);
+    for (prices, series) in [(1..2, 1), (2..12, 1), (12..22, 2)] {
+        for price in prices {
+            join_all((0..LISTINGS).map(|number| put(&client, number, price))).await;
+        }
+        backup.catch_up();
+        assert_eq!(backup.verify().1.len(), series);
+    }
+    std::fs::remove_dir_all(backup.place.join("00000001")).expect("it exists");
+    let restored = empty_cluster(&dir.path().join("restored"), 1, &[]).await;
+    succeeded(&backup.restore(&restored, &[]));
+    assert_eq!(listings(&store::client(&restored)).await, listings(&client).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
