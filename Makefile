@@ -138,9 +138,9 @@ test-privileged: setup ## Run the disk-full, fsync-failure and power-loss tests 
 test-model: setup ## Model-check large configurations of the write protocol (slow)
 	@$(TEST) --test protocol -- --ignored model::
 
-test-postgres: setup ## Run all alerts tests on PostgreSQL, and random faults with replicas (KILLS=20)
+test-postgres: setup ## Run all alerts tests on PostgreSQL, and random faults with replicas (KILLS=20; needs pgbouncer)
 	@ALERTS_BACKEND=postgres $(NEXTEST) -E 'package(platbook-alerts)'
-	@KILLS=$(KILLS) $(TEST) --test alerts -- --ignored random_faults
+	@KILLS=$(KILLS) $(TEST) --test alerts -- --ignored random_faults pgbouncer
 
 check: setup ## Check formatting, lints, licences, advisories and rustdoc
 	@ops/setup/cargo-deny.sh $(CARGO_DENY)

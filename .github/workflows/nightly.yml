@@ -17,7 +17,7 @@ jobs:
       matrix:
         command:
           - make test-model
-          - make test-postgres
+          - sudo apt-get update && sudo apt-get install --yes pgbouncer && make test-postgres
           - make engines
           - make trino
           - make minio

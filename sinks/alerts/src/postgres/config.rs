@@ -3,15 +3,18 @@
 //! Unlike libpq, this client verifies the server's certificate whenever it uses TLS, and requires
 //! TLS for a remote host unless the URL says otherwise.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail, ensure};
 use percent_encoding::percent_decode_str;
 use platbook_tls::Certificate;
+use rustls::client::WebPkiServerVerifier;
 use rustls::{ClientConfig, RootCertStore};
 use tokio_postgres::Config;
 use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
 
+use super::pinned::Pinned;
 use crate::remote::is_loopback;
 
 /// Marks the sessions that replicas may terminate when they stall.
@@ -45,6 +48,12 @@ pub(super) fn parse(url: &str) -> anyhow::Result<Settings> {
         .parse()
         .map_err(|_| anyhow!("invalid port or unsupported parameter; {EXPECTED}"))?;
     ensure!(!config.get_hosts().is_empty(), "the host is missing; {EXPECTED}");
+    let hosts = config.get_hosts().len();
+    ensure!(
+        [0, 1, hosts].contains(&config.get_ports().len())
+            && [0, hosts].contains(&config.get_hostaddrs().len()),
+        "the numbers of hosts, ports and addresses differ"
+    );
     let (user, password) = login.split_once(':').unwrap_or((login, ""));
     if !user.is_empty() {
         config.user(decode(user)?);
@@ -83,19 +92,23 @@ fn is_local(config: &Config) -> bool {
 
 fn tls(root_file: Option<&str>, mode: SslMode) -> anyhow::Result<ClientConfig> {
     let mut roots = RootCertStore::empty();
-    if let Some(path) = root_file {
-        let pem = std::fs::read(path).context("cannot read the file named by sslrootcert")?;
-        let found = Certificate::read_all(&pem).map_err(|error| anyhow!("sslrootcert: {error}"))?;
-        roots.add_parsable_certificates(found.into_iter().map(|certificate| certificate.der));
-        ensure!(!roots.is_empty(), "sslrootcert: the file contains no certificate");
-    } else if mode != SslMode::Disable {
-        return Ok(platbook_tls::system_client_config(None));
-    }
-    let provider = rustls::crypto::ring::default_provider();
-    Ok(ClientConfig::builder_with_provider(provider.into())
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots)
-        .with_no_client_auth())
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let builder = ClientConfig::builder_with_provider(provider.clone())
+        .with_safe_default_protocol_versions()?;
+    let Some(path) = root_file else {
+        return Ok(match mode {
+            SslMode::Disable => builder.with_root_certificates(roots).with_no_client_auth(),
+            _ => platbook_tls::system_client_config(None),
+        });
+    };
+    let pem = std::fs::read(path).context("cannot read the file named by sslrootcert")?;
+    let found = Certificate::read_all(&pem).map_err(|error| anyhow!("sslrootcert: {error}"))?;
+    let certificates: Vec<_> = found.into_iter().map(|certificate| certificate.der).collect();
+    roots.add_parsable_certificates(certificates.clone());
+    ensure!(!roots.is_empty(), "sslrootcert: the file contains no certificate");
+    let standard = WebPkiServerVerifier::builder_with_provider(roots.into(), provider).build()?;
+    let verifier = Arc::new(Pinned { standard, certificates });
+    Ok(builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
 }
 
 fn decode(text: &str) -> anyhow::Result<String> {

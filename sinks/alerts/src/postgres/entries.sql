@@ -8,3 +8,7 @@ CREATE TABLE IF NOT EXISTS entries (
     json text NOT NULL,
     PRIMARY KEY (user_id, kind, id)
 );
+
+-- Logical replication refuses changes to a table that has neither this nor a primary key.
+ALTER TABLE stream REPLICA IDENTITY FULL;
+ALTER TABLE sign_in_requests REPLICA IDENTITY FULL;

@@ -17,10 +17,12 @@
 
 mod accounts;
 mod config;
+mod connect;
 mod entries;
 mod lease;
 mod notifications;
 mod outbox;
+mod pinned;
 mod searches;
 mod session;
 mod stream;
@@ -36,6 +38,7 @@ use platbook_http::SecretUrl;
 use serde::de::DeserializeOwned;
 use tokio_postgres::Row;
 
+use self::connect::Connector;
 pub(crate) use self::lease::LeaseStatus;
 use self::session::Session;
 pub(crate) use self::transfer::Import;
@@ -47,6 +50,7 @@ const FORMAT: u32 = 3;
 pub(crate) const CLAIM_SECONDS: u32 = 10;
 
 pub(crate) struct Postgres {
+    connector: Connector,
     pool: Pool,
     /// One connection for the lease, so that a busy pool cannot delay its renewal.
     control: Pool,
@@ -66,9 +70,11 @@ impl Postgres {
     /// Fails if the URL is invalid. The message does not repeat it.
     pub(crate) fn new(url: &SecretUrl, connections: usize) -> anyhow::Result<Postgres> {
         let settings = config::parse(url.expose()).context("invalid --database")?;
+        let connector = Connector::new(settings);
         Ok(Postgres {
-            pool: session::pool(&settings, connections)?,
-            control: session::pool(&settings, 1)?,
+            pool: session::pool(&connector, connections)?,
+            control: session::pool(&connector, 1)?,
+            connector,
             owner: rand::random(),
             term: AtomicI64::new(rand::random()),
             stream_version: AtomicI64::new(0),
@@ -81,6 +87,13 @@ impl Postgres {
     ///
     /// Fails if the server is unreachable or unsuitable. See [`is_outage`].
     pub(crate) async fn prepare(&self) -> anyhow::Result<()> {
+        let probe = tokio::time::timeout(session::TIMEOUT, self.connector.shares_sessions());
+        let is_shared = async { anyhow::Ok(probe.await??) }.await;
+        ensure!(
+            !is_shared.context("cannot connect to PostgreSQL").map_err(StateError::Unavailable)?,
+            "a connection pooler shares sessions between clients; set pool_mode = session, or \
+             connect to PostgreSQL directly"
+        );
         let mut session = self.begin().await?;
         session.lock(lock_key("schema", "")).await?;
         let sql = "SELECT current_setting('server_encoding'),

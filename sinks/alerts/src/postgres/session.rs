@@ -8,20 +8,19 @@ use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use deadpool_postgres::{Hook, HookError, Manager, Object, Pool, PoolError};
+use deadpool_postgres::{Hook, HookError, Manager, ManagerConfig, Object, Pool, PoolError};
 use futures_util::SinkExt;
 use serde::de::DeserializeOwned;
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 use tokio_postgres::types::ToSql;
-use tokio_postgres::{Error, Row};
-use tokio_postgres_rustls::MakeRustlsConnect;
+use tokio_postgres::{Config, Error, Row};
 
-use super::config::Settings;
+use super::connect::Connector;
 use crate::state::{Result, StateError};
 
 /// The limit for obtaining a connection, and for a statement. The server cancels a second earlier.
-const TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 const BULK_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Every statement has a suitable index, which stale statistics must not make the planner ignore.
@@ -44,12 +43,11 @@ const BULK_SETUP: &str = "
 
 pub(super) type Parameters<'a> = &'a [&'a (dyn ToSql + Sync)];
 
-pub(super) fn pool(settings: &Settings, size: usize) -> anyhow::Result<Pool> {
-    let tls = MakeRustlsConnect::new(settings.tls.clone());
+pub(super) fn pool(connector: &Connector, size: usize) -> anyhow::Result<Pool> {
     let setup = Hook::async_fn(|client: &mut deadpool_postgres::ClientWrapper, _| {
         Box::pin(async move { client.batch_execute(SETUP).await.map_err(HookError::Backend) })
     });
-    let manager = Manager::new(settings.config.clone(), tls);
+    let manager = Manager::from_connect(Config::new(), connector.clone(), ManagerConfig::default());
     Ok(Pool::builder(manager).max_size(size).post_create(setup).build()?)
 }
 

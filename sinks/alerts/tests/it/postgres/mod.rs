@@ -12,6 +12,7 @@ mod benchmark;
 mod database;
 #[path = "../mails/feeds.rs"]
 mod feeds;
+mod production;
 mod replicas;
 #[path = "../mails/subscriptions.rs"]
 mod subscriptions;

@@ -34,10 +34,25 @@ fn is_root() -> bool {
     std::fs::metadata("/proc/self").unwrap().uid() == 0
 }
 
-/// Returns the command line of a PostgreSQL program. The server refuses to run as root.
+/// Returns a prefix for commands that refuse to run as root.
+fn unprivileged() -> &'static str {
+    if is_root() { "setpriv --reuid postgres --regid postgres --clear-groups" } else { "" }
+}
+
+fn hand_over(dir: &Path) {
+    if is_root() {
+        output(Command::new("chown").args(["-R", "postgres:"]).arg(dir));
+    }
+}
+
+fn spawn(name: &str, mut args: Vec<OsString>, dir: &Path) -> Process {
+    let (name, binary) = (name.to_string(), args.remove(0).into());
+    Process::start(Program { name, binary, args, env: Vec::new(), logs: dir.join("logs") }).unwrap()
+}
+
+/// Returns the command line of a PostgreSQL program.
 fn command_line(bin: &str, name: &str, dir: &Path) -> Vec<OsString> {
-    let user =
-        if is_root() { "setpriv --reuid postgres --regid postgres --clear-groups" } else { "" };
+    let user = unprivileged();
     let program = [format!("{bin}/{name}").into(), "-D".into(), dir.join("data").into()];
     user.split_whitespace().map(OsString::from).chain(program).collect()
 }
@@ -62,27 +77,59 @@ impl Postgres {
             std::fs::copy(file, &copy).unwrap();
             std::fs::set_permissions(copy, PermissionsExt::from_mode(0o600)).unwrap();
         }
-        if is_root() {
-            output(Command::new("chown").args(["-R", "postgres:"]).arg(dir.path()));
-        }
+        hand_over(dir.path());
         run(&bin, "initdb", dir.path(), "--no-sync --encoding=UTF8 --locale=C --username=postgres");
-        let rules = "host all postgres 127.0.0.1/32 trust\nhost all all 127.0.0.1/32 scram-sha-256";
+        let rules = "host all,replication postgres 127.0.0.1/32 trust
+            host all all 127.0.0.1/32 scram-sha-256";
         std::fs::write(dir.path().join("data/pg_hba.conf"), rules).unwrap();
+        let server = Postgres::launch(bin, dir, settings);
+        server.administer(&SETUP).await;
+        server
+    }
+
+    /// Starts a streaming replica.
+    pub(crate) async fn standby(&self) -> Postgres {
+        let dir = tempfile::tempdir().unwrap();
+        hand_over(dir.path());
+        let source = format!("postgres://postgres@{}?sslmode=disable", self.address);
+        run(&self.bin, "pg_basebackup", dir.path(), &format!("-R -N -c fast -d {source}"));
+        let server = Postgres::launch(self.bin.clone(), dir, &["fsync=off"]);
+        server.connect("postgres").await;
+        server
+    }
+
+    /// Starts PgBouncer, and returns the service's URL through it.
+    pub(crate) async fn pooler(&self, mode: &str) -> (Process, String) {
+        let address = free_address();
+        let [port, target] = [&address, &self.address].map(|it| it.rsplit(':').next().unwrap());
+        let settings = format!(
+            "[databases]\nalerts = host=127.0.0.1 port={target} user=postgres\n\
+             [pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\n\
+             auth_type = any\npool_mode = {mode}\n"
+        );
+        let file = self.dir.path().join(mode);
+        std::fs::write(&file, settings).unwrap();
+        let words = unprivileged().split_whitespace().chain(["pgbouncer", file.to_str().unwrap()]);
+        let process = spawn(mode, words.map(OsString::from).collect(), self.dir.path());
+        let connect = async || tokio::net::TcpStream::connect(&address).await;
+        wait::until("PgBouncer is installed and listens", TIMEOUT, connect).await.unwrap();
+        (process, self.url().replace(&self.address, &address))
+    }
+
+    /// Sends a signal to the server and then to its children, which may be exiting.
+    pub(crate) fn signal_all(&self, signal: &str) {
+        let script = "kill -$0 $1 && kill -$0 $(grep -ls \"^PPid:.$1$\" /proc/[0-9]*/status \
+            | cut -d/ -f3)";
+        Command::new("sh").args(["-c", script, signal, &self.pid().to_string()]).output().unwrap();
+    }
+
+    fn launch(bin: String, dir: TempDir, settings: &[&str]) -> Postgres {
         let address = free_address();
         let port = format!("port={}", address.rsplit(':').next().unwrap());
         let mut args = command_line(&bin, "postgres", dir.path());
         let fixed = [port.as_str(), "listen_addresses=127.0.0.1", "unix_socket_directories="];
         args.extend(fixed.iter().chain(settings).map(|setting| format!("--{setting}").into()));
-        let process = Process::start(Program {
-            name: "postgres".to_string(),
-            binary: args.remove(0).into(),
-            args,
-            env: Vec::new(),
-            logs: dir.path().join("logs"),
-        });
-        let server = Postgres { process: process.unwrap(), address, bin, dir };
-        server.administer(&SETUP).await;
-        server
+        Postgres { process: spawn("postgres", args, dir.path()), address, bin, dir }
     }
 
     pub(crate) fn url(&self) -> String {
@@ -139,6 +186,9 @@ impl Postgres {
 impl Drop for Postgres {
     /// Lets the server remove its shared memory, which it would leave behind if it were killed.
     fn drop(&mut self) {
+        if !self.process.is_killed() {
+            self.signal_all("CONT");
+        }
         let line = command_line(&self.bin, "pg_ctl", self.dir.path());
         let _ = Command::new(&line[0]).args(&line[1..]).args(["stop", "-m", "immediate"]).output();
     }
