@@ -35,6 +35,12 @@ pub(crate) fn canonical(address: &str) -> String {
     address.to_string()
 }
 
+/// Returns whether a host name or address denotes this machine, so that TLS is unnecessary.
+pub(crate) fn is_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost")
+        || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

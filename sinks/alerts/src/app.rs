@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use platbook_client::Client;
-use platbook_runtime::Monitor;
+use platbook_runtime::{Assignment, Monitor};
 use platbook_server::Clock;
 use platbook_server::metrics::{Counter, Gauge};
 use tokio::sync::{Semaphore, watch};
@@ -26,8 +26,16 @@ pub(crate) struct App {
     pub(crate) database_errors: Counter,
     /// 1 while the database is unreachable.
     pub(crate) is_disconnected: Gauge,
-    /// 1 while this process consumes the change stream.
+    /// 1 while this process runs the tasks that exist once.
     pub(crate) is_leader: Gauge,
+    pub(crate) assignment: watch::Sender<Assignment>,
+    /// The size of this replica's share while the stream is divided.
+    pub(crate) shards: Gauge,
+    /// On PostgreSQL, the time up to which the changes of all shards are queued.
+    pub(crate) resolved: watch::Sender<u64>,
+    /// The transitions that this process has compared with the searches.
+    pub(crate) evaluated: Counter,
+    pub(crate) log_text_days: u8,
     pub(crate) client: Client,
     pub(crate) clock: Clock,
     pub(crate) composer: Composer,

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use http::{Method, StatusCode, header};
 use platbook_http::Limits;
+use platbook_runtime::Remote;
 use platbook_server::Clock;
 use platbook_server::metrics::Counter;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::remote::Remote;
 use crate::saved::{OpportunityKind, SavedSearch};
 
 const POLL_SECONDS: u64 = 20;
@@ -21,7 +21,8 @@ const ESTIMATE_LIMITS: Limits = Limits { timeout: Duration::from_secs(5), respon
 /// up other emails.
 pub(crate) const RETRY_DELAY_MS: u64 = 10_000;
 
-#[derive(Debug, Deserialize)]
+/// The fields that decide [`Valuation::qualifies_for`] are also stored for digests.
+#[derive(Debug, Deserialize, Serialize)]
 pub(crate) struct Valuation {
     pub(crate) asking_price: Option<u64>,
     #[serde(flatten)]
@@ -30,17 +31,17 @@ pub(crate) struct Valuation {
     pub(crate) after_repair: Option<Estimate>,
     pub(crate) basis: Option<String>,
     pub(crate) as_of: Option<String>,
-    #[serde(default)]
+    #[serde(default, skip_serializing)]
     reasons: Vec<Reason>,
     #[serde(default)]
     caveats: Vec<String>,
     distressed: bool,
-    #[serde(default)]
+    #[serde(default, skip_serializing)]
     pub(crate) comparables: Vec<Comparable>,
     pub(crate) notice: String,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, Serialize)]
 pub(crate) struct Estimate {
     #[serde(rename = "estimate")]
     pub(crate) median: Option<u64>,

@@ -11,7 +11,9 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::entry::{Entry, EntryKind};
-use crate::matching::{Bucket, BucketQuery, Cursor, Ranges};
+use crate::evaluate::{Evaluation, Step};
+use crate::history::News;
+use crate::matching::{Bucket, BucketQuery, IndexEntry};
 use crate::postgres::Postgres;
 use crate::profile::Profile;
 use crate::saved::SavedSearch;
@@ -22,9 +24,8 @@ use crate::state::profiles::Baseline;
 use crate::state::records::{self, Record};
 use crate::state::searches::{SaveOutcome, SaveRequest};
 use crate::state::suppressions::Suppression;
-use crate::state::transitions::{Step, Update};
+use crate::state::transitions::Update;
 use crate::state::{Embedded, Position, Result};
-use crate::transition::Transition;
 
 pub(crate) enum Database {
     Embedded(Embedded),
@@ -63,7 +64,7 @@ operations! {
     /// Returns the buckets that have at least one search.
     occupied(buckets: Vec<Bucket>) -> HashSet<Bucket>;
     /// Returns the first page of index entries that satisfy `queries`, which are sorted by bucket.
-    index_page(queries: Vec<BucketQuery>) -> Vec<(Cursor, Ranges)>;
+    index_page(queries: Vec<BucketQuery>) -> Vec<IndexEntry>;
     /// Returns those of the searches that still exist.
     load_searches(ids: Vec<u64>) -> Vec<(u64, SavedSearch)>;
 
@@ -76,12 +77,15 @@ operations! {
     ///
     /// With `reset`, then discards all profiles and records whether they need a snapshot.
     add_transitions(changes: Vec<Update>, due: u64, position: Position, reset: Option<bool>) -> ();
-    /// Returns the transitions that are due at `now` and whose changes all precede `resolved`.
-    due_transitions(now: u64, resolved: u64) -> Vec<(String, Transition)>;
-    /// Queues notifications for an email at `due` or later, and records the evaluation's progress.
-    notify(matches: Vec<Match>, step: Step, due: u64) -> ();
+    /// Returns an unfinished batch, or else transitions that are due at `now` and whose changes all
+    /// precede `resolved`.
+    next_evaluation(now: u64, resolved: u64) -> Option<Evaluation>;
+    /// Queues notifications, and records the evaluation's progress.
+    notify(evaluation: &Evaluation, step: Step) -> ();
     /// Like [`Database::notify`], but records a position in the opportunity feed, as JSON.
-    notify_opportunities(matches: Vec<Match>, cursor: Option<String>, due: u64) -> ();
+    notify_opportunities(
+        matches: Vec<Match>, news: Vec<News>, cursor: Option<String>, due: u64
+    ) -> ();
     /// Adds the snapshot rows of unknown listings. Returns `false` if the snapshot was superseded.
     fill_profiles(rows: Vec<(String, u64, Profile)>, progress: Baseline) -> bool;
 

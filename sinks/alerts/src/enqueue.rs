@@ -12,7 +12,7 @@ use crate::state::notifications::{DueSearch, Rendered};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The maximum number of emails queued in one transaction.
-const BATCH_MAX: usize = 256;
+pub(crate) const BATCH_MAX: usize = 256;
 /// The maximum number of concurrent reads from the store.
 const CONCURRENCY: usize = 16;
 
@@ -29,7 +29,11 @@ pub(crate) async fn run(app: Arc<App>) -> Result<()> {
 
 /// Renders one batch of due searches. Returns whether it made progress.
 async fn enqueue(app: &App) -> Result<bool> {
-    let due = app.database.due_searches(app.clock.wall().0, BATCH_MAX).await?;
+    complete(app, app.database.due_searches(app.clock.wall().0, BATCH_MAX).await?).await
+}
+
+/// Renders searches and queues their emails. Returns whether it made progress.
+pub(crate) async fn complete(app: &App, due: Vec<DueSearch>) -> Result<bool> {
     let listings = Listings::new(&app.client);
     let pending: Vec<_> = due.into_iter().map(|due| render(app, &listings, due)).collect();
     let rendered: Vec<_> = stream::iter(pending).buffered(CONCURRENCY).collect().await;

@@ -1,5 +1,5 @@
-//! Runs the tasks that exist once per deployment: the consumers of the change stream and of the
-//! opportunity feed, scheduled backups and pruning.
+//! Runs the tasks that exist once per deployment: the consumers of the undivided change stream and
+//! of the opportunity feed, scheduled backups, pruning and the upgrade of the index.
 //!
 //! With the embedded file, the only process runs them. On PostgreSQL, the holder of a lease does,
 //! and the other replicas mirror its status so that their probes and metrics describe the
@@ -23,7 +23,7 @@ use crate::{baseline, opportunity, sink};
 
 /// The interval at which the lease is renewed or requested.
 const TICK: Duration = Duration::from_secs(1);
-const LOG_RETENTION_MS: u64 = 30 * 24 * 3_600_000;
+const LOG_RETENTION_MS: u64 = crate::state::outbox::LOG_DAYS as u64 * 24 * 3_600_000;
 const PRUNE_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// Runs until `stop` is cancelled or a task fails.
@@ -38,7 +38,7 @@ pub(crate) async fn run(app: Arc<App>, stop: CancellationToken) -> anyhow::Resul
             stop.run_until_cancelled(sleep(TICK)).await;
             continue;
         }
-        tracing::info!("this replica now consumes the change stream");
+        tracing::info!("this replica is now the leader");
         app.is_leader.set(1);
         let term = stop.child_token();
         let result = tokio::select! {
@@ -75,6 +75,7 @@ fn start(app: &Arc<App>, stop: &CancellationToken) -> JoinSet<anyhow::Result<()>
     tasks.spawn(baseline::run(app.clone(), stop.clone()));
     tasks.spawn(until(stop.clone(), opportunity::run(app.clone())));
     tasks.spawn(until(stop.clone(), prune(app.clone())));
+    tasks.spawn(until(stop.clone(), upgrade_index(app.clone())));
     tasks.spawn(until(stop.clone(), app.backups.clone().run(app.clone())));
     tasks
 }
@@ -125,8 +126,25 @@ async fn renew(app: &App, postgres: &Postgres, term: &CancellationToken) -> anyh
 async fn prune(app: Arc<App>) -> Result<()> {
     loop {
         let now = app.clock.wall().0;
-        match app.database.prune(now, now.saturating_sub(LOG_RETENTION_MS)).await {
+        let prune = async {
+            app.database.prune(now, now.saturating_sub(LOG_RETENTION_MS)).await?;
+            let Database::Postgres(postgres) = &app.database else { return Ok(()) };
+            postgres.prune_histories().await?;
+            postgres.prune_log(app.log_text_days).await
+        };
+        match prune.await {
             Ok(()) => sleep(PRUNE_INTERVAL).await,
+            Err(error) => app.back_off(error).await?,
+        }
+    }
+}
+
+/// Never finishes, because a replica of an earlier release may save another search.
+async fn upgrade_index(app: Arc<App>) -> Result<()> {
+    let Database::Postgres(postgres) = &app.database else { return Ok(()) };
+    loop {
+        match postgres.upgrade_index().await {
+            Ok(()) => sleep(10 * TICK).await,
             Err(error) => app.back_off(error).await?,
         }
     }

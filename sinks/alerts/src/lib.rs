@@ -12,10 +12,10 @@
 //! A slow relay therefore never holds back the change stream. Delivery is at least once: if the
 //! outcome of an attempt is unknown, the email is sent again with the same `Message-ID`.
 //!
-//! Three more tasks support the pipeline: `baseline` stores the `profile` of existing listings,
-//! `opportunity` adds notifications from the comps service, and [`backup`] copies the user data.
-//! These and the first step run only on the `leader`; all replicas share the other two steps.
-//! [`serve`] starts all tasks and the HTTP `api`, which also stores the console's accounts.
+//! On PostgreSQL, each replica is a `member` that takes a share of every step, and a `digest` is
+//! matched only when it is due. Three tasks run only on the `leader`: `baseline` stores the
+//! `profile` of existing listings, `opportunity` follows the comps service, and [`backup`] copies
+//! the user data. [`serve`] starts all tasks and the HTTP `api`, which also stores accounts.
 
 mod address;
 mod api;
@@ -28,12 +28,15 @@ mod compose;
 mod comps;
 mod database;
 pub mod deliver;
+mod digest;
 mod enqueue;
 mod entry;
 mod evaluate;
+mod history;
 mod keywords;
 mod leader;
 mod matching;
+mod member;
 mod metrics;
 pub mod migrate;
 mod notification;
@@ -44,7 +47,6 @@ mod profile;
 mod recent_homes;
 mod refinements;
 mod rejection;
-mod remote;
 mod retry;
 mod saved;
 mod schedule;

@@ -3,8 +3,8 @@
 //! Evaluating millions of searches per change would be too slow, so the database indexes each
 //! active search in buckets: one per ZIP, per map cell covering its area, or per city. A [`Scan`]
 //! reads only the buckets for the listings' locations, one page at a time. Ranges of price and
-//! bedrooms in the index reject most searches, and only the remainder is loaded and parsed. No
-//! search stays in memory.
+//! bedrooms in the index reject most searches. On PostgreSQL, the index also has their other
+//! conditions. Only the remainder is loaded, and no search stays in memory.
 //!
 //! Bucket keys and ranges are stored, so changing their computation requires rebuilding the index.
 
@@ -17,7 +17,7 @@ use platbook_listing::Listing;
 use platbook_protocol::Zip;
 
 use crate::database::Database;
-use crate::saved::SavedSearch;
+use crate::saved::{Frequency, SavedSearch};
 use crate::state::Result;
 
 /// Tags the key of a ZIP bucket. Cell keys store their zoom level in the same bits.
@@ -31,6 +31,14 @@ const ANYWHERE: Bucket = 0;
 /// The zoom levels at which areas are indexed.
 const LEVELS: [u8; 10] = [5, 6, 7, 8, 9, 10, 11, 12, 13, 14];
 const CELLS_MAX: u64 = 16;
+/// The cells of this level are about 60 km wide.
+const LOCAL_LEVEL: Bucket = 9;
+/// The criteria that buckets stand for.
+const PLACES: [&str; 6] = ["zip", "city", "near", "km", "bounds", "polygon"];
+/// Longer conditions stay out of the index.
+const CONDITIONS_BYTES_MAX: usize = 400;
+/// The number of distinct conditions that a scan keeps in parsed form.
+const PARSED_MAX: usize = 10_000;
 /// The granularity of prices in [`Ranges`], in dollars.
 const PRICE_STEP: u64 = 1_000;
 /// The maximum number of index entries in a page, and of buckets in one query.
@@ -72,7 +80,7 @@ impl Ranges {
         Ranges { price: (min_price, max_price), beds: (min_beds, max_beds) }
     }
 
-    fn may_match(&self, probe: &Probe) -> bool {
+    pub(crate) fn may_match(&self, probe: &Probe) -> bool {
         (self.price.0..=self.price.1).contains(&probe.price)
             && (self.beds.0..=self.beds.1).contains(&probe.beds)
     }
@@ -120,6 +128,30 @@ pub(crate) fn index_entries(saved: &SavedSearch) -> Option<(Vec<Bucket>, Ranges)
     Some((keys, Ranges::new(&criteria)))
 }
 
+/// Returns the criteria other than the location, as a query string.
+pub(crate) fn conditions(saved: &SavedSearch) -> Option<String> {
+    let pairs = saved.criteria.iter().filter(|(name, _)| !PLACES.contains(&name.as_str()));
+    let text = url::form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish();
+    (text.len() <= CONDITIONS_BYTES_MAX).then_some(text)
+}
+
+fn parse_conditions(text: &str) -> Filter {
+    let mut pairs = url::form_urlencoded::parse(text.as_bytes()).into_owned().collect();
+    Filter::take(&mut pairs).map(Filter::with_implied_market).unwrap_or_default()
+}
+
+/// Returns whether a bucket is a place that is small enough to read all of its changes.
+pub(crate) fn is_local(bucket: Bucket) -> bool {
+    bucket >> 56 >= LOCAL_LEVEL && bucket >> 56 != LISTING_KEY >> 56
+}
+
+/// Returns whether PostgreSQL matches a search when its email is due, rather than at each change.
+pub(crate) fn is_matched_when_due(saved: &SavedSearch, buckets: &[Bucket]) -> bool {
+    saved.when != Frequency::Instant
+        && !saved.refinements.favourites
+        && buckets.iter().copied().all(is_local)
+}
+
 /// Returns the buckets to scan for a listing.
 pub(crate) fn buckets(zip: Zip, listing: &Listing<'_>) -> Vec<Bucket> {
     let place = listing.coordinates().and_then(|(lat, lon)| Place::try_new(lat, lon));
@@ -133,11 +165,28 @@ pub(crate) fn buckets(zip: Zip, listing: &Listing<'_>) -> Vec<Bucket> {
 
 /// The values of a listing that the prefilter tests.
 #[derive(Clone, Copy)]
-struct Probe {
+pub(crate) struct Probe {
     /// The listing's position in the input of [`Scan::new`].
     listing: usize,
     price: u16,
     beds: u8,
+}
+
+impl Probe {
+    pub(crate) fn new(number: usize, listing: &Listing<'_>) -> Probe {
+        Probe {
+            listing: number,
+            price: saturate(Measure::Price.of(listing).unwrap_or(0) / PRICE_STEP, u16::MAX),
+            beds: listing.beds().map_or(0, |beds| saturate(beds.into(), u8::MAX)),
+        }
+    }
+}
+
+pub(crate) struct IndexEntry {
+    pub(crate) key: Cursor,
+    pub(crate) ranges: Ranges,
+    /// The result of [`conditions`], if the index has it.
+    pub(crate) conditions: Option<String>,
 }
 
 /// A request for the entries of one bucket whose price range overlaps `price`.
@@ -157,32 +206,34 @@ pub(crate) struct Candidate {
 }
 
 /// A resumable pass over the index.
-pub(crate) struct Scan {
+pub(crate) struct Scan<'a> {
+    listings: Vec<(Zip, &'a Listing<'a>)>,
+    parsed: HashMap<String, Filter>,
     probes: BTreeMap<Bucket, Vec<Probe>>,
     /// The last entry that was visited, or `None` at the end.
     cursor: Option<Cursor>,
 }
 
-impl Scan {
+impl<'a> Scan<'a> {
     /// Starts a scan after `cursor`. The default cursor precedes all entries.
-    pub(crate) fn new(listings: Vec<(Zip, &Listing<'_>)>, cursor: Cursor) -> Scan {
+    pub(crate) fn new(listings: Vec<(Zip, &'a Listing<'a>)>, cursor: Cursor) -> Scan<'a> {
         let mut probes: BTreeMap<Bucket, Vec<Probe>> = BTreeMap::new();
-        for (number, (zip, listing)) in listings.into_iter().enumerate() {
-            let price = Measure::Price.of(listing).unwrap_or(0);
-            let probe = Probe {
-                listing: number,
-                price: saturate(price / PRICE_STEP, u16::MAX),
-                beds: listing.beds().map_or(0, |beds| saturate(beds.into(), u8::MAX)),
-            };
+        for (number, (zip, listing)) in listings.iter().copied().enumerate() {
+            let probe = Probe::new(number, listing);
             for bucket in buckets(zip, listing) {
                 probes.entry(bucket).or_default().push(probe);
             }
         }
-        Scan { cursor: (!probes.is_empty()).then_some(cursor), probes }
+        Scan {
+            cursor: (!probes.is_empty()).then_some(cursor),
+            probes,
+            listings,
+            parsed: HashMap::new(),
+        }
     }
 
     /// Also visits the searches for favourites, given the IDs of the listings in their order.
-    pub(crate) fn with_ids<'a>(mut self, ids: impl Iterator<Item = &'a String>) -> Scan {
+    pub(crate) fn with_ids<'b>(mut self, ids: impl Iterator<Item = &'b String>) -> Scan<'a> {
         // This bucket has every listing's probe, in the same order.
         let probes = self.probes.get(&ANYWHERE).cloned().unwrap_or_default();
         for (id, probe) in ids.zip(probes) {
@@ -206,10 +257,20 @@ impl Scan {
         let entries = database.index_page(queries).await?;
         let mut passed: HashMap<u64, Vec<usize>> = HashMap::new();
         let mut pairs = 0;
-        for (number, ((bucket, search), ranges)) in entries.into_iter().enumerate() {
+        if self.parsed.len() > PARSED_MAX {
+            self.parsed.clear();
+        }
+        for (number, entry) in entries.into_iter().enumerate() {
+            let IndexEntry { key: (bucket, search), ranges, conditions } = entry;
+            let filter = conditions.map(|text| {
+                &*self.parsed.entry(text).or_insert_with_key(|text| parse_conditions(text))
+            });
             for probe in self.probes[&bucket].iter().filter(|probe| ranges.may_match(probe)) {
-                passed.entry(search).or_default().push(probe.listing);
-                pairs += 1;
+                let (zip, listing) = self.listings[probe.listing];
+                if filter.is_none_or(|filter| filter.matches_ignoring_status(zip, listing)) {
+                    passed.entry(search).or_default().push(probe.listing);
+                    pairs += 1;
+                }
             }
             if pairs >= PAGE_PAIRS || number + 1 == PAGE_ENTRIES {
                 next = Some((bucket, search));
@@ -287,6 +348,17 @@ mod tests {
             "City": format!("St. {}", random.random_range(0..30)),
         });
         body.to_string().into_bytes()
+    }
+
+    #[test]
+    fn the_indexed_conditions_are_the_filter_without_its_places() {
+        let body = br#"{"email":"a@b.c","zip":"98103","near":"47,-122","km":5,"max_price":500000,
+            "min_lot":4000,"feature":["pool","view"],"status":"a&b=c"}"#;
+        let saved = SavedSearch::parse("ada", "home", body).unwrap();
+        let mut expected = saved.filter().unwrap();
+        expected.criteria.zips.clear();
+        expected.criteria.areas.clear();
+        assert_eq!(parse_conditions(&conditions(&saved).unwrap()), expected);
     }
 
     #[test]

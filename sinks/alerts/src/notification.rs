@@ -8,9 +8,8 @@ use platbook_listing::{Date, Listing, Status};
 use platbook_protocol::{TimeMs, Zip};
 use serde::{Deserialize, Serialize};
 
-use crate::profile::Expanded;
+use crate::profile::{Expanded, Profile};
 use crate::saved::{EventKind, includes_zip};
-use crate::transition::Transition;
 
 /// An event that the provider dates more than this many days before its arrival is history.
 const RECENT_DAYS: i32 = 30;
@@ -191,15 +190,8 @@ pub(crate) struct Comparison<'a> {
 }
 
 impl Versions {
-    /// Returns `None` if the transition cannot affect any search.
-    pub(crate) fn new(transition: &Transition) -> Option<Versions> {
-        let current = transition.current.as_ref()?;
-        let previous = transition.previous_profile();
-        (previous.as_ref() != Some(current)).then(|| Versions {
-            previous: previous.map(|profile| profile.expand()),
-            current: current.expand(),
-            at: transition.at,
-        })
+    pub(crate) fn new(previous: Option<&Profile>, current: &Profile, at: u64) -> Versions {
+        Versions { previous: previous.map(Profile::expand), current: current.expand(), at }
     }
 
     pub(crate) fn compare(&self) -> Comparison<'_> {
@@ -229,8 +221,10 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::history::Event;
     use crate::profile::Profile;
     use crate::transition::ListingState;
+    use crate::transition::Transition;
 
     /// 2026-06-01.
     const NOW: u64 = 1_780_272_000_000;
@@ -313,7 +307,7 @@ mod tests {
 
     fn kinds(criteria: &str, transition: &Transition) -> String {
         let filter = Filter::take(&mut pairs(criteria)).unwrap();
-        let events = Versions::new(transition).map(|versions| versions.compare().events(&filter));
+        let events = Event::of(transition).map(|event| event.versions().compare().events(&filter));
         let events = events.into_iter().flatten();
         events.map(|event| format!("{:?}", event.kind).to_lowercase()).collect::<Vec<_>>().join(" ")
     }

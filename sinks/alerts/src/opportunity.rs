@@ -8,14 +8,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::{StreamExt, TryStreamExt, stream};
 use platbook_runtime::Backoff;
 
 use crate::app::App;
-use crate::comps::{Comps, Page, Valuation};
+use crate::comps::{Comps, Page};
 use crate::evaluate::GROUPING_DIVISOR;
+use crate::history::{Event, News};
 use crate::matching::{Candidate, Cursor, PAGE_PAIRS, Scan};
-use crate::notification::Notification;
-use crate::profile::{Expanded, Profile};
+use crate::notification::Versions;
+use crate::profile::Profile;
 use crate::state::notifications::Match;
 use crate::state::{OPPORTUNITY_CURSOR, Result};
 
@@ -23,14 +25,10 @@ use crate::state::{OPPORTUNITY_CURSOR, Result};
 const POLL_PAUSE: Duration = Duration::from_millis(250);
 /// The time that the change stream needs to resolve a write, in addition to `--wait`.
 const RESOLVE_MS: u64 = 2_000;
+const CONCURRENT_READS: usize = 16;
 
-/// A listing that is an opportunity.
-struct Flagged {
-    id: String,
-    profile: Expanded,
-    valuation: Valuation,
-    notification: Notification,
-}
+/// A listing's ID, and the event of its flag.
+type Flagged = (String, Event);
 
 /// Runs until the database fails. The future can be dropped at any point without losing work.
 pub(crate) async fn run(app: Arc<App>) -> Result<()> {
@@ -59,7 +57,7 @@ async fn follow(app: &App, comps: &Comps) -> Result<()> {
         if page.gap {
             tracing::warn!("the opportunity feed has a gap; the missing changes cause no alerts");
         }
-        notify(app, &flagged, &page.cursor).await?;
+        notify(app, flagged, &page.cursor).await?;
         if !page.more {
             tokio::time::sleep(POLL_PAUSE).await;
         }
@@ -74,35 +72,33 @@ async fn poll(
 ) -> anyhow::Result<(Page, Vec<Flagged>)> {
     let mut page = comps.changes(cursor).await?;
     let mut flagged = Vec::new();
-    for change in std::mem::take(&mut page.changes) {
-        let Some(valuation) = change.opportunity else { continue };
-        let Some(price) = valuation.asking_price else { continue };
-        let Some(stored) = app.client.get(change.id.as_str()).await? else { continue };
-        let profile = Profile::new(stored.zip, &platbook_listing::read(stored.body())).expand();
-        let notification = Notification::opportunity(price, change.at);
-        flagged.push(Flagged { id: change.id, profile, valuation, notification });
+    page.changes.retain(|change| change.opportunity.is_some());
+    let reads: Vec<_> = page.changes.iter().map(|one| app.client.get(one.id.clone())).collect();
+    let listings: Vec<_> = stream::iter(reads).buffered(CONCURRENT_READS).try_collect().await?;
+    for (change, stored) in page.changes.drain(..).zip(listings) {
+        let Some((valuation, stored)) = change.opportunity.zip(stored) else { continue };
+        let current = Profile::new(stored.zip, &platbook_listing::read(stored.body()));
+        let event = Event::Flagged { current, valuation: Box::new(valuation), at: change.at };
+        flagged.push((change.id, event));
     }
     Ok((page, flagged))
 }
 
 /// Notifies the searches that the opportunities match, and records the cursor after them.
-async fn notify(app: &App, flagged: &[Flagged], cursor: &str) -> Result<()> {
+async fn notify(app: &App, flagged: Vec<Flagged>, cursor: &str) -> Result<()> {
     // The same write may also be a new listing or a price cut, which should share the email.
     let due = app.clock.wall().0 + app.wait_ms + app.wait_ms / GROUPING_DIVISOR + RESOLVE_MS;
-    let parsed: Vec<_> = flagged.iter().map(|one| one.profile.listing()).collect();
-    let zips: Vec<_> = flagged.iter().map(|one| one.profile.zip).collect();
-    let scan = Scan::new(zips.into_iter().zip(&parsed).collect(), Cursor::default());
-    let mut scan = scan.with_ids(flagged.iter().map(|one| &one.id));
+    let versions: Vec<_> = flagged.iter().map(|(_, event)| event.versions()).collect();
+    let parsed: Vec<_> = versions.iter().map(Versions::compare).collect();
+    let listings = parsed.iter().map(|one| (one.after.0, &one.after.1)).collect();
+    let scan = Scan::new(listings, Cursor::default());
+    let mut scan = scan.with_ids(flagged.iter().map(|(id, _)| id));
     let mut matches = Vec::new();
     while scan.cursor().is_some() {
         for Candidate { search, saved, filter, listings } in scan.next_page(&app.database).await? {
             for at in listings {
-                let Flagged { id, profile, valuation, notification } = &flagged[at];
-                if saved.events.contains(&notification.kind)
-                    && valuation.qualifies_for(&saved)
-                    && filter.matches_ignoring_status(profile.zip, &parsed[at])
-                {
-                    let notification = notification.clone();
+                let (id, event) = &flagged[at];
+                if let Some(notification) = event.notify(&parsed[at], &saved, &filter) {
                     matches.push(Match {
                         search,
                         saved: saved.clone(),
@@ -113,8 +109,13 @@ async fn notify(app: &App, flagged: &[Flagged], cursor: &str) -> Result<()> {
             }
         }
         if matches.len() >= PAGE_PAIRS {
-            app.database.notify_opportunities(std::mem::take(&mut matches), None, due).await?;
+            let matches = std::mem::take(&mut matches);
+            app.database.notify_opportunities(matches, Vec::new(), None, due).await?;
         }
     }
-    app.database.notify_opportunities(matches, Some(serde_json::to_string(cursor)?), due).await
+    let news = flagged.into_iter().zip(&parsed);
+    let news = news.map(|((id, event), parsed)| News::new(&id, event, parsed)).collect();
+    app.database
+        .notify_opportunities(matches, news, Some(serde_json::to_string(cursor)?), due)
+        .await
 }

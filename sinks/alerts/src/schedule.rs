@@ -27,10 +27,33 @@ pub(crate) fn due(saved: &SavedSearch, sent: &[u64], now: u64) -> u64 {
                 None => now,
             }
         }
-        Frequency::Daily => at_hour(now, &zone, saved.hour, None),
-        Frequency::Weekly => at_hour(now, &zone, saved.hour, Some(Weekday::Monday)),
+        Frequency::Daily | Frequency::Weekly => {
+            let day = (saved.when == Frequency::Weekly).then_some(Weekday::Monday);
+            // An upgrade or an edit can move a digest to a later minute of the hour that it used.
+            let now = sent.last().map_or(now, |last| now.max(now.min(*last) + HOUR_MS));
+            at_hour(now.saturating_sub(offset(saved)), &zone, saved.hour, day) + offset(saved)
+        }
     };
     saved.quiet.map_or(at, |quiet| after_quiet(at, &zone, quiet))
+}
+
+/// Returns how long after the start of its hour a digest is due. Digests of one place are due
+/// together, so that they share the work of reading its changes.
+fn offset(saved: &SavedSearch) -> u64 {
+    let places = saved.criteria.iter().filter(|(name, _)| name == "zip" || name == "city");
+    let key = places.map(|(_, place)| place).min().unwrap_or(&saved.user);
+    let [a, b, c, d, ..] = *blake3::hash(key.as_bytes()).as_bytes();
+    u64::from(u32::from_le_bytes([a, b, c, d])) % HOUR_MS
+}
+
+/// Returns a due time in the outbox that puts an email ahead of all recent digests.
+pub(crate) fn urgent(now: u64) -> u64 {
+    now.saturating_sub(24 * HOUR_MS)
+}
+
+/// Returns the due time in the outbox of an email that a search renders at `now`.
+pub(crate) fn send_at(saved: &SavedSearch, now: u64) -> u64 {
+    if saved.when == Frequency::Instant { urgent(now) } else { now }
 }
 
 /// Looks up a time zone in the bundled database.
@@ -118,8 +141,23 @@ mod tests {
             ),
             ("quiet=9-17 time_zone=Asia/Kolkata", "2026-05-02T06:00:00Z", "2026-05-02T11:30:00Z"),
         ] {
-            assert_eq!(due(&saved(search), &[], ms(now)), ms(due_at), "{search} at {now}");
+            let shift = if search.contains("when") { offset(&saved(search)) } else { 0 };
+            let found = due(&saved(search), &[], ms(now) + shift) - shift;
+            assert_eq!(found, ms(due_at), "{search} at {now}");
         }
+    }
+
+    #[test]
+    fn digests_are_spread_over_their_hour() {
+        let hour = ms("2026-05-01T08:00:00Z");
+        let mut counts = [0; 6];
+        for zip in 10_000..10_600 {
+            let at = due(&saved(&format!("when=daily zip={zip}")), &[], hour);
+            let again = due(&saved(&format!("when=daily zip={zip}")), &[hour], hour);
+            assert_eq!(again, at + 24 * HOUR_MS);
+            counts[((at - hour) / 600_000) as usize] += 1;
+        }
+        assert!(counts.iter().all(|count| (70..130).contains(count)), "{counts:?}");
     }
 
     #[test]

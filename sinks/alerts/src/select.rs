@@ -97,7 +97,7 @@ pub(crate) async fn select(
     due: &DueSearch,
     filter: &Filter,
 ) -> Result<Selection, Error> {
-    let mut pending = due.notifications.clone();
+    let mut pending = due.pending();
     pending.sort_by_key(|(_, event)| {
         (event.opportunity_price.is_none(), event.kind, Reverse(event.at))
     });
@@ -233,6 +233,8 @@ mod tests {
         let new = Notification::new(EventKind::New, 1);
         let deleted = (0..READ_MAX).map(|number| (number.to_string(), new.clone()));
         let mut due = DueSearch {
+            period: None,
+            collected: [].into(),
             search: 1,
             saved: saved.unwrap(),
             is_suppressed: false,

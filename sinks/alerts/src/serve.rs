@@ -10,6 +10,7 @@ use platbook_client::ClientFlags;
 use platbook_http::SecretUrl;
 use platbook_listing::warnings;
 use platbook_runtime::Monitor;
+use platbook_runtime::Remote;
 use platbook_runtime::listen::{ListenArgs, ListenDefaults, ServiceStatus};
 use platbook_server::metrics::{Counter, Gauge, Page};
 use platbook_server::{Clock, Limits, WithStatus};
@@ -27,9 +28,9 @@ use crate::deliver::{Relay, RelayParser, Transport};
 use crate::metrics::DeliveryMetrics;
 use crate::pacer::Pacer;
 use crate::postgres::{self, Postgres};
-use crate::remote::Remote;
+use crate::state::outbox::LOG_DAYS;
 use crate::state::{self, DATABASE_FILE, Embedded, MIGRATED, POSITION, State};
-use crate::{api, enqueue, leader, send, sink};
+use crate::{api, digest, enqueue, evaluate, leader, member, send, sink};
 
 const BOUNCE_SECRET_BYTES_MIN: usize = 16;
 const CONNECT_RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -60,6 +61,11 @@ pub struct ServeArgs {
     #[arg(long, value_name = "N", env = "PLATBOOK_DATABASE_CONNECTIONS", default_value_t = 16)]
     #[arg(value_parser = clap::value_parser!(u16).range(2..=1_024))]
     database_connections: u16,
+    /// How long the delivery log in --database keeps the text of an email
+    #[arg(long, value_name = "DAYS", env = "PLATBOOK_ALERTS_LOG_TEXT_DAYS")]
+    #[arg(default_value_t = LOG_DAYS)]
+    #[arg(value_parser = clap::value_parser!(u8).range(1..=i64::from(LOG_DAYS)))]
+    log_text_days: u8,
     /// Email relay: smtps://USER:PASSWORD@HOST, smtp://HOST:PORT (add ?tls=required for STARTTLS)
     /// or maildir:PATH [default without --database: the maildir `mailbox` in --data]
     #[arg(long, value_name = "URL", env = "PLATBOOK_SMTP", value_parser = RelayParser)]
@@ -137,6 +143,9 @@ pub async fn run(args: ServeArgs, stop: CancellationToken) -> anyhow::Result<()>
     let mut tasks = JoinSet::new();
     tasks.spawn(leader::run(app.clone(), stop.clone()));
     tasks.spawn(leader::until(stop.clone(), enqueue::run(app.clone())));
+    tasks.spawn(member::run(app.clone(), stop.clone()));
+    tasks.spawn(leader::until(stop.clone(), evaluate::run(app.clone(), stop.clone())));
+    tasks.spawn(leader::until(stop.clone(), digest::run(app.clone())));
     tasks.spawn(send::run(app, stop.clone()));
     let serving = listener.server.needs(api::needs).serve(service, stop.clone());
     tokio::join!(serving, leader::join_all(tasks, &stop)).1
@@ -223,6 +232,11 @@ async fn open(args: ServeArgs, listen_url: &str) -> anyhow::Result<App> {
         database_errors: Counter::default(),
         is_disconnected: Gauge::default(),
         is_leader: Gauge::default(),
+        assignment: watch::Sender::default(),
+        shards: Gauge::default(),
+        resolved: watch::Sender::default(),
+        evaluated: Counter::default(),
+        log_text_days: args.log_text_days,
         pacer: Pacer::new(args.smtp_rate),
         smtp_connections: args.smtp_connections.into(),
         bounce_secret: args.bounce_secret.map(|(hash, _)| hash),
@@ -263,6 +277,8 @@ impl ServiceStatus for App {
     fn write_metrics(&self, page: &mut Page) {
         page.put("platbook_alerts_searches", &self.active_searches);
         page.put("platbook_alerts_leader", &self.is_leader);
+        page.put("platbook_alerts_shards", &self.shards);
+        page.put("platbook_alerts_evaluated_total", &self.evaluated);
         page.put("platbook_alerts_database_errors_total", &self.database_errors);
         page.put("platbook_alerts_send_rate_limit", self.pacer.limit().unwrap_or(0.0));
         page.put("platbook_alerts_lag_seconds", self.monitor.lag().as_secs_f64());

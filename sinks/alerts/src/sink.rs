@@ -1,8 +1,9 @@
 //! Consumes the change stream and turns it into notifications.
 //!
-//! Each commit stores the relevant changes together with the resume token, and then evaluates the
-//! transitions that are due. Both happen on one task, so no change can be merged into a transition
-//! between its evaluation and its removal.
+//! Each commit stores the relevant changes together with the resume token. With the embedded file,
+//! it then evaluates the transitions that are due. Both happen on one task, so no change can be
+//! merged into a transition between its evaluation and its removal. On PostgreSQL, evaluation is a
+//! task of its own, and the leader divides the stream as soon as it has another `member`.
 //!
 //! The sink starts at the present. State rows, which replace missing changes, update the profiles
 //! but cause no alerts. After any other gap the profiles are stale and are rebuilt.
@@ -13,14 +14,18 @@ use std::time::Duration;
 
 use platbook_client::Token;
 use platbook_client::changes::{Change, ChangeOp, Event};
+use platbook_protocol::TimeMs;
 use platbook_runtime::{Flow, Gap, GapPolicy, Progress, Sink, SinkError, StreamOptions, consume};
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::app::App;
+use crate::database::Database;
+use crate::postgres::Postgres;
 use crate::profile::{self, Profile};
-use crate::state::Position;
 use crate::state::profiles::{self, Baseline};
 use crate::state::transitions::Update;
+use crate::state::{self, Position};
 use crate::transition::Transition;
 use crate::{evaluate, matching};
 
@@ -28,17 +33,47 @@ pub(crate) const COMMIT_INTERVAL: Duration = Duration::from_millis(500);
 /// The number of buffered changes that forces a commit.
 pub(crate) const BUFFER_MAX: usize = 5_000;
 
+/// How long the leader reads alone, so that it meets a gap before the members would.
+const DIVIDE_AFTER: Duration = Duration::from_secs(1);
+
 /// Consumes changes until `stop` is cancelled.
 ///
 /// # Errors
 ///
 /// Returns an error if the database fails. Errors of the store are retried.
 pub(crate) async fn run(app: Arc<App>, stop: CancellationToken) -> anyhow::Result<()> {
-    let mut sink =
-        AlertSink { app: &app, stop: &stop, buffer: Vec::new(), committed: Position::default() };
+    let mut sink = AlertSink {
+        app: &app,
+        stop: &stop,
+        buffer: Vec::new(),
+        committed: Position::default(),
+        started: Instant::now(),
+    };
     let options = StreamOptions { snapshot: false, ..StreamOptions::default() };
-    consume(&mut sink, &app.client, options, &app.monitor, &stop).await?;
+    while !stop.is_cancelled() {
+        consume(&mut sink, &app.client, options, &app.monitor, &stop).await?;
+        if let Database::Postgres(postgres) = &app.database {
+            stop.run_until_cancelled(watch_members(&app, postgres)).await.transpose()?;
+        }
+    }
     Ok(())
+}
+
+/// Reports the progress of the slowest shard until the members hand the stream back.
+async fn watch_members(app: &App, postgres: &Postgres) -> state::Result<()> {
+    let mut reported = 0;
+    loop {
+        match postgres.divided_progress().await {
+            Ok(None) => return Ok(()),
+            Ok(Some(resolved)) if resolved > reported => {
+                app.monitor.record_success(Some(TimeMs(resolved)));
+                reported = resolved;
+            }
+            Ok(Some(_)) => {}
+            Err(error) => app.back_off(error).await?,
+        }
+        sleep(COMMIT_INTERVAL).await;
+    }
 }
 
 struct AlertSink<'a> {
@@ -47,11 +82,22 @@ struct AlertSink<'a> {
     /// Uncommitted changes.
     buffer: Vec<Update>,
     committed: Position,
+    started: Instant,
+}
+
+impl AlertSink<'_> {
+    fn should_divide(&self, token: &Token) -> bool {
+        self.app.assignment.borrow().members.len() > 1
+            && self.started.elapsed() >= DIVIDE_AFTER
+            && platbook_runtime::decode_token(token)
+                .is_some_and(|token| token.shards.values().all(|at| at.cursor().is_none()))
+    }
 }
 
 impl Sink for AlertSink<'_> {
     async fn checkpoint(&mut self) -> Result<Option<Token>, SinkError> {
         self.buffer.clear();
+        self.started = Instant::now();
         let database = &self.app.database;
         // The runtime's growing backoff would delay alerts for long after the database is back.
         self.committed = loop {
@@ -69,22 +115,7 @@ impl Sink for AlertSink<'_> {
     }
 
     async fn apply(&mut self, events: Vec<Event>) -> Result<(), SinkError> {
-        let mut updates = Vec::new();
-        let mut all = BTreeSet::new();
-        for event in events {
-            if let Event::Change(change) = event {
-                let (update, buckets) = interpret(&change);
-                all.extend(buckets.iter().copied());
-                updates.push((update, buckets));
-            }
-        }
-        if !all.is_empty() {
-            let occupied = self.app.database.occupied(all.into_iter().collect()).await?;
-            for (update, buckets) in &mut updates {
-                update.is_relevant |= buckets.iter().any(|bucket| occupied.contains(bucket));
-            }
-        }
-        self.buffer.extend(updates.into_iter().map(|(update, _)| update));
+        self.buffer.extend(updates(self.app, events).await?);
         Ok(())
     }
 
@@ -98,8 +129,15 @@ impl Sink for AlertSink<'_> {
             self.committed = position;
         }
         app.has_position.send_replace(true);
-        if let Some(resolved) = progress.resolved {
-            evaluate::run(app, resolved.0, self.stop).await?;
+        let resolved = progress.resolved.map_or(0, |time| time.0);
+        match &app.database {
+            Database::Embedded(_) if resolved == 0 => {}
+            Database::Embedded(_) => evaluate::due(app, resolved, self.stop).await?,
+            Database::Postgres(postgres) if self.should_divide(&progress.token) => {
+                postgres.divide(&progress.token, resolved).await?;
+                return Ok(Flow::Done);
+            }
+            Database::Postgres(_) => app.resolved.send_modify(|known| *known = resolved),
         }
         Ok(Flow::Continue)
     }
@@ -129,6 +167,26 @@ impl Sink for AlertSink<'_> {
     fn is_full(&self) -> bool {
         self.buffer.len() >= BUFFER_MAX
     }
+}
+
+/// Reads changes, and marks those in places that have searches as relevant.
+pub(crate) async fn updates(app: &App, events: Vec<Event>) -> state::Result<Vec<Update>> {
+    let mut updates = Vec::new();
+    let mut all = BTreeSet::new();
+    for event in events {
+        if let Event::Change(change) = event {
+            let (update, buckets) = interpret(&change);
+            all.extend(buckets.iter().copied());
+            updates.push((update, buckets));
+        }
+    }
+    if !all.is_empty() {
+        let occupied = app.database.occupied(all.into_iter().collect()).await?;
+        for (update, buckets) in &mut updates {
+            update.is_relevant |= buckets.iter().any(|bucket| occupied.contains(bucket));
+        }
+    }
+    Ok(updates.into_iter().map(|(update, _)| update).collect())
 }
 
 /// Returns the update for a change, and the buckets in which a search would make it relevant.

@@ -27,7 +27,7 @@ const MAY_USE: &[(&str, &str)] = &[
     ("ingest", "protocol client input source server tls http"),
     ("source", "protocol input listing"),
     ("listing", "protocol"),
-    ("runtime", "protocol client server program"),
+    ("runtime", "protocol client server program http tls"),
     ("delta", ""),
     ("storage", "http aws"),
     ("criteria", "protocol client api listing"),

@@ -17,10 +17,10 @@ use http_body_util::{BodyExt, Limited};
 use platbook_client::ClientFlags;
 use platbook_http::SecretUrl;
 use platbook_program::output;
+use platbook_runtime::Remote;
 use tempfile::NamedTempFile;
 
 use crate::postgres::Postgres;
-use crate::remote::Remote;
 use crate::state::{DATABASE_FILE, State, records};
 
 /// The time limit for the response headers and for each read.

@@ -47,7 +47,7 @@ impl Postgres {
         if fits {
             let sql = "INSERT INTO favourites VALUES ($1, $2, $3) ON CONFLICT DO NOTHING";
             session.execute(sql, &[&user, &id, &now.cast_signed()]).await?;
-            searches::follow_favourites(&mut session, &user).await?;
+            searches::follow_favourites(&mut session, &user, self.now()).await?;
         }
         session.commit().await.map(|()| fits)
     }
@@ -57,7 +57,7 @@ impl Postgres {
         let mut session = self.begin_for(&user).await?;
         let sql = "DELETE FROM favourites WHERE user_id = $1 AND listing = $2";
         session.execute(sql, &[&user, &text(&id)]).await?;
-        searches::follow_favourites(&mut session, &user).await?;
+        searches::follow_favourites(&mut session, &user, self.now()).await?;
         session.commit().await
     }
 

@@ -36,7 +36,8 @@ impl Postgres {
         let mut session = self.control_session().await?;
         let term = rand::random::<i64>();
         self.term.store(term, Ordering::SeqCst);
-        let sql = "UPDATE lease SET term = $1, expires = now() + make_interval(secs => $2)
+        let sql = "UPDATE lease
+            SET term = $1, witness = $1, expires = now() + make_interval(secs => $2)
             WHERE term = (SELECT term FROM lease WHERE expires < now() FOR UPDATE SKIP LOCKED)";
         if session.execute(sql, &[&term, &LEASE_SECONDS]).await? == 1 {
             return Ok(LeaseStatus::Held);
@@ -88,7 +89,7 @@ impl Postgres {
 pub(super) async fn seize(session: &mut Session) -> Result<bool> {
     let mut previous: Option<String> = None;
     loop {
-        let sql = "UPDATE lease SET term = $1 WHERE expires < clock_timestamp()";
+        let sql = "UPDATE lease SET term = $1, witness = $1 WHERE expires < clock_timestamp()";
         if session.execute(sql, &[&rand::random::<i64>()]).await? == 1 {
             return Ok(true);
         }

@@ -2,10 +2,10 @@
 //!
 //! Replicas keep no state and coordinate only through the database:
 //!
-//! - One replica holds the `lease` and consumes the change `stream`. Its transactions fail once
-//!   another replica has taken over.
-//! - All replicas claim due searches (`notifications`) and emails (`outbox`) for a limited time.
-//!   The claims of a dead or paused replica expire.
+//! - One replica holds the `lease` and consumes the change `stream`, until it divides the
+//!   `positions` among all replicas. A transaction fails once another replica has taken over.
+//! - All replicas claim `evaluations`, due searches (`notifications`, `digests`) and emails
+//!   (`outbox`) for a limited time. The claims of a dead or paused replica expire.
 //! - No transaction spans a call to the store or the relay. A session that stalls inside one is
 //!   terminated, which releases its locks.
 //!
@@ -18,11 +18,18 @@
 mod accounts;
 mod config;
 mod connect;
+mod digests;
 mod entries;
+mod evaluations;
+mod histories;
+mod index;
 mod lease;
+mod log;
 mod notifications;
 mod outbox;
+mod packed;
 mod pinned;
+mod positions;
 mod searches;
 mod session;
 mod stream;
@@ -35,17 +42,19 @@ use std::sync::atomic::AtomicI64;
 use anyhow::{Context, ensure};
 use deadpool_postgres::Pool;
 use platbook_http::SecretUrl;
+use platbook_server::Clock;
 use serde::de::DeserializeOwned;
 use tokio_postgres::Row;
 
 use self::connect::Connector;
 pub(crate) use self::lease::LeaseStatus;
+pub(crate) use self::positions::Share;
 use self::session::Session;
 pub(crate) use self::transfer::Import;
 use crate::state::{Result, StateError};
 
-/// The format level of `schema.sql`.
-const FORMAT: u32 = 3;
+/// The format level of the schema.
+const FORMAT: u32 = 4;
 /// How long a claim on a search or an email lasts unless it is renewed.
 pub(crate) const CLAIM_SECONDS: u32 = 10;
 
@@ -54,7 +63,8 @@ pub(crate) struct Postgres {
     pool: Pool,
     /// One connection for the lease, so that a busy pool cannot delay its renewal.
     control: Pool,
-    /// Identifies this process in its claims on emails.
+    clock: Clock,
+    /// Identifies this process in its claims.
     owner: i64,
     /// The term under which this process last tried to acquire the lease.
     term: AtomicI64,
@@ -75,6 +85,7 @@ impl Postgres {
             pool: session::pool(&connector, connections)?,
             control: session::pool(&connector, 1)?,
             connector,
+            clock: Clock::system(),
             owner: rand::random(),
             term: AtomicI64::new(rand::random()),
             stream_version: AtomicI64::new(0),
@@ -108,7 +119,6 @@ impl Postgres {
         if !row.get::<_, bool>(2) {
             tracing::info!("creating the tables in the schema platbook_alerts");
             session.batch(include_str!("schema.sql")).await?;
-            session.batch(include_str!("entries.sql")).await?;
         }
         let found: u32 = session.metadata("format").await?.context("the schema has no format")?;
         ensure!(
@@ -119,12 +129,19 @@ impl Postgres {
         if found < 2 {
             self.upgrade().await?;
         }
-        if found < FORMAT {
+        for (format, sql) in [(3, include_str!("entries.sql")), (4, include_str!("shared.sql"))] {
             let mut session = self.begin().await?;
-            session.batch(include_str!("entries.sql")).await?;
+            session.lock(lock_key("schema", "")).await?;
+            if session.metadata::<u32>("format").await? < Some(format) {
+                session.batch(sql).await?;
+            }
             session.commit().await?;
         }
         Ok(())
+    }
+
+    fn now(&self) -> u64 {
+        self.clock.wall().0
     }
 
     async fn session(&self) -> Result<Session> {

@@ -6,6 +6,9 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 
+use tokio_postgres::Row;
+
+use super::digests::Periods;
 use super::{
     CLAIM_SECONDS, Postgres, Session, decode, outbox, searches, signed, suppressions, unsigned,
 };
@@ -43,44 +46,17 @@ impl Postgres {
         if rows.is_empty() {
             return Ok(Vec::new());
         }
-        let claims: HashMap<_, _> = rows.iter().map(|row| (unsigned(row, 0), row)).collect();
-        let ids = signed(claims.keys().copied());
-        let found = searches::load(&mut session, &ids).await?;
-        let addresses: Vec<&str> = found.iter().map(|(_, saved)| saved.email.as_str()).collect();
-        let reasons = suppressions::reasons(&mut session, &addresses).await?;
-        let mut due = BTreeMap::new();
-        for ((search, saved), reason) in found.into_iter().zip(reasons) {
-            let one = DueSearch {
-                search,
-                saved,
-                is_suppressed: reason.is_some(),
-                round: claims[&search].get(1),
-                overflow: unsigned(claims[&search], 2),
-                notifications: Vec::new(),
-                reported: HashMap::new(),
-                homes: decode(claims[&search], 3)?,
-            };
-            due.insert(search, one);
-        }
-        let sql = "SELECT search, listing, json,
-                (SELECT price FROM reported r WHERE r.search = n.search AND r.listing = n.listing)
-            FROM notifications n WHERE search = ANY($1) ORDER BY search, listing";
-        for row in session.query(sql, &[&ids]).await? {
-            let Some(one) = due.get_mut(&unsigned(&row, 0)) else { continue };
-            one.notifications.push((row.get(1), decode(&row, 2)?));
-            if let Some(price) = row.get::<_, Option<i64>>(3) {
-                one.reported.insert(row.get(1), price.cast_unsigned());
-            }
-        }
-        Ok(due.into_values().collect())
+        load(&mut session, &rows).await
     }
 
     pub(crate) async fn complete(&self, mut rendered: Vec<Rendered>, now: u64) -> Result<()> {
         let mut session = self.begin().await?;
         let ids = signed(rendered.iter().map(|one| one.due.search));
         let mut locked = lock(&mut session, &ids).await?;
+        let mut periods = Periods::read(&mut session, &ids).await?;
         rendered.retain(|Rendered { due, .. }| {
-            locked.get(&due.search).is_some_and(|(_, round)| *round == due.round)
+            periods.is_current(due)
+                && locked.get(&due.search).is_some_and(|(_, round)| *round == due.round)
         });
         let ids = signed(rendered.iter().map(|one| one.due.search));
         let current: HashMap<_, _> =
@@ -117,6 +93,9 @@ impl Postgres {
                 overflow: due.overflow,
             };
             schedule.advance(saved, result, now);
+            if periods.advance(&due, saved, now) {
+                schedule.due = None;
+            }
             schedules.push((due.search, schedule));
             if let Some(email) = email {
                 emails.push((due.search, email));
@@ -131,10 +110,47 @@ impl Postgres {
             ON CONFLICT (search) DO UPDATE SET homes = excluded.homes
             WHERE stored.homes <> excluded.homes";
         session.execute(sql, &[&signed(emails.iter().map(|(search, _)| *search)), &homes]).await?;
-        outbox::add(&mut session, emails.into_iter().map(|(_, email)| email).collect(), now)
-            .await?;
+        let timed = |(search, email)| (email, schedule::send_at(&current[&search], now));
+        outbox::add(&mut session, emails.into_iter().map(timed).collect()).await?;
+        periods.store(&mut session).await?;
         session.commit().await
     }
+}
+
+/// Reads claimed searches in order, given the search, round, overflow and homes of each schedule.
+pub(super) async fn load(session: &mut Session, rows: &[Row]) -> Result<Vec<DueSearch>> {
+    let claims: HashMap<_, _> = rows.iter().map(|row| (unsigned(row, 0), row)).collect();
+    let ids = signed(claims.keys().copied());
+    let found = searches::load(session, &ids).await?;
+    let addresses: Vec<&str> = found.iter().map(|(_, saved)| saved.email.as_str()).collect();
+    let reasons = suppressions::reasons(session, &addresses).await?;
+    let mut due = BTreeMap::new();
+    for ((search, saved), reason) in found.into_iter().zip(reasons) {
+        let one = DueSearch {
+            search,
+            saved,
+            is_suppressed: reason.is_some(),
+            round: claims[&search].get(1),
+            overflow: unsigned(claims[&search], 2),
+            notifications: Vec::new(),
+            period: None,
+            collected: BTreeMap::new(),
+            reported: HashMap::new(),
+            homes: decode(claims[&search], 3)?,
+        };
+        due.insert(search, one);
+    }
+    let sql = "SELECT search, listing, json,
+                (SELECT price FROM reported r WHERE r.search = n.search AND r.listing = n.listing)
+            FROM notifications n WHERE search = ANY($1) ORDER BY search, listing";
+    for row in session.query(sql, &[&ids]).await? {
+        let Some(one) = due.get_mut(&unsigned(&row, 0)) else { continue };
+        one.notifications.push((row.get(1), decode(&row, 2)?));
+        if let Some(price) = row.get::<_, Option<i64>>(3) {
+            one.reported.insert(row.get(1), price.cast_unsigned());
+        }
+    }
+    Ok(due.into_values().collect())
 }
 
 /// Queues notifications, and schedules an email for each of their searches that still exists.
@@ -178,7 +194,10 @@ pub(super) async fn add(session: &mut Session, mut matches: Vec<Match>, now: u64
 }
 
 /// Locks the schedules that exist, and returns them with their rounds.
-async fn lock(session: &mut Session, ids: &[i64]) -> Result<HashMap<u64, (Schedule, i64)>> {
+pub(super) async fn lock(
+    session: &mut Session,
+    ids: &[i64],
+) -> Result<HashMap<u64, (Schedule, i64)>> {
     let sql = "SELECT search, due, sent, round, pending, overflow FROM schedules
         WHERE search = ANY($1) ORDER BY search FOR UPDATE";
     let mut found = HashMap::new();

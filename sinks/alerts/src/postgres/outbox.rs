@@ -1,13 +1,12 @@
-//! The queue of rendered emails, and the log of finished deliveries.
+//! The queue of rendered emails.
 //!
 //! A replica commits a claim before it sends an email, and renews the claim until it has recorded
 //! the outcome. If the claim expires, any replica sends the email again with the same `Message-ID`.
 
 use std::collections::HashSet;
 
-use serde_json::Value;
-
-use super::{CLAIM_SECONDS, Postgres, Session, decode, signed, suppressions, text, unsigned};
+use super::{CLAIM_SECONDS, Postgres, Session, decode, signed, suppressions, unsigned};
+use crate::schedule;
 use crate::state::Result;
 use crate::state::outbox::{Claims, Email, Exchange, Finished, Outcome};
 use crate::state::suppressions::Suppression;
@@ -20,7 +19,7 @@ const PRUNED_MAX: u64 = 5_000;
 impl Postgres {
     pub(crate) async fn queue_email(&self, email: Email, now: u64) -> Result<()> {
         let mut session = self.begin().await?;
-        add(&mut session, vec![email], now).await?;
+        add(&mut session, vec![(email, schedule::urgent(now))]).await?;
         session.commit().await
     }
 
@@ -85,12 +84,6 @@ impl Postgres {
         Ok(unsigned(&self.session().await?.one(sql, &[&COUNTED_MAX]).await?, 0))
     }
 
-    pub(crate) async fn delivery_log(&self, user: String, max: usize) -> Result<Vec<Value>> {
-        let sql = "SELECT json FROM deliveries WHERE user_id = $1 ORDER BY id DESC LIMIT $2";
-        let rows = self.session().await?.query(sql, &[&text(&user), &(max as i64)]).await?;
-        rows.iter().map(|row| decode(row, 0)).collect()
-    }
-
     pub(crate) async fn prune(&self, now: u64, before: u64) -> Result<()> {
         let mut session = self.session().await?;
         for (table, column, cutoff) in [
@@ -110,15 +103,16 @@ impl Postgres {
     }
 }
 
-/// Queues emails for immediate delivery.
-pub(super) async fn add(session: &mut Session, emails: Vec<Email>, now: u64) -> Result<()> {
+/// Queues emails with their due times.
+pub(super) async fn add(session: &mut Session, emails: Vec<(Email, u64)>) -> Result<()> {
+    let (emails, times): (Vec<Email>, Vec<u64>) = emails.into_iter().unzip();
     let users: Vec<&str> = emails.iter().map(|email| email.user.as_str()).collect();
     let searches: Vec<&str> = emails.iter().map(|email| email.search.as_str()).collect();
     let values =
         emails.iter().map(serde_json::to_string).collect::<serde_json::Result<Vec<_>>>()?;
     let sql = "INSERT INTO outbox (due, user_id, search_name, json)
-        SELECT $1, * FROM unnest($2::text[], $3::text[], $4::text[])";
-    session.execute(sql, &[&now.cast_signed(), &users, &searches, &values]).await.map(drop)
+        SELECT * FROM unnest($1::bigint[], $2::text[], $3::text[], $4::text[])";
+    session.execute(sql, &[&signed(times), &users, &searches, &values]).await.map(drop)
 }
 
 /// Removes all queued emails of a user, or those of one search.
@@ -140,23 +134,17 @@ async fn log(session: &mut Session, finished: &[Finished], now: u64) -> Result<(
     }
     let rows = session.query("DELETE FROM outbox WHERE id = ANY($1) RETURNING id", &[&ids]).await?;
     let removed: HashSet<u64> = rows.iter().map(|row| unsigned(row, 0)).collect();
-    let mut ids = Vec::new();
-    let mut users = Vec::new();
     let mut entries = Vec::new();
     let mut unknown = Vec::new();
     for (Finished { id, email, outcome }, result) in done() {
         if !removed.contains(id) {
             continue;
         }
-        ids.push(id.cast_signed());
-        users.push(email.user.as_str());
-        entries.push(serde_json::to_string(&email.log_entry(*id, result, now))?);
+        entries.push((*id, &**email, result));
         if let Outcome::Suppress(reason) = outcome {
             unknown.push(Suppression { address: email.to.clone(), reason: reason.clone() });
         }
     }
-    let sql = "INSERT INTO deliveries (at, id, user_id, json)
-        SELECT $1, * FROM unnest($2::bigint[], $3::text[], $4::text[]) ON CONFLICT DO NOTHING";
-    session.execute(sql, &[&now.cast_signed(), &ids, &users, &entries]).await?;
+    super::log::add(session, &entries, now).await?;
     suppressions::add(session, &unknown).await
 }

@@ -1,13 +1,9 @@
-//! Saved searches and their index.
-
-use std::collections::HashSet;
-
-use tokio_postgres::Row;
+//! Saved searches.
 
 use super::{
-    Postgres, Session, accounts, decode, lock_key, outbox, signed, suppressions, text, unsigned,
+    Postgres, Session, accounts, decode, digests, index, lock_key, log, outbox, signed,
+    suppressions, text, unsigned,
 };
-use crate::matching::{Bucket, BucketQuery, Cursor, PAGE_ENTRIES, Ranges, index_entries};
 use crate::saved::SavedSearch;
 use crate::state::Result;
 use crate::state::searches::{PER_USER_MAX, SaveOutcome, SaveRequest};
@@ -28,12 +24,12 @@ impl Postgres {
         }
         if let Some((id, old)) = &old {
             saved.inherit(old);
-            replace(&mut session, *id, old, &saved).await?;
-        } else if !insert(&mut session, &saved).await? {
+            replace(&mut session, *id, old, &saved, self.now()).await?;
+        } else if !insert(&mut session, &saved, self.now()).await? {
             return session.commit().await.map(|()| SaveOutcome::Full);
         }
         if saved.refinements.favourites {
-            follow_favourites(&mut session, &saved.user).await?;
+            follow_favourites(&mut session, &saved.user, self.now()).await?;
         }
         // Saving a search asserts that its address is valid.
         suppressions::lift(&mut session, &saved.email).await?;
@@ -72,7 +68,7 @@ impl Postgres {
         };
         let mut saved = old.clone();
         saved.set_subscribed(is_subscribed);
-        replace(&mut session, id, &old, &saved).await?;
+        replace(&mut session, id, &old, &saved, self.now()).await?;
         if !is_subscribed {
             outbox::cancel(&mut session, &user, Some(&name)).await?;
         }
@@ -89,7 +85,7 @@ impl Postgres {
         }
         outbox::cancel(&mut session, &user, name.as_deref()).await?;
         if name.is_none() {
-            session.execute("DELETE FROM deliveries WHERE user_id = $1", &[&user]).await?;
+            log::erase(&mut session, &user).await?;
             accounts::delete(&mut session, &user).await?;
             for (_, saved) in &found {
                 suppressions::lift(&mut session, &saved.email).await?;
@@ -101,41 +97,6 @@ impl Postgres {
     pub(crate) async fn active_searches(&self) -> Result<u64> {
         let sql = "SELECT greatest(sum(active), 0)::bigint FROM search_counts";
         Ok(unsigned(&self.session().await?.one(sql, &[]).await?, 0))
-    }
-
-    pub(crate) async fn occupied(&self, buckets: Vec<Bucket>) -> Result<HashSet<Bucket>> {
-        let sql = "SELECT key FROM unnest($1::bigint[]) key,
-            LATERAL (SELECT FROM buckets WHERE bucket = key LIMIT 1) found";
-        let rows = self.session().await?.query(sql, &[&buckets]).await?;
-        Ok(rows.iter().map(|row| row.get(0)).collect())
-    }
-
-    pub(crate) async fn index_page(
-        &self,
-        queries: Vec<BucketQuery>,
-    ) -> Result<Vec<(Cursor, Ranges)>> {
-        let sql = "SELECT found.*
-            FROM unnest($1::bigint[], $2::bigint[], $3::integer[], $4::integer[])
-                WITH ORDINALITY query (key, after, low, high, number),
-            LATERAL (
-                SELECT bucket, search, min_price, max_price, min_beds, max_beds FROM buckets
-                WHERE bucket = key AND search > after AND min_price <= high AND max_price >= low
-                ORDER BY search LIMIT $5
-            ) found
-            ORDER BY number, search LIMIT $5";
-        let buckets: Vec<Bucket> = queries.iter().map(|query| query.bucket).collect();
-        let after = signed(queries.iter().map(|query| query.after));
-        let low: Vec<i32> = queries.iter().map(|query| query.price.0.into()).collect();
-        let high: Vec<i32> = queries.iter().map(|query| query.price.1.into()).collect();
-        let mut session = self.session().await?;
-        let rows =
-            session.query(sql, &[&buckets, &after, &low, &high, &(PAGE_ENTRIES as i64)]).await?;
-        let entry = |row: &Row| {
-            let price = [2, 3].map(|column| row.get::<_, i32>(column) as u16).into();
-            let beds = [4, 5].map(|column| row.get::<_, i16>(column) as u8).into();
-            ((row.get(0), unsigned(row, 1)), Ranges { price, beds })
-        };
-        Ok(rows.iter().map(entry).collect())
     }
 
     pub(crate) async fn load_searches(&self, ids: Vec<u64>) -> Result<Vec<(u64, SavedSearch)>> {
@@ -165,7 +126,7 @@ async fn lock(
 }
 
 /// Returns `false` if the user has reached [`PER_USER_MAX`].
-async fn insert(session: &mut Session, saved: &SavedSearch) -> Result<bool> {
+async fn insert(session: &mut Session, saved: &SavedSearch, now: u64) -> Result<bool> {
     let sql = "WITH new AS (
             INSERT INTO searches (user_id, name, link, json) SELECT $1::text, $2, $3, $4
             WHERE (SELECT count(*) FROM searches WHERE user_id = $1::text) < $5
@@ -176,7 +137,7 @@ async fn insert(session: &mut Session, saved: &SavedSearch) -> Result<bool> {
     let max = PER_USER_MAX as i64;
     let row = session.optional(sql, &[&saved.user, &saved.name, &saved.link, &json, &max]).await?;
     let Some(row) = row else { return Ok(false) };
-    index(session, row.get(0), saved).await.map(|()| true)
+    index(session, row.get(0), saved, now).await.map(|()| true)
 }
 
 async fn replace(
@@ -184,50 +145,42 @@ async fn replace(
     id: i64,
     old: &SavedSearch,
     new: &SavedSearch,
+    now: u64,
 ) -> Result<()> {
     let sql = "UPDATE searches SET link = $2, json = $3 WHERE id = $1";
     session.execute(sql, &[&id, &new.link, &serde_json::to_string(new)?]).await?;
     unindex(session, id, old).await?;
-    index(session, id, new).await
+    if (old.when, old.hour, &old.time_zone, old.quiet)
+        != (new.when, new.hour, &new.time_zone, new.quiet)
+    {
+        digests::reschedule(session, id, new, now).await?;
+    }
+    index(session, id, new, now).await
 }
 
 async fn remove(session: &mut Session, id: i64, saved: &SavedSearch) -> Result<()> {
     let sql = "WITH
         reported AS (DELETE FROM reported WHERE search = $1),
         notifications AS (DELETE FROM notifications WHERE search = $1),
+        digest AS (DELETE FROM digests WHERE search = $1),
         schedule AS (DELETE FROM schedules WHERE search = $1)
         DELETE FROM searches WHERE id = $1";
     session.execute(sql, &[&id]).await?;
     unindex(session, id, saved).await
 }
 
-async fn index(session: &mut Session, id: i64, saved: &SavedSearch) -> Result<()> {
-    if add_entries(session, id, saved).await? {
+async fn index(session: &mut Session, id: i64, saved: &SavedSearch, now: u64) -> Result<()> {
+    if index::add(session, id, saved, now).await? {
         count(session, &saved.user, 1).await?;
     }
     Ok(())
 }
 
-/// Adds the missing index entries of a search. Returns whether the search is active.
-pub(super) async fn add_entries(
-    session: &mut Session,
-    id: i64,
-    saved: &SavedSearch,
-) -> Result<bool> {
-    let Some((buckets, Ranges { price, beds })) = index_entries(saved) else { return Ok(false) };
-    let sql = "INSERT INTO buckets SELECT unnest($1::bigint[]), $2, $3, $4, $5, $6
-        ON CONFLICT DO NOTHING";
-    let price = [price.0, price.1].map(i32::from);
-    let beds = [beds.0, beds.1].map(i16::from);
-    session.execute(sql, &[&buckets, &id, &price[0], &price[1], &beds[0], &beds[1]]).await?;
-    Ok(true)
-}
-
 async fn unindex(session: &mut Session, id: i64, saved: &SavedSearch) -> Result<()> {
-    let Some((buckets, _)) = index_entries(saved) else { return Ok(()) };
-    let sql = "DELETE FROM buckets WHERE bucket = ANY($1) AND search = $2";
-    session.execute(sql, &[&buckets, &id]).await?;
-    count(session, &saved.user, -1).await
+    if index::remove(session, id, saved).await? {
+        count(session, &saved.user, -1).await?;
+    }
+    Ok(())
 }
 
 async fn count(session: &mut Session, user: &str, change: i64) -> Result<()> {
@@ -238,13 +191,13 @@ async fn count(session: &mut Session, user: &str, change: i64) -> Result<()> {
 }
 
 /// Copies a user's favourites into the searches that are limited to them. The user is locked.
-pub(super) async fn follow_favourites(session: &mut Session, user: &str) -> Result<()> {
+pub(super) async fn follow_favourites(session: &mut Session, user: &str, now: u64) -> Result<()> {
     for (id, old) in lock(session, user, None).await? {
         if old.refinements.favourites {
             let sql = "SELECT listing FROM favourites WHERE user_id = $1 ORDER BY listing";
             let listings =
                 session.query(sql, &[&user]).await?.iter().map(|row| row.get(0)).collect();
-            replace(session, id, &old, &SavedSearch { listings, ..old.clone() }).await?;
+            replace(session, id, &old, &SavedSearch { listings, ..old.clone() }, now).await?;
         }
     }
     Ok(())

@@ -1,20 +1,26 @@
-//! The leader's transactions: the stream position, the profiles and the queue of transitions.
+//! The undivided stream position, the profiles and the queue of transitions.
 //!
 //! The consumer continues from a position that it holds in memory. That is wrong if a failover
 //! lost its last commits, or if a commit that was reported as failed takes effect later. Each of
 //! its transactions therefore replaces a version number, and fails unless it finds the previous
-//! one. The lock on that row also keeps the snapshot from writing profiles at the same time.
+//! one. The lock on that row also keeps the snapshot from filling profiles while they are reset.
+//!
+//! Two members write the same listing when it moves between shards. The higher revision of a
+//! profile wins, and transitions merge in any order.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::atomic::Ordering;
 
 use anyhow::anyhow;
 
-use super::{Postgres, Session, decode, notifications, signed, unsigned};
+use super::{
+    Postgres, Session, evaluations, histories, notifications, positions, signed, unsigned,
+};
+use crate::history::News;
 use crate::profile::Profile;
 use crate::state::notifications::Match;
 use crate::state::profiles::{self, Baseline, Stored};
-use crate::state::transitions::{DUE_MAX, Step, Update};
+use crate::state::transitions::Update;
 use crate::state::{OPPORTUNITY_CURSOR, POSITION, Position, Result, StateError};
 use crate::transition::Transition;
 
@@ -24,11 +30,13 @@ impl Postgres {
         let version = rand::random::<i64>();
         self.stream_version.store(version, Ordering::SeqCst);
         session.execute("UPDATE stream SET version = $1", &[&version]).await?;
+        positions::unite(&mut session).await?;
+        evaluations::adopt_earlier(&mut session).await?;
         let position = session.metadata(POSITION).await?.unwrap_or_default();
         session.commit().await.map(|()| position)
     }
 
-    async fn begin_stream(&self) -> Result<Session> {
+    pub(super) async fn begin_stream(&self) -> Result<Session> {
         let mut session = self.begin_as_leader().await?;
         let next = rand::random::<i64>();
         let previous = self.stream_version.swap(next, Ordering::SeqCst);
@@ -42,16 +50,13 @@ impl Postgres {
 
     pub(crate) async fn add_transitions(
         &self,
-        mut changes: Vec<Update>,
+        changes: Vec<Update>,
         due: u64,
         position: Position,
         reset: Option<bool>,
     ) -> Result<()> {
         let mut session = self.begin_stream().await?;
-        if !changes.is_empty() {
-            update_profiles(&mut session, &mut changes).await?;
-            queue(&mut session, changes, due).await?;
-        }
+        self.store_changes(&mut session, changes, due).await?;
         session.set_metadata(POSITION, Some(&serde_json::to_string(&position)?)).await?;
         if let Some(needs_baseline) = reset {
             let old: Baseline = session.metadata(profiles::KEY).await?.unwrap_or_default();
@@ -62,34 +67,23 @@ impl Postgres {
         session.commit().await
     }
 
-    pub(crate) async fn due_transitions(
+    pub(super) async fn store_changes(
         &self,
-        now: u64,
-        resolved: u64,
-    ) -> Result<Vec<(String, Transition)>> {
-        let sql = "SELECT listing, json FROM transitions WHERE due <= $1 AND at <= $2
-            ORDER BY due LIMIT $3";
-        let times = signed([now, resolved]);
-        let rows =
-            self.session().await?.query(sql, &[&times[0], &times[1], &(DUE_MAX as i64)]).await?;
-        rows.iter().map(|row| Ok((row.get(0), decode(row, 1)?))).collect()
-    }
-
-    pub(crate) async fn notify(&self, matches: Vec<Match>, step: Step, due: u64) -> Result<()> {
-        let mut session = self.begin_stream().await?;
-        session
-            .execute("DELETE FROM transitions WHERE listing = ANY($1)", &[&step.evaluated])
-            .await?;
-        for (key, json) in &step.metadata {
-            session.set_metadata(key, json.as_deref()).await?;
+        session: &mut Session,
+        mut changes: Vec<Update>,
+        due: u64,
+    ) -> Result<()> {
+        if changes.is_empty() {
+            return Ok(());
         }
-        notifications::add(&mut session, matches, due).await?;
-        session.commit().await
+        update_profiles(session, &mut changes).await?;
+        queue(session, changes, due, self.owner).await
     }
 
     pub(crate) async fn notify_opportunities(
         &self,
         matches: Vec<Match>,
+        news: Vec<News>,
         cursor: Option<String>,
         due: u64,
     ) -> Result<()> {
@@ -98,14 +92,17 @@ impl Postgres {
             session.set_metadata(OPPORTUNITY_CURSOR, cursor.as_deref()).await?;
         }
         notifications::add(&mut session, matches, due).await?;
+        histories::add(&mut session, news).await?;
         session.commit().await
     }
 
     pub(crate) async fn fill_profiles(
         &self,
-        rows: Vec<(String, u64, Profile)>,
+        mut rows: Vec<(String, u64, Profile)>,
         progress: Baseline,
     ) -> Result<bool> {
+        // Members lock profiles in the same order.
+        rows.sort_by(|a, b| a.0.cmp(&b.0));
         let mut session = self.begin_as_leader().await?;
         session.execute("SELECT FROM stream FOR UPDATE", &[]).await?;
         let stored: Baseline = session.metadata(profiles::KEY).await?.unwrap_or_default();
@@ -130,7 +127,7 @@ async fn update_profiles(session: &mut Session, changes: &mut [Update]) -> Resul
     let rows = session.query(sql, &[&ids]).await?;
     let mut stored: HashMap<String, Stored> =
         rows.iter().map(|row| (row.get(0), (unsigned(row, 1), Profile(row.get(2))))).collect();
-    let mut changed = BTreeSet::new();
+    let mut changed = BTreeMap::new();
     for Update { id, transition, .. } in changes.iter_mut().filter(|change| !change.is_move) {
         let next =
             profiles::successor(stored.get(id), transition.before.0, transition.current.as_ref());
@@ -139,27 +136,33 @@ async fn update_profiles(session: &mut Session, changes: &mut [Update]) -> Resul
             Some(Some(next)) => stored.insert(id.clone(), next),
             Some(None) => stored.remove(id),
         };
-        changed.insert(id.as_str());
+        changed.insert(id.as_str(), transition.before.0);
     }
     let (kept, removed): (Vec<&str>, Vec<&str>) =
-        changed.into_iter().partition(|id| stored.contains_key(*id));
+        changed.keys().copied().partition(|id| stored.contains_key(*id));
+    let removed_at = signed(removed.iter().map(|id| changed[id]));
     let revisions = signed(kept.iter().map(|id| stored[*id].0));
     let values: Vec<&str> = kept.iter().map(|id| stored[*id].1.0.as_str()).collect();
-    let sql = "WITH removed AS (DELETE FROM profiles WHERE listing = ANY($4))
+    let sql = "WITH removed AS (
+            DELETE FROM profiles WHERE listing = ANY($4::text[])
+                AND revision < ($5::bigint[])[array_position($4, listing)]
+        )
         INSERT INTO profiles SELECT * FROM unnest($1::text[], $2::bigint[], $3::text[])
         ON CONFLICT (listing) DO UPDATE
-        SET revision = excluded.revision, profile = excluded.profile";
-    session.execute(sql, &[&kept, &revisions, &values, &removed]).await.map(drop)
+        SET revision = excluded.revision, profile = excluded.profile
+        WHERE profiles.revision < excluded.revision";
+    session.execute(sql, &[&kept, &revisions, &values, &removed, &removed_at]).await.map(drop)
 }
 
 /// Merges changes into the queue. A listing that is already queued keeps its due time.
-async fn queue(session: &mut Session, changes: Vec<Update>, due: u64) -> Result<()> {
+async fn queue(session: &mut Session, changes: Vec<Update>, due: u64, owner: i64) -> Result<()> {
     let ids: Vec<&str> = changes.iter().map(|change| change.id.as_str()).collect();
-    let sql = "SELECT listing, json FROM transitions WHERE listing = ANY($1)";
-    let mut queued: HashMap<String, Transition> = HashMap::new();
-    for row in session.query(sql, &[&ids]).await? {
-        queued.insert(row.get(0), decode(&row, 1)?);
-    }
+    let sql = "SELECT listing, json, more FROM transitions WHERE listing = ANY($1)
+        ORDER BY listing FOR UPDATE";
+    let rows = session.query(sql, &[&ids]).await?;
+    let locked: HashSet<&str> = rows.iter().map(|row| row.get(0)).collect();
+    let mut queued: BTreeMap<String, Transition> =
+        rows.iter().map(evaluations::transition).collect::<Result<_>>()?;
     for Update { id, transition, is_relevant, .. } in changes {
         if let Some(known) = queued.get_mut(&id) {
             known.merge(transition);
@@ -171,8 +174,14 @@ async fn queue(session: &mut Session, changes: Vec<Update>, due: u64) -> Result<
     let times = signed(queued.values().map(|transition| transition.at));
     let values =
         queued.values().map(serde_json::to_string).collect::<serde_json::Result<Vec<_>>>()?;
-    let sql = "INSERT INTO transitions (due, listing, at, json)
-        SELECT $1, * FROM unnest($2::text[], $3::bigint[], $4::text[])
-        ON CONFLICT (listing) DO UPDATE SET at = excluded.at, json = excluded.json";
-    session.execute(sql, &[&due.cast_signed(), &ids, &times, &values]).await.map(drop)
+    // A row that was read is replaced. One that has appeared since then is appended to.
+    let more: Vec<_> = ids.iter().map(|id| locked.contains(id.as_str()).then_some("")).collect();
+    let sql = "INSERT INTO transitions AS stored (due, owner, listing, at, json, more)
+        SELECT $1, $2, * FROM unnest($3::text[], $4::bigint[], $5::text[], $6::text[])
+        ON CONFLICT (listing) DO UPDATE SET at = greatest(stored.at, excluded.at),
+            json = excluded.json, more = coalesce(excluded.more, concat(stored.more, stored.json))";
+    session
+        .execute(sql, &[&due.cast_signed(), &owner, &ids, &times, &values, &more])
+        .await
+        .map(drop)
 }

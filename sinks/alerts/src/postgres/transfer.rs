@@ -10,7 +10,7 @@ use anyhow::ensure;
 use tokio::runtime::Handle;
 
 use super::{Postgres, Session, accounts, decode, lease, unsigned};
-use crate::matching::{Ranges, index_entries};
+use crate::matching::{self, Ranges, index_entries};
 use crate::saved::SavedSearch;
 use crate::state::Result;
 use crate::state::accounts::{Account, random_secret};
@@ -29,7 +29,8 @@ const FILE_KEYS: [&str; 5] = ["format", "last", "last_mail", "active_searches", 
 const CLEAR: &str = "
     DELETE FROM metadata WHERE key <> 'format';
     TRUNCATE search_counts, buckets, profiles, transitions, schedules, notifications, reported,
-        outbox, deliveries, suppressions, sign_in_links";
+        outbox, deliveries, suppressions, sign_in_links, positions, evaluations, instant_index,
+        digest_index, digests, histories, history_places, log_entries, log_texts";
 
 impl Postgres {
     pub(crate) fn export(&self, mut emit: impl FnMut(Record) -> Result<()>) -> Result<()> {
@@ -81,7 +82,14 @@ impl Postgres {
             "the database already has user data; choose an empty --database"
         );
         session.batch(CLEAR).await?;
-        Ok(Import { session, batches: BTreeMap::new(), last_search: 0, last_email: 0, active: 0 })
+        Ok(Import {
+            session,
+            batches: BTreeMap::new(),
+            last_search: 0,
+            last_email: 0,
+            active: 0,
+            now: self.now(),
+        })
     }
 }
 
@@ -146,6 +154,7 @@ pub(crate) struct Import {
     last_search: u64,
     last_email: u64,
     active: i64,
+    now: u64,
 }
 
 impl Import {
@@ -232,11 +241,22 @@ impl Import {
         let SavedSearch { user, name, link, .. } = saved;
         self.push("searches", &[number(id), field(user), field(name), field(link), json(saved)?])?;
         let Schedule { due, sent, pending, overflow } = schedule;
-        let fields =
-            [number(id), due.and_then(number), json(sent)?, number(*pending), number(*overflow)];
+        let entries = index_entries(saved);
+        let is_digest =
+            entries.as_ref().is_some_and(|(all, _)| matching::is_matched_when_due(saved, all));
+        let scheduled = due.filter(|_| !is_digest).and_then(number);
+        let fields = [number(id), scheduled, json(sent)?, number(*pending), number(*overflow)];
         self.push("schedules (search, due, sent, pending, overflow)", &fields)?;
-        let Some((buckets, Ranges { price, beds })) = index_entries(saved) else { return Ok(()) };
+        let Some((buckets, Ranges { price, beds })) = entries else { return Ok(()) };
         self.active += 1;
+        if is_digest {
+            let due = due.unwrap_or_else(|| crate::schedule::due(saved, &[], self.now));
+            self.push("digests (search, due)", &[number(id), number(due)])?;
+            let mut buckets = buckets.into_iter();
+            return buckets
+                .try_for_each(|key| self.push("digest_index", &[field(key), number(id)]));
+        }
+        let conditions = matching::conditions(saved);
         buckets.into_iter().try_for_each(|bucket| {
             let fields = [
                 field(bucket),
@@ -245,8 +265,9 @@ impl Import {
                 field(price.1),
                 field(beds.0),
                 field(beds.1),
+                conditions.clone(),
             ];
-            self.push("buckets", &fields)
+            self.push("instant_index", &fields)
         })
     }
 
@@ -260,7 +281,7 @@ impl Import {
     }
 
     pub(crate) fn commit(self) -> Result<()> {
-        let Import { mut session, batches, last_search, last_email, active } = self;
+        let Import { mut session, batches, last_search, last_email, active, .. } = self;
         Handle::current().block_on(async {
             for (target, batch) in batches.into_iter().filter(|(_, batch)| !batch.is_empty()) {
                 session.copy(target, batch).await?;

@@ -3,7 +3,7 @@
 //! Every step is idempotent and holds its locks briefly. The format is raised last, so an
 //! interrupted upgrade is repeated at the next start.
 
-use super::{Postgres, decode, searches};
+use super::{Postgres, decode, index};
 use crate::state::Result;
 
 /// The range of search IDs that one transaction examines.
@@ -23,7 +23,7 @@ impl Postgres {
             let sql = "SELECT id, json FROM searches
                 WHERE id >= $1 AND id < $2 AND octet_length(json) > length(json) FOR SHARE";
             for row in session.query(sql, &[&first, &(first + BATCH_IDS)]).await? {
-                searches::add_entries(&mut session, row.get(0), &decode(&row, 1)?).await?;
+                index::add_to_buckets(&mut session, row.get(0), &decode(&row, 1)?).await?;
             }
             session.commit().await?;
         }

@@ -13,17 +13,19 @@ use super::outbox::{self, Claims, Email, Exchange};
 use super::profiles::{self, Baseline};
 use super::searches::{self, SaveOutcome, SaveRequest};
 use super::suppressions::{self, Suppression};
-use super::transitions::{self, Step, Update};
+use super::transitions::{self, BATCH, CURSOR, Update};
 use super::{
     METADATA, OPPORTUNITY_CURSOR, POSITION, Position, Result, SEARCHES, State, get_by_id, index,
     metadata, set_metadata,
 };
 use crate::entry::{Entry, EntryKind};
-use crate::matching::{Bucket, BucketQuery, Cursor, Ranges};
+use crate::evaluate::{Evaluation, Step};
+use crate::history::News;
+use crate::matching::{Bucket, BucketQuery, IndexEntry};
 use crate::profile::Profile;
 use crate::saved::SavedSearch;
+use crate::schedule;
 use crate::throttle::Throttle;
-use crate::transition::Transition;
 
 pub(crate) struct Embedded {
     pub(crate) state: State,
@@ -85,10 +87,7 @@ impl Embedded {
         self.state.read(move |read| index::occupied(read, buckets)).await
     }
 
-    pub(crate) async fn index_page(
-        &self,
-        queries: Vec<BucketQuery>,
-    ) -> Result<Vec<(Cursor, Ranges)>> {
+    pub(crate) async fn index_page(&self, queries: Vec<BucketQuery>) -> Result<Vec<IndexEntry>> {
         self.state.read(move |read| index::page(read, queries)).await
     }
 
@@ -131,21 +130,37 @@ impl Embedded {
         self.state.write(add).await
     }
 
-    pub(crate) async fn due_transitions(
+    pub(crate) async fn next_evaluation(
         &self,
         now: u64,
         resolved: u64,
-    ) -> Result<Vec<(String, Transition)>> {
-        self.state.read(move |read| transitions::due(read, now, resolved)).await
+    ) -> Result<Option<Evaluation>> {
+        let next = self.state.read(move |read| {
+            let at = super::metadata(read, CURSOR)?;
+            let batch = match at {
+                Some(_) => super::metadata(read, BATCH)?.unwrap_or_default(),
+                None => transitions::due(read, now, resolved)?,
+            };
+            Ok((at.is_some() || !batch.is_empty()).then_some(Evaluation { id: 0, batch, at }))
+        });
+        next.await
     }
 
-    pub(crate) async fn notify(&self, matches: Vec<Match>, step: Step, due: u64) -> Result<()> {
+    /// The index of the file includes the digests, so they need no news.
+    pub(crate) async fn notify(&self, evaluation: &Evaluation, step: Step) -> Result<()> {
+        let is_first = evaluation.at.is_none();
+        let queued = evaluation.batch.iter().filter(|_| is_first);
+        let queued: Vec<String> = queued.map(|(id, _)| id.clone()).collect();
+        let cursor = step.to.as_ref().map(serde_json::to_string).transpose()?;
+        let unfinished = (is_first && cursor.is_some()).then_some(&evaluation.batch);
+        let batch = unfinished.map(serde_json::to_string).transpose()?;
         let notify = move |write: &WriteTransaction| {
-            transitions::remove(write, step.evaluated.iter().map(String::as_str))?;
-            for (key, json) in &step.metadata {
-                set_metadata(write, key, json.as_deref())?;
+            transitions::remove(write, queued.iter().map(String::as_str))?;
+            set_metadata(write, CURSOR, cursor.as_deref())?;
+            if is_first || cursor.is_none() {
+                set_metadata(write, BATCH, batch.as_deref())?;
             }
-            notifications::add(write, matches, due)
+            notifications::add(write, step.matches, step.due)
         };
         self.state.write(notify).await
     }
@@ -153,11 +168,17 @@ impl Embedded {
     pub(crate) async fn notify_opportunities(
         &self,
         matches: Vec<Match>,
+        _: Vec<News>,
         cursor: Option<String>,
         due: u64,
     ) -> Result<()> {
-        let metadata = cursor.into_iter().map(|json| (OPPORTUNITY_CURSOR, Some(json))).collect();
-        self.notify(matches, Step { evaluated: Vec::new(), metadata }, due).await
+        let notify = move |write: &WriteTransaction| {
+            if cursor.is_some() {
+                set_metadata(write, OPPORTUNITY_CURSOR, cursor.as_deref())?;
+            }
+            notifications::add(write, matches, due)
+        };
+        self.state.write(notify).await
     }
 
     pub(crate) async fn fill_profiles(
@@ -180,7 +201,7 @@ impl Embedded {
     }
 
     pub(crate) async fn queue_email(&self, email: Email, now: u64) -> Result<()> {
-        self.state.write(move |write| outbox::add(write, email, now)).await
+        self.state.write(move |write| outbox::add(write, email, schedule::urgent(now))).await
     }
 
     pub(crate) async fn exchange(&self, exchange: Exchange) -> Result<Claims> {

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use redb::{ReadTransaction, ReadableTable, WriteTransaction};
 
 use super::{BUCKETS, METADATA, Result, SEARCHES, get, put};
-use crate::matching::{Bucket, BucketQuery, Cursor, PAGE_ENTRIES, Ranges, index_entries};
+use crate::matching::{Bucket, BucketQuery, IndexEntry, PAGE_ENTRIES, Ranges, index_entries};
 use crate::saved::SavedSearch;
 
 /// The metadata key of the number of indexed searches.
@@ -63,10 +63,7 @@ pub(super) fn occupied(read: &ReadTransaction, buckets: Vec<Bucket>) -> Result<H
     Ok(found)
 }
 
-pub(super) fn page(
-    read: &ReadTransaction,
-    queries: Vec<BucketQuery>,
-) -> Result<Vec<(Cursor, Ranges)>> {
+pub(super) fn page(read: &ReadTransaction, queries: Vec<BucketQuery>) -> Result<Vec<IndexEntry>> {
     let table = read.open_table(BUCKETS)?;
     let mut found = Vec::new();
     for BucketQuery { bucket, after, price } in queries {
@@ -75,7 +72,7 @@ pub(super) fn page(
             let (min_price, max_price, min_beds, max_beds) = value.value();
             if min_price <= price.1 && max_price >= price.0 {
                 let ranges = Ranges { price: (min_price, max_price), beds: (min_beds, max_beds) };
-                found.push((key.value(), ranges));
+                found.push(IndexEntry { key: key.value(), ranges, conditions: None });
             }
             if found.len() == PAGE_ENTRIES {
                 return Ok(found);

@@ -1,6 +1,6 @@
 //! The queue of notifications that await the next email of their search.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use redb::{ReadTransaction, ReadableTable, WriteTransaction};
@@ -20,7 +20,7 @@ use crate::{comps, schedule};
 const SENT_MAX: usize = 10;
 /// The maximum number of listings queued for one search. Further ones are only counted, so that a
 /// weekly digest of the whole country cannot exhaust memory or a statement's time limit.
-const PENDING_MAX: u64 = 2_000;
+pub(crate) const PENDING_MAX: u64 = 2_000;
 
 /// The times of a search's next email and of its recent emails.
 #[derive(Debug, Default, Deserialize, Serialize)]
@@ -90,10 +90,34 @@ pub(crate) struct DueSearch {
     pub(crate) overflow: u64,
     /// The pending notifications, by listing ID.
     pub(crate) notifications: Vec<(String, Notification)>,
+    /// Present for a digest that is matched when it is due.
+    pub(crate) period: Option<Period>,
+    /// The notifications that were found in that period. They are not stored.
+    pub(crate) collected: BTreeMap<String, Notification>,
     /// The prices at which pending opportunities were last reported, by listing ID.
     pub(crate) reported: HashMap<String, u64>,
     /// The homes in recent emails. Rendering adds those of the new email.
     pub(crate) homes: RecentHomes,
+}
+
+/// The stamps of the events that a digest covers: those after `since`, up to and including `until`.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Period {
+    pub(crate) since: i64,
+    pub(crate) until: i64,
+}
+
+impl DueSearch {
+    /// Returns the stored and the collected notifications, one for each listing.
+    pub(crate) fn pending(&self) -> Vec<(String, Notification)> {
+        let mut collected = self.collected.clone();
+        let mut all = self.notifications.clone();
+        for (id, stored) in &mut all {
+            collected.remove(id).into_iter().for_each(|later| stored.merge(later));
+        }
+        all.extend(collected);
+        all
+    }
 }
 
 /// The result of rendering a due search.
@@ -143,7 +167,11 @@ pub(crate) fn due(read: &ReadTransaction, now: u64, max: usize) -> Result<Vec<Du
     let prices = read.open_table(REPORTED)?;
     let homes = read.open_table(RECENT_HOMES)?;
     let mut found = Vec::new();
-    for row in read.open_table(SCHEDULES_DUE)?.range(..=(now, u64::MAX))?.take(max) {
+    let by_due = read.open_table(SCHEDULES_DUE)?;
+    let mut queue = by_due.range(..=(now, u64::MAX))?;
+    // Taking from both ends lets an instant alert pass a backlog of digests.
+    for row in (0..max).map_while(|at| if at < max / 2 { queue.next() } else { queue.next_back() })
+    {
         let (_, search) = row?.0.value();
         let Some(saved) = get_by_id::<SavedSearch>(&searches, search)? else { continue };
         let mut all = Vec::new();
@@ -168,6 +196,8 @@ pub(crate) fn due(read: &ReadTransaction, now: u64, max: usize) -> Result<Vec<Du
             round: 0,
             overflow,
             notifications: all,
+            period: None,
+            collected: BTreeMap::new(),
             reported,
             homes: get_by_id(&homes, search)?.unwrap_or_default(),
         });
@@ -221,7 +251,7 @@ pub(crate) fn complete(
             write.open_table(REPORTED)?.insert((due.search, listing), price)?;
         }
         put_by_id(&mut write.open_table(RECENT_HOMES)?, due.search, &due.homes)?;
-        outbox::add(write, email, now)?;
+        outbox::add(write, email, schedule::send_at(&saved, now))?;
     }
     if let Some(next) = schedule.due {
         write.open_table(SCHEDULES_DUE)?.insert((next, due.search), ())?;

@@ -17,6 +17,9 @@ use super::{
 use crate::notification::Notification;
 use crate::saved::SavedSearch;
 
+/// How long the delivery log keeps an entry.
+pub(crate) const LOG_DAYS: u8 = 30;
+
 /// A rendered email. Field names are part of the stored format.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub(crate) struct Email {

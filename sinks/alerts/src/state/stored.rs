@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use super::*;
-use crate::notification::Versions;
+use crate::history::Event;
 use crate::saved::EventKind;
 use platbook_chaos_tests::beside::package_file;
 
@@ -65,7 +65,7 @@ fn check_sample(sample: &str) -> Result<()> {
     assert_eq!(index::occupied(&read, buckets.clone())?, buckets.into_iter().collect());
     assert_eq!(metadata(&read, index::ACTIVE)?, Some(1));
     let (id, cut) = transitions::due(&read, u64::MAX, u64::MAX)?.remove(0);
-    let versions = Versions::new(&cut).expect("the stored sample");
+    let versions = Event::of(&cut).expect("the stored sample").versions();
     let event = &versions.compare().events(&saved.filter().expect("the stored sample"))[0];
     assert_eq!((event.price_before, event.price_unit.as_deref()), (Some(2_500), Some("/mo")));
     assert_eq!(

@@ -28,14 +28,10 @@ pub(crate) struct Update {
     pub(crate) is_move: bool,
 }
 
-/// The progress of an evaluation, which is committed with its notifications.
-#[derive(Default)]
-pub(crate) struct Step {
-    /// The listings whose transitions leave the queue.
-    pub(crate) evaluated: Vec<String>,
-    /// JSON values to store as metadata. `None` removes the key.
-    pub(crate) metadata: Vec<(&'static str, Option<String>)>,
-}
+/// The metadata key of a batch whose evaluation is incomplete.
+pub(crate) const BATCH: &str = "evaluation";
+/// The metadata key of the position within that batch.
+pub(crate) const CURSOR: &str = "evaluation_cursor";
 
 /// Updates the profiles, queues the relevant changes and records the position after them.
 ///

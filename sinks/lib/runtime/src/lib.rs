@@ -12,6 +12,8 @@
 //! counted before the sink continues. If the cluster was replaced, the sink first waits for its
 //! restore.
 //!
+//! Replicas that keep their positions with their data divide the work through a [`Roster`].
+//!
 //! A [`Monitor`] records lag, errors and gaps, [`listen`] serves them together with the probes, and
 //! [`verify`] compares a destination with the store in bounded memory.
 
@@ -22,7 +24,9 @@ mod gap;
 mod group;
 pub mod listen;
 mod monitor;
+mod remote;
 mod restore;
+mod roster;
 mod sink;
 pub mod verify;
 
@@ -32,5 +36,7 @@ pub use consumer::{Ended, consume};
 pub use gap::{Gap, GapPolicy};
 pub use group::{GroupSink, Until, consume_group};
 pub use monitor::Monitor;
+pub use remote::Remote;
 pub use restore::is_unsupported;
+pub use roster::{Assignment, Roster};
 pub use sink::{Flow, Progress, Sink, SinkError, StreamOptions};

@@ -9,7 +9,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 
-use crate::service::{Alerts, TIMEOUT, client, free_address};
+use crate::service::{Alerts, Backend, TIMEOUT, client, free_address};
 
 const SALES: usize = 400;
 
@@ -136,4 +136,32 @@ async fn an_opportunity_is_emailed_once_with_three_comparables() {
     let events = "lead:opportunity fair:opportunity lead:opportunity";
     assert!(alerts.expect_events("analyst", events).await.starts_with("Opportunity: $342,000"));
     alerts.expect_events("family", "").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_digest_on_postgresql_reports_an_opportunity_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = store(dir.path(), 1).await.unwrap();
+    let store = client(&cluster);
+    load_sales(&cluster).await;
+    let address = free_address();
+    let _comps = start_comps(&cluster, dir.path(), &address);
+    wait_for_model(&address).await;
+    let flag = format!("--comps=http://{address}");
+    let alerts = Alerts::start_on(Backend::Postgres, &cluster, dir.path(), &[&flag]).await;
+    for when in ["instant", "weekly"] {
+        let search = json!({
+            "email": "a@example.com", "zip": "98103", "events": ["opportunity"], "when": when,
+        });
+        assert_eq!(alerts.save(&format!("{when}/searches/leads"), &search).await.0, 200);
+    }
+    for (id, price, events) in
+        [("a", 360_000, "a:opportunity"), ("b", 359_000, "a:opportunity b:opportunity")]
+    {
+        put(&store, "a", price).await;
+        put(&store, id, price).await;
+        alerts.expect_events("instant", events).await;
+        alerts.postgres.as_ref().unwrap().execute("UPDATE digests SET due = 0").await;
+        alerts.expect_events("weekly", events).await;
+    }
 }

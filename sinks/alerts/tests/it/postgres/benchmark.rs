@@ -90,10 +90,10 @@ async fn multiply(postgres: &Postgres, factor: u64) {
                 link, md5('l' || new)), '"zip","100', '"zip","' || (100 + k))
             FROM searches, generate_series(1, {factor} - 1) k,
                 LATERAL (SELECT id + k * {RESTORED} AS new) next;
-        INSERT INTO buckets
+        INSERT INTO instant_index
             SELECT bucket + k * 100, search + k * {RESTORED},
-                min_price, max_price, min_beds, max_beds
-            FROM buckets, generate_series(1, {factor} - 1) k ORDER BY 2;
+                min_price, max_price, min_beds, max_beds, conditions
+            FROM instant_index, generate_series(1, {factor} - 1) k ORDER BY 2;
         INSERT INTO schedules (search)
             SELECT generate_series({RESTORED} + 1, {factor} * {RESTORED});
         UPDATE search_counts SET active = (SELECT count(*) FROM searches)"#
@@ -189,7 +189,7 @@ async fn alerts_benchmark() {
     alerts.wait_for_metric("baseline_complete", |value| value == 1.0).await;
     assert_eq!(alerts.metric("searches").await, searches as f64);
     let bench = Bench { alerts, postgres, cluster, zips };
-    let search_bytes = bench.bytes("searches,buckets,schedules").await / searches;
+    let search_bytes = bench.bytes("searches,instant_index,schedules").await / searches;
     let report = |unit: &str, count: u64, [service, database]: [u64; 2]| {
         println!(
             "CPU per {unit}: service {} µs, PostgreSQL {} µs",
@@ -207,10 +207,7 @@ async fn alerts_benchmark() {
     let listing_bytes = bench.bytes("profiles").await / listings;
     report("price change", listings, bench.phase(listings, 1_900_000, "", emails).await);
     report("other change", listings, bench.phase(listings, 1_900_000, "edited", emails).await);
-    let email_bytes = bench.bytes("deliveries").await / emails;
-    println!(
-        "bytes per search: {search_bytes}, listing: {listing_bytes}, logged email: {email_bytes}"
-    );
+    println!("bytes per search: {search_bytes}, listing: {listing_bytes}");
     let mib = peak_mib(bench.alerts.process.pid());
     println!("{searches} searches: peak memory {mib} MiB, {rate:.0} emails per second");
     assert!(mib <= 256, "the target is 256 MiB");

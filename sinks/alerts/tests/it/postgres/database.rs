@@ -115,11 +115,12 @@ async fn a_migration_keeps_links_sessions_queues_and_the_position() {
     let new = Alerts::on(&cluster, &dir.join("new"), Some(&postgres.url()), &[]).await;
     assert_eq!(snapshot(&new).await, before);
     new.expect_events("bob", "queued:new missed:new").await;
-    assert_eq!(postgres.number("SELECT count(*) FROM notifications").await, 2);
+    postgres.execute("UPDATE digests SET due = 0").await;
+    new.expect_events("ada", "sent:new queued:new missed:new").await;
     assert_eq!(new.post("/v1/sign-ins", json!({"token": token})).await.0, 200);
     new.subscribe("carol", "98103").await;
     store.put("sent", home("98103", 1_000, "")).await.unwrap();
-    new.expect_events("ada", "sent:new sent:price").await;
+    new.expect_events("ada", "sent:new queued:new missed:new sent:price").await;
     assert_eq!(new.status(&format!("POST {link}")).await, 200);
     assert_eq!(new.get("/v1/users/ada/searches/home").await["ended"], true);
     assert_eq!(new.metric("searches").await, 3.0);
@@ -168,8 +169,10 @@ async fn an_interrupted_evaluation_neither_repeats_nor_skips_a_search() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = store(dir.path(), 1).await.unwrap();
     let postgres = Postgres::start().await;
-    write_backup(&dir.path().join("backup"), SEARCHES as u64, 1, "weekly");
+    write_backup(&dir.path().join("backup"), SEARCHES as u64, 1, "instant");
     run(dir.path(), &format!("restore --from backup --database {}", postgres.url())).unwrap();
+    // The notifications stay in their queue, where they can be counted.
+    postgres.execute("UPDATE schedules SET claimed_until = 'infinity'").await;
     let alerts = Alerts::on(&cluster, dir.path(), Some(&postgres.url()), &[]).await;
     // This lock holds up the evaluation's second transaction.
     let session = postgres.connect("alerts").await;
@@ -190,7 +193,7 @@ async fn an_interrupted_evaluation_neither_repeats_nor_skips_a_search() {
     wait_for(interrupt).await;
     let first = session.execute("DELETE FROM notifications", &[]).await.unwrap() as i64;
     session.batch_execute("COMMIT").await.unwrap();
-    wait_for("SELECT NOT EXISTS (SELECT FROM metadata WHERE key = 'evaluation')").await;
+    wait_for("SELECT NOT EXISTS (SELECT FROM evaluations)").await;
     assert!(0 < first && first < SEARCHES);
     assert_eq!(postgres.number("SELECT count(*) FROM notifications").await, SEARCHES - first);
 

@@ -10,8 +10,10 @@ mod analyst;
 mod backup;
 mod benchmark;
 mod database;
+mod digests;
 #[path = "../mails/feeds.rs"]
 mod feeds;
+mod group;
 mod production;
 mod replicas;
 #[path = "../mails/subscriptions.rs"]

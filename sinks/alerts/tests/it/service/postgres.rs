@@ -132,6 +132,20 @@ impl Postgres {
         Postgres { process: spawn("postgres", args, dir.path()), address, bin, dir }
     }
 
+    pub(crate) async fn execute(&self, sql: &str) {
+        self.connect("alerts").await.batch_execute(sql).await.expect(sql);
+    }
+
+    /// Waits until a query returns `expected`.
+    pub(crate) async fn reaches(&self, sql: &str, expected: i64) {
+        let session = self.connect("alerts").await;
+        let check = async || {
+            let found: i64 = session.query_one(sql, &[]).await.expect(sql).get(0);
+            (found == expected).then_some(()).ok_or(found)
+        };
+        wait::until(sql, TIMEOUT, check).await.unwrap();
+    }
+
     pub(crate) fn url(&self) -> String {
         format!("postgres://alerts:{PASSWORD}@{}/alerts", self.address)
     }

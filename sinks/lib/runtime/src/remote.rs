@@ -1,6 +1,5 @@
 //! Calls another Platbook service with this process's certificate or bearer token.
 
-use std::net::IpAddr;
 use std::path::PathBuf;
 
 use anyhow::Context;
@@ -10,20 +9,17 @@ use platbook_http::{Client, Endpoint, SecretUrl};
 use platbook_tls::{Identity, IdentityUsage};
 use serde_json::Value;
 
-/// Returns whether a host name or address denotes this machine, so that TLS is unnecessary.
-pub(crate) fn is_loopback(host: &str) -> bool {
-    host.eq_ignore_ascii_case("localhost")
-        || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
-}
-
-pub(crate) struct Remote {
-    pub(crate) http: Client,
+/// The address of a service, and the credentials for it.
+pub struct Remote {
+    /// Sends the requests.
+    pub http: Client,
     endpoint: Endpoint,
     bearer_file: Option<PathBuf>,
 }
 
 impl Remote {
-    pub(crate) fn new(url: &SecretUrl, flags: &ClientFlags) -> anyhow::Result<Remote> {
+    /// Loads the certificates without connecting.
+    pub fn new(url: &SecretUrl, flags: &ClientFlags) -> anyhow::Result<Remote> {
         let http = match &flags.tls {
             Some(source) => {
                 let identity = Identity::open(source.clone(), IdentityUsage::Client)?;
@@ -36,11 +32,7 @@ impl Remote {
     }
 
     /// Starts a request. The token is read every time, because it may have been renewed.
-    pub(crate) async fn request(
-        &self,
-        method: Method,
-        path: &str,
-    ) -> anyhow::Result<request::Builder> {
+    pub async fn request(&self, method: Method, path: &str) -> anyhow::Result<request::Builder> {
         let request = self.endpoint.request(method, path);
         let Some(file) = &self.bearer_file else { return Ok(request) };
         let token = tokio::fs::read_to_string(file).await;
@@ -49,7 +41,7 @@ impl Remote {
     }
 
     /// Describes an error response.
-    pub(crate) fn error(&self, status: StatusCode, body: &[u8]) -> anyhow::Error {
+    pub fn error(&self, status: StatusCode, body: &[u8]) -> anyhow::Error {
         let problem: Value = serde_json::from_slice(body).unwrap_or_default();
         let detail = problem["detail"].as_str().unwrap_or("check the URL");
         anyhow::anyhow!("{} returned {status}: {detail}", self.endpoint)

@@ -1,0 +1,95 @@
+//! Batches of transitions that a replica is comparing with the searches.
+//!
+//! Each step replaces the batch's cursor and fails unless it finds the previous one, so no search
+//! is notified twice, whichever replicas hold the claim.
+
+use anyhow::anyhow;
+use tokio_postgres::Row;
+
+use super::{CLAIM_SECONDS, Postgres, Session, decode, histories, notifications, signed};
+use crate::evaluate::{Evaluation, Step};
+use crate::state::transitions::{BATCH, CURSOR, DUE_MAX};
+use crate::state::{Result, StateError};
+use crate::transition::Transition;
+
+impl Postgres {
+    pub(crate) async fn next_evaluation(
+        &self,
+        now: u64,
+        resolved: u64,
+    ) -> Result<Option<Evaluation>> {
+        let mut session = self.begin().await?;
+        let seconds = f64::from(CLAIM_SECONDS);
+        let sql = "UPDATE evaluations
+            SET owner = $1, claimed_until = now() + make_interval(secs => $2)
+            WHERE id = (
+                SELECT id FROM evaluations WHERE owner = $1 OR claimed_until < now()
+                LIMIT 1 FOR UPDATE SKIP LOCKED
+            )
+            RETURNING id, json, cursor";
+        if let Some(row) = session.optional(sql, &[&self.owner, &seconds]).await? {
+            let found =
+                Evaluation { id: row.get(0), batch: decode(&row, 1)?, at: decode(&row, 2)? };
+            return session.commit().await.map(|()| Some(found));
+        }
+        // A transition is left to the member that queued it for as long as that one has a shard.
+        let sql = "DELETE FROM transitions WHERE ctid = ANY(ARRAY(
+                SELECT ctid FROM transitions WHERE due <= $1 AND at <= $2
+                    AND (owner = ANY(ARRAY(SELECT owner FROM positions WHERE owner <> $3)))
+                        IS NOT TRUE
+                ORDER BY due LIMIT $4 FOR UPDATE SKIP LOCKED
+            ))
+            RETURNING listing, json, more";
+        let times = signed([now, resolved]);
+        let max = DUE_MAX as i64;
+        let rows = session.query(sql, &[&times[0], &times[1], &self.owner, &max]).await?;
+        if rows.is_empty() {
+            return session.commit().await.map(|()| None);
+        }
+        let batch: Vec<_> = rows.iter().map(transition).collect::<Result<_>>()?;
+        let id = rand::random::<i64>();
+        let sql = "INSERT INTO evaluations
+            VALUES ($1, $2, now() + make_interval(secs => $3), 'null', $4)";
+        session
+            .execute(sql, &[&id, &self.owner, &seconds, &serde_json::to_string(&batch)?])
+            .await?;
+        session.commit().await.map(|()| Some(Evaluation { id, batch, at: None }))
+    }
+
+    pub(crate) async fn notify(&self, evaluation: &Evaluation, step: Step) -> Result<()> {
+        let mut session = self.begin().await?;
+        let sql = "UPDATE evaluations
+            SET cursor = $3, claimed_until = now() + make_interval(secs => $4)
+            WHERE id = $1 AND cursor = $2";
+        let [from, to] = [serde_json::to_string(&evaluation.at)?, serde_json::to_string(&step.to)?];
+        let seconds = f64::from(CLAIM_SECONDS);
+        if session.execute(sql, &[&evaluation.id, &from, &to, &seconds]).await? == 0 {
+            return Err(StateError::Unavailable(anyhow!("another replica has taken over a batch")));
+        }
+        if step.to.is_none() {
+            session.execute("DELETE FROM evaluations WHERE id = $1", &[&evaluation.id]).await?;
+        }
+        notifications::add(&mut session, step.matches, step.due).await?;
+        histories::add(&mut session, step.news).await?;
+        session.commit().await
+    }
+}
+
+/// Decodes the columns `listing`, `json` and `more` of `transitions`.
+pub(super) fn transition(row: &Row) -> Result<(String, Transition)> {
+    let mut transition: Transition = decode(row, 1)?;
+    let more = row.get::<_, Option<&str>>(2).unwrap_or_default();
+    for other in serde_json::Deserializer::from_str(more).into_iter() {
+        transition.merge(other?);
+    }
+    Ok((row.get(0), transition))
+}
+
+/// Takes over the unfinished batch of an earlier release or of a migrated file.
+pub(super) async fn adopt_earlier(session: &mut Session) -> Result<()> {
+    let sql = "WITH
+        cursor AS (DELETE FROM metadata WHERE key = $2 RETURNING json),
+        batch AS (DELETE FROM metadata WHERE key = $3 RETURNING json)
+        INSERT INTO evaluations (id, cursor, json) SELECT $1, * FROM cursor, batch";
+    session.execute(sql, &[&rand::random::<i64>(), &CURSOR, &BATCH]).await.map(drop)
+}

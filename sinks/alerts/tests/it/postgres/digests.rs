@@ -1,0 +1,155 @@
+//! Digests that are matched when they are due, and the delivery log.
+
+use platbook_chaos_tests::Cluster;
+use platbook_chaos_tests::beside::store;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::database::{extract, write_backup};
+use crate::service::postgres::Postgres;
+use crate::service::{Alerts, client, home, run};
+
+struct Site {
+    postgres: Postgres,
+    cluster: Cluster,
+    dir: TempDir,
+}
+
+impl Site {
+    async fn start() -> Site {
+        let dir = tempfile::tempdir().unwrap();
+        let cluster = store(dir.path(), 1).await.unwrap();
+        Site { postgres: Postgres::start().await, cluster, dir }
+    }
+
+    async fn alerts(&self, flags: &[&str]) -> Alerts {
+        Alerts::on(&self.cluster, self.dir.path(), Some(&self.postgres.url()), flags).await
+    }
+
+    /// Writes listings, and waits until they have been evaluated.
+    async fn put(&self, alerts: &Alerts, listings: &[(&str, u64)]) {
+        let goal = alerts.metric("evaluated_total").await + listings.len() as f64;
+        for (id, price) in listings {
+            let body = home("98103", *price, id).replace("Main", id);
+            client(&self.cluster).put(*id, body).await.unwrap();
+        }
+        alerts.wait_for_metric("evaluated_total", |count| count >= goal).await;
+    }
+
+    async fn send_digests(&self) {
+        self.postgres.execute("UPDATE digests SET due = 0").await;
+        self.postgres.reaches("SELECT count(*) FROM digests WHERE due = 0", 0).await;
+        self.postgres.reaches("SELECT count(*) FROM outbox", 0).await;
+    }
+}
+
+async fn save(alerts: &Alerts, user: &str, fields: Value) {
+    // Half a day away, the digest is due only when the test says so.
+    let hour = (platbook_chaos_tests::operator::now_ms() / 3_600_000 + 12) % 24;
+    let mut search =
+        json!({"email": "ada@example.com", "zip": "98103", "when": "daily", "hour": hour});
+    search.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+    assert_eq!(alerts.save(&format!("{user}/searches/home"), &search).await.0, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_is_stored_once_and_each_digest_reports_its_own_period() {
+    let site = Site::start().await;
+    let alerts = site.alerts(&[]).await;
+    for user in ["all", "edited", "switched", "paused"] {
+        save(&alerts, user, json!({})).await;
+    }
+    save(&alerts, "cheap", json!({"max_price": 1_500})).await;
+    save(&alerts, "words", json!({"keywords": ["oak"]})).await;
+    site.put(&alerts, &[("elm", 2_000), ("oak", 3_000)]).await;
+    assert_eq!(site.postgres.number("SELECT count(*) FROM notifications").await, 0);
+    assert_eq!(site.postgres.number("SELECT count(*) FROM histories").await, 2);
+
+    save(&alerts, "late", json!({})).await;
+    save(&alerts, "edited", json!({"min_price": 2_500})).await;
+    save(&alerts, "paused", json!({"paused": true})).await;
+    save(&alerts, "switched", json!({"when": "instant"})).await;
+    alerts.expect_events("switched", "elm:new oak:new").await;
+    site.put(&alerts, &[("elm", 1_000)]).await;
+    site.send_digests().await;
+    site.put(&alerts, &[("oak", 2_900)]).await;
+    site.send_digests().await;
+    for (user, events) in [
+        ("all", "elm:new oak:new oak:price"),
+        ("cheap", "elm:new"),
+        ("words", "oak:new oak:price"),
+        ("edited", "oak:new oak:price"),
+        ("late", "elm:price oak:price"),
+        ("switched", "elm:new oak:new elm:price oak:price"),
+        ("paused", ""),
+    ] {
+        alerts.expect_events(user, events).await;
+    }
+    assert_eq!(site.postgres.number("SELECT count(*) FROM digests").await, 5);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_digest_of_an_earlier_format_keeps_its_matches_and_sends_one_email() {
+    let site = Site::start().await;
+    let mut alerts = site.alerts(&[]).await;
+    // This is the state while a replica of an earlier release leads.
+    site.postgres.execute("UPDATE lease SET witness = NULL").await;
+    save(&alerts, "ada", json!({})).await;
+    site.put(&alerts, &[("elm", 2_000)]).await;
+    assert_eq!(site.postgres.number("SELECT count(*) FROM notifications").await, 1);
+    alerts.process.terminate(crate::service::TIMEOUT).await.unwrap();
+    alerts.process.start_again().unwrap();
+    site.postgres.reaches("SELECT count(*) FROM buckets", 0).await;
+    let session = site.postgres.connect("alerts").await;
+    assert!(session.batch_execute("UPDATE lease SET term = 1").await.is_err());
+    site.put(&alerts, &[("oak", 3_000)]).await;
+    site.send_digests().await;
+    alerts.expect_events("ada", "elm:new oak:new").await;
+    assert_eq!(alerts.relay.count(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_stored_sample_of_format_4_sends_its_digest_and_expires_its_log() {
+    let site = Site::start().await;
+    extract(site.dir.path(), "alerts-6.tar.gz", "postgres.sql");
+    let dump = site.dir.path().join("postgres.sql").display().to_string();
+    site.postgres.tool("psql", &["--set=ON_ERROR_STOP=1", "-c", "SET ROLE alerts", "-f", &dump]);
+    let nine_days_ago = "slot = (floor(extract(epoch FROM now()) / 86400)::int - 9) / 3 % 13,
+        at = (extract(epoch FROM now()) - 9 * 86400) * 1000";
+    let reset = format!(
+        "DELETE FROM metadata WHERE key = 'position';
+        UPDATE log_entries SET {nine_days_ago}; UPDATE log_texts SET {nine_days_ago}"
+    );
+    site.postgres.execute(&reset).await;
+    client(&site.cluster).put("H0", home("98103", 350_000, "")).await.unwrap();
+    let mut alerts = site.alerts(&[]).await;
+    let logged = alerts.get("/v1/users/instant/mails").await["mails"][0].take();
+    assert!(logged["text"].as_str().unwrap().starts_with("Opportunity: $350,000"), "{logged}");
+    site.send_digests().await;
+    alerts.expect_events("weekly", "H0:new").await;
+
+    alerts.process.terminate(crate::service::TIMEOUT).await.unwrap();
+    site.postgres.execute("UPDATE histories SET written = now() - interval '2 days'").await;
+    let alerts = site.alerts(&["--log-text-days=3"]).await;
+    site.postgres.reaches("SELECT count(*) FROM log_texts", 1).await;
+    site.postgres.reaches("SELECT count(*) FROM history_places", 0).await;
+    let shortened = &alerts.get("/v1/users/instant/mails").await["mails"][0];
+    assert!(shortened["text"] == "" && shortened["listings"] == logged["listings"], "{shortened}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_instant_alert_does_not_wait_behind_10_000_digests() {
+    let site = Site::start().await;
+    write_backup(&site.dir.path().join("backup"), 10_000, 1, "weekly");
+    run(site.dir.path(), &format!("restore --from backup --database {}", site.postgres.url()))
+        .unwrap();
+    // At this rate, the digests take over half an hour.
+    let alerts = site.alerts(&["--smtp-rate=5", "--smtp-connections=2"]).await;
+    alerts.subscribe("ada", "98103").await;
+    client(&site.cluster).put("digested", home("10000", 1_000, "")).await.unwrap();
+    alerts.wait_for_metric("evaluated_total", |count| count == 1.0).await;
+    site.postgres.execute("UPDATE digests SET due = 0").await;
+    alerts.wait_for_metric("outbox", |queued| queued > 1_000.0).await;
+    site.put(&alerts, &[("elm", 2_000)]).await;
+    alerts.expect_events("ada", "elm:new").await;
+}

@@ -1,0 +1,121 @@
+//! Membership of a consumer group that assigns work but delivers no changes.
+//!
+//! A member renews its own session, so that of a paused process expires. A router would keep
+//! renewing the session of a member with an open stream.
+
+use std::time::Duration;
+
+use anyhow::Context;
+use platbook_client::group::{Batch, Group, GroupOptions};
+use platbook_client::{Client, ShardId};
+use serde::Deserialize;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+use crate::Monitor;
+
+const SESSION: Duration = Duration::from_secs(6);
+const RENEW_INTERVAL: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// How often the group's offsets are moved to the present while the service keeps up.
+const ADVANCE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The latest known state of a group.
+#[derive(Clone, Debug, Default)]
+pub struct Assignment {
+    /// The names of all members in order, or none until this one has joined.
+    pub members: Vec<String>,
+    /// This member's shards, or none if its session could not be renewed.
+    pub shards: Vec<ShardId>,
+}
+
+#[derive(Deserialize)]
+struct Renewal {
+    generation: String,
+    shards: Vec<ShardId>,
+}
+
+/// One member of a group.
+pub struct Roster {
+    client: Client,
+    group: Group,
+    member: String,
+    renewal_path: String,
+    /// The generation whose members are known. `None` after a failure.
+    generation: Option<String>,
+}
+
+impl Roster {
+    /// Prepares to join `group`, which is created if it is missing.
+    pub fn new(client: &Client, group: &str, member: &str) -> Roster {
+        let client = client.with_deadline(REQUEST_TIMEOUT);
+        let seconds = SESSION.as_secs();
+        Roster {
+            group: client.group(group).member(member).owned(),
+            client,
+            member: member.to_string(),
+            renewal_path: format!("/v1/groups/{group}/members/{member}?session={seconds}"),
+            generation: None,
+        }
+    }
+
+    /// Publishes the assignment until `stop` is cancelled, and then leaves the group.
+    pub async fn run(
+        mut self,
+        assignment: &watch::Sender<Assignment>,
+        monitor: &Monitor,
+        stop: &CancellationToken,
+    ) {
+        let mut advanced = Instant::now();
+        let mut has_failed = false;
+        while let Some(result) = stop.run_until_cancelled(self.renew(assignment)).await {
+            if let Err(error) = &result
+                && !has_failed
+            {
+                assignment.send_modify(|known| known.shards.clear());
+                tracing::warn!(error = format!("{error:#}"), "cannot join the group; retrying");
+            }
+            has_failed = result.is_err();
+            let is_first = assignment.borrow().members.first() == Some(&self.member);
+            let is_current = !has_failed && monitor.lag() < ADVANCE_INTERVAL;
+            if is_first && is_current && advanced.elapsed() >= ADVANCE_INTERVAL {
+                advanced = Instant::now();
+                // Nothing reads from the offsets, but operators see the lag that they imply.
+                drop(self.group.seek("now", false).await);
+            }
+            stop.run_until_cancelled(sleep(RENEW_INTERVAL)).await;
+        }
+        // A member that is stopped before it starts only leaves. Otherwise the session expires.
+        let ignore = |_: Batch| std::future::ready(anyhow::Ok(()));
+        drop(self.group.run_until(ignore, std::future::ready(())).await);
+    }
+
+    async fn renew(&mut self, assignment: &watch::Sender<Assignment>) -> anyhow::Result<()> {
+        let known = self.generation.take();
+        if known.is_none() {
+            self.group.create(&GroupOptions::new().from_now()).await?;
+        }
+        let response = self.client.admin().post_json(&self.renewal_path, &().into()).await?;
+        let Renewal { generation, shards } = serde_json::from_value(response)?;
+        if known.as_ref() != Some(&generation) {
+            assignment.send_replace(Assignment { members: self.members().await?, shards });
+        }
+        self.generation = Some(generation);
+        Ok(())
+    }
+
+    async fn members(&self) -> anyhow::Result<Vec<String>> {
+        #[derive(Deserialize)]
+        struct Status {
+            members: Vec<Member>,
+        }
+        #[derive(Deserialize)]
+        struct Member {
+            member: String,
+        }
+        let status = self.group.show().await?.context("the group was deleted")?;
+        let Status { members } = serde_json::from_value(status)?;
+        Ok(members.into_iter().map(|one| one.member).collect())
+    }
+}
