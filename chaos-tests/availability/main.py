@@ -91,7 +91,10 @@ class Installation:
         self.pair("backup", "backup", "--to", "backup", "--group", "backup", "--every", "2")
         self.pair("kafka", "kafka", *self.topic, "--part", "{}/2")
         self.search = Balancer(self.pair("search", "search", *self.engine, "--role", "api"))
-        self.comps = Balancer(self.pair("comps", "comps", "--data", "comps-{}"))
+        group = ["comps", "--group", "comps", "--member-url", "http://127.0.0.1:{member}"]
+        self.comps = Balancer([
+            self.serve(f"comps-{n}", *group, "--member", str(port), "--data", f"comps-{n}", port=port)
+            for n, port in enumerate(free_port() for _ in range(3))])
         page = "https://homes.example.com/listing/{{id}}"
         flags = ["--smtp", self.relay.url, "--wait", "0", "--listing-page", page]
         self.alerts = Balancer(self.pair("alerts", "alerts", "--database", self.postgres.url, *flags))

@@ -151,7 +151,7 @@ impl Area {
     }
 
     /// Returns the area's bounding box.
-    fn bounds(&self) -> Bounds {
+    pub fn bounds(&self) -> Bounds {
         match self {
             Area::Bounds(bounds) => *bounds,
             Area::Circle { centre, km } => around(*centre, *km),

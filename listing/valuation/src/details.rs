@@ -20,7 +20,7 @@ pub struct Details {
     /// The listing date in days since 1970, or 0.
     pub(crate) listed_on: u16,
     /// Zero if unknown.
-    pub(crate) zip: u32,
+    pub zip: u32,
 }
 
 impl Home {

@@ -1,5 +1,6 @@
 //! The outputs of the estimator, and the rule that flags an asking price.
 
+use bincode::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
 use crate::Sale;
@@ -63,7 +64,9 @@ pub enum Basis {
 }
 
 /// How precise an estimate is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize, Decode, Encode,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Confidence {
     /// The 80% interval is wider than ±30%, or the fifth-nearest sale is over 2 km away.
@@ -85,7 +88,9 @@ impl Confidence {
 }
 
 /// How unusual a low asking price is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize, Decode, Encode,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Level {
     /// Below half of the estimate, and probably an error.

@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use crate::{Block, BlockId, Sale};
 
 const SIDE_BLOCKS: i16 = 6;
@@ -22,13 +24,18 @@ const HORIZON_DAYS: i32 = 180;
 const SALES_MIN: usize = 50;
 
 /// The row and column of a market.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize, Serialize)]
 pub struct MarketId(i16, i16);
 
 impl MarketId {
     /// Returns the market that values the homes in a block.
     pub fn of(block: BlockId) -> MarketId {
         MarketId(block.0.div_euclid(SIDE_BLOCKS), block.1.div_euclid(SIDE_BLOCKS))
+    }
+
+    /// Returns the southern, western, northern and eastern edges of the square, in degrees.
+    pub fn edges(self) -> [f64; 4] {
+        [self.0, self.1, self.0 + 1, self.1 + 1].map(|at| f64::from(at * SIDE_BLOCKS) / 4.0)
     }
 
     /// Returns the markets that read the sales of a block.

@@ -1,5 +1,6 @@
 //! Decides whether an asking price is an opportunity, and of which kind.
 
+use bincode::{Decode, Encode};
 use platbook_valuation::{Caveat, Caveats, Confidence, Home, Interval, Level};
 use serde::{Deserialize, Serialize};
 
@@ -7,7 +8,7 @@ use serde::{Deserialize, Serialize};
 const REPAIR_DISCOUNT_MAX: f64 = 0.8;
 
 /// The assessment of a low asking price against one estimate.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq, Decode, Encode)]
 pub(crate) struct Flag {
     pub(crate) level: Level,
     pub(crate) confidence: Confidence,
@@ -26,7 +27,7 @@ impl Flag {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize, Decode, Encode)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Kind {
     /// Cheap for its condition, and not known to need repair.
@@ -43,8 +44,8 @@ pub(crate) struct Intervals {
     pub(crate) after_repair: Option<Interval>,
 }
 
-/// The flags of an asking price, of which there is at least one.
-#[derive(Clone, Copy, Debug, PartialEq)]
+/// The flags of an asking price, of which there is at least one. Their encoding is stored.
+#[derive(Clone, Copy, Debug, PartialEq, Decode, Encode)]
 pub(crate) struct Flags {
     pub(crate) kind: Kind,
     pub(crate) as_is: Option<Flag>,

@@ -2,16 +2,19 @@
 //!
 //! The `sink` reduces each change to a `row` in the `database`. The `engine` fits one model per
 //! market from those rows and keeps the flagged listings in memory. The `api` rereads listings from
-//! the store and explains their estimates. `backtest` runs the same estimator on files.
+//! the store and explains their estimates. Replicas in a `group` divide the markets and forward
+//! requests to each other. `backtest` runs the same estimator on files.
 
 mod api;
 mod backtest;
+mod board;
 mod cli;
 mod csv;
 mod database;
 mod engine;
 mod files;
 mod flag;
+mod group;
 mod price_age;
 mod profile;
 mod row;

@@ -7,9 +7,9 @@ use bincode::{Decode, Encode};
 use platbook_client::Change;
 use platbook_client::changes::ChangeOp;
 use platbook_listing::{Date, Listing, Visibility};
-use platbook_protocol::{TimeMs, Zip, codec};
+use platbook_protocol::{Revision, TimeMs, Zip, codec};
 use platbook_runtime::verify::Version;
-use platbook_valuation::{BlockId, Caveat, Details, Sale};
+use platbook_valuation::{BlockId, Caveat, Details, Identity, MarketId, Sale};
 
 use crate::price_age::PriceAge;
 use crate::profile::Profile;
@@ -48,6 +48,26 @@ impl Source {
 
     pub(crate) fn all_keys(self) -> std::ops::Range<Key> {
         (self as Key) << 96..(self as Key + 1) << 96
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Tenure {
+    Sale,
+    Lease,
+}
+
+impl Tenure {
+    pub(crate) fn of(source: Source) -> Tenure {
+        if source == Source::Leased { Tenure::Lease } else { Tenure::Sale }
+    }
+
+    /// Returns the sources of dated prices.
+    pub(crate) fn sources(self) -> &'static [Source] {
+        match self {
+            Tenure::Sale => &[Source::Closed, Source::Imported],
+            Tenure::Lease => &[Source::Leased],
+        }
     }
 }
 
@@ -111,6 +131,10 @@ impl Row {
         }
     }
 
+    pub(crate) fn market(&self) -> MarketId {
+        MarketId::of(BlockId::of(&self.sale.home))
+    }
+
     fn has(&self, caveat: Caveat) -> bool {
         self.sale.home.details().caveats.contains(caveat)
     }
@@ -166,6 +190,11 @@ impl Update {
         let version = Version { revision: change.revision, is_live: body(change).is_some() };
         Update { id, version, row }
     }
+}
+
+/// Identifies a write.
+pub(crate) fn write_hash(id: &str, revision: Revision) -> u64 {
+    Identity::hash(&format!("{} {id}", revision.0))
 }
 
 /// Returns the listing after a change, unless it was removed.

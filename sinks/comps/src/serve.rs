@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -18,6 +19,7 @@ use crate::api::{self, App};
 use crate::database::Database;
 use crate::engine::{Engine, Tenure};
 use crate::files::{self, InputArgs};
+use crate::group::{Group, GroupArgs};
 use crate::sink::{COMMIT_INTERVAL, CompsSink};
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
@@ -36,6 +38,8 @@ pub(crate) struct ServeArgs {
     /// File of additional closed sales, read at startup; may be repeated
     #[arg(long, value_name = "FILE", env = "PLATBOOK_COMPS_SALES")]
     sales: Vec<PathBuf>,
+    #[command(flatten)]
+    group: GroupArgs,
     #[command(flatten)]
     input: InputArgs,
     #[command(flatten)]
@@ -56,12 +60,15 @@ pub(crate) async fn run(args: ServeArgs, stop: CancellationToken) -> Result<()> 
     let limits = Limits { idle_timeout: Some(IDLE_TIMEOUT), ..Limits::default() };
     let listener = args.listen.bind(&args.client, limits).await?;
     let client = args.client.connect()?;
-    let Some(engine) = stop.run_until_cancelled(blocking(move || open(&args))).await else {
+    let group = Group::new(&args.group, &args.client)?;
+    let is_divided = group.is_some();
+    let opening = blocking(move || Engine::new(open(&args)?, is_divided));
+    let Some(engine) = stop.run_until_cancelled(opening).await else {
         return Ok(());
     };
     let clock = Clock::system();
     let monitor = Monitor::new("comps", clock.clone(), COMMIT_INTERVAL);
-    let app = Arc::new(App::new(engine??, client, clock, monitor, stop.clone()));
+    let app = Arc::new(App::new(engine??, group, client, clock, monitor, stop.clone()));
     info!(address = %listener.server.address(), "comps is listening");
     let probes = listener.probes(app.monitor.clone(), app.clone());
     let service = WithStatus::new(probes, api::routes(app.clone()));
@@ -72,10 +79,16 @@ pub(crate) async fn run(args: ServeArgs, stop: CancellationToken) -> Result<()> 
     let mut sink = CompsSink::new(app.engine.clone());
     let follow = consume(&mut sink, &app.client, StreamOptions::default(), &app.monitor, &stop);
     let refit = async { stop.run_until_cancelled(refit_continuously(&app)).await.transpose() };
-    tokio::try_join!(serve, Box::pin(follow), refit).map(drop)
+    let attend = Box::pin(crate::group::attend(app.group.as_ref(), &app.engine, &app.client, &app.monitor, &stop));
+    tokio::try_join!(serve, Box::pin(follow), refit, attend)?;
+    let engine = app.engine.clone();
+    if let Err(error) = blocking(move || engine.save_ledger()).await? {
+        tracing::warn!(error = format!("{error:#}"), "the next start will refit every market");
+    }
+    Ok(())
 }
 
-fn open(args: &ServeArgs) -> Result<Engine> {
+fn open(args: &ServeArgs) -> Result<Database> {
     let database = Database::open(&args.data)?;
     if args.sales.is_empty() {
         database.import(&[])?;
@@ -84,34 +97,27 @@ fn open(args: &ServeArgs) -> Result<Engine> {
         database.import(&rows)?;
         info!(sales = rows.len(), skipped = files::describe(&skipped), "imported --sales");
     }
-    Engine::new(database)
+    Ok(database)
 }
 
 async fn refit_continuously(app: &App) -> Result<()> {
-    let mut fitted_on = app.today();
+    let mut next_round = Instant::now();
     loop {
         let started = Instant::now();
-        let is_current = {
-            let state = app.engine.state();
-            state.position.is_complete && state.resolved_ms > 0
-        };
-        if is_current {
+        if app.engine.state().is_current() {
             let engine = app.engine.clone();
             let today = app.today();
-            let refit = blocking(move || {
-                // Sales that were dated in the future may have become usable.
-                if today != fitted_on {
-                    engine.invalidate_all()?;
-                }
-                engine.refit_pending(today)
-            });
-            if let Err(error) = refit.await? {
+            let is_round = started >= next_round;
+            let work = if is_round { Engine::refit_pending } else { Engine::load_models };
+            if let Err(error) = blocking(move || work(&engine, today)).await? {
                 app.monitor.record_error(&error.context("cannot refit a market"));
                 sleep(RETRY_DELAY).await;
-                continue;
+            } else if is_round {
+                next_round = Instant::now() + started.elapsed().min(PAUSE_MAX);
+                // New markets may keep appearing, so a replica on its own waits for one round only.
+                app.is_ready.fetch_or(app.group.is_none(), Ordering::Relaxed);
             }
-            fitted_on = today;
         }
-        sleep(started.elapsed().clamp(PAUSE_MIN, PAUSE_MAX)).await;
+        sleep(PAUSE_MIN).await;
     }
 }

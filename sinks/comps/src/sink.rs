@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use platbook_client::{Event, Token};
 use platbook_runtime::{Flow, Gap, GapPolicy, Progress, Sink, SinkError};
-use platbook_server::blocking::blocking;
+use platbook_server::blocking::{CpuPool, blocking};
 use tokio::time::Instant;
 
 use crate::database::Position;
@@ -16,9 +17,11 @@ pub(crate) const COMMIT_INTERVAL: Duration = Duration::from_millis(100);
 /// How often the position is stored while nothing changes.
 const IDLE_COMMIT_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) const BATCH_UPDATES_MAX: usize = 10_000;
+const CHUNK_CHANGES: usize = 64;
 
 pub(crate) struct CompsSink {
     engine: Arc<Engine>,
+    threads: CpuPool,
     position: Position,
     updates: Vec<Update>,
     stored_at: Option<Instant>,
@@ -28,7 +31,14 @@ pub(crate) struct CompsSink {
 impl CompsSink {
     pub(crate) fn new(engine: Arc<Engine>) -> CompsSink {
         let position = Position::default();
-        CompsSink { engine, position, updates: Vec::new(), stored_at: None, has_failed: false }
+        CompsSink {
+            engine,
+            threads: CpuPool::new(),
+            position,
+            updates: Vec::new(),
+            stored_at: None,
+            has_failed: false,
+        }
     }
 
     async fn run<T: Send + 'static>(
@@ -68,8 +78,16 @@ impl Sink for CompsSink {
                 _ => {}
             }
         }
-        let updates = blocking(move || changes.iter().map(Update::of).collect::<Vec<_>>());
-        self.updates.extend(updates.await.map_err(SinkError::fatal)?);
+        // Every replica reads every listing, which one core could not do at the design peak.
+        let changes = Arc::new(changes);
+        let chunks = (0..changes.len()).step_by(CHUNK_CHANGES).map(|first| {
+            let changes = changes.clone();
+            self.threads.run(move || {
+                changes[first..].iter().take(CHUNK_CHANGES).map(Update::of).collect::<Vec<_>>()
+            })
+        });
+        let updates = try_join_all(chunks).await.map_err(SinkError::fatal)?;
+        self.updates.extend(updates.into_iter().flatten());
         Ok(())
     }
 

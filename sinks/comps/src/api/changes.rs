@@ -11,24 +11,28 @@ use axum::Json;
 use axum::extract::State;
 use futures_util::FutureExt;
 use platbook_api::{ApiError, Reader};
-use platbook_client::changes::{ChangeOp, Start};
+use platbook_client::changes::{ChangeOp, ListingSummary, Start};
 use platbook_client::{Change, Changes, Error, Event, Token};
 use platbook_criteria::bad;
 use platbook_protocol::problem::Code;
-use platbook_valuation::{Home, can_be_bought, is_available};
+use platbook_valuation::is_available;
 use serde::Serialize;
 use tokio::time::{Instant, timeout_at};
 
+use super::forward::Query;
+use super::opportunities::Explanation;
 use super::params::Params;
+use super::reassess::{Reassessment, Upsert, Verdict, Writes};
 use super::selection::Selection;
-use super::{App, Result, not_ready, opportunities, unavailable};
-use crate::flag::Flags;
-use crate::row::body;
+use super::subject::OwnedSubject;
+use super::{App, Result, not_ready, unavailable};
+use crate::row::write_hash;
 use crate::valuation::Valuation;
 
 const WAIT_SECONDS_MAX: u64 = 30;
-const BATCH_CHANGES: usize = 500;
-const BATCH_BYTES: usize = 8 << 20;
+const BATCH_CHANGES: usize = 2_000;
+/// The uncompressed size of the listings in a batch.
+const BATCH_BYTES: usize = 20 << 20;
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 /// The time limit of a request that reads a backlog without waiting for new changes.
 const BACKLOG_TIMEOUT: Duration = Duration::from_secs(5);
@@ -61,6 +65,12 @@ struct OpportunityChange {
     opportunity: Option<Valuation>,
 }
 
+/// The two steps that need the model of a change's market.
+struct Queries {
+    reassessment: Query<Reassessment>,
+    explanation: Query<Explanation>,
+}
+
 fn stream_error(error: impl Into<anyhow::Error>) -> ApiError {
     unavailable("read the change stream", error)
 }
@@ -70,7 +80,10 @@ pub(super) async fn follow(
     reader: Reader,
     mut params: Params,
 ) -> Result<Json<ChangePage>> {
-    let selection = Arc::new(Selection::take(&mut params, reader)?);
+    let queries = Queries {
+        reassessment: Query::take(&mut params.clone(), &reader)?,
+        explanation: Query::take(&mut params, &reader)?,
+    };
     let wait = Duration::from_secs(params.number("wait", 0..=WAIT_SECONDS_MAX)?.unwrap_or(0));
     let cursor = params.text("cursor").map(Token::from);
     params.finish()?;
@@ -81,7 +94,7 @@ pub(super) async fn follow(
         return Err(bad("cursor: expected the `cursor` of the previous response"));
     }
     app.ready(None).await?;
-    let page = app.stop.run_until_cancelled(read(&app, selection, cursor, wait)).await;
+    let page = app.stop.run_until_cancelled(read(&app, &queries, cursor, wait)).await;
     page.ok_or_else(|| not_ready("the service is shutting down"))?.map(Json)
 }
 
@@ -95,11 +108,11 @@ async fn current_position(app: &App) -> Result<ChangePage> {
 
 async fn read(
     app: &Arc<App>,
-    selection: Arc<Selection>,
+    queries: &Queries,
     cursor: Token,
     wait: Duration,
 ) -> Result<ChangePage> {
-    let mut request = app.client.changes().from(cursor.clone()).history();
+    let mut request = app.client.changes().from(cursor.clone()).history().lazy();
     let mut deadline = Instant::now() + wait;
     if wait.is_zero() {
         request = request.until_now();
@@ -114,10 +127,10 @@ async fn read(
             }
             Err(error) => return Err(stream_error(error)),
         };
-        let changes = evaluate(app, selection.clone(), batch).await?;
+        let token = stream.token().unwrap_or_else(|| cursor.clone());
+        let changes = evaluate(app, queries, batch, &token).await?;
         if !changes.is_empty() || Instant::now() >= deadline || (wait.is_zero() && !more) {
-            let cursor = stream.token().unwrap_or(cursor).to_string();
-            return Ok(ChangePage { changes, cursor, more, gap: false });
+            return Ok(ChangePage { changes, cursor: token.to_string(), more, gap: false });
         }
     }
 }
@@ -140,7 +153,9 @@ async fn receive(
         let Some(next) = next else { return Ok((batch, !is_live)) };
         match next? {
             Some(Event::Change(change)) if !change.is_state => {
-                bytes += body(&change).map_or(0, <[u8]>::len);
+                if let ChangeOp::LazyUpsert(listing) = &change.what {
+                    bytes += listing.decoded_bytes();
+                }
                 batch.push(*change);
             }
             Some(_) => {}
@@ -153,26 +168,28 @@ async fn receive(
 /// Returns at most one event per listing, which describes its current version in the store.
 async fn evaluate(
     app: &Arc<App>,
-    selection: Arc<Selection>,
-    batch: Vec<Change>,
+    queries: &Queries,
+    mut batch: Vec<Change>,
+    token: &Token,
 ) -> Result<Vec<OpportunityChange>> {
-    let wanted = selection.clone();
-    let classified = app.compute(&app.threads, move |app| {
-        let mut events: BTreeMap<String, OpportunityChange> = BTreeMap::new();
-        for change in batch.iter().filter(|change| wanted.accepts_zip(change.zip)) {
-            let Some(op) = classify(app, &wanted, change)? else { continue };
-            let id = change.id.to_string();
-            let op = events.get(&id).map_or(op, |first| first.op);
-            let revision = change.revision.to_string();
-            let event = OpportunityChange { op, id, revision, at: change.at.0, opportunity: None };
-            events.insert(event.id.clone(), event);
-        }
-        Ok(events)
-    });
-    let mut events = classified.await?;
-    for valuation in
-        opportunities::explain(app, selection, events.keys().cloned().collect()).await?
-    {
+    let selection = &queries.reassessment.task.0;
+    batch.retain(|change| selection.accepts_zip(change.zip));
+    if batch.is_empty() {
+        return Ok(Vec::new());
+    }
+    let upserts = undecided(app, &batch, token).await?;
+    let verdicts = BTreeMap::from_iter(queries.reassessment.run(app, upserts).await?.outputs);
+    let mut events: BTreeMap<String, OpportunityChange> = BTreeMap::new();
+    for change in &batch {
+        let verdict = verdicts.get(&hash(change)).copied().unwrap_or_default();
+        let Some(op) = classify(selection, change, verdict) else { continue };
+        let id = change.id.to_string();
+        let op = events.get(&id).map_or(op, |first| first.op);
+        let revision = change.revision.to_string();
+        let event = OpportunityChange { op, id, revision, at: change.at.0, opportunity: None };
+        events.insert(event.id.clone(), event);
+    }
+    for valuation in queries.explanation.read(app, events.keys().cloned().collect()).await? {
         if let Some(event) = valuation.id.as_ref().and_then(|id| events.get_mut(id)) {
             event.opportunity = Some(valuation);
         }
@@ -189,29 +206,45 @@ async fn evaluate(
     Ok(events)
 }
 
+fn hash(change: &Change) -> u64 {
+    write_hash(change.id.as_str(), change.revision)
+}
+
+fn available_before(change: &Change) -> Option<&ListingSummary> {
+    change.before.as_ref().filter(|before| is_available(before.status.as_deref()))
+}
+
+/// Returns the upserts that may concern a flag.
+async fn undecided(app: &App, batch: &[Change], token: &Token) -> Result<Vec<Upsert>> {
+    let writes = Writes { hashes: batch.iter().map(hash).collect(), token: token.clone() };
+    let unflagged = writes.unflagged(app).await;
+    let mut upserts = Vec::new();
+    for (change, hash) in batch.iter().zip(writes.hashes) {
+        let listing = match &change.what {
+            _ if unflagged.contains(&hash) => continue,
+            ChangeOp::LazyUpsert(listing) => listing.decode().map_err(stream_error)?,
+            ChangeOp::Upsert(Some(listing)) => listing.clone(),
+            _ => continue,
+        };
+        let after = OwnedSubject::new(Some(change.id.to_string()), change.zip, listing.body());
+        let price_before = available_before(change).and_then(|before| before.price);
+        upserts.push(Upsert { hash, after, price_before });
+    }
+    Ok(upserts)
+}
+
 /// The stream has only a summary of the previous version, so any removal or physical change of an
 /// available listing counts as a possible `leave`.
-fn classify(app: &App, selection: &Selection, change: &Change) -> Result<Option<Op>> {
-    let before = change.before.as_ref().filter(|before| is_available(before.status.as_deref()));
-    let Some(body) = body(change) else {
+fn classify(selection: &Selection, change: &Change, verdict: Verdict) -> Option<Op> {
+    let Verdict { was_flagged, is_flagged } = verdict;
+    let before = available_before(change);
+    if matches!(change.what, ChangeOp::Delete | ChangeOp::MovedTo(_)) {
         let stays = matches!(change.what, ChangeOp::MovedTo(zip) if selection.accepts_zip(zip));
-        return Ok((before.is_some() && !stays).then_some(Op::Leave));
-    };
-    let listing = platbook_listing::read(body);
-    let is_offered = can_be_bought(&listing) && selection.accepts_listing(change.zip, &listing);
-    let home = (is_offered || before.is_some()).then(|| Home::read(change.id.as_str(), &listing));
-    let valued = match home {
-        Some(Ok(home)) => Some(home).zip(app.market(&home)?.intervals(&home)),
-        _ => None,
-    };
-    let is_flagged = |price: Option<u64>| {
-        let flags = valued.and_then(|(home, intervals)| Flags::of(&home, &intervals, price?));
-        flags.is_some_and(|flags| selection.select(&flags).is_some())
-    };
-    let was_flagged = is_flagged(before.and_then(|before| before.price));
-    if is_offered && is_flagged(listing.list_price()) {
-        return Ok(Some(if was_flagged { Op::Update } else { Op::Enter }));
+        return (before.is_some() && !stays).then_some(Op::Leave);
+    }
+    if is_flagged {
+        return Some(if was_flagged { Op::Update } else { Op::Enter });
     }
     let is_altered = change.changed.iter().any(|field| field != "price" && field != "status");
-    Ok((was_flagged || (before.is_some() && is_altered)).then_some(Op::Leave))
+    (was_flagged || (before.is_some() && is_altered)).then_some(Op::Leave)
 }

@@ -9,27 +9,53 @@ use platbook_api::params::{self, Document, Segment};
 use platbook_api::{ApiError, Reader};
 use platbook_protocol::listing::{Parsed, minify};
 use platbook_protocol::problem::Code;
-use platbook_server::blocking::CpuPool;
+use platbook_valuation::MarketId;
 
+use super::forward::{Query, Task};
 use super::overrides::Overrides;
 use super::params::{Params, View};
-use super::subject::Subject;
+use super::subject::OwnedSubject;
 use super::{App, Result};
 use crate::valuation::Valuation;
 
-struct EstimateRequest {
+pub(super) struct Estimation {
     view: View,
     overrides: Overrides,
 }
 
-async fn accept(app: &App, reader: Reader, uri: &Uri) -> Result<EstimateRequest> {
+impl Task for Estimation {
+    const ROUTE: &'static str = "estimate";
+    type Item = OwnedSubject;
+    type Output = Valuation;
+
+    fn take(params: &mut Params, reader: Reader) -> Result<Estimation> {
+        Ok(Estimation {
+            view: View::take(params, reader, 10)?,
+            overrides: Overrides::take(params)?,
+        })
+    }
+
+    fn market(app: &App, listing: &OwnedSubject) -> Option<MarketId> {
+        listing.market(app)
+    }
+
+    fn run(&self, app: &App, listings: Vec<OwnedSubject>) -> Result<Vec<Valuation>> {
+        let value = |one: &OwnedSubject| Ok(app.value(&one.read(), &self.view, &self.overrides)?.0);
+        listings.iter().map(value).collect()
+    }
+
+    fn is_slow(listing: &OwnedSubject) -> bool {
+        listing.read().listing.is_closed()
+    }
+}
+
+async fn accept(app: &App, reader: &Reader, uri: &Uri) -> Result<Query<Estimation>> {
     let mut params = Params(params::query(uri, &["exclude", "include"])?);
-    let view = View::take(&mut params, reader, 10)?;
-    let overrides = Overrides::take(&mut params)?;
-    let min_at = params.min_at()?;
+    let mut request = Query::take(&mut params, reader)?;
+    request.min_at = params.min_at()?;
     params.finish()?;
-    app.ready(min_at).await?;
-    Ok(EstimateRequest { view, overrides })
+    app.ready(request.min_at).await?;
+    Ok(request)
 }
 
 pub(super) async fn stored(
@@ -39,15 +65,13 @@ pub(super) async fn stored(
     uri: Uri,
 ) -> Result<Json<Valuation>> {
     params::listing_id(&id)?;
-    let request = accept(&app, reader, &uri).await?;
+    let request = accept(&app, &reader, &uri).await?;
     let found = app.read(vec![id.clone()]).await?.pop().filter(|found| {
-        request.view.reader.may_read(&found.zip)
-            && (request.view.is_full || platbook_listing::read(found.body()).is_public())
+        reader.may_read(&found.zip)
+            && (request.task.view.is_full || platbook_listing::read(found.body()).is_public())
     });
     let missing = || ApiError::new(Code::NotFound, format!("listing `{id}` was not found"));
-    let found = found.ok_or_else(missing)?;
-    let pool = pool(&app, found.body());
-    app.compute(pool, move |app| value(app, &Subject::stored(&found), &request)).await.map(Json)
+    value(&app, &request, OwnedSubject::stored(&found.ok_or_else(missing)?)).await
 }
 
 pub(super) async fn posted(
@@ -56,7 +80,7 @@ pub(super) async fn posted(
     uri: Uri,
     Document(body): Document,
 ) -> Result<Json<Valuation>> {
-    let request = accept(&app, reader, &uri).await?;
+    let request = accept(&app, &reader, &uri).await?;
     let invalid =
         |detail: String| ApiError::new(Code::BadJson, format!("invalid listing: {detail}"));
     let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body);
@@ -68,19 +92,16 @@ pub(super) async fn posted(
     if !body.starts_with(b"{") {
         return Err(invalid("expected one JSON object".to_string()));
     }
-    let valuation = app.compute(pool(&app, &body), move |app| {
-        let listing = platbook_listing::read(&body);
-        let zip = listing.zip();
-        request.view.reader.check(&[zip])?;
-        value(app, &Subject { id, revision: None, zip, listing }, &request)
-    });
-    valuation.await.map(Json)
+    let zip = platbook_listing::read(&body).zip();
+    reader.check(&[zip])?;
+    value(&app, &request, OwnedSubject::new(id, zip, &body)).await
 }
 
-fn pool<'a>(app: &'a App, body: &[u8]) -> &'a CpuPool {
-    if platbook_listing::read(body).is_closed() { &app.fitting_threads } else { &app.threads }
-}
-
-fn value(app: &App, subject: &Subject<'_>, request: &EstimateRequest) -> Result<Valuation> {
-    Ok(app.value(subject, &request.view, &request.overrides)?.0)
+async fn value(
+    app: &Arc<App>,
+    request: &Query<Estimation>,
+    subject: OwnedSubject,
+) -> Result<Json<Valuation>> {
+    let valuation = request.run(app, vec![subject]).await?.outputs.pop();
+    valuation.map(Json).ok_or_else(|| ApiError::new(Code::Internal, "a replica sent no valuation"))
 }

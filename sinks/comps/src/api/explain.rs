@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use platbook_client::Versioned;
 use platbook_criteria::bad;
 use platbook_listing::Date;
 use platbook_protocol::Revision;
@@ -12,8 +11,8 @@ use super::overrides::{Estimates, Overrides};
 use super::params::View;
 use super::selection::Selection;
 use super::subject::Subject;
-use super::{App, Result, grid, reasons, unavailable};
-use crate::engine::Tenure;
+use super::{App, Result, grid, reasons, unreadable};
+use crate::engine::{Board, Tenure};
 use crate::flag::{Flags, Intervals};
 use crate::row::{Row, key};
 use crate::valuation::{Abstained, AfterRepair, Details, Rent, Valuation, round};
@@ -42,16 +41,15 @@ impl App {
     /// Returns the valuation of a listing if it is one of the selected opportunities.
     pub(super) fn opportunity(
         &self,
-        found: &Versioned,
+        subject: &Subject<'_>,
         selection: &Selection,
     ) -> Result<Option<Valuation>> {
-        let subject = Subject::stored(found);
-        if !selection.accepts_listing(found.zip, &subject.listing)
-            || Sale::offered(found.id.as_str(), &subject.listing).is_err()
+        if !selection.accepts_listing(subject.zip, &subject.listing)
+            || Sale::offered(subject.id.as_deref().unwrap_or_default(), &subject.listing).is_err()
         {
             return Ok(None);
         }
-        let (valuation, flags) = self.value(&subject, &selection.view, &Overrides::default())?;
+        let (valuation, flags) = self.value(subject, &selection.view, &Overrides::default())?;
         Ok(flags.and_then(|flags| selection.select(&flags)).map(|_| valuation))
     }
 
@@ -85,12 +83,16 @@ impl App {
     }
 
     /// Finds a model for a home, falling back on its ZIP if the sales there lack coordinates.
-    fn place(&self, tenure: Tenure, home: &Home, closed_on: Option<i32>) -> Option<Placed> {
+    fn place(&self, tenure: Tenure, home: &Home, closed_on: Option<i32>) -> Result<Option<Placed>> {
         let by_zip = home.without_coordinates().filter(|_| home.is_located());
-        [Some(*home), by_zip].into_iter().flatten().find_map(|home| {
-            let model = self.engine.market(tenure, &home)?.model_before(closed_on)?;
-            Some(Placed { estimate: model.estimate(&home, &[]).ok()?, model, home })
-        })
+        for home in [Some(*home), by_zip].into_iter().flatten() {
+            if let Some(model) = self.market(tenure, &home)?.model_before(closed_on)
+                && let Ok(estimate) = model.estimate(&home, &[])
+            {
+                return Ok(Some(Placed { model, home, estimate }));
+            }
+        }
+        Ok(None)
     }
 
     /// Estimates the price, and records the overrides or the reason for abstaining.
@@ -108,11 +110,11 @@ impl App {
         if is_rental && overrides.is_restrictive() {
             return Err(bad("the comparables of a rent cannot be added to or limited"));
         }
-        // A market that awaits its first fit is a reason to retry, not to abstain.
-        self.market(home)?;
-        let place =
-            |home: &Home| (!is_rental).then(|| self.place(Tenure::Sale, home, closed_on))?;
-        let placed = place(home);
+        let place = |home: Option<&Home>| match home.filter(|_| !is_rental) {
+            Some(home) => self.place(Tenure::Sale, home, closed_on),
+            None => Ok(None),
+        };
+        let placed = place(Some(home))?;
         valuation.abstained = match placed {
             Some(_) => Some(Abstained::new(Abstention::FewSales.name(), TOO_NARROW)),
             None if is_rental => abstained(Abstention::UnsupportedType),
@@ -137,7 +139,7 @@ impl App {
             let facts = [listed.map(|home| grid::facts(&home, view).values), Some(home.facts())];
             let mut applied =
                 overrides.report(facts, found.as_ref().map_or(&[], |it| &it.excluded));
-            let unedited = listed.as_ref().and_then(place);
+            let unedited = place(listed.as_ref())?;
             applied.unedited_estimate = unedited.map(|it| whole(it.estimate.interval.estimate));
             valuation.overrides = Some(applied);
         }
@@ -192,7 +194,7 @@ impl App {
         home: &Home,
         view: &View,
     ) -> Result<()> {
-        let Some(Placed { estimate, .. }) = self.place(Tenure::Lease, home, None) else {
+        let Some(Placed { estimate, .. }) = self.place(Tenure::Lease, home, None)? else {
             valuation.rent_abstained = Some(Abstained::new("few_leases", FEW_LEASES));
             return Ok(());
         };
@@ -219,12 +221,14 @@ impl App {
         };
         let Some(mut row) = Row::read(id, subject.zip, &subject.listing, at) else { return Ok(()) };
         let stored = self.engine.database.row(key(&row.sale));
-        if let Some(stored) = stored.map_err(|error| unavailable("read the database", error))? {
+        if let Some(stored) = stored.map_err(unreadable)? {
             row.inherit(&stored);
         }
         valuation.days_at_price = row.price_age.map(|age| age.days(self.today()));
         if valuation.kind.is_some() && valuation.overrides.is_none() {
-            let recorded = self.engine.state().flagged_at.get(&key(&row.sale)).copied();
+            let time = |board: &Board| board.flagged_at.get(&key(&row.sale)).copied();
+            let recorded =
+                self.engine.with_board(row.market(), time).map_err(unreadable)?.flatten();
             valuation.flagged_at = Some(recorded.unwrap_or(at.0));
         }
         Ok(())

@@ -6,16 +6,20 @@
 mod changes;
 mod estimates;
 mod explain;
+mod forward;
 mod grid;
 mod opportunities;
 mod overrides;
 mod params;
+mod ranking;
 mod reasons;
+mod reassess;
 mod selection;
 mod status;
 mod subject;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::Router;
@@ -40,6 +44,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::engine::{Engine, Fitted, Tenure};
+use crate::group::{Group, PEER_PATH};
 use crate::sink::COMMIT_INTERVAL;
 
 const CONCURRENT_READS: usize = 16;
@@ -54,6 +59,9 @@ type Result<T> = std::result::Result<T, ApiError>;
 /// The state shared by all request handlers.
 pub(crate) struct App {
     pub(crate) engine: Arc<Engine>,
+    pub(crate) group: Option<Group>,
+    /// Whether every market has had its flags.
+    pub(crate) is_ready: AtomicBool,
     pub(crate) client: Client,
     pub(crate) clock: Clock,
     pub(crate) monitor: Monitor,
@@ -67,9 +75,20 @@ pub(crate) struct App {
     latency: Histogram,
 }
 
+fn peer_routes() -> Router<Arc<App>> {
+    Router::new()
+        .route("/v1/comps/peer-1/holdings", post(forward::holdings))
+        .route("/v1/comps/peer-1/unflagged", post(reassess::answer))
+        .route("/v1/comps/peer-1/estimate", post(forward::answer::<estimates::Estimation>))
+        .route("/v1/comps/peer-1/explain", post(forward::answer::<opportunities::Explanation>))
+        .route("/v1/comps/peer-1/rank", post(forward::answer::<ranking::Ranking>))
+        .route("/v1/comps/peer-1/reassess", post(forward::answer::<reassess::Reassessment>))
+}
+
 pub(crate) fn routes(app: Arc<App>) -> Router {
     let document = ([(header::CONTENT_TYPE, "application/json")], include_str!("openapi.json"));
     Router::new()
+        .merge(peer_routes())
         .route("/v1/estimates", post(estimates::posted))
         .route("/v1/estimates/{id}", get(estimates::stored))
         .route("/v1/opportunities", get(opportunities::list).post(opportunities::list))
@@ -95,6 +114,7 @@ pub(crate) fn required_access(_: &Method, path: &str) -> RequiredAccess {
         _ if path.starts_with("/v1/estimates") || path.starts_with("/v1/opportunities") => {
             RequiredAccess::Permission(Permission::Read)
         }
+        _ if path.starts_with(PEER_PATH) => RequiredAccess::Permission(Permission::Follow),
         _ => RequiredAccess::Permission(Permission::Operate),
     }
 }
@@ -109,9 +129,14 @@ fn unavailable(operation: &str, error: impl Into<anyhow::Error>) -> ApiError {
     not_ready(format!("cannot {operation}; see the log of the comps service"))
 }
 
+fn unreadable(error: anyhow::Error) -> ApiError {
+    unavailable("read the database", error)
+}
+
 impl App {
     pub(crate) fn new(
         engine: Engine,
+        group: Option<Group>,
         client: Client,
         clock: Clock,
         monitor: Monitor,
@@ -119,6 +144,8 @@ impl App {
     ) -> App {
         App {
             engine: Arc::new(engine),
+            group,
+            is_ready: AtomicBool::new(false),
             client,
             clock,
             monitor,
@@ -136,10 +163,17 @@ impl App {
     }
 
     fn startup_progress(&self) -> Option<String> {
+        if self.is_ready.load(Ordering::Relaxed) {
+            return None;
+        }
         let state = self.engine.state();
         let listings = state.position.listings;
-        let markets = state.pending_markets();
-        (!state.is_ready).then(|| {
+        let is_elsewhere = |id| self.group.as_ref().is_some_and(|group| group.expects(id));
+        let missing = state.known.iter().filter(|id| !state.held.contains_key(id));
+        let markets = missing.filter(|id| !is_elsewhere(**id)).count();
+        let is_ready = state.is_current() && markets == 0;
+        self.is_ready.fetch_or(is_ready, Ordering::Relaxed);
+        (!is_ready).then(|| {
             format!("comps is starting: {listings} listings read, {markets} markets to fit")
         })
     }
@@ -178,10 +212,8 @@ impl App {
         Ok(true)
     }
 
-    fn market(&self, home: &Home) -> Result<Arc<Fitted>> {
-        self.engine
-            .market(Tenure::Sale, home)
-            .ok_or_else(|| not_ready("the listing's market is being fitted"))
+    fn market(&self, tenure: Tenure, home: &Home) -> Result<Arc<Fitted>> {
+        self.engine.market(tenure, home, self.today()).map_err(unreadable)
     }
 
     /// Reads the listings that still exist, in the order of `ids`.

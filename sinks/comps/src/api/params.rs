@@ -17,6 +17,7 @@ use super::Result;
 const COMPARABLES_MAX: usize = 100;
 
 /// The parameters that have not been consumed yet.
+#[derive(Clone)]
 pub(super) struct Params(pub(super) Vec<(String, String)>);
 
 impl<S: Send + Sync> FromRequest<S> for Params {
@@ -98,20 +99,21 @@ pub(super) struct View {
     /// Whether display and valuation opt-outs are ignored.
     pub(super) is_full: bool,
     pub(super) comparables: usize,
-    /// Comma-separated prefixes that narrow the reader's ZIPs, for a caller that acts for another.
-    visible_zips: Option<String>,
+    /// Lists of comma-separated prefixes, each of which narrows the reader's ZIPs. They come from
+    /// callers that act for another.
+    visible_zips: Vec<String>,
 }
 
 impl View {
     pub(super) fn shows_comparables_in(&self, zip: Zip) -> bool {
         let names = |prefixes: &String| prefixes.split(',').any(|it| zip.as_str().starts_with(it));
-        self.reader.may_read(&zip) && self.visible_zips.as_ref().is_none_or(names)
+        self.reader.may_read(&zip) && self.visible_zips.iter().all(names)
     }
 
     pub(super) fn take(params: &mut Params, reader: Reader, comparables: usize) -> Result<View> {
         Ok(View {
             reader,
-            visible_zips: params.text("visible_zips"),
+            visible_zips: params.list("visible_zips", 2)?,
             is_full: params.choice("view", &[("public", false), ("full", true)])?,
             comparables: params.number("comparables", 0..=COMPARABLES_MAX)?.unwrap_or(comparables),
         })

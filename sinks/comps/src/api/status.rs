@@ -1,5 +1,6 @@
 //! The status, metrics and verification of the service.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::Json;
@@ -16,7 +17,8 @@ use platbook_valuation::MODEL_VERSION;
 use serde::Serialize;
 
 use super::{App, Result};
-use crate::engine::RunningAccuracy;
+use crate::engine::{RunningAccuracy, Summary};
+use crate::group::Holdings;
 
 #[derive(Serialize)]
 pub(super) struct Status {
@@ -28,6 +30,8 @@ pub(super) struct Status {
     opportunities: usize,
     markets: usize,
     pending_markets: usize,
+    held_markets: usize,
+    replicas: usize,
     at: u64,
     lag_ms: u64,
     accuracy: RunningAccuracy,
@@ -35,16 +39,25 @@ pub(super) struct Status {
 }
 
 fn status(app: &App) -> Status {
+    let ready = app.startup_progress().is_none();
+    let peers = app.group.iter().flat_map(|group| group.peers().into_values());
+    let all: Vec<Holdings> = peers.chain([Holdings::of(&app.engine, &app.monitor)]).collect();
+    let held: BTreeMap<_, _> = all.iter().flat_map(|one| one.markets.iter().copied()).collect();
+    let sum = |count: fn(&Summary) -> usize| held.values().map(count).sum();
     let state = app.engine.state();
+    let mut pending: BTreeSet<_> = all.iter().flat_map(|one| &one.pending).collect();
+    pending.extend(state.known.iter().filter(|id| !held.contains_key(id)));
     Status {
-        ready: state.is_ready,
+        ready,
         model: MODEL_VERSION,
         listings: state.position.listings,
-        sales: state.sales.comparables(),
-        leases: state.leases.comparables(),
-        opportunities: state.opportunities.len(),
-        markets: state.sales.fitted_markets(),
-        pending_markets: state.pending_markets(),
+        sales: sum(|market| market.sales),
+        leases: sum(|market| market.leases),
+        opportunities: sum(|market| market.flags),
+        markets: sum(|market| market.has_model.into()),
+        pending_markets: pending.len(),
+        held_markets: state.held.values().filter(|market| market.has_model).count(),
+        replicas: all.len(),
         at: state.resolved_ms,
         lag_ms: app.monitor.lag().as_millis() as u64,
         accuracy: state.scorecard.summary(),
@@ -75,7 +88,10 @@ impl ServiceStatus for App {
     }
 
     fn write_metrics(&self, page: &mut Page) {
-        let Status { listings, sales, opportunities, pending_markets, accuracy, .. } = status(self);
+        let Status {
+            listings, sales, opportunities, pending_markets, held_markets, accuracy, ..
+        } = status(self);
+        let refits = self.engine.state().refits;
         let mut put = |name, help, value: Option<f64>| {
             page.help(name, help);
             page.put(name, value.unwrap_or(f64::NAN));
@@ -84,6 +100,8 @@ impl ServiceStatus for App {
         put("platbook_comps_sales", "Sales usable as comparables.", Some(sales as f64));
         put("platbook_comps_opportunities", "Flagged listings.", Some(opportunities as f64));
         put("platbook_comps_pending_markets", "Markets to refit.", Some(pending_markets as f64));
+        put("platbook_comps_held_markets", "Markets of this replica.", Some(held_markets as f64));
+        put("platbook_comps_refits_total", "Refits by this replica.", Some(refits as f64));
         let RunningAccuracy { scored, abstained, median_error, coverage, .. } = accuracy;
         put("platbook_comps_scored_total", "New sales with an estimate.", Some(scored as f64));
         put(

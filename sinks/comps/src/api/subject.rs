@@ -3,9 +3,12 @@
 use platbook_client::Versioned;
 use platbook_listing::{Date, Field, Listing, Visibility};
 use platbook_protocol::{Revision, Zip};
-use platbook_valuation::{Abstention, Caveat, Caveats, Facts, Home, MODEL_VERSION};
+use platbook_valuation::{Abstention, Caveat, Caveats, Facts, Home, MODEL_VERSION, MarketId};
+use serde::{Deserialize, Serialize};
 
+use super::App;
 use super::params::View;
+use crate::engine::Tenure;
 use crate::valuation::{NOTICE, Valuation};
 
 /// A listing to be valued.
@@ -20,16 +23,41 @@ pub(super) fn zip_text(zip: Zip) -> Option<String> {
     (zip != Zip::Unknown).then(|| zip.to_string())
 }
 
-impl Subject<'_> {
-    pub(super) fn stored(found: &Versioned) -> Subject<'_> {
+/// A subject that can be sent to another thread or replica.
+#[derive(Deserialize, Serialize)]
+pub(super) struct OwnedSubject {
+    id: Option<String>,
+    revision: Option<u64>,
+    zip: String,
+    body: String,
+}
+
+impl OwnedSubject {
+    pub(super) fn new(id: Option<String>, zip: Zip, body: &[u8]) -> OwnedSubject {
+        let body = String::from_utf8_lossy(body).into_owned();
+        OwnedSubject { id, revision: None, zip: zip.to_string(), body }
+    }
+
+    pub(super) fn stored(found: &Versioned) -> OwnedSubject {
+        let subject = OwnedSubject::new(Some(found.id.to_string()), found.zip, found.body());
+        OwnedSubject { revision: Some(found.revision.0), ..subject }
+    }
+
+    pub(super) fn read(&self) -> Subject<'_> {
         Subject {
-            id: Some(found.id.to_string()),
-            revision: Some(found.revision),
-            zip: found.zip,
-            listing: platbook_listing::read(found.body()),
+            id: self.id.clone(),
+            revision: self.revision.map(Revision),
+            zip: Zip::try_parse(&self.zip).unwrap_or(Zip::Unknown),
+            listing: platbook_listing::read(self.body.as_bytes()),
         }
     }
 
+    pub(super) fn market(&self, app: &App) -> Option<MarketId> {
+        app.engine.database.market_of(Tenure::Sale, &self.read().home(&Facts::default()).ok()?).ok()
+    }
+}
+
+impl Subject<'_> {
     pub(super) fn home(&self, corrections: &Facts) -> Result<Home, Abstention> {
         Home::read_corrected(self.id.as_deref().unwrap_or_default(), &self.listing, corrections)
     }

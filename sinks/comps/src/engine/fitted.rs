@@ -65,19 +65,12 @@ impl Fitted {
         Some(Intervals { as_is, after_repair: home.repaired().and_then(|it| self.interval(&it)) })
     }
 
-    pub(super) fn assess(&self, row: &Row) -> Option<Box<Opportunity>> {
-        let profile = row.profile.as_deref()?;
-        let home = &row.sale.home;
-        let flags = Flags::of(home, &self.intervals(home)?, row.sale.price.into())?;
-        Some(Box::new(Opportunity {
-            id: row.id.as_str().into(),
-            zip: row.zip,
-            price: row.sale.price.into(),
-            home: row.sale.home.home_identity(),
-            flags,
-            allows_valuation: row.allows_valuation,
-            price_age: row.price_age,
-            profile: profile.clone(),
-        }))
+    pub(super) fn is_based_on_sales(&self) -> bool {
+        self.model.as_ref().is_some_and(|model| model.basis() == Basis::Sales)
+    }
+
+    pub(super) fn assess(&self, row: &Row) -> Option<Opportunity> {
+        let home = row.profile.as_ref().map(|_| &row.sale.home)?;
+        Opportunity::new(row, Flags::of(home, &self.intervals(home)?, row.sale.price.into())?)
     }
 }

@@ -1,88 +1,75 @@
 //! The models and flagged listings that are derived from the database.
 //!
-//! A commit scores the changed listings with the current models, and queues the markets whose sales
-//! changed. A refit replaces a market's model and rescores its listings in the background.
-//! Once the queue is empty, the state depends only on the rows and the date, so replicas agree.
-//! The exceptions are the times of flags and of price changes, which record what a replica saw.
+//! A `commit` scores the changed listings with the current models, and queues the markets whose
+//! sales changed. A `refit` replaces a market's model and rescores its listings in the background.
+//! Both concern only this replica's `share` of the markets. Once the queue is empty, the state
+//! depends only on the rows and the date, so replicas agree. The exceptions are the times of flags
+//! and of price changes, which record what a replica saw.
 //!
 //! All methods that take the database or fit a model block.
 
+mod commit;
 mod fitted;
 mod layer;
 mod refit;
 mod scorecard;
+mod share;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use anyhow::Result;
-use platbook_listing::HomeIdentity;
-use platbook_protocol::Zip;
-use platbook_valuation::{BlockId, Home, MarketId, Sale};
+use platbook_valuation::{BlockId, Home, Market, MarketId};
 
+pub(crate) use crate::board::{Board, Opportunity, Rank, Ranked};
+use self::commit::Unflagged;
 pub(crate) use self::fitted::Fitted;
 use self::layer::Layer;
-pub(crate) use self::layer::Tenure;
+pub(crate) use crate::row::Tenure;
 pub(crate) use self::scorecard::RunningAccuracy;
 use self::scorecard::Scorecard;
-use crate::database::{Database, Position, Replacement};
-use crate::flag::Flags;
-use crate::price_age::PriceAge;
-use crate::profile::{Locality, Profile};
-use crate::row::{Key, Row, Source, Update, key};
-
-/// A public listing whose asking price is flagged.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Opportunity {
-    pub(crate) id: Box<str>,
-    pub(crate) zip: Zip,
-    pub(crate) home: HomeIdentity,
-    pub(crate) price: u64,
-    pub(crate) flags: Flags,
-    pub(crate) allows_valuation: bool,
-    pub(crate) price_age: Option<PriceAge>,
-    pub(crate) profile: Profile,
-}
+pub(crate) use self::share::Summary;
+use crate::database::{Database, Position, StoredFlag};
+use crate::row::{Key, Source};
 
 #[derive(Default)]
 pub(crate) struct State {
     pub(crate) position: Position,
     /// Every write acknowledged before this time is applied. It is 0 until the sink has caught up.
     pub(crate) resolved_ms: u64,
-    /// Whether every market has been fitted once.
-    pub(crate) is_ready: bool,
-    pub(crate) opportunities: BTreeMap<Key, Box<Opportunity>>,
-    /// The keys of `opportunities` in each ZIP and city.
-    by_locality: BTreeMap<Locality, BTreeSet<Key>>,
-    /// When each flag appeared. After a restart, it is known before the flags are.
-    pub(crate) flagged_at: BTreeMap<Key, u64>,
-    /// The changes to `flagged_at` that the database lacks.
-    unsaved: BTreeMap<Key, Option<u64>>,
+    /// The date for which the markets that are not queued were fitted.
+    day: i32,
+    /// All markets that read any row.
+    pub(crate) known: BTreeSet<MarketId>,
+    /// The markets that this replica should hold, or `None` for all.
+    assigned: Option<BTreeSet<MarketId>>,
+    pub(crate) held: BTreeMap<MarketId, Summary>,
+    boards: BTreeMap<MarketId, Board>,
+    /// The changes to the boards that the database lacks.
+    unsaved: BTreeMap<Key, Option<StoredFlag>>,
+    /// The held markets whose models must be loaded, with the rows that wait for them.
+    unscored: BTreeMap<MarketId, BTreeSet<Key>>,
+    pub(crate) unflagged: Unflagged,
     pub(crate) scorecard: Scorecard,
-    pub(crate) sales: Layer,
-    pub(crate) leases: Layer,
-    /// The markets that have enough sales, and therefore ignore changes to asking prices.
-    based_on_sales: BTreeSet<MarketId>,
+    pub(crate) refits: u64,
+    sales: Layer,
+    leases: Layer,
+    refitting: Option<MarketId>,
     /// The rows that commits have scored since the running refit published its model.
     rescored: BTreeSet<Key>,
 }
 
 impl State {
-    pub(crate) fn pending_markets(&self) -> usize {
-        self.sales.pending_markets() + self.leases.pending_markets()
+    /// Returns whether the rows have caught up with the store since the start or the last snapshot.
+    pub(crate) fn is_current(&self) -> bool {
+        self.position.is_complete && self.resolved_ms > 0
     }
 
-    /// Returns the opportunities in `places`, or all of them if it is empty.
-    pub(crate) fn opportunities_in(
-        &self,
-        places: BTreeSet<Locality>,
-    ) -> impl Iterator<Item = (&Key, &Opportunity)> {
-        let all = places.is_empty().then_some(&self.opportunities).into_iter().flatten();
-        let keys = places.into_iter().filter_map(|place| self.by_locality.get(&place)).flatten();
-        let local = keys.filter_map(|key| self.opportunities.get_key_value(key));
-        all.chain(local).map(|(key, one)| (key, &**one))
+    pub(crate) fn pending(&self) -> BTreeSet<MarketId> {
+        let stale = self.sales.stale_markets.iter().chain(&self.leases.stale_markets);
+        stale.chain(self.unscored.keys()).copied().chain(self.refitting).collect()
     }
 
     fn layer(&self, tenure: Tenure) -> &Layer {
@@ -93,42 +80,26 @@ impl State {
         if tenure == Tenure::Sale { &mut self.sales } else { &mut self.leases }
     }
 
-    fn invalidate(&mut self, sale: &Sale) {
-        let block = BlockId::of(&sale.home);
-        let mut markets = MarketId::reading(block);
-        let tenure = Tenure::of(Source::of(sale));
-        if Source::of(sale) == Source::Offered {
-            markets.retain(|market| !self.based_on_sales.contains(market));
+    /// Replaces the flag of a row on a loaded board. A new flag has appeared at `at`, or with its
+    /// price if later.
+    fn set(&mut self, id: MarketId, key: Key, opportunity: Option<Opportunity>, at: u64) {
+        let Some(board) = self.boards.get_mut(&id) else { return };
+        if let Some(new) = opportunity {
+            let since = new.price_age.map_or(self.resolved_ms, |age| age.written_at).max(at);
+            let at = *board.flagged_at.entry(key).or_insert(since);
+            self.unsaved.insert(key, Some(StoredFlag { at, price: new.price, flags: new.flags }));
+            board.insert(key, new);
         } else {
-            self.layer_mut(tenure).stale_blocks.insert(block);
+            self.unsaved.extend(board.flagged_at.remove(&key).map(|_| (key, None)));
+            board.remove(key);
         }
-        self.layer_mut(tenure).stale_markets.extend(markets);
+        self.held.entry(id).and_modify(|summary| summary.flags = board.opportunities.len());
     }
+}
 
-    /// Replaces the flag of a row. A new flag has appeared at `at`, or with its price if later.
-    fn set(&mut self, key: Key, opportunity: Option<Box<Opportunity>>, at: u64) {
-        let old = self.opportunities.remove(&key);
-        for place in old.iter().flat_map(|old| old.profile.localities(old.zip)) {
-            let keys = self.by_locality.entry(place).or_default();
-            keys.remove(&key);
-            if keys.is_empty() {
-                self.by_locality.remove(&place);
-            }
-        }
-        let Some(opportunity) = opportunity else {
-            self.unsaved.extend(self.flagged_at.remove(&key).map(|_| (key, None)));
-            return;
-        };
-        self.flagged_at.entry(key).or_insert_with(|| {
-            let at = opportunity.price_age.map_or(self.resolved_ms, |age| age.written_at).max(at);
-            self.unsaved.insert(key, Some(at));
-            at
-        });
-        for place in opportunity.profile.localities(opportunity.zip) {
-            self.by_locality.entry(place).or_default().insert(key);
-        }
-        self.opportunities.insert(key, opportunity);
-    }
+/// Returns the blocks whose homes a market values.
+fn own_blocks(id: MarketId) -> impl Iterator<Item = BlockId> {
+    id.blocks().filter(move |block| MarketId::of(*block) == id)
 }
 
 pub(crate) struct Engine {
@@ -139,9 +110,11 @@ pub(crate) struct Engine {
 }
 
 impl Engine {
-    pub(crate) fn new(database: Database) -> Result<Engine> {
-        let state = RwLock::new(State { flagged_at: database.flag_times()?, ..State::default() });
-        Ok(Engine { database, state, committing: Mutex::default() })
+    /// Opens an engine. If the markets are divided, it takes on new ones only when assigned.
+    pub(crate) fn new(database: Database, is_divided: bool) -> Result<Engine> {
+        let state = State { assigned: is_divided.then(BTreeSet::new), ..State::default() };
+        let engine = Engine { database, state: RwLock::new(state), committing: Mutex::default() };
+        engine.resume().map(|()| engine)
     }
 
     pub(crate) fn state(&self) -> RwLockReadGuard<'_, State> {
@@ -152,35 +125,68 @@ impl Engine {
         self.state.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the market of a home, or `None` while it awaits its first fit.
-    pub(crate) fn market(&self, tenure: Tenure, home: &Home) -> Option<Arc<Fitted>> {
+    fn exclude_commits(&self) -> MutexGuard<'_, ()> {
+        self.committing.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the market of a home. One that is not in memory is fitted for the occasion.
+    pub(crate) fn market(&self, tenure: Tenure, home: &Home, today: i32) -> Result<Arc<Fitted>> {
+        let id = self.database.market_of(tenure, home)?;
         let state = self.state();
-        let layer = state.layer(tenure);
-        let id = layer.zips.market(home);
-        let is_pending = layer.stale_markets.contains(&id) || layer.refitting == Some(id);
-        layer.markets.get(&id).cloned().or_else(|| (!is_pending).then(Arc::default))
+        let loaded = state.layer(tenure).markets.get(&id).cloned();
+        if loaded.is_some() || !state.known.contains(&id) {
+            return Ok(loaded.unwrap_or_default());
+        }
+        drop(state);
+        let mut state = self.state_mut();
+        if state.held.contains_key(&id) {
+            state.unscored.entry(id).or_default();
+        }
+        let guest = state.layer_mut(tenure).guest(id);
+        drop(state);
+        guest.get_or_fit(|| {
+            let blocks = id.blocks().map(|block| self.load(block, tenure.sources()));
+            self.fit(tenure, id, Market::new(blocks.collect::<Result<Vec<_>>>()?), today)
+        })
     }
 
-    /// Stores the updates with their position and scores the changed listings.
-    pub(crate) fn commit(&self, updates: Vec<Update>, mut position: Position) -> Result<()> {
-        let _committing = self.committing.lock().unwrap_or_else(PoisonError::into_inner);
-        let was_complete = self.state().position.is_complete;
-        for replacement in self.database.commit(updates, &mut position)? {
-            self.replace(replacement, was_complete);
+    /// Reads the flags of a market, or returns `None` if it is not held.
+    pub(crate) fn with_board<T>(
+        &self,
+        id: MarketId,
+        read: impl FnOnce(&Board) -> T,
+    ) -> Result<Option<T>> {
+        let is_held = || self.state().held.contains_key(&id);
+        if !self.state().boards.contains_key(&id) {
+            let _committing = self.exclude_commits();
+            is_held().then(|| self.load_board(id)).transpose()?;
         }
-        if position.is_complete && !was_complete {
-            self.invalidate_all()?;
-        }
-        self.state_mut().position = position;
-        self.save_flag_times()
+        let state = self.state();
+        Ok(state.held.get(&id).and(state.boards.get(&id)).map(read))
     }
 
-    /// The caller holds `committing`, which keeps the saves in order.
-    fn save_flag_times(&self) -> Result<()> {
+    /// The caller excludes commits.
+    fn load_board(&self, id: MarketId) -> Result<()> {
+        if self.state().boards.contains_key(&id) {
+            return Ok(());
+        }
+        let mut board = Board::default();
+        for block in own_blocks(id) {
+            for (key, at, opportunity) in self.database.flags(Source::Offered.keys(block))? {
+                board.flagged_at.insert(key, at);
+                opportunity.into_iter().for_each(|one| board.insert(key, one));
+            }
+        }
+        self.state_mut().boards.insert(id, board);
+        Ok(())
+    }
+
+    /// The caller excludes commits, which keeps the saves in order.
+    fn save_flags(&self) -> Result<()> {
         let changes = self.state().unsaved.clone();
         if !changes.is_empty() {
-            self.database.save_flag_times(&changes)?;
-            self.state_mut().unsaved.retain(|key, at| changes.get(key) != Some(at));
+            self.database.save_flags(&changes)?;
+            self.state_mut().unsaved.retain(|key, flag| changes.get(key) != Some(flag));
         }
         Ok(())
     }
@@ -195,36 +201,5 @@ impl Engine {
     /// Suspends refits until a commit completes the snapshot, which then queues every market.
     pub(crate) fn suspend(&self) {
         self.state_mut().position.is_complete = false;
-    }
-
-    fn replace(&self, Replacement { old, new, at }: Replacement, is_live: bool) {
-        let is_sale = |row: &Row| Source::of(&row.sale) == Source::Closed;
-        let mut opportunity = None;
-        if let Some(row) = &new
-            && let Some(market) = self.market(Tenure::Sale, &row.sale.home)
-        {
-            opportunity = market.assess(row);
-            let is_new_sale = is_sale(row) && !old.as_ref().is_some_and(is_sale);
-            if is_live && is_new_sale && market.is_current_on(row.sale.day) {
-                let interval = market.interval(&row.sale.home);
-                self.state_mut().scorecard.record(row.sale.price.into(), interval);
-            }
-        }
-        let mut state = self.state_mut();
-        let evidence = [&old, &new].map(|row| row.as_ref().and_then(Row::evidence));
-        if evidence[0] != evidence[1] {
-            evidence.iter().flatten().for_each(|sale| state.invalidate(sale));
-        }
-        let id = |row: &Row| (key(&row.sale), MarketId::of(BlockId::of(&row.sale.home)));
-        let [old, new] = [old, new].map(|row| row.as_ref().map(id));
-        // Without a model, the flag is unknown rather than gone. The first refit decides it.
-        let scored = new.filter(|(_, market)| state.sales.markets.contains_key(market));
-        for (id, opportunity) in [(old.filter(|_| old != new), None), (scored, opportunity)] {
-            let Some((key, market)) = id else { continue };
-            state.set(key, opportunity, at);
-            if state.sales.refitting == Some(market) {
-                state.rescored.insert(key);
-            }
-        }
     }
 }

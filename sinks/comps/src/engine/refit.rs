@@ -4,99 +4,148 @@
 //! concurrent change is either included or causes another refit.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use anyhow::Result;
 use platbook_valuation::{Block, BlockId, Market, MarketId, Model};
 
-use super::{Engine, Fitted, Tenure};
+use super::{Engine, Fitted, Summary, Tenure, own_blocks};
 use crate::row::{Source, key};
 
 impl Engine {
-    /// Queues every market.
+    /// Queues every market of this replica.
     pub(crate) fn invalidate_all(&self) -> Result<()> {
         let stored = self.database.blocks()?;
         let state = &mut *self.state_mut();
-        for (source, block) in stored {
-            state.layer_mut(Tenure::of(source)).stale_markets.extend(MarketId::reading(block));
-        }
-        for layer in [&mut state.sales, &mut state.leases] {
-            layer.stale_markets.extend(layer.markets.keys());
-            layer.stale_blocks.extend(layer.stale_markets.iter().flat_map(|id| id.blocks()));
-        }
+        state.known = stored.into_iter().flat_map(MarketId::reading).collect();
+        // A market that has lost all its rows must still lose its flags.
+        state.known.extend(state.held.keys().chain(&state.refitting));
+        let own: Vec<_> = state.known.iter().copied().filter(|id| state.owns(*id)).collect();
+        state.sales.invalidate(&own);
+        state.leases.invalidate(&own);
         Ok(())
     }
 
     /// Refits each queued market once, ignoring sales after `today`.
     pub(crate) fn refit_pending(&self, today: i32) -> Result<()> {
-        for tenure in [Tenure::Sale, Tenure::Lease] {
-            let pending = self.state().layer(tenure).stale_markets.clone();
-            pending.into_iter().try_for_each(|id| self.refit_queued(tenure, id, today))?;
+        // Sales that were dated in the future may have become usable.
+        if self.state().day != today {
+            self.invalidate_all()?;
+            self.state_mut().day = today;
         }
-        self.state_mut().is_ready = true;
-        Ok(())
+        let mut pending = Vec::from_iter(self.state().pending());
+        pending.sort_by_cached_key(|id| self.state().held.contains_key(id));
+        for id in &pending {
+            self.load_models(today)?;
+            self.work_on(*id, || self.refit(*id, today))?;
+        }
+        if pending.is_empty() { Ok(()) } else { self.save_ledger() }
     }
 
-    fn refit_queued(&self, tenure: Tenure, id: MarketId, today: i32) -> Result<()> {
+    /// Loads the models that changes or requests have needed since a restart.
+    pub(crate) fn load_models(&self, today: i32) -> Result<()> {
+        let waiting: Vec<MarketId> = self.state().unscored.keys().copied().collect();
+        waiting.into_iter().try_for_each(|id| {
+            self.work_on(id, || {
+                self.publish(Tenure::Lease, id, today)?;
+                self.publish(Tenure::Sale, id, today).map(drop)
+            })
+        })
+    }
+
+    fn work_on(&self, id: MarketId, work: impl FnOnce() -> Result<()>) -> Result<()> {
         let mut state = self.state_mut();
-        state.layer_mut(tenure).stale_markets.remove(&id);
-        state.layer_mut(tenure).refitting = Some(id);
+        if !state.owns(id) {
+            return Ok(());
+        }
+        state.refitting = Some(id);
         drop(state);
-        let result = self.refit(tenure, id, today);
+        let result = work();
         let mut state = self.state_mut();
         state.rescored.clear();
-        let layer = state.layer_mut(tenure);
-        layer.refitting = None;
+        state.refitting = None;
         if result.is_err() {
-            layer.stale_markets.insert(id);
-            layer.stale_blocks.extend(id.blocks());
+            state.sales.invalidate(&[id]);
+            state.leases.invalidate(&[id]);
         }
         result
     }
 
-    fn refit(&self, tenure: Tenure, id: MarketId, today: i32) -> Result<()> {
-        let fitted = Arc::new(self.fit(tenure, id, today)?);
-        let lock = || self.committing.lock().unwrap_or_else(PoisonError::into_inner);
-        let flagged_at = {
-            let _committing = lock();
-            let mut state = self.state_mut();
-            let old = state.layer_mut(tenure).markets.insert(id, fitted.clone());
-            state.rescored.clear();
-            // The flags of a first fit are not news, so they date from their prices.
-            if old.is_some_and(|old| old.model.is_some()) { state.resolved_ms } else { 0 }
-        };
-        if tenure == Tenure::Lease {
-            return Ok(());
+    fn refit(&self, id: MarketId, today: i32) -> Result<()> {
+        if self.state_mut().leases.take_stale(id) {
+            self.publish(Tenure::Lease, id, today)?;
         }
-        let mut own = id.blocks().filter(|block| MarketId::of(*block) == id);
-        own.try_for_each(|block| self.rescore(block, &fitted, flagged_at))?;
-        let _committing = lock();
-        self.save_flag_times()
+        let is_stale = self.state_mut().sales.take_stale(id);
+        let old = self.state().held.get(&id).copied();
+        if is_stale || old.is_none() {
+            let fitted = self.publish(Tenure::Sale, id, today)?;
+            // The flags of a first fit are not news, so they date from their prices.
+            let at =
+                if old.is_some_and(|old| old.has_model) { self.state().resolved_ms } else { 0 };
+            own_blocks(id).try_for_each(|block| self.rescore(block, &fitted, at))?;
+            self.state_mut().refits += 1;
+        }
+        let _committing = self.exclude_commits();
+        self.save_flags()?;
+        let state = &mut *self.state_mut();
+        let fitted = &state.sales.markets[&id];
+        let summary = Summary {
+            sales: state.sales.comparables(id),
+            leases: state.leases.comparables(id),
+            flags: state.boards[&id].opportunities.len(),
+            has_model: fitted.model.is_some(),
+            is_based_on_sales: fitted.is_based_on_sales(),
+        };
+        if !summary.is_based_on_sales && old.is_some_and(|old| old.is_based_on_sales) {
+            // Asking prices were ignored while this fit read them.
+            state.sales.stale_markets.insert(id);
+        }
+        state.held.insert(id, summary);
+        Ok(())
     }
 
-    fn fit(&self, tenure: Tenure, id: MarketId, today: i32) -> Result<Fitted> {
+    /// Fits a market, makes commits use the model, and scores the rows that waited for it.
+    fn publish(&self, tenure: Tenure, id: MarketId, today: i32) -> Result<Arc<Fitted>> {
         let mut blocks = Vec::new();
         for block in id.blocks() {
-            if self.state_mut().layer_mut(tenure).stale_blocks.remove(&block) {
-                let loaded = self.load(block, tenure.sources())?;
-                self.state_mut().layer_mut(tenure).set_block(block, loaded);
-            }
-            blocks.extend(self.state().layer(tenure).blocks.get(&block).cloned());
+            let current = self.state_mut().layer_mut(tenure).current_block(block);
+            let loaded = current.map_or_else(|| self.load(block, tenure.sources()), Ok)?;
+            self.state_mut().layer_mut(tenure).blocks.insert(block, loaded.clone());
+            blocks.push((block, loaded));
         }
-        let sales = Market::new(blocks);
+        let sales = Market::new(blocks.iter().map(|(_, block)| block.clone()));
+        let fitted = self.fit(tenure, id, sales, today)?;
+        let _committing = self.exclude_commits();
+        self.load_board(id)?;
+        self.state_mut().layer_mut(tenure).insert(id, fitted.clone(), blocks);
+        self.state_mut().rescored.clear();
+        if tenure == Tenure::Sale {
+            let waiting = self.state_mut().unscored.remove(&id);
+            for key in waiting.into_iter().flatten() {
+                let opportunity = self.database.row(key)?.and_then(|row| fitted.assess(&row));
+                self.state_mut().set(id, key, opportunity, 0);
+            }
+        }
+        Ok(fitted)
+    }
+
+    pub(super) fn fit(
+        &self,
+        tenure: Tenure,
+        id: MarketId,
+        sales: Market,
+        today: i32,
+    ) -> Result<Arc<Fitted>> {
         let newest = sales.latest(1, today + 1).first().map(|sale| sale.day);
         let mut model = newest.and_then(|day| Model::from_sales(&sales, day + 1));
-        if tenure == Tenure::Sale && model.is_some() {
-            self.state_mut().based_on_sales.insert(id);
-        } else if tenure == Tenure::Sale {
-            self.state_mut().based_on_sales.remove(&id);
+        if tenure == Tenure::Sale && model.is_none() {
             let offers = id.blocks().map(|block| self.load(block, &[Source::Offered]));
             model = Model::from_asking_prices(&Market::new(offers.collect::<Result<Vec<_>>>()?));
         }
-        Ok(Fitted::new(sales, newest, model))
+        Ok(Arc::new(Fitted::new(sales, newest, model)))
     }
 
-    fn load(&self, block: BlockId, sources: &[Source]) -> Result<Arc<Block>> {
+    pub(super) fn load(&self, block: BlockId, sources: &[Source]) -> Result<Arc<Block>> {
         let mut sales = Vec::new();
         for source in sources {
             self.database.scan(source.keys(block), &mut |row| sales.extend(row.evidence()))?;
@@ -105,9 +154,11 @@ impl Engine {
     }
 
     fn rescore(&self, block: BlockId, fitted: &Fitted, flagged_at: u64) -> Result<()> {
-        let keys = Source::Offered.keys(block);
-        let mut results: BTreeMap<_, _> =
-            self.state().flagged_at.range(keys.clone()).map(|(key, _)| (*key, None)).collect();
+        let (id, keys) = (MarketId::of(block), Source::Offered.keys(block));
+        let mut results: BTreeMap<_, _> = {
+            let board = &self.state().boards[&id];
+            board.flagged_at.range(keys.clone()).map(|(key, _)| (*key, None)).collect()
+        };
         self.database.scan(keys, &mut |row| {
             results.extend(fitted.assess(&row).map(|found| (key(&row.sale), Some(found))));
         })?;
@@ -115,7 +166,7 @@ impl Engine {
         for (key, opportunity) in results {
             // A commit has scored a newer version of such a row with the same model.
             if !state.rescored.contains(&key) {
-                state.set(key, opportunity, flagged_at);
+                state.set(id, key, opportunity, flagged_at);
             }
         }
         Ok(())

@@ -4,18 +4,20 @@ mod bench;
 
 use std::path::Path;
 
-use platbook_protocol::{Revision, TimeMs};
+use platbook_protocol::{Revision, TimeMs, Zip};
 use platbook_runtime::verify::Version;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
+use crate::profile::Locality;
+use crate::row::{Row, Update, write_hash};
 
 const TODAY: i32 = 20_000;
 
 fn open(dir: &Path) -> (Engine, Position) {
-    let engine = Engine::new(Database::open(dir).unwrap()).unwrap();
+    let engine = Engine::new(Database::open(dir).unwrap(), false).unwrap();
     let mut position = engine.database.position().unwrap();
     if !position.is_complete {
         position.begin_snapshot();
@@ -54,20 +56,37 @@ fn feed(listings: usize, revision: u64, statuses: &[&str]) -> Vec<Update> {
     (0..listings).map(next).collect()
 }
 
+/// Returns the flags of all held markets with their times, after comparing them with the file.
+fn flags(engine: &Engine) -> Vec<(u64, Opportunity)> {
+    let held = engine.state().held.clone();
+    let mut all = Vec::new();
+    for id in held.into_keys() {
+        let read = |board: &Board| {
+            assert!(board.flagged_at.keys().eq(board.opportunities.keys()));
+            assert!(board.within(&[Locality::Zip(Zip::Unknown)].into()).eq(&board.opportunities));
+            let entries = board.flagged_at.iter().zip(board.opportunities.values());
+            Vec::from_iter(entries.map(|((key, at), one)| (*key, *at, Some((**one).clone()))))
+        };
+        let loaded = engine.with_board(id, read).unwrap().unwrap();
+        let stored = |block| engine.database.flags(Source::Offered.keys(block)).unwrap();
+        assert_eq!(loaded, Vec::from_iter(own_blocks(id).flat_map(stored)));
+        all.extend(loaded.into_iter().map(|(_, at, one)| (at, one.unwrap())));
+    }
+    all
+}
+
 fn assert_equals_rebuild(engine: &Engine, last: Vec<Update>) {
     let dir = tempfile::tempdir().unwrap();
     let (rebuilt, position) = open(dir.path());
     rebuilt.commit(last, position).unwrap();
     let [found, expected] = [engine, &rebuilt].map(|engine| {
         engine.refit_pending(TODAY).unwrap();
-        let state = engine.state();
-        assert!(state.flagged_at.keys().eq(state.opportunities.keys()));
-        assert_eq!(engine.database.flag_times().unwrap(), state.flagged_at);
-        let mut opportunities = state.opportunities.clone();
         // A rebuild has not seen the earlier prices.
-        opportunities.values_mut().for_each(|one| one.price_age = None);
-        let comparables = [&state.sales, &state.leases].map(Layer::comparables);
-        (state.position.listings, comparables, opportunities, state.by_locality.clone())
+        let ageless = |(_, one)| Opportunity { price_age: None, ..one };
+        let opportunities = Vec::from_iter(flags(engine).into_iter().map(ageless));
+        let markets = engine.database.markets_in(&[Locality::Zip(Zip::Unknown)].into()).unwrap();
+        let state = engine.state();
+        (state.position.listings, state.held.clone(), opportunities, markets)
     });
     assert!(expected.2.len() > 5, "the feed has too few opportunities to compare");
     assert_eq!(found, expected);
@@ -123,7 +142,7 @@ fn a_flag_keeps_its_time_across_edits_and_restarts_until_it_ends() {
     };
     let times = |engine: &Engine| {
         engine.refit_pending(TODAY).unwrap();
-        engine.state().flagged_at.values().copied().collect::<Vec<_>>()
+        flags(engine).into_iter().map(|(at, _)| at).collect::<Vec<_>>()
     };
     let steps = [(10, 200, vec![10]), (20, 190, vec![10]), (30, 300, vec![]), (40, 200, vec![40])];
     for (at, per_foot, expected) in steps {
@@ -141,6 +160,82 @@ fn a_flag_keeps_its_time_across_edits_and_restarts_until_it_ends() {
     engine.commit(dearer, position).unwrap();
     engine.advance(None, 60);
     assert_eq!(times(&engine), [60]);
+}
+
+/// Returns new versions of the offers in the first feed.
+fn new_offers(revision: u64) -> Vec<Update> {
+    let is_offer = |one: &Update| one.row.as_ref().is_some_and(|row| row.profile.is_some());
+    let pairs = feed(700, 1, MIXED).into_iter().zip(feed(700, revision, &["Active"]));
+    pairs.map(|(old, new)| if is_offer(&old) { new } else { old }).collect()
+}
+
+fn fitted(dir: &Path) -> (Engine, Position) {
+    let (engine, position) = open(dir);
+    engine.commit(feed(700, 1, MIXED), position.clone()).unwrap();
+    engine.refit_pending(TODAY).unwrap();
+    (engine, position)
+}
+
+#[test]
+fn a_restart_keeps_the_flags_and_refits_only_after_a_crash() {
+    let dir = tempfile::tempdir().unwrap();
+    let before = flags(&fitted(dir.path()).0);
+    let (engine, position) = open(dir.path());
+    assert_eq!(flags(&engine), before);
+    engine.commit(new_offers(2), position).unwrap();
+    assert_equals_rebuild(&engine, new_offers(2));
+    assert_eq!(engine.state().refits, 0);
+
+    // The process dies between storing rows and storing their flags.
+    engine.database.commit(new_offers(3), &mut engine.database.position().unwrap()).unwrap();
+    drop(engine);
+    assert_equals_rebuild(&open(dir.path()).0, new_offers(3));
+}
+
+#[test]
+fn a_market_is_kept_until_others_hold_it_and_is_current_when_it_returns() {
+    let dir = tempfile::tempdir().unwrap();
+    let (engine, position) = fitted(dir.path());
+    let all = engine.state().known.clone();
+    engine.assign(BTreeSet::new(), &BTreeSet::new());
+    assert_eq!(engine.state().held.len(), all.len());
+    engine.assign(BTreeSet::new(), &all);
+    let home = feed(1, 9, &["Active"]).remove(0).row.unwrap().sale.home;
+    let estimate = || engine.market(Tenure::Sale, &home, TODAY).unwrap().interval(&home).unwrap();
+    let earlier = estimate();
+    engine.commit(feed(700, 2, MIXED), position).unwrap();
+    let as_guest = estimate();
+    assert!(engine.state().pending().is_empty() && engine.state().sales.blocks.is_empty());
+    engine.assign(all, &BTreeSet::new());
+    assert_equals_rebuild(&engine, feed(700, 2, MIXED));
+    assert!(estimate() == as_guest && as_guest != earlier);
+}
+
+#[test]
+fn the_feed_may_skip_exactly_the_writes_without_a_flag_before_or_after() {
+    let dir = tempfile::tempdir().unwrap();
+    let (engine, position) = fitted(dir.path());
+    let mut flagged = flags(&engine);
+    engine.commit(new_offers(2), position).unwrap();
+    flagged.extend(flags(&engine));
+    for Update { id, version, .. } in new_offers(2) {
+        let is_skipped = engine.state().unflagged.contains(write_hash(&id, Revision(2)));
+        let has_flag = flagged.iter().any(|(_, one)| *one.id == id);
+        assert_eq!(is_skipped, version.revision.0 == 2 && !has_flag, "{id}");
+    }
+}
+
+#[test]
+fn the_stored_sample_of_format_4_has_its_flags() {
+    let dir = tempfile::tempdir().unwrap();
+    let sample = "../../ops/cli/tests/stored/alerts-6.tar.gz";
+    let mut tar = std::process::Command::new("tar");
+    assert!(tar.args(["-xzf", sample, "-C"]).arg(dir.path()).status().unwrap().success());
+    let (engine, _) = open(dir.path());
+    let places = [Locality::Zip("98103".parse().unwrap())].into();
+    let market = engine.database.markets_in(&places).unwrap().pop_first().unwrap();
+    let prices = |board: &Board| Vec::from_iter(board.within(&places).map(|(_, one)| one.price));
+    assert_eq!(engine.with_board(market, prices).unwrap(), Some(vec![350_000]));
 }
 
 #[test]

@@ -44,13 +44,9 @@ fn comps_benchmark_cpu_and_memory() {
         let started = cpu_ms();
         engine.refit_pending(TODAY).unwrap();
         let refitted = cpu_ms();
-        assert!(
-            subjects.iter().all(|home| engine
-                .market(Tenure::Sale, home)
-                .unwrap()
-                .interval(home)
-                .is_some())
-        );
+        assert!(subjects.iter().all(|home| {
+            engine.market(Tenure::Sale, home, TODAY).unwrap().interval(home).is_some()
+        }));
         let peak = number("/proc/self/status", "VmHWM:") * 1_024.0;
         let report = format!(
             "{size} listings: {:.3} ms of CPU per estimate (target 0.2), {:.1} s per full refit, \

@@ -2,6 +2,7 @@
 
 mod analyst;
 mod backtest;
+mod group;
 mod latency;
 mod privacy;
 mod service;
@@ -113,12 +114,14 @@ impl Store {
         }
     }
 
-    /// Starts a replica. `DIR` in the flags is the test's directory.
+    /// Starts a replica. `DIR` in the flags is the test's directory, and `HOST:PORT` its address.
     fn comps(&self, name: &str, flags: &str) -> Service {
         let address = cluster::free_addresses(1).unwrap().remove(0);
         let router = &self.cluster.router_address;
         let flags =
             format!("--router=http://{router} --listen={address} --data=DIR/{name} {flags}");
+        let (host, port) = address.split_once(':').unwrap();
+        let flags = flags.replace("HOST", host).replace("PORT", port);
         let dir = self.dir.path().to_str().unwrap();
         let process = Process::start(Program {
             name: name.to_string(),

@@ -3,6 +3,9 @@
 //! Rows and the resume token are committed together. A new snapshot starts a new epoch: its rows
 //! replace those of earlier epochs whatever their revisions, and its end removes the remainder.
 
+mod flags;
+mod places;
+
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -15,11 +18,14 @@ use platbook_valuation::BlockId;
 use redb::{ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
 use serde::{Deserialize, Serialize};
 
-use crate::row::{Key, Row, Source, Update, key};
+pub(crate) use self::flags::StoredFlag;
+use self::places::Counts;
+use crate::row::{Key, Row, Source, Update, key, write_hash};
 
 /// Format 2 has the encoding of format 1, with other address hashes and with homes placed by ZIP.
-/// Format 3 adds leases and [`FLAGS`], and extends each row when it is next written.
-const FORMAT: u32 = 3;
+/// Format 3 adds leases and the times of flags, and extends each row when it is next written.
+/// Format 4 adds the flags themselves, their ledger and the index of places.
+const FORMAT: u32 = 4;
 const CACHE_BYTES: usize = 16 << 20;
 
 /// The epoch, revision, liveness and row key (or 0) of a listing. Deletes are kept, because changes
@@ -29,8 +35,6 @@ type Entry = (u32, u64, bool, Key);
 const POSITION: TableDefinition<'_, (), &[u8]> = TableDefinition::new("position");
 const LISTINGS: TableDefinition<'_, &str, Entry> = TableDefinition::new("listings");
 const ROWS: TableDefinition<'_, Key, &[u8]> = TableDefinition::new("rows");
-/// When each current flag appeared, in Unix milliseconds.
-const FLAGS: TableDefinition<'_, Key, u64> = TableDefinition::new("flags");
 
 /// The position in the change stream, stored as JSON.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
@@ -38,7 +42,9 @@ const FLAGS: TableDefinition<'_, Key, u64> = TableDefinition::new("flags");
 pub(crate) struct Position {
     format: u32,
     pub(crate) token: Option<String>,
-    epoch: u32,
+    pub(crate) epoch: u32,
+    /// The number of commits that changed rows.
+    pub(crate) edits: u64,
     /// Whether the snapshot of this epoch has ended.
     pub(crate) is_complete: bool,
     /// The fingerprint of the field mapping with which the rows were read.
@@ -55,8 +61,10 @@ impl Position {
     }
 }
 
-/// A committed change to the row of one listing.
+/// A committed version of one listing, whose row may be unchanged.
 pub(crate) struct Replacement {
+    /// The [`write_hash`] of an upsert.
+    pub(crate) write: Option<u64>,
     pub(crate) old: Option<Row>,
     pub(crate) new: Option<Row>,
     /// The time of the write, in Unix milliseconds.
@@ -99,7 +107,10 @@ impl Database {
             );
             write.open_table(LISTINGS)?;
             write.open_table(ROWS)?;
-            write.open_table(FLAGS)?;
+            flags::create(write)?;
+            if found < FORMAT {
+                places::build(write)?;
+            }
             // Imported sales are written in the new format before the first commit.
             let upgraded = serde_json::to_vec(&Position { format: FORMAT, ..stored })?;
             positions.insert((), upgraded.as_slice())?;
@@ -130,7 +141,9 @@ impl Database {
 
     fn write<T>(&self, work: impl FnOnce(&WriteTransaction) -> Result<T>) -> Result<T> {
         let file = self.file.read().unwrap_or_else(PoisonError::into_inner);
-        let write = file.as_ref().context("the database is closed")?.begin_write()?;
+        let mut write = file.as_ref().context("the database is closed")?.begin_write()?;
+        // Otherwise the start after a crash would read the whole file.
+        write.set_quick_repair(true);
         let result = work(&write)?;
         write.commit()?;
         Ok(result)
@@ -152,6 +165,7 @@ impl Database {
             to.format = FORMAT;
             to.listings = from.listings;
             let replaced = apply(write, updates, to)?;
+            to.edits = from.edits + u64::from(replaced.iter().any(|one| one.old != one.new));
             if to.is_complete && to.epoch > 1 && (from.epoch, from.is_complete) != (to.epoch, true)
             {
                 remove_earlier_epochs(write, to)?;
@@ -161,39 +175,29 @@ impl Database {
         })
     }
 
-    pub(crate) fn flag_times(&self) -> Result<BTreeMap<Key, u64>> {
-        self.read(|read| {
-            let flags = read.open_table(FLAGS)?;
-            flags
-                .iter()?
-                .map(|entry| Ok(entry.map(|(key, at)| (key.value(), at.value()))?))
-                .collect()
-        })
-    }
-
-    /// Records the flags that have appeared, and those that have ended as `None`.
-    pub(crate) fn save_flag_times(&self, changes: &BTreeMap<Key, Option<u64>>) -> Result<()> {
-        self.write(|write| {
-            let mut flags = write.open_table(FLAGS)?;
-            for (key, at) in changes {
-                match at {
-                    Some(at) => flags.insert(key, at)?,
-                    None => flags.remove(key)?,
-                };
-            }
-            Ok(())
-        })
-    }
-
     /// Replaces all imported sales.
     pub(crate) fn import(&self, sales: &[Row]) -> Result<()> {
         self.write(|write| {
             let mut rows = write.open_table(ROWS)?;
-            rows.retain_in(Source::Imported.all_keys(), |_, _| false)?;
-            for row in sales {
-                rows.insert(key(&row.sale), row.encode().as_slice())?;
+            let new: BTreeMap<Key, &Row> = sales.iter().map(|row| (key(&row.sale), row)).collect();
+            let mut counts = Counts::default();
+            let mut expected = new.values();
+            let mut differs = false;
+            for entry in rows.range(Source::Imported.all_keys())? {
+                let old = decode(entry?.1.value())?;
+                differs |= expected.next() != Some(&&old);
+                counts.add(&old, -1);
             }
-            Ok(())
+            if !differs && expected.next().is_none() {
+                return Ok(());
+            }
+            rows.retain_in(Source::Imported.all_keys(), |_, _| false)?;
+            for (key, row) in new {
+                rows.insert(key, row.encode().as_slice())?;
+                counts.add(row, 1);
+            }
+            flags::forget_ledger(write)?;
+            counts.store(write)
         })
     }
 
@@ -226,13 +230,13 @@ impl Database {
     }
 
     /// Returns the blocks that have rows, once for each source.
-    pub(crate) fn blocks(&self) -> Result<Vec<(Source, BlockId)>> {
+    pub(crate) fn blocks(&self) -> Result<Vec<BlockId>> {
         let mut blocks = Vec::new();
         let mut next = 0;
         while let Some(Row { sale, .. }) = self.first_rows(next..=Key::MAX, 1)?.pop() {
             let block = BlockId::of(&sale.home);
             next = Source::of(&sale).keys(block).end() + 1;
-            blocks.push((Source::of(&sale), block));
+            blocks.push(block);
         }
         Ok(blocks)
     }
@@ -264,6 +268,7 @@ fn apply(
 ) -> Result<Vec<Replacement>> {
     let mut listings = write.open_table(LISTINGS)?;
     let mut rows = write.open_table(ROWS)?;
+    let mut counts = Counts::default();
     let mut replaced = Vec::with_capacity(updates.len());
     for Update { id, version: new, mut row } in updates {
         let stored = listings.get(id.as_str())?.map(|entry| entry.value());
@@ -286,21 +291,27 @@ fn apply(
             }
             if let Some(row) = &row {
                 rows.insert(new_key, row.encode().as_slice())?;
+                counts.add(row, 1);
             }
-            replaced.push(Replacement { old, new: row, at: new.revision.time().0 });
+            old.iter().for_each(|old| counts.add(old, -1));
         }
+        let write = new.is_live.then(|| write_hash(&id, new.revision));
+        replaced.push(Replacement { write, old, new: row, at: new.revision.time().0 });
     }
-    Ok(replaced)
+    counts.store(write).map(|()| replaced)
 }
 
 fn remove_earlier_epochs(write: &WriteTransaction, position: &mut Position) -> Result<()> {
     let mut listings = write.open_table(LISTINGS)?;
     let mut rows = write.open_table(ROWS)?;
     let epoch = position.epoch;
+    let mut counts = Counts::default();
     for entry in listings.extract_if(.., |_, entry| entry.0 != epoch)? {
         let (_, _, was_live, key) = entry?.1.value();
         position.listings -= u64::from(was_live);
-        rows.remove(key)?;
+        if let Some(old) = rows.remove(key)? {
+            counts.add(&decode(old.value())?, -1);
+        }
     }
-    Ok(())
+    counts.store(write)
 }

@@ -1,0 +1,131 @@
+//! Stores changes, and scores those in this replica's markets.
+
+use std::collections::HashSet;
+
+use anyhow::Result;
+use platbook_valuation::{BlockId, MarketId, Sale};
+
+use super::{Engine, State, Tenure};
+use crate::database::{Position, Replacement};
+use crate::row::{Row, Source, Update, key};
+
+/// The writes of about a minute at the design peak.
+const UNFLAGGED_MIN: usize = 900_000;
+
+/// The recent writes that neither found nor left a flag. The feed need not value them again.
+#[derive(Default)]
+pub(crate) struct Unflagged {
+    newer: HashSet<u64>,
+    older: HashSet<u64>,
+}
+
+impl Unflagged {
+    pub(crate) fn contains(&self, write: u64) -> bool {
+        self.newer.contains(&write) || self.older.contains(&write)
+    }
+
+    fn insert(&mut self, write: u64) {
+        if self.newer.len() >= UNFLAGGED_MIN {
+            self.older = std::mem::take(&mut self.newer);
+        }
+        self.newer.insert(write);
+    }
+}
+
+impl State {
+    fn invalidate(&mut self, sale: &Sale) {
+        let block = BlockId::of(&sale.home);
+        let is_offer = Source::of(sale) == Source::Offered;
+        let tenure = Tenure::of(Source::of(sale));
+        if !is_offer {
+            self.layer_mut(tenure).stale_blocks.insert(block);
+        }
+        for id in MarketId::reading(block) {
+            self.known.insert(id);
+            self.layer_mut(tenure).invalidate_guest(id, is_offer);
+            let ignores_offers = self.held.get(&id).is_some_and(|held| held.is_based_on_sales);
+            if self.owns(id) && !(is_offer && ignores_offers) {
+                self.layer_mut(tenure).stale_markets.insert(id);
+            }
+        }
+    }
+
+    fn is_known_unflagged(&self, row: Option<&Row>) -> bool {
+        let Some(row) = row.filter(|row| row.profile.is_some()) else { return true };
+        let id = row.market();
+        self.held.get(&id).is_some_and(|held| held.has_model)
+            && !self.unscored.contains_key(&id)
+            && self.boards.get(&id).is_some_and(|it| !it.flagged_at.contains_key(&key(&row.sale)))
+    }
+}
+
+impl Engine {
+    /// Stores the updates with their position and scores the changed listings.
+    pub(crate) fn commit(&self, updates: Vec<Update>, mut position: Position) -> Result<()> {
+        let _committing = self.exclude_commits();
+        let previous = self.state().position.clone();
+        let is_live = previous.is_complete && previous.epoch == position.epoch;
+        for change in self.database.commit(updates, &mut position)? {
+            let was_unflagged = self.state().is_known_unflagged(change.old.as_ref());
+            if change.old != change.new {
+                self.replace(&change)?;
+            }
+            if is_live {
+                self.test_model(&change)?;
+                let mut state = self.state_mut();
+                if was_unflagged && state.is_known_unflagged(change.new.as_ref()) {
+                    change.write.into_iter().for_each(|write| state.unflagged.insert(write));
+                }
+            }
+        }
+        if position.is_complete && !is_live {
+            self.invalidate_all()?;
+        }
+        self.state_mut().position = position;
+        self.save_flags()
+    }
+
+    fn replace(&self, Replacement { old, new, at, .. }: &Replacement) -> Result<()> {
+        let evidence = [old, new].map(|row| row.as_ref().and_then(Row::evidence));
+        if evidence[0] != evidence[1] {
+            evidence.iter().flatten().for_each(|sale| self.state_mut().invalidate(sale));
+        }
+        let new_key = new.as_ref().map(|row| key(&row.sale));
+        let removed = old.iter().filter(|row| Some(key(&row.sale)) != new_key);
+        for row in removed.chain(new).filter(|row| Source::of(&row.sale) == Source::Offered) {
+            let (id, key) = (row.market(), key(&row.sale));
+            let fitted = self.state().sales.markets.get(&id).cloned();
+            if let Some(fitted) = fitted {
+                let opportunity = (Some(key) == new_key).then(|| fitted.assess(row)).flatten();
+                let mut state = self.state_mut();
+                state.set(id, key, opportunity, *at);
+                if state.refitting == Some(id) {
+                    state.rescored.insert(key);
+                }
+            } else if self.state().held.contains_key(&id) {
+                // Until the model is loaded, the flag is unknown rather than gone.
+                self.load_board(id)?;
+                let mut state = self.state_mut();
+                state.boards.entry(id).and_modify(|board| board.remove(key));
+                state.unscored.entry(id).or_default().insert(key);
+            }
+        }
+        Ok(())
+    }
+
+    /// Compares a new sale with its estimate.
+    fn test_model(&self, Replacement { old, new, .. }: &Replacement) -> Result<()> {
+        let sold = |row: &&Row| Source::of(&row.sale) == Source::Closed;
+        let (None, Some(Row { sale, .. })) = (old.as_ref().filter(sold), new.as_ref().filter(sold))
+        else {
+            return Ok(());
+        };
+        let id = self.database.market_of(Tenure::Sale, &sale.home)?;
+        let fitted = self.state().sales.markets.get(&id).cloned();
+        if let Some(fitted) = fitted.filter(|fitted| fitted.is_current_on(sale.day)) {
+            let interval = fitted.interval(&sale.home);
+            self.state_mut().scorecard.record(sale.price.into(), interval);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,152 @@
+//! Replicas that divide the markets answer as one replica does.
+
+use platbook_chaos_tests::Scrape;
+
+use super::*;
+
+const MARKETS: usize = 24;
+const GROUP: &str = "--group=comps --member=PORT --member-url=http://HOST:{member}";
+
+/// Copies a listing into the middle of another market, where every other sale has a second ZIP.
+fn moved(listing: &Value, market: usize) -> Value {
+    let side = listing["ClosePrice"].as_u64().map_or(0, |price| price / 1_000 % 2);
+    let changes = json!({
+        "ListingKey": format!("{market}-{}", id(listing)),
+        "PostalCode": format!("{}00{market:02}", 1 + side),
+        "Latitude": listing["Latitude"].as_f64().unwrap() - 0.4,
+        "Longitude": listing["Longitude"].as_f64().unwrap() + 1.5 * market as f64,
+    });
+    with(listing, changes)
+}
+
+fn everywhere(listings: &[Value], markets: usize) -> Vec<Value> {
+    (0..markets).flat_map(|market| listings.iter().map(move |one| moved(one, market))).collect()
+}
+
+fn offers(sales: &[Value], factor: f64, markets: usize) -> Vec<Value> {
+    everywhere(&Vec::from_iter(sales.iter().map(|sale| offer(sale, factor))), markets)
+}
+
+/// Returns responses of every kind, without what depends on the moment at which a replica looked.
+async fn responses(service: &Service, home: &Value, cursor: &str) -> Vec<Value> {
+    fn strip(value: &mut Value) {
+        if let Some(object) = value.as_object_mut() {
+            object.retain(|name, _| !["at", "flagged_at", "cursor"].contains(&name.as_str()));
+            object.values_mut().for_each(strip);
+        }
+        value.as_array_mut().into_iter().flatten().for_each(strip);
+    }
+    let first = service.get("/v1/opportunities?limit=7").await;
+    let mut paths = vec![
+        format!("opportunities?limit=30&cursor={}", first["cursor"].as_str().unwrap()),
+        "opportunities?format=brief&limit=1000&sort=score".to_string(),
+        "opportunities?zip=10003&zip=10017".to_string(),
+        "opportunities?bounds=47,-120,48,-110".to_string(),
+        format!("opportunities/changes?cursor={cursor}"),
+    ];
+    for market in 0..MARKETS {
+        let query = ["", "set_beds=2", "include=unknown"][market % 3];
+        paths.push(format!("estimates/{market}-{}?{query}", id(home)));
+    }
+    let mut all = vec![first, service.get("/v1/comps/status").await["opportunities"].take()];
+    for path in paths {
+        all.push(http::get(&service.address, &format!("/v1/{path}"), &[]).await.unwrap().json());
+    }
+    all.iter_mut().for_each(strip);
+    all
+}
+
+/// Waits until every market has two holders.
+async fn balance(members: &[Service]) {
+    let check = async || {
+        let mut held = Vec::new();
+        for member in members {
+            member.settle().await;
+            held.push(member.get("/v1/comps/status").await["held_markets"].as_u64().unwrap());
+        }
+        let is_even = held.iter().all(|held| *held as usize <= 2 * MARKETS / members.len() + 2);
+        (is_even && held.iter().sum::<u64>() as usize == 2 * MARKETS)
+            .then_some(())
+            .ok_or(format!("{held:?}"))
+    };
+    wait::until("the markets are divided", TIMEOUT, check).await.unwrap();
+}
+
+/// Adds a sale to every market, and returns the number of refits of the busiest member.
+async fn busiest(store: &Store, members: &[Service], sale: &[Value]) -> f64 {
+    let refits = async || {
+        balance(members).await;
+        let mut counts = Vec::new();
+        for member in members {
+            let metrics = Scrape::of(&member.address).await.unwrap();
+            counts.push(metrics.sum("platbook_comps_refits_total", ""));
+        }
+        counts
+    };
+    let before = refits().await;
+    store.write(&everywhere(sale, MARKETS)).await;
+    refits().await.iter().zip(before).map(|(after, before)| after - before).fold(0.0, f64::max)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[allow(clippy::print_stdout, reason = "shown with --nocapture")]
+async fn members_share_the_refits_and_agree_through_kills_and_a_split() {
+    let store = Store::start().await;
+    let sales = sales("98074");
+    let homes = &sales[160..164];
+    store.write(&everywhere(&sales[..150], MARKETS)).await;
+    store.write(&offers(homes, 1.0, MARKETS)).await;
+    let single = store.comps("single", "");
+    let mut members = Vec::from(["a", "b"].map(|name| store.comps(name, GROUP)));
+    let of_two = busiest(&store, &members, &sales[150..151]).await;
+    members.extend(["c", "d"].map(|name| store.comps(name, GROUP)));
+    let of_four = busiest(&store, &members, &sales[151..152]).await;
+    println!("refits of the busiest member: {of_two} with two, {of_four} with four");
+    assert!(0.0 < of_four && of_four <= 0.6 * of_two, "{of_two} and {of_four}");
+
+    let split = format!("cluster split 1 --router http://{}", store.cluster.router_address);
+    run_program("platbook", store.dir.path(), &split).unwrap();
+    for factor in [0.7, 0.75] {
+        single.settle().await;
+        let cursor = single.get("/v1/opportunities/changes").await["cursor"].take();
+        store.write(&offers(homes, factor, MARKETS)).await;
+        single.settle().await;
+        balance(&members).await;
+        let expected = responses(&single, &homes[0], cursor.as_str().unwrap()).await;
+        assert!(expected[5]["total"].as_u64() > Some(5) && expected[6]["changes"][20].is_object());
+        // The others answer at once, before the group has noticed the loss.
+        members.pop().unwrap().process.kill().unwrap();
+        for member in &members {
+            let found = responses(member, &homes[0], cursor.as_str().unwrap()).await;
+            found.iter().zip(&expected).for_each(|(found, expected)| assert_eq!(found, expected));
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_forwarded_request_keeps_the_zip_limit_of_its_caller() {
+    let store = Store::start().await;
+    let dir = store.dir.path();
+    let sales = sales("98074");
+    let homes = offers(&sales[160..161], 0.7, 6);
+    store.write(&[everywhere(&sales[..150], 6), homes.clone()].concat()).await;
+    let certs = |words: &str| run_program("platbook", dir, &format!("certs {words}")).unwrap();
+    certs("init ca");
+    certs("issue client comps --ca ca --out tls");
+    std::fs::write(dir.join("token"), certs("token partner --ca ca --allow read")).unwrap();
+    std::fs::write(dir.join("access"), r#"issuers.platbook.subjects.partner.zips = ["1"]"#)
+        .unwrap();
+    let flags = GROUP.replace("http:", "https:") + " --tls=DIR/tls --access=DIR/access";
+    let members = ["a", "b", "c"].map(|name| store.comps(name, &flags));
+    beside::ready(&members[0].address).await.unwrap();
+    let is_divided = async || {
+        let status = members[0].get("/v1/comps/status").await;
+        (status["markets"] == 6 && status["held_markets"] != 6).then_some(()).ok_or(status)
+    };
+    wait::until("another member has a market", TIMEOUT, is_divided).await.unwrap();
+    for home in &homes {
+        let words = format!("estimate {} --comps https://{}", id(home), members[0].address);
+        let shown = |flags| run(dir, &format!("{words} {flags}")).unwrap().contains(r#""zip":"2"#);
+        assert_eq!(["--tls tls", "--tls ca --bearer-file token"].map(shown), [true, false]);
+    }
+}
