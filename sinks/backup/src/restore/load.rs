@@ -6,6 +6,7 @@ use anyhow::{Context, ensure};
 use futures_util::{StreamExt, stream};
 use platbook_client::Client;
 use platbook_protocol::backup::{Rejection, RestoreBatch};
+use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
 use super::ProgressLog;
@@ -22,12 +23,18 @@ const BATCHES_IN_FLIGHT: usize = 8;
 const REJECTED_AT_START_MAX: u64 = 1_000;
 
 /// The numbers of restored and rejected records.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Deserialize, Serialize)]
 pub(super) struct Totals {
     pub(super) listings: u64,
     pub(super) deletes: u64,
+    #[serde(default, skip_serializing_if = "is_zero")]
     pub(super) quarantined: u64,
     pub(super) refused: u64,
+}
+
+#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 pub(super) async fn load(

@@ -77,12 +77,31 @@ impl Merger {
                 return Ok(());
             }
         };
-        if at <= self.at {
-            self.records += 1;
-            let pushed = self.sorter.push(id.as_bytes(), &value);
-            pushed.context("cannot write the scratch file; choose another --scratch-dir")?;
-        }
-        Ok(())
+        if at <= self.at { self.push_encoded(id.as_bytes(), &value) } else { Ok(()) }
+    }
+
+    /// Adds a record from [`Merger::reduce`].
+    pub(super) fn push_encoded(&mut self, id: &[u8], value: &[u8]) -> anyhow::Result<()> {
+        self.records += 1;
+        let pushed = self.sorter.push(id, value);
+        pushed.context("cannot write the scratch file; choose another --scratch-dir")
+    }
+
+    /// Visits the records that no other supersedes, with their IDs. Merging those of all
+    /// partitions gives the same result as merging the partitions themselves, because a register
+    /// and its scans come from a single partition.
+    pub(super) fn reduce(
+        self,
+        mut each: impl FnMut(&str, &[u8]) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        self.visit(|Latest { id, row, body, register, message }, _| {
+            let values = [
+                row.map(|(revision, at)| codec::encode(&(ROW, revision, at, body))),
+                register.map(|state| codec::encode(&(REGISTER, 0_u32, Some(state)))),
+                message.map(|message| codec::encode(&(MESSAGE, 0_u32, Some(message)))),
+            ];
+            values.iter().flatten().try_for_each(|value| each(&id, value))
+        })
     }
 
     /// Visits the IDs in order.
@@ -91,18 +110,22 @@ impl Merger {
         source: OrderingSource,
         mut each: impl FnMut(Merged) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
+        self.visit(|latest, percent| each(latest.into_merged(source, percent)?))
+    }
+
+    fn visit(self, mut each: impl FnMut(Latest, u64) -> anyhow::Result<()>) -> anyhow::Result<()> {
         let mut latest = Latest::default();
         let mut done = 0;
         self.sorter.finish(|id, value| {
             if latest.id.as_bytes() != id {
                 let next = Latest { id: String::from_utf8(id.to_vec())?, ..Latest::default() };
                 let previous = std::mem::replace(&mut latest, next);
-                each(previous.into_merged(source, 100 * done / self.records)?)?;
+                each(previous, 100 * done / self.records)?;
             }
             done += 1;
             latest.add(value, self.scans[usize::from(Slot::of(id).0)])
         })?;
-        each(latest.into_merged(source, 100)?)
+        each(latest, 100)
     }
 }
 

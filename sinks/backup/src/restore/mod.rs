@@ -5,10 +5,12 @@
 //! together (`merge`). No listing is written (`load`) before every file has been validated.
 //!
 //! The cluster records which files and time are being restored (`source`) before the first write. A
-//! later run continues only that restore (`plan`).
+//! later run continues only that restore (`plan`). Several processes can share the work (`parts`).
 
+mod exchange;
 mod load;
 mod merge;
+mod parts;
 mod plan;
 mod sort;
 mod source;
@@ -18,16 +20,17 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use futures_util::{StreamExt, stream};
-use platbook_client::ClientFlags;
+use platbook_client::{Client, ClientFlags};
 use platbook_program::output;
 use platbook_protocol::TimeMs;
-use platbook_protocol::backup::RestoreState;
+use platbook_protocol::backup::{RestoreState, RestoreStatus};
 use platbook_protocol::listing::parse_time;
 use platbook_server::Clock;
 use platbook_storage::Location;
 use serde_json::json;
 use tokio::time::Instant;
 
+use self::load::Totals;
 use self::merge::{Merger, OrderingSource};
 use self::plan::{Plan, Request};
 use self::sort::Sorter;
@@ -62,7 +65,28 @@ pub struct RestoreArgs {
     #[arg(long)]
     allow_refused: bool,
     #[command(flatten)]
+    parts: parts::PartArgs,
+    #[command(flatten)]
     client: ClientFlags,
+}
+
+impl RestoreArgs {
+    fn merger(&self) -> anyhow::Result<Merger> {
+        let dir = self.scratch_dir.clone().unwrap_or_else(std::env::temp_dir);
+        let sorter = Sorter::new(&dir, (self.memory_mib << 20) as usize).with_context(|| {
+            format!("cannot create a file in {}; choose another --scratch-dir", dir.display())
+        })?;
+        Ok(Merger::new(sorter, self.at.unwrap_or(TimeMs(u64::MAX))))
+    }
+
+    fn check(&self, Totals { refused, .. }: &Totals) -> anyhow::Result<()> {
+        ensure!(
+            *refused == 0 || self.allow_refused,
+            "{refused} records were refused, so the restore is unfinished; fix the logged cause \
+             and retry with --resume, or add --allow-refused"
+        );
+        Ok(())
+    }
 }
 
 fn time(text: &str) -> Result<TimeMs, String> {
@@ -72,69 +96,87 @@ fn time(text: &str) -> Result<TimeMs, String> {
 /// Restores the backup and prints a summary.
 pub async fn run(args: RestoreArgs) -> anyhow::Result<()> {
     let root = Archive::new(args.from.open()?);
+    if let Some(part) = args.parts.part()? {
+        return parts::run(&args, &root, part).await;
+    }
     let catalog = partition::catalog(&root).await?;
     if !args.resume {
         // An unusable backup is reported even if the cluster is unreachable.
         partition::choose(&catalog, args.at)?;
     }
-    let dir = args.scratch_dir.unwrap_or_else(std::env::temp_dir);
-    let sorter = Sorter::new(&dir, (args.memory_mib << 20) as usize).with_context(|| {
-        format!("cannot create a file in {}; choose another --scratch-dir", dir.display())
-    })?;
+    let merger = args.merger()?;
     let client = args.client.connect()?;
-    let (status, recorded) = client.admin().restore_status_and_source().await.context(
-        "cannot read the state of the cluster, which must run this release at its newest format",
-    )?;
+    let (status, recorded) = read_status(&client).await?;
     let request = Request { at: args.at, resume: args.resume };
-    let selection = match plan::decide(&catalog, request, &status, recorded.as_deref())? {
-        Plan::Load(selection) => selection,
-        Plan::Complete => {
-            tracing::info!("the restore is already complete; nothing was changed");
-            let report =
-                json!({"listings": 0, "deletes": 0, "refused": 0, "already_complete": true});
-            return output::line(&report.to_string());
-        }
+    let Plan::Load(selection) = plan::decide(&catalog, request, &status, recorded.as_deref())?
+    else {
+        return report_complete();
     };
+    begin(&client, &status, &selection, args.at).await?;
+    let contents = read(&root, &selection, merger, status.sequenced).await?;
+    let ordering = ordering(contents.has_ordering, selection.until, status.sequenced);
+    let source = Source::of(&selection, args.at).to_string();
+    let totals = load::load(&client, &source, contents.merger, ordering).await?;
+    if args.check(&totals).is_ok() {
+        finish(&client, &source).await?;
+    }
+    output::line(&serde_json::to_value(&totals)?.to_string())?;
+    args.check(&totals)
+}
+
+async fn read_status(client: &Client) -> anyhow::Result<(RestoreStatus, Option<String>)> {
+    client.admin().restore_status_and_source().await.context(
+        "cannot read the state of the cluster; check --router, and that its upgrade is finished",
+    )
+}
+
+fn report_complete() -> anyhow::Result<()> {
+    tracing::info!("the restore is already complete; nothing was changed");
+    let report = json!({"listings": 0, "deletes": 0, "refused": 0, "already_complete": true});
+    output::line(&report.to_string())
+}
+
+async fn finish(client: &Client, source: &str) -> anyhow::Result<()> {
+    let finished = client.admin().finish_restore_from(source).await;
+    finished.map(drop).context("cannot finish the restore; retry with --resume")
+}
+
+async fn begin(
+    client: &Client,
+    status: &RestoreStatus,
+    selection: &Selection<'_>,
+    at: Option<TimeMs>,
+) -> anyhow::Result<()> {
     if status.state != RestoreState::Restoring {
         client.admin().begin_restore().await.context("cannot begin the restore")?;
     }
-    match args.at {
+    match at {
         Some(at) => tracing::info!(until = %shown(at), "restoring"),
         None => tracing::info!(
             complete_until = %shown(selection.until),
             "restoring every change up to this time, and any later ones that the backup contains"
         ),
     }
-    let merger = Merger::new(sorter, args.at.unwrap_or(TimeMs(u64::MAX)));
-    let (merger, ordering) = read(&root, &selection, merger, status.sequenced).await?;
-    let source = Source::of(&selection, args.at).to_string();
-    let load::Totals { listings, deletes, quarantined, refused } =
-        load::load(&client, &source, merger, ordering).await?;
-    let may_finish = refused == 0 || args.allow_refused;
-    if may_finish {
-        let finished = client.admin().finish_restore_from(&source).await;
-        finished.context("cannot finish the restore; retry with --resume")?;
-    }
-    let mut report = json!({"listings": listings, "deletes": deletes, "refused": refused});
-    if quarantined > 0 {
-        report["quarantined"] = quarantined.into();
-    }
-    output::line(&report.to_string())?;
-    ensure!(
-        may_finish,
-        "{refused} records were refused, so the restore is unfinished; fix the logged cause and \
-         retry with --resume, or add --allow-refused"
-    );
     Ok(())
 }
 
-/// Passes every record to `merger`, and determines whether the ordering state is complete.
+/// The records of some partitions.
+struct Contents {
+    merger: Merger,
+    /// Whether their ordering state is complete.
+    has_ordering: bool,
+    /// The size of their files.
+    bytes: u64,
+}
+
+/// Passes every record to `merger`.
 async fn read(
     root: &Archive,
     selection: &Selection<'_>,
     mut merger: Merger,
     is_sequenced: bool,
-) -> anyhow::Result<(Merger, OrderingSource)> {
+) -> anyhow::Result<Contents> {
+    let mut bytes = 0;
     let total: usize = selection.partitions.iter().map(|(_, files)| files.len()).sum();
     let mut done = 0;
     let mut has_ordering = true;
@@ -152,6 +194,7 @@ async fn read(
             stream::iter(files.to_vec()).map(download).buffered(DOWNLOADS_IN_FLIGHT);
         while let Some(downloaded) = downloads.next().await {
             let (file, compressed) = downloaded.context("the download task failed")?;
+            bytes += compressed.as_ref().map_or(0, |file| file.len() as u64);
             let decoding = tokio::task::spawn_blocking(move || {
                 let is_complete = file.number <= anchor;
                 let trailer =
@@ -173,8 +216,12 @@ async fn read(
             progress.report(100 * done / total as u64);
         }
     }
+    Ok(Contents { merger, has_ordering, bytes })
+}
+
+fn ordering(has_ordering: bool, until: TimeMs, is_sequenced: bool) -> OrderingSource {
     if has_ordering {
-        return Ok((merger, OrderingSource::Registers { until: selection.until }));
+        return OrderingSource::Registers { until };
     }
     tracing::warn!(
         "this backup has no ordering state: redelivered messages may revive deleted listings, \
@@ -182,10 +229,7 @@ async fn read(
          `platbook reconcile FILE --apply` with a current copy once the queue has drained"
     );
     let now = Clock::system().wall();
-    Ok((
-        merger,
-        if is_sequenced { OrderingSource::NoSequence } else { OrderingSource::RowTimes { now } },
-    ))
+    if is_sequenced { OrderingSource::NoSequence } else { OrderingSource::RowTimes { now } }
 }
 
 /// Logs the progress of one phase at intervals.

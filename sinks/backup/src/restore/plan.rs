@@ -92,7 +92,7 @@ fn check_new_target(status: &RestoreStatus, resume: bool) -> anyhow::Result<()> 
 }
 
 /// Returns the files of the recorded restore, if the request names the same backup and time.
-fn original_files<'a>(
+pub(super) fn original_files<'a>(
     catalog: &'a Catalog,
     at: Option<TimeMs>,
     recorded: &str,

@@ -101,7 +101,16 @@ fn lengths(bytes: &[u8]) -> (usize, usize) {
     (header as u32 as usize, (header >> 32) as usize)
 }
 
-fn append(out: &mut Vec<u8>, key: &[u8], value: &[u8]) {
+/// Visits records that were joined by [`append`].
+pub(super) fn records(mut bytes: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+    std::iter::from_fn(move || {
+        let (key, value) = (!bytes.is_empty()).then(|| record(bytes))?;
+        bytes = &bytes[HEADER_BYTES + key.len() + value.len()..];
+        Some((key, value))
+    })
+}
+
+pub(super) fn append(out: &mut Vec<u8>, key: &[u8], value: &[u8]) {
     out.extend_from_slice(&header(key.len(), value.len()));
     out.extend_from_slice(key);
     out.extend_from_slice(value);

@@ -8,18 +8,18 @@ use super::{Site, WITHIN};
 use crate::backup::{listings, report, time};
 use crate::store::{id, put, quiet_moment, succeeded};
 
-fn member(site: &Site, name: &str) -> Process {
+pub(super) fn member(site: &Site, name: &str) -> Process {
     let args =
         format!("--group=backup --member={name} --every=1 --router=http://{} --to", site.address);
     site.spawn(name, "platbook-backup", &args, Some(site.backup.clone()))
 }
 
 /// Writes until the group has no lag and each of `shards` partitions is restorable to the present.
-async fn catch_up(site: &Site, members: usize, shards: usize) {
+pub(super) async fn catch_up(site: &Site, members: usize, shards: usize) {
     let now: jiff::Timestamp = time(quiet_moment().await).parse().expect("a time");
     let check = async || {
         // Tombstones reach every shard, and make idle partitions write a file.
-        for number in 100..120 {
+        for number in 100..160 {
             site.client.delete(id(number)).await?;
         }
         let group = site.client.group("backup").show().await?.unwrap_or_default();

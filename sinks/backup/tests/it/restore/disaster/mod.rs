@@ -2,6 +2,7 @@
 
 mod group;
 mod ordering;
+mod parts;
 mod resume;
 mod services;
 

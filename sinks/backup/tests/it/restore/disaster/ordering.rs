@@ -14,7 +14,7 @@ use crate::backup::{Listings, listings, report, time};
 use crate::store::{ZIPS, quiet_moment};
 
 /// Returns a shuffled feed with duplicates, ties, moves and clocks that disagree.
-fn feed(rng: &mut StdRng, now: u64, is_sequenced: bool) -> Vec<Value> {
+pub(super) fn feed(rng: &mut StdRng, now: u64, is_sequenced: bool) -> Vec<Value> {
     let mut feed = Vec::new();
     for _ in 0..120 {
         let id = format!("home-{}", rng.random_range(0..25));
@@ -40,7 +40,7 @@ fn feed(rng: &mut StdRng, now: u64, is_sequenced: bool) -> Vec<Value> {
 }
 
 /// Delivers the messages one at a time and returns their outcomes.
-async fn deliver(site: &Site, messages: &[Value]) -> Vec<String> {
+pub(super) async fn deliver(site: &Site, messages: &[Value]) -> Vec<String> {
     let mut outcomes = Vec::new();
     for message in messages {
         let response = http::post(&site.address, "/v1/listings", &[], message.to_string()).await;
@@ -51,7 +51,7 @@ async fn deliver(site: &Site, messages: &[Value]) -> Vec<String> {
     outcomes
 }
 
-async fn quarantine(site: &Site, id: &str) {
+pub(super) async fn quarantine(site: &Site, id: &str) {
     let message = QuarantinePut {
         message_id: id.into(),
         code: "bad_json".into(),
@@ -63,7 +63,7 @@ async fn quarantine(site: &Site, id: &str) {
     site.client.admin().quarantine_put(&[message]).await.expect("it is stored");
 }
 
-async fn contents(site: &Site) -> (Listings, Vec<Value>) {
+pub(super) async fn contents(site: &Site) -> (Listings, Vec<Value>) {
     let page = site.client.admin().quarantine_list(10, None).await.expect("a page");
     (listings(&site.client).await, page.items)
 }
