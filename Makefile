@@ -20,7 +20,7 @@ export CLIPPY_ARGS := --cap-lints=warn
 export CLIPPY_CONF_DIR := $(PLATBOOK_CACHE)/clippy
 
 # These targets build optimised programs. They omit clippy, which disables some optimisations.
-OPTIMISED := package image bench bench-feed bench-alerts bench-growth flames sim fuzz
+OPTIMISED := package image bench bench-feed bench-alerts bench-plan bench-growth flames sim fuzz
 $(OPTIMISED): export RUSTC_WORKSPACE_WRAPPER :=
 $(OPTIMISED): export PLATBOOK_BUILD ?= $(or $(PLATBOOK_COMMIT),release)
 # Unless the caller supplies its own RocksDB, packages and benchmarks link the one built from source.
@@ -289,6 +289,12 @@ bench-warehouse: build ## Measure the warehouse's cost per round and its compact
 bench-warehouse-costs: setup-build ## Measure the warehouse's inputs of `platbook plan` in an optimised build
 	@cargo build --locked --profile dist --package platbook-warehouse
 	@python3 ops/bench/warehouse_costs.py "$(CARGO_TARGET_DIR)/dist/platbook-warehouse"
+
+bench-plan: setup setup-package ## Measure the services' inputs of `platbook plan`, and test its prediction (ARGS=...)
+	@cargo build --locked --profile dist --workspace $(PACKED)
+	@PYTHONPATH=chaos-tests/availability ops/setup/opensearch.sh "$(PLATBOOK_PYTHON)" -B ops/bench/capacity/main.py \
+	    --platbook "$(CARGO_TARGET_DIR)/dist/platbook" --postgres "$$(ops/setup/postgresql.sh)" \
+	    --costs ops/cli/src/plan/costs.json --errors docs/benchmarks/plan.json $(ARGS)
 
 bench-growth: setup setup-package ## Measure scaling by listings, shards and nodes; update docs/benchmarks (ARGS=...)
 	@cargo build --locked --release --workspace $(BENCH_PROGRAMS)

@@ -5,6 +5,7 @@
 //! that are waiting, commits them together and then allows their acknowledgement.
 
 use std::collections::{HashMap, HashSet};
+use std::panic::AssertUnwindSafe;
 
 use anyhow::anyhow;
 use futures_util::{StreamExt, TryStreamExt, stream};

@@ -1,119 +1,190 @@
-//! The unit costs of the services, and where each comes from. `docs/scale.md` gives the methods.
+//! The unit costs of the services. `make bench-plan` writes the measured ones to `costs.json`.
 
-use serde_json::{Map, Value};
+use std::collections::BTreeMap;
+use std::path::Path;
 
-/// The evidence behind an input.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Origin {
-    Measured,
-    /// Measured in a debug build, which overstates the CPU time of Platbook's own code.
-    MeasuredInDebug,
-    Assumed,
-}
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
 
-/// Defines one constant per input, and lists them so that the output cannot omit one.
+/// Defines one field per input, and lists them so that the output cannot omit one.
 macro_rules! inputs {
-    ($($(#[$comment:meta])* $origin:ident $name:ident = $value:expr;)*) => {
-        $($(#[$comment])* pub(crate) const $name: f64 = $value;)*
-        const ALL: &[(Origin, &str, f64)] = &[$((Origin::$origin, stringify!($name), $name)),*];
+    (
+        measured { $($(#[$first:meta])* $measured:ident,)* }
+        assumed { $($(#[$second:meta])* $assumed:ident = $value:expr,)* }
+    ) => {
+        #[derive(Clone, Copy, Debug)]
+        pub(crate) struct Costs {
+            $($(#[$first])* pub(crate) $measured: f64,)*
+            $($(#[$second])* pub(crate) $assumed: f64,)*
+        }
+
+        impl Costs {
+            fn take(values: &mut BTreeMap<String, f64>) -> Result<Costs> {
+                let mut take = |name: &str| values.remove(name);
+                Ok(Costs {
+                    $($measured: take(stringify!($measured)).context(stringify!($measured))?,)*
+                    $($assumed: take(stringify!($assumed)).unwrap_or($value),)*
+                })
+            }
+
+            pub(crate) fn describe(&self, plan: &mut Value) {
+                $(plan["measured"][stringify!($measured)] = self.$measured.into();)*
+                $(plan["assumed"][stringify!($assumed)] = self.$assumed.into();)*
+            }
+        }
     };
 }
 
 inputs! {
-    /// CPU time that the queue adds to a write.
-    Measured INGEST_US_PER_KB = 27.0;
-    /// CPU time of a read by id, in all processes.
-    Measured READ_US = 114.0;
-    /// Server CPU time to read a ZIP that is not cached, per KB of listings.
-    Measured ZIP_UNCACHED_US_PER_KB = 3.1;
-    /// The same after one write to a cached ZIP.
-    Measured ZIP_CACHED_US_PER_KB = 1.0;
-    /// CPU time to stream a change to one consumer.
-    Measured STREAM_US = 4.0;
-    /// CPU time to write changes to the warehouse.
-    Measured WAREHOUSE_US_PER_KB = 9.5;
-    /// CPU time to merge a listing of 10 KB twice, and then cluster it.
-    Measured COMPACTION_US = 519.0;
-    /// CPU time of a derivation round per listing. A busy feed makes it rewrite all of them.
-    Measured ROUND_US_PER_LISTING = 8.0;
-    /// Its additional CPU time per new change.
-    Measured ROUND_US_PER_CHANGE = 7.2;
-    /// CPU time of a checkpoint of the warehouse's log, per file or tombstone.
-    Measured CHECKPOINT_US_PER_ENTRY = 3.3;
-    /// Memory of a process that lists all files of the warehouse.
-    Measured WAREHOUSE_LIST_BYTES_PER_FILE = 1_386.0;
-    /// CPU time to back up changes.
-    Measured BACKUP_US_PER_KB = 8.4;
-    /// CPU time to publish changes to Kafka.
-    Measured KAFKA_US_PER_KB = 7.4;
-    /// CPU time to index a change in embedded search.
-    Measured INDEX_US = 100.0;
-    /// The size of a listing in the embedded index.
-    Measured INDEX_BYTES_PER_SEARCHABLE_LISTING = 370.0;
-    /// Memory of one comps replica per listing.
-    Measured COMPS_BYTES_PER_LISTING = 173.0;
-    /// CPU time to refit a market, per listing in it.
-    Measured COMPS_REFIT_US_PER_LISTING = 37.0;
-    /// Memory of the console per live stream.
-    Measured CONSOLE_BYTES_PER_STREAM = 38_000.0;
-
-    /// CPU time that the alerts leader spends on a price change without matches.
-    Measured ALERTS_US_PER_CHANGE = 178.0;
-    /// CPU time that the alerts leader spends on each matching search.
-    Measured ALERTS_US_PER_MATCH = 6.3;
-    /// CPU time to render and send an email.
-    Measured ALERTS_US_PER_EMAIL = 485.0;
-    /// PostgreSQL's CPU time for such a change.
-    Measured POSTGRESQL_US_PER_CHANGE = 169.0;
-    /// PostgreSQL's CPU time per email with one match.
-    Measured POSTGRESQL_US_PER_EMAIL = 292.0;
-    /// The size of a saved search in PostgreSQL, including indexes.
-    Measured POSTGRESQL_BYTES_PER_SEARCH = 1_016.0;
-    /// The size of a listing's filter values in PostgreSQL.
-    Measured POSTGRESQL_BYTES_PER_LISTING = 317.0;
-    /// The size of an entry in the delivery log.
-    Measured POSTGRESQL_BYTES_PER_EMAIL = 918.0;
-    /// CPU time that an indexer spends on a change for OpenSearch.
-    MeasuredInDebug INDEXER_US = 710.0;
-    /// CPU time of a search in an API replica, for equal shares of filters and text.
-    MeasuredInDebug SEARCH_API_US = 15_200.0;
-    /// OpenSearch's CPU time for those searches, on a small index.
-    Measured OPENSEARCH_US_PER_QUERY = 26_500.0;
-    /// OpenSearch's CPU time to index a change in one copy.
-    Measured OPENSEARCH_US_PER_CHANGE = 1_370.0;
-    /// The size of a listing in one copy of the OpenSearch index.
-    Measured OPENSEARCH_BYTES_PER_LISTING = 867.0;
-    /// A released field of the output. The model uses the costs of a round above.
-    MeasuredInDebug DERIVATION_US_PER_ROW = 140.0;
-
-    /// CPU time to apply a change in comps, which parses it as embedded search does.
-    Assumed COMPS_US_PER_CHANGE = 100.0;
-    /// CPU time of a request in the console.
-    Assumed CONSOLE_US_PER_REQUEST = 1_000.0;
-    /// CPU time of a query in the embedded index.
-    Assumed EMBEDDED_QUERY_US = 10_000.0;
-    /// PostgreSQL's CPU time to check the session of a request.
-    Assumed POSTGRESQL_US_PER_REQUEST = 100.0;
-    /// Every request counts as a search, which reads this many listings from the store.
-    Assumed LISTINGS_PER_REQUEST = 20.0;
-    /// The number of users for each request per second at the peak.
-    Assumed USERS_PER_REQUEST_PER_SECOND = 40_000.0;
-    /// The number of users for each open live stream.
-    Assumed USERS_PER_STREAM = 1_000.0;
-    /// The number of matches that one email reports.
-    Assumed MATCHES_PER_EMAIL = 5.0;
-    /// The peak rate of emails as a multiple of the average.
-    Assumed EMAIL_PEAK_FACTOR = 2.5;
-    /// The time that the relay takes to accept an email.
-    Assumed SMTP_SECONDS = 0.05;
-    /// The time for which a commit occupies the warehouse's log: four requests to a bucket.
-    Assumed WAREHOUSE_COMMIT_SECONDS = 0.2;
-    /// The largest primary shard in OpenSearch.
-    Assumed OPENSEARCH_SHARD_BYTES = 30e9;
+    measured {
+        /// CPU time of an ingester.
+        ingest_us_per_kb,
+        /// CPU time of the store per listing of a search result.
+        read_us,
+        /// Server CPU time to read a ZIP that is not cached, per KB of listings.
+        zip_uncached_us_per_kb,
+        /// The same after one write to a cached ZIP.
+        zip_cached_us_per_kb,
+        /// CPU time of the store to stream a change to one consumer.
+        stream_us,
+        /// CPU time to write changes to the warehouse.
+        warehouse_us_per_kb,
+        /// CPU time to merge a listing of 10 KB twice, and then cluster it.
+        compaction_us,
+        /// CPU time of a derivation round per listing. A busy feed makes it rewrite all of them.
+        round_us_per_listing,
+        /// Its additional CPU time per new change.
+        round_us_per_change,
+        /// CPU time of a checkpoint of the warehouse's log, per file or tombstone.
+        checkpoint_us_per_entry,
+        /// Memory of a process that lists all files of the warehouse.
+        warehouse_list_bytes_per_file,
+        /// CPU time to back up changes.
+        backup_us_per_kb,
+        /// CPU time to publish changes to Kafka.
+        kafka_us_per_kb,
+        /// CPU time to index a change in embedded search.
+        index_us,
+        /// The size of a listing in the embedded index.
+        index_bytes_per_searchable_listing,
+        /// Memory of comps per listing in its markets.
+        comps_bytes_per_listing,
+        /// CPU time to refit a market, per listing in it.
+        comps_refit_us_per_listing,
+        /// Memory of the console per live stream.
+        console_bytes_per_stream,
+        /// CPU time of alerts for a price change without matches, at `searches_per_zip`.
+        alerts_us_per_change,
+        /// CPU time to match, render and send an email with five listings.
+        alerts_us_per_email,
+        /// PostgreSQL's CPU time for such a change.
+        postgresql_us_per_change,
+        /// PostgreSQL's CPU time for such an email.
+        postgresql_us_per_email,
+        /// The size of a saved search in PostgreSQL, including indexes.
+        postgresql_bytes_per_search,
+        /// The size of a listing's filter values in PostgreSQL.
+        postgresql_bytes_per_listing,
+        /// The size of an entry in the delivery log.
+        postgresql_bytes_per_email,
+        /// CPU time that an indexer spends on a change for OpenSearch.
+        indexer_us,
+        /// CPU time of a search in an API replica, for equal shares of filters and text.
+        search_api_us,
+        /// OpenSearch's CPU time for those searches, on a small index.
+        opensearch_us_per_query,
+        /// OpenSearch's CPU time to index a change in one copy.
+        opensearch_us_per_change,
+        /// The size of a listing in one copy of the OpenSearch index.
+        opensearch_bytes_per_listing,
+        /// CPU time of comps to read, store and score a change.
+        comps_us_per_change,
+        /// CPU time of a request in the console.
+        console_us_per_request,
+        /// CPU time of a search with the embedded index.
+        embedded_query_us,
+        /// PostgreSQL's CPU time to check the session of a request.
+        postgresql_us_per_request,
+        /// The part of a change's cost in comps that stores it, on one thread.
+        comps_store_us,
+        /// The part that scores it, which only the holders of its market do.
+        comps_score_us,
+        /// CPU time of the opportunity feed for a change without a flag.
+        feed_us_per_change,
+        /// The same for a flagged change.
+        feed_us_per_flag,
+        /// CPU time of one console for a change that nobody watches.
+        console_us_per_change,
+        /// CPU time of a digest for each listing that has changed in its ZIP.
+        digest_us_per_listing,
+        /// PostgreSQL's CPU time for the same.
+        postgresql_us_per_digest_listing,
+        /// The size of an email's text in the delivery log.
+        postgresql_bytes_per_email_text,
+        /// The size of the changes that digests still need, per changed listing.
+        postgresql_bytes_per_history,
+    }
+    assumed {
+        /// Every request counts as a search, which reads this many listings from the store.
+        listings_per_request = 20.0,
+        /// The number of users for each request per second at the peak.
+        users_per_request_per_second = 40_000.0,
+        /// The number of users for each open live stream.
+        users_per_stream = 1_000.0,
+        /// The peak rate of emails as a multiple of the average.
+        email_peak_factor = 2.5,
+        /// The time that the relay takes to accept an email.
+        smtp_seconds = 0.05,
+        /// The time for which a commit occupies the warehouse's log: four requests to a bucket.
+        warehouse_commit_seconds = 0.2,
+        /// The largest primary shard in OpenSearch.
+        opensearch_shard_bytes = 30e9,
+        /// The density at which matching was measured.
+        searches_per_zip = 2_440.0,
+        /// The share of the searches that are daily digests, as in the measurement.
+        digest_share = 0.5,
+        /// The share of the changes that concern an opportunity.
+        flagged_share = 0.015,
+        /// A busy backup starts a new series when its changes outnumber the rows of its snapshot.
+        snapshot_rows_per_change = 1.0,
+    }
 }
 
-/// Adds the inputs of one origin to a JSON object.
-pub(crate) fn extend(object: &mut Map<String, Value>, origin: Origin) {
-    let inputs = ALL.iter().filter(|(found, ..)| *found == origin);
-    object.extend(inputs.map(|(_, name, value)| (name.to_lowercase(), Value::from(*value))));
+impl Costs {
+    /// Returns the recorded costs, except for those that `file` replaces.
+    pub(crate) fn load(file: Option<&Path>) -> Result<Costs> {
+        let mut values: BTreeMap<String, f64> = serde_json::from_str(include_str!("costs.json"))?;
+        if let Some(file) = file {
+            let text = std::fs::read_to_string(file);
+            let text = text.with_context(|| format!("cannot read {}", file.display()))?;
+            let own = serde_json::from_str(text.trim_start_matches('\u{feff}'));
+            values.append(&mut own.context("--costs must be a JSON object of numbers")?);
+        }
+        ensure!(values.values().all(|cost| *cost >= 0.0), "--costs has a negative number");
+        let costs = Costs::take(&mut values)?;
+        let unknown = Vec::from_iter(values.into_keys()).join(", ");
+        ensure!(
+            unknown.is_empty(),
+            "--costs has names that are not inputs of a service: {unknown}"
+        );
+        Ok(costs)
+    }
+
+    /// Repeats inputs in the groups where released versions had them, and adds those that the
+    /// model no longer uses.
+    pub(crate) fn add_deprecated(&self, plan: &mut Value) {
+        for (group, name, value) in [
+            ("measured", "alerts_us_per_match", 6.3),
+            ("measured_in_debug_builds", "derivation_us_per_row", 140.0),
+            ("measured_in_debug_builds", "indexer_us", self.indexer_us),
+            ("measured_in_debug_builds", "search_api_us", self.search_api_us),
+            ("assumed", "comps_us_per_change", self.comps_us_per_change),
+            ("assumed", "console_us_per_request", self.console_us_per_request),
+            ("assumed", "embedded_query_us", self.embedded_query_us),
+            ("assumed", "postgresql_us_per_request", self.postgresql_us_per_request),
+            ("assumed", "matches_per_email", 5.0),
+        ] {
+            plan[group][name] = value.into();
+        }
+    }
 }

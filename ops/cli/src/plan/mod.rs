@@ -6,11 +6,13 @@ mod model;
 mod quantity;
 mod system;
 
+use std::path::PathBuf;
+
 use anyhow::ensure;
 use platbook_node::default_log_bytes;
 use serde_json::{Value, json};
 
-use self::inputs::Origin;
+use self::inputs::Costs;
 use self::model::{Bottleneck, Machine, Workload};
 use self::quantity::short;
 use self::system::{Audience, System, ZipReads};
@@ -21,6 +23,10 @@ use crate::table::{self, Column};
 const HOUR_SECONDS: f64 = 3_600.0;
 /// The default of a node's `--log-retention-hours`.
 const DEFAULT_LOG_SECONDS: f64 = 24.0 * HOUR_SECONDS;
+
+/// The ZIP codes of the United States, and their average size with 200 million listings.
+const ZIPS_MAX: f64 = 41_000.0;
+const LISTINGS_PER_ZIP: f64 = 4_878.0;
 
 /// Arguments of `platbook plan`.
 #[derive(Debug, clap::Args)]
@@ -55,6 +61,10 @@ pub(crate) struct PlanArgs {
     /// Average number of saved searches per user
     #[arg(long, value_name = "N", value_parser = quantity::count, default_value = "1")]
     searches: f64,
+    /// Number of ZIPs that the saved searches are spread over [default: one per 4,878 listings, up
+    /// to 41,000]
+    #[arg(long, value_name = "N", value_parser = quantity::count)]
+    zips: Option<f64>,
     /// Average number of emails per user and day
     #[arg(long, value_name = "N", value_parser = quantity::count, default_value = "1")]
     emails: f64,
@@ -107,18 +117,23 @@ pub(crate) struct PlanArgs {
     /// Monthly cost of 1 GB of warehouse storage
     #[arg(long, value_name = "DOLLARS", default_value_t = 0.023)]
     price: f64,
+    /// JSON object that replaces inputs of the services, such as {"flagged_share": 0.05}
+    #[arg(long, value_name = "FILE")]
+    costs: Option<PathBuf>,
     #[command(flatten)]
     output: OutputArgs,
 }
 
 /// The fields shown in table output, in order.
-const ROWS: [&str; 18] = [
+const ROWS: [&str; 20] = [
     "listings",
     "messages_per_second",
     "changes_per_second",
     "users",
     "requests_per_second",
     "emails_per_second",
+    "searches_per_zip",
+    "alerts_log_text_days",
     "nodes",
     "limited_by",
     "routers",
@@ -145,7 +160,11 @@ pub(crate) fn run(args: &PlanArgs) -> anyhow::Result<()> {
         args.price.is_finite() && args.price >= 0.0,
         "--price must be a finite, non-negative number"
     );
-    let plan = plan(args);
+    let cost = Costs::load(args.costs.as_deref())?;
+    let mut plan = plan(args, &cost);
+    if !matches!(args.output.format(), Format::Table) {
+        cost.add_deprecated(&mut plan);
+    }
     match args.output.format() {
         Format::Json => output::line(&serde_json::to_string_pretty(&plan)?),
         Format::Ndjson => output::line(&plan.to_string()),
@@ -153,8 +172,8 @@ pub(crate) fn run(args: &PlanArgs) -> anyhow::Result<()> {
     }
 }
 
-fn plan(args: &PlanArgs) -> Value {
-    let machine = Machine {
+fn machine(args: &PlanArgs) -> Machine {
+    Machine {
         cores: args.cores.into(),
         memory_bytes: args.memory,
         disk_bytes: args.disk,
@@ -162,7 +181,11 @@ fn plan(args: &PlanArgs) -> Value {
         disk_iops: args.disk_iops.into(),
         network_rate: args.network,
         compaction: args.compaction,
-    };
+    }
+}
+
+fn plan(args: &PlanArgs, cost: &Costs) -> Value {
+    let machine = machine(args);
     let zip_reads = zip_reads(args);
     let changed = f64::from(args.rate_changed) / 100.0;
     let (workload, nodes, limit) = match (args.nodes, args.listings) {
@@ -183,9 +206,18 @@ fn plan(args: &PlanArgs) -> Value {
     };
     let shards = workload.shards(machine.cores * nodes as f64);
     let warehouse_bytes = warehouse_bytes(args, &workload);
-    let audience = audience(args);
-    let system =
-        System { workload, audience, zip_reads, machine, shards: shards as f64, warehouse_bytes };
+    let audience = audience(args, cost);
+    let zips = args.zips.unwrap_or((workload.listings / LISTINGS_PER_ZIP).min(ZIPS_MAX)).max(1.0);
+    let system = System {
+        workload,
+        audience,
+        zip_reads,
+        machine,
+        cost: *cost,
+        shards: shards as f64,
+        zips,
+        warehouse_bytes,
+    };
     let components = system.components();
     let routers = components[0].replicas;
     let listings_per_node = workload.listings * model::COPIES / nodes as f64;
@@ -239,10 +271,10 @@ fn zip_reads(args: &PlanArgs) -> ZipReads {
     }
 }
 
-fn audience(args: &PlanArgs) -> Audience {
+fn audience(args: &PlanArgs, cost: &Costs) -> Audience {
     Audience {
         users: args.users,
-        requests: args.requests.unwrap_or(args.users / inputs::USERS_PER_REQUEST_PER_SECOND),
+        requests: args.requests.unwrap_or(args.users / cost.users_per_request_per_second),
         searches_per_user: args.searches,
         emails_per_user_day: args.emails,
     }
@@ -253,7 +285,10 @@ fn describe(system: &System, plan: &mut Value) {
     let limits = system.limits();
     plan["users"] = system.audience.users.round().into();
     plan["requests_per_second"] = system.audience.requests.round().into();
-    plan["emails_per_second"] = system.audience.emails().round().into();
+    plan["emails_per_second"] = system.emails().round().into();
+    plan["searches_per_zip"] = system.searches_per_zip().round().into();
+    plan["alerts_log_text_days"] = system.log_text_days().into();
+    plan["node_cores"] = system.workload.node_cores().into();
     let ZipReads { per_second, listings, cached } = system.zip_reads;
     if per_second > 0.0 {
         let links =
@@ -267,14 +302,7 @@ fn describe(system: &System, plan: &mut Value) {
     }
     plan["first_bottleneck"] = json!(limits.first());
     plan["limits"] = json!(limits);
-    plan["measured_in_debug_builds"] = json!({});
-    for (group, origin) in [
-        ("measured", Origin::Measured),
-        ("measured_in_debug_builds", Origin::MeasuredInDebug),
-        ("assumed", Origin::Assumed),
-    ] {
-        inputs::extend(plan[group].as_object_mut().expect("the group is an object"), origin);
-    }
+    system.cost.describe(plan);
 }
 
 /// Returns each node's `--log-bytes-max`, and the seconds of changes that the log then retains.
@@ -379,7 +407,7 @@ fn print(plan: &Value) -> anyhow::Result<()> {
         line(name, &plan[name])?;
     }
     print_system(plan)?;
-    for group in ["zip_reads", "history", "measured", "measured_in_debug_builds", "assumed"] {
+    for group in ["zip_reads", "history", "measured", "assumed"] {
         if let Some(values) = plan[group].as_object() {
             output::line(&format!("\n{}", group.replace('_', " ")))?;
             values.iter().try_for_each(|(name, value)| line(name, value))?;

@@ -137,6 +137,11 @@ impl Workload {
         )
     }
 
+    /// Returns the cores that apply messages on all nodes together.
+    pub(crate) fn node_cores(&self) -> f64 {
+        self.rate * COPIES * self.message_us().1 / 1e6
+    }
+
     /// Returns the CPU time of one change in the router and all replicas, in microseconds.
     pub(crate) fn change_us(&self) -> f64 {
         let (router, replica) = Workload { changed: 1.0, ..*self }.message_us();

@@ -9,7 +9,7 @@ use platbook_protocol::map::SHARD_BYTES_MAX;
 use platbook_protocol::token::SHARDS_MAX;
 use serde::Serialize;
 
-use super::inputs as cost;
+use super::inputs::Costs;
 use super::model::{COMPRESSED_RATIO, Machine, UTILIZATION, Workload};
 
 const DAY_SECONDS: f64 = 86_400.0;
@@ -23,6 +23,12 @@ const CHECKPOINT_SECONDS: f64 = 300.0;
 const TOMBSTONE_SECONDS: f64 = 14.0 * DAY_SECONDS;
 /// How long alerts keeps its delivery log.
 const LOG_DAYS: f64 = 30.0;
+/// The log expires in periods of this length.
+const LOG_PERIOD_DAYS: f64 = 3.0;
+/// How long the changes for a weekly digest are kept.
+const HISTORY_DAYS: f64 = 8.0;
+/// The number of comps replicas that hold each market.
+const HOLDERS: f64 = 2.0;
 /// The console's default limit on live streams, and alerts' default of `--smtp-connections`.
 const CONSOLE_STREAMS_MAX: f64 = 12_000.0;
 const SMTP_CONNECTIONS: f64 = 16.0;
@@ -40,13 +46,6 @@ pub(crate) struct Audience {
     pub(crate) requests: f64,
     pub(crate) searches_per_user: f64,
     pub(crate) emails_per_user_day: f64,
-}
-
-impl Audience {
-    /// Returns the emails per second at the peak.
-    pub(crate) fn emails(&self) -> f64 {
-        self.users * self.emails_per_user_day / DAY_SECONDS * cost::EMAIL_PEAK_FACTOR
-    }
 }
 
 /// Reads of whole ZIPs as uncompressed JSON.
@@ -70,9 +69,9 @@ impl ZipReads {
         needed((rows + workload.log_rate()) / machine.network_rate)
     }
 
-    fn cores(&self, workload: &Workload) -> f64 {
-        let cost_us = self.cached * cost::ZIP_CACHED_US_PER_KB
-            + (1.0 - self.cached) * cost::ZIP_UNCACHED_US_PER_KB;
+    fn cores(&self, workload: &Workload, cost: &Costs) -> f64 {
+        let cost_us = self.cached * cost.zip_cached_us_per_kb
+            + (1.0 - self.cached) * cost.zip_uncached_us_per_kb;
         cores(self.bytes_per_second(workload) / 1e3, cost_us)
     }
 }
@@ -95,7 +94,7 @@ pub(crate) struct Component {
 impl Component {
     fn new(name: &'static str, replicas: u64, cores: f64) -> Component {
         let replicas = replicas.max(REPLICAS_MIN);
-        let cores = rounded(cores);
+        let cores = if cores < 1.0 { (cores * 1e3).round() / 1e3 } else { rounded(cores) };
         Component { name, replicas, cores, disk_bytes: None, memory_bytes: None, shards: None }
     }
 
@@ -121,7 +120,9 @@ pub(crate) struct System {
     pub(crate) audience: Audience,
     pub(crate) zip_reads: ZipReads,
     pub(crate) machine: Machine,
+    pub(crate) cost: Costs,
     pub(crate) shards: f64,
+    pub(crate) zips: f64,
     /// The stored size of `listing_changes`.
     pub(crate) warehouse_bytes: f64,
 }
@@ -141,6 +142,12 @@ fn rounded(value: f64) -> f64 {
 }
 
 impl System {
+    /// Returns the emails per second at the peak.
+    pub(crate) fn emails(&self) -> f64 {
+        let daily = self.audience.users * self.audience.emails_per_user_day;
+        daily / DAY_SECONDS * self.cost.email_peak_factor
+    }
+
     fn per_kb(&self, cost_us: f64) -> f64 {
         cores(self.workload.changes(), cost_us * self.workload.bytes / 1e3)
     }
@@ -161,29 +168,31 @@ impl System {
     /// Returns all components except the storage nodes. The routers come first.
     pub(crate) fn components(&self) -> Vec<Component> {
         let Workload { rate, bytes, .. } = self.workload;
-        let ingest = cores(rate, cost::INGEST_US_PER_KB * bytes / 1e3);
+        let ingest = cores(rate, self.cost.ingest_us_per_kb * bytes / 1e3);
         let mut all = vec![Component::divided("ingesters", ingest)];
+        let rows = 1.0 + self.cost.snapshot_rows_per_change;
         all.extend(self.search());
         all.extend([self.alerts(), self.postgresql(), self.comps(), self.console()]);
         all.extend([
             Component::divided("warehouse", self.warehouse_cores()),
-            // At the peak, snapshots copy as many rows as change.
-            Component::divided("backup", 2.0 * self.per_kb(cost::BACKUP_US_PER_KB)),
+            Component::divided("backup", rows * self.per_kb(self.cost.backup_us_per_kb)),
             self.kafka(),
         ]);
         // The replicas of a consumer group read the stream once between them.
         let streams = all.iter().map(|component| match component.name {
             "search" | "comps" | "console" => component.replicas,
             "kafka" => component.replicas / REPLICAS_MIN,
-            "indexers" | "alerts" | "warehouse" | "backup" => 1,
+            // The second stream is behind the opportunity feed.
+            "alerts" => 2,
+            "indexers" | "warehouse" | "backup" => 1,
             _ => 0,
         });
         // The Kafka bridge also reads each changed listing.
         let busy = self.workload.router_cores()
-            + self.zip_reads.cores(&self.workload)
-            + self.per_change(cost::READ_US)
-            + self.per_change(cost::STREAM_US * streams.map(|count| count as f64).sum::<f64>())
-            + self.per_request(cost::READ_US * cost::LISTINGS_PER_REQUEST);
+            + self.zip_reads.cores(&self.workload, &self.cost)
+            + self.per_change(self.cost.read_us)
+            + self.per_change(self.cost.stream_us * streams.map(|count| count as f64).sum::<f64>())
+            + self.per_request(self.cost.read_us * self.cost.listings_per_request);
         // Large responses fill a router's network link before they occupy its cores.
         let links = self.zip_reads.bytes_per_second(&self.workload) / self.machine.network_rate;
         all.insert(
@@ -196,55 +205,96 @@ impl System {
     /// Uses embedded search if one thread keeps up, and one machine can index everything within an
     /// hour. Otherwise it uses OpenSearch.
     fn search(&self) -> Vec<Component> {
-        let indexing = self.per_change(cost::INDEX_US);
-        let api = self.per_request(cost::SEARCH_API_US);
-        if indexing <= UTILIZATION && self.hourly(cost::INDEX_US) <= 1.0 {
-            let queries = self.per_request(cost::EMBEDDED_QUERY_US);
-            let replicas = needed((queries + api) / self.machine.cores).max(REPLICAS_MIN);
-            let busy = queries + api + indexing * replicas as f64;
+        let indexing = self.per_change(self.cost.index_us);
+        let api = self.per_request(self.cost.search_api_us);
+        if indexing <= UTILIZATION && self.hourly(self.cost.index_us) <= 1.0 {
+            let queries = self.per_request(self.cost.embedded_query_us);
+            let replicas = needed(queries / self.machine.cores).max(REPLICAS_MIN);
+            let busy = queries + indexing * replicas as f64;
             // A rebuild needs space for a second index.
-            let bytes = 2.0 * self.workload.listings * cost::INDEX_BYTES_PER_SEARCHABLE_LISTING;
+            let bytes = 2.0 * self.workload.listings * self.cost.index_bytes_per_searchable_listing;
             let search = Component::new("search", replicas, busy);
             return vec![Component { disk_bytes: Some(bytes as u64), ..search }];
         }
-        let queries = self.per_request(cost::OPENSEARCH_US_PER_QUERY);
-        let primary_bytes = self.workload.listings * cost::OPENSEARCH_BYTES_PER_LISTING;
+        let queries = self.per_request(self.cost.opensearch_us_per_query);
+        let primary_bytes = self.workload.listings * self.cost.opensearch_bytes_per_listing;
         let bytes = 2.0 * OPENSEARCH_COPIES * primary_bytes;
-        let busy = queries + OPENSEARCH_COPIES * self.per_change(cost::OPENSEARCH_US_PER_CHANGE);
+        let busy =
+            queries + OPENSEARCH_COPIES * self.per_change(self.cost.opensearch_us_per_change);
         let machines = (busy / self.machine.cores).max(bytes / self.machine.disk_bytes);
         let nodes = needed(machines).max(1).div_ceil(ZONES).saturating_mul(ZONES);
         let engine = Component {
             disk_bytes: Some((bytes / nodes as f64) as u64),
-            shards: Some(nodes.max((primary_bytes / cost::OPENSEARCH_SHARD_BYTES).ceil() as u64)),
+            shards: Some(
+                nodes.max((primary_bytes / self.cost.opensearch_shard_bytes).ceil() as u64),
+            ),
             ..Component::new("OpenSearch", nodes, busy)
         };
-        let indexers = Component::divided("indexers", self.per_change(cost::INDEXER_US));
+        let indexers = Component::divided("indexers", self.per_change(self.cost.indexer_us));
         let api = Component::new("search API", needed(api / self.machine.cores), api);
         vec![api, indexers, engine]
     }
 
+    pub(crate) fn searches_per_zip(&self) -> f64 {
+        self.audience.users * self.audience.searches_per_user / self.zips
+    }
+
+    /// Scales a cost of matching up for denser ZIPs. For sparser ones, it is an upper bound.
+    fn matching(&self, cost_us: f64) -> f64 {
+        self.per_change(cost_us) * (self.searches_per_zip() / self.cost.searches_per_zip).max(1.0)
+    }
+
+    fn changed_within(&self, days: f64) -> f64 {
+        self.workload.listings.min(self.workload.changes() * days * DAY_SECONDS)
+    }
+
+    /// Returns the cores that compare due digests with a day of changes in their ZIPs.
+    fn digesting(&self, cost_us: f64) -> f64 {
+        let pairs = self.searches_per_zip() * self.cost.digest_share * self.changed_within(1.0);
+        cores(pairs / DAY_SECONDS * self.cost.email_peak_factor, cost_us)
+    }
+
+    /// Matching waits for PostgreSQL, so a member is occupied for the CPU time of both.
     fn matching_cores(&self) -> f64 {
-        let matches = self.audience.emails() * cost::MATCHES_PER_EMAIL;
-        self.per_change(cost::ALERTS_US_PER_CHANGE) + cores(matches, cost::ALERTS_US_PER_MATCH)
+        self.matching(self.cost.alerts_us_per_change + self.cost.postgresql_us_per_change)
     }
 
     fn alerts(&self) -> Component {
-        let emails = self.audience.emails();
-        let busy = self.matching_cores() + cores(emails, cost::ALERTS_US_PER_EMAIL);
-        let replicas = needed(busy.max(emails * cost::SMTP_SECONDS / SMTP_CONNECTIONS));
+        let emails = self.emails();
+        let busy = self.matching(self.cost.alerts_us_per_change)
+            + self.digesting(self.cost.digest_us_per_listing)
+            + cores(emails, self.cost.alerts_us_per_email);
+        let replicas = needed(
+            busy.max(self.matching_cores()).max(emails * self.cost.smtp_seconds / SMTP_CONNECTIONS),
+        );
         Component::new("alerts", replicas, busy)
     }
 
     fn postgresql_cores(&self) -> f64 {
-        self.per_change(cost::POSTGRESQL_US_PER_CHANGE)
-            + self.per_request(cost::POSTGRESQL_US_PER_REQUEST)
-            + cores(self.audience.emails(), cost::POSTGRESQL_US_PER_EMAIL)
+        self.matching(self.cost.postgresql_us_per_change)
+            + self.digesting(self.cost.postgresql_us_per_digest_listing)
+            + self.per_request(self.cost.postgresql_us_per_request)
+            + cores(self.emails(), self.cost.postgresql_us_per_email)
+    }
+
+    fn postgresql_bytes_with(&self, text_days: u8) -> f64 {
+        let Audience { users, searches_per_user, emails_per_user_day, .. } = self.audience;
+        let log = (LOG_DAYS + LOG_PERIOD_DAYS) * self.cost.postgresql_bytes_per_email
+            + (f64::from(text_days) + LOG_PERIOD_DAYS) * self.cost.postgresql_bytes_per_email_text;
+        users * searches_per_user * self.cost.postgresql_bytes_per_search
+            + users * emails_per_user_day * log
+            + self.workload.listings * self.cost.postgresql_bytes_per_listing
+            + self.changed_within(HISTORY_DAYS) * self.cost.postgresql_bytes_per_history
+    }
+
+    /// Returns the largest `--log-text-days` of alerts that keeps its disk at the target.
+    pub(crate) fn log_text_days(&self) -> u8 {
+        let room = UTILIZATION * self.machine.disk_bytes;
+        (1..=LOG_DAYS as u8).rfind(|days| self.postgresql_bytes_with(*days) <= room).unwrap_or(1)
     }
 
     fn postgresql_bytes(&self) -> f64 {
-        let per_user = self.audience.searches_per_user * cost::POSTGRESQL_BYTES_PER_SEARCH
-            + self.audience.emails_per_user_day * LOG_DAYS * cost::POSTGRESQL_BYTES_PER_EMAIL;
-        self.audience.users * per_user + self.workload.listings * cost::POSTGRESQL_BYTES_PER_LISTING
+        self.postgresql_bytes_with(self.log_text_days())
     }
 
     /// A primary and a synchronous standby.
@@ -253,35 +303,43 @@ impl System {
         Component { disk_bytes: Some(self.postgresql_bytes() as u64), ..servers }
     }
 
+    fn feed_cores(&self) -> f64 {
+        let Costs { feed_us_per_change, flagged_share, feed_us_per_flag, .. } = self.cost;
+        self.per_change(feed_us_per_change + flagged_share * feed_us_per_flag)
+    }
+
     fn comps(&self) -> Component {
-        let each = self.per_change(cost::COMPS_US_PER_CHANGE)
-            + self.hourly(cost::COMPS_REFIT_US_PER_LISTING);
-        let memory_bytes = Some((self.workload.listings * cost::COMPS_BYTES_PER_LISTING) as u64);
-        let comps = Component::new("comps", REPLICAS_MIN, each * REPLICAS_MIN as f64);
-        Component { memory_bytes, ..comps }
+        let scoring = self.per_change(self.cost.comps_score_us);
+        let divided = HOLDERS * (scoring + self.hourly(self.cost.comps_refit_us_per_listing));
+        let replicas = needed(divided).max(REPLICAS_MIN);
+        let repeated = (self.per_change(self.cost.comps_us_per_change) - scoring) * replicas as f64;
+        let bytes = HOLDERS * self.workload.listings * self.cost.comps_bytes_per_listing;
+        let comps = Component::new("comps", replicas, divided + repeated + self.feed_cores());
+        Component { memory_bytes: Some(bytes as u64 / replicas), ..comps }
     }
 
     fn console(&self) -> Component {
-        let streams = self.audience.users / cost::USERS_PER_STREAM;
-        let busy = self.per_request(cost::CONSOLE_US_PER_REQUEST);
-        let replicas = needed(busy.max(streams / CONSOLE_STREAMS_MAX));
-        let console = Component::new("console", replicas, busy);
-        let bytes = streams / console.replicas as f64 * cost::CONSOLE_BYTES_PER_STREAM;
+        let streams = self.audience.users / self.cost.users_per_stream;
+        let busy = self.per_request(self.cost.console_us_per_request);
+        let replicas = needed(busy.max(streams / CONSOLE_STREAMS_MAX)).max(REPLICAS_MIN);
+        let repeated = self.per_change(self.cost.console_us_per_change) * replicas as f64;
+        let console = Component::new("console", replicas, busy + repeated);
+        let bytes = streams / console.replicas as f64 * self.cost.console_bytes_per_stream;
         Component { memory_bytes: Some(bytes as u64), ..console }
     }
 
     /// Each part has a standby.
     fn kafka(&self) -> Component {
-        let busy = self.per_kb(cost::KAFKA_US_PER_KB);
+        let busy = self.per_kb(self.cost.kafka_us_per_kb);
         Component::new("kafka", needed(busy).saturating_mul(REPLICAS_MIN), busy)
     }
 
     fn derivation_cores(&self) -> f64 {
-        self.per_change(cost::ROUND_US_PER_CHANGE) + self.hourly(cost::ROUND_US_PER_LISTING)
+        self.per_change(self.cost.round_us_per_change) + self.hourly(self.cost.round_us_per_listing)
     }
 
     fn warehouse_cores(&self) -> f64 {
-        self.per_kb(cost::WAREHOUSE_US_PER_KB + cost::COMPACTION_US / 10.0)
+        self.per_kb(self.cost.warehouse_us_per_kb + self.cost.compaction_us / 10.0)
             + self.derivation_cores()
     }
 
@@ -308,17 +366,17 @@ impl System {
             ),
             (
                 "warehouse commits",
-                (writes + merges) * cost::WAREHOUSE_COMMIT_SECONDS,
+                (writes + merges) * self.cost.warehouse_commit_seconds,
                 "all members append to one log",
             ),
             (
                 "warehouse checkpoint",
-                cores(entries / CHECKPOINT_SECONDS, cost::CHECKPOINT_US_PER_ENTRY),
+                cores(entries / CHECKPOINT_SECONDS, self.cost.checkpoint_us_per_entry),
                 "one member rewrites the list of files every five minutes",
             ),
             (
                 "warehouse file list",
-                files * cost::WAREHOUSE_LIST_BYTES_PER_FILE / self.machine.memory_bytes,
+                files * self.cost.warehouse_list_bytes_per_file / self.machine.memory_bytes,
                 "each SQL server and console holds the list of files in memory",
             ),
         ]
@@ -327,21 +385,32 @@ impl System {
     /// Returns the limits, starting with the highest load.
     pub(crate) fn limits(&self) -> Vec<Limit> {
         let shards_bytes = SHARDS_MAX as f64 * SHARD_BYTES_MAX as f64;
+        let held = HOLDERS / self.comps().replicas as f64;
         let mut all = vec![
             (
                 "alerts matching",
-                self.matching_cores(),
-                "one core of one replica compares every change with the saved searches",
+                self.matching_cores() / self.shards,
+                "one replica matches all changes of a shard; split the shards",
+            ),
+            (
+                "opportunity feed",
+                self.feed_cores() + self.cost.flagged_share * self.matching_cores(),
+                "one alerts replica reads and matches the flagged changes",
             ),
             (
                 "comps changes",
-                self.per_change(cost::COMPS_US_PER_CHANGE),
-                "every replica applies all changes on one core",
+                self.per_change(self.cost.comps_store_us + held * self.cost.comps_score_us),
+                "every replica stores all changes, and scores its share, on one core",
             ),
             (
                 "comps refits",
-                self.hourly(cost::COMPS_REFIT_US_PER_LISTING),
-                "every replica refits all markets; above 1, a new sale can take over an hour",
+                held * self.hourly(self.cost.comps_refit_us_per_listing),
+                "one core refits a replica's markets, within an hour",
+            ),
+            (
+                "console changes",
+                self.per_change(self.cost.console_us_per_change),
+                "every replica reads the summaries of all changes",
             ),
             (
                 "PostgreSQL CPU",

@@ -57,6 +57,7 @@ fn the_guide_shows_the_plan_for_100_million_users() {
     assert_eq!(plan["routers"].as_f64(), Some(number(&plan, "components", "routers", "replicas")));
     assert_eq!(number(&plan, "components", "OpenSearch", "replicas") % 3.0, 0.0);
     let highest = plan["first_bottleneck"]["load"].as_f64();
+    assert!(highest <= Some(1.0), "{table}");
     assert!(rows(&plan, "limits").iter().all(|limit| limit["load"].as_f64() <= highest));
 }
 
@@ -65,7 +66,7 @@ fn the_first_bottleneck_depends_on_the_workload_and_the_machine() {
     for (flags, expected) in [
         ("--listings 1M --users 100M --emails 0.01 --disk 50GB", "PostgreSQL disk"),
         ("--listings 1M --requests 1M/s", "PostgreSQL CPU"),
-        ("--listings 1M --users 100M --emails 10 --cores 4096 --disk 1PB", "alerts matching"),
+        ("--listings 1M --users 100M --rate 2000/s --disk 1PB --cores 4096", "alerts matching"),
         ("--listings 10M --bytes 2MB", "store shards"),
     ] {
         assert_eq!(plan(flags)["first_bottleneck"]["name"], expected, "{flags}");
