@@ -32,7 +32,8 @@ pub(crate) fn keys(program: &Command) -> String {
             None => "Top level".to_string(),
         };
         page += &format!("\n## {title}\n\nSee [`{path}`](cli.md#{}).\n", path.replace(' ', "-"));
-        page += &format!("\n| Key | Environment variable | Default |\n|---|---|---|\n{rows}");
+        page += "\n| Key | Environment variable | Default | Description |\n";
+page += &format!("|---|---|---|---|\n{rows}");
     }
     page
 }
@@ -56,22 +57,28 @@ fn arguments<'a>(path: &str, command: &'a Command) -> impl Iterator<Item = &'a A
 fn argument_row(arg: &Arg) -> String {
     let mut words: Vec<String> = arg.get_short().iter().map(|short| format!("-{short},")).collect();
     words.extend(arg.get_long().map(|long| format!("--{long}")));
-    let mut help = arg.get_long_help().or(arg.get_help()).cloned().unwrap_or_default().to_string();
     if arg.get_action().takes_values() {
         words.extend(arg.get_value_names().unwrap_or_default().iter().map(ToString::to_string));
+    }
+    row([code(&words.join(" ")), default(arg), description(arg)])
+}
+
+fn description(arg: &Arg) -> String {
+    let mut help = arg.get_long_help().or(arg.get_help()).cloned().unwrap_or_default().to_string();
+    if arg.get_action().takes_values() {
         let choices = arg.get_possible_values();
         let choices: Vec<&str> = choices.iter().map(|choice| choice.get_name()).collect();
         if !choices.is_empty() {
             help += &format!(" (`{}`)", choices.join("`, `"));
         }
     }
-    row([code(&words.join(" ")), default(arg), help])
+    help
 }
 
 fn key_row(arg: &Arg) -> Option<String> {
     let key = arg.get_long().filter(|long| *long != "config")?.replace('-', "_");
     let variable = arg.get_env().unwrap_or_default().to_string_lossy();
-    Some(row([code(&key), code(&variable), default(arg)]))
+    Some(row([code(&key), code(&variable), default(arg), description(arg)]))
 }
 
 fn default(arg: &Arg) -> String {
@@ -83,7 +90,7 @@ fn code(text: &str) -> String {
     if text.is_empty() { String::new() } else { format!("`{text}`") }
 }
 
-fn row(cells: [String; 3]) -> String {
+fn row<const N: usize>(cells: [String; N]) -> String {
     let cells = cells.map(|cell| cell.replace('|', "\\|").replace('\n', " "));
     format!("| {} |\n", cells.join(" | "))
 }

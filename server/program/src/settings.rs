@@ -4,6 +4,9 @@
 //! `--help` shows the configured values. A top-level key applies to every command that has the
 //! flag, while a key in a command's table applies only to that command. Settings without a flag,
 //! such as limits, are in nested tables that [`File::table`] reads.
+//!
+//! `[client]` holds the connection settings of commands that are not servers. It overrides the top
+//! level and a server's table, so that `comps verify` need not use the service's certificate.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -24,6 +27,9 @@ const ONLY_IN_OWN_TABLE: [(&str, &str); 4] = [
     ("platbook-kafka", "listen"),
     ("platbook-warehouse", "listen"),
 ];
+
+/// The keys that `[client]` accepts.
+const CLIENT_KEYS: [&str; 6] = ["router", "tls", "bearer_file", "deadline_ms", "http1", "monitor"];
 
 /// The flag that selects the configuration file.
 #[derive(Clone, Debug, clap::Args)]
@@ -77,7 +83,10 @@ pub enum Error {
         key: String,
     },
     /// The value has a type that the flag does not accept.
-    #[error("{}: `{key}` must be a string, a number, a boolean or a list of them", path.display())]
+    #[error(
+        "{}: `{key}` must be a string, a number or a boolean; only a repeatable flag takes a list",
+        path.display()
+    )]
     BadValue {
         /// The file.
         path: PathBuf,
@@ -136,13 +145,20 @@ pub fn read<C: Parser>(argv: Vec<OsString>, scope: Scope) -> Result<Invocation<C
         path: &path,
         tables_without_flags: scope.tables_without_flags,
         keys_of_others: scope.keys_of_others,
+        client: root.get("client").and_then(Value::as_table).map(values).unwrap_or_default(),
     };
+    for (key, _) in &layers.client {
+        if !CLIENT_KEYS.contains(&key.replace('-', "_").as_str()) {
+            return Err(layers.unknown("client.", key));
+        }
+    }
     let command = match scope.command {
-        "" => layers.apply_defaults(C::command(), &root, &[], "")?,
+        "" => layers.apply_defaults(C::command(), &root, &[], 0, "")?,
         name => {
             let empty = Table::new();
             let section = root.get(name).and_then(Value::as_table).unwrap_or(&empty);
-            layers.apply_defaults(C::command(), section, &values(&root), &format!("{name}."))?
+            let top = top_level(&root);
+layers.apply_defaults(C::command(), section, &top, top.len(), &format!("{name}."))?
         }
     };
     let cli = C::from_arg_matches(&command.try_get_matches_from(argv)?)?;
@@ -168,7 +184,11 @@ fn load(path: &PathBuf) -> Result<Table, Error> {
         .map_err(|source| Error::Read { path: path.clone(), source })?;
     text.parse().map_err(|error: toml::de::Error| {
         let line = error.span().map_or(0, |span| text[..span.start].lines().count().max(1));
-        let message = format!("line {line}: {}", error.message());
+        let mut message = format!("line {line}: {}", error.message());
+        let at = error.span().and_then(|span| text.get(span));
+        if at == Some("router") {
+            message += "; beside a [router] table, name the top-level key `routers`";
+        }
         Error::Syntax { path: path.clone(), message }
     })
 }
@@ -177,19 +197,21 @@ struct Layers<'a> {
     path: &'a PathBuf,
     tables_without_flags: &'a [&'a str],
     keys_of_others: &'a [&'a [&'a str]],
+    client: Vec<(&'a str, &'a Value)>,
 }
 
 impl Layers<'_> {
     /// Applies `section` and the values `inherited` from enclosing tables as the defaults of
-    /// `command` and its subcommands.
+    /// `command` and its subcommands. `[client]` overrides the first `shared` inherited values.
     fn apply_defaults(
         &self,
         mut command: Command,
         section: &Table,
         inherited: &[(&str, &Value)],
+        shared: usize,
         place: &str,
     ) -> Result<Command, Error> {
-        let own = values(section);
+        let own = if place.is_empty() { top_level(section) } else { values(section) };
         let names: BTreeSet<String> =
             command.get_subcommands().map(|sub| sub.get_name().to_string()).collect();
         for (key, _) in &own {
@@ -201,19 +223,29 @@ impl Layers<'_> {
         }
         for (key, _) in section.iter().filter(|(_, value)| value.is_table()) {
             let path = format!("{place}{key}");
-            if !names.contains(key) && !self.tables_without_flags.contains(&path.as_str()) {
+            let is_known = path == "client" || self.tables_without_flags.contains(&path.as_str());
+if !names.contains(key) && !is_known {
                 return Err(self.unknown(place, key));
             }
         }
         let all: Vec<(&str, &Value)> = inherited.iter().chain(&own).copied().collect();
-        for (at, (key, value)) in all.iter().enumerate() {
-            let is_inherited = at < inherited.len();
-            let means_another =
-                is_inherited && ONLY_IN_OWN_TABLE.contains(&(command.get_name(), *key));
-            if flag(&command, key).is_some() && !means_another {
+        let is_server = flag(&command, "listen").is_some();
+        let mut defaults = inherited[..shared].to_vec();
+        if !is_server {
+            // A server's token would take precedence over the client's certificate.
+            if self.client.iter().any(|(key, _)| *key == "tls") {
+                defaults.retain(|(key, _)| key.replace('-', "_") != "bearer_file");
+            }
+            defaults.extend(self.client.iter().copied());
+        }
+        defaults.extend_from_slice(&inherited[shared..]);
+        defaults.retain(|(key, value)| inherits(&command, key, value));
+        for (key, value) in defaults.iter().chain(&own) {
+            if flag(&command, key).is_some() {
                 command = self.default(command, key, value)?;
             }
         }
+        let shared = if is_server || place.is_empty() { all.len() } else { shared };
         for name in names {
             let empty = Table::new();
             let section = section.get(&name).and_then(Value::as_table).unwrap_or(&empty);
@@ -221,7 +253,7 @@ impl Layers<'_> {
             if is_program(&sub) {
                 continue;
             }
-            let sub = self.apply_defaults(sub, section, &all, &format!("{place}{name}."))?;
+            let sub = self.apply_defaults(sub, section, &all, shared, &format!("{place}{name}."))?;
             command = command.mut_subcommand(&name, |_| sub);
         }
         Ok(command)
@@ -239,11 +271,14 @@ impl Layers<'_> {
         let bad = || Error::BadValue { path: self.path.clone(), key: key.to_string() };
         let arg = flag(&command, key).expect("looked up by the caller");
         let (id, is_list) = (arg.get_id().clone(), matches!(arg.get_action(), ArgAction::Append));
-        let values: Vec<String> = match value {
+        let mut values: Vec<String> = match value {
             Value::Array(values) => values.iter().map(scalar).collect::<Option<_>>(),
             one => scalar(one).map(|text| vec![text]),
         }
         .ok_or_else(bad)?;
+        if key == "router" && values.len() > 1 {
+            values = vec![values.join(",")];
+        }
         if values.len() != 1 && !is_list {
             return Err(bad());
         }
@@ -255,10 +290,32 @@ impl Layers<'_> {
     }
 }
 
+/// Returns whether a value of an enclosing table has the same meaning for `command`.
+fn inherits(command: &Command, key: &str, value: &Value) -> bool {
+    // `nodes` is a list of addresses for the router, and a count for other commands.
+    let first = value.as_array().and_then(|list| list.first()).unwrap_or(value);
+    if key == "nodes" && first.as_str().is_some_and(|node| node.contains(':')) {
+        return command.get_name() == "router";
+    }
+    !ONLY_IN_OWN_TABLE.contains(&(command.get_name(), key))
+}
+
 /// Returns the entries of a table, excluding nested tables.
 fn values(table: &Table) -> Vec<(&str, &Value)> {
     let values = table.iter().filter(|(_, value)| !value.is_table());
     values.map(|(key, value)| (key.as_str(), value)).collect()
+}
+
+/// Returns the top-level entries. TOML forbids a key `router` beside the table `[router]`, so URLs
+/// may also be given as `routers`.
+fn top_level(root: &Table) -> Vec<(&str, &Value)> {
+    let mut entries = values(root);
+    for (key, value) in &mut entries {
+        if *key == "routers" && !value.is_integer() {
+            *key = "router";
+        }
+    }
+    entries
 }
 
 /// Returns whether the command is a separate program, which parses its own arguments and table.
