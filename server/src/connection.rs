@@ -24,6 +24,7 @@ use tracing::debug;
 
 use crate::access::audit::AuditRecord;
 use crate::access::gate::Gate;
+use crate::access::revocation::RevocationId;
 use crate::limits::Limits;
 use crate::metrics::Gauge;
 use crate::net::{TcpStream, set_user_timeout};
@@ -73,7 +74,7 @@ impl Connection {
         B: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
     {
         let Connection { tcp, from, gate, limits, on_malformed, place, tasks, stop } = self;
-        let (stream, peer) = match open(tcp, from, &gate, &limits).await {
+        let (stream, peer, key) = match open(tcp, from, &gate, &limits).await {
             Ok(opened) => opened,
             Err(error) => return debug!(%from, %error, "connection setup failed"),
         };
@@ -81,7 +82,7 @@ impl Connection {
         let renewed = Renewal::due(&limits, &peer, gate.now());
         let revoked = {
             let (gate, peer) = (gate.clone(), peer.clone());
-            async move { gate.revoked(&peer).await }
+            async move { gate.revoked(&peer, key).await }
         };
         let begun = Arc::new(Renewal::default());
         let renewal = begun.clone();
@@ -91,7 +92,7 @@ impl Connection {
             async move {
                 let version = request.version();
                 let mut audit = AuditRecord::begin(&gate, &request);
-                let admitted = gate.admit(request, &peer).await;
+                let admitted = gate.admit(request, &peer, key).await;
                 if let Some(audit) = &mut audit {
                     audit.on_admitted(admitted.as_ref().map_err(|refusal| refusal.reason));
                 }
@@ -142,7 +143,7 @@ async fn open(
     address: SocketAddr,
     gate: &Gate,
     limits: &Limits,
-) -> io::Result<(TimedStream<Stream<TcpStream>>, Peer)> {
+) -> io::Result<(TimedStream<Stream<TcpStream>>, Peer, Option<RevocationId>)> {
     // Nagle's algorithm would delay the last segment of a response.
     tcp.set_nodelay(true)?;
     if let Some(silence) = limits.idle_timeout {
@@ -150,18 +151,19 @@ async fn open(
     }
     let mut peer = Peer { address, is_encrypted: false, certificate: None };
     let plain = |tcp| TimedStream::new(Stream::Plain(tcp), limits);
-    let Some(identity) = &gate.security.identity else { return Ok((plain(tcp), peer)) };
+    let Some(identity) = &gate.security.identity else { return Ok((plain(tcp), peer, None)) };
     let (mut first, peeked) = ([0; DetectedProtocol::BYTES], &mut tcp);
     let seen = timeout(limits.header_timeout, peeked.peek(&mut first)).await??;
     match DetectedProtocol::of(&first[..seen]) {
-        DetectedProtocol::Plain => return Ok((plain(tcp), peer)),
+        DetectedProtocol::Plain => return Ok((plain(tcp), peer, None)),
         DetectedProtocol::OldTls => return Err(refuse_old(tcp).await),
         DetectedProtocol::Tls => {}
     }
     let (stream, shown) = timeout(HANDSHAKE_TIMEOUT, identity.accept(tcp)).await??;
     peer.is_encrypted = true;
     peer.certificate = shown.map(Arc::new);
-    Ok((TimedStream::new(stream, limits), peer))
+let key = stream.peer_certificate().as_ref().map(RevocationId::of_certificate);
+Ok((TimedStream::new(stream, limits), peer, key))
 }
 
 /// Sends an alert to a client that does not support TLS 1.2 or later.

@@ -7,12 +7,23 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::TlsStream;
 
+use crate::certificate::Certificate;
+
 /// A stream that is optionally wrapped in TLS.
 pub enum Stream<S> {
     /// Unencrypted.
     Plain(S),
     /// Encrypted.
     Tls(Box<TlsStream<S>>),
+}
+
+impl<S> Stream<S> {
+    /// Returns the certificate that the other end presented, if any.
+    pub fn peer_certificate(&self) -> Option<Certificate> {
+        let Stream::Tls(stream) = self else { return None };
+        let leaf = stream.get_ref().1.peer_certificates()?.first()?;
+        Certificate::read(leaf.clone().into_owned()).ok()
+    }
 }
 
 macro_rules! on_either {

@@ -64,7 +64,7 @@ impl Reader {
             return Ok(());
         }
         let detail = "cannot access this user's data: use the user's own token with the \
-                      `account` permission, or credentials with `write` and no ZIP limit";
+                      `account` permission, or `users` or `write` and no ZIP limit";
         Err(ApiError::new(Code::Forbidden, detail))
     }
 
@@ -72,12 +72,12 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// Returns `forbidden` unless [`Caller::is_back_end`] holds.
+    /// Returns `forbidden` unless [`Caller::may_act_for_all`] holds.
     pub fn check_back_end(&self) -> Result<(), ApiError> {
-        if self.caller().is_none_or(Caller::is_back_end) {
+        if self.caller().is_none_or(Caller::may_act_for_all) {
             return Ok(());
         }
-        let detail = "cannot act for all users: use credentials with `write` and no ZIP limit";
+        let detail = "cannot act for all users: this requires `users` or `write`, and no ZIP limit";
         Err(ApiError::new(Code::Forbidden, detail))
     }
 

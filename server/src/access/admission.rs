@@ -9,6 +9,7 @@ use super::caller::Caller;
 use super::gate::{Gate, needs_of_status};
 use super::permission::{Permission, RequiredAccess};
 use super::refusal::Reason;
+use super::revocation::RevocationId;
 use crate::connection::Peer;
 use crate::error::ListenError;
 use crate::security::Security;
@@ -44,13 +45,14 @@ impl Admission {
     }
 
     /// Checks one request. Returns `None` for an anonymous client that has full access.
+    /// `key` identifies the peer's certificate.
     pub async fn admit(
         &self,
-        peer: &Peer,
+        peer: &Peer, key: Option<RevocationId>,
         token: Option<&str>,
         permission: Permission,
     ) -> Result<Option<Caller>, Denial> {
-        let found = self.0.authorize(Ok(token), peer, RequiredAccess::Permission(permission)).await;
+        let found = self.0.authorize(Ok(token), peer, key, RequiredAccess::Permission(permission)).await;
         found.map_err(|refusal| match refusal.reason {
             Reason::TlsRequired => Denial::Unencrypted,
             Reason::Missing => Denial::Anonymous,

@@ -9,6 +9,7 @@ use super::caller::Caller;
 use super::gate::Gate;
 use super::permission::{Permission, RequiredAccess};
 use super::refusal::Reason;
+use super::revocation::RevocationId;
 use crate::connection::Peer;
 
 /// The log target of audit records. They are always JSON, regardless of `--log-format`.
@@ -28,6 +29,7 @@ pub(crate) struct AuditRecord {
     path: String,
     is_change: bool,
     subject: Arc<str>,
+    revocation_id: Option<RevocationId>,
     refused: Option<Reason>,
 }
 
@@ -41,7 +43,7 @@ impl AuditRecord {
         let need = (gate.needs)(&method, &path);
         let is_change =
             matches!(need, RequiredAccess::Permission(Permission::Write | Permission::Operate));
-        Some(AuditRecord { method, path, is_change, subject: Arc::default(), refused: None })
+        Some(AuditRecord { method, path, is_change, subject: Arc::default(), revocation_id: None, refused: None })
     }
 
     /// Records the caller's identity, or the reason for denying the request.
@@ -50,6 +52,7 @@ impl AuditRecord {
             Ok(request) => {
                 let caller = request.extensions().get::<Caller>();
                 self.subject = caller.map(|caller| caller.name.clone()).unwrap_or_default();
+self.revocation_id = caller.and_then(|caller| caller.revocation_id);
             }
             Err(reason) => self.refused = Some(reason),
         }
@@ -58,7 +61,7 @@ impl AuditRecord {
     /// Logs the record once the response headers are ready. Permitted reads are logged only if
     /// `with_reads` is set.
     pub(crate) fn write<B>(self, peer: &Peer, response: &Response<B>, with_reads: bool) {
-        let AuditRecord { method, path, is_change, subject, refused } = self;
+        let AuditRecord { method, path, is_change, subject, revocation_id, refused } = self;
         let is_change = is_change || response.extensions().get::<Administrative>().is_some();
         // A handler may also reject a request, for example because another identity owns a group.
         let is_forbidden = response.status() == http::StatusCode::FORBIDDEN;
@@ -70,6 +73,10 @@ impl AuditRecord {
         let messages = response.extensions().get().map(|Messages(count)| *count);
         let refused = refused.map(Reason::as_str);
         let (from, status) = (peer.address.ip(), response.status().as_u16());
-        info!(target: TARGET, %subject, %from, %method, path, status, messages, request, refused);
+        let revocation_id = revocation_id.map(tracing::field::display);
+        info!(
+            target: TARGET,
+            %subject, %from, %method, path, status, messages, request, refused, revocation_id
+        );
     }
 }

@@ -9,6 +9,7 @@ use super::credentials::Access;
 use super::permission::{Grant, Permission, Permissions, RequiredAccess};
 use super::rate::Rate;
 use super::refusal::Reason;
+use super::revocation::RevocationId;
 
 /// The interval between checks for expiry and revocation while a response is streamed.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -20,6 +21,7 @@ pub struct Caller {
     pub name: Arc<str>,
     /// The issuer of its token, or `None` for a certificate.
     pub(crate) issuer: Option<Arc<str>>,
+    pub(crate) revocation_id: Option<RevocationId>,
     pub(crate) allow: Permissions,
     pub(crate) role: Option<Role>,
     /// The ZIP prefixes that the caller may read, or `None` for all ZIPs.
@@ -65,11 +67,16 @@ impl Caller {
         self.has(Permission::Write) && !self.is_limited()
     }
 
+    /// Returns whether the caller has `users` or `write`, and no ZIP limit.
+    pub fn may_act_for_all(&self) -> bool {
+        self.is_back_end() || (self.has(Grant::Users) && !self.is_limited())
+    }
+
     /// Returns whether the caller may read and change the saved searches and emails of `user`.
     pub fn may_act_for(&self, user: &str) -> bool {
         // A token without a `sub` claim has an empty name and identifies no user.
         let is_owner = !user.is_empty() && *self.name == *user;
-        self.is_back_end() || (is_owner && self.has(Grant::Account))
+        self.may_act_for_all() || (is_owner && self.has(Grant::Account))
     }
 
     /// Completes when the credential expires or is revoked. Used to close long-lived streams.

@@ -15,6 +15,7 @@ use super::keys::Keys;
 use super::permission::Permissions;
 use super::rate::Rate;
 use super::refusal::{Reason, Refusal};
+use super::revocation::RevocationId;
 use super::rules::{Entry, Rules};
 use super::token::{self, Verified};
 use super::token_cache::{self, TokenCache};
@@ -149,21 +150,21 @@ impl Access {
     }
 
     fn caller(self: &Arc<Self>, token: &Verified, rules: &Rules) -> Result<Caller, Refusal> {
-        if rules.revoked.contains(&token.subject) {
+        if rules.revoked.contains(&token.subject, Some(token.id)) {
             return Err(Reason::Revoked.into());
         }
         let issuer = rules.issuers.get(&token.issuer).ok_or(Reason::Issuer)?;
         let entry = issuer.subjects.get(&token.subject).cloned().unwrap_or_default();
         let allow = entry.allow.union(token.scope);
         let caller = self.entered(&token.subject, Entry { allow, ..entry }, token.ends);
-        Ok(Caller { issuer: Some(token.issuer.as_str().into()), ..caller })
+        Ok(Caller { issuer: Some(token.issuer.as_str().into()), revocation_id: Some(token.id), ..caller })
     }
 
     fn entered(self: &Arc<Self>, name: &str, entry: Entry, ends: u64) -> Caller {
         let Entry { allow, role, zips, rate } = entry;
         Caller {
             name: name.into(),
-            issuer: None,
+            issuer: None, revocation_id: None,
             allow,
             role,
             zips,
@@ -193,7 +194,7 @@ impl Access {
         let claims = unverified.verify(&key);
         self.new_tokens.charge(started.elapsed());
         let verified = claims?.check(self.now(), &issuer.audiences, issuer.provider)?;
-        Ok(Verified { keys: version, ..verified })
+        Ok(Verified { keys: version, id: RevocationId::of_token(token), ..verified })
     }
 
     /// Returns a counter that increases when the issuer's keys change, which invalidates its cached
@@ -208,25 +209,25 @@ impl Access {
     /// Authenticates a client certificate.
     pub(crate) fn of_certificate(
         self: &Arc<Self>,
-        shown: &PeerCertificate,
+        shown: &PeerCertificate, key: Option<RevocationId>,
     ) -> Result<Caller, Refusal> {
         let rules = self.rules();
-        if rules.revoked.contains(&*shown.id) {
+        if rules.revoked.contains(&shown.id, key) {
             let detail = format!("the certificate of {} is revoked", shown.id);
             return Err(Refusal::new(Reason::Forbidden, detail));
         }
         let role = shown.role;
         let of_role = || Entry { allow: Permissions::of_role(role), role, ..Entry::default() };
         let entry = rules.certificates.get(&*shown.id).cloned().unwrap_or_else(of_role);
-        Ok(self.entered(&shown.id, entry, shown.ends))
+        Ok(Caller { revocation_id: key, ..self.entered(&shown.id, entry, shown.ends) })
     }
 
     /// Completes when the certificate is revoked. The first check is delayed so that a client that
     /// was already revoked receives an error response before it is disconnected.
-    pub(crate) async fn revoked(&self, shown: &PeerCertificate) {
+    pub(crate) async fn revoked(&self, shown: &PeerCertificate, key: Option<RevocationId>) {
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
-            if self.rules().revoked.contains(&*shown.id) {
+            if self.rules().revoked.contains(&shown.id, key) {
                 return;
             }
         }
@@ -235,7 +236,7 @@ impl Access {
     /// Returns whether the caller's credential has neither expired nor been revoked.
     pub(crate) fn is_still_valid(&self, caller: &Caller) -> bool {
         !token::has_expired(caller.ends, self.now())
-            && !self.rules().revoked.contains(&*caller.name)
+            && !self.rules().revoked.contains(&caller.name, caller.revocation_id)
     }
 
     pub(crate) fn write_metrics(&self, page: &mut Page) {

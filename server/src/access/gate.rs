@@ -12,6 +12,7 @@ use tracing::debug;
 use super::caller::Caller;
 use super::permission::RequiredAccess;
 use super::refusal::{Reason, Refusal};
+use super::revocation::RevocationId;
 use crate::browser;
 use crate::connection::Peer;
 use crate::drained_body::DrainedBody;
@@ -45,10 +46,10 @@ impl Gate {
         self.security.access.as_ref().map_or(0, |access| access.now() as u64)
     }
 
-    /// Completes when the peer's certificate is revoked.
-    pub(crate) async fn revoked(&self, peer: &Peer) {
+    /// Completes when the peer's certificate, which `key` identifies, is revoked.
+    pub(crate) async fn revoked(&self, peer: &Peer, key: Option<RevocationId>) {
         match (&self.security.access, &peer.certificate) {
-            (Some(access), Some(certificate)) => access.revoked(certificate).await,
+            (Some(access), Some(certificate)) => access.revoked(certificate, key).await,
             _ => std::future::pending().await,
         }
     }
@@ -81,9 +82,9 @@ impl Gate {
     pub(crate) async fn admit<B: Body<Data = Bytes> + Unpin + Send + 'static>(
         &self,
         mut request: Request<B>,
-        peer: &Peer,
+        peer: &Peer, key: Option<RevocationId>,
     ) -> Result<Request<B>, Refusal> {
-        match self.caller(&request, peer).await {
+        match self.caller(&request, peer, key).await {
             Ok(Some(caller)) => {
                 request.extensions_mut().insert(caller);
             }
@@ -104,7 +105,7 @@ impl Gate {
     async fn caller<B>(
         &self,
         request: &Request<B>,
-        peer: &Peer,
+        peer: &Peer, key: Option<RevocationId>,
     ) -> Result<Option<Caller>, Refusal> {
         if self.address.ip().is_loopback()
             && let Some(reason) = browser::refusal(request, self.address.port())
@@ -112,7 +113,7 @@ impl Gate {
             return Err(Refusal::new(Reason::Page, reason));
         }
         let need = (self.needs)(request.method(), request.uri().path());
-        self.authorize(bearer(request.headers()), peer, need).await
+        self.authorize(bearer(request.headers()), peer, key, need).await
     }
 
     /// Checks a token, or else the peer's certificate. An unreadable token matters only if
@@ -120,7 +121,7 @@ impl Gate {
     pub(super) async fn authorize(
         &self,
         token: Result<Option<&str>, Reason>,
-        peer: &Peer,
+        peer: &Peer, key: Option<RevocationId>,
         need: RequiredAccess,
     ) -> Result<Option<Caller>, Refusal> {
         if !peer.is_encrypted && !self.serves_plain() {
@@ -131,7 +132,7 @@ impl Gate {
         };
         let caller = match (token?, &peer.certificate) {
             (Some(token), _) => access.authenticate_token(token).await?,
-            (None, Some(certificate)) => access.of_certificate(certificate)?,
+            (None, Some(certificate)) => access.of_certificate(certificate, key)?,
             (None, None) if self.is_open() => return Ok(None),
             (None, None) => {
                 // Nodes accept only certificates, so a bearer challenge would be misleading.
@@ -195,7 +196,7 @@ mod tests {
             let peer =
                 Peer { address: "127.0.0.1:9".parse().unwrap(), is_encrypted, certificate: None };
             let request = Request::get("/v1/listings/7").body(String::new()).unwrap();
-            found[at] = gate.admit(request, &peer).await.err().map(|refusal| refusal.reason);
+            found[at] = gate.admit(request, &peer, None).await.err().map(|refusal| refusal.reason);
         }
         found
     }
@@ -244,7 +245,7 @@ mod tests {
             let certificate = Some(Arc::new(shown));
             let peer = Peer { address, is_encrypted: true, certificate };
             let request = Request::post("/raft/link").body(String::new()).unwrap();
-            assert_eq!(gate.admit(request, &peer).await.is_ok(), is_admitted, "{role}");
+            assert_eq!(gate.admit(request, &peer, None).await.is_ok(), is_admitted, "{role}");
         }
     }
 }

@@ -20,9 +20,12 @@ pub(crate) mod keys;
 pub(crate) mod permission;
 pub(crate) mod rate;
 pub(crate) mod refusal;
+pub(crate) mod revocation;
 pub(crate) mod rules;
 pub(crate) mod token;
 pub(crate) mod token_cache;
+
+pub use self::revocation::RevocationId;
 
 /// The issuer of tokens created by `platbook certs token`. They are verified with the keys of the
 /// trusted CAs.

@@ -59,6 +59,8 @@ pub enum Grant {
     Route(Permission),
     /// Access to the subject's own saved searches and emails.
     Account,
+    /// Access to the accounts, saved searches and emails of all users.
+    Users,
 }
 
 impl Grant {
@@ -67,6 +69,7 @@ impl Grant {
         match self {
             Grant::Route(permission) => permission.as_str(),
             Grant::Account => "account",
+Grant::Users => "users",
         }
     }
 
@@ -74,6 +77,7 @@ impl Grant {
         match self {
             Grant::Route(permission) => 1 << permission as u8,
             Grant::Account => 1 << Permission::ALL.len(),
+Grant::Users => 2 << Permission::ALL.len(),
         }
     }
 }
@@ -91,8 +95,10 @@ impl FromStr for Grant {
         if text == Grant::Account.as_str() {
             return Ok(Grant::Account);
         }
+if text == Grant::Users.as_str() { return Ok(Grant::Users); }
         text.parse().map(Grant::Route).map_err(|_| {
-            format!("unknown permission `{text}`: use read, write, follow, operate or account")
+            let known = "read, write, follow, operate, account or users";
+format!("unknown permission `{text}`: use {known}")
         })
     }
 }

@@ -1,6 +1,6 @@
 //! Parses and validates the TOML access file. A reload replaces all rules atomically.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use platbook_tls::{Identity, Role};
@@ -9,6 +9,7 @@ use serde::Deserialize;
 use super::issuer::IssuerKeys;
 use super::permission::{Grant, Permissions};
 use super::rate::Rate;
+use super::revocation::Revoked;
 use super::token::{OneOrMany, Provider};
 use super::{OWN_AUDIENCE, OWN_ISSUER};
 
@@ -18,7 +19,7 @@ use super::{OWN_AUDIENCE, OWN_ISSUER};
 struct Document {
     issuers: HashMap<String, IssuerTable>,
     certificates: HashMap<String, EntryTable>,
-    revoked: RevokedTable,
+    revoked: Revoked,
 }
 
 #[derive(Debug, Deserialize)]
@@ -41,12 +42,6 @@ struct EntryTable {
     role: Option<String>,
     zips: Option<Vec<String>>,
     requests_per_second: Option<u32>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-struct RevokedTable {
-    subjects: HashSet<String>,
 }
 
 /// The permissions and limits of one token subject or certificate.
@@ -73,7 +68,7 @@ pub(crate) struct Issuer {
 pub(crate) struct Rules {
     pub(crate) issuers: HashMap<String, Issuer>,
     pub(crate) certificates: HashMap<String, Entry>,
-    pub(crate) revoked: HashSet<String>,
+    pub(crate) revoked: Revoked,
 }
 
 impl Rules {
@@ -99,7 +94,7 @@ impl Rules {
             let entry = entry.map_err(|error| format!("certificates.{id:?}: {error}"))?;
             certificates.insert(id, entry);
         }
-        Ok(Rules { issuers, certificates, revoked: document.revoked.subjects })
+        Ok(Rules { issuers, certificates, revoked: document.revoked })
     }
 
     /// Returns the roles of the certificates listed in the file, by SPIFFE ID.
@@ -226,7 +221,7 @@ mod tests {
         .expect("the example of the documentation");
         let search = &rules.issuers["https://id.example.com"].subjects["search"];
         assert!(search.allow.has(Permission::Follow) && !search.allow.has(Permission::Write));
-        assert!(rules.revoked.contains("old") && rules.has_issuers());
+        assert!(rules.revoked.contains("old", None) && rules.has_issuers());
         assert!(rules.certificates["spiffe://prod/ns/db/sa/ingest"].allow.has(Permission::Write));
         let rules = parse("[certificates.\"spiffe://prod/ns/db/sa/store\"]\nrole = \"node\"");
         let roles = rules.expect("an external ID can have the node role").roles();

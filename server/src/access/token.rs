@@ -12,6 +12,7 @@ use serde_json::Value;
 use super::keys::Key;
 use super::permission::{Grant, Permissions};
 use super::refusal::Reason;
+use super::revocation::RevocationId;
 
 /// The maximum size of a token.
 const TOKEN_BYTES_MAX: usize = 8 << 10;
@@ -122,6 +123,7 @@ pub(crate) struct Verified {
     pub(crate) ends: u64,
     /// The version of the issuer's keys.
     pub(crate) keys: u64,
+    pub(crate) id: RevocationId,
 }
 
 /// Parses enough of a token to look up its key.
@@ -193,6 +195,7 @@ impl Claims {
             subject: self.sub,
             ends: ends as u64,
             keys: 0,
+id: RevocationId::default(),
         })
     }
 

@@ -19,13 +19,14 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{FromRequestParts, Path};
-use axum::middleware::map_request;
+use axum::middleware::{map_request, map_response};
+use axum::response::Response;
 use axum::routing::{delete, get, post, put};
 use http::request::Parts;
 use http::{Method, header};
 use platbook_api::{ApiError, Reader};
 use platbook_protocol::problem::Code;
-use platbook_server::{DrainedBody, Permission, RequiredAccess};
+use platbook_server::{Administrative, DrainedBody, Permission, RequiredAccess};
 use serde::de::DeserializeOwned;
 
 use crate::app::App;
@@ -70,6 +71,7 @@ pub(crate) fn routes(app: Arc<App>) -> Router {
         .layer(map_request(async |request: http::Request<Body>| {
             DrainedBody::of(request).map(Body::new)
         }))
+        .layer(map_response(audit))
         .with_state(app)
 }
 
@@ -82,11 +84,23 @@ pub(crate) fn needs(method: &Method, path: &str) -> RequiredAccess {
         ["metrics"] if matches!(*method, Method::GET | Method::HEAD) => RequiredAccess::Identity,
         ["v1", "users", _, ..] | ["v1", "openapi.json"] => RequiredAccess::Identity,
         ["v1", "searches", "preview"] => RequiredAccess::Permission(Permission::Read),
-        ["v1", "bounces" | "sign-in-links" | "sign-ins"] | ["v1", "suppressions", ..] => {
-            RequiredAccess::Permission(Permission::Write)
-        }
+        // Either of two permissions suffices, which `BackEnd` checks.
+        _ if is_for_back_ends(path) => RequiredAccess::Identity,
         _ => RequiredAccess::Permission(Permission::Operate),
     }
+}
+
+fn is_for_back_ends(path: &str) -> bool {
+    matches!(path, "/v1/bounces" | "/v1/sign-in-links" | "/v1/sign-ins" | "/v1/suppressions")
+        || path.starts_with("/v1/suppressions/")
+}
+
+/// Marks the requests of back ends for the audit log.
+async fn audit(uri: http::Uri, mut response: Response) -> Response {
+    if is_for_back_ends(uri.path()) {
+        response.extensions_mut().insert(Administrative);
+    }
+    response
 }
 
 async fn openapi() -> impl axum::response::IntoResponse {

@@ -32,7 +32,7 @@ const SHARED_USER: &str = "console";
 /// Returns the user whose saved searches the pages show.
 pub(crate) fn user(reader: &Reader) -> &str {
     match reader.caller() {
-        Some(caller) if caller.has(Grant::Account) || !caller.is_back_end() => &caller.name,
+        Some(caller) if caller.has(Grant::Account) || !caller.may_act_for_all() => &caller.name,
         _ => SHARED_USER,
     }
 }

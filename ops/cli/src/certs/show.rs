@@ -4,6 +4,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use platbook_program::table::{self, Column, number, text};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use platbook_server::access::RevocationId;
 use platbook_tls::Certificate;
 use serde_json::{Value, json};
 
@@ -11,19 +14,21 @@ use super::files;
 use crate::output::{self, Format};
 
 const SECONDS_PER_DAY: i64 = 24 * 3_600;
-const COLUMNS: [Column; 5] =
-    [text("FILE", 32), text("ID", 40), text("HOSTS", 40), number("DAYS", 6), text("PRINT", 16)];
+const COLUMNS: [Column; 6] =
+    [text("FILE", 32), text("ID", 40), text("HOSTS", 40), number("DAYS", 6), text("PRINT", 16), text("REVOCATION", 18)];
 
 /// Prints each certificate with its remaining validity at `now` (Unix seconds).
 pub(super) fn run(paths: &[PathBuf], format: Format, now: u64) -> anyhow::Result<()> {
     let mut found = Vec::new();
     for path in paths {
         for file in files_of(path) {
-            let read = Certificate::read_all(files::read(&file)?.as_bytes());
+            let content = files::read(&file)?;
+if let Some(row) = token_row(&file, content.trim(), now) { found.push(row); continue; }
+let read = Certificate::read_all(content.as_bytes());
             let read = read.map_err(anyhow::Error::msg);
             let read = read
                 .with_context(|| format!("cannot parse the certificates in {}", file.display()))?;
-            ensure!(!read.is_empty(), "{} contains no PEM certificate", file.display());
+            ensure!(!read.is_empty(), "{} contains no PEM certificate or token", file.display());
             found.extend(read.iter().map(|certificate| row(&file, certificate, now)));
         }
     }
@@ -33,7 +38,7 @@ pub(super) fn run(paths: &[PathBuf], format: Format, now: u64) -> anyhow::Result
         Format::Table => {
             output::line(&table::head(&COLUMNS))?;
             found.iter().try_for_each(|row| {
-                let cells = ["file", "id", "hosts", "days_left", "fingerprint"];
+                let cells = ["file", "id", "hosts", "days_left", "fingerprint", "revocation_id"];
                 let cells = cells.map(|name| match &row[name] {
                     Value::Array(many) => {
                         many.iter().map(table::shown).collect::<Vec<_>>().join(" ")
@@ -66,5 +71,29 @@ fn row(file: &Path, certificate: &Certificate, now: u64) -> Value {
         "ends": ends,
         "days_left": (ends.cast_signed() - now.cast_signed()).div_euclid(SECONDS_PER_DAY),
         "fingerprint": fingerprint,
+        "revocation_id": RevocationId::of_certificate(certificate).to_string(),
     })
+}
+
+#[derive(serde::Deserialize)]
+struct Claims {
+    sub: Option<String>,
+    exp: f64,
+}
+
+/// Describes a JWT without verifying it. Returns `None` for any other text.
+fn token_row(file: &Path, token: &str, now: u64) -> Option<Value> {
+    let parts: Vec<&str> = token.split('.').collect();
+    let [head, claims, _] = parts[..] else { return None };
+    // Text before the token, such as `Bearer`, would yield an ID that revokes nothing.
+    URL_SAFE_NO_PAD.decode(head).ok()?;
+    let claims: Claims = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(claims).ok()?).ok()?;
+    let ends = claims.exp as i64;
+    Some(json!({
+        "file": file.display().to_string(),
+        "id": claims.sub,
+        "ends": ends,
+        "days_left": ends.saturating_sub(now.cast_signed()).div_euclid(SECONDS_PER_DAY),
+        "revocation_id": RevocationId::of_token(token).to_string(),
+    }))
 }

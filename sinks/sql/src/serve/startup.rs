@@ -14,6 +14,7 @@ use pgwire::messages::{
     PgWireBackendMessage as Out, PgWireFrontendMessage as In, SslNegotiationMetaMessage as Request,
 };
 use pgwire::tokio::server::PgWireMessageServerCodec;
+use platbook_server::access::RevocationId;
 use platbook_server::{Caller, Clock, Denial, Peer, Permission};
 use platbook_tls::Stream;
 use tokio::io::{AsyncReadExt, Join, ReadHalf, Take, WriteHalf};
@@ -55,6 +56,7 @@ pub(super) async fn receive(socket: &mut Socket) -> Result<In, Failure> {
 /// A client's credentials, which are checked again for every query.
 pub(super) struct Credentials {
     peer: Peer,
+    key: Option<RevocationId>,
     token: Option<String>,
 }
 
@@ -65,7 +67,7 @@ impl Credentials {
             return Err(Denial::Rejected("the certificate has expired".to_string()));
         }
         // The tables have hidden listings of every ZIP, as an export does.
-        match server.admission.admit(&self.peer, self.token.as_deref(), Permission::Follow).await? {
+        match server.admission.admit(&self.peer, self.key, self.token.as_deref(), Permission::Follow).await? {
             Some(caller) if caller.is_limited() => Err(Denial::Forbidden),
             caller => Ok(caller),
         }
@@ -89,11 +91,11 @@ impl Credentials {
 
 /// Serves one connection until it ends.
 pub(super) async fn serve(server: Arc<Server>, tcp: TcpStream, address: SocketAddr) {
-    let (mut socket, peer) = match timeout(STEP_TIMEOUT, encrypt(&server, tcp, address)).await {
+    let (mut socket, credentials) = match timeout(STEP_TIMEOUT, encrypt(&server, tcp, address)).await {
         Ok(Ok(opened)) => opened,
         failed => return tracing::debug!(%address, error = ?failed.map(Result::err), "no session"),
     };
-    if let Err(failure) = session(&server, &mut socket, peer).await {
+    if let Err(failure) = session(&server, &mut socket, credentials).await {
         // The client may be gone already.
         let _ =
             timeout(STEP_TIMEOUT, socket.send(Out::ErrorResponse(failure.info("FATAL").into())))
@@ -106,7 +108,7 @@ async fn encrypt(
     server: &Server,
     tcp: TcpStream,
     address: SocketAddr,
-) -> Result<(Socket, Peer), Failure> {
+) -> Result<(Socket, Credentials), Failure> {
     tcp.set_nodelay(true)?;
     let peer = Peer { address, is_encrypted: false, certificate: None };
     let mut socket = frame(Stream::Plain(tcp), &peer);
@@ -119,7 +121,7 @@ async fn encrypt(
             (In::SslNegotiation(Request::PostgresGss(_)), _) => {
                 Out::GssEncResponse(GssEncResponse::Refuse)
             }
-            _ => return Ok((socket, peer)),
+            _ => return Ok((socket, Credentials { peer, key: None, token: None })),
         };
         socket.send(refusal).await?;
     };
@@ -131,10 +133,11 @@ async fn encrypt(
     };
     let (stream, certificate) = identity.accept_protocol(tcp, Some("postgresql")).await?;
     let peer = Peer { address, is_encrypted: true, certificate: certificate.map(Arc::new) };
-    Ok((frame(stream, &peer), peer))
+let key = stream.peer_certificate().as_ref().map(RevocationId::of_certificate);
+Ok((frame(stream, &peer), Credentials { peer, key, token: None }))
 }
 
-async fn session(server: &Server, socket: &mut Socket, peer: Peer) -> Result<(), Failure> {
+async fn session(server: &Server, socket: &mut Socket, mut credentials: Credentials) -> Result<(), Failure> {
     socket.set_state(State::AwaitingStartup);
     match timeout(STEP_TIMEOUT, receive(socket)).await?? {
         In::Startup(startup) => auth::protocol_negotiation(socket, &startup).await?,
@@ -145,7 +148,6 @@ async fn session(server: &Server, socket: &mut Socket, peer: Peer) -> Result<(),
         _ => return Err(Failure::new(code::PROTOCOL, "expected a startup message")),
     }
     socket.set_state(State::AuthenticationInProgress);
-    let mut credentials = Credentials { peer, token: None };
     let caller = match credentials.admit(server).await {
         Err(Denial::Anonymous) => {
             socket.send(Out::Authentication(Authentication::CleartextPassword)).await?;

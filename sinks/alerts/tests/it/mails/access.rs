@@ -36,6 +36,8 @@ async fn only_the_owner_and_back_ends_can_access_an_account() {
     for (subject, allow, acts_for_ada, is_back_end) in [
         ("ada", "account", true, false),
         ("site", "write", true, true),
+        ("site", "users", true, true),
+        ("limited", "users", false, false),
         ("ada", "read", false, false),
         ("bob", "read,follow,account", false, false),
         ("limited", "read,write,account", false, false),
