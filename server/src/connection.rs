@@ -162,8 +162,8 @@ async fn open(
     let (stream, shown) = timeout(HANDSHAKE_TIMEOUT, identity.accept(tcp)).await??;
     peer.is_encrypted = true;
     peer.certificate = shown.map(Arc::new);
-let key = stream.peer_certificate().as_ref().map(RevocationId::of_certificate);
-Ok((TimedStream::new(stream, limits), peer, key))
+    let key = stream.peer_certificate().as_ref().map(RevocationId::of_certificate);
+    Ok((TimedStream::new(stream, limits), peer, key))
 }
 
 /// Sends an alert to a client that does not support TLS 1.2 or later.

@@ -7,7 +7,7 @@ use platbook_program::shutdown::interruptible;
 use crate::help::{self, examples};
 use crate::{
     certs, changes, chaos, cluster, debug, demo, dev, export, groups, listings, lists, load,
-    logging, plan, program, reconcile, servers, shutdown, traces, version,
+    logging, plan, program, reconcile, servers, setup, shutdown, traces, version,
 };
 
 /// A replicated store for real-estate listings.
@@ -110,6 +110,9 @@ pub(crate) enum Command {
     /// Inject faults into a cluster and check its guarantees
     #[command(after_help = examples(&["chaos failover --kills 5", "chaos run --for 2m"]))]
     Chaos(chaos::ChaosArgs),
+    /// Prepare the certificates, configuration and systemd units of an installation
+    #[command(after_help = examples(&["setup site.toml --out site"]))]
+    Setup(setup::SetupArgs),
     /// Create a CA, and issue certificates and bearer tokens
     #[command(after_help = examples(&[
         "certs init ca",
@@ -177,6 +180,7 @@ pub(crate) fn run(invocation: Invocation<Cli>) -> anyhow::Result<()> {
         Command::Plan(args) => plan::run(&args),
         Command::Quarantine(args) => once(lists::run_quarantine(args)),
         Command::Suspects(args) => once(lists::run_suspects(args)),
+        Command::Setup(args) => setup::run(&args),
         Command::Certs(args) => certs::run(args),
         Command::Debug(args) => debug::run(args),
         Command::Version(args) => version::run(&args),

@@ -9,7 +9,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Bulk data", &["load", "export", "reconcile", "backup", "restore"]),
     ("Server", &["node", "router", "ingest", "feed"]),
     ("Service", &["warehouse", "search", "comps", "alerts", "console", "kafka"]),
-    ("Administration", &["cluster", "group", "quarantine", "suspects", "certs", "plan"]),
+    ("Administration", &["setup", "cluster", "group", "quarantine", "suspects", "certs", "plan"]),
     ("Diagnostic", &["bench", "chaos", "debug", "version"]),
 ];
 

@@ -30,6 +30,7 @@ mod sales;
 mod screen;
 mod servers;
 mod services;
+mod setup;
 mod traces;
 mod version;
 

@@ -33,7 +33,7 @@ pub(crate) fn keys(program: &Command) -> String {
         };
         page += &format!("\n## {title}\n\nSee [`{path}`](cli.md#{}).\n", path.replace(' ', "-"));
         page += "\n| Key | Environment variable | Default | Description |\n";
-page += &format!("|---|---|---|---|\n{rows}");
+        page += &format!("|---|---|---|---|\n{rows}");
     }
     page
 }

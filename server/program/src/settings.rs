@@ -158,7 +158,7 @@ pub fn read<C: Parser>(argv: Vec<OsString>, scope: Scope) -> Result<Invocation<C
             let empty = Table::new();
             let section = root.get(name).and_then(Value::as_table).unwrap_or(&empty);
             let top = top_level(&root);
-layers.apply_defaults(C::command(), section, &top, top.len(), &format!("{name}."))?
+            layers.apply_defaults(C::command(), section, &top, top.len(), &format!("{name}."))?
         }
     };
     let cli = C::from_arg_matches(&command.try_get_matches_from(argv)?)?;
@@ -224,7 +224,7 @@ impl Layers<'_> {
         for (key, _) in section.iter().filter(|(_, value)| value.is_table()) {
             let path = format!("{place}{key}");
             let is_known = path == "client" || self.tables_without_flags.contains(&path.as_str());
-if !names.contains(key) && !is_known {
+            if !names.contains(key) && !is_known {
                 return Err(self.unknown(place, key));
             }
         }
@@ -253,7 +253,8 @@ if !names.contains(key) && !is_known {
             if is_program(&sub) {
                 continue;
             }
-            let sub = self.apply_defaults(sub, section, &all, shared, &format!("{place}{name}."))?;
+            let sub =
+                self.apply_defaults(sub, section, &all, shared, &format!("{place}{name}."))?;
             command = command.mut_subcommand(&name, |_| sub);
         }
         Ok(command)

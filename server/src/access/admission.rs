@@ -48,11 +48,13 @@ impl Admission {
     /// `key` identifies the peer's certificate.
     pub async fn admit(
         &self,
-        peer: &Peer, key: Option<RevocationId>,
+        peer: &Peer,
+        key: Option<RevocationId>,
         token: Option<&str>,
         permission: Permission,
     ) -> Result<Option<Caller>, Denial> {
-        let found = self.0.authorize(Ok(token), peer, key, RequiredAccess::Permission(permission)).await;
+        let found =
+            self.0.authorize(Ok(token), peer, key, RequiredAccess::Permission(permission)).await;
         found.map_err(|refusal| match refusal.reason {
             Reason::TlsRequired => Denial::Unencrypted,
             Reason::Missing => Denial::Anonymous,

@@ -43,7 +43,14 @@ impl AuditRecord {
         let need = (gate.needs)(&method, &path);
         let is_change =
             matches!(need, RequiredAccess::Permission(Permission::Write | Permission::Operate));
-        Some(AuditRecord { method, path, is_change, subject: Arc::default(), revocation_id: None, refused: None })
+        Some(AuditRecord {
+            method,
+            path,
+            is_change,
+            subject: Arc::default(),
+            revocation_id: None,
+            refused: None,
+        })
     }
 
     /// Records the caller's identity, or the reason for denying the request.
@@ -52,7 +59,7 @@ impl AuditRecord {
             Ok(request) => {
                 let caller = request.extensions().get::<Caller>();
                 self.subject = caller.map(|caller| caller.name.clone()).unwrap_or_default();
-self.revocation_id = caller.and_then(|caller| caller.revocation_id);
+                self.revocation_id = caller.and_then(|caller| caller.revocation_id);
             }
             Err(reason) => self.refused = Some(reason),
         }

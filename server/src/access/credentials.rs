@@ -157,14 +157,19 @@ impl Access {
         let entry = issuer.subjects.get(&token.subject).cloned().unwrap_or_default();
         let allow = entry.allow.union(token.scope);
         let caller = self.entered(&token.subject, Entry { allow, ..entry }, token.ends);
-        Ok(Caller { issuer: Some(token.issuer.as_str().into()), revocation_id: Some(token.id), ..caller })
+        Ok(Caller {
+            issuer: Some(token.issuer.as_str().into()),
+            revocation_id: Some(token.id),
+            ..caller
+        })
     }
 
     fn entered(self: &Arc<Self>, name: &str, entry: Entry, ends: u64) -> Caller {
         let Entry { allow, role, zips, rate } = entry;
         Caller {
             name: name.into(),
-            issuer: None, revocation_id: None,
+            issuer: None,
+            revocation_id: None,
             allow,
             role,
             zips,
@@ -209,7 +214,8 @@ impl Access {
     /// Authenticates a client certificate.
     pub(crate) fn of_certificate(
         self: &Arc<Self>,
-        shown: &PeerCertificate, key: Option<RevocationId>,
+        shown: &PeerCertificate,
+        key: Option<RevocationId>,
     ) -> Result<Caller, Refusal> {
         let rules = self.rules();
         if rules.revoked.contains(&shown.id, key) {

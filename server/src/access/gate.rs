@@ -82,7 +82,8 @@ impl Gate {
     pub(crate) async fn admit<B: Body<Data = Bytes> + Unpin + Send + 'static>(
         &self,
         mut request: Request<B>,
-        peer: &Peer, key: Option<RevocationId>,
+        peer: &Peer,
+        key: Option<RevocationId>,
     ) -> Result<Request<B>, Refusal> {
         match self.caller(&request, peer, key).await {
             Ok(Some(caller)) => {
@@ -105,7 +106,8 @@ impl Gate {
     async fn caller<B>(
         &self,
         request: &Request<B>,
-        peer: &Peer, key: Option<RevocationId>,
+        peer: &Peer,
+        key: Option<RevocationId>,
     ) -> Result<Option<Caller>, Refusal> {
         if self.address.ip().is_loopback()
             && let Some(reason) = browser::refusal(request, self.address.port())
@@ -121,7 +123,8 @@ impl Gate {
     pub(super) async fn authorize(
         &self,
         token: Result<Option<&str>, Reason>,
-        peer: &Peer, key: Option<RevocationId>,
+        peer: &Peer,
+        key: Option<RevocationId>,
         need: RequiredAccess,
     ) -> Result<Option<Caller>, Refusal> {
         if !peer.is_encrypted && !self.serves_plain() {

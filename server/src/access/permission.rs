@@ -69,7 +69,7 @@ impl Grant {
         match self {
             Grant::Route(permission) => permission.as_str(),
             Grant::Account => "account",
-Grant::Users => "users",
+            Grant::Users => "users",
         }
     }
 
@@ -77,7 +77,7 @@ Grant::Users => "users",
         match self {
             Grant::Route(permission) => 1 << permission as u8,
             Grant::Account => 1 << Permission::ALL.len(),
-Grant::Users => 2 << Permission::ALL.len(),
+            Grant::Users => 2 << Permission::ALL.len(),
         }
     }
 }
@@ -95,10 +95,12 @@ impl FromStr for Grant {
         if text == Grant::Account.as_str() {
             return Ok(Grant::Account);
         }
-if text == Grant::Users.as_str() { return Ok(Grant::Users); }
+        if text == Grant::Users.as_str() {
+            return Ok(Grant::Users);
+        }
         text.parse().map(Grant::Route).map_err(|_| {
             let known = "read, write, follow, operate, account or users";
-format!("unknown permission `{text}`: use {known}")
+            format!("unknown permission `{text}`: use {known}")
         })
     }
 }

@@ -195,7 +195,7 @@ impl Claims {
             subject: self.sub,
             ends: ends as u64,
             keys: 0,
-id: RevocationId::default(),
+            id: RevocationId::default(),
         })
     }
 

@@ -19,7 +19,7 @@ pub(super) fn save(dir: &Path, pem: &Pem) -> anyhow::Result<()> {
 
 /// Replaces each file atomically, one at a time. A process that reloads them in between keeps its
 /// old credentials until the key and certificate match.
-pub(super) fn replace(dir: &Path, files: &[(&str, &[u8], u32)]) -> anyhow::Result<()> {
+pub(crate) fn replace(dir: &Path, files: &[(&str, &[u8], u32)]) -> anyhow::Result<()> {
     for (name, bytes, mode) in files {
         let new = dir.join(format!(".{name}.new"));
         // Remove any file left by an interrupted run.
@@ -35,7 +35,7 @@ pub(super) fn replace(dir: &Path, files: &[(&str, &[u8], u32)]) -> anyhow::Resul
 }
 
 /// Creates a file and any missing parent directories. Fails if the file exists.
-pub(super) fn create(path: &Path, bytes: &[u8], mode: u32) -> anyhow::Result<()> {
+pub(crate) fn create(path: &Path, bytes: &[u8], mode: u32) -> anyhow::Result<()> {
     if let Some(dir) = path.parent().filter(|dir| !dir.as_os_str().is_empty()) {
         let made = fs::DirBuilder::new().recursive(true).mode(0o755).create(dir);
         made.with_context(|| format!("creating {}", dir.display()))?;
@@ -52,7 +52,7 @@ pub(super) fn create(path: &Path, bytes: &[u8], mode: u32) -> anyhow::Result<()>
 }
 
 /// Reads a UTF-8 file.
-pub(super) fn read(path: &Path) -> anyhow::Result<String> {
+pub(crate) fn read(path: &Path) -> anyhow::Result<String> {
     fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
 }
 

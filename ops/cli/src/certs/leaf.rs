@@ -14,7 +14,7 @@ use super::authority::Authority;
 /// Certificates are backdated by this much to tolerate clock skew.
 const SKEW_SECONDS: u64 = 5 * 60;
 /// Host names included in every certificate.
-const LOOPBACK_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
+pub(super) const LOOPBACK_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// Generates a key and a certificate that is valid for `days` from `now` (Unix seconds).
 pub(super) fn issue(

@@ -5,9 +5,10 @@
 //! provisions a complete local cluster.
 
 mod authority;
-mod files;
+pub(crate) mod files;
 mod installation;
 mod leaf;
+mod provisioner;
 mod renewal;
 mod show;
 
@@ -21,6 +22,7 @@ use platbook_tls::{Pem, Role};
 
 use self::authority::Authority;
 pub(crate) use self::installation::Installation;
+pub(crate) use self::provisioner::{Provisioner, ProvisionerArgs};
 use self::renewal::Bundle;
 use crate::output;
 
@@ -45,7 +47,7 @@ enum CertsAction {
     Issue(IssueArgs),
     /// Issue a bearer token
     Token(TokenArgs),
-    /// Show the identity, host names and expiry of certificates
+    /// Show the identity, host names, expiry and revocation ID of certificates or tokens
     Show(ShowArgs),
 }
 
@@ -103,7 +105,7 @@ struct TokenArgs {
     /// CA directory
     #[arg(long, value_name = "DIR")]
     ca: PathBuf,
-    /// Permissions to grant: read, write, follow, operate, account
+    /// Permissions to grant: read, write, follow, operate, account, users
     #[arg(long, value_name = "PERMISSION", value_delimiter = ',', required = true)]
     allow: Vec<Grant>,
     /// Validity period in hours
@@ -116,7 +118,7 @@ struct TokenArgs {
 
 #[derive(Debug, clap::Args)]
 struct ShowArgs {
-    /// PEM files, or directories that contain `tls.crt` or `ca.crt`
+    /// PEM files, files with a token, or directories that contain `tls.crt` or `ca.crt`
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
     #[command(flatten)]
@@ -206,6 +208,8 @@ fn token(args: &TokenArgs, now: u64) -> anyhow::Result<()> {
         "iss": OWN_ISSUER,
         "aud": OWN_AUDIENCE,
         "sub": args.subject,
+        // Tokens issued in the same second must differ, so that each can be revoked alone.
+        "jti": format!("{:032x}", rand::random::<u128>()),
         "iat": now,
         "exp": now + u64::from(args.hours) * 3_600,
         "scope": scope.join(" "),

@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
-use platbook_program::table::{self, Column, number, text};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use platbook_program::table::{self, Column, number, text};
 use platbook_server::access::RevocationId;
 use platbook_tls::Certificate;
 use serde_json::{Value, json};
@@ -14,8 +14,14 @@ use super::files;
 use crate::output::{self, Format};
 
 const SECONDS_PER_DAY: i64 = 24 * 3_600;
-const COLUMNS: [Column; 6] =
-    [text("FILE", 32), text("ID", 40), text("HOSTS", 40), number("DAYS", 6), text("PRINT", 16), text("REVOCATION", 18)];
+const COLUMNS: [Column; 6] = [
+    text("FILE", 32),
+    text("ID", 40),
+    text("HOSTS", 40),
+    number("DAYS", 6),
+    text("PRINT", 16),
+    text("REVOCATION", 18),
+];
 
 /// Prints each certificate with its remaining validity at `now` (Unix seconds).
 pub(super) fn run(paths: &[PathBuf], format: Format, now: u64) -> anyhow::Result<()> {
@@ -23,8 +29,11 @@ pub(super) fn run(paths: &[PathBuf], format: Format, now: u64) -> anyhow::Result
     for path in paths {
         for file in files_of(path) {
             let content = files::read(&file)?;
-if let Some(row) = token_row(&file, content.trim(), now) { found.push(row); continue; }
-let read = Certificate::read_all(content.as_bytes());
+            if let Some(row) = token_row(&file, content.trim(), now) {
+                found.push(row);
+                continue;
+            }
+            let read = Certificate::read_all(content.as_bytes());
             let read = read.map_err(anyhow::Error::msg);
             let read = read
                 .with_context(|| format!("cannot parse the certificates in {}", file.display()))?;

@@ -67,7 +67,11 @@ impl Credentials {
             return Err(Denial::Rejected("the certificate has expired".to_string()));
         }
         // The tables have hidden listings of every ZIP, as an export does.
-        match server.admission.admit(&self.peer, self.key, self.token.as_deref(), Permission::Follow).await? {
+        match server
+            .admission
+            .admit(&self.peer, self.key, self.token.as_deref(), Permission::Follow)
+            .await?
+        {
             Some(caller) if caller.is_limited() => Err(Denial::Forbidden),
             caller => Ok(caller),
         }
@@ -91,7 +95,9 @@ impl Credentials {
 
 /// Serves one connection until it ends.
 pub(super) async fn serve(server: Arc<Server>, tcp: TcpStream, address: SocketAddr) {
-    let (mut socket, credentials) = match timeout(STEP_TIMEOUT, encrypt(&server, tcp, address)).await {
+    let (mut socket, credentials) = match timeout(STEP_TIMEOUT, encrypt(&server, tcp, address))
+        .await
+    {
         Ok(Ok(opened)) => opened,
         failed => return tracing::debug!(%address, error = ?failed.map(Result::err), "no session"),
     };
@@ -133,11 +139,15 @@ async fn encrypt(
     };
     let (stream, certificate) = identity.accept_protocol(tcp, Some("postgresql")).await?;
     let peer = Peer { address, is_encrypted: true, certificate: certificate.map(Arc::new) };
-let key = stream.peer_certificate().as_ref().map(RevocationId::of_certificate);
-Ok((frame(stream, &peer), Credentials { peer, key, token: None }))
+    let key = stream.peer_certificate().as_ref().map(RevocationId::of_certificate);
+    Ok((frame(stream, &peer), Credentials { peer, key, token: None }))
 }
 
-async fn session(server: &Server, socket: &mut Socket, mut credentials: Credentials) -> Result<(), Failure> {
+async fn session(
+    server: &Server,
+    socket: &mut Socket,
+    mut credentials: Credentials,
+) -> Result<(), Failure> {
     socket.set_state(State::AwaitingStartup);
     match timeout(STEP_TIMEOUT, receive(socket)).await?? {
         In::Startup(startup) => auth::protocol_negotiation(socket, &startup).await?,

@@ -1,0 +1,62 @@
+//! Checks generated files with the code that will read them on the hosts.
+
+use std::process::Command;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use platbook_program::run::EXIT_NOT_FOUND;
+use platbook_server::{AccessError, Clock, SecurityFlags};
+use platbook_tls::{Role, Source};
+use tempfile::NamedTempFile;
+use toml::Table;
+
+use super::config;
+use super::service::Service;
+use super::site::Site;
+use crate::certs::Temporary;
+
+/// Fails if a server would reject the access file or a key of its configuration.
+pub(super) fn files(site: &Site) -> Result<()> {
+    access(&site.access).context("in [access]")?;
+    let mut processes = site.processes();
+    processes.dedup_by_key(|(service, _)| *service);
+    for (service, host) in processes {
+        keys(service, &config::process(site, service, host, ""))?;
+    }
+    Ok(())
+}
+
+fn access(table: &Table) -> Result<()> {
+    let file = temporary(table)?;
+    let flags = SecurityFlags {
+        tls: Some(Source::memory(Temporary::new()?.issue(Role::Router, "check")?)),
+        access: Some(file.path().to_owned()),
+        ..SecurityFlags::default()
+    };
+    match flags.open(Clock::system()) {
+        Ok(_) => Ok(()),
+        Err(AccessError::File { reason, .. }) => Err(anyhow!(reason)),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Only a service's own program knows its keys, and it checks them before it prints its help.
+fn keys(service: Service, table: &Table) -> Result<()> {
+    let file = temporary(table)?;
+    let mut command = Command::new(std::env::current_exe()?);
+    command.args([service.name(), "--help"]).env("PLATBOOK_CONFIG", file.path());
+    let output = command.output().with_context(|| format!("checking [{service}]"))?;
+    if output.status.code() == Some(EXIT_NOT_FOUND.into()) {
+        tracing::warn!(%service, "the service is not installed here; its keys are unchecked");
+        return Ok(());
+    }
+    let error = String::from_utf8_lossy(&output.stderr);
+    let prefix = format!("platbook: {}: ", file.path().display());
+    ensure!(output.status.success(), "{}", error.trim().trim_start_matches(&prefix));
+    Ok(())
+}
+
+fn temporary(table: &Table) -> Result<NamedTempFile> {
+    let file = NamedTempFile::new()?;
+    std::fs::write(file.path(), toml::to_string(table)?)?;
+    Ok(file)
+}

@@ -1,0 +1,204 @@
+//! Derives the configuration files and the access file from the description.
+
+use std::net::SocketAddr;
+
+use serde_json::json;
+use toml::{Table, Value};
+
+use super::service::{PERMISSIONS, Service};
+use super::site::{Site, is_bucket};
+
+/// With fewer replicas, each one would hold every market anyway.
+const COMPS_GROUP_REPLICAS_MIN: usize = 3;
+/// The services that the console calls.
+const CONSOLE_BACK_ENDS: [Service; 3] = [Service::Search, Service::Comps, Service::Alerts];
+
+/// Sets the key at `path`, creating the tables that lead to it.
+fn set(table: &mut Table, path: &[&str], value: impl Into<Value>) {
+    let nest = |inner, key: &&str| Value::Table(Table::from_iter([(key.to_string(), inner)]));
+    if let Value::Table(nested) = path.iter().rev().fold(value.into(), nest) {
+        merge(table, nested);
+    }
+}
+
+fn merge(table: &mut Table, overrides: Table) {
+    for (key, value) in overrides {
+        match (table.get_mut(&key), value) {
+            (Some(Value::Table(inner)), Value::Table(more)) => merge(inner, more),
+            (_, value) => {
+                table.insert(key, value);
+            }
+        }
+    }
+}
+
+/// Returns the configuration of one process.
+pub(super) fn process(site: &Site, service: Service, host: &str, session_key: &str) -> Table {
+    let mut own = specific(site, service, host);
+    set(&mut own, &["listen"], SocketAddr::new(site.bind(host), site.port(service)).to_string());
+    set(&mut own, &["tls"], format!("/etc/platbook/{service}"));
+    if service != Service::Ingest {
+        set(&mut own, &["access"], "/etc/platbook/access.toml");
+        set(&mut own, &["auth"], true);
+    }
+    if !matches!(service, Service::Node | Service::Router) {
+        set(&mut own, &["router"], urls(site, Service::Router, host).join(","));
+    }
+    if service == Service::Console && site.has_sign_in() {
+        set(&mut own, &["session_key"], session_key);
+    }
+    merge(&mut own, site.settings(service));
+    let mut file = site.common.clone();
+    set(&mut file, &[service.name()], own);
+    file
+}
+
+fn specific(site: &Site, service: Service, host: &str) -> Table {
+    let mut own = Table::new();
+    let replicas = site.hosts_of(service);
+    if service == Service::Node || CONSOLE_BACK_ENDS.contains(&service) {
+        set(&mut own, &["data"], service.state_dir());
+    }
+    match service {
+        Service::Node => {
+            let machine = &site.hosts[host];
+            set(&mut own, &["id"], machine.node.expect("the hosts were checked").get());
+            set(&mut own, &["advertise"], site.address(service, host));
+            set(&mut own, &["peers"], site.peers());
+            set(&mut own, &["join"], machine.join);
+            if let Some(zone) = &machine.zone {
+                set(&mut own, &["zone"], zone.as_str());
+            }
+        }
+        Service::Router => {
+            let nodes = site.hosts_of(Service::Node).into_iter();
+            let nodes: Vec<_> = nodes.map(|node| site.address(Service::Node, node)).collect();
+            set(&mut own, &["nodes"], nodes);
+        }
+        Service::Comps if replicas.len() >= COMPS_GROUP_REPLICAS_MIN => {
+            set(&mut own, &["group"], "comps");
+            set(&mut own, &["member"], host);
+            set(&mut own, &["member_url"], site.url(service, "{member}"));
+        }
+        Service::Alerts => {
+            set(&mut own, &["public_url"], site.url(service, host));
+            if let Some(url) = urls(site, Service::Comps, host).first() {
+                set(&mut own, &["comps"], url.as_str());
+            }
+            if let Some(url) = site.text(Service::Console, "public_url") {
+                let page = format!("{}/listing/{{id}}", url.trim_end_matches('/'));
+                set(&mut own, &["listing_page"], page);
+            }
+        }
+        Service::Warehouse => {
+            set(&mut own, &["to"], service.state_dir());
+            set(&mut own, &["member"], host);
+        }
+        Service::Backup if replicas.len() > 1 => {
+            set(&mut own, &["group"], "backup");
+            set(&mut own, &["member"], host);
+        }
+        Service::Kafka => {
+            let part = replicas.iter().take_while(|other| **other != host).count();
+            set(&mut own, &["part"], format!("{part}/{}", replicas.len()));
+        }
+        Service::Console => return console(site, host),
+        Service::Ingest | Service::Search | Service::Comps | Service::Backup => {}
+    }
+    own
+}
+
+fn console(site: &Site, host: &str) -> Table {
+    let mut own = Table::new();
+    // The console already monitors the processes that it calls.
+    let mut called = urls(site, Service::Router, host);
+    for service in CONSOLE_BACK_ENDS {
+        let configured = site.text(Service::Console, service.name()).map(str::to_string);
+        if let Some(url) = configured.or(urls(site, service, host).into_iter().next()) {
+            set(&mut own, &[service.name()], url.as_str());
+            called.push(url);
+        }
+    }
+    called.push(site.url(Service::Console, host));
+    set(&mut own, &["monitor"], monitors(site, &called));
+    let default = Service::Warehouse.state_dir();
+    let tables = site.text(Service::Warehouse, "to").unwrap_or(&default);
+    if is_bucket(tables) || site.hosts[host].run.contains(&Service::Warehouse) {
+        set(&mut own, &["warehouse"], tables);
+    }
+    own
+}
+
+/// Returns the URLs of a service, starting with the replica on the host `near`.
+fn urls(site: &Site, service: Service, near: &str) -> Vec<String> {
+    let mut hosts = site.hosts_of(service);
+    hosts.sort_by_key(|host| *host != near);
+    hosts.into_iter().map(|host| site.url(service, host)).collect()
+}
+
+/// Returns `NAME=URL` for every process except the nodes, which the routers report.
+fn monitors(site: &Site, except: &[String]) -> Vec<String> {
+    let mut pairs = Vec::new();
+    for (service, host) in site.processes() {
+        let url = site.url(service, host);
+        if service != Service::Node && !except.contains(&url) {
+            let suffix = if site.count(service) > 1 { format!("-{host}") } else { String::new() };
+            pairs.push(format!("{service}{suffix}={url}"));
+        }
+    }
+    pairs
+}
+
+/// Returns the configuration of the administrator, whose certificate is in `tls`.
+pub(super) fn administrator(site: &Site, tls: &str) -> Table {
+    let mut file = site.common.clone();
+    set(&mut file, &["client", "router"], urls(site, Service::Router, ""));
+    set(&mut file, &["client", "tls"], tls);
+    set(&mut file, &["client", "monitor"], monitors(site, &[]));
+    for service in [Service::Comps, Service::Alerts] {
+        if let Some(url) = urls(site, service, "").first() {
+            set(&mut file, &[service.name(), service.name()], url.as_str());
+        }
+    }
+    for (service, path) in [
+        (Service::Warehouse, ["warehouse", "at"]),
+        (Service::Warehouse, ["sql", "at"]),
+        (Service::Backup, ["backup", "from"]),
+    ] {
+        if let Some(bucket) = site.text(service, "to").filter(|to| is_bucket(to)) {
+            set(&mut file, &path, bucket);
+        }
+    }
+    file
+}
+
+/// Returns the access file. `id_of` maps the name of a client to its SPIFFE ID.
+pub(super) fn access(site: &Site, id_of: impl Fn(&str) -> String) -> Table {
+    let mut file = Table::new();
+    // Services that no host runs are listed too. Without an entry, the certificate of a service
+    // that was removed would gain every permission of the `client` role.
+    for (service, permissions) in PERMISSIONS {
+        let mut allow = permissions.to_vec();
+        if service == Service::Console && site.is_enabled(service, "operator") {
+            allow.push("operate");
+        }
+        set(&mut file, &["certificates", &id_of(service.name()), "allow"], allow);
+    }
+    set(&mut file, &["certificates", &id_of("prometheus"), "allow"], Value::Array(Vec::new()));
+    merge(&mut file, site.access.clone());
+    file
+}
+
+/// Returns a Prometheus configuration, whose paths are relative to its file. JSON is valid YAML.
+pub(super) fn prometheus(site: &Site) -> String {
+    let processes = site.processes().into_iter();
+    let targets: Vec<_> = processes.map(|(service, host)| site.address(service, host)).collect();
+    let job = json!({
+        "job_name": "platbook",
+        "scheme": "https",
+        "scrape_interval": "15s",
+        "tls_config": {"ca_file": "ca.crt", "cert_file": "tls.crt", "key_file": "tls.key"},
+        "static_configs": [{"targets": targets}],
+    });
+    format!("{:#}\n", json!({"scrape_configs": [job]}))
+}

@@ -1,0 +1,77 @@
+//! The kinds of process in an installation, with their ports and permissions.
+
+use std::fmt;
+
+use serde::Deserialize;
+
+/// A command that runs as a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Service {
+    Node,
+    Router,
+    Ingest,
+    Search,
+    Comps,
+    Alerts,
+    Warehouse,
+    Backup,
+    Kafka,
+    Console,
+}
+
+/// The permissions of each service that has a `client` certificate.
+pub(super) const PERMISSIONS: [(Service, &[&str]); 8] = [
+    (Service::Ingest, &["write"]),
+    (Service::Search, &["read", "follow"]),
+    (Service::Comps, &["read", "follow"]),
+    (Service::Alerts, &["read", "follow"]),
+    (Service::Warehouse, &["follow"]),
+    (Service::Backup, &["follow"]),
+    (Service::Kafka, &["read", "follow"]),
+    (Service::Console, &["read", "follow", "users"]),
+];
+
+impl Service {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Service::Node => "node",
+            Service::Router => "router",
+            Service::Ingest => "ingest",
+            Service::Search => "search",
+            Service::Comps => "comps",
+            Service::Alerts => "alerts",
+            Service::Warehouse => "warehouse",
+            Service::Backup => "backup",
+            Service::Kafka => "kafka",
+            Service::Console => "console",
+        }
+    }
+
+    /// Returns the port of the packaged configuration.
+    pub(super) fn default_port(self) -> u16 {
+        match self {
+            Service::Node => 7001,
+            Service::Router => 8080,
+            Service::Search => 8081,
+            Service::Alerts => 8082,
+            Service::Console => 8083,
+            Service::Warehouse => 8084,
+            Service::Backup => 8085,
+            Service::Kafka => 8086,
+            Service::Ingest => 8087,
+            Service::Comps => 8088,
+        }
+    }
+
+    /// Returns the directory that systemd creates for the service.
+    pub(super) fn state_dir(self) -> String {
+        format!("/var/lib/platbook/{self}")
+    }
+}
+
+impl fmt::Display for Service {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}

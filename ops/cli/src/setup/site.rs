@@ -1,0 +1,225 @@
+//! Parses and validates the description of an installation.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
+use std::num::{NonZeroU16, NonZeroU32};
+
+use anyhow::{Context, Result, bail, ensure};
+use serde::Deserialize;
+use toml::{Table, Value};
+
+use super::service::Service;
+
+/// Keys that follow from the hosts, or that would turn off authentication.
+const RESERVED_KEYS: [&str; 11] = [
+    "id",
+    "listen",
+    "advertise",
+    "peers",
+    "member",
+    "part",
+    "tls",
+    "access",
+    "auth",
+    "insecure",
+    "bearer_file",
+];
+
+/// The description of an installation.
+#[derive(Debug, Deserialize)]
+pub(super) struct Site {
+    /// By DNS name or IPv4 address.
+    pub(super) hosts: BTreeMap<String, Host>,
+    #[serde(default)]
+    ports: BTreeMap<Service, NonZeroU16>,
+    /// Top-level keys of every configuration file.
+    #[serde(default)]
+    pub(super) common: Table,
+    /// Additions to the access file.
+    #[serde(default)]
+    pub(super) access: Table,
+    #[serde(flatten)]
+    settings: BTreeMap<Service, Table>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Host {
+    /// The ID of the host's storage node. It is explicit so that edits never renumber a node.
+    pub(super) node: Option<NonZeroU32>,
+    pub(super) zone: Option<String>,
+    /// Whether the node was added after the cluster formed.
+    #[serde(default)]
+    pub(super) join: bool,
+    #[serde(default)]
+    pub(super) run: BTreeSet<Service>,
+    /// Further names in the host's certificates, such as that of a load balancer.
+    #[serde(default)]
+    pub(super) aliases: Vec<String>,
+    bind: Option<IpAddr>,
+}
+
+impl Site {
+    pub(super) fn parse(text: &str) -> Result<Site> {
+        let mut site: Site = toml::from_str(text)?;
+        for host in site.hosts.values_mut().filter(|host| host.node.is_some()) {
+            host.run.insert(Service::Node);
+        }
+        for table in site.settings.values_mut().chain([&mut site.common]) {
+            let entries = std::mem::take(table).into_iter();
+            *table = entries.map(|(key, value)| (key.replace('-', "_"), value)).collect();
+            if let Some(key) = RESERVED_KEYS.iter().find(|key| table.contains_key(**key)) {
+                bail!("remove `{key}`: addresses and credentials follow from [hosts] and [ports]");
+            }
+        }
+        site.check_hosts()?;
+        site.check_services()?;
+        Ok(site)
+    }
+
+    fn check_hosts(&self) -> Result<()> {
+        let mut ids = BTreeSet::new();
+        for (name, host) in &self.hosts {
+            for name in host.aliases.iter().chain([name]) {
+                // Names become paths, shell words and names of group members.
+                let starts_well = name.starts_with(|c: char| c.is_ascii_alphanumeric());
+                ensure!(
+                    starts_well && is_plain(name, ".-"),
+                    "invalid host {name:?}: use a DNS name or an IPv4 address, without a port"
+                );
+            }
+            ensure!(name.len() <= 64, "host {name} exceeds 64 characters; use its address");
+            ensure!(!host.run.is_empty(), "host {name} runs nothing; set `node` or `run`");
+            if host.run.contains(&Service::Node) {
+                let id = host.node.with_context(|| format!("host {name} needs `node = ID`"))?;
+                ensure!(ids.insert(id), "two hosts have `node = {id}`; IDs must be unique");
+            }
+            let mut ports = BTreeSet::new();
+            for port in host.run.iter().map(|service| self.port(*service)) {
+                ensure!(ports.insert(port), "host {name} uses port {port} twice; change [ports]");
+            }
+        }
+        ensure!(!self.peers().is_empty(), "no host forms the cluster; give one `node = 1`");
+        ensure!(self.count(Service::Router) > 0, "no host runs a router; add it to a `run` list");
+        Ok(())
+    }
+
+    fn check_services(&self) -> Result<()> {
+        for (service, replicas, key) in [
+            (Service::Ingest, 1, "queue_url"),
+            (Service::Backup, 1, "to"),
+            (Service::Kafka, 1, "brokers"),
+            (Service::Alerts, 2, "database"),
+            (Service::Alerts, 2, "smtp"),
+            (Service::Warehouse, 2, "to"),
+        ] {
+            let when = if replicas > 1 { " to run on several hosts" } else { "" };
+            ensure!(
+                self.count(service) < replicas || self.setting(service, key).is_some(),
+                "[{service}] needs `{key}`{when}"
+            );
+        }
+        for &service in self.settings.keys() {
+            ensure!(self.count(service) > 0, "no host runs {service}; add it to a `run` list");
+            for path in self.directories(service) {
+                ensure!(
+                    path.starts_with('/') && is_plain(path, "/.-_"),
+                    "invalid directory {path:?} in [{service}]: use an absolute path of letters, \
+                     digits, `.`, `-` and `_`"
+                );
+            }
+            ensure!(
+                self.count(service) == 1 || self.text(service, "to").is_none_or(is_bucket),
+                "[{service}] runs on several hosts, so `to` must be s3://BUCKET/PREFIX"
+            );
+        }
+        if self.has_sign_in() {
+            ensure!(self.count(Service::Alerts) > 0, "sign-in needs a host that runs alerts");
+            let url = self.text(Service::Console, "public_url");
+            ensure!(url.is_some(), "[console] needs `public_url` for sign-in");
+        }
+        Ok(())
+    }
+
+    pub(super) fn has_sign_in(&self) -> bool {
+        self.is_enabled(Service::Console, "sign_in")
+            || self.setting(Service::Console, "oidc_issuer").is_some()
+    }
+
+    pub(super) fn settings(&self, service: Service) -> Table {
+        self.settings.get(&service).cloned().unwrap_or_default()
+    }
+
+    fn setting(&self, service: Service, key: &str) -> Option<&Value> {
+        self.settings.get(&service)?.get(key)
+    }
+
+    pub(super) fn text(&self, service: Service, key: &str) -> Option<&str> {
+        self.setting(service, key)?.as_str()
+    }
+
+    pub(super) fn is_enabled(&self, service: Service, key: &str) -> bool {
+        self.setting(service, key).and_then(Value::as_bool).unwrap_or(false)
+    }
+
+    /// Returns the directories that the description tells a service to write.
+    pub(super) fn directories(&self, service: Service) -> Vec<&str> {
+        let paths = ["data", "to", "backup_dir"].map(|key| self.text(service, key));
+        let maildir = self.text(service, "smtp").and_then(|url| url.strip_prefix("maildir:"));
+        paths.into_iter().flatten().chain(maildir).filter(|path| !is_bucket(path)).collect()
+    }
+
+    /// Returns every process, as its service and host.
+    pub(super) fn processes(&self) -> Vec<(Service, &str)> {
+        let mut all = Vec::new();
+        for (name, host) in &self.hosts {
+            all.extend(host.run.iter().map(|service| (*service, name.as_str())));
+        }
+        all.sort_unstable();
+        all
+    }
+
+    pub(super) fn hosts_of(&self, service: Service) -> Vec<&str> {
+        let hosts = self.hosts.iter().filter(|(_, host)| host.run.contains(&service));
+        hosts.map(|(name, _)| name.as_str()).collect()
+    }
+
+    pub(super) fn count(&self, service: Service) -> usize {
+        self.hosts_of(service).len()
+    }
+
+    /// Returns the nodes that form the cluster, as `ID=ADDRESS`.
+    pub(super) fn peers(&self) -> Vec<String> {
+        let founders = self.hosts.iter().filter(|(_, host)| !host.join);
+        let peer = |(name, host): (&String, &Host)| {
+            Some(format!("{}={}", host.node?, self.address(Service::Node, name)))
+        };
+        founders.filter_map(peer).collect()
+    }
+
+    pub(super) fn port(&self, service: Service) -> u16 {
+        self.ports.get(&service).map_or(service.default_port(), |port| port.get())
+    }
+
+    pub(super) fn address(&self, service: Service, host: &str) -> String {
+        format!("{host}:{}", self.port(service))
+    }
+
+    pub(super) fn url(&self, service: Service, host: &str) -> String {
+        format!("https://{}", self.address(service, host))
+    }
+
+    /// Returns the address that a host's servers listen on.
+    pub(super) fn bind(&self, host: &str) -> IpAddr {
+        let named = if host == "localhost" { Ipv4Addr::LOCALHOST } else { Ipv4Addr::UNSPECIFIED };
+        self.hosts[host].bind.or(host.parse().ok()).unwrap_or(named.into())
+    }
+}
+
+pub(super) fn is_bucket(location: &str) -> bool {
+    location.starts_with("s3://")
+}
+
+fn is_plain(text: &str, punctuation: &str) -> bool {
+    text.chars().all(|c| c.is_ascii_alphanumeric() || punctuation.contains(c))
+}

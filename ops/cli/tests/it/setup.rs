@@ -1,0 +1,115 @@
+//! Tests `platbook setup`, and configuration files that several commands share.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::process::Command;
+
+const HOSTS: &str = "[hosts]\na = { node = 1, run = ['router'] }\n";
+
+fn platbook(dir: &Path, words: &str, config: &str) -> Result<String, String> {
+    fs::write(dir.join("config.toml"), config).unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_platbook"));
+    command.args(words.split(' ')).env("PLATBOOK_CONFIG", "config.toml");
+    let output = command.current_dir(dir).output().unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+}
+
+fn setup(dir: &Path, more: &str) -> Result<String, String> {
+    fs::write(dir.join("site.toml"), format!("{HOSTS}{more}")).unwrap();
+    platbook(dir, "setup site.toml --out site", "")
+}
+
+#[test]
+fn a_later_run_issues_only_what_changed_and_never_replaces_the_ca() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let secrets = ["ca/ca.key", "ca/session.key", "hosts/a/node/tls.key"];
+    let secrets = secrets.map(|name| dir.join("site").join(name));
+    let read = || secrets.each_ref().map(|path| fs::read(path).unwrap());
+    assert!(setup(dir, "").unwrap().contains("4 issued, 0 kept"));
+    let before = read();
+    assert!(setup(dir, "").unwrap().contains("0 issued, 4 kept"));
+    assert!(setup(dir, "b = { node = 2 }").unwrap().contains("1 issued, 4 kept"));
+    fs::write(dir.join("site/admin/tls.key"), "damaged").unwrap();
+    assert!(setup(dir, "b = { node = 2, aliases = ['c'] }").unwrap().contains("2 issued, 3 kept"));
+    assert_eq!(read(), before);
+    assert!(secrets.iter().all(|path| fs::metadata(path).unwrap().mode() & 0o777 == 0o600));
+    fs::remove_dir_all(dir.join("site/ca")).unwrap();
+    assert!(setup(dir, "").unwrap_err().contains("restore the key"));
+}
+
+#[test]
+fn replicas_divide_their_work_and_an_added_node_joins() {
+    let dir = tempfile::tempdir().unwrap();
+    let more = "b = { run = ['kafka', 'backup'] }\n\
+                c = { node = 2, join = true, run = ['kafka', 'backup'] }\n\
+                [kafka]\nbrokers = '127.0.0.1:9'\n[backup]\nto = 's3://b/p'\n[ports]\nnode = 7";
+    setup(dir.path(), more).unwrap();
+    for (process, line) in [
+        ("b/kafka", r#"part = "0/2""#),
+        ("c/kafka", r#"part = "1/2""#),
+        ("c/backup", r#"group = "backup""#),
+        ("c/node", r#"peers = ["1=a:7"]"#),
+        ("c/node", "join = true"),
+    ] {
+        let path = dir.path().join(format!("site/hosts/{process}/platbook.toml"));
+        let text = fs::read_to_string(path).unwrap();
+        assert!(text.contains(line), "{line} in {text}");
+    }
+}
+
+#[test]
+fn an_invalid_description_is_explained_and_nothing_is_written() {
+    let dir = tempfile::tempdir().unwrap();
+    for (more, expected) in [
+        ("b = { node = 1 }", "IDs must be unique"),
+        ("b = { run = ['node'] }", "node = ID"),
+        ("b = { run = ['serch'] }", "serch"),
+        ("'b c' = { node = 2 }", "invalid host"),
+        ("'..' = { node = 2 }", "invalid host"),
+        ("b = { run = ['ingest'] }", "queue_url"),
+        ("b = { run = ['alerts'] }\nc = { run = ['alerts'] }", "database"),
+        ("b = { run = ['backup'] }\nc = { run = ['backup'] }\n[backup]\nto = '/b'", "s3://"),
+        ("b = { run = ['search'] }\n[search]\nspeed = 1", "unknown key `search.speed`"),
+        ("[ruoter]", "ruoter"),
+        ("[search]", "no host runs search"),
+        ("[router]\ninsecure = true", "remove `insecure`"),
+        ("[node]\ndata = '/a b'", "invalid directory"),
+        ("[ports]\nnode = 8080", "port 8080 twice"),
+        ("[access.revoked]\nids = ['1']", "revocation ID"),
+    ] {
+        let error = setup(dir.path(), more).expect_err(more);
+        assert!(error.contains(expected), "{more}: {error}");
+        assert!(!dir.path().join("site").exists(), "{more}");
+    }
+}
+
+#[test]
+fn one_file_configures_the_servers_and_their_administrator() {
+    let dir = tempfile::tempdir().unwrap();
+    let servers = "routers = ['http://r1', 'http://r2']\nnodes = ['n1:1', 'n2:1']\n\
+                   [router]\ntls = 'of-router'\n[alerts]\ntls = 'of-alerts'\n\
+                   [comps]\ntls = 'of-comps'\nbearer_file = 'of-comps'\n[get]\ntls = 'of-get'\n";
+    let all = format!("{servers}[client]\ntls = 'of-admin'");
+    // The help shows the configured values as defaults.
+    let help = |command: &str, file: &str| platbook(dir.path(), &format!("{command} -h"), file);
+    for (command, present, absent) in [
+        ("router", "n2:1", "of-admin"),
+        ("dev", "--nodes", "n1:1"),
+        ("node", "--router", "http://r1"),
+        ("search", "http://r1,http://r2", "of-admin"),
+        ("comps", "of-comps", "of-admin"),
+        ("comps verify", "of-admin", "of-comps"),
+        ("alerts backup", "of-admin", "of-alerts"),
+        ("cluster status", "of-admin", "of-router"),
+        ("get", "of-get", "of-admin"),
+    ] {
+        let text = help(command, &all).unwrap();
+        assert!(text.contains(present) && !text.contains(absent), "{command}: {text}");
+    }
+    assert!(help("comps verify", servers).unwrap().contains("of-comps"));
+    assert!(help("get", "router = 'a'\n[router]").unwrap_err().contains("`routers`"));
+    assert!(help("get", "[client]\nspeed = 1").unwrap_err().contains("`client.speed`"));
+}
