@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Tests the chart's pods as local containers, using compiled programs. See rehearsal/__main__.py.
 #
-#   chaos-tests/kubernetes/rehearse.sh PROGRAMS [--short | --failover]
+#   chaos-tests/kubernetes/rehearse.sh PROGRAMS [--short | --failover | --restore]
 #
 # Requires root and runc.
 set -euo pipefail

@@ -27,7 +27,8 @@ routers:
 warehouse: {replicas: 2}
 backup: {replicas: 2, group: backup}
 search: {replicas: 2, storageClass: gp3}
-comps: {enabled: true, replicas: 2, storageClass: gp3}
+restore: {storageClass: gp3}
+comps: {enabled: true, replicas: 2, group: comps, storageClass: gp3}
 alerts:
   enabled: true
   replicas: 2

@@ -1,9 +1,9 @@
 """Tests the chart without Kubernetes: installation, upgrade, a zone outage, certificate renewal and
 scaling, all under read and write load. No request may fail.
 
-    chaos-tests/kubernetes/rehearse.sh PROGRAMS [--short | --failover]
+    chaos-tests/kubernetes/rehearse.sh PROGRAMS [--short | --failover | --restore]
 
-`--failover` runs the scenario in failover.py instead.
+The flags other than `--short` run the scenario in the module of that name instead.
 
 The script passes a root file system built by `ops/image/root.sh`. The other modules emulate the
 parts of Kubernetes, cert-manager and the pod network that the chart uses.
@@ -18,6 +18,7 @@ import tempfile
 import time
 
 import failover
+import restore
 from certificates import Authority
 from chart import SHARDS, render
 from load import Load
@@ -94,6 +95,8 @@ def main():
     cluster = Cluster(host, Authority(work))
     if "--failover" in sys.argv:
         failover.rehearse(cluster)
+    elif "--restore" in sys.argv:
+        restore.rehearse(cluster)
     else:
         rehearse(cluster)
     subprocess.run(["rm", "-rf", work])

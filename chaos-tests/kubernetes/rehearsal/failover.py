@@ -28,7 +28,7 @@ REPLICATED = ("routers", "ingesters", "search", "comps", "alerts", "console", "w
 VALUES = [
     *[f"{service}.replicas=2" for service in REPLICATED],
     "settings=" + SETTINGS.replace(",", "\\,"),
-    "comps.enabled=true", "console.exposed=true",
+    "comps.enabled=true", "comps.group=comps", "console.exposed=true",
     f"ingesters.queueUrl={outside.QUEUE_URL}", "ingesters.envFrom[0].secretRef.name=sqs",
     "alerts.enabled=true", "alerts.database.secret=database", "alerts.envFrom[0].secretRef.name=smtp",
     "warehouse.to=s3://platbook/warehouse", "warehouse.envFrom[0].secretRef.name=s3",

@@ -15,6 +15,7 @@ import ssl
 import subprocess
 import threading
 import time
+from typing import Any
 
 SUBNET = "10.90"
 UNVERIFIED = ssl._create_unverified_context()
@@ -22,6 +23,10 @@ UNVERIFIED = ssl._create_unverified_context()
 
 def run(*words, **more):
     return subprocess.run(words, check=True, capture_output=True, text=True, **more).stdout
+
+
+def expand(text: str, env: dict[str, str]) -> str:
+    return re.sub(r"\$\((\w+)\)", lambda found: env[found[1]], text)
 
 
 class Host:
@@ -44,14 +49,14 @@ class Host:
             return f"{SUBNET}.{self.last // 250}.{self.last % 250 + 2}"
 
     def publish(self):
-        """Writes the hosts file. Pod names always resolve; services resolve to ready pods."""
+        """Writes the hosts file. Pod names always resolve; services resolve to their endpoints."""
         with self.lock:
             lines = ["127.0.0.1 localhost", *[f"{address} {name}" for name, address in self.aliases.items()]]
             for pod in self.pods.values():
                 if pod.address:
                     lines.append(f"{pod.address} {pod.name}.{pod.service}.default.svc")
-            for name, component in self.services.items():
-                lines += [f"{pod.address} {name}.default.svc" for pod in self.ready(component)]
+            for name, service in list(self.services.items()):
+                lines += [f"{pod.address} {name}.default.svc" for pod in list(self.pods.values()) if pod.serves(service)]
             text = "\n".join(lines) + "\n"
             # Write in place, because the file is bind-mounted into the pods.
             with open(self.hosts, "r+") as file:
@@ -74,6 +79,7 @@ class Pod:
         self.component = labels["app.kubernetes.io/component"]
         if index is not None:
             labels["apps.kubernetes.io/pod-index"] = str(index)
+            labels["statefulset.kubernetes.io/pod-name"] = name
         if zone:
             labels["topology.kubernetes.io/zone"] = zone
         self.labels, self.address = labels, None
@@ -84,12 +90,17 @@ class Pod:
         self.thread = threading.Thread(target=self.live, daemon=True)
         self.thread.start()
 
+    def serves(self, service: dict[str, Any]) -> bool:
+        """Whether this pod is an endpoint of the Service with this spec."""
+        is_listed = service.get("publishNotReadyAddresses") or (self.is_ready and not self.stops)
+        return bool(self.address and is_listed) and service["selector"].items() <= self.labels.items()
+
     def secret(self, name: str) -> dict[str, str]:
         return {file.name: file.read_text() for file in (self.host.work / "secrets" / name / "..data").iterdir()}
 
     def value(self, entry, known):
         if "valueFrom" not in entry:
-            return re.sub(r"\$\((\w+)\)", lambda found: known[found[1]], entry["value"])
+            return expand(entry["value"], known)
         if reference := entry["valueFrom"].get("secretKeyRef"):
             return self.secret(reference["name"])[reference["key"]]
         path = entry["valueFrom"]["fieldRef"]["fieldPath"]
@@ -131,7 +142,7 @@ class Pod:
         config["hostname"] = self.name
         config["process"].update(
             terminal=False, cwd="/data", capabilities={}, noNewPrivileges=True,
-            args=["/usr/bin/platbook", *self.container["args"]],
+            args=["/usr/bin/platbook", *(expand(word, env) for word in self.container["args"])],
             env=[f"{name}={value}" for name, value in env.items()],
             rlimits=[],
             user={"uid": security["runAsUser"], "gid": security["runAsGroup"],

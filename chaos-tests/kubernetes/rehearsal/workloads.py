@@ -96,8 +96,8 @@ class Cluster:
                     for name, text in document["data"].items():
                         (directory / name).write_text(text)
                 case "Service":
-                    component = document["spec"]["selector"]["app.kubernetes.io/component"]
-                    self.host.services[document["metadata"]["name"]] = component
+                    self.host.services[document["metadata"]["name"]] = document["spec"]
+        self.host.publish()
         for hook in hooks:
             if hook["metadata"]["annotations"]["helm.sh/hook"] == "pre-upgrade":
                 self.run(hook["metadata"]["name"], hook["spec"]["template"])

@@ -112,6 +112,24 @@ backup:
   tolerations: []
   affinity: {}
 
+# Restores the backup at s3://BUCKET/PREFIX into an empty cluster. While `from` is set, the ingesters
+# and all services are stopped. The pods have the ServiceAccount, `envFrom` and placement of `backup`.
+restore:
+  from: ""
+  # A time such as "2026-12-17T09:00:00Z". By default, every change is restored.
+  at: ""
+  # The number of pods, which must all fit in the cluster at once. More than one requires `exchange`,
+  # an s3://BUCKET/PREFIX for temporary files.
+  parts: 1
+  exchange: ""
+  # Each pod's temporary volume, which must hold its share of the series. Empty uses the host's disk.
+  storage: 100Gi
+  storageClass: ""
+  # Sorting takes 2 GiB, unless `settings` has another memory_mib under [restore].
+  resources:
+    requests: {cpu: "2", memory: 4Gi}
+    limits: {memory: 4Gi}
+
 # Publishes listings to a Kafka topic. Disabled if `brokers` (HOST:PORT,HOST:PORT) is empty.
 kafka:
   brokers: ""
@@ -166,10 +184,12 @@ search:
   tolerations: []
   affinity: {}
 
-# Valuations and opportunities. Each replica holds a complete, independent copy.
+# Valuations and opportunities. Each replica stores every listing on its volume.
 comps:
   enabled: false
   replicas: 2
+  # The consumer group in which the replicas divide the markets. Without it, each values all markets.
+  group: ""
   storage: 50Gi
   storageClass: ""
   resources:
@@ -182,7 +202,7 @@ comps:
 # Email alerts. Set smtp, from, public_url and listing_page under [alerts] in `settings`.
 alerts:
   enabled: false
-  # More than one replica requires `database`.
+  # More than one replica requires `database`. The replicas share the matching and the delivery.
   replicas: 1
   # The volume for saved searches and accounts, if there is no `database`.
   storage: 10Gi

@@ -20,7 +20,7 @@ const ALL: &str = "ingesters.queueUrl=https://sqs.us-west-2.amazonaws.com/1/list
 /// Values that replicate every service, in addition to [`ALL`].
 const REPLICATED: &str = "zoneSpread=required,serviceAccount.perComponent=true,\
                           warehouse.replicas=2,backup.replicas=2,backup.group=backup,\
-                          kafka.parts=2,kafka.replicas=2,kafka.secret=kafka,\
+                          kafka.parts=2,kafka.replicas=2,kafka.secret=kafka,comps.group=comps,\
                           search.replicas=2,search.engine.url=https://user:$(PASSWORD)@engine,\
                           search.engine.shards=8,search.engine.caSecret=ca,console.replicas=2,\
                           alerts.replicas=2,alerts.database.secret=database,alerts.smtpRate=7,\
@@ -73,7 +73,8 @@ fn every_manifest_matches_the_kubernetes_schema() {
                     alerts.enabled=true,alerts.database.secret=database,\
                     alerts.database.migrate=true,settings=alerts.smtp = 'smtp://relay'";
     let job = "warehouse.to=s3://bucket/a,warehouse.job.command=verify,warehouse.job.parts=8";
-    let all = [ALL, &replicated, changing, job].map(|values| render(values).expect(values));
+    let restore = "restore.from=s3://bucket/a,restore.parts=3,restore.exchange=s3://bucket/b";
+    let all = [ALL, &replicated, changing, job, restore].map(|set| render(set).expect(set));
     assert!(all[3].contains("completions: 8") && all[3].contains("- $(JOB_COMPLETION_INDEX)/8"));
     for release in ["1.32", "1.37"] {
         check(&all.concat(), release);
@@ -92,6 +93,16 @@ fn passes(name: &str) {
 #[test]
 fn every_service_has_replicas_spreading_a_budget_and_probes() {
     passes("redundancy");
+}
+
+#[test]
+fn each_member_of_comps_has_an_address_that_its_certificate_names() {
+    passes("members");
+}
+
+#[test]
+fn a_restore_runs_all_parts_at_once_while_the_services_are_stopped() {
+    passes("restore");
 }
 
 #[test]
@@ -149,6 +160,9 @@ fn unsafe_and_unknown_values_are_rejected() {
         ("search.engine.url=https://user:password@engine", "contains a password"),
         ("search.engine.url=https://user:pa$s@engine", "contains a password"),
         ("search.replicas=0", "/search/replicas"),
+        ("comps.group=a/b", "/comps/group"),
+        ("restore.from=s3://bucket/a,restore.parts=2", "requires restore.exchange"),
+        ("restore.from=s3://bucket/a/,backup.to=s3://bucket/a", "must differ from restore.from"),
     ] {
         let refused = render(values).expect_err(values);
         assert!(refused.contains(named), "{values}: {refused}");

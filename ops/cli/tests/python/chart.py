@@ -1,6 +1,6 @@
 """Checks the structure of the rendered chart, and its agreement with the AWS example.
 
-usage: chart.py redundancy|upgrade|effects|agreement VALUES
+usage: chart.py CHECK VALUES
        chart.py record COMMIT CHART
 
 VALUES enables and replicates every service. `record` takes the chart of a released commit and
@@ -111,6 +111,47 @@ def redundancy(values: str) -> None:
     assert commands.keys() == expected.keys(), commands
     for name, flags in expected.items():
         assert flags in commands[name], commands[name]
+
+
+def named(documents: list[Manifest], kind: str, name: str) -> Manifest:
+    [found] = [each for each in of_kind(documents, kind) if each["metadata"]["name"] == name]
+    return found
+
+
+def certificate(documents: list[Manifest], pod: Manifest) -> Manifest:
+    """Returns the spec of the certificate that a pod mounts."""
+    [secret] = [each["secret"]["secretName"] for each in pod["volumes"] if each["name"] == "tls"]
+    [found] = [each["spec"] for each in of_kind(documents, "Certificate") if each["spec"]["secretName"] == secret]
+    return found
+
+
+def members(values: str) -> None:
+    documents = render("--set", f"{values},comps.replicas=3")
+    pod = named(documents, "StatefulSet", "platbook-comps")["spec"]["template"]["spec"]
+    url = option(pod["containers"][0]["args"], "--member-url")
+    for member in (f"platbook-comps-{index}" for index in range(3)):
+        service = named(documents, "Service", member)["spec"]
+        assert service["publishNotReadyAddresses"] and service["selector"]["statefulset.kubernetes.io/pod-name"] == member
+        assert url.format(member=member) == f"https://{member}.default.svc:{service['ports'][0]['port']}"
+        assert f"{member}.default.svc" in certificate(documents, pod)["dnsNames"]
+    assert "publishNotReadyAddresses" not in named(documents, "Service", "platbook-comps")["spec"]
+    assert immutable(render("--set", f"{values},comps.group=")).items() <= immutable(documents).items()
+
+
+def restore(values: str) -> None:
+    documents = render("--set", values, "--set", "backup.envFrom[0].secretRef.name=s3,restore.from=s3://bucket/old",
+                       "--set", "restore.at=2026-12-17T09:00:00Z,restore.parts=3,restore.exchange=s3://bucket/exchange")
+    job = named(documents, "Job", "platbook-restore-1")["spec"]
+    pod = job["template"]["spec"]
+    container = pod["containers"][0]
+    assert job["completions"] == job["parallelism"] == int(option(container["args"], "--parts")) == 3
+    assert option(container["args"], "--at") == "2026-12-17T09:00:00Z"
+    assert pod["serviceAccountName"] == "platbook-backup" and container["envFrom"] == [{"secretRef": {"name": "s3"}}]
+    assert [each["name"] for each in pod["volumes"] if "ephemeral" in each] == ["tmp"]
+    running = {each["metadata"]["name"] for each, _, _ in workloads(documents) if each["spec"].get("replicas") != 0}
+    assert running == {"platbook-node", "platbook-router"}, running
+    assert named(documents, "Service", "platbook-router")["spec"]["publishNotReadyAddresses"]
+    assert "publishNotReadyAddresses" not in named(render("--set", values), "Service", "platbook-router")["spec"]
 
 
 def render_release(commit: str, chart: pathlib.Path, defaults: pathlib.Path | None = None) -> list[Manifest]:
@@ -282,4 +323,5 @@ def check_cluster(documents: list[Manifest], embedded: list[Manifest], prepare: 
 if sys.argv[1] == "record":
     record(sys.argv[2], pathlib.Path(sys.argv[3]))
 else:
-    {"redundancy": redundancy, "upgrade": upgrade, "effects": effects, "agreement": agreement}[sys.argv[1]](sys.argv[2])
+    CHECKS = (redundancy, members, restore, upgrade, effects, agreement)
+    {check.__name__: check for check in CHECKS}[sys.argv[1]](sys.argv[2])

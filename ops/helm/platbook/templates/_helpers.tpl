@@ -61,14 +61,17 @@ The pod spec of a component. Parameters:
   storage    whether to mount a persistent volume at /data
   claim      an existing claim for that volume; a StatefulSet supplies its own
   secret     a Secret to mount at /secrets
+  scratch    the `storage` and `storageClass` of a volume for /tmp, instead of the host's disk
+  account    the component whose ServiceAccount is used, if it is another one
   env, startup, preStop, grace, spread
 */}}
 {{- define "platbook.pod" -}}
 {{- $root := .root -}}
 enableServiceLinks: false
 automountServiceAccountToken: false
-{{- $hasAccount := has .component (include "platbook.accounts" $root | splitList " ") }}
-serviceAccountName: {{ include "platbook.fullname" $root }}{{ if $hasAccount }}-{{ .component }}{{ end }}
+{{- $account := .account | default .component }}
+{{- $hasAccount := has $account (include "platbook.accounts" $root | splitList " ") }}
+serviceAccountName: {{ include "platbook.fullname" $root }}{{ if $hasAccount }}-{{ $account }}{{ end }}
 terminationGracePeriodSeconds: {{ .grace | default 30 }}
 securityContext:
   runAsNonRoot: true
@@ -153,7 +156,18 @@ volumes:
   - name: settings
     configMap: {name: {{ include "platbook.fullname" $root }}}
   - name: tmp
+    {{- if (.scratch).storage }}
+    ephemeral:
+      volumeClaimTemplate:
+        spec:
+          accessModes: [ReadWriteOnce]
+          {{- with .scratch.storageClass }}
+          storageClassName: {{ . }}
+          {{- end }}
+          resources: {requests: {storage: {{ .scratch.storage }}}}
+    {{- else }}
     emptyDir: {}
+    {{- end }}
   {{- with .secret }}
   - name: secrets
     secret: {secretName: {{ . | quote }}, defaultMode: 0440}

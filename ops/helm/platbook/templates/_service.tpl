@@ -41,19 +41,22 @@ spec:
       {{- include "platbook.selector" . | nindent 6 }}
 {{- end }}
 
-{{/* The Service of a component. With `monitored`, it also includes pods that are not ready. */}}
+{{/* The Service of a component, or of one `pod`. With `monitored`, it includes pods that are not ready. */}}
 {{- define "platbook.endpoint" }}
 ---
 apiVersion: v1
 kind: Service
 metadata:
-  {{- include "platbook.metadata" (merge (dict "suffix" .component) .) | nindent 2 }}
+  {{- include "platbook.metadata" (merge (dict "suffix" (.suffix | default .component)) .) | nindent 2 }}
 spec:
   {{- if .monitored }}
   publishNotReadyAddresses: true
   {{- end }}
   selector:
     {{- include "platbook.selector" . | nindent 4 }}
+    {{- with .pod }}
+    statefulset.kubernetes.io/pod-name: {{ include "platbook.fullname" $.root }}-{{ . }}
+    {{- end }}
   ports:
     - {name: http, port: {{ .port }}, appProtocol: {{ .protocol | default "https" }}}
 {{- end }}
@@ -73,8 +76,14 @@ kind: {{ .storage | default false | ternary "StatefulSet" "Deployment" }}
 metadata:
   {{- include "platbook.metadata" $pod | nindent 2 }}
 spec:
+  {{- if (.root.Values.restore).from }}
+  # Until the restore has begun, an ingester could write to the cluster and make it unusable as a
+  # target, and a service without data would take it for a new installation.
+  replicas: 0
+  {{- else }}
   {{- /* With `helm upgrade --reuse-values`, values that an earlier chart lacked are absent. */}}
   replicas: {{ .values.replicas | default 1 }}
+  {{- end }}
   {{- if .storage }}
   serviceName: {{ include "platbook.fullname" .root }}-{{ .component }}
   # With OrderedReady, a rollout never replaces a pod that fails to start.

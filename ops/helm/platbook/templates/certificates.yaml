@@ -31,10 +31,11 @@ metadata:
 spec:
   ca: {secretName: {{ $name }}-ca}
 {{- end }}
+{{- $members := include "platbook.comps.members" . | fromYamlArray }}
 {{- $services := dict
     "node" (list "node")
     "router" (list "router")
-    "client" (list "ingest" "search" "comps" "alerts" "warehouse" "backup" "kafka")
+    "client" (concat (list "ingest" "search" "comps" "alerts" "warehouse" "backup" "kafka") $members)
     "operator" list }}
 {{- range $role, $components := $services }}
 ---

@@ -9,6 +9,10 @@ metadata:
   {{- end }}
 spec:
   type: {{ $routers.service.type }}
+  {{- if (.Values.restore).from }}
+  # No router is ready during a restore, but the restore itself must reach them.
+  publishNotReadyAddresses: true
+  {{- end }}
   selector:
     {{- include "platbook.selector" $part | nindent 4 }}
   ports:
