@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # Tests the chart's pods as local containers, using compiled programs. See rehearsal/__main__.py.
 #
-#   chaos-tests/kubernetes/rehearse.sh PROGRAMS [--short | --failover | --restore]
+#   chaos-tests/kubernetes/rehearse.sh PROGRAMS [--short | --failover | --identities | --restore]
 #
 # Requires root and runc.
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
-if [[ " $* " == *" --failover "* ]]; then
+if [[ " $* " == *" --failover "* || " $* " == *" --identities "* ]]; then
     POSTGRESQL_BIN=$("$here/../../ops/setup/postgresql.sh")
     # The wheel's copy of librdkafka provides the mock broker.
     pip=$("$here/../../ops/setup/from-pypi.sh" librdkafka confluent-kafka 2.16.1 '*/bin/pip')

@@ -35,6 +35,25 @@ def claims() -> set[str]:
     return {each["metadata"]["uid"] for each in found if "deletionTimestamp" not in each["metadata"]}
 
 
+def check_identities() -> None:
+    """Checks that only an explicit value changes the identity of an installation."""
+    def expect(secret: str) -> None:
+        [console] = [each for each in items("deployments", NAMESPACE) if each["metadata"]["name"] == "platbook-console"]
+        found = console["spec"]["template"]["spec"]["volumes"][0]["secret"]["secretName"]
+        if found != secret:
+            raise SystemExit(f"the console mounts {found} instead of {secret}")
+
+    expect("platbook-client")
+    # cert-manager would have created this Secret, and left it behind.
+    kubectl("create", "secret", "generic", "platbook-client", "--namespace", NAMESPACE)
+    helm("uninstall", "--namespace", NAMESPACE, "--wait")
+    helm("install", str(CHART), "--namespace", NAMESPACE, values=RELEASED)
+    expect("platbook-client")
+    upgrade("tls.identities=perService", "admin.enabled=true")
+    upgrade(flags=("--reset-values",))
+    expect("platbook-console-identity")
+
+
 def check() -> None:
     restricted(NAMESPACE)
     with tempfile.TemporaryDirectory() as directory:
@@ -46,6 +65,7 @@ def check() -> None:
     before = claims()
     upgrade(flags=("--reuse-values",))
     upgrade(flags=("--reset-values",))
+    check_identities()
 
     refuse("still on the alerts volume", *REPLICATED)
     upgrade(*DATABASE, "alerts.database.migrate=true")
@@ -57,6 +77,9 @@ def check() -> None:
     refuse("already runs on PostgreSQL", *DATABASE, "alerts.database.migrate=true")
 
     upgrade(*REPLICATED, "search.engine.url=https://engine", "kafka.parts=2")
+    upgrade(*REPLICATED, "comps.enabled=true")
+    upgrade(*REPLICATED, "comps.enabled=true", "comps.group=comps")
+    upgrade(*REPLICATED, "restore.from=s3://bucket/old", "restore.parts=2", "restore.exchange=s3://bucket/exchange")
     upgrade(*DATABASE)
     if not before <= claims():
         raise SystemExit("an upgrade deleted a volume claim")

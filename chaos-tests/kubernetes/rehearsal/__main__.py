@@ -1,7 +1,7 @@
 """Tests the chart without Kubernetes: installation, upgrade, a zone outage, certificate renewal and
 scaling, all under read and write load. No request may fail.
 
-    chaos-tests/kubernetes/rehearse.sh PROGRAMS [--short | --failover | --restore]
+    chaos-tests/kubernetes/rehearse.sh PROGRAMS [--short | --failover | --identities | --restore]
 
 The flags other than `--short` run the scenario in the module of that name instead.
 
@@ -18,6 +18,7 @@ import tempfile
 import time
 
 import failover
+import identities
 import restore
 from certificates import Authority
 from chart import SHARDS, render
@@ -95,6 +96,8 @@ def main():
     cluster = Cluster(host, Authority(work))
     if "--failover" in sys.argv:
         failover.rehearse(cluster)
+    elif "--identities" in sys.argv:
+        identities.rehearse(cluster)
     elif "--restore" in sys.argv:
         restore.rehearse(cluster)
     else:

@@ -59,9 +59,9 @@ def now_ms() -> int:
 class Tasks:
     """The canaries' tasks. Each returns only when it has succeeded."""
 
-    def __init__(self, host: Host, relay: outside.Relay) -> None:
+    def __init__(self, host: Host, relay: outside.Relay, identity: str = "operator") -> None:
         self.host, self.relay, self.queue = host, relay, outside.aws("sqs", outside.SQS_PORT)
-        secret = host.work / "secrets" / "platbook-operator"
+        secret = host.work / "secrets" / f"platbook-{identity}"
         self.context = ssl.create_default_context(cafile=secret / "ca.crt")
         self.context.load_cert_chain(secret / "tls.crt", secret / "tls.key")
         self.context.check_hostname = False  # Connections are made by IP address.

@@ -18,6 +18,6 @@ Manifest = dict[str, Any]
 
 def render(*values: str) -> list[Manifest]:
     """Returns the manifests that Helm renders for these values."""
-    settings = [word for value in [*SMALL, SHARDS, *values] for word in ("--set", value)]
+    settings = [word for value in [*SMALL, SHARDS, "tls.identities=perService", *values] for word in ("--set", value)]
     text = run("helm", "template", "platbook", str(CHART), "--is-upgrade", "--namespace", "default", *settings)
     return [document for document in yaml.safe_load_all(text) if document]

@@ -13,6 +13,14 @@ tls:
   # certManager: cert-manager issues the certificates from a CA created for this release.
   # secret: use the Secrets RELEASE-node, -router, -client and -operator (see `platbook certs`).
   source: certManager
+  # perService: each service has the Secret RELEASE-SERVICE-identity, and only the permissions it needs.
+  # shared: all services use RELEASE-client, which can write.
+  # auto: an existing installation keeps its choice, and a new one with cert-manager uses perService.
+  # Tools that render without cluster access, such as Argo CD, take every installation for a new one.
+  # Read docs/kubernetes.md before changing this for an existing installation.
+  identities: auto
+  # The domain in the services' SPIFFE IDs. With `secret`, it must equal `platbook certs init --domain`.
+  trustDomain: platbook
   # An existing cert-manager issuer, as {name: ..., kind: ClusterIssuer}. It must allow URI SANs.
   issuer: {}
   # Certificate lifetime. Certificates are renewed after two thirds of it, without a restart.
@@ -226,7 +234,7 @@ alerts:
   tolerations: []
   affinity: {}
 
-# The web application. It has no login, so by default only `kubectl port-forward` can reach it.
+# The web application. By default, it has no sign-in and only `kubectl port-forward` can reach it.
 console:
   enabled: true
   replicas: 1
@@ -245,7 +253,7 @@ console:
   # Supplies PLATBOOK_CONSOLE_SESSION_KEY, PLATBOOK_CONSOLE_OIDC_CLIENT_SECRET and AWS credentials.
   envFrom: []
   # Show the ingesters, warehouse, backup and Kafka bridge on the operations page. With
-  # `tls.source=secret`, the client certificate must name their Services.
+  # `tls.source=secret`, their certificates must name their Services.
   monitor: true
   # Read price histories and trends from `warehouse.to`. Raise the memory limit to 2Gi.
   warehouse: false
@@ -257,6 +265,19 @@ console:
   resources:
     requests: {cpu: 100m, memory: 256Mi}
     limits: {memory: 1Gi}
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+
+# A pod for administrative commands: kubectl exec deployment/RELEASE-admin -- platbook doctor
+# Anyone who may use `exec` or `port-forward` on it can administer the cluster.
+admin:
+  enabled: false
+  replicas: 1
+  resources:
+    requests: {cpu: 50m, memory: 128Mi}
+    limits: {memory: 1Gi}
+  envFrom: []
   nodeSelector: {}
   tolerations: []
   affinity: {}

@@ -106,6 +106,16 @@ fn a_restore_runs_all_parts_at_once_while_the_services_are_stopped() {
 }
 
 #[test]
+fn only_ingesters_can_write_and_existing_installations_keep_their_identity() {
+    passes("identities");
+}
+
+#[test]
+fn the_admin_pod_can_reach_every_service() {
+    passes("administration");
+}
+
+#[test]
 fn an_upgrade_from_each_release_keeps_volumes_and_immutable_fields() {
     passes("upgrade");
 }

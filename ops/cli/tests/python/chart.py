@@ -17,6 +17,7 @@ import string
 import subprocess
 import sys
 import tempfile
+import tomllib
 from collections.abc import Iterator
 from typing import Any
 
@@ -152,6 +153,60 @@ def restore(values: str) -> None:
     assert running == {"platbook-node", "platbook-router"}, running
     assert named(documents, "Service", "platbook-router")["spec"]["publishNotReadyAddresses"]
     assert "publishNotReadyAddresses" not in named(render("--set", values), "Service", "platbook-router")["spec"]
+
+
+def mounted_file(documents: list[Manifest], pod: Manifest, variable: str) -> dict[str, Any]:
+    """Parses the TOML file that an environment variable of the pod names."""
+    [path] = [each["value"] for each in pod["containers"][0]["env"] if each["name"] == variable]
+    return tomllib.loads(named(documents, "ConfigMap", "platbook")["data"][path.removeprefix("/etc/platbook/")])
+
+
+def permissions(documents: list[Manifest]) -> dict[str, set[str]]:
+    """Returns the permissions of each service, after checking that every server has the same rules."""
+    pods = {labels["app.kubernetes.io/component"]: pod for _, labels, pod in workloads(documents)}
+    rules = mounted_file(documents, pods["router"], "PLATBOOK_ACCESS")
+    assert all(mounted_file(documents, pod, "PLATBOOK_ACCESS") == rules for pod in pods.values())
+    return {name: set(rules["certificates"][certificate(documents, pod)["uris"][0]]["allow"])
+            for name, pod in pods.items() if name not in ("node", "router")}
+
+
+def identities(values: str) -> None:
+    public = f"{values},console.operator=false"
+    documents = render("--set", public)
+    granted = permissions(documents)
+    assert [name for name, allowed in granted.items() if allowed & {"write", "operate"}] == ["ingest"], granted
+    assert [name for name, allowed in granted.items() if "users" in allowed] == ["console"], granted
+    assert permissions(render("--set", values))["console"] == {"read", "follow", "users", "operate"}
+    assert "platbook-metrics-identity" in json.dumps(of_kind(documents, "PodMonitor"))
+    assert named(documents, "ConfigMap", "platbook")["data"]["access.toml"] == "[revoked]"
+
+    key = '"spiffe://platbook/platbook/client/platbook-console"'
+    for access, expected in ((f"[certificates.{key}]\nallow = ['read']", {"read"}),
+                             (f"[certificates]\n{key} = {{allow = ['read']}}", {"read"}),
+                             (f"# [certificates.{key}]\n[revoked]\nsubjects = [\n{key}]", granted["console"])):
+        assert permissions(render("--set", public, "--set-literal", f"access={access}"))["console"] == expected, access
+
+    for existing in ("--is-upgrade", "--set=tls.source=secret", "--set=tls.identities=shared"):
+        text = json.dumps(render("--set", public, existing))
+        assert "-identity" not in text and "identities.toml" not in text, existing
+
+
+def administration(values: str) -> None:
+    for choice in ("tls.identities=perService", "tls.identities=shared,console.monitor=false,comps.group="):
+        documents = render("--set", f"{values},admin.enabled=true,{choice}")
+        admin = named(documents, "Deployment", "platbook-admin")["spec"]["template"]["spec"]
+        assert "/operator/" in certificate(documents, admin)["uris"][0]
+        unmonitored = {labels["app.kubernetes.io/component"] for _, labels, _ in workloads(documents)}
+        for entry in mounted_file(documents, admin, "PLATBOOK_CONFIG")["monitor"]:
+            name, host, port = re.split("=https://|:", entry)
+            service = named(documents, "Service", host.removesuffix(".default.svc"))["spec"]
+            component = service["selector"]["app.kubernetes.io/component"]
+            pod = next(pod for _, labels, pod in workloads(documents) if labels["app.kubernetes.io/component"] == component)
+            assert name.split("-")[0] == pod["containers"][0]["args"][0], entry
+            assert int(port) == service["ports"][0]["port"] == pod["containers"][0]["ports"][0]["containerPort"], entry
+            assert host in certificate(documents, pod)["dnsNames"], entry
+            unmonitored.discard(component)
+        assert unmonitored == {"node", "admin"}, unmonitored
 
 
 def render_release(commit: str, chart: pathlib.Path, defaults: pathlib.Path | None = None) -> list[Manifest]:
@@ -323,5 +378,5 @@ def check_cluster(documents: list[Manifest], embedded: list[Manifest], prepare: 
 if sys.argv[1] == "record":
     record(sys.argv[2], pathlib.Path(sys.argv[3]))
 else:
-    CHECKS = (redundancy, members, restore, upgrade, effects, agreement)
+    CHECKS = (redundancy, members, restore, identities, administration, upgrade, effects, agreement)
     {check.__name__: check for check in CHECKS}[sys.argv[1]](sys.argv[2])

@@ -57,6 +57,8 @@ The pod spec of a component. Parameters:
   root, component, args
   values     the component's section of the chart values
   role       the role whose certificate is mounted
+  identity   the service whose certificate replaces it, unless identities are shared
+  router, config  replace the router's URL and the name of the configuration file
   port       the HTTP port; without it the pod has no probes
   storage    whether to mount a persistent volume at /data
   claim      an existing claim for that volume; a StatefulSet supplies its own
@@ -98,10 +100,12 @@ containers:
     args: {{- toYaml .args | nindent 6 }}
     env:
       - {name: PLATBOOK_LOG_FORMAT, value: json}
-      - {name: PLATBOOK_CONFIG, value: /etc/platbook/platbook.toml}
+      - {name: PLATBOOK_CONFIG, value: /etc/platbook/{{ .config | default "platbook" }}.toml}
       - {name: PLATBOOK_TLS, value: /tls}
-      - {name: PLATBOOK_ROUTER, value: {{ include "platbook.router" $root | quote }}}
-      {{- with $root.Values.access }}
+      - {name: PLATBOOK_ROUTER, value: {{ .router | default (include "platbook.router" $root) | quote }}}
+      {{- if eq (include "platbook.identities" $root) "perService" }}
+      - {name: PLATBOOK_ACCESS, value: /etc/platbook/identities.toml}
+      {{- else if $root.Values.access }}
       - {name: PLATBOOK_ACCESS, value: /etc/platbook/access.toml}
       {{- end }}
       {{- with .env }}
@@ -152,7 +156,7 @@ containers:
       {{- end }}
 volumes:
   - name: tls
-    secret: {secretName: {{ include "platbook.fullname" $root }}-{{ .role }}, defaultMode: 0440}
+    secret: {secretName: {{ include "platbook.tlsSecret" . }}, defaultMode: 0440}
   - name: settings
     configMap: {name: {{ include "platbook.fullname" $root }}}
   - name: tmp

@@ -70,13 +70,14 @@ The StatefulSet (with `storage`) or Deployment of a service. Takes the parameter
 {{- $suffix := list .component .part | compact | join "-" }}
 {{- $defaults := dict "suffix" $suffix "role" "client" "startup" (.storage | default false | ternary 3600 600) }}
 {{- $pod := merge (dict "spread" (include "platbook.spread" .)) . $defaults }}
+{{- if not (hasKey . "identity") }}{{ $_ := set $pod "identity" .component }}{{ end }}
 ---
 apiVersion: apps/v1
 kind: {{ .storage | default false | ternary "StatefulSet" "Deployment" }}
 metadata:
   {{- include "platbook.metadata" $pod | nindent 2 }}
 spec:
-  {{- if (.root.Values.restore).from }}
+  {{- if and (.root.Values.restore).from (ne .component "admin") }}
   # Until the restore has begun, an ingester could write to the cluster and make it unusable as a
   # target, and a service without data would take it for a new installation.
   replicas: 0

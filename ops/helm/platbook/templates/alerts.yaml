@@ -49,7 +49,7 @@ exist nowhere else, so the chart refuses changes that would start the service wi
 {{- include "platbook.budget" $part }}
 {{- include "platbook.workload" (set $part "args" $args) }}
 {{- else }}
-{{- $job := dict "root" . "component" "alerts-migrate" "suffix" "alerts-migrate" "role" "client" "storage" true }}
+{{- $job := dict "root" . "component" "alerts-migrate" "suffix" "alerts-migrate" "role" "client" "identity" "alerts" "storage" true }}
 {{- $job = merge $job (pick $part "values" "env" "secret") (dict "claim" (printf "data-%s-0" $name)) }}
 {{- $_ := set $job "args" (list "alerts" "migrate" "--data" "/data/alerts") }}
 ---

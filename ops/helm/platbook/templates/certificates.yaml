@@ -31,34 +31,42 @@ metadata:
 spec:
   ca: {secretName: {{ $name }}-ca}
 {{- end }}
-{{- $members := include "platbook.comps.members" . | fromYamlArray }}
-{{- $services := dict
-    "node" (list "node")
-    "router" (list "router")
-    "client" (concat (list "ingest" "search" "comps" "alerts" "warehouse" "backup" "kafka") $members)
-    "operator" list }}
-{{- range $role, $components := $services }}
+{{- $services := include "platbook.permissions" . | fromYaml }}
+{{- $certificates := dict
+    "node" (dict "hosts" (list "node"))
+    "router" (dict "hosts" (list "router" "router-all"))
+    "client" (dict "hosts" list)
+    "operator" (dict "hosts" $services.console.hosts) }}
+{{- range $identity, $entry := $services }}
+{{- /* The shared certificate keeps all names, because pods serve it until they are replaced. */}}
+{{- $_ := set $certificates.client "hosts" (concat $certificates.client.hosts $entry.hosts) }}
+{{- if eq (include "platbook.identities" $) "perService" }}
+{{- $id := include "platbook.spiffeId" (dict "root" $ "identity" $identity) }}
+{{- $_ := set $certificates (printf "%s-identity" $identity) (set $entry "id" $id) }}
+{{- end }}
+{{- end }}
+{{- range $suffix, $certificate := $certificates }}
 ---
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
-  {{- include "platbook.metadata" (merge (dict "suffix" $role) $part) | nindent 2 }}
+  {{- include "platbook.metadata" (merge (dict "suffix" $suffix) $part) | nindent 2 }}
 spec:
-  secretName: {{ $name }}-{{ $role }}
+  secretName: {{ $name }}-{{ $suffix }}
   duration: {{ $.Values.tls.duration }}
   privateKey: {algorithm: ECDSA, rotationPolicy: Always}
   usages: [digital signature, server auth, client auth]
   # The SPIFFE ID carries the role. Nodes and routers authenticate by it, not by host name.
-  uris: ["spiffe://platbook/platbook/{{ $role }}/{{ $name }}"]
+  uris: [{{ $certificate.id | default (printf "spiffe://platbook/platbook/%s/%s" $suffix $name) | quote }}]
   dnsNames:
     # A fixed server name for clients that connect by IP address, such as Prometheus.
     - platbook
-    {{- range $components }}
+    {{- range $certificate.hosts }}
     - {{ $name }}-{{ . }}
     - {{ $name }}-{{ . }}.{{ $.Release.Namespace }}
     - {{ $name }}-{{ . }}.{{ $.Release.Namespace }}.svc
     {{- end }}
-    {{- if eq $role "router" }}
+    {{- if eq $suffix "router" }}
     {{- range $.Values.routers.hosts }}
     - {{ . | quote }}
     {{- end }}

@@ -26,15 +26,9 @@
 {{- if $console.warehouse }}
 {{- $args = concat $args (list "--warehouse" (required "console.warehouse requires warehouse.to" .Values.warehouse.to)) }}
 {{- end }}
-{{- range $sink := list
-    (dict "component" "ingest" "port" 9091 "enabled" .Values.ingesters.queueUrl)
-    (dict "component" "warehouse" "port" 8084 "enabled" .Values.warehouse.to)
-    (dict "component" "backup" "port" 8085 "enabled" .Values.backup.to)
-    (dict "component" "kafka" "port" 8086 "enabled" .Values.kafka.brokers) }}
-{{- if and $console.monitor $sink.enabled }}
-{{- $sink = merge $sink (dict "root" $ "monitored" true) }}
-{{- $args = concat $args (list "--monitor" (printf "%s=%s" $sink.component (printf $service $sink.component $sink.port))) }}
-{{- include "platbook.endpoint" $sink }}
+{{- if $console.monitor }}
+{{- range include "platbook.workers" . | fromYamlArray }}
+{{- $args = concat $args (list "--monitor" (printf "%s=%s" .component (printf $service .component (int .port)))) }}
 {{- end }}
 {{- end }}
 {{- $_ := set $part "args" $args }}

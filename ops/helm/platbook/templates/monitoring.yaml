@@ -1,4 +1,4 @@
-{{- $name := include "platbook.fullname" . }}
+{{- $secret := include "platbook.tlsSecret" (dict "root" . "role" "client" "identity" "metrics") }}
 {{- $part := dict "root" . "component" "monitoring" }}
 {{- $labels := .Values.monitoring.labels }}
 {{- if .Values.monitoring.scrape }}
@@ -17,9 +17,9 @@ spec:
       scheme: https
       tlsConfig:
         serverName: platbook
-        ca: {secret: {name: {{ $name }}-client, key: ca.crt}}
-        cert: {secret: {name: {{ $name }}-client, key: tls.crt}}
-        keySecret: {name: {{ $name }}-client, key: tls.key}
+        ca: {secret: {name: {{ $secret }}, key: ca.crt}}
+        cert: {secret: {name: {{ $secret }}, key: tls.crt}}
+        keySecret: {name: {{ $secret }}, key: tls.key}
 {{- end }}
 {{- if .Values.monitoring.alarms }}
 ---

@@ -16,7 +16,7 @@
 {{- $values := set (omit .Values.backup "resources") "resources" ($restore.resources | default dict) }}
 {{- /* A Job's pods are immutable, so each revision has its own Job, which resumes the previous one. */}}
 {{- $part := dict "root" . "component" "restore" "suffix" (printf "restore-%d" .Release.Revision) }}
-{{- $part = merge $part (dict "values" $values "args" $args "role" "client" "account" "backup" "scratch" $restore) }}
+{{- $part = merge $part (dict "values" $values "args" $args "role" "client" "identity" "restore" "account" "backup" "scratch" $restore) }}
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -20,7 +20,7 @@ consumer group of indexers on OpenSearch. */}}
 {{- end }}
 {{- if $engine.caSecret }}{{ $args = concat $args (list "--engine-ca" "/secrets/ca.crt") }}{{ end }}
 
-{{- $indexer := dict "root" . "component" "indexer" "port" 8081 "args" (concat $args (list "--role" "indexer")) }}
+{{- $indexer := dict "root" . "component" "indexer" "identity" "search" "port" 8081 "args" (concat $args (list "--role" "indexer")) }}
 {{- with $engine.shards }}
 {{- $_ := set $indexer "args" (concat $indexer.args (list "--engine-shards" (toString (int .)))) }}
 {{- end }}

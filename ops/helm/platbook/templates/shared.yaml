@@ -19,6 +19,13 @@ data:
   {{- with .Values.access }}
   access.toml: {{ . | quote }}
   {{- end }}
+  {{- if eq (include "platbook.identities" .) "perService" }}
+  # Pods of an earlier release may still read access.toml, and would reject the permission `users`.
+  identities.toml: {{ include "platbook.access" . | quote }}
+  {{- end }}
+  {{- if (.Values.admin).enabled }}
+  admin.toml: {{ include "platbook.admin.settings" . | quote }}
+  {{- end }}
 {{- if .Values.networkPolicy.enabled }}
 {{- $nodes := dict "root" . "component" "node" "suffix" "node" }}
 ---

@@ -21,5 +21,5 @@ spec:
         {{- include "platbook.labels" $labels | nindent 8 }}
     spec:
       restartPolicy: Never
-      {{- include "platbook.pod" (dict "root" $ "component" "warehouse" "values" $.Values.warehouse "role" "client" "args" $args) | nindent 6 }}
+      {{- include "platbook.pod" (dict "root" $ "component" "warehouse" "values" $.Values.warehouse "role" "client" "identity" "warehouse" "args" $args) | nindent 6 }}
 {{- end }}
