@@ -18,7 +18,8 @@ SETS = {
         "ingesters.queueUrl=https://sqs.us-west-2.amazonaws.com/1/listings", "kafka.brokers=kafka:9092",
         "warehouse.to=s3://bucket/warehouse", "backup.to=s3://bucket/backup", "access=revoked = []",
         "console.exposed=true", "console.operator=true", "monitoring.scrape=true", "monitoring.alarms=true",
-        "monitoring.dashboard=true", "monitoring.labels.release=prometheus"],
+        "monitoring.dashboard=true", "monitoring.labels.release=prometheus", "admin.enabled=true",
+        "console.ingress.host=homes.example", "console.proxyAuthenticates=true", "alerts.ingress.host=homes.example"],
 }
 
 

@@ -35,6 +35,18 @@ access: ""
 # should be (`preferred`). With `required`, hosts need zone labels. Nodes have their own settings.
 zoneSpread: preferred
 
+# Settings for every pod. The section of each component, such as `nodes` or `search`, accepts the same
+# keys, which add to these and take precedence.
+pods:
+  podAnnotations: {}
+  priorityClassName: ""
+  # Overrides fields of the chart's security context, such as runAsUser and fsGroup.
+  podSecurityContext: {}
+  # Entries of the container's `env` and `volumeMounts`, and of the pod's `volumes`.
+  extraEnv: []
+  extraVolumeMounts: []
+  extraVolumes: []
+
 # Storage nodes. With three or more, each listing has three replicas. One node has no redundancy.
 nodes:
   replicas: 3
@@ -68,6 +80,8 @@ routers:
   service: {type: ClusterIP, port: 8443, annotations: {}}
   # Additional DNS names for the router's certificate.
   hosts: []
+  # An Ingress, if `host` is set. Its controller must connect with HTTPS, and its clients need tokens.
+  ingress: {host: "", className: "", tlsSecret: "", annotations: {}}
   nodeSelector: {}
   tolerations: []
   affinity: {}
@@ -96,6 +110,9 @@ warehouse:
     command: ""
     parts: 16
     parallelism: 4
+    # Each pod's volume for temporary files. Empty uses the host's disk.
+    storage: ""
+    storageClass: ""
   resources:
     requests: {cpu: 500m, memory: 2Gi}
     limits: {memory: 2Gi}
@@ -225,6 +242,8 @@ alerts:
   # Concurrent SMTP connections and emails per second, per replica. 0 selects the program's default.
   smtpConnections: 0
   smtpRate: 0
+  # An Ingress for the links in emails, if `host` is set. Its controller must connect with HTTPS.
+  ingress: {host: "", className: "", tlsSecret: "", annotations: {}}
   resources:
     requests: {cpu: 500m, memory: 2Gi}
     limits: {memory: 2Gi}
@@ -240,6 +259,10 @@ console:
   replicas: 1
   # Serve HTTP through a Service, for a proxy that adds TLS. Without `signIn`, it must authenticate too.
   exposed: false
+  # An Ingress, if `host` is set. It requires `exposed`, and either `signIn` or `proxyAuthenticates`.
+  ingress: {host: "", className: "", tlsSecret: "", annotations: {}}
+  # Confirms that the Ingress has its own login.
+  proxyAuthenticates: false
   # Allow cluster administration from the web application.
   operator: false
   # Anonymous browsing with private accounts, by email link, OpenID Connect or both. Requires alerts.

@@ -13,6 +13,8 @@ const ALL: &str = "ingesters.queueUrl=https://sqs.us-west-2.amazonaws.com/1/list
                    console.exposed=true,console.operator=true,console.signIn.email=true,\
                    console.signIn.publicUrl=https://homes.example,console.warehouse=true,\
                    console.envFrom[0].secretRef.name=key,console.mapVolume.configMap.name=map,\
+                   console.ingress.host=homes.example,console.ingress.tlsSecret=homes,\
+                   alerts.ingress.host=homes.example,routers.ingress.host=api.example,\
                    routers.autoscaling.enabled=true,nodes.drain=always,nodes.replicas=5,\
                    monitoring.alarms=true,monitoring.scrape=true,monitoring.dashboard=true,\
                    monitoring.labels.release=prometheus,access=[revoked]";
@@ -70,6 +72,7 @@ fn every_manifest_matches_the_kubernetes_schema() {
     assert!(linted.status.success(), "{}", String::from_utf8_lossy(&linted.stdout));
     let replicated = format!("{ALL},{REPLICATED}");
     let changing = "search.engine.url=https://engine,search.engine.buildOnly=true,\
+                    admin.enabled=true,tls.identities=perService,pods.priorityClassName=high,\
                     alerts.enabled=true,alerts.database.secret=database,\
                     alerts.database.migrate=true,settings=alerts.smtp = 'smtp://relay'";
     let job = "warehouse.to=s3://bucket/a,warehouse.job.command=verify,warehouse.job.parts=8";
@@ -113,6 +116,11 @@ fn only_ingesters_can_write_and_existing_installations_keep_their_identity() {
 #[test]
 fn the_admin_pod_can_reach_every_service() {
     passes("administration");
+}
+
+#[test]
+fn pod_settings_reach_every_pod_and_ingresses_reach_their_services() {
+    passes("customisation");
 }
 
 #[test]
@@ -170,6 +178,9 @@ fn unsafe_and_unknown_values_are_rejected() {
         ("search.engine.url=https://user:password@engine", "contains a password"),
         ("search.engine.url=https://user:pa$s@engine", "contains a password"),
         ("search.replicas=0", "/search/replicas"),
+        ("console.exposed=true,console.ingress.host=a.example", "requires console.signIn"),
+        ("console.ingress.host=a.example", "console.exposed"),
+        ("alerts.ingress.host=a.example", "requires alerts.enabled"),
         ("comps.group=a/b", "/comps/group"),
         ("restore.from=s3://bucket/a,restore.parts=2", "requires restore.exchange"),
         ("restore.from=s3://bucket/a/,backup.to=s3://bucket/a", "must differ from restore.from"),

@@ -209,6 +209,35 @@ def administration(values: str) -> None:
         assert unmonitored == {"node", "admin"}, unmonitored
 
 
+def customisation(values: str) -> None:
+    volume, mount = {"name": "ca", "configMap": {"name": "ca"}}, {"name": "ca", "mountPath": "/ca"}
+    common = {"priorityClassName": "common", "podAnnotations": {"a": "common", "b": "common"},
+              "extraEnv": [{"name": "A", "value": "common"}, {"name": "B", "value": "common"}],
+              "extraVolumes": [volume], "extraVolumeMounts": [mount], "podSecurityContext": {"runAsUser": 1000680000}}
+    documents = render("--is-upgrade", "--set-json", f"pods={json.dumps(common)}", "--set", values,
+                       "--set", "admin.enabled=true,warehouse.job.command=verify,nodes.priorityClassName=own",
+                       "--set", "nodes.podAnnotations.b=own,nodes.extraEnv[0].name=B,nodes.extraEnv[0].value=own")
+    for each in of_kind(documents, "Deployment", "StatefulSet", "Job", "Pod"):
+        name, template = each["metadata"]["name"], each["spec"].get("template", each)
+        annotations, pod = template["metadata"]["annotations"], template["spec"]
+        container = pod["containers"][0]
+        expected = "own" if name == "platbook-node" else "common"
+        assert (annotations["a"], annotations["b"], pod["priorityClassName"]) == ("common", expected, expected), name
+        assert [entry["value"] for entry in container["env"] if entry["name"] in ("A", "B")] == ["common", expected], name
+        assert volume in pod["volumes"] and mount in container["volumeMounts"], name
+        assert repr(pod["securityContext"]["runAsUser"]) == "1000680000" and pod["securityContext"]["runAsNonRoot"], name
+        if each["kind"] in ("Deployment", "StatefulSet"):
+            local = ",".join(entry["name"] for entry in pod["volumes"] if "emptyDir" in entry)
+            assert annotations["cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes"] == local, name
+
+    routes = {path["path"]: path["backend"]["service"] for each in of_kind(documents, "Ingress")
+              for path in each["spec"]["rules"][0]["http"]["paths"]}
+    assert {path: backend["name"].removeprefix("platbook-") for path, backend in routes.items()} == {
+        "/": "console", "/v1": "router", "/u": "alerts", "/c": "alerts", "/b": "alerts"}
+    for backend in routes.values():
+        assert named(documents, "Service", backend["name"])["spec"]["ports"][0]["name"] == backend["port"]["name"]
+
+
 def render_release(commit: str, chart: pathlib.Path, defaults: pathlib.Path | None = None) -> list[Manifest]:
     """Renders every installation of a release. `defaults` is the chart for the one that sets no sizes."""
     documents = []
@@ -378,5 +407,5 @@ def check_cluster(documents: list[Manifest], embedded: list[Manifest], prepare: 
 if sys.argv[1] == "record":
     record(sys.argv[2], pathlib.Path(sys.argv[3]))
 else:
-    CHECKS = (redundancy, members, restore, identities, administration, upgrade, effects, agreement)
+    CHECKS = (redundancy, members, restore, identities, administration, customisation, upgrade, effects, agreement)
     {check.__name__: check for check in CHECKS}[sys.argv[1]](sys.argv[2])

@@ -37,9 +37,41 @@ labels:
 https://{{ include "platbook.fullname" . }}-router.{{ .Release.Namespace }}.svc:{{ .Values.routers.service.port }}
 {{- end }}
 
-{{/* Restarts pods when the configuration changes. Certificate renewal needs no restart. */}}
-{{- define "platbook.checksum" -}}
-platbook/settings: {{ printf "%s\n%s" .Values.settings .Values.access | sha256sum }}
+{{/* Combines the section `pods` with the same keys of a component, which take precedence. */}}
+{{- define "platbook.podSettings" -}}
+{{- $common := .root.Values.pods | default dict }}
+{{- $own := .values | default dict }}
+{{- $settings := dict "priorityClassName" ($own.priorityClassName | default $common.priorityClassName) }}
+{{- range $key := list "podAnnotations" "podSecurityContext" }}
+{{- $_ := set $settings $key (mergeOverwrite (get $common $key | default dict | deepCopy) (get $own $key | default dict)) }}
+{{- end }}
+{{- range $key, $id := dict "extraEnv" "name" "extraVolumes" "name" "extraVolumeMounts" "mountPath" }}
+{{- $taken := list }}
+{{- range get $own $key | default list }}{{ $taken = append $taken (get . $id) }}{{ end }}
+{{- $inherited := list }}
+{{- range get $common $key | default list }}
+{{- if not (has (get . $id) $taken) }}{{ $inherited = append $inherited . }}{{ end }}
+{{- end }}
+{{- $_ := set $settings $key (concat $inherited (get $own $key | default list)) }}
+{{- end }}
+{{- toYaml $settings }}
+{{- end }}
+
+{{/*
+The annotations of a server's pods. The checksum restarts them when the configuration changes;
+certificate renewal needs no restart. The Cluster Autoscaler never removes a host that has an
+emptyDir, unless the volume is declared disposable.
+*/}}
+{{- define "platbook.annotations" -}}
+{{- $defaults := dict "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes" "tmp"
+    "platbook/settings" (printf "%s\n%s" .root.Values.settings .root.Values.access | sha256sum) }}
+{{- mergeOverwrite $defaults (include "platbook.podSettings" . | fromYaml).podAnnotations | toYaml }}
+{{- end }}
+
+{{/* The annotations of a pod that runs to completion, and would lose its work in an eviction. */}}
+{{- define "platbook.jobAnnotations" -}}
+{{- $defaults := dict "cluster-autoscaler.kubernetes.io/safe-to-evict" "false" }}
+{{- mergeOverwrite $defaults (include "platbook.podSettings" . | fromYaml).podAnnotations | toYaml }}
 {{- end }}
 
 {{/* The components that have their own ServiceAccount, separated by spaces. */}}
@@ -69,19 +101,19 @@ The pod spec of a component. Parameters:
 */}}
 {{- define "platbook.pod" -}}
 {{- $root := .root -}}
+{{- $settings := include "platbook.podSettings" . | fromYaml -}}
 enableServiceLinks: false
 automountServiceAccountToken: false
 {{- $account := .account | default .component }}
 {{- $hasAccount := has $account (include "platbook.accounts" $root | splitList " ") }}
 serviceAccountName: {{ include "platbook.fullname" $root }}{{ if $hasAccount }}-{{ $account }}{{ end }}
 terminationGracePeriodSeconds: {{ .grace | default 30 }}
-securityContext:
-  runAsNonRoot: true
-  runAsUser: 65532
-  runAsGroup: 65532
-  fsGroup: 65532
-  fsGroupChangePolicy: OnRootMismatch
-  seccompProfile: {type: RuntimeDefault}
+{{- $security := dict "runAsNonRoot" true "runAsUser" 65532 "runAsGroup" 65532 "fsGroup" 65532
+    "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") }}
+securityContext: {{- mergeOverwrite $security $settings.podSecurityContext | toYaml | nindent 2 }}
+{{- with $settings.priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
 {{- with $root.Values.imagePullSecrets }}
 imagePullSecrets: {{- toYaml . | nindent 2 }}
 {{- end }}
@@ -107,6 +139,9 @@ containers:
       - {name: PLATBOOK_ACCESS, value: /etc/platbook/identities.toml}
       {{- else if $root.Values.access }}
       - {name: PLATBOOK_ACCESS, value: /etc/platbook/access.toml}
+      {{- end }}
+      {{- with $settings.extraEnv }}
+      {{- toYaml . | nindent 6 }}
       {{- end }}
       {{- with .env }}
       {{- . | trim | nindent 6 }}
@@ -154,6 +189,9 @@ containers:
       {{- if .storage }}
       - {name: data, mountPath: /data}
       {{- end }}
+      {{- with $settings.extraVolumeMounts }}
+      {{- toYaml . | nindent 6 }}
+      {{- end }}
 volumes:
   - name: tls
     secret: {secretName: {{ include "platbook.tlsSecret" . }}, defaultMode: 0440}
@@ -179,6 +217,9 @@ volumes:
   {{- with .claim }}
   - name: data
     persistentVolumeClaim: {claimName: {{ . }}}
+  {{- end }}
+  {{- with $settings.extraVolumes }}
+  {{- toYaml . | nindent 2 }}
   {{- end }}
   {{- with .values.mapVolume }}
   - name: map

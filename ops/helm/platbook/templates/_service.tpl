@@ -107,7 +107,7 @@ spec:
         platbook/part: {{ . }}
         {{- end }}
       annotations:
-        {{- include "platbook.checksum" .root | nindent 8 }}
+        {{- include "platbook.annotations" . | nindent 8 }}
     spec:
       {{- include "platbook.pod" $pod | nindent 6 }}
   {{- if .storage }}

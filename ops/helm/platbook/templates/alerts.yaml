@@ -68,6 +68,8 @@ spec:
     metadata:
       labels:
         {{- include "platbook.labels" $job | nindent 8 }}
+      annotations:
+        {{- include "platbook.jobAnnotations" $job | nindent 8 }}
     spec:
       restartPolicy: Never
       {{- include "platbook.pod" $job | nindent 6 }}

@@ -27,6 +27,8 @@ spec:
     metadata:
       labels:
         {{- include "platbook.labels" $part | nindent 8 }}
+      annotations:
+        {{- include "platbook.jobAnnotations" $part | nindent 8 }}
     spec:
       restartPolicy: Never
       {{- $values := dict "resources" (dict "requests" (dict "cpu" "100m" "memory" "128Mi")) }}

@@ -32,7 +32,7 @@ spec:
       labels:
         {{- include "platbook.labels" $part | nindent 8 }}
       annotations:
-        {{- include "platbook.checksum" . | nindent 8 }}
+        {{- include "platbook.annotations" $part | nindent 8 }}
     spec:
       {{- $env := include "platbook.nodes.env" (dict "root" . "name" $name) }}
       {{- $spread := include "platbook.nodes.spread" $part }}

@@ -33,6 +33,8 @@ spec:
     metadata:
       labels:
         {{- include "platbook.labels" $part | nindent 8 }}
+      annotations:
+        {{- include "platbook.jobAnnotations" $part | nindent 8 }}
     spec:
       restartPolicy: Never
       {{- include "platbook.pod" $part | nindent 6 }}

@@ -36,7 +36,7 @@ spec:
       labels:
         {{- include "platbook.labels" $part | nindent 8 }}
       annotations:
-        {{- include "platbook.checksum" . | nindent 8 }}
+        {{- include "platbook.annotations" $part | nindent 8 }}
     spec:
       {{- $nodes := regexReplaceAll "[0-9]+=" (include "platbook.founders" .) "" }}
       {{- $args := list "router" "--listen" "[::]:8443" "--nodes" $nodes }}

@@ -19,7 +19,9 @@ spec:
     metadata:
       labels:
         {{- include "platbook.labels" $labels | nindent 8 }}
+      annotations:
+        {{- include "platbook.jobAnnotations" (dict "root" $ "values" $.Values.warehouse) | nindent 8 }}
     spec:
       restartPolicy: Never
-      {{- include "platbook.pod" (dict "root" $ "component" "warehouse" "values" $.Values.warehouse "role" "client" "identity" "warehouse" "args" $args) | nindent 6 }}
+      {{- include "platbook.pod" (dict "root" $ "component" "warehouse" "values" $.Values.warehouse "role" "client" "identity" "warehouse" "args" $args "scratch" $job) | nindent 6 }}
 {{- end }}

@@ -7,6 +7,7 @@ metadata:
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation
+    {{- include "platbook.jobAnnotations" $part | nindent 4 }}
 spec:
   restartPolicy: Never
   {{- $values := dict "resources" (dict "requests" (dict "cpu" "100m" "memory" "128Mi")) }}
