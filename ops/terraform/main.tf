@@ -88,6 +88,14 @@ module "cluster" {
       min_size       = 1
       desired_size   = 2
       max_size       = 8
+
+      # This disk holds each pod's /tmp. The module ignores `disk_size` with its own launch template.
+      block_device_mappings = {
+        root = {
+          device_name = "/dev/xvda"
+          ebs         = { volume_size = var.machine_disk_gib, volume_type = "gp3", encrypted = true }
+        }
+      }
     }
   }
 }

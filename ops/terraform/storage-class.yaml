@@ -9,7 +9,8 @@ allowVolumeExpansion: true
 # Provision each volume in the zone where its pod is scheduled.
 volumeBindingMode: WaitForFirstConsumer
 ---
-# Storage nodes get the throughput and IOPS that `platbook plan` assumes. Plain gp3 has a quarter of the throughput.
+# The throughput and IOPS that `platbook plan` assumes by default. Plain gp3 has a quarter of the throughput.
+# The machine has its own limit: r7g.2xlarge sustains 312.5 MB/s, so plan it with --disk-writes 312M.
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata:

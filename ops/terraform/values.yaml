@@ -24,7 +24,9 @@ routers:
       service.beta.kubernetes.io/aws-load-balancer-internal: "true"
       service.beta.kubernetes.io/aws-load-balancer-scheme: internal
       service.beta.kubernetes.io/aws-load-balancer-cross-zone-load-balancing-enabled: "true"
-warehouse: {replicas: 2}
+warehouse:
+  replicas: 2
+  job: {storage: 500Gi, storageClass: gp3}
 backup: {replicas: 2, group: backup}
 search: {replicas: 2, storageClass: gp3}
 restore: {storageClass: gp3}
@@ -39,5 +41,6 @@ console:
   replicas: 2
   warehouse: true
   resources:
-    limits: {memory: 1Gi}
+    limits: {memory: 2Gi}
+admin: {enabled: true, replicas: 2}
 monitoring: {dashboard: true}

@@ -23,7 +23,13 @@ variable "provider_key_arns" {
 variable "machine" {
   type        = string
   default     = "r7g.2xlarge"
-  description = "EC2 instance type. Use `platbook plan` to size it for a workload."
+  description = "EC2 instance type. Give `platbook plan` its cores, memory and baseline EBS throughput."
+}
+
+variable "machine_disk_gib" {
+  type        = number
+  default     = 200
+  description = "Each machine's root disk, which holds images and the temporary files of pods."
 }
 
 variable "database" {

@@ -363,6 +363,9 @@ def agreement(_values: str) -> None:
         documents = render(*words, chart=ROOT / install[3], release=install[2])
         embedded = render(*words, "--set", "search.engine.url=,alerts.database.secret=,alerts.replicas=1")
     check_redundant(documents)
+    for name in ("platbook-console", "platbook-alerts"):
+        pod = named(documents, "Deployment", name)["spec"]["template"]["spec"]
+        assert "--comps" in pod["containers"][0]["args"], f"{name} has no valuations"
     check_roles(documents, module, names["release"])
     check_cluster(documents, embedded, prepare)
 
