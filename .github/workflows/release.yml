@@ -1,5 +1,5 @@
 # For a release/VERSION branch: builds packages and an image for both architectures, tests
-# installation and upgrade on kind, and deploys to EKS after manual approval.
+# installation and upgrade on kind, publishes the packages, and deploys to EKS after manual approval.
 name: release
 
 on:
@@ -57,9 +57,11 @@ jobs:
           docker tag "$built" "${IMAGE,,}:$GITHUB_SHA-$ARCH"
           docker push "${IMAGE,,}:$GITHUB_SHA-$ARCH"
           digest=$(docker inspect --format '{{index .RepoDigests 0}}' "${IMAGE,,}:$GITHUB_SHA-$ARCH")
-          echo "tag=${built##*:}" >>"$GITHUB_OUTPUT"
-          echo "name=${IMAGE,,}" >>"$GITHUB_OUTPUT"
-          echo "digest=${digest#*@}" >>"$GITHUB_OUTPUT"
+          {
+              echo "tag=${built##*:}"
+              echo "name=${IMAGE,,}"
+              echo "digest=${digest#*@}"
+          } >>"$GITHUB_OUTPUT"
       - name: Sign the image
         uses: actions/attest-build-provenance@4d101475d8b20a2381f78447822ac1eab6504dd8 # v4.2.2
         with:
@@ -70,6 +72,12 @@ jobs:
         uses: actions/attest-build-provenance@4d101475d8b20a2381f78447822ac1eab6504dd8 # v4.2.2
         with:
           subject-path: dist/*
+      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
+        with:
+          name: packages-${{ matrix.arch }}
+          path: dist/*
+          if-no-files-found: error
+          overwrite: true
 
   image:
     needs: build
@@ -104,6 +112,32 @@ jobs:
           echo "$GITHUB_TOKEN" | docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
           docker pull --quiet "${IMAGE,,}:$GITHUB_SHA"
           chaos-tests/kubernetes/kind/try.sh "${IMAGE,,}" "$GITHUB_SHA"
+
+  # Only this job can write to the repository, and it runs none of the repository's code.
+  publish:
+    needs: [build, kind]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@d3f86a106a0bac45b974a628896c90dbdf5c8093 # v4.3.0
+        with:
+          pattern: packages-*
+          merge-multiple: true
+          path: dist
+      - name: Publish the signed packages
+        env:
+          TAG: ${{ needs.build.outputs.tag }}
+          GH_TOKEN: ${{ secrets.GITHUB_TOKEN }}
+          GH_REPO: ${{ github.repository }}
+        run: |
+          if gh release view "v$TAG" >/dev/null 2>&1; then
+              gh release upload "v$TAG" dist/* --clobber
+          else
+              gh release create "v$TAG" dist/* --target "$GITHUB_SHA" --title "Platbook $TAG" \
+                  --notes "The image is \`${IMAGE,,}:$TAG\`. Verify a package with \`gh attestation verify FILE --repo $GH_REPO\`."
+          fi
 
   deploy:
     needs: kind
