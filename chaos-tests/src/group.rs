@@ -1,13 +1,15 @@
 //! Runs two consumer group members as processes. Every change must reach at least one of them, even
 //! if they are killed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::time::Duration;
 
+use platbook_protocol::status::{GroupShard, GroupStatus, ShardStatus};
 use serde_json::{Value, json};
 
 use crate::process::{Process, Program};
+use crate::status::{cluster_status, fetch};
 use crate::{Cluster, Error, http, wait};
 
 /// The names of the group and its members.
@@ -54,14 +56,14 @@ impl GroupMembers {
     pub(crate) async fn end(mut self, router: &str) -> Result<(usize, Vec<String>), Error> {
         let path = format!("/v1/groups/{GROUP}");
         let shown = wait::until("the group has caught up", CATCH_UP_TIMEOUT, async || {
-            let shown = http::get(router, &path, &[]).await.map_err(|e| e.to_string())?.json();
-            match shown["lag"].as_str() {
-                Some("0") => Ok(shown),
-                _ => Err(format!("the group's lag is {}", shown["lag"])),
+            let shown: GroupStatus = fetch(router, &path).await.map_err(|e| e.to_string())?;
+            match shown.summary.lag {
+                Some(0) => Ok(shown),
+                lag => Err(format!("the group's lag is {lag:?}")),
             }
         })
         .await?;
-        let status = http::get(router, "/v1/cluster", &[]).await?.json();
+        let status = cluster_status(router).await?;
         for process in &mut self.members {
             process.kill()?;
             self.logs.push(process.log());
@@ -72,7 +74,7 @@ impl GroupMembers {
                 .map_err(|source| Error::File { path: path.clone(), source })?;
             received.extend(text.lines().filter_map(change));
         }
-        let missing = missing(&shown, &status, &received);
+        let missing = missing(&shown.shards, &status.shards, &received);
         Ok((received.len(), missing))
     }
 }
@@ -96,13 +98,11 @@ fn number(text: &Value) -> Option<u64> {
 }
 
 /// Reports the changes, since each shard's creation, that no member received.
-fn missing(group: &Value, status: &Value, received: &BTreeSet<(u64, u64)>) -> Vec<String> {
-    let shards = |of: &Value| of["shards"].as_array().cloned().unwrap_or_default();
-    let born = |shard: &Value| Some((shard["id"].as_u64()?, number(&shard["split_from"]["seq"])?));
-    let born: BTreeMap<u64, u64> = shards(status).iter().filter_map(born).collect();
-    let lost = shards(group).into_iter().filter_map(|shard| {
-        let id = shard["shard"].as_u64()?;
-        let all = born.get(&id).copied().unwrap_or(0) + 1..=number(&shard["newest"])?;
+fn missing(group: &[GroupShard], shards: &[ShardStatus], received: &BTreeSet<(u64, u64)>) -> Vec<String> {
+    let lost = group.iter().filter_map(|shard| {
+        let id = u64::from(shard.shard.0);
+        let born = shards.iter().find(|one| one.id == shard.shard).and_then(ShardStatus::split_at);
+        let all = born.unwrap_or(0) + 1..=shard.progress.as_ref().ok()?.newest;
         let lost: Vec<u64> = all.filter(|seq| !received.contains(&(id, *seq))).collect();
         let first = lost.first()?;
         let count = lost.len();
@@ -113,12 +113,19 @@ fn missing(group: &Value, status: &Value, received: &BTreeSet<(u64, u64)>) -> Ve
 
 #[cfg(test)]
 mod tests {
+    use platbook_protocol::ShardId;
+    use platbook_protocol::status::{Progress, SplitOrigin};
+
     use super::*;
 
     #[test]
     fn missing_changes_are_reported_unless_they_predate_the_split() {
-        let status = json!({"shards": [{"id": 1}, {"id": 2, "split_from": {"seq": "3"}}]});
-        let group = json!({"shards": [{"shard": 1, "newest": "2"}, {"shard": 2, "newest": "5"}]});
+        let split_from = Some(SplitOrigin { shard: ShardId(1), seq: Some(3) });
+        let status = [ShardStatus { id: ShardId(2), split_from, ..ShardStatus::default() }];
+        let group = [(1, 2), (2, 5)].map(|(shard, newest)| GroupShard {
+            shard: ShardId(shard),
+            progress: Ok(Progress { newest, ..Progress::default() }),
+        });
         let lines = [
             r#"{"shard":1,"seq":"1"}"#,
             r#"{"shard":1,"seq":"2"}"#,

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::cluster::{free_addresses, ready};
 use crate::links::proxy::Proxy;
 use crate::process::{Process, Program};
-use crate::status::Status;
+use crate::status::{Status, cluster_status};
 use crate::{Cluster, Error, http, wait};
 
 /// Timeout for a drain, split or rebalance to complete.
@@ -31,12 +31,8 @@ impl Cluster {
         self.last_id += 1;
         let order = json!({"node": self.last_id, "address": advertised});
         self.order("add-node", &order).await?;
-        let status = http::get(&self.router_address, "/v1/cluster", &[]).await?.json();
-        let peer = |node: &Value| {
-            format!("{}={}", node["id"], node["address"].as_str().unwrap_or_default())
-        };
-        let peers: Vec<String> =
-            status["nodes"].as_array().into_iter().flatten().map(peer).collect();
+        let nodes = cluster_status(&self.router_address).await?.nodes;
+        let peers: Vec<String> = nodes.iter().map(|node| format!("{}={}", node.id, node.address)).collect();
         let old = self.nodes[beside].program();
         let program = colocated_node(old, self.last_id, [&listen, &advertised, &peers.join(",")]);
         self.nodes.push(Process::start(program)?);
@@ -91,14 +87,12 @@ impl Cluster {
     pub async fn rebuild_replica(&self, draw: u64) -> Result<String, Error> {
         let what = "a replica rebuild is accepted";
         wait::until(what, MOVED_WITHIN, async || {
-            let status = http::get(&self.router_address, "/v1/cluster", &[]).await;
-            let status = status.map_err(|error| error.to_string())?.json();
-            let shards = status["shards"].as_array().ok_or("no status")?;
+            let status = cluster_status(&self.router_address).await;
+            let shards = status.map_err(|error| error.to_string())?.shards;
             let shard = &shards[draw as usize % shards.len().max(1)];
-            let replicas = shard["replicas"].as_array().ok_or("no replicas")?;
-            let follower = replicas.iter().find(|replica| replica["node"] != shard["leader"]);
+            let follower = shard.replicas.iter().find(|replica| Some(replica.node) != shard.leader);
             let follower = follower.ok_or("no follower")?;
-            let (id, replica, on) = (&shard["id"], &follower["replica"], &follower["node"]);
+            let (id, replica, on) = (shard.id, follower.replica, follower.node);
             let order = json!({"shard": id, "replica": replica, "on": on}).to_string();
             let path = "/v1/cluster/replace-replica";
             let response = http::post(&self.router_address, path, &[], order).await;
@@ -164,13 +158,7 @@ impl Cluster {
 
     /// Counts the replicas on the node with the given id.
     async fn replicas_of(&self, id: u64) -> Result<usize, Error> {
-        let status = http::get(&self.router_address, "/v1/cluster", &[]).await?.json();
-        let shards = status["shards"].as_array().ok_or_else(|| Error::Malformed {
-            what: "status of the cluster".to_string(),
-            reason: status.to_string(),
-        })?;
-        let replicas = shards.iter().flat_map(|shard| shard["replicas"].as_array()).flatten();
-        Ok(replicas.filter(|replica| replica["node"] == id).count())
+        Ok(cluster_status(&self.router_address).await?.replicas_on(id.into()))
     }
 
     /// Returns the id of the node at the given index.

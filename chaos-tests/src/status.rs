@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use serde::de::DeserializeOwned;
+use platbook_protocol::status::ClusterStatus;
 use serde::Deserialize;
 
 use crate::{Error, Scrape, http};
@@ -43,14 +45,33 @@ struct Replica {
     term: u64,
 }
 
+/// Fetches the complete status from the router at `address`.
+pub(crate) async fn cluster_status(address: &str) -> Result<ClusterStatus, Error> {
+    fetch(address, "/v1/cluster").await
+}
+
+pub(crate) async fn fetch<T: DeserializeOwned>(address: &str, path: &str) -> Result<T, Error> {
+    let response = http::get(address, path, &[]).await?;
+    serde_json::from_slice(&response.body).map_err(|error| Error::Malformed {
+        what: format!("GET {path} ({} {})", response.status, response.text()),
+        reason: error.to_string(),
+    })
+}
+
 impl Status {
     /// Fetches the status from the router at `address`.
     pub async fn of(address: &str) -> Result<Status, Error> {
-        let response = http::get(address, "/v1/cluster", &[]).await?;
-        serde_json::from_slice(&response.body).map_err(|error| Error::Malformed {
-            what: format!("status of the cluster ({} {})", response.status, response.text()),
-            reason: error.to_string(),
-        })
+        let shards = cluster_status(address).await?.shards.into_iter().map(|shard| {
+            let reports = shard.replicas.into_iter().filter_map(|replica| replica.report);
+            Shard {
+                id: shard.id.0,
+                slots: shard.slots.map(|slots| Slots { first: slots.first, last: slots.last }),
+                leader: shard.leader.map(|node| node.0),
+                splitting: shard.splitting,
+                replicas: reports.map(|report| Replica { term: report.term }).collect(),
+            }
+        });
+        Ok(Status { shards: shards.collect() })
     }
 
     /// Returns the shards that a node leads.

@@ -1,5 +1,6 @@
 //! Administrative operations on the quarantine, the suspects list, nodes and shards.
 
+use platbook_protocol::status::{ClusterStatus, GroupList, GroupSummary};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
@@ -130,13 +131,30 @@ impl Admin {
     }
 
     /// Returns all consumer groups with their lag.
+    pub async fn group_summaries(&self) -> Result<Vec<GroupSummary>, Error> {
+        Ok(self.client.read_json::<GroupList>("/v1/groups".to_string()).await?.groups)
+    }
+
+    /// Like [`Admin::group_summaries`], but returns untyped JSON.
     pub async fn groups(&self) -> Result<Vec<Value>, Error> {
-        let response: Value = self.client.read_json("/v1/groups".to_string()).await?;
-        let groups = response.get("groups").and_then(Value::as_array);
-        groups.cloned().ok_or_else(|| Error::bad_response("the `groups` field is missing"))
+        #[derive(Deserialize)]
+        struct Untyped {
+            groups: Vec<Value>,
+        }
+        Ok(self.client.read_json::<Untyped>("/v1/groups".to_string()).await?.groups)
     }
 
     /// Returns the status of the cluster's nodes, zones, shards, leaders and replicas.
+    pub async fn cluster_status(&self) -> Result<ClusterStatus, Error> {
+        self.client.read_json("/v1/cluster".to_string()).await
+    }
+
+    /// Like [`Admin::cluster_status`], but hashes each replica's data. This reads all data.
+    pub async fn cluster_status_with_hashes(&self) -> Result<ClusterStatus, Error> {
+        self.client.read_json("/v1/cluster?hashes=true".to_string()).await
+    }
+
+    /// Like [`Admin::cluster_status`], but returns untyped JSON.
     pub async fn cluster(&self) -> Result<Value, Error> {
         self.client.read_json("/v1/cluster".to_string()).await
     }

@@ -17,7 +17,7 @@
 //! - [`error`] and [`problem`] describe failures, including the three outcomes of a write.
 //! - [`listing`] and [`zip`] cover reads; [`mod@write`], [`bulk`] and [`post`] cover writes.
 //! - [`changes`] streams changes from a resume [`token`], and [`group`] adds consumer groups.
-//! - [`admin`] has the administrative operations.
+//! - [`admin`] has the administrative operations, and [`status`] their responses.
 //!
 //! Internally, `transport` handles connections and retries, and `limits` defines the limits.
 
@@ -53,7 +53,7 @@ pub use client::Client;
 pub use config::{ClientConfig, ClientFlags};
 pub use error::{ArgumentError, AttemptError, Error, UnknownOutcome, WriteError};
 pub use listing::{LazyListing, Listing, Versioned};
-pub use platbook_protocol::{ListingId, Revision, Seq, ShardId, TimeMs, Zip};
+pub use platbook_protocol::{ListingId, Revision, Seq, ShardId, TimeMs, Zip, status};
 pub use problem::Problem;
 pub use token::Token;
 pub use write::{Outcome, Write, Written};

@@ -165,13 +165,8 @@ pub(crate) fn missing(newest: &BTreeMap<u32, u64>, check: &StreamCheck) -> Resul
 /// Returns each shard's latest sequence number. A shard created by a split inherits its parent's
 /// sequence number, and is omitted until its first change.
 pub(crate) async fn newest(router: &str) -> Result<BTreeMap<u32, u64>, Error> {
-    let status = http::get(router, "/v1/cluster", &[]).await?.json();
-    let born = |shard: &serde_json::Value| {
-        let seq = shard["split_from"]["seq"].as_str()?.parse().ok()?;
-        Some((u32::try_from(shard["id"].as_u64()?).ok()?, seq))
-    };
-    let born: BTreeMap<u32, u64> =
-        status["shards"].as_array().into_iter().flatten().filter_map(born).collect();
+    let shards = crate::status::cluster_status(router).await?.shards;
+    let born: BTreeMap<u32, u64> = shards.iter().filter_map(|shard| Some((shard.id.0, shard.split_at()?))).collect();
     let path = "/v1/changes?from=now&live=false";
     let response = http::get(router, path, &[]).await?;
     let text = response.text();

@@ -14,7 +14,7 @@
 //!    formats.
 //! 8. [`group`], [`backup`]: consumer groups, and the export and import of ordering state.
 //! 9. [`rpc`], [`problem`], [`loopback`], [`trace`]: RPC messages, error codes, loopback detection
-//!    and trace context.
+//!    and trace context. [`status`]: the JSON status of the cluster and its consumer groups.
 //! 10. [`oracle`], `planted`: a reference model and feature-gated bug injection for tests.
 
 pub mod backup;
@@ -44,6 +44,7 @@ pub mod repair;
 pub mod row;
 pub mod rpc;
 pub mod slot;
+pub mod status;
 pub mod time;
 pub mod token;
 pub mod trace;

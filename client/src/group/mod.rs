@@ -23,6 +23,9 @@ mod run;
 
 use std::time::Duration;
 
+use serde::de::DeserializeOwned;
+use serde::Deserialize;
+use platbook_protocol::status::{GroupStatus, Renewal};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method};
 use platbook_protocol::group::owner::PREFERENCE;
@@ -112,16 +115,40 @@ impl Group {
     }
 
     /// Creates the group and returns its status. Succeeds if it exists with the same options.
+    pub async fn ensure_exists(&self, options: &GroupOptions) -> Result<GroupStatus, WriteError> {
+        let call = self.post_call("", &options.document()?);
+        self.client.write_json(&call).await.inspect(log_warning)
+    }
+
+    /// Like [`Group::ensure_exists`], but returns untyped JSON.
     pub async fn create(&self, options: &GroupOptions) -> Result<Value, WriteError> {
-        let status = self.post("", &options.document()?).await?;
-        if let Some(warning) = status["warning"].as_str() {
-            tracing::warn!("{warning}");
+        let response = self.post("", &options.document()?).await?;
+        if let Ok(status) = GroupStatus::deserialize(&response) {
+            log_warning(&status);
         }
-        Ok(status)
+        Ok(response)
     }
 
     /// Returns the group's members, offsets and lag, or `None` if it does not exist.
+    pub async fn status(&self) -> Result<Option<GroupStatus>, Error> {
+        self.read().await
+    }
+
+    /// Like [`Group::status`], but returns untyped JSON.
     pub async fn show(&self) -> Result<Option<Value>, Error> {
+        self.read().await
+    }
+
+    /// Joins the group or renews this member's session, and returns its assignment.
+    /// [`Group::run`] does this by itself.
+    pub async fn renew(&self) -> Result<Renewal, WriteError> {
+        let path = format!("{}?session={}", self.member_path(), self.session.as_secs());
+        let headers = [(CONTENT_TYPE, JSON)].into_iter().collect();
+        let call = Call { method: Method::POST, path, headers, body: "null".into() };
+        self.client.write_json(&call).await
+    }
+
+    async fn read<T: DeserializeOwned>(&self) -> Result<Option<T>, Error> {
         match self.client.read_json(self.path("")).await {
             Err(error) if is_not_found(&error) => Ok(None),
             other => other.map(Some),
@@ -133,6 +160,12 @@ impl Group {
     /// group is not moved.
     pub async fn seek(&self, to: &str, is_dry_run: bool) -> Result<Value, WriteError> {
         self.post("/seek", &json!({"to": to, "dry_run": is_dry_run})).await
+    }
+
+    /// Pauses or resumes delivery, and returns the group's status.
+    pub async fn set_paused(&self, is_paused: bool) -> Result<GroupStatus, WriteError> {
+        let path = if is_paused { "/pause" } else { "/resume" };
+        self.client.write_json(&self.post_call(path, &json!({}))).await
     }
 
     /// Pauses delivery. Members remain in the group.
@@ -148,6 +181,11 @@ impl Group {
     /// Hands the group to `owner`, which is `cert:ID` or `token:ISSUER#SUBJECT`, and returns its
     /// status. `None` opens the group to all identities and prevents its adoption. The group keeps
     /// its position. Requires the `operate` permission.
+    pub async fn hand_over(&self, owner: Option<&str>) -> Result<GroupStatus, WriteError> {
+        self.client.write_json(&self.post_call("/owner", &json!({"owner": owner}))).await
+    }
+
+    /// Like [`Group::hand_over`], but returns untyped JSON.
     pub async fn set_owner(&self, owner: Option<&str>) -> Result<Value, WriteError> {
         self.post("/owner", &json!({"owner": owner})).await
     }
@@ -176,6 +214,12 @@ impl Group {
 
     fn member_path(&self) -> String {
         self.path(&format!("/members/{}", escape(&self.member)))
+    }
+}
+
+fn log_warning(status: &GroupStatus) {
+    if let Some(warning) = &status.warning {
+        tracing::warn!("{warning}");
     }
 }
 

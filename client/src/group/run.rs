@@ -226,9 +226,7 @@ impl Group {
         let presence = async {
             loop {
                 sleep(self.session / 3).await;
-                let session = self.session.as_secs();
-                let path = format!("{}?session={session}", self.member_path());
-                if let Err(error) = self.client.admin().post_json(&path, &().into()).await {
+                if let Err(error) = self.renew().await {
                     tracing::debug!(%error, "renewing the session failed");
                 }
             }

@@ -123,7 +123,7 @@ struct Read {
 async fn read(router: &str, number: usize, pause_per_mib: Duration) -> anyhow::Result<Read> {
     let client = Client::new(router)?.with_deadline(Duration::from_secs(60));
     // Establish the connection before the measurement starts.
-    client.admin().cluster().await?;
+    client.admin().cluster_status().await?;
     let zip = Zip::try_parse(ZIP).context("invalid ZIP code")?;
     let began = Instant::now();
     // A unique filter that matches every listing bypasses the response cache.

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use platbook_protocol::status::{ClusterStatus, NodeStatus, ReplicaStatus};
 use anyhow::{bail, ensure};
 use platbook_client::ClientFlags;
 use platbook_client::admin::Admin;
 use platbook_protocol::level::Level;
 use platbook_protocol::{NodeId, ReplicaId, ShardId};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::output::{self, Format, OutputArgs};
 use crate::screen::Screen;
@@ -163,7 +164,7 @@ async fn status(args: StatusArgs) -> anyhow::Result<()> {
     let admin = args.client.connect()?.admin();
     let from = Instant::now();
     let status = loop {
-        let status = admin.cluster().await;
+        let status = admin.cluster_status().await;
         let passes = status.as_ref().is_ok_and(|status| check(status, args.min_replicas).is_ok());
         if !args.check || passes || from.elapsed().as_secs() >= args.within {
             break status?;
@@ -172,7 +173,7 @@ async fn status(args: StatusArgs) -> anyhow::Result<()> {
     };
     let printed = match args.output.format() {
         Format::Table => show(&status),
-        Format::Ndjson | Format::Json => output::line(&status.to_string()),
+        Format::Ndjson | Format::Json => output::line(&json!(status).to_string()),
     };
     if args.check {
         check(&status, args.min_replicas)?;
@@ -184,7 +185,7 @@ async fn status(args: StatusArgs) -> anyhow::Result<()> {
 }
 
 /// Describes a shard of a healthy cluster that would not survive the loss of a node.
-fn redundancy_warning(status: &Value) -> Option<String> {
+fn redundancy_warning(status: &ClusterStatus) -> Option<String> {
     let shortfall = check(status, 3).err()?;
     Some(format!(
         "the cluster cannot tolerate a node failure: {shortfall}; run at least three nodes, and \
@@ -192,26 +193,23 @@ fn redundancy_warning(status: &Value) -> Option<String> {
     ))
 }
 
-fn check(status: &Value, min_replicas: usize) -> anyhow::Result<()> {
-    let Some(health) = status["health"].as_str() else {
+fn check(status: &ClusterStatus, min_replicas: usize) -> anyhow::Result<()> {
+    let Some(health) = &status.health else {
         bail!("the router does not report the cluster's health: upgrade it");
     };
-    let problems: Vec<String> = list(&status["problems"]).iter().map(table::shown).collect();
-    ensure!(health == "healthy", "the cluster is {health}: {}", problems.join("; "));
-    for shard in list(&status["shards"]) {
-        let count = list(&shard["replicas"]).iter().filter(|r| r["change"] != "coming").count();
-        let id = &shard["id"];
+    ensure!(health == "healthy", "the cluster is {health}: {}", status.problems.join("; "));
+    for shard in &status.shards {
+        let count = shard.replicas.iter().filter(|replica| !replica.is_joining()).count();
+        let id = shard.id;
         ensure!(count >= min_replicas, "shard {id} has {count} of {min_replicas} replicas");
     }
     Ok(())
 }
 
 /// Lists the unreachable nodes that have a replica, with their addresses.
-pub(crate) fn unreachable_nodes(status: &Value) -> String {
-    let replicas = || list(&status["shards"]).iter().flat_map(|shard| list(&shard["replicas"]));
-    let nodes = list(&status["nodes"]).iter().filter(|node| node["reachable"] == false);
-    let nodes = nodes.filter(|node| replicas().any(|replica| replica["node"] == node["id"]));
-    let names = nodes.map(|node| format!("{} ({})", node["id"], table::shown(&node["address"])));
+pub(crate) fn unreachable_nodes(status: &ClusterStatus) -> String {
+    let nodes = status.nodes.iter().filter(|node| !node.reachable && status.replicas_on(node.id) > 0);
+    let names = nodes.map(|node| format!("{} ({})", node.id, node.address));
     names.collect::<Vec<_>>().join(", ")
 }
 
@@ -219,7 +217,7 @@ pub(crate) fn unreachable_nodes(status: &Value) -> String {
 async fn require_reachable(admin: &Admin) -> anyhow::Result<()> {
     let from = Instant::now();
     loop {
-        let away = unreachable_nodes(&admin.cluster().await?);
+        let away = unreachable_nodes(&admin.cluster_status().await?);
         if away.is_empty() {
             return Ok(());
         }
@@ -228,64 +226,80 @@ async fn require_reachable(admin: &Admin) -> anyhow::Result<()> {
     }
 }
 
-const NODES: [(&str, Column); 7] = [
-    ("id", table::number("NODE", 6)),
-    ("address", table::text("ADDRESS", 24)),
-    ("zone", table::text("ZONE", 12)),
-    ("reachable", table::text("REACHABLE", 9)),
-    ("draining", table::text("DRAINING", 8)),
-    ("clock_offset_ms", table::number("CLOCK MS", 8)),
-    ("damage", table::text("DAMAGE", 40)),
+const NODES: [Column; 7] = [
+    table::number("NODE", 6),
+    table::text("ADDRESS", 24),
+    table::text("ZONE", 12),
+    table::text("REACHABLE", 9),
+    table::text("DRAINING", 8),
+    table::number("CLOCK MS", 8),
+    table::text("DAMAGE", 40),
 ];
-const REPLICAS: [(&str, Column); 8] = [
-    ("replica", table::number("REPLICA", 7)),
-    ("node", table::number("NODE", 6)),
-    ("role", table::text("ROLE", 10)),
-    ("change", table::text("CHANGE", 7)),
-    ("term", table::number("TERM", 6)),
-    ("applied", table::number("APPLIED", 10)),
-    ("last_log", table::number("LOG", 10)),
-    ("fault", table::text("FAULT", 40)),
+const REPLICAS: [Column; 9] = [
+    table::number("SHARD", 6),
+    table::number("REPLICA", 7),
+    table::number("NODE", 6),
+    table::text("ROLE", 10),
+    table::text("CHANGE", 7),
+    table::number("TERM", 6),
+    table::number("APPLIED", 10),
+    table::number("LOG", 10),
+    table::text("FAULT", 40),
 ];
 
-fn show(status: &Value) -> anyhow::Result<()> {
-    let cells = |item: &Value, columns: &[(&str, Column)]| -> Vec<String> {
-        columns.iter().map(|(field, _)| table::shown(&item[*field])).collect()
-    };
-    let shapes = |columns: &[(&str, Column)]| -> Vec<Column> {
-        columns.iter().map(|(_, column)| *column).collect()
-    };
-    output::line(&format!("cluster {}", table::shown(&status["cluster"])))?;
-    if let Some(format) = status["format"].as_u64().filter(|f| *f < Level::NEWEST.0.into()) {
+fn show(status: &ClusterStatus) -> anyhow::Result<()> {
+    output::line(&format!("cluster {}", status.cluster))?;
+    if let Some(format) = status.format.filter(|format| *format < Level::NEWEST.0) {
         let finish = "`platbook cluster finish-upgrade`, once all nodes run the new release";
         output::line(&format!("format  {format} of {}: {finish}", Level::NEWEST))?;
     }
-    if let Some(health) = status["health"].as_str() {
+    if let Some(health) = &status.health {
         output::line(&format!("health  {health}"))?;
     }
-    for problem in list(&status["problems"]) {
-        output::line(&format!("        {}", table::shown(problem)))?;
+    for problem in &status.problems {
+        output::line(&format!("        {problem}"))?;
     }
-    let nodes = shapes(&NODES);
-    output::line(&format!("\n{}", table::head(&nodes)))?;
-    for node in list(&status["nodes"]) {
-        output::line(&table::row(&nodes, cells(node, &NODES)))?;
+    output::line(&format!("\n{}", table::head(&NODES)))?;
+    for node in &status.nodes {
+        output::line(&node_row(node))?;
     }
-    let mut replicas = vec![table::number("SHARD", 6)];
-    replicas.extend(shapes(&REPLICAS));
-    output::line(&format!("\n{}", table::head(&replicas)))?;
-    for shard in list(&status["shards"]) {
-        for replica in list(&shard["replicas"]) {
-            let id = std::iter::once(table::shown(&shard["id"]));
-            let row = table::row(&replicas, id.chain(cells(replica, &REPLICAS)));
-            output::line(&row)?;
+    output::line(&format!("\n{}", table::head(&REPLICAS)))?;
+    for shard in &status.shards {
+        for replica in &shard.replicas {
+            output::line(&replica_row(shard.id, replica))?;
         }
     }
     Ok(())
 }
 
-pub(crate) fn list(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
+fn node_row(node: &NodeStatus) -> String {
+    let report = node.report.as_ref().ok();
+    let cells = [
+        node.id.to_string(),
+        node.address.clone(),
+        node.zone.clone(),
+        node.reachable.to_string(),
+        node.draining.to_string(),
+        table::optional(report.map(|report| report.clock_offset_ms)),
+        table::optional(report.and_then(|report| report.damage.as_ref())),
+    ];
+    table::row(&NODES, cells)
+}
+
+fn replica_row(shard: ShardId, replica: &ReplicaStatus) -> String {
+    let report = replica.report.as_ref();
+    let cells = [
+        shard.to_string(),
+        replica.replica.to_string(),
+        replica.node.to_string(),
+        replica.role().to_string(),
+        table::optional(replica.change.as_ref()),
+        table::optional(report.map(|report| report.term)),
+        table::optional(report.map(|report| report.applied)),
+        table::optional(report.map(|report| report.last_log)),
+        table::optional(report.and_then(|report| report.fault.as_ref())),
+    ];
+    table::row(&REPLICAS, cells)
 }
 
 /// The result of comparing a shard's replicas once.
@@ -305,20 +319,20 @@ async fn verify(admin: &Admin) -> anyhow::Result<()> {
     let mut slow_before = String::new();
     loop {
         require_reachable(admin).await?;
-        let status = admin.cluster_with_hashes().await?;
-        let shards = list(&status["shards"]);
+        let status = admin.cluster_status_with_hashes().await?;
+        let shards = &status.shards;
         ensure!(!shards.is_empty(), "the cluster has no shards");
         let mut waiting = Vec::new();
         for shard in shards {
-            let id = table::shown(&shard["id"]);
-            match agreement(list(&shard["replicas"])) {
+            let id = shard.id.to_string();
+            match agreement(&shard.replicas) {
                 Agreement::Same => {
                     if agreed.insert(id.clone()) {
-                        let count = list(&shard["replicas"]).len();
+                        let count = shard.replicas.len();
                         output::line(&format!("shard {id}: {count} replicas are identical"))?;
                     }
                 }
-                Agreement::Different => bail!("shard {id}: the replicas differ: {shard}"),
+                Agreement::Different => bail!("shard {id}: the replicas differ: {}", json!(shard)),
                 Agreement::Inconclusive if agreed.contains(&id) => {}
                 Agreement::Inconclusive => waiting.push(id),
             }
@@ -365,15 +379,16 @@ async fn warn_of_half_written(admin: &Admin) {
     }
 }
 
-fn agreement(replicas: &[Value]) -> Agreement {
-    let content = |replica: &Value| {
-        let content = &replica["content"];
-        (content["applied"].as_u64(), content["hash"].as_str().map(str::to_string))
+fn agreement(replicas: &[ReplicaStatus]) -> Agreement {
+    let contents = replicas.iter().map(|replica| {
+        let content = replica.report.as_ref()?.content.as_ref()?;
+        Some((content.applied, &content.hash))
+    });
+    let Some(contents) = contents.collect::<Option<BTreeSet<_>>>() else {
+        return Agreement::Inconclusive;
     };
-    let contents: BTreeSet<_> = replicas.iter().map(content).collect();
     let applied: BTreeSet<_> = contents.iter().map(|(applied, _)| *applied).collect();
     match (applied.len(), contents.len()) {
-        (1, _) if applied.contains(&None) => Agreement::Inconclusive,
         (1, 1) => Agreement::Same,
         (1, _) => Agreement::Different,
         (_, _) => Agreement::Inconclusive,
@@ -382,23 +397,31 @@ fn agreement(replicas: &[Value]) -> Agreement {
 
 #[cfg(test)]
 mod tests {
+    use platbook_protocol::status::{Content, ReplicaReport, ShardStatus};
+
     use super::*;
 
     #[test]
     fn only_equal_positions_are_compared() {
-        let at = |applied: u64, hash: &str| json!({"content": {"applied": applied, "hash": hash}});
+        let with = |content| ReplicaStatus {
+            report: Some(ReplicaReport { content, ..ReplicaReport::default() }),
+            ..ReplicaStatus::default()
+        };
+        let at = |applied, hash: &str| with(Some(Content { applied, hash: hash.to_string() }));
         assert_eq!(agreement(&[at(7, "a"), at(7, "a"), at(7, "a")]), Agreement::Same);
         assert_eq!(agreement(&[at(7, "a"), at(7, "b")]), Agreement::Different);
         assert_eq!(agreement(&[at(7, "a"), at(8, "b")]), Agreement::Inconclusive);
-        assert_eq!(agreement(&[at(7, "a"), json!({"content": null})]), Agreement::Inconclusive);
-        assert_eq!(agreement(&[json!({})]), Agreement::Inconclusive);
+        assert_eq!(agreement(&[at(7, "a"), with(None)]), Agreement::Inconclusive);
+        assert_eq!(agreement(&[ReplicaStatus::default()]), Agreement::Inconclusive);
     }
 
     #[test]
     fn too_few_replicas_pass_the_check_with_a_warning() {
         for count in 1..=3 {
-            let shard = serde_json::json!({"id": 1, "replicas": vec![Value::Null; count]});
-            let status = serde_json::json!({"health": "healthy", "shards": [shard]});
+            let replicas = vec![ReplicaStatus::default(); count];
+            let mut status = ClusterStatus::default();
+            status.shards.push(ShardStatus { replicas, ..ShardStatus::default() });
+            status.health = Some("healthy".to_string());
             assert!(check(&status, 1).is_ok());
             assert_eq!(redundancy_warning(&status).is_some(), count < 3);
         }

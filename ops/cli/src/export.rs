@@ -124,15 +124,11 @@ impl Listings {
 }
 
 async fn layout_of(client: &Client) -> anyhow::Result<Layout> {
-    let cluster = client.admin().cluster().await?;
-    let shards = cluster["shards"].as_array().into_iter().flatten();
-    let of = |shard: &serde_json::Value| {
-        let id = u32::try_from(shard["id"].as_u64()?).ok()?;
-        Some((ShardId(id), shard["slots"]["first"].as_u64()?))
-    };
-    let shards: Vec<_> = shards.filter_map(of).collect();
+    let cluster = client.admin().cluster_status().await?;
+    let shards = cluster.shards.iter();
+    let shards: Vec<_> = shards.filter_map(|shard| Some((shard.id, u64::from(shard.slots?.first)))).collect();
     ensure!(!shards.is_empty(), "the cluster has no shards");
-    let is_resumable = cluster["format"].as_u64() >= Some(Level::RESUMABLE_SCANS.0.into());
+    let is_resumable = cluster.format >= Some(Level::RESUMABLE_SCANS.0);
     Ok(Layout { shards, is_resumable })
 }
 

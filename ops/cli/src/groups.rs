@@ -1,11 +1,12 @@
 //! `platbook group`: manages consumer groups, whose members divide the shards among themselves.
 
+use platbook_protocol::status::{GroupStatus, GroupSummary};
 use anyhow::Context;
 use platbook_client::changes::Start;
 use platbook_client::group::{Batch, Group, GroupOptions};
 use platbook_client::{ClientFlags, Token};
 use platbook_protocol::group::owner::IDENTITY_BYTES_MAX;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
 use crate::changes::{FilterArgs, Printer};
@@ -151,11 +152,11 @@ async fn run_once(action: GroupAction) -> anyhow::Result<()> {
     match action {
         GroupAction::Create(args) => create(&args).await,
         GroupAction::List(args) => {
-            let groups = args.client.connect()?.admin().groups().await?;
+            let groups = args.client.connect()?.admin().group_summaries().await?;
             print_all(&args.output, &groups)
         }
         GroupAction::Show(args) => {
-            let found = args.group()?.show().await?;
+            let found = args.group()?.status().await?;
             let missing =
                 || format!("consumer group {} not found; see `platbook group list`", args.name);
             print_group(&args.output, &found.with_context(missing)?)
@@ -165,10 +166,10 @@ async fn run_once(action: GroupAction) -> anyhow::Result<()> {
             print_moves(&args.of.output, &moved)
         }
         GroupAction::Owner(args) => {
-            print_group(&args.of.output, &args.of.group()?.set_owner(args.to.as_deref()).await?)
+            print_group(&args.of.output, &args.of.group()?.hand_over(args.to.as_deref()).await?)
         }
-        GroupAction::Pause(args) => print_group(&args.output, &args.group()?.pause().await?),
-        GroupAction::Resume(args) => print_group(&args.output, &args.group()?.resume().await?),
+        GroupAction::Pause(args) => print_group(&args.output, &args.group()?.set_paused(true).await?),
+        GroupAction::Resume(args) => print_group(&args.output, &args.group()?.set_paused(false).await?),
         GroupAction::Delete(args) => Ok(args.group()?.delete().await?),
         GroupAction::Follow(_) => anyhow::bail!("`group follow` is not a one-shot command"),
     }
@@ -185,10 +186,10 @@ async fn create(args: &CreateArgs) -> anyhow::Result<()> {
         );
         group = group.owned();
     }
-    let created = group.create(&options(args)).await?;
+    let created = group.ensure_exists(&options(args)).await?;
     print_group(&args.of.output, &created)?;
     anyhow::ensure!(
-        !args.owned || created["owner"].is_string(),
+        !args.owned || created.summary.owner.is_some(),
         "group {} exists but has no owner: ownership requires a router with authentication and \
          format level 5, and adopting an existing group requires the `write` permission",
         args.of.name
@@ -239,23 +240,23 @@ async fn follow(args: FollowArgs, stop: CancellationToken) -> anyhow::Result<()>
     Ok(group.run_until(handler, stop.cancelled()).await?)
 }
 
-const GROUPS: [(&str, Column); 7] = [
-    ("name", table::text("GROUP", 24)),
-    ("state", table::text("STATE", 8)),
-    ("members", table::number("MEMBERS", 7)),
-    ("lag", table::number("BEHIND", 10)),
-    ("lag_seconds", table::number("SECONDS", 8)),
-    ("overtaken", table::number("OVERTAKEN", 9)),
-    ("owner", table::text("OWNER", IDENTITY_BYTES_MAX)),
+const GROUPS: [Column; 7] = [
+    table::text("GROUP", 24),
+    table::text("STATE", 8),
+    table::number("MEMBERS", 7),
+    table::number("BEHIND", 10),
+    table::number("SECONDS", 8),
+    table::number("OVERTAKEN", 9),
+    table::text("OWNER", IDENTITY_BYTES_MAX),
 ];
 
-const SHARDS: [(&str, Column); 6] = [
-    ("shard", table::number("SHARD", 5)),
-    ("member", table::text("MEMBER", 24)),
-    ("seq", table::number("ACKNOWLEDGED", 12)),
-    ("newest", table::number("NEWEST", 10)),
-    ("lag", table::number("BEHIND", 10)),
-    ("lag_seconds", table::number("SECONDS", 8)),
+const SHARDS: [Column; 6] = [
+    table::number("SHARD", 5),
+    table::text("MEMBER", 24),
+    table::number("ACKNOWLEDGED", 12),
+    table::number("NEWEST", 10),
+    table::number("BEHIND", 10),
+    table::number("SECONDS", 8),
 ];
 
 const MOVES: [(&str, Column); 5] = [
@@ -266,33 +267,50 @@ const MOVES: [(&str, Column); 5] = [
     ("skipped", table::number("SKIPPED", 10)),
 ];
 
-fn print_all(args: &OutputArgs, groups: &[Value]) -> anyhow::Result<()> {
+fn print_all(args: &OutputArgs, groups: &[GroupSummary]) -> anyhow::Result<()> {
     match args.format() {
-        Format::Table => rows(&GROUPS, groups.iter().map(with_member_count)),
-        Format::Ndjson => groups.iter().try_for_each(|group| output::line(&group.to_string())),
-        Format::Json => output::line(&Value::from(groups.to_vec()).to_string()),
+        Format::Table => {
+            output::line(&table::head(&GROUPS))?;
+            groups.iter().try_for_each(|group| output::line(&group_row(group)))
+        }
+        Format::Ndjson => groups.iter().try_for_each(|group| output::line(&json!(group).to_string())),
+        Format::Json => output::line(&json!(groups).to_string()),
     }
 }
 
-fn print_group(args: &OutputArgs, group: &Value) -> anyhow::Result<()> {
+fn group_row(group: &GroupSummary) -> String {
+    let cells = [
+        group.name.clone(),
+        group.state.clone(),
+        group.members.len().to_string(),
+        table::optional(group.lag),
+        table::optional(group.lag_seconds),
+        group.overtaken.to_string(),
+        table::optional(group.owner.as_ref()),
+    ];
+    table::row(&GROUPS, cells)
+}
+
+fn print_group(args: &OutputArgs, group: &GroupStatus) -> anyhow::Result<()> {
     if args.format() != Format::Table {
-        return output::line(&group.to_string());
+        return output::line(&json!(group).to_string());
     }
-    rows(&GROUPS, std::iter::once(with_member_count(group)))?;
-    output::line("")?;
-    let reader = |shard: &Value| {
-        let members = group["members"].as_array().into_iter().flatten();
-        let reads = |member: &&Value| {
-            member["shards"].as_array().is_some_and(|shards| shards.contains(shard))
-        };
-        members.into_iter().find(reads).map(|member| member["member"].clone())
-    };
-    let shards = group["shards"].as_array().into_iter().flatten().map(|shard| {
-        let mut shown = shard.clone();
-        shown["member"] = reader(&shard["shard"]).unwrap_or_default();
-        shown
-    });
-    rows(&SHARDS, shards)
+    print_all(args, std::slice::from_ref(&group.summary))?;
+    output::line(&format!("\n{}", table::head(&SHARDS)))?;
+    for shard in &group.shards {
+        let reader = group.summary.members.iter().find(|one| one.shards.contains(&shard.shard));
+        let progress = shard.progress.as_ref().ok();
+        let cells = [
+            shard.shard.to_string(),
+            table::optional(reader.map(|reader| &reader.member)),
+            table::optional(progress.map(|progress| progress.seq)),
+            table::optional(progress.map(|progress| progress.newest)),
+            table::optional(progress.map(|progress| progress.lag)),
+            table::optional(progress.and_then(|progress| progress.lag_seconds)),
+        ];
+        output::line(&table::row(&SHARDS, cells))?;
+    }
+    Ok(())
 }
 
 fn print_moves(args: &OutputArgs, moved: &Value) -> anyhow::Result<()> {
@@ -300,13 +318,6 @@ fn print_moves(args: &OutputArgs, moved: &Value) -> anyhow::Result<()> {
         Format::Table => rows(&MOVES, moved["shards"].as_array().into_iter().flatten().cloned()),
         Format::Ndjson | Format::Json => output::line(&moved.to_string()),
     }
-}
-
-/// Returns a copy of `group` with the member list replaced by its length.
-fn with_member_count(group: &Value) -> Value {
-    let mut shown = group.clone();
-    shown["members"] = group["members"].as_array().map_or(0, Vec::len).into();
-    shown
 }
 
 fn rows(columns: &[(&str, Column)], items: impl Iterator<Item = Value>) -> anyhow::Result<()> {

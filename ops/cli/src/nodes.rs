@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use platbook_protocol::status::ClusterStatus;
+use anyhow::bail;
 use platbook_client::ClientFlags;
 use platbook_client::admin::Admin;
 use platbook_protocol::{NodeId, ShardId};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::cluster::{list, unreachable_nodes};
+use crate::cluster::unreachable_nodes;
 use crate::output::{self, Format, OutputArgs};
 use crate::screen::Screen;
 use crate::table::{self, Column};
@@ -84,14 +85,13 @@ pub(crate) struct SplitArgs {
 /// Splits a shard and waits until both halves serve.
 pub(crate) async fn split(args: SplitArgs) -> anyhow::Result<()> {
     let admin = args.client.connect()?.admin();
-    let status = admin.cluster().await?;
-    let ids = list(&status["shards"]).iter().filter_map(|shard| shard["id"].as_u64());
-    let new = u32::try_from(ids.max().unwrap_or(0) + 1)?;
+    let status = admin.cluster_status().await?;
+    let new = status.shards.iter().map(|shard| shard.id.0).max().unwrap_or(0) + 1;
     admin.split_shard(ShardId(args.shard), ShardId(new)).await?;
     loop {
-        let status = admin.cluster().await?;
-        let found = list(&status["shards"]).iter().find(|shard| shard["id"] == new);
-        if found.is_some_and(|shard| shard["splitting"] == false && !shard["leader"].is_null()) {
+        let status = admin.cluster_status().await?;
+        let found = status.shards.iter().find(|shard| shard.id.0 == new);
+        if found.is_some_and(|shard| !shard.splitting && shard.leader.is_some()) {
             return output::line(&json!({"shard": args.shard, "new": new}).to_string());
         }
         tokio::time::sleep(SPLIT_POLL_INTERVAL).await;
@@ -104,10 +104,8 @@ pub(crate) async fn add(args: AddArgs) -> anyhow::Result<()> {
     let admin = client.connect()?.admin();
     let response = admin.add_node(NodeId(node), &address, &zone).await?;
     output::line(&response.to_string())?;
-    let status = admin.cluster().await?;
-    let peer =
-        |node: &Value| format!("{}={}", table::shown(&node["id"]), table::shown(&node["address"]));
-    let peers: Vec<String> = list(&status["nodes"]).iter().map(peer).collect();
+    let status = admin.cluster_status().await?;
+    let peers: Vec<String> = status.nodes.iter().map(|node| format!("{}={}", node.id, node.address)).collect();
     let zone = if zone.is_empty() { zone } else { format!(" --zone {zone}") };
     let mut screen = Screen::new();
     screen.say("start the new node with an empty data directory:");
@@ -137,12 +135,11 @@ pub(crate) async fn drain(args: DrainArgs) -> anyhow::Result<()> {
 
 /// Drains every node not in `addresses`. If one drain is refused, cancels those it has started.
 async fn drain_all_but(admin: &Admin, addresses: &[String]) -> anyhow::Result<()> {
-    let status = admin.cluster().await?;
+    let status = admin.cluster_status().await?;
     let (mut started, mut leaving) = (Vec::new(), Vec::new());
-    for node in list(&status["nodes"]) {
-        let id = node["id"].as_u64().context("the cluster status lists a node without an ID")?;
-        let stays = addresses.iter().any(|address| node["address"] == address.as_str());
-        match (stays, node["draining"] == true) {
+    for node in &status.nodes {
+        let id = node.id.0;
+        match (addresses.contains(&node.address), node.draining) {
             (true, true) => drop(admin.stop_draining(NodeId(id)).await?),
             (true, false) => {}
             (false, is_draining) => {
@@ -171,7 +168,7 @@ async fn until_empty(admin: &Admin, node: u64) -> anyhow::Result<()> {
     let mut most = 0;
     let mut reported = String::new();
     loop {
-        let status = admin.cluster().await?;
+        let status = admin.cluster_status().await?;
         let left = replicas_of(&status, node)?;
         let away = unreachable_nodes(&status);
         if !away.is_empty() && away != reported {
@@ -189,13 +186,11 @@ async fn until_empty(admin: &Admin, node: u64) -> anyhow::Result<()> {
     }
 }
 
-fn replicas_of(status: &Value, node: u64) -> anyhow::Result<usize> {
-    let known = list(&status["nodes"]).iter().find(|known| known["id"] == node);
-    if known.is_none_or(|known| known["draining"] == false) {
+fn replicas_of(status: &ClusterStatus, node: u64) -> anyhow::Result<usize> {
+    if !status.nodes.iter().any(|known| known.id.0 == node && known.draining) {
         bail!("the drain of node {node} was cancelled, or the node was removed");
     }
-    let replicas = list(&status["shards"]).iter().flat_map(|shard| list(&shard["replicas"]));
-    Ok(replicas.filter(|replica| replica["node"] == node).count())
+    Ok(status.replicas_on(NodeId(node)))
 }
 
 /// Removes a node.
@@ -223,12 +218,13 @@ pub(crate) async fn plan(args: PlanArgs) -> anyhow::Result<()> {
         ("running moves", "no moves are running", &plan["running"]),
         ("planned moves", "no moves are planned", &plan["next"]),
     ] {
-        if list(steps).is_empty() {
+        let steps = steps.as_array().map_or(&[][..], Vec::as_slice);
+        if steps.is_empty() {
             output::line(none)?;
             continue;
         }
         output::line(&format!("{title}\n{}", table::head(&columns)))?;
-        for step in list(steps) {
+        for step in steps {
             let cells = STEPS.map(|(field, _)| table::shown(&step[field]));
             output::line(&table::row(&columns, cells))?;
         }

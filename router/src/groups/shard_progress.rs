@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use platbook_protocol::status::{GroupShard, GroupStatus, GroupSummary, MemberStatus, Progress};
 use platbook_protocol::group::ConsumerGroup;
 use platbook_protocol::group::calls;
 use platbook_protocol::token::Position;
@@ -75,14 +76,8 @@ pub(crate) fn progress_by_shard(
     group.start.iter().map(progress).collect()
 }
 
-/// The status of a group as JSON; with `with_shards`, including its progress in each shard.
-pub(crate) fn shown(
-    name: &str,
-    group: &ConsumerGroup,
-    read: &Offsets,
-    now: TimeMs,
-    with_shards: bool,
-) -> Value {
+/// Returns the status of a group.
+pub(crate) fn shown(name: &str, group: &ConsumerGroup, read: &Offsets, now: TimeMs) -> GroupStatus {
     let progress_by_shard = progress_by_shard(group, &of_group(name, read));
     // The total is unknown if any shard is unreachable, because it may have the largest lag.
     let of_all = |lag: fn(&ShardProgress, TimeMs) -> Option<u64>| -> Option<Vec<u64>> {
@@ -94,9 +89,8 @@ pub(crate) fn shown(
         progress_by_shard.values().flatten().filter(|progress| progress.is_overtaken).count();
     let shares = group.shares();
     let members = group.members.iter().map(|(member, until)| {
-        let shards: Vec<u32> =
-            shares.get(member.as_str()).into_iter().flatten().map(|shard| shard.0).collect();
-        json!({"member": member, "until": until.0, "shards": shards})
+        let shards = shares.get(member.as_str()).into_iter().flatten().copied().collect();
+        MemberStatus { member: member.clone(), until: *until, shards }
     });
     let lease_bytes = Some(group.settings.lease.bytes).filter(|bytes| *bytes != u64::MAX);
     let state = match (group.is_paused, group.members.is_empty()) {
@@ -104,27 +98,23 @@ pub(crate) fn shown(
         (false, true) => "idle",
         (false, false) => "reading",
     };
-    let mut shown = json!({
-        "name": name,
-        "state": state,
-        "owner": group.owner(),
-        "generation": group.generation.to_string(),
-        "query": query(group),
-        "lease_hours": group.settings.lease.ms / (60 * 60 * 1_000),
-        "lease_bytes": lease_bytes,
-        "members": members.collect::<Vec<Value>>(),
-        "lag": behind.map(|behind| behind.iter().sum::<u64>().to_string()),
-        "lag_seconds": seconds.map(|seconds| seconds.into_iter().max()),
-        "overtaken": overtaken,
+    let mut summary = GroupSummary::default();
+    summary.name = name.to_string();
+    summary.state = state.to_string();
+    summary.owner = group.owner().map(str::to_string);
+    summary.generation = group.generation;
+    summary.query = query(group);
+    summary.lease_hours = group.settings.lease.ms / (60 * 60 * 1_000);
+    summary.lease_bytes = lease_bytes;
+    summary.members = members.collect();
+    summary.lag = behind.map(|behind| behind.iter().sum());
+    summary.lag_seconds = seconds.and_then(|seconds| seconds.into_iter().max());
+    summary.overtaken = overtaken;
+    let shards = progress_by_shard.into_iter().map(|(shard, progress)| GroupShard {
+        shard,
+        progress: progress.map(|progress| of_shard(&progress, now)),
     });
-    if with_shards {
-        let shards = progress_by_shard.iter().map(|(shard, progress)| match progress {
-            Ok(progress) => of_shard(*shard, progress, now),
-            Err(reason) => json!({"shard": shard.0, "error": reason}),
-        });
-        shown["shards"] = shards.collect();
-    }
-    shown
+    GroupStatus { summary, shards: shards.collect(), warning: None }
 }
 
 /// Filters every shard's offsets down to one group.
@@ -138,21 +128,20 @@ fn of_group(name: &str, read: &Offsets) -> Offsets {
         .collect()
 }
 
-fn of_shard(shard: ShardId, progress: &ShardProgress, now: TimeMs) -> Value {
-    json!({
-        "shard": shard.0,
-        "seq": progress.position.seq().0.to_string(),
-        "newest": progress.newest.0.to_string(),
-        "state": progress.position.cursor().is_some(),
-        "lag": progress.behind().to_string(),
-        "lag_seconds": progress.behind_seconds(now),
-        "overtaken": progress.is_overtaken,
-        "moved": progress.moved.map(|at| at.0),
-    })
+fn of_shard(progress: &ShardProgress, now: TimeMs) -> Progress {
+    Progress {
+        seq: progress.position.seq().0,
+        newest: progress.newest.0,
+        is_in_snapshot: progress.position.cursor().is_some(),
+        lag: progress.behind(),
+        lag_seconds: progress.behind_seconds(now),
+        overtaken: progress.is_overtaken,
+        moved: progress.moved,
+    }
 }
 
 /// The query of the group; a parameter that repeats is a list.
-fn query(group: &ConsumerGroup) -> Value {
+fn query(group: &ConsumerGroup) -> Map<String, Value> {
     let mut object = Map::new();
     for (name, value) in &group.settings.without_owner().query {
         match object.get_mut(name) {
@@ -161,7 +150,7 @@ fn query(group: &ConsumerGroup) -> Value {
             Some(single) => *single = json!([single.take(), value]),
         }
     }
-    Value::Object(object)
+    object
 }
 
 #[cfg(test)]
@@ -193,7 +182,7 @@ mod tests {
             is_paused: false,
             members: BTreeMap::new(),
         };
-        let shown = shown("g", &group, &read, NOW, false);
+        let shown = json!(shown("g", &group, &read, NOW));
         (shown["lag"].clone(), shown["lag_seconds"].clone())
     }
 

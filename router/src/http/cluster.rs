@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use platbook_protocol::status::{self, ClusterStatus, Content, NodeReport, ReplicaReport, ShardStatus, Slots, SplitOrigin};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -13,7 +14,7 @@ use platbook_protocol::problem::Code;
 use platbook_protocol::rpc::{GetStatus, NodeStatus, ReplaceReplica, ReplicaStatus, Transfer};
 use platbook_protocol::{NodeId, ReplicaId, ShardId, codec};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::Instant;
 
 use super::cluster_health::{Health, NodeReports, has_quorum};
@@ -62,58 +63,48 @@ pub(crate) async fn status(
     });
     let (reports, clocks) = tokio::join!(join_all(asked), clock_reports(&app, &map));
     let reports: NodeReports = reports.into_iter().collect();
-    let nodes: Vec<Value> = map.nodes.iter().map(|node| of_node(&map, node, &reports)).collect();
     let mut health = Health::assess(&map, &reports);
     health.assess_clocks(&map, &reports, &clocks);
-    let shards = map.shards.iter().map(|shard| {
-        let mut shown = of_shard(&app, &map, shard, &reports);
-        shown["available"] = (!health.unavailable.contains(&shard.id.0)).into();
-        shown
-    });
-    let shards: Vec<Value> = shards.collect();
-    let ordering = app.ordering.mode().await;
-    let response = json!({
-        "cluster": map.cluster.to_string(),
-        "incarnation": map.incarnation,
-        "epoch": map.epoch,
-        "format": map.level.0,
-        "ordering": ordering,
-        "dictionary": app.cluster_view.dictionary(),
-        "health": health.label(),
-        "unavailable_shards": health.unavailable,
-        "problems": health.problems,
-        "nodes": nodes,
-        "shards": shards,
-    });
-    Ok(axum::Json(response).into_response())
+    let shards = map.shards.iter().map(|shard| of_shard(&app, &map, shard, &reports, &health));
+    let mut response = ClusterStatus::default();
+    response.shards = shards.collect();
+    response.nodes = map.nodes.iter().map(|node| of_node(&map, node, &reports)).collect();
+    response.cluster = map.cluster.to_string();
+    response.incarnation = map.incarnation;
+    response.epoch = map.epoch;
+    response.format = Some(map.level.0);
+    response.ordering = Some(app.ordering.mode().await);
+    response.dictionary = app.cluster_view.dictionary();
+    response.health = Some(health.label().to_string());
+    response.unavailable_shards = health.unavailable.into_iter().map(ShardId).collect();
+    response.problems = health.problems;
+    // `json!` sorts the fields by name, as in all administrative responses.
+    Ok(axum::Json(json!(response)).into_response())
 }
 
-fn of_node(map: &ShardMap, node: &Node, reports: &NodeReports) -> Value {
-    let mut shown = json!({
-        "id": node.id.0,
-        "address": node.address,
-        "zone": node.zone,
-        "draining": map.transitions.draining.contains(&node.id),
-    });
-    match reports.get(&node.id) {
-        Some(Ok(status)) => {
-            shown["reachable"] = true.into();
-            shown["clock_offset_ms"] = status.clock_offset_ms.into();
-            shown["read_only"] = status.read_only.into();
-            shown["fsyncs"] = status.fsyncs.into();
-            shown["scrubbed"] = status.scrubbed.map(|at| at.0).into();
-            shown["damage"] = status.damage.clone().into();
-        }
-        Some(Err(error)) => {
-            shown["reachable"] = false.into();
-            shown["error"] = error.as_str().into();
-        }
-        None => shown["reachable"] = false.into(),
+fn of_node(map: &ShardMap, node: &Node, reports: &NodeReports) -> status::NodeStatus {
+    let report = match reports.get(&node.id) {
+        Some(Ok(status)) => Ok(NodeReport {
+            clock_offset_ms: status.clock_offset_ms,
+            read_only: status.read_only,
+            fsyncs: status.fsyncs,
+            scrubbed: status.scrubbed,
+            damage: status.damage.clone(),
+        }),
+        Some(Err(error)) => Err(error.clone()),
+        None => Err("no connection yet".to_string()),
+    };
+    status::NodeStatus {
+        id: node.id,
+        address: node.address.clone(),
+        zone: node.zone.clone(),
+        draining: map.transitions.draining.contains(&node.id),
+        reachable: report.is_ok(),
+        report,
     }
-    shown
 }
 
-fn of_shard(app: &App, map: &ShardMap, shard: &Shard, reports: &NodeReports) -> Value {
+fn of_shard(app: &App, map: &ShardMap, shard: &Shard, reports: &NodeReports, health: &Health) -> ShardStatus {
     let status_of = |replica: ReplicaId, node: NodeId| -> Option<&ReplicaStatus> {
         let status = reports.get(&node)?.as_ref().ok()?;
         status.replicas.iter().find(|s| s.shard == shard.id && s.replica == replica)
@@ -128,24 +119,22 @@ fn of_shard(app: &App, map: &ShardMap, shard: &Shard, reports: &NodeReports) -> 
         .map(|(_, node)| node)
         .or_else(|| app.cluster_view.leader(shard.id))
         .filter(|_| has_quorum(map, shard, reports));
-    let replicas: Vec<Value> = found
-        .into_iter()
-        .map(|(replica, status)| {
-            let mut shown = of_replica(replica.id, replica.node, status);
-            shown["change"] = change_of(map, replica.id).into();
-            shown
-        })
-        .collect();
-    json!({
-        "id": shard.id.0,
-        "slots": shard.slots.map(|range| json!({"first": range.first.0, "last": range.last.0})),
-        "leader": leader.filter(|node| map.node(*node).is_some()).map(|node| node.0),
-        "split_from": map.transitions.origins.get(&shard.id).map(|origin| {
-            json!({"shard": origin.parent.0, "seq": origin.seq.map(|seq| seq.0.to_string())})
-        }),
-        "splitting": map.split_under_way(shard.id).is_some(),
-        "replicas": replicas,
-    })
+    let replicas = found.into_iter().map(|(replica, report)| status::ReplicaStatus {
+        replica: replica.id,
+        node: replica.node,
+        change: change_of(map, replica.id).map(str::to_string),
+        report: report.map(of_replica),
+    });
+    let origin = map.transitions.origins.get(&shard.id);
+    ShardStatus {
+        id: shard.id,
+        slots: shard.slots.map(|range| Slots { first: range.first.0, last: range.last.0 }),
+        leader: leader.filter(|node| map.node(*node).is_some()),
+        split_from: origin.map(|origin| SplitOrigin { shard: origin.parent, seq: origin.seq.map(|seq| seq.0) }),
+        splitting: map.split_under_way(shard.id).is_some(),
+        available: Some(!health.unavailable.contains(&shard.id.0)),
+        replicas: replicas.collect(),
+    }
 }
 
 /// Returns whether a replica is joining or leaving its shard.
@@ -157,24 +146,17 @@ fn change_of(map: &ShardMap, replica: ReplicaId) -> Option<&'static str> {
     }
 }
 
-fn of_replica(replica: ReplicaId, node: NodeId, status: Option<&ReplicaStatus>) -> Value {
-    let Some(status) = status else {
-        return json!({"replica": replica.0, "node": node.0, "role": "unknown"});
-    };
-    json!({
-        "replica": replica.0,
-        "node": node.0,
-        "role": status.role,
-        "term": status.term,
-        "leader": status.leader.map(|leader| leader.0),
-        "last_log": status.last_log,
-        "applied": status.applied,
-        "seq": status.seq.to_string(),
-        "fault": status.fault,
-        "content": status.content.map(|(at, hash)| {
-            json!({"applied": at, "hash": format!("{hash:032x}")})
-        }),
-    })
+fn of_replica(status: &ReplicaStatus) -> ReplicaReport {
+    ReplicaReport {
+        role: status.role.clone(),
+        term: status.term,
+        leader: status.leader,
+        last_log: status.last_log,
+        applied: status.applied,
+        seq: status.seq.0,
+        fault: status.fault.clone(),
+        content: status.content.map(|(applied, hash)| Content { applied, hash: format!("{hash:032x}") }),
+    }
 }
 
 /// Body of `POST /v1/cluster/transfer-leader`.

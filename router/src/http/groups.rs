@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use platbook_protocol::status::{GroupList, GroupStatus};
 use axum::Extension;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -62,9 +63,9 @@ pub(crate) async fn list(
     let groups = app.groups.read(None, deadline).await?;
     let read = all_offsets(&app, None, deadline).await?;
     let now = app.clock.estimate();
-    let shown: Vec<Value> =
-        groups.iter().map(|(name, group)| shown(name, group, &read, now, false)).collect();
-    Ok(axum::Json(json!({"groups": shown})).into_response())
+    let groups = groups.iter().map(|(name, group)| shown(name, group, &read, now).summary);
+    let list = GroupList { groups: groups.collect() };
+    Ok(axum::Json(json!(list)).into_response())
 }
 
 /// `GET /v1/groups/{name}`: returns a group with its members and shards.
@@ -84,7 +85,8 @@ async fn respond(
     status: StatusCode,
     deadline: Instant,
 ) -> Result<Response, ApiError> {
-    Ok((status, axum::Json(describe(app, name, group, deadline).await?)).into_response())
+    let shown = describe(app, name, group, deadline).await?;
+    Ok((status, axum::Json(json!(shown))).into_response())
 }
 
 async fn describe(
@@ -92,9 +94,9 @@ async fn describe(
     name: &str,
     group: &ConsumerGroup,
     deadline: Instant,
-) -> Result<Value, ApiError> {
+) -> Result<GroupStatus, ApiError> {
     let read = all_offsets(app, Some(name), deadline).await?;
-    Ok(shown(name, group, &read, app.clock.estimate(), true))
+    Ok(shown(name, group, &read, app.clock.estimate()))
 }
 
 async fn all_offsets(
@@ -164,11 +166,9 @@ pub(crate) async fn create(
     };
     create_offsets(&app, &name, &group, deadline).await?;
     let mut shown = describe(&app, &name, &group, deadline).await?;
-    if let Some(warning) = access::warning(&name, &group, &requester) {
-        shown["warning"] = warning.into();
-    }
+    shown.warning = access::warning(&name, &group, &requester);
     let status = if group.secret == secret { StatusCode::CREATED } else { StatusCode::OK };
-    Ok((status, axum::Json(shown)).into_response())
+    Ok((status, axum::Json(json!(shown))).into_response())
 }
 
 /// Creates the offsets of a new or repositioned group, so that the shards retain its changes. The

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use platbook_protocol::status::Renewal;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, StatusCode, Uri};
@@ -300,14 +301,13 @@ pub(crate) async fn attend(
     pairs.push(("member".to_string(), member));
     let MemberRequest { member, .. } = MemberRequest::parse(group, requester, pairs)?;
     let group = member.join(&app, deadline).await?;
-    let shards: Vec<u32> = group.share_of(&member.name).iter().map(|shard| shard.0).collect();
-    let response = json!({
-        "member": member.name,
-        "generation": group.generation.to_string(),
-        "shards": shards,
-        "session": member.session_ms / 1_000,
-    });
-    Ok(axum::Json(response).into_response())
+    let renewal = Renewal {
+        member: member.name.clone(),
+        generation: group.generation,
+        shards: group.share_of(&member.name),
+        session: member.session_ms / 1_000,
+    };
+    Ok(axum::Json(json!(renewal)).into_response())
 }
 
 /// `DELETE /v1/groups/{name}/members/{member}`: leaves the group and frees its shards immediately.

@@ -51,6 +51,11 @@ pub fn shown(value: &Value) -> String {
     }
 }
 
+/// Formats a value as a cell, which is empty for `None`.
+pub fn optional(value: Option<impl ToString>) -> String {
+    value.map(|value| value.to_string()).unwrap_or_default()
+}
+
 /// Truncates to `width` characters and replaces control characters, so that listing data cannot
 /// inject terminal escape sequences.
 fn cut(value: &str, width: usize) -> String {

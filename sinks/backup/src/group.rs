@@ -41,10 +41,9 @@ struct Coverage {
 struct Member {
     job: Job,
     cluster: ClusterIdentity,
-    /// The path that renews the membership and returns the assignment.
-    path: String,
+    group: Group,
     /// The slots of each shard, and the group generation at which they were read.
-    shards: (serde_json::Value, BTreeMap<ShardId, Partition>),
+    shards: (Option<u64>, BTreeMap<ShardId, Partition>),
     /// The partitions that were in the location at that generation.
     stored: Vec<Partition>,
     /// The earliest restorable time of the partitions that are known to have a snapshot.
@@ -69,7 +68,7 @@ pub(crate) async fn run(
     let mut member = Member {
         job: job.clone(),
         cluster,
-        path: format!("/v1/groups/{name}/members/{id}"),
+        group: group.clone(),
         shards: Default::default(),
         stored: Vec::new(),
         complete: BTreeMap::new(),
@@ -162,21 +161,19 @@ impl Member {
 
     /// Renews the membership and returns this member's shards.
     async fn assignment(&mut self) -> Result<BTreeMap<ShardId, Partition>, SinkError> {
-        let admin = self.job.client.admin();
-        let mut response = admin.post_json(&self.path, &().into()).await.map_err(classify)?;
-        let own: Vec<ShardId> =
-            serde_json::from_value(response["shards"].take()).map_err(SinkError::fatal)?;
+        let renewal = self.group.renew().await.map_err(classify)?;
+        let own = renewal.shards;
         // A split starts a new generation, but the router's map may lag behind it.
         let is_known = |shard: &ShardId| self.shards.1.contains_key(shard);
         let tokens =
             self.running.values().filter_map(|(job, _)| job.durable.borrow().token.clone());
         let mut followed = tokens.flat_map(|token| token.shards.into_keys());
         let is_current = own.iter().all(is_known) && followed.all(|shard| is_known(&shard));
-        if !is_current || self.shards.0 != response["generation"] {
+        if !is_current || self.shards.0 != Some(renewal.generation) {
             self.ensure_same_cluster().await?;
             self.stored = self.job.root.partitions().await.map_err(SinkError::Transient)?;
             let shards = partition::of_shards(&self.job.client).await?;
-            self.shards = (response["generation"].take(), shards);
+            self.shards = (Some(renewal.generation), shards);
         }
         Ok(own.into_iter().filter_map(|shard| Some((shard, *self.shards.1.get(&shard)?))).collect())
     }

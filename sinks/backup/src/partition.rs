@@ -10,13 +10,13 @@ use std::fmt;
 use anyhow::{Context, anyhow, ensure};
 use platbook_client::{Client, ShardId, TimeMs};
 use platbook_runtime::SinkError;
-use serde::Deserialize;
+use platbook_client::status::Slots;
 
 use crate::archive::{self, Archive, Series};
 use crate::name::Name;
 
 /// The slots `first..=last`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Partition {
     pub(crate) first: u16,
     pub(crate) last: u16,
@@ -44,14 +44,9 @@ impl fmt::Display for Partition {
 
 /// Returns the current slots of each data shard.
 pub(crate) async fn of_shards(client: &Client) -> Result<BTreeMap<ShardId, Partition>, SinkError> {
-    #[derive(Deserialize)]
-    struct Shard {
-        id: ShardId,
-        slots: Option<Partition>,
-    }
-    let status = client.admin().cluster().await?;
-    let shards = Vec::<Shard>::deserialize(&status["shards"]).map_err(SinkError::fatal)?;
-    Ok(shards.into_iter().filter_map(|shard| Some((shard.id, shard.slots?))).collect())
+    let shards = client.admin().cluster_status().await?.shards;
+    let partition = |Slots { first, last }| Partition { first, last };
+    Ok(shards.iter().filter_map(|shard| Some((shard.id, partition(shard.slots?)))).collect())
 }
 
 /// The series of every partition in a backup.

@@ -9,7 +9,7 @@ use platbook_protocol::group::{NAME_BYTES_MAX, is_name};
 use platbook_runtime::listen::{ListenDefaults, ProbeArgs};
 use platbook_runtime::{ClusterIdentity, Gap, GroupSink, Monitor, SinkError, Until, consume_group};
 use platbook_server::Clock;
-use serde_json::Value;
+use platbook_client::status::GroupShard;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -127,8 +127,8 @@ impl GroupSink for KafkaSink {
         let part = self.part;
         // The offsets are read before the topic, which therefore cannot be behind them by chance.
         let group = self.topic.peers().group(part);
-        let status = group.show().await?.unwrap_or_default();
-        let shards = status["shards"].as_array().map_or(&[][..], Vec::as_slice);
+        let status = group.status().await?.unwrap_or_default();
+        let shards = &status.shards;
         let acknowledged = Position::acknowledged(cluster, shards)
             .context("cannot read the group's offsets: a shard is unavailable")
             .map_err(SinkError::Transient)?;
@@ -150,7 +150,7 @@ impl GroupSink for KafkaSink {
             checked.map_err(SinkError::Transient)?;
         }
         tracing::info!(topic = self.topic.args.topic, %part, %layout, "publishing changes");
-        let is_following = !shards.is_empty() && shards.iter().all(|shard| shard["state"] == false);
+        let is_following = !shards.is_empty() && shards.iter().all(GroupShard::is_following);
         let signals = Signals { stop: self.stop.clone(), restart, fenced: self.fenced.clone() };
         Ok((group, Bridge::start(publisher, self.monitor.clone(), signals, is_following)))
     }
@@ -176,7 +176,7 @@ impl KafkaSink {
         &self,
         publisher: &mut Publisher,
         acknowledged: &Position,
-        shards: &[Value],
+        shards: &[GroupShard],
         last: &[LastMessage],
     ) -> anyhow::Result<()> {
         let positions: Vec<_> = last.iter().map(|message| message.position.clone()).collect();

@@ -11,7 +11,7 @@ use platbook_client::group::Group;
 use platbook_client::{Client, TimeMs};
 use platbook_runtime::Monitor;
 use platbook_server::Clock;
-use serde_json::Value;
+use platbook_client::status::GroupSummary;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -70,14 +70,13 @@ impl Peers {
 
     async fn list(&self) -> anyhow::Result<Vec<Status>> {
         let groups =
-            self.store.admin().groups().await.context("cannot list the consumer groups")?;
-        let status = |group: &Value| {
-            let members = group["members"].as_array()?;
+            self.store.admin().group_summaries().await.context("cannot list the consumer groups")?;
+        let status = |group: &GroupSummary| {
             Some(Status {
-                part: self.part_of(group["name"].as_str()?)?,
-                until: members.iter().filter_map(|member| member["until"].as_u64()).max(),
-                generation: group["generation"].as_str()?.parse().ok()?,
-                lag_seconds: group["lag_seconds"].as_u64(),
+                part: self.part_of(&group.name)?,
+                until: group.members.iter().map(|member| member.until.0).max(),
+                generation: group.generation,
+                lag_seconds: group.lag_seconds,
             })
         };
         Ok(groups.iter().filter_map(status).collect())
@@ -125,12 +124,11 @@ impl Peers {
     /// Renews the part's session until the result is dropped. This keeps standbys from taking over
     /// while the process writes without reading the change stream, as in a repair.
     pub(crate) fn keep_active(&self, part: Part) -> AbortOnDropHandle<()> {
-        let store = self.store.clone();
+        let group = self.group(part);
         let name = self.group_name(part);
-        let path = format!("/v1/groups/{name}/members/{MEMBER}?session={}", SESSION.as_secs());
         AbortOnDropHandle::new(tokio::spawn(async move {
             loop {
-                if let Err(error) = store.admin().post_json(&path, &Value::Null).await {
+                if let Err(error) = group.renew().await {
                     if error.problem().is_some_and(|problem| problem.status == 403) {
                         return tracing::warn!(
                             "these credentials cannot join group {name}, so a running bridge may \

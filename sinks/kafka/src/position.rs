@@ -13,7 +13,7 @@ use std::fmt;
 
 use platbook_client::{Client, Event, ListingId, Token};
 use platbook_runtime::{ClusterIdentity, decode_token};
-use serde_json::Value;
+use platbook_client::status::GroupShard;
 
 /// The header with the [`Position`], as `1/CLUSTER/SHARDS/CHANGES`. The 1 is the format level.
 pub(crate) const HEADER: &str = "platbook-position";
@@ -54,7 +54,7 @@ impl Position {
 
     /// Summarises the `shards` of a group's status. A shard in its snapshot counts as zero. Returns
     /// `None` if a shard did not respond.
-    pub(crate) fn acknowledged(cluster: ClusterIdentity, shards: &[Value]) -> Option<Position> {
+    pub(crate) fn acknowledged(cluster: ClusterIdentity, shards: &[GroupShard]) -> Option<Position> {
         let changes = shards.iter().map(acknowledged_seq).sum::<Option<u64>>()?;
         Some(Position { cluster: cluster.to_string(), shards: shards.len(), changes })
     }
@@ -100,8 +100,9 @@ impl fmt::Display for Position {
     }
 }
 
-fn acknowledged_seq(shard: &Value) -> Option<u64> {
-    if shard["state"].as_bool()? { Some(0) } else { shard["seq"].as_str()?.parse().ok() }
+fn acknowledged_seq(shard: &GroupShard) -> Option<u64> {
+    let progress = shard.progress.as_ref().ok()?;
+    Some(if progress.is_in_snapshot { 0 } else { progress.seq })
 }
 
 /// Returns whether a listing that `is_owned` changed after `published` and within the acknowledged
@@ -109,10 +110,10 @@ fn acknowledged_seq(shard: &Value) -> Option<u64> {
 pub(crate) async fn has_missed(
     store: &Client,
     published: &Token,
-    shards: &[Value],
+    shards: &[GroupShard],
     is_owned: impl Fn(&ListingId) -> bool,
 ) -> anyhow::Result<bool> {
-    let offset = |shard: &Value| Some((shard["shard"].as_u64()?, acknowledged_seq(shard)?));
+    let offset = |shard: &GroupShard| Some((u64::from(shard.shard.0), acknowledged_seq(shard)?));
     let mut pending: HashMap<u64, u64> = shards.iter().filter_map(offset).collect();
     let request = store.changes().from(published.clone()).without_bodies().until_now();
     let mut events = request.follow()?;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use std::collections::BTreeMap;
 
+use platbook_protocol::status::{Progress, Slots};
 use anyhow::{Context, anyhow};
 use platbook_client::group::Group;
 use platbook_client::{Client, Error, Event, Token, WriteError};
@@ -12,7 +13,7 @@ use platbook_protocol::problem::Code;
 use platbook_protocol::token::Position;
 use platbook_protocol::{Seq, ShardId, Slot, SlotRange};
 use platbook_runtime::SinkError;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::position::{TablePosition, decode};
 use crate::progress;
@@ -37,17 +38,17 @@ pub(crate) struct Shard {
 
 impl Topology {
     pub(crate) async fn read(client: &Client) -> Result<Topology, SinkError> {
-        let status = client.admin().cluster().await?;
-        let shards = status["shards"].as_array().into_iter().flatten().filter_map(|shard| {
-            let slot = |name: &str| shard["slots"][name].as_u64()?.try_into().ok().map(Slot);
+        let status = client.admin().cluster_status().await?;
+        let shards = status.shards.iter().filter_map(|shard| {
+            let Slots { first, last } = shard.slots?;
             let parsed = Shard {
-                slots: SlotRange { first: slot("first")?, last: slot("last")? },
-                split_at: decimal(&shard["split_from"]["seq"]),
-                is_splitting: shard["splitting"] == true,
+                slots: SlotRange { first: Slot(first), last: Slot(last) },
+                split_at: shard.split_at(),
+                is_splitting: shard.splitting,
             };
-            Some((shard["id"].as_u64()?.try_into().ok()?, parsed))
+            Some((shard.id.0, parsed))
         });
-        Ok(Topology { epoch: status["epoch"].as_u64().unwrap_or(0), shards: shards.collect() })
+        Ok(Topology { epoch: status.epoch, shards: shards.collect() })
     }
 
     pub(crate) fn split_at(&self, shard: u32) -> Option<u64> {
@@ -93,15 +94,14 @@ impl Source {
 
     /// Returns this member's share of the maintenance.
     pub(crate) async fn share(&self) -> Result<Share, SinkError> {
-        let status = self.group().show().await?.unwrap_or_default();
+        let status = self.group().status().await?.unwrap_or_default();
         let Topology { shards, .. } = self.topology().await?;
         let all = shards.iter().filter(|(id, _)| **id != ShardId::SYSTEM.0);
         let mut share =
             Share { shards: all.map(|(_, shard)| shard.slots).collect(), ..Share::default() };
-        for member in status["members"].as_array().into_iter().flatten() {
-            let ids = member["shards"].as_array().into_iter().flatten();
-            for shard in ids.filter_map(|id| shards.get(&id.as_u64()?.try_into().ok()?)) {
-                if member["member"] == self.member {
+        for member in &status.summary.members {
+            for shard in member.shards.iter().filter_map(|id| shards.get(&id.0)) {
+                if member.member == self.member {
                     share.slots.push(shard.slots);
                 } else {
                     share.has_peers = true;
@@ -114,17 +114,10 @@ impl Source {
     /// Returns the offset in each shard, or `None` for a shard that is unavailable. The map is
     /// empty if the group does not exist.
     pub(crate) async fn offsets(&self) -> Result<BTreeMap<u32, Option<Offset>>, SinkError> {
-        let status = self.group().show().await?.unwrap_or_default();
-        let offset = |shard: &Value| {
-            Some(Offset {
-                seq: decimal(&shard["seq"])?,
-                is_in_snapshot: shard["state"].as_bool()?,
-                newest: decimal(&shard["newest"])?,
-            })
-        };
-        let entry =
-            |shard: &Value| Some((shard["shard"].as_u64()?.try_into().ok()?, offset(shard)));
-        Ok(status["shards"].as_array().into_iter().flatten().filter_map(entry).collect())
+        let status = self.group().status().await?.unwrap_or_default();
+        let offset = |Progress { seq, is_in_snapshot, newest, .. }| Offset { seq, is_in_snapshot, newest };
+        let shards = status.shards.into_iter();
+        Ok(shards.map(|shard| (shard.shard.0, shard.progress.ok().map(offset))).collect())
     }
 
     /// Returns whether the group has acknowledged changes that the table lacks. The table must have
@@ -221,8 +214,4 @@ impl Source {
 
 fn is_one_of(error: &WriteError, codes: &[Code]) -> bool {
     error.problem().is_some_and(|problem| codes.iter().any(|code| problem.is(*code)))
-}
-
-fn decimal(value: &Value) -> Option<u64> {
-    value.as_str()?.parse().ok()
 }

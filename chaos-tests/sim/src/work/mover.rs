@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use platbook_protocol::status::ClusterStatus;
 use http::Method;
 use platbook_chaos_tests::operator::Chance;
 use serde_json::{Value, json};
@@ -71,25 +72,24 @@ pub(crate) async fn run(phase: Phase, plan: Plan, recorder: Recorder) {
 /// Rebuilds a random follower replica on the same node.
 async fn rebuild(http: &mut Http, rng: &mut Chance) -> Option<()> {
     let response = http.call(Method::GET, "/v1/cluster", &[], "", REQUEST_TIMEOUT).await.ok()?;
-    let status: Value = serde_json::from_slice(&response.body).ok()?;
-    let shards = status["shards"].as_array()?;
+    let status: ClusterStatus = serde_json::from_slice(&response.body).ok()?;
+    let shards = status.shards;
     let shard = shards.get(rng.below(shards.len().max(1) as u64) as usize)?;
-    let replicas = shard["replicas"].as_array()?;
-    let followers: Vec<&Value> = replicas.iter().filter(|r| r["node"] != shard["leader"]).collect();
+    let followers: Vec<_> = shard.replicas.iter().filter(|r| Some(r.node) != shard.leader).collect();
     let follower = followers.get(rng.below(followers.len().max(1) as u64) as usize)?;
-    let (replica, on) = (&follower["replica"], &follower["node"]);
-    let body = json!({"shard": shard["id"], "replica": replica, "on": on});
+    let (replica, on) = (follower.replica, follower.node);
+    let body = json!({"shard": shard.id, "replica": replica, "on": on});
     order(http, "replace-replica", &body).await.then_some(())
 }
 
 /// Splits a random shard, unless there are already `SHARDS_MAX` shards.
 async fn split(http: &mut Http, rng: &mut Chance) -> Option<()> {
     let response = http.call(Method::GET, "/v1/cluster", &[], "", REQUEST_TIMEOUT).await.ok()?;
-    let status: Value = serde_json::from_slice(&response.body).ok()?;
-    let shards = status["shards"].as_array()?;
-    let data: Vec<&Value> = shards.iter().filter(|shard| !shard["slots"].is_null()).collect();
+    let status: ClusterStatus = serde_json::from_slice(&response.body).ok()?;
+    let shards = status.shards;
+    let data: Vec<_> = shards.iter().filter(|shard| shard.slots.is_some()).collect();
     let shard = data.get(rng.below(data.len().max(1) as u64) as usize)?;
-    let body = json!({"shard": shard["id"], "new": shards.len()});
+    let body = json!({"shard": shard.id, "new": shards.len()});
     let may_split = data.len() < SHARDS_MAX;
     (may_split && order(http, "split", &body).await).then_some(())
 }

@@ -1,5 +1,6 @@
 //! The integration tests of `platbook-protocol`.
 
+mod status;
 mod group;
 mod model;
 mod rule;

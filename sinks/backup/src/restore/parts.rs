@@ -139,11 +139,7 @@ pub(super) async fn run(args: &RestoreArgs, root: &Archive, part: Part<'_>) -> R
 }
 
 async fn cluster_id(client: &Client) -> Result<String> {
-    #[derive(Deserialize)]
-    struct Status {
-        cluster: String,
-    }
-    Ok(serde_json::from_value::<Status>(client.admin().cluster().await?)?.cluster)
+    Ok(client.admin().cluster_status().await?.cluster)
 }
 
 /// Deals the partitions out, largest first, each to the part that has the fewest lines so far.

@@ -25,13 +25,11 @@ impl ClusterIdentity {
 
     /// Requests the identity of the cluster behind the router. Requires the `follow` permission.
     pub async fn fetch(client: &Client) -> Result<ClusterIdentity, SinkError> {
-        let status = client.admin().cluster().await?;
-        let cluster = status["cluster"].as_str().and_then(|id| u128::from_str_radix(id, 16).ok());
-        let (cluster, incarnation) = cluster
-            .zip(status["incarnation"].as_u64())
+        let status = client.admin().cluster_status().await?;
+        let cluster = u128::from_str_radix(&status.cluster, 16)
             .context("the response to GET /v1/cluster has no cluster id; check --router")
             .map_err(SinkError::Fatal)?;
-        Ok(ClusterIdentity { cluster, incarnation })
+        Ok(ClusterIdentity { cluster, incarnation: status.incarnation })
     }
 }
 

@@ -12,7 +12,7 @@ use futures_util::FutureExt;
 use platbook_client::group::{Batch, Group, GroupOptions, Handler};
 use platbook_client::{Client, Event, TimeMs, Token};
 use platbook_protocol::backup::RestoreState;
-use serde_json::Value;
+use platbook_protocol::status::GroupShard;
 use tokio_util::sync::CancellationToken;
 
 use crate::{Backoff, ClusterIdentity, Gap, Monitor, SinkError, restore};
@@ -178,21 +178,21 @@ async fn run<H: Handler>(
 
 /// Records a success whenever the group is caught up or its offsets have advanced.
 async fn track_lag(group: &Group, monitor: &Monitor) -> std::convert::Infallible {
-    let mut previous = Value::Null;
+    let mut previous = Vec::new();
     loop {
         let now = monitor.now();
-        match group.show().await {
+        match group.status().await {
             Ok(Some(status)) => {
-                let lag = status["lag_seconds"].as_u64();
+                let lag = status.summary.lag_seconds;
                 let resolved = lag.map(|lag| TimeMs(now.0.saturating_sub(lag * 1_000)));
-                let has_advanced = has_advanced(&previous, &status);
-                if status["lag"] == "0" && lag.is_some() || has_advanced {
+                let has_advanced = has_advanced(&previous, &status.shards);
+                if status.summary.lag == Some(0) && lag.is_some() || has_advanced {
                     monitor.record_success(resolved);
                 } else if let Some(resolved) = resolved {
                     monitor.record_resolved(resolved);
                 }
                 monitor.record_connected();
-                previous = status;
+                previous = status.shards;
             }
             Ok(None) => {}
             Err(error) => {
@@ -205,11 +205,13 @@ async fn track_lag(group: &Group, monitor: &Monitor) -> std::convert::Infallible
 
 /// Compares two responses of `GET /v1/groups/{name}`. A reconnect also updates `moved`, so that
 /// field counts only during a snapshot, when `seq` is constant.
-fn has_advanced(before: &Value, after: &Value) -> bool {
-    let [before, after] = [before, after].map(|status| status["shards"].as_array());
-    std::iter::zip(before.into_iter().flatten(), after.into_iter().flatten()).any(|(old, new)| {
-        let field = if old["state"] == true { "moved" } else { "seq" };
-        !old[field].is_null() && !new[field].is_null() && old[field] != new[field]
+fn has_advanced(before: &[GroupShard], after: &[GroupShard]) -> bool {
+    std::iter::zip(before, after).any(|(old, new)| match (&old.progress, &new.progress) {
+        (Ok(old), Ok(new)) if old.is_in_snapshot => {
+            old.moved.zip(new.moved).is_some_and(|(old, new)| old != new)
+        }
+        (Ok(old), Ok(new)) => old.seq != new.seq,
+        (Err(_), _) | (_, Err(_)) => false,
     })
 }
 

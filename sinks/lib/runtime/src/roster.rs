@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::Context;
 use platbook_client::group::{Batch, Group, GroupOptions};
 use platbook_client::{Client, ShardId};
-use serde::Deserialize;
+use platbook_client::status::Renewal;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -30,32 +30,21 @@ pub struct Assignment {
     pub shards: Vec<ShardId>,
 }
 
-#[derive(Deserialize)]
-struct Renewal {
-    generation: String,
-    shards: Vec<ShardId>,
-}
-
 /// One member of a group.
 pub struct Roster {
-    client: Client,
     group: Group,
     member: String,
-    renewal_path: String,
     /// The generation whose members are known. `None` after a failure.
-    generation: Option<String>,
+    generation: Option<u64>,
 }
 
 impl Roster {
     /// Prepares to join `group`, which is created if it is missing.
     pub fn new(client: &Client, group: &str, member: &str) -> Roster {
         let client = client.with_deadline(REQUEST_TIMEOUT);
-        let seconds = SESSION.as_secs();
         Roster {
-            group: client.group(group).member(member).owned(),
-            client,
+            group: client.group(group).member(member).session(SESSION).owned(),
             member: member.to_string(),
-            renewal_path: format!("/v1/groups/{group}/members/{member}?session={seconds}"),
             generation: None,
         }
     }
@@ -96,9 +85,8 @@ impl Roster {
         if known.is_none() {
             self.group.create(&GroupOptions::new().from_now()).await?;
         }
-        let response = self.client.admin().post_json(&self.renewal_path, &().into()).await?;
-        let Renewal { generation, shards } = serde_json::from_value(response)?;
-        if known.as_ref() != Some(&generation) {
+        let Renewal { generation, shards, .. } = self.group.renew().await?;
+        if known != Some(generation) {
             assignment.send_replace(Assignment { members: self.members().await?, shards });
         }
         self.generation = Some(generation);
@@ -106,16 +94,7 @@ impl Roster {
     }
 
     async fn members(&self) -> anyhow::Result<Vec<String>> {
-        #[derive(Deserialize)]
-        struct Status {
-            members: Vec<Member>,
-        }
-        #[derive(Deserialize)]
-        struct Member {
-            member: String,
-        }
-        let status = self.group.show().await?.context("the group was deleted")?;
-        let Status { members } = serde_json::from_value(status)?;
-        Ok(members.into_iter().map(|one| one.member).collect())
+        let status = self.group.status().await?.context("the group was deleted")?;
+        Ok(status.summary.members.into_iter().map(|one| one.member).collect())
     }
 }

@@ -18,7 +18,7 @@ use tracing::info;
 use super::checkpoint::{Checkpoint, Fault};
 use super::http::RemoteError;
 use super::indexes::Indexes;
-use super::offsets::GroupStatus;
+use super::offsets::GroupProgress;
 use super::reader::Index;
 use crate::engine;
 use crate::inventory::Inventory;
@@ -71,7 +71,7 @@ pub(super) struct Observed {
     /// The fault that the checkpoint already records.
     pub(super) stored_fault: Option<Fault>,
     /// `None` if the group does not exist or the store is unavailable.
-    pub(super) status: Option<GroupStatus>,
+    pub(super) status: Option<GroupProgress>,
     pub(super) primary_shards: Option<u32>,
 }
 

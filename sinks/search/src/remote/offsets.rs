@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use platbook_client::{Client, Error};
+use platbook_client::{Client, Error, ShardId, TimeMs};
 use platbook_server::Clock;
-use serde_json::Value;
+use platbook_client::status::{self, GroupShard, GroupStatus};
 use tokio::time::Instant;
 
 use super::checkpoint::Offsets;
@@ -23,45 +23,37 @@ const POLLS_MAX: usize = 64;
 /// A member is stalled if it has a backlog and acknowledges nothing for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The response of `GET /v1/groups/{name}`.
+/// Interprets the status of an index's group.
 #[derive(Debug)]
-pub(super) struct GroupStatus(Value);
+pub(super) struct GroupProgress(GroupStatus);
 
-impl GroupStatus {
-    fn list(&self, name: &str) -> impl Iterator<Item = &Value> {
-        self.0[name].as_array().into_iter().flatten()
-    }
-
+impl GroupProgress {
     /// Returns a sequence number of every shard, or `None` if a shard is unavailable.
-    fn offsets(&self, field: &str) -> Option<Offsets> {
-        let offset = |shard: &Value| {
-            let id = u32::try_from(shard["shard"].as_u64()?).ok()?;
-            Some((id, shard[field].as_str()?.parse().ok()?))
-        };
-        self.0["shards"].as_array()?.iter().map(offset).collect()
+    fn offsets(&self, field: fn(&status::Progress) -> u64) -> Option<Offsets> {
+        let offset = |shard: &GroupShard| Some((shard.shard.0, field(shard.progress.as_ref().ok()?)));
+        self.0.shards.iter().map(offset).collect()
     }
 
     /// Returns whether every shard is available and has finished its snapshot or catch-up.
     pub(super) fn is_following(&self) -> bool {
-        self.0["shards"].is_array() && self.list("shards").all(|shard| shard["state"] == false)
+        self.0.shards.iter().all(GroupShard::is_following)
     }
 
     /// Returns whether a member's session lasts beyond `now_ms`.
     pub(super) fn has_members(&self, now_ms: u64) -> bool {
-        self.list("members").any(|member| member["until"].as_u64() > Some(now_ms))
+        self.0.summary.members.iter().any(|member| member.until.0 > now_ms)
     }
 
     /// Returns the progress of each member that has a backlog. It changes with every
     /// acknowledgement.
     fn backlogs(&self) -> impl Iterator<Item = (&str, Progress)> {
-        self.list("members").filter_map(move |member| {
-            let assigned = member["shards"].as_array()?;
-            let shards = || self.list("shards").filter(|shard| assigned.contains(&shard["shard"]));
-            let is_behind = |shard: &Value| {
-                shard["state"] == true || shard["lag"].as_str().is_some_and(|lag| lag != "0")
-            };
-            let progress = shards().map(|shard| [shard["shard"].as_u64(), shard["moved"].as_u64()]);
-            shards().any(is_behind).then_some((member["member"].as_str()?, progress.collect()))
+        self.0.summary.members.iter().filter_map(move |member| {
+            let shards = self.0.shards.iter().filter(|shard| member.shards.contains(&shard.shard));
+            let mut known = shards.clone().flat_map(|shard| &shard.progress);
+            let is_behind = known.any(|at| at.is_in_snapshot || at.lag > 0);
+            let moved = |shard: &GroupShard| shard.progress.as_ref().ok()?.moved;
+            let progress = shards.map(|shard| (shard.shard, moved(shard)));
+            is_behind.then_some((member.member.as_str(), progress.collect()))
         })
     }
 }
@@ -72,14 +64,14 @@ struct Polls(VecDeque<(u64, Offsets)>);
 
 impl Polls {
     /// Adds a poll that started at `time`, and returns the time up to which the index is complete.
-    fn add(&mut self, time: u64, status: &GroupStatus) -> Option<u64> {
+    fn add(&mut self, time: u64, status: &GroupProgress) -> Option<u64> {
         if self.0.len() == POLLS_MAX {
             self.0.pop_front();
         }
-        self.0.push_back((time, status.offsets("newest")?));
-        let acknowledged = status.offsets("seq").filter(|_| status.is_following())?;
+        self.0.push_back((time, status.offsets(|at| at.newest)?));
+        let acknowledged = status.offsets(|at| at.seq).filter(|_| status.is_following())?;
         // The store rounds the lag down to whole seconds.
-        let lag_ms = status.0["lag_seconds"].as_u64().map(|lag| (lag + 1) * 1_000);
+        let lag_ms = status.0.summary.lag_seconds.map(|lag| (lag + 1) * 1_000);
         let mut complete = lag_ms.map(|lag_ms| time.saturating_sub(lag_ms));
         self.0.retain(|(time, newest)| {
             let is_reached = newest.iter().all(|(shard, seq)| acknowledged.get(shard) >= Some(seq));
@@ -114,12 +106,12 @@ impl Index {
         &self,
         client: &Client,
         clock: &Clock,
-    ) -> Result<Option<GroupStatus>, Error> {
+    ) -> Result<Option<GroupProgress>, Error> {
         let Some(group) = &self.group else { return Ok(None) };
         // A write may be acknowledged later in the current millisecond.
         let time = clock.wall().0.saturating_sub(1);
-        let Some(status) = client.group(&group.name).show().await? else { return Ok(None) };
-        let status = GroupStatus(status);
+        let Some(status) = client.group(&group.name).status().await? else { return Ok(None) };
+        let status = GroupProgress(status);
         let at = group.polls.lock().unwrap_or_else(PoisonError::into_inner).add(time, &status);
         self.progress.resolve(at.unwrap_or_default());
         Ok(Some(status))
@@ -154,7 +146,7 @@ impl Index {
 }
 
 /// The offsets of a member, for each of its shards.
-type Progress = Vec<[Option<u64>; 2]>;
+type Progress = Vec<(ShardId, Option<TimeMs>)>;
 
 /// Finds members that hold shards without working on them.
 #[derive(Debug, Default)]
@@ -163,7 +155,7 @@ pub(super) struct StallDetector(BTreeMap<String, (Progress, Instant)>);
 impl StallDetector {
     /// Records a status, and returns a stalled member other than `own`. While `own` is stuck as
     /// well, the engine is the likely cause, and a rebalance would only discard running requests.
-    pub(super) fn find(&mut self, status: &GroupStatus, own: &str, now: Instant) -> Option<&str> {
+    pub(super) fn find(&mut self, status: &GroupProgress, own: &str, now: Instant) -> Option<&str> {
         let mut previous = std::mem::take(&mut self.0);
         for (member, progress) in status.backlogs() {
             let unchanged = previous.remove(member).filter(|(known, _)| *known == progress);
@@ -179,23 +171,21 @@ impl StallDetector {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use platbook_client::status::MemberStatus;
 
     use super::*;
 
     /// Member `a` reads an idle shard, and member `b` reads one with these offsets.
-    fn status(seq: u64, newest: u64, is_state: bool) -> GroupStatus {
-        let shard = |shard: u32, seq: u64, newest: u64, is_state: bool| {
-            json!({
-                "shard": shard, "seq": seq.to_string(), "newest": newest.to_string(),
-                "lag": (newest - seq).to_string(), "state": is_state, "moved": seq,
-            })
-        };
-        GroupStatus(json!({
-            "lag_seconds": if seq == newest { 0 } else { 30 },
-            "members": [{"member": "a", "shards": [1]}, {"member": "b", "shards": [2]}],
-            "shards": [shard(1, 3, 3, false), shard(2, seq, newest, is_state)],
-        }))
+    fn status(seq: u64, newest: u64, is_state: bool) -> GroupProgress {
+        let mut group = GroupStatus::default();
+        group.summary.lag_seconds = Some(if seq == newest { 0 } else { 30 });
+        for (member, shard, seq, newest, is_in_snapshot) in [("a", ShardId(1), 3, 3, false), ("b", ShardId(2), seq, newest, is_state)] {
+            let progress = status::Progress { seq, newest, is_in_snapshot, lag: newest - seq, moved: Some(TimeMs(seq)), ..status::Progress::default() };
+            group.shards.push(GroupShard { shard, progress: Ok(progress) });
+            let member = MemberStatus { member: member.into(), until: TimeMs(0), shards: vec![shard] };
+            group.summary.members.push(member);
+        }
+        GroupProgress(group)
     }
 
     #[test]
@@ -205,7 +195,7 @@ mod tests {
         assert_eq!(polls.add(101_000, &status(4, 7, false)), Some(70_000));
         assert_eq!(polls.add(102_000, &status(7, 9, false)), Some(101_000));
         let mut unavailable = status(9, 9, false);
-        unavailable.0["shards"][0] = json!({"shard": 1, "error": "timeout"});
+        unavailable.0.shards[0].progress = Err("timeout".to_string());
         assert_eq!(polls.add(103_000, &unavailable), None);
         assert_eq!(polls.add(104_000, &status(9, 9, false)), Some(104_000));
         assert!(polls.0.is_empty());
@@ -214,7 +204,7 @@ mod tests {
     #[test]
     fn only_another_member_with_an_unchanged_backlog_is_stalled() {
         let start = Instant::now();
-        let find = |own: &str, first: GroupStatus, second: GroupStatus| {
+        let find = |own: &str, first: GroupProgress, second: GroupProgress| {
             let mut detector = StallDetector::default();
             assert_eq!(detector.find(&first, own, start), None);
             detector.find(&second, own, start + STALL_TIMEOUT).map(str::to_string)
@@ -226,7 +216,7 @@ mod tests {
         assert_eq!(find("a", status(4, 4, false), status(4, 9, false)), None);
         let both_stuck = || {
             let mut status = status(4, 7, false);
-            status.0["shards"][0]["lag"] = json!("2");
+            status.0.shards[0].progress.as_mut().unwrap().lag = 2;
             status
         };
         assert_eq!(find("a", both_stuck(), both_stuck()), None);

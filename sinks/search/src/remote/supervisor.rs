@@ -22,7 +22,7 @@ use tracing::{error, info, warn};
 use super::checkpoint::{Checkpoint, Source};
 use super::member::Member;
 use super::observer::{Health, Observed, Observer, View};
-use super::offsets::{GroupStatus, StallDetector};
+use super::offsets::{GroupProgress, StallDetector};
 use crate::inventory::Inventory;
 use crate::progress::Position;
 
@@ -85,7 +85,7 @@ impl Summary {
         Summary {
             health: observed.health,
             at: observed.index.progress.position().at,
-            is_following: status.is_some_and(GroupStatus::is_following),
+            is_following: status.is_some_and(GroupProgress::is_following),
             has_members: status.is_none_or(|status| status.has_members(now_ms)),
         }
     }
@@ -310,7 +310,7 @@ impl<'a> Supervisor<'a> {
         }
         for (name, checkpoint) in indexes.orphaned_checkpoints().await? {
             if let Some(group) = checkpoint.group()
-                && client.group(group).show().await?.is_some()
+                && client.group(group).status().await?.is_some()
                 && let Err(error) = client.group(group).delete().await
             {
                 if !error.problem().is_some_and(|problem| problem.is(Code::Forbidden)) {
