@@ -9,6 +9,7 @@ use tokio::sync::SetOnce;
 use tokio::time::Instant;
 use tracing::{error, warn};
 
+use crate::census::{self, Census};
 use crate::config::NodeConfig;
 use crate::error::NodeError;
 use crate::identity::DataDir;
@@ -27,6 +28,7 @@ pub(crate) const LEADERSHIP_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Clone, Default)]
 pub(crate) struct Health {
     space: Arc<Space>,
+    census: Census,
     has_no_successor: Arc<AtomicBool>,
     draining: Arc<AtomicBool>,
     stopping: Arc<AtomicBool>,
@@ -41,6 +43,10 @@ pub(crate) struct Health {
 impl Health {
     pub(crate) fn is_read_only(&self) -> bool {
         self.space.is_read_only()
+    }
+
+    pub(crate) fn census(&self) -> &Census {
+        &self.census
     }
 
     /// Returns the restrictions that free disk space imposes.
@@ -169,6 +175,7 @@ pub(crate) fn start(node: &Arc<Node>) {
     node.spawn(watch_damage(node.clone()));
     node.spawn(watch_disk(node.clone()));
     node.spawn(space::watch(node.clone()));
+    node.spawn(census::watch(node.clone()));
     node.spawn(slow_disk::watch(node.clone()));
     node.spawn(memory::watch(node.clone()));
     node.spawn(clocks::watch(node.clone()));

@@ -17,6 +17,7 @@
 //!
 //! The public HTTP API, JSON parsing and queue ingestion belong to other crates.
 
+mod census;
 mod client;
 mod clocks;
 mod cluster_view;

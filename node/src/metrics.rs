@@ -3,6 +3,7 @@
 use platbook_server::metrics::Page;
 use platbook_server::{FullResponse, Status};
 
+use crate::health::disk_space;
 use crate::node::{Disk, Node};
 use crate::raft::Role;
 use crate::retention::Retention;
@@ -16,6 +17,7 @@ impl Status for Node {
     fn metrics(&self) -> FullResponse {
         let mut page = page(self);
         self.security().write_metrics(&mut page);
+        page.put_build_info();
         page.into_response()
     }
 }
@@ -49,6 +51,7 @@ fn page(node: &Node) -> Page {
     );
     put("platbook_node_shards_leaderless", "Shards without a known leader.", leaderless as f64);
     put_disk_health(node, &mut put);
+    put_capacity(node, &shards, &mut put);
     let scrub = node.scrub().progress();
     put("platbook_node_scrub_bytes_total", "Bytes verified by scrubbing.", scrub.bytes as f64);
     put("platbook_node_scrub_passes_total", "Completed scrub passes.", scrub.passes as f64);
@@ -79,6 +82,16 @@ fn page(node: &Node) -> Page {
         page.put_buckets(syncs, &[], disk.log.sync_durations());
     }
     page
+}
+
+fn put_capacity(node: &Node, shards: &[Shard], put: &mut impl FnMut(&str, &str, f64)) {
+    if let Some((free, size)) = disk_space(node.data().path()) {
+        put("platbook_node_disk_free_bytes", "Available space on the data disk.", free as f64);
+        put("platbook_node_disk_size_bytes", "Size of the data disk.", size as f64);
+    }
+    let led = shards.iter().filter(|shard| shard.group().is_leader());
+    let listings: u64 = led.map(|shard| node.health().census().listings(shard.id())).sum();
+    put("platbook_node_listings", "Live listings in shards that this node leads.", listings as f64);
 }
 
 fn put_disk_health(node: &Node, put: &mut impl FnMut(&str, &str, f64)) {

@@ -159,6 +159,14 @@ impl Page {
             .expect("every family has a name and a sample")
     }
 
+    /// Adds the metric that names the release of this process.
+    pub fn put_build_info(&mut self) {
+        let build = option_env!("PLATBOOK_BUILD").unwrap_or("development");
+        let labels = [("version", env!("CARGO_PKG_VERSION")), ("build", build)];
+        self.help("platbook_build_info", "Always 1; the labels name the release.");
+        self.put_labelled("platbook_build_info", &labels, 1);
+    }
+
     /// Returns the response to `GET /metrics`.
     pub fn into_response(self) -> FullResponse {
         let mut response = text(200, self.into_text());

@@ -15,6 +15,7 @@
 //! 7. `db`, `compaction`, `prefetch`: the RocksDB wrapper and its tuning.
 
 mod apply;
+mod census;
 mod changes;
 mod compaction;
 mod config;

@@ -104,7 +104,7 @@ impl Poller {
                 }
                 Err(error) => {
                     wait_seconds = 0;
-                    ingest.stats.poll_errors.add(1);
+                    ingest.stats.on_poll_failed();
                     warn!(%error, "poll failed");
                     ingest.stopping.run_until_cancelled(sleep(backoff)).await;
                     backoff = (backoff * 2).min(BACKOFF_MAX);

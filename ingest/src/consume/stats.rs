@@ -28,7 +28,7 @@ pub(super) struct Stats {
     pub(super) later: Counter,
     pub(super) quarantined: Counter,
     pub(super) quarantine_refused: Counter,
-    pub(super) poll_errors: Counter,
+    poll_errors: Counter,
     pub(super) post_errors: Counter,
     pub(super) delete_retries: Counter,
     pub(super) extended: Counter,
@@ -39,6 +39,8 @@ pub(super) struct Stats {
     /// The receive count at which the queue moves a message to its dead-letter queue, or 0 if it
     /// has none.
     receives_max: Gauge,
+    /// 1 if the latest poll failed.
+    queue_unavailable: Gauge,
     has_polled: AtomicBool,
     is_router_unavailable: AtomicBool,
 }
@@ -47,6 +49,13 @@ impl Stats {
     /// Records a successful poll.
     pub(super) fn on_polled(&self) {
         self.has_polled.store(true, Ordering::Relaxed);
+        self.queue_unavailable.set(0);
+    }
+
+    /// Records a failed poll.
+    pub(super) fn on_poll_failed(&self) {
+        self.poll_errors.add(1);
+        self.queue_unavailable.set(1);
     }
 
     /// Records the router's response to a batch.
@@ -125,6 +134,7 @@ impl Stats {
         page.put("platbook_ingest_queue_messages_waiting", &self.queue_waiting);
         page.put("platbook_ingest_queue_messages_in_flight", in_flight);
         page.put("platbook_ingest_queue_receives_max", &self.receives_max);
+        page.put("platbook_ingest_queue_unavailable", &self.queue_unavailable);
         let alarm = u8::from(in_flight >= IN_FLIGHT_ALARM);
         page.put("platbook_ingest_queue_in_flight_alarm", alarm);
         page

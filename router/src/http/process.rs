@@ -38,6 +38,7 @@ pub(crate) async fn metrics(State(app): State<Arc<App>>) -> FullResponse {
     let mut page = app.metrics.page();
     page.put("platbook_router_clock_offset_ms", app.clock.local_error_ms() as f64);
     app.security.write_metrics(&mut page);
+    page.put_build_info();
     page.into_response()
 }
 

@@ -4,7 +4,7 @@ use platbook_protocol::{ShardId, Slot, SlotRange, TimeMs, Zip};
 
 use super::{
     DUE, DueKind, EFFECTS, GROUP, Key, OFFSET, QUARANTINE, SCOPES_END, SHARD_SCOPE, SLOT_SCOPE,
-    SUSPECT, join, shard_key, slot_key,
+    SUSPECT, ZIP, join, shard_key, slot_key,
 };
 
 /// A key range with an exclusive upper bound.
@@ -136,6 +136,7 @@ fn ids_after(lower: Vec<u8>) -> KeyRange {
 pub(in crate::store) enum SlotList {
     Quarantine,
     Suspects,
+    Zips,
 }
 
 impl SlotList {
@@ -144,6 +145,7 @@ impl SlotList {
         let kind = match self {
             SlotList::Quarantine => QUARANTINE,
             SlotList::Suspects => SUSPECT,
+            SlotList::Zips => ZIP,
         };
         KeyRange { lower: slot_key(slot, kind, &[]), upper: slot_key(slot, kind + 1, &[]) }
     }

@@ -129,6 +129,7 @@ impl Status for Probes {
         self.service.write_metrics(&mut page);
         self.monitor.write_metrics(&mut page);
         self.security.write_metrics(&mut page);
+        page.put_build_info();
         page.into_response()
     }
 }

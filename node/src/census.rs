@@ -1,0 +1,84 @@
+//! Counts the listings of each replica in the background, for the metrics.
+//!
+//! A shard stores no total, and adding up its ZIPs takes too long for a scrape. Followers count as
+//! well, so that the sum over all leaders does not drop after an election.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use platbook_protocol::{Seq, ShardId, Slot, SlotRange};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+use tracing::warn;
+
+use crate::node::Node;
+use crate::shard::Shard;
+
+const PAUSE_MIN: Duration = Duration::from_secs(10);
+const PAUSE_MAX: Duration = Duration::from_secs(3_600);
+/// A pause is this many times as long as the count before it, which bounds the load.
+const PAUSE_FACTOR: u32 = 200;
+/// Shutdown waits for one step.
+const SLOTS_PER_STEP: u16 = 2_048;
+
+#[derive(Clone, Copy)]
+struct Count {
+    /// A shard is counted again only after a change or a split.
+    version: (Seq, SlotRange),
+    listings: u64,
+}
+
+/// The latest count of each replica. Clones share the counts.
+#[derive(Clone, Default)]
+pub(crate) struct Census(watch::Sender<BTreeMap<ShardId, Count>>);
+
+impl Census {
+    /// Returns the live listings of a shard, or 0 before its first count.
+    pub(crate) fn listings(&self, shard: ShardId) -> u64 {
+        self.get(shard).map_or(0, |count| count.listings)
+    }
+
+    fn get(&self, shard: ShardId) -> Option<Count> {
+        self.0.borrow().get(&shard).copied()
+    }
+}
+
+/// Updates the counts until the task is cancelled.
+pub(crate) async fn watch(node: Arc<Node>) {
+    let mut pause = PAUSE_MIN;
+    loop {
+        sleep(pause).await;
+        let started = Instant::now();
+        let mut counts = BTreeMap::new();
+        for shard in node.shards().all() {
+            counts.extend(count(&node, &shard).await.map(|count| (shard.id(), count)));
+        }
+        node.health().census().0.send_replace(counts);
+        pause = (started.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
+    }
+}
+
+async fn count(node: &Node, shard: &Shard) -> Option<Count> {
+    let slots = shard.store().slots()?;
+    let version = (shard.store().applied().seq, slots);
+    let known = node.health().census().get(shard.id());
+    if known.is_some_and(|known| known.version == version) {
+        return known;
+    }
+    let mut listings = 0;
+    for first in (slots.first.0..=slots.last.0).step_by(SLOTS_PER_STEP.into()) {
+        let last = Slot(first.saturating_add(SLOTS_PER_STEP - 1)).min(slots.last);
+        let step = SlotRange { first: Slot(first), last };
+        let store = shard.store().clone();
+        // The step keeps the database open, so shutdown must wait for it as for a write.
+        match node.write(move || store.count_listings(step)).await.ok()? {
+            Ok(count) => listings += count,
+            Err(error) => {
+                warn!(shard = %shard.id(), %error, "counting the listings failed");
+                return known;
+            }
+        }
+    }
+    Some(Count { version, listings })
+}
