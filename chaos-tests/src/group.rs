@@ -98,7 +98,11 @@ fn number(text: &Value) -> Option<u64> {
 }
 
 /// Reports the changes, since each shard's creation, that no member received.
-fn missing(group: &[GroupShard], shards: &[ShardStatus], received: &BTreeSet<(u64, u64)>) -> Vec<String> {
+fn missing(
+    group: &[GroupShard],
+    shards: &[ShardStatus],
+    received: &BTreeSet<(u64, u64)>,
+) -> Vec<String> {
     let lost = group.iter().filter_map(|shard| {
         let id = u64::from(shard.shard.0);
         let born = shards.iter().find(|one| one.id == shard.shard).and_then(ShardStatus::split_at);

@@ -32,7 +32,8 @@ impl Cluster {
         let order = json!({"node": self.last_id, "address": advertised});
         self.order("add-node", &order).await?;
         let nodes = cluster_status(&self.router_address).await?.nodes;
-        let peers: Vec<String> = nodes.iter().map(|node| format!("{}={}", node.id, node.address)).collect();
+        let peers: Vec<String> =
+            nodes.iter().map(|node| format!("{}={}", node.id, node.address)).collect();
         let old = self.nodes[beside].program();
         let program = colocated_node(old, self.last_id, [&listen, &advertised, &peers.join(",")]);
         self.nodes.push(Process::start(program)?);

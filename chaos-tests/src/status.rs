@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use serde::de::DeserializeOwned;
 use platbook_protocol::status::ClusterStatus;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 use crate::{Error, Scrape, http};
 

@@ -1,11 +1,11 @@
 //! Administrative operations on the quarantine, the suspects list, nodes and shards.
 
-use platbook_protocol::status::{ClusterStatus, GroupList, GroupSummary};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Method};
+use platbook_protocol::status::{ClusterStatus, GroupList, GroupSummary};
 use platbook_protocol::{ListingId, NodeId, ReplicaId, ShardId, TimeMs};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

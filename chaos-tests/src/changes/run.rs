@@ -166,7 +166,8 @@ pub(crate) fn missing(newest: &BTreeMap<u32, u64>, check: &StreamCheck) -> Resul
 /// sequence number, and is omitted until its first change.
 pub(crate) async fn newest(router: &str) -> Result<BTreeMap<u32, u64>, Error> {
     let shards = crate::status::cluster_status(router).await?.shards;
-    let born: BTreeMap<u32, u64> = shards.iter().filter_map(|shard| Some((shard.id.0, shard.split_at()?))).collect();
+    let born: BTreeMap<u32, u64> =
+        shards.iter().filter_map(|shard| Some((shard.id.0, shard.split_at()?))).collect();
     let path = "/v1/changes?from=now&live=false";
     let response = http::get(router, path, &[]).await?;
     let text = response.text();

@@ -23,13 +23,13 @@ mod run;
 
 use std::time::Duration;
 
-use serde::de::DeserializeOwned;
-use serde::Deserialize;
-use platbook_protocol::status::{GroupStatus, Renewal};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method};
 use platbook_protocol::group::owner::PREFERENCE;
+use platbook_protocol::status::{GroupStatus, Renewal};
 use rand::RngExt;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 pub use self::handler::{Batch, Handler};

@@ -17,7 +17,8 @@ impl Group {
         loop {
             match self.status().await {
                 Ok(Some(status)) => {
-                    if by_shard(status.shards).is_some_and(|shards| has_reached(&mut goal, &shards)) {
+                    if by_shard(status.shards).is_some_and(|shards| has_reached(&mut goal, &shards))
+                    {
                         return;
                     }
                 }
@@ -40,8 +41,9 @@ fn has_reached(goal: &mut BTreeMap<u32, u64>, shards: &BTreeMap<u32, Progress>) 
     for (shard, progress) in shards {
         goal.entry(*shard).or_insert(progress.newest);
     }
-    goal.iter()
-        .all(|(shard, seq)| shards.get(shard).is_some_and(|at| !at.is_in_snapshot && at.seq >= *seq))
+    goal.iter().all(|(shard, seq)| {
+        shards.get(shard).is_some_and(|at| !at.is_in_snapshot && at.seq >= *seq)
+    })
 }
 
 #[cfg(test)]
@@ -50,7 +52,8 @@ mod tests {
 
     #[test]
     fn a_shard_that_splits_off_during_the_snapshot_is_awaited() {
-        let at = |is_in_snapshot| Progress { seq: 5, newest: 5, is_in_snapshot, ..Progress::default() };
+        let at =
+            |is_in_snapshot| Progress { seq: 5, newest: 5, is_in_snapshot, ..Progress::default() };
         let mut goal = BTreeMap::new();
         assert!(!has_reached(&mut goal, &[(1, at(true))].into()));
         assert!(!has_reached(&mut goal, &[(1, at(false)), (2, at(true))].into()));

@@ -134,8 +134,13 @@ impl Store {
     pub(super) async fn trained(&self) -> anyhow::Result<()> {
         let client = &self.sink.clients[0];
         wait::until("a dictionary is trained", TRAINED_WITHIN, async || {
-            let cluster = client.admin().cluster_status().await.map_err(|error| error.to_string())?;
-            if cluster.dictionary == 0 { Err("the cluster has no dictionary".to_string()) } else { Ok(()) }
+            let cluster =
+                client.admin().cluster_status().await.map_err(|error| error.to_string())?;
+            if cluster.dictionary == 0 {
+                Err("the cluster has no dictionary".to_string())
+            } else {
+                Ok(())
+            }
         })
         .await?;
         Ok(())

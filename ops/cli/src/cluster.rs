@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use platbook_protocol::status::{ClusterStatus, NodeStatus, ReplicaStatus};
 use anyhow::{bail, ensure};
 use platbook_client::ClientFlags;
 use platbook_client::admin::Admin;
 use platbook_protocol::level::Level;
+use platbook_protocol::status::{ClusterStatus, NodeStatus, ReplicaStatus};
 use platbook_protocol::{NodeId, ReplicaId, ShardId};
 use serde_json::json;
 
@@ -208,7 +208,8 @@ fn check(status: &ClusterStatus, min_replicas: usize) -> anyhow::Result<()> {
 
 /// Lists the unreachable nodes that have a replica, with their addresses.
 pub(crate) fn unreachable_nodes(status: &ClusterStatus) -> String {
-    let nodes = status.nodes.iter().filter(|node| !node.reachable && status.replicas_on(node.id) > 0);
+    let nodes =
+        status.nodes.iter().filter(|node| !node.reachable && status.replicas_on(node.id) > 0);
     let names = nodes.map(|node| format!("{} ({})", node.id, node.address));
     names.collect::<Vec<_>>().join(", ")
 }

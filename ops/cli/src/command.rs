@@ -6,8 +6,8 @@ use platbook_program::shutdown::interruptible;
 
 use crate::help::{self, examples};
 use crate::{
-    certs, changes, chaos, cluster, debug, demo, dev, export, groups, listings, lists, load,
-    logging, plan, program, reconcile, servers, setup, shutdown, traces, version,
+    certs, changes, chaos, cluster, debug, demo, dev, doctor, export, groups, listings, lists,
+    load, logging, plan, program, reconcile, servers, setup, shutdown, traces, version,
 };
 
 /// A replicated store for real-estate listings.
@@ -119,8 +119,14 @@ pub(crate) enum Command {
         "certs issue client app --ca ca --out app",
     ]))]
     Certs(certs::CertsArgs),
-    /// Inspect the data directory of a stopped node
-    #[command(after_help = examples(&["debug log --data data --last 20"]))]
+    /// Check the whole installation, and name each problem with its remedy
+    #[command(after_help = examples(&[
+        "doctor --config /etc/platbook/platbook.toml",
+        "doctor --monitor ingest=http://127.0.0.1:8081 --monitor backup=http://127.0.0.1:8085",
+    ]))]
+    Doctor(doctor::DoctorArgs),
+    /// Collect a support bundle, or inspect the data directory of a stopped node
+    #[command(after_help = examples(&["debug bundle", "debug log --data data --last 20"]))]
     Debug(debug::DebugArgs),
     /// Print the program, protocol and storage format versions
     Version(version::VersionArgs),
@@ -182,7 +188,8 @@ pub(crate) fn run(invocation: Invocation<Cli>) -> anyhow::Result<()> {
         Command::Suspects(args) => once(lists::run_suspects(args)),
         Command::Setup(args) => setup::run(&args),
         Command::Certs(args) => certs::run(args),
-        Command::Debug(args) => debug::run(args),
+        Command::Debug(args) => debug::run(args, cli.settings.config.as_deref()),
+        Command::Doctor(args) => once(doctor::run(args)),
         Command::Version(args) => version::run(&args),
         Command::Warehouse(args) => program::run(program::WAREHOUSE, args),
         Command::Sql(args) => program::run(program::SQL, args),

@@ -1,4 +1,4 @@
-//! `platbook debug`: read-only inspection of a stopped node's data directory.
+//! `platbook debug`: support bundles, and read-only inspection of a stopped node's data directory.
 
 use std::path::{Path, PathBuf};
 
@@ -11,9 +11,10 @@ use platbook_protocol::row::Row;
 use platbook_protocol::{ListingId, Revision, TimeMs};
 use serde_json::{Value, json};
 
+use crate::doctor::bundle;
 use crate::output::{self, Format, OutputArgs};
-use crate::recover;
 use crate::table::{self, Column};
+use crate::{recover, shutdown};
 
 /// Arguments of `platbook debug`.
 #[derive(Debug, clap::Args)]
@@ -25,6 +26,8 @@ pub(crate) struct DebugArgs {
 /// Subcommands of `platbook debug`.
 #[derive(Debug, clap::Subcommand)]
 enum DebugAction {
+    /// Save the status, metrics and configuration for support, without credentials or listings
+    Bundle(bundle::BundleArgs),
     /// Print log records and report whether the tail is clean, torn or corrupt
     Log(LogArgs),
     /// Count or list the keys of the state store
@@ -92,8 +95,9 @@ struct DataArgs {
 }
 
 /// Runs `platbook debug`.
-pub(crate) fn run(args: DebugArgs) -> anyhow::Result<()> {
+pub(crate) fn run(args: DebugArgs, config: Option<&Path>) -> anyhow::Result<()> {
     match args.action {
+        DebugAction::Bundle(args) => shutdown::runtime()?.block_on(bundle::run(args, config)),
         DebugAction::Log(args) => log(&args),
         DebugAction::Keys(args) => keys(&args),
         DebugAction::Register(args) => register(&args),

@@ -126,7 +126,8 @@ impl Listings {
 async fn layout_of(client: &Client) -> anyhow::Result<Layout> {
     let cluster = client.admin().cluster_status().await?;
     let shards = cluster.shards.iter();
-    let shards: Vec<_> = shards.filter_map(|shard| Some((shard.id, u64::from(shard.slots?.first)))).collect();
+    let shards: Vec<_> =
+        shards.filter_map(|shard| Some((shard.id, u64::from(shard.slots?.first)))).collect();
     ensure!(!shards.is_empty(), "the cluster has no shards");
     let is_resumable = cluster.format >= Some(Level::RESUMABLE_SCANS.0);
     Ok(Layout { shards, is_resumable })

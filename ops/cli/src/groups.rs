@@ -1,11 +1,11 @@
 //! `platbook group`: manages consumer groups, whose members divide the shards among themselves.
 
-use platbook_protocol::status::{GroupStatus, GroupSummary};
 use anyhow::Context;
 use platbook_client::changes::Start;
 use platbook_client::group::{Batch, Group, GroupOptions};
 use platbook_client::{ClientFlags, Token};
 use platbook_protocol::group::owner::IDENTITY_BYTES_MAX;
+use platbook_protocol::status::{GroupStatus, GroupSummary};
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
@@ -168,8 +168,12 @@ async fn run_once(action: GroupAction) -> anyhow::Result<()> {
         GroupAction::Owner(args) => {
             print_group(&args.of.output, &args.of.group()?.hand_over(args.to.as_deref()).await?)
         }
-        GroupAction::Pause(args) => print_group(&args.output, &args.group()?.set_paused(true).await?),
-        GroupAction::Resume(args) => print_group(&args.output, &args.group()?.set_paused(false).await?),
+        GroupAction::Pause(args) => {
+            print_group(&args.output, &args.group()?.set_paused(true).await?)
+        }
+        GroupAction::Resume(args) => {
+            print_group(&args.output, &args.group()?.set_paused(false).await?)
+        }
         GroupAction::Delete(args) => Ok(args.group()?.delete().await?),
         GroupAction::Follow(_) => anyhow::bail!("`group follow` is not a one-shot command"),
     }
@@ -273,7 +277,9 @@ fn print_all(args: &OutputArgs, groups: &[GroupSummary]) -> anyhow::Result<()> {
             output::line(&table::head(&GROUPS))?;
             groups.iter().try_for_each(|group| output::line(&group_row(group)))
         }
-        Format::Ndjson => groups.iter().try_for_each(|group| output::line(&json!(group).to_string())),
+        Format::Ndjson => {
+            groups.iter().try_for_each(|group| output::line(&json!(group).to_string()))
+        }
         Format::Json => output::line(&json!(groups).to_string()),
     }
 }

@@ -13,6 +13,7 @@ mod command;
 mod debug;
 mod demo;
 mod dev;
+mod doctor;
 mod export;
 mod groups;
 mod help;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use platbook_protocol::status::ClusterStatus;
 use anyhow::bail;
 use platbook_client::ClientFlags;
 use platbook_client::admin::Admin;
+use platbook_protocol::status::ClusterStatus;
 use platbook_protocol::{NodeId, ShardId};
 use serde_json::json;
 
@@ -105,7 +105,8 @@ pub(crate) async fn add(args: AddArgs) -> anyhow::Result<()> {
     let response = admin.add_node(NodeId(node), &address, &zone).await?;
     output::line(&response.to_string())?;
     let status = admin.cluster_status().await?;
-    let peers: Vec<String> = status.nodes.iter().map(|node| format!("{}={}", node.id, node.address)).collect();
+    let peers: Vec<String> =
+        status.nodes.iter().map(|node| format!("{}={}", node.id, node.address)).collect();
     let zone = if zone.is_empty() { zone } else { format!(" --zone {zone}") };
     let mut screen = Screen::new();
     screen.say("start the new node with an empty data directory:");

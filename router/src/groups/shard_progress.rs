@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use platbook_protocol::status::{GroupShard, GroupStatus, GroupSummary, MemberStatus, Progress};
 use platbook_protocol::group::ConsumerGroup;
 use platbook_protocol::group::calls;
+use platbook_protocol::status::{GroupShard, GroupStatus, GroupSummary, MemberStatus, Progress};
 use platbook_protocol::token::Position;
 use platbook_protocol::{Seq, ShardId, TimeMs};
 use serde_json::{Map, Value, json};

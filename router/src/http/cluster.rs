@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use platbook_protocol::status::{self, ClusterStatus, Content, NodeReport, ReplicaReport, ShardStatus, Slots, SplitOrigin};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -12,6 +11,9 @@ use http::Uri;
 use platbook_protocol::map::{Node, Shard, ShardMap};
 use platbook_protocol::problem::Code;
 use platbook_protocol::rpc::{GetStatus, NodeStatus, ReplaceReplica, ReplicaStatus, Transfer};
+use platbook_protocol::status::{
+    self, ClusterStatus, Content, NodeReport, ReplicaReport, ShardStatus, Slots, SplitOrigin,
+};
 use platbook_protocol::{NodeId, ReplicaId, ShardId, codec};
 use serde::Deserialize;
 use serde_json::json;
@@ -104,7 +106,13 @@ fn of_node(map: &ShardMap, node: &Node, reports: &NodeReports) -> status::NodeSt
     }
 }
 
-fn of_shard(app: &App, map: &ShardMap, shard: &Shard, reports: &NodeReports, health: &Health) -> ShardStatus {
+fn of_shard(
+    app: &App,
+    map: &ShardMap,
+    shard: &Shard,
+    reports: &NodeReports,
+    health: &Health,
+) -> ShardStatus {
     let status_of = |replica: ReplicaId, node: NodeId| -> Option<&ReplicaStatus> {
         let status = reports.get(&node)?.as_ref().ok()?;
         status.replicas.iter().find(|s| s.shard == shard.id && s.replica == replica)
@@ -130,7 +138,8 @@ fn of_shard(app: &App, map: &ShardMap, shard: &Shard, reports: &NodeReports, hea
         id: shard.id,
         slots: shard.slots.map(|range| Slots { first: range.first.0, last: range.last.0 }),
         leader: leader.filter(|node| map.node(*node).is_some()),
-        split_from: origin.map(|origin| SplitOrigin { shard: origin.parent, seq: origin.seq.map(|seq| seq.0) }),
+        split_from: origin
+            .map(|origin| SplitOrigin { shard: origin.parent, seq: origin.seq.map(|seq| seq.0) }),
         splitting: map.split_under_way(shard.id).is_some(),
         available: Some(!health.unavailable.contains(&shard.id.0)),
         replicas: replicas.collect(),
@@ -155,7 +164,9 @@ fn of_replica(status: &ReplicaStatus) -> ReplicaReport {
         applied: status.applied,
         seq: status.seq.0,
         fault: status.fault.clone(),
-        content: status.content.map(|(applied, hash)| Content { applied, hash: format!("{hash:032x}") }),
+        content: status
+            .content
+            .map(|(applied, hash)| Content { applied, hash: format!("{hash:032x}") }),
     }
 }
 

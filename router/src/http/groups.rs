@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use platbook_protocol::status::{GroupList, GroupStatus};
 use axum::Extension;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -16,6 +15,7 @@ use platbook_protocol::group::{
 };
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::problem::Code;
+use platbook_protocol::status::{GroupList, GroupStatus};
 use platbook_protocol::token::Position;
 use platbook_protocol::{Seq, ShardId};
 use platbook_server::Administrative;

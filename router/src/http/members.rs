@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use platbook_protocol::status::Renewal;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, StatusCode, Uri};
@@ -14,6 +13,7 @@ use platbook_protocol::group::roster::{SESSION_MS_MAX, SESSION_MS_MIN};
 use platbook_protocol::group::{ConsumerGroup, GroupChange};
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::problem::Code;
+use platbook_protocol::status::Renewal;
 use platbook_protocol::token::{Position, Token, TokenError};
 use serde::Deserialize;
 use serde_json::json;

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-/// The router routes that read and write listings. Others include long polls.
-pub(super) const READS: [&str; 2] = ["zip", "listing"];
-pub(super) const WRITES: [&str; 2] = ["write", "bulk"];
+/// The router routes that read listings. Others include long polls.
+pub const READS: [&str; 2] = ["zip", "listing"];
+/// The router routes that write listings.
+pub const WRITES: [&str; 2] = ["write", "bulk"];
 
 /// Values by series, such as `name{label="value"}`.
 #[derive(Debug, Default)]
-pub(super) struct Scrape(BTreeMap<String, f64>);
+pub struct Scrape(BTreeMap<String, f64>);
 
 fn label<'a>(labels: &'a str, name: &str) -> Option<&'a str> {
     let mut pairs = labels.split(['{', ',', '}']);
@@ -16,7 +17,8 @@ fn label<'a>(labels: &'a str, name: &str) -> Option<&'a str> {
 }
 
 impl Scrape {
-    pub(super) fn parse(text: &str) -> Scrape {
+    /// Parses a page, ignoring the lines that are not samples of Platbook's metrics.
+    pub fn parse(text: &str) -> Scrape {
         let sample = |line: &str| {
             let (series, value) = line.strip_prefix("platbook_")?.rsplit_once(' ')?;
             Some((series.to_string(), value.parse().ok().filter(|value: &f64| value.is_finite())?))
@@ -31,12 +33,22 @@ impl Scrape {
         all.filter(|(labels, _)| labels.is_empty() || labels.starts_with('{'))
     }
 
-    pub(super) fn max(&self, name: &str) -> Option<f64> {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns a label of the first series of a metric.
+    pub fn label<'a>(&'a self, metric: &'a str, name: &str) -> Option<&'a str> {
+        label(self.series(metric).next()?.0, name)
+    }
+
+    /// Returns the highest value of a metric, whose name omits the `platbook_` prefix.
+    pub fn max(&self, name: &str) -> Option<f64> {
         self.series(name).map(|(_, value)| value).reduce(f64::max)
     }
 
     /// Adds the per-second rates of a router's request counters, unless they were reset.
-    pub(super) fn add_rates(&mut self, before: &Scrape, after: &Scrape, seconds: f64) {
+    pub fn add_rates(&mut self, before: &Scrape, after: &Scrape, seconds: f64) {
         let counters = after.0.iter().filter(|(key, _)| key.starts_with("router_request_duration"));
         let increases = counters.map(|(key, now)| (key, now - before.0.get(key).unwrap_or(&0.0)));
         if increases.clone().all(|(_, increase)| increase >= 0.0) {
@@ -60,12 +72,13 @@ impl Scrape {
         buckets.into_iter().map(|(bound, count)| (f64::from_bits(bound), count)).collect()
     }
 
-    pub(super) fn requests(&self, routes: [&str; 2]) -> Option<f64> {
+    /// Returns the number or rate of the requests for `routes`.
+    pub fn requests(&self, routes: [&str; 2]) -> Option<f64> {
         self.buckets(routes).last().map(|(_, count)| *count)
     }
 
     /// Interpolates within a bucket, as Prometheus does. Returns `None` without requests.
-    pub(super) fn p99_ms(&self, routes: [&str; 2]) -> Option<f64> {
+    pub fn p99_ms(&self, routes: [&str; 2]) -> Option<f64> {
         let rank = 0.99 * self.requests(routes).filter(|count| *count > 0.0)?;
         let mut below = (0.0, 0.0);
         for (bound, count) in

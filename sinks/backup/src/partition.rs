@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use anyhow::{Context, anyhow, ensure};
+use platbook_client::status::Slots;
 use platbook_client::{Client, ShardId, TimeMs};
 use platbook_runtime::SinkError;
-use platbook_client::status::Slots;
 
 use crate::archive::{self, Archive, Series};
 use crate::name::Name;

@@ -157,7 +157,7 @@ fn open(args: ServeArgs, url: &str, streams: Streams) -> anyhow::Result<App> {
 /// Returns the processes of `--monitor`, after those of `--router` unless it names routers itself.
 fn monitored(pairs: &[SecretUrl], flags: &ClientFlags) -> anyhow::Result<Vec<Service>> {
     let mut targets = Vec::new();
-    if !pairs.iter().any(|pair| pair.expose().starts_with("router=")) {
+    if !pairs.iter().any(|pair| is_router(pair.expose())) {
         for url in flags.config.router.split(',').map(str::trim) {
             let scheme = if url.contains("://") { "" } else { "http://" };
             targets.push(service("router", &format!("{scheme}{url}"), flags)?);
@@ -170,6 +170,11 @@ fn monitored(pairs: &[SecretUrl], flags: &ClientFlags) -> anyhow::Result<Vec<Ser
     Ok(targets)
 }
 
+/// Returns whether a name, or a `NAME=URL` pair, is that of a router. A name may have a suffix.
+fn is_router(name: &str) -> bool {
+    name.split(['-', '=']).next() == Some("router")
+}
+
 /// With `--tls`, the client presents the console's certificate and trusts only its CAs. The bearer
 /// token is for routers only.
 fn service(name: &str, url: &str, flags: &ClientFlags) -> anyhow::Result<Service> {
@@ -180,7 +185,7 @@ fn service(name: &str, url: &str, flags: &ClientFlags) -> anyhow::Result<Service
         }
         None => platbook_http::Client::new(),
     };
-    let bearer_file = flags.bearer_file.clone().filter(|_| name == "router");
+    let bearer_file = flags.bearer_file.clone().filter(|_| is_router(name));
     Ok(Service { name: name.to_string(), endpoint: Endpoint::parse(url)?, http, bearer_file })
 }
 

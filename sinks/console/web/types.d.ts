@@ -314,7 +314,11 @@ type Metric = "changes" | "reads" | "writes" | "read_p99_ms" | "write_p99_ms" | 
 
 interface Operations {
   at: number;
-  health: { verdict: "healthy" | "degraded" | "unavailable"; causes: string[] };
+  health: {
+    verdict: "healthy" | "degraded" | "unavailable";
+    causes: string[];
+    findings: { cause: string; remedy: string }[];
+  };
   services: ProcessStatus[];
   samples: ({ at: number } & Record<Metric, number | null>)[];
   cluster: Part<{ nodes: ClusterNode[]; shards: Shard[] }>;

@@ -5,11 +5,11 @@ use std::time::Duration;
 use anyhow::{Context, anyhow, ensure};
 use platbook_client::ClientFlags;
 use platbook_client::group::Group;
+use platbook_client::status::GroupShard;
 use platbook_protocol::group::{NAME_BYTES_MAX, is_name};
 use platbook_runtime::listen::{ListenDefaults, ProbeArgs};
 use platbook_runtime::{ClusterIdentity, Gap, GroupSink, Monitor, SinkError, Until, consume_group};
 use platbook_server::Clock;
-use platbook_client::status::GroupShard;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 

@@ -8,10 +8,10 @@ use std::time::Duration;
 use anyhow::Context;
 use futures_util::future::join_all;
 use platbook_client::group::Group;
+use platbook_client::status::GroupSummary;
 use platbook_client::{Client, TimeMs};
 use platbook_runtime::Monitor;
 use platbook_server::Clock;
-use platbook_client::status::GroupSummary;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -69,8 +69,12 @@ impl Peers {
     }
 
     async fn list(&self) -> anyhow::Result<Vec<Status>> {
-        let groups =
-            self.store.admin().group_summaries().await.context("cannot list the consumer groups")?;
+        let groups = self
+            .store
+            .admin()
+            .group_summaries()
+            .await
+            .context("cannot list the consumer groups")?;
         let status = |group: &GroupSummary| {
             Some(Status {
                 part: self.part_of(&group.name)?,

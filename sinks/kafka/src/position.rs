@@ -11,9 +11,9 @@
 use std::collections::HashMap;
 use std::fmt;
 
+use platbook_client::status::GroupShard;
 use platbook_client::{Client, Event, ListingId, Token};
 use platbook_runtime::{ClusterIdentity, decode_token};
-use platbook_client::status::GroupShard;
 
 /// The header with the [`Position`], as `1/CLUSTER/SHARDS/CHANGES`. The 1 is the format level.
 pub(crate) const HEADER: &str = "platbook-position";
@@ -54,7 +54,10 @@ impl Position {
 
     /// Summarises the `shards` of a group's status. A shard in its snapshot counts as zero. Returns
     /// `None` if a shard did not respond.
-    pub(crate) fn acknowledged(cluster: ClusterIdentity, shards: &[GroupShard]) -> Option<Position> {
+    pub(crate) fn acknowledged(
+        cluster: ClusterIdentity,
+        shards: &[GroupShard],
+    ) -> Option<Position> {
         let changes = shards.iter().map(acknowledged_seq).sum::<Option<u64>>()?;
         Some(Position { cluster: cluster.to_string(), shards: shards.len(), changes })
     }

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use std::collections::BTreeMap;
 
-use platbook_protocol::status::{Progress, Slots};
 use anyhow::{Context, anyhow};
 use platbook_client::group::Group;
 use platbook_client::{Client, Error, Event, Token, WriteError};
 use platbook_delta::snapshot::Snapshot;
 use platbook_protocol::problem::Code;
+use platbook_protocol::status::{Progress, Slots};
 use platbook_protocol::token::Position;
 use platbook_protocol::{Seq, ShardId, Slot, SlotRange};
 use platbook_runtime::SinkError;
@@ -115,7 +115,8 @@ impl Source {
     /// empty if the group does not exist.
     pub(crate) async fn offsets(&self) -> Result<BTreeMap<u32, Option<Offset>>, SinkError> {
         let status = self.group().status().await?.unwrap_or_default();
-        let offset = |Progress { seq, is_in_snapshot, newest, .. }| Offset { seq, is_in_snapshot, newest };
+        let offset =
+            |Progress { seq, is_in_snapshot, newest, .. }| Offset { seq, is_in_snapshot, newest };
         let shards = status.shards.into_iter();
         Ok(shards.map(|shard| (shard.shard.0, shard.progress.ok().map(offset))).collect())
     }

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use platbook_protocol::status::ClusterStatus;
 use http::Method;
 use platbook_chaos_tests::operator::Chance;
+use platbook_protocol::status::ClusterStatus;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -75,7 +75,8 @@ async fn rebuild(http: &mut Http, rng: &mut Chance) -> Option<()> {
     let status: ClusterStatus = serde_json::from_slice(&response.body).ok()?;
     let shards = status.shards;
     let shard = shards.get(rng.below(shards.len().max(1) as u64) as usize)?;
-    let followers: Vec<_> = shard.replicas.iter().filter(|r| Some(r.node) != shard.leader).collect();
+    let followers: Vec<_> =
+        shard.replicas.iter().filter(|r| Some(r.node) != shard.leader).collect();
     let follower = followers.get(rng.below(followers.len().max(1) as u64) as usize)?;
     let (replica, on) = (follower.replica, follower.node);
     let body = json!({"shard": shard.id, "replica": replica, "on": on});

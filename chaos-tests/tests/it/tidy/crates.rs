@@ -20,6 +20,7 @@ const MAY_USE: &[(&str, &str)] = &[
     ("engine", "protocol"),
     ("server", "protocol tls http"),
     ("api", "protocol server"),
+    ("health", "protocol"),
     ("placement", "protocol"),
     ("node", "protocol placement engine server tls"),
     ("client", "protocol tls"),
@@ -53,12 +54,13 @@ const MAY_USE: &[(&str, &str)] = &[
     (
         "platbook",
         "protocol client input engine node router ingest server tls http chaos-tests program \
-         listing source",
+         health listing source",
     ),
 ];
 
 /// The permitted dependencies of the sinks that serve an HTTP API.
-const BY_SERVICES: &str = "protocol criteria client tls http api server program runtime listing";
+const BY_SERVICES: &str =
+    "protocol health criteria client tls http api server program runtime listing";
 
 fn short(name: &str) -> &str {
     name.strip_prefix("platbook-").unwrap_or(name)

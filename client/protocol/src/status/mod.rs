@@ -13,4 +13,6 @@ pub use cluster::{
     ClusterStatus, Content, NodeReport, NodeStatus, ReplicaReport, ReplicaStatus, ShardStatus,
     Slots, SplitOrigin,
 };
-pub use group::{GroupList, GroupShard, GroupStatus, GroupSummary, MemberStatus, Progress, Renewal};
+pub use group::{
+    GroupList, GroupShard, GroupStatus, GroupSummary, MemberStatus, Progress, Renewal,
+};

@@ -1,7 +1,7 @@
 //! The integration tests of `platbook-protocol`.
 
-mod status;
 mod group;
 mod model;
 mod rule;
 mod scripts;
+mod status;

@@ -13,6 +13,7 @@ mod credentials;
 mod debug;
 mod demo;
 mod disk;
+mod doctor;
 mod efficiency;
 mod examples;
 mod follow;

@@ -6,7 +6,6 @@
 mod health;
 pub(crate) mod reports;
 mod sampler;
-mod scrape;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +19,7 @@ use http::{HeaderMap, Method, StatusCode};
 use platbook_api::params::Segment;
 use platbook_api::{ApiError, Reader};
 use platbook_client::Error;
+use platbook_health::{LAG_SECONDS_MAX, check_cluster, check_groups};
 use platbook_protocol::problem::Code;
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -87,8 +87,8 @@ pub(crate) async fn overview(State(app): State<Arc<App>>) -> ApiResult {
         }
     };
     let (cluster, groups, quarantine, suspects, search, comps, reports) = tokio::join!(
-        admin.cluster(),
-        in_time(admin.groups()),
+        admin.cluster_status(),
+        in_time(admin.group_summaries()),
         in_time(admin.quarantine_list(PAGE_SIZE, None)),
         in_time(admin.suspects(PAGE_SIZE, None)),
         status(app.search.as_ref(), "/v1/search/status"),
@@ -96,18 +96,20 @@ pub(crate) async fn overview(State(app): State<Arc<App>>) -> ApiResult {
         timeout(DEADLINE, reports),
     );
     let observed = app.sampler.observed.borrow().clone();
-    let mut cluster = or_error(cluster);
-    let health = health::assess(&mut cluster, &observed.processes);
+    let cluster = cluster.map_err(|error| error.to_string());
+    let mut findings = check_cluster(&cluster);
+    findings.extend(observed.findings);
+    findings.extend(check_groups(&groups, app.clock.wall(), LAG_SECONDS_MAX));
     let page = |page: Result<platbook_client::admin::Page, String>| {
         or_error(page.map(|page| json!({"items": page.items, "more": page.next.is_some()})))
     };
     Ok(Json(json!({
         "at": app.unix_seconds(),
-        "health": health,
+        "health": health::Health::new(findings),
         "services": observed.processes,
         "samples": observed.samples,
-        "cluster": cluster,
-        "groups": or_error(groups.map(Value::from)),
+        "cluster": or_error(cluster.map(health::annotated)),
+        "groups": or_error(groups.map(|groups| json!(groups))),
         "quarantine": page(quarantine),
         "suspects": page(suspects),
         "search": search,

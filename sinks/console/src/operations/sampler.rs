@@ -4,11 +4,13 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use platbook_health::{
+    Finding, LAG_SECONDS_MAX, Process, READS, Scrape, ScrapeError, WRITES, check_process,
+};
 use serde::Serialize;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
-use super::scrape::{READS, Scrape, WRITES};
 use crate::app::App;
 use crate::service::Service;
 
@@ -44,6 +46,7 @@ pub(super) struct Sample {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Observed {
     pub(super) processes: Vec<ProcessStatus>,
+    pub(super) findings: Vec<Finding>,
     pub(super) samples: VecDeque<Sample>,
 }
 
@@ -52,33 +55,24 @@ pub(crate) struct Sampler {
     pub(super) observed: watch::Sender<Observed>,
 }
 
-async fn scrape(target: &Service) -> Result<Scrape, String> {
-    match timeout(SCRAPE_TIMEOUT, target.metrics()).await {
+async fn scrape(target: &Service) -> Process {
+    let metrics = match timeout(SCRAPE_TIMEOUT, target.metrics()).await {
         Ok(Ok(page)) if page.status().is_success() => {
             Ok(Scrape::parse(&String::from_utf8_lossy(page.body())))
         }
-        Ok(Ok(page)) => Err(format!("returned {} for /metrics", page.status())),
-        Ok(Err(_)) => Err("is unreachable".to_string()),
-        Err(_) => Err("is not responding".to_string()),
-    }
-}
-
-/// Applies the thresholds of the alerting rules in the manual.
-fn problem(metrics: &Scrape) -> Option<String> {
-    let rules = [
-        ("sink_stalled", 0.0, "is stalled"),
-        ("sink_lag_seconds", 900.0, "is more than 15 minutes behind"),
-        ("ingest_lag_seconds", 60.0, "is more than a minute behind"),
-        ("alerts_delivery_stalled_seconds", 600.0, "cannot deliver email"),
-    ];
-    let broken = rules.into_iter().find(|(name, limit, _)| metrics.max(name) > Some(*limit));
-    broken.map(|(_, _, problem)| problem.to_string())
+        Ok(Ok(page)) => Err(ScrapeError::Status(page.status().as_u16())),
+        Ok(Err(error)) => Err(ScrapeError::Unreachable(error.to_string())),
+        Err(_) => Err(ScrapeError::Timeout),
+    };
+    Process::new(target.name.clone(), target.endpoint.to_string(), metrics)
 }
 
 impl ProcessStatus {
-    fn update(&mut self, scrape: &Result<Scrape, String>, now: u64) {
-        let value = |name| scrape.as_ref().ok()?.max(name);
-        self.problem = scrape.as_ref().map_or_else(|error| Some(error.clone()), problem);
+    fn update(&mut self, process: &Process, findings: &[Finding], now: u64) {
+        let value = |name| process.metric(name);
+        let failure = findings.iter().find(|finding| finding.is_failure());
+        let problem = failure.and_then(|failure| failure.cause.strip_prefix(&process.subject()));
+        self.problem = problem.map(|problem| problem.trim_start().to_string());
         self.lag_seconds = value("sink_lag_seconds").or_else(|| value("ingest_lag_seconds"));
         self.backlog = value("ingest_queue_messages_waiting");
         if value("sink_last_success_timestamp_seconds") > Some(0.0) {
@@ -100,7 +94,7 @@ impl Sampler {
             ..ProcessStatus::default()
         };
         let mut processes: Vec<ProcessStatus> = self.targets.iter().map(unobserved).collect();
-        let mut previous: Vec<Result<Scrape, String>> = Vec::new();
+        let mut previous: Vec<Process> = Vec::new();
         let mut previous_at = Instant::now();
         let mut previous_changes = 0;
         let mut ticks = interval(INTERVAL);
@@ -112,13 +106,15 @@ impl Sampler {
             let changes = app.live.published();
             let at = app.unix_seconds();
             let scrapes = join_all(self.targets.iter().map(scrape)).await;
-            processes
-                .iter_mut()
-                .zip(&scrapes)
-                .for_each(|(process, scrape)| process.update(scrape, at));
+            let mut findings = Vec::new();
+            for (status, process) in processes.iter_mut().zip(&scrapes) {
+                let found = check_process(process, app.clock.wall(), LAG_SECONDS_MAX);
+                status.update(process, &found, at);
+                findings.extend(found);
+            }
             let mut rates = Scrape::default();
-            for pair in previous.iter().zip(&scrapes) {
-                if let (Ok(before), Ok(after)) = pair {
+            for (before, after) in previous.iter().zip(&scrapes) {
+                if let (Ok(before), Ok(after)) = (&before.metrics, &after.metrics) {
                     rates.add_rates(before, after, seconds);
                 }
             }
@@ -134,6 +130,7 @@ impl Sampler {
             };
             self.observed.send_modify(|observed| {
                 observed.processes.clone_from(&processes);
+                observed.findings = findings;
                 if observed.samples.len() == SAMPLES_MAX {
                     observed.samples.pop_front();
                 }

@@ -42,6 +42,7 @@ export function operationsTests() {
     await see(visitor.locator("#header"), /^Live$/);
     processes.node3.kill("SIGSTOP");
     await see(verdict, "Node 3 is unreachable");
+    await see(verdict, "Start the node or repair the network");
     await see(verdict, "Reads and writes continue");
     assert.doesNotMatch(await page.locator("main").innerText(), /NaN|undefined/);
     const stopped = Date.now();

@@ -45,14 +45,18 @@ const degradedImpact = (cluster) =>
     ? "Reads continue, but a read-only node may reject writes."
     : "Reads and writes continue: every shard has a leader and a quorum.";
 
+/** @param {string} text A sentence whose commands are enclosed in backticks. */
+const withCommands = (text) =>
+  text.split("`").map((part, index) => (index % 2 ? html`<code>${part}</code>` : part));
+
 /** @param {Operations} status */
 const verdict = ({
-  health: { verdict, causes },
+  health: { verdict, causes, findings },
   cluster,
 }) => html`<div class="verdict ${TONES[verdict]}" role="status">
   ${icon(causes.length ? "alert" : "check")}<div><h2>${capitalize(verdict)}</h2>
-    <p>${causes[0] ?? "All nodes, shards and monitored services are working."}</p>
-    ${causes.length > 1 ? html`<ul>${causes.slice(1).map((cause) => html`<li>${cause}</li>`)}</ul>` : nothing}
+    ${causes.length ? nothing : html`<p>All nodes, shards and monitored services are working.</p>`}
+    ${findings.length ? html`<ul>${findings.map(({ cause, remedy }) => html`<li><strong>${cause}.</strong> ${withCommands(remedy)}</li>`)}</ul>` : nothing}
     ${verdict === "degraded" ? html`<p>${degradedImpact(cluster)}</p>` : nothing}
   </div></div>`;
 

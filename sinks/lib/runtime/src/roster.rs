@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::Context;
 use platbook_client::group::{Batch, Group, GroupOptions};
-use platbook_client::{Client, ShardId};
 use platbook_client::status::Renewal;
+use platbook_client::{Client, ShardId};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use platbook_client::status::{self, GroupShard, GroupStatus};
 use platbook_client::{Client, Error, ShardId, TimeMs};
 use platbook_server::Clock;
-use platbook_client::status::{self, GroupShard, GroupStatus};
 use tokio::time::Instant;
 
 use super::checkpoint::Offsets;
@@ -30,7 +30,8 @@ pub(super) struct GroupProgress(GroupStatus);
 impl GroupProgress {
     /// Returns a sequence number of every shard, or `None` if a shard is unavailable.
     fn offsets(&self, field: fn(&status::Progress) -> u64) -> Option<Offsets> {
-        let offset = |shard: &GroupShard| Some((shard.shard.0, field(shard.progress.as_ref().ok()?)));
+        let offset =
+            |shard: &GroupShard| Some((shard.shard.0, field(shard.progress.as_ref().ok()?)));
         self.0.shards.iter().map(offset).collect()
     }
 
@@ -179,10 +180,20 @@ mod tests {
     fn status(seq: u64, newest: u64, is_state: bool) -> GroupProgress {
         let mut group = GroupStatus::default();
         group.summary.lag_seconds = Some(if seq == newest { 0 } else { 30 });
-        for (member, shard, seq, newest, is_in_snapshot) in [("a", ShardId(1), 3, 3, false), ("b", ShardId(2), seq, newest, is_state)] {
-            let progress = status::Progress { seq, newest, is_in_snapshot, lag: newest - seq, moved: Some(TimeMs(seq)), ..status::Progress::default() };
+        for (member, shard, seq, newest, is_in_snapshot) in
+            [("a", ShardId(1), 3, 3, false), ("b", ShardId(2), seq, newest, is_state)]
+        {
+            let progress = status::Progress {
+                seq,
+                newest,
+                is_in_snapshot,
+                lag: newest - seq,
+                moved: Some(TimeMs(seq)),
+                ..status::Progress::default()
+            };
             group.shards.push(GroupShard { shard, progress: Ok(progress) });
-            let member = MemberStatus { member: member.into(), until: TimeMs(0), shards: vec![shard] };
+            let member =
+                MemberStatus { member: member.into(), until: TimeMs(0), shards: vec![shard] };
             group.summary.members.push(member);
         }
         GroupProgress(group)

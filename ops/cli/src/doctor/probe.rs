@@ -1,0 +1,142 @@
+//! Requests the metrics and readiness of one process.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use anyhow::Context;
+use bytes::Bytes;
+use http::{Method, Response, StatusCode, header};
+use platbook_client::ClientFlags;
+use platbook_health::{Process, Scrape, ScrapeError};
+use platbook_http::{Client, Endpoint, ErrorKind, Limits};
+use platbook_protocol::loopback::is_loopback;
+use platbook_server::Clock;
+use platbook_tls::{Identity, IdentityUsage};
+
+const LIMITS: Limits = Limits { timeout: Duration::from_secs(5), response_bytes: 4 << 20 };
+const REASON_CHARS_MAX: usize = 300;
+
+/// A process to examine.
+pub(super) struct Target {
+    pub(super) name: String,
+    pub(super) endpoint: Endpoint,
+}
+
+impl Target {
+    /// Parses `NAME=URL`. Errors omit the text, which may contain a password.
+    pub(super) fn parse(pair: &str) -> anyhow::Result<Target> {
+        // The name becomes a file name in a bundle.
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_. ".contains(c);
+        let (name, url) = pair
+            .split_once('=')
+            .filter(|(name, _)| !name.is_empty() && name.chars().all(is_plain))
+            .context("expected NAME=URL, such as ingest=http://127.0.0.1:8081")?;
+        let endpoint = Endpoint::parse(url.trim_end_matches("/metrics"))?;
+        Ok(Target { name: name.to_string(), endpoint })
+    }
+
+    pub(super) fn runs(&self, command: &str) -> bool {
+        self.name.split('-').next() == Some(command)
+    }
+}
+
+/// The responses of a process.
+pub(super) struct Probed {
+    pub(super) process: Process,
+    /// The samples of its metrics page.
+    pub(super) samples: String,
+    /// How far its clock is ahead of this host's.
+    pub(super) ahead_seconds: Option<i64>,
+}
+
+/// An HTTP client with the administrator's credentials.
+pub(super) struct Prober {
+    http: Client,
+    token: Option<String>,
+}
+
+impl Prober {
+    pub(super) fn new(flags: &ClientFlags) -> anyhow::Result<Prober> {
+        let http = match &flags.tls {
+            Some(source) => {
+                let identity = Identity::open(source.clone(), IdentityUsage::Client)?;
+                Client::with_tls(identity.client_config()?)
+            }
+            None => Client::new(),
+        };
+        let token = flags.bearer_file.as_ref().map(|file| {
+            std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))
+        });
+        Ok(Prober { http, token: token.transpose()? })
+    }
+
+    pub(super) async fn probe(&self, target: &Target) -> Probed {
+        let (page, ready) = tokio::join!(self.get(target, "/metrics"), self.get(target, "/readyz"));
+        let ahead_seconds = page.as_ref().ok().and_then(ahead_seconds);
+        let samples = page.and_then(|page| samples(&page));
+        let metrics = samples.as_deref().map(Scrape::parse).map_err(Clone::clone);
+        let mut process = Process::new(target.name.clone(), target.endpoint.to_string(), metrics);
+        process.unready = match ready {
+            Ok(response) => unready(&response),
+            Err(_) => Some("/readyz did not respond".to_string()),
+        };
+        Probed { process, samples: samples.unwrap_or_default(), ahead_seconds }
+    }
+
+    /// Sends the token only to a process that asks for credentials, because one that does not know
+    /// the issuer would reject it. The token never crosses a network in plaintext.
+    async fn get(&self, target: &Target, path: &str) -> Result<Response<Bytes>, ScrapeError> {
+        let request = || target.endpoint.request(Method::GET, path);
+        let is_private = request().uri_ref().is_some_and(|uri| {
+            uri.scheme_str() == Some("https") || uri.host().is_some_and(is_loopback)
+        });
+        let exchange = async {
+            let response = self.http.send(request(), "", LIMITS).await?;
+            match &self.token {
+                Some(token) if is_private && response.status() == StatusCode::UNAUTHORIZED => {
+                    let bearer = format!("Bearer {}", token.trim());
+                    self.http
+                        .send(request().header(header::AUTHORIZATION, bearer), "", LIMITS)
+                        .await
+                }
+                _ => Ok(response),
+            }
+        };
+        match tokio::time::timeout(LIMITS.timeout, exchange).await {
+            Ok(Ok(response)) => Ok(response),
+            Ok(Err(error)) if error.kind() != ErrorKind::Timeout => {
+                Err(ScrapeError::Unreachable(error.to_string()))
+            }
+            Ok(Err(_)) | Err(_) => Err(ScrapeError::Timeout),
+        }
+    }
+}
+
+/// Keeps only Platbook's samples, so that a wrong URL cannot put a foreign page into a bundle.
+fn samples(page: &Response<Bytes>) -> Result<String, ScrapeError> {
+    if !page.status().is_success() {
+        return Err(ScrapeError::Status(page.status().as_u16()));
+    }
+    let text = String::from_utf8_lossy(page.body());
+    Ok(text.split_inclusive('\n').filter(|line| line.starts_with("platbook_")).collect())
+}
+
+/// Returns the reason in a response of `/readyz`. Routers send JSON, and the others plain text.
+fn unready(response: &Response<Bytes>) -> Option<String> {
+    #[derive(serde::Deserialize)]
+    struct Problem {
+        detail: String,
+    }
+    response.status().is_server_error().then(|| {
+        let reason = match serde_json::from_slice::<Problem>(response.body()) {
+            Ok(problem) => problem.detail,
+            Err(_) => String::from_utf8_lossy(response.body()).into_owned(),
+        };
+        reason.trim().chars().take(REASON_CHARS_MAX).collect()
+    })
+}
+
+fn ahead_seconds(response: &Response<Bytes>) -> Option<i64> {
+    let date = response.headers().get(header::DATE)?.to_str().ok()?;
+    let sent = httpdate::parse_http_date(date).ok()?.duration_since(UNIX_EPOCH).ok()?;
+    sent.as_secs().checked_signed_diff(Clock::system().wall().0 / 1_000)
+}

@@ -1,0 +1,167 @@
+//! Checks the nodes and shards in a router's status.
+
+use platbook_protocol::status::{ClusterStatus, NodeStatus, ShardStatus};
+use serde::Serialize;
+
+use crate::Severity::{Outage, Problem, Warning};
+use crate::{Check, Finding};
+
+pub(crate) const CORRECT_CLOCK: &str = "Correct the clock and check NTP. No restart is needed.";
+const START_NODES: &str = "Start the stopped nodes or repair the network. If a majority is lost \
+                           permanently, follow the disaster recovery guide.";
+const RESTORE_REPLICAS: &str =
+    "Start the stopped nodes. `platbook cluster status` shows the state of each replica.";
+
+/// Whether a shard can serve requests and survive another failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ShardState {
+    /// At most half of the voters are running.
+    NoQuorum,
+    /// A majority is running, but has not elected a leader.
+    NoLeader,
+    /// The shard has a leader, but a voter is not running.
+    UnderReplicated,
+    /// The shard has a leader and all its voters.
+    Healthy,
+}
+
+/// The voters of a shard.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct Quorum {
+    /// The state that follows from their roles.
+    pub state: ShardState,
+    /// The number of voters.
+    pub voters: usize,
+    /// The number of voters that respond and have no fault.
+    pub running: usize,
+}
+
+impl Quorum {
+    /// Assesses a shard. An isolated leader may still claim the role, so a leader counts only if a
+    /// majority of the voters responds.
+    pub fn of(shard: &ShardStatus) -> Quorum {
+        let voters =
+            shard.replicas.iter().filter(|one| one.role() != "learner" && !one.is_joining());
+        let roles: Vec<&str> = voters
+            .clone()
+            .filter_map(|voter| voter.report.as_ref().filter(|report| report.fault.is_none()))
+            .map(|report| report.role.as_str())
+            .filter(|role| matches!(*role, "leader" | "follower" | "candidate"))
+            .collect();
+        let voters = voters.count();
+        let running = roles.len();
+        // During a move, a joining replica may already vote or lead. The router allows for that.
+        let is_available = shard.available == Some(true);
+        let state = if !is_available && running * 2 <= voters {
+            ShardState::NoQuorum
+        } else if !is_available && !roles.contains(&"leader") {
+            ShardState::NoLeader
+        } else if running < voters {
+            ShardState::UnderReplicated
+        } else {
+            ShardState::Healthy
+        };
+        Quorum { state, voters, running }
+    }
+}
+
+/// Checks a cluster's status, or reports the error of the request for it.
+pub fn check_cluster(status: &Result<ClusterStatus, String>) -> Vec<Finding> {
+    let status = match status {
+        Ok(status) => status,
+        Err(error) => {
+            let cause = format!("Cannot read the cluster's status: {error}");
+            let remedy = "Start the routers and nodes, or correct --router and the credentials.";
+            return vec![Outage.of(Check::Cluster, cause, remedy)];
+        }
+    };
+    let mut found: Vec<_> =
+        status.nodes.iter().filter_map(|node| check_node(status, node)).collect();
+    found.extend(status.shards.iter().flat_map(fenced_replicas));
+    for (state, severity, problem, remedy) in [
+        (ShardState::NoQuorum, Outage, "Quorum lost", START_NODES),
+        (ShardState::NoLeader, Outage, "No leader", START_NODES),
+        (ShardState::UnderReplicated, Problem, "Replicas missing", RESTORE_REPLICAS),
+    ] {
+        let count = status.shards.iter().filter(|shard| Quorum::of(shard).state == state).count();
+        if count > 0 {
+            let cause = format!("{problem} on {count} of {} shards", status.shards.len());
+            found.push(severity.of(Check::Cluster, cause, remedy));
+        }
+    }
+    // Only the router's sentences cover the clocks of other routers and the retention horizons.
+    // Those about nodes and shards would repeat the findings above.
+    let is_explained = found.iter().any(Finding::is_failure);
+    let reported = status.problems.iter().map(|sentence| reported(sentence));
+    found.extend(reported.filter(|finding| finding.check != Check::Cluster || !is_explained));
+    if status.nodes.len() < 3 {
+        let cause = "The cluster cannot tolerate a node failure";
+        found.push(Warning.of(Check::Cluster, cause, "Run at least three nodes."));
+    }
+    found
+}
+
+fn reported(sentence: &str) -> Finding {
+    let mut cause = sentence.to_string();
+    if let Some(first) = cause.get_mut(..1) {
+        first.make_ascii_uppercase();
+    }
+    if sentence.contains("clock ") {
+        Problem.of(Check::Clocks, cause, CORRECT_CLOCK)
+    } else {
+        Problem.of(Check::Cluster, cause, RESTORE_REPLICAS)
+    }
+}
+
+fn check_node(status: &ClusterStatus, node: &NodeStatus) -> Option<Finding> {
+    let NodeStatus { id, address, .. } = node;
+    let report = match &node.report {
+        Ok(report) => report,
+        Err(_) if node.draining && status.replicas_on(*id) == 0 => return None,
+        Err(error) => {
+            let remedy = "Start the node or repair the network. If its disk is lost, start it with \
+                          an empty directory and --rejoin.";
+            let finding = Problem.of(Check::Cluster, format!("Node {id} is unreachable"), remedy);
+            return Some(finding.with_detail(format!("{address}: {error}")));
+        }
+    };
+    if let Some(damage) = &report.damage {
+        let remedy = "Replace the disk, and start the node with an empty directory and --rejoin.";
+        let finding = Problem.of(Check::Disks, format!("Node {id} has corrupt data"), remedy);
+        return Some(finding.with_detail(format!("{address}: {damage}")));
+    }
+    report.read_only.then(|| {
+        let cause = format!("Node {id} is read-only: its disk is nearly full");
+        let remedy = "Free or add space, or restart the node with a lower --log-bytes-max.";
+        Problem.of(Check::Disks, cause, remedy).with_detail(address)
+    })
+}
+
+fn fenced_replicas(shard: &ShardStatus) -> impl Iterator<Item = Finding> {
+    shard.replicas.iter().filter_map(|status| {
+        let fault = status.report.as_ref()?.fault.as_ref()?;
+        let cause = format!("A fault stopped shard {} on node {}", shard.id, status.node);
+        let remedy = format!(
+            "Rebuild the replica with `platbook cluster replace-replica {} {} --on {}`.",
+            shard.id, status.replica, status.node
+        );
+        Some(Problem.of(Check::Cluster, cause, &remedy).with_detail(fault))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Diagnosis, Verdict};
+
+    #[test]
+    fn a_problem_that_only_the_router_knows_is_not_lost() {
+        let mut status = ClusterStatus::default();
+        assert_eq!(Diagnosis::new(check_cluster(&Ok(status.clone()))).verdict, Verdict::Healthy);
+        status.problems.push("shard 1 has 2 of 3 replicas".to_string());
+        let diagnosis = Diagnosis::new(check_cluster(&Ok(status)));
+        assert_eq!(diagnosis.verdict, Verdict::Degraded);
+        assert_eq!(diagnosis.findings[0].cause, "Shard 1 has 2 of 3 replicas");
+    }
+}

@@ -1,0 +1,20 @@
+//! Judges the health of an installation for `platbook doctor` and the console. Performs no I/O.
+//!
+//! The caller reads the statuses of the cluster and its groups, and the metrics of each
+//! [`Process`]. The `check_*` functions turn them into [`Finding`]s, and a [`Diagnosis`] reduces
+//! those to one [`Verdict`].
+
+mod cluster;
+mod finding;
+mod groups;
+mod process;
+mod scrape;
+
+pub use cluster::{Quorum, ShardState, check_cluster};
+pub use finding::{Check, Diagnosis, Finding, Severity, Verdict};
+pub use groups::check_groups;
+pub use process::{Process, ScrapeError, check_process};
+pub use scrape::{READS, Scrape, WRITES};
+
+/// The default limit on the lag of services, backups and groups, as in the alerting rules.
+pub const LAG_SECONDS_MAX: u64 = 900;
