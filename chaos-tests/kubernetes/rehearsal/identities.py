@@ -81,4 +81,6 @@ def rehearse(cluster: Cluster) -> None:
     failover.verify_copies(cluster, render(*VALUES))
     [admin] = cluster.host.ready("admin")
     print(admin.execute("explain", "S0-98103", "--output", "table"), flush=True)
-    print(diagnose(admin), flush=True)
+    print(report := diagnose(admin), flush=True)
+    if "unchecked" in report:
+        raise SystemExit("the admin pod could not make every check")

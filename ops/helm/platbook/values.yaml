@@ -313,7 +313,7 @@ serviceAccount:
   perComponent: false
 
 networkPolicy:
-  # Allow only nodes, routers and Prometheus to connect to nodes.
+  # Allow only nodes, routers, the admin pod and Prometheus to connect to nodes.
   enabled: true
   # Selects the pods that may scrape metrics.
   prometheus:

@@ -207,6 +207,9 @@ def administration(values: str) -> None:
             assert host in certificate(documents, pod)["dnsNames"], entry
             unmonitored.discard(component)
         assert unmonitored == {"node", "admin"}, unmonitored
+        assert "*.platbook-node.default.svc" in named(documents, "Certificate", "platbook-node")["spec"]["dnsNames"]
+        peers = named(documents, "NetworkPolicy", "platbook-node")["spec"]["ingress"][0]["from"]
+        assert {"podSelector": named(documents, "Deployment", "platbook-admin")["spec"]["selector"]} in peers
 
 
 def customisation(values: str) -> None:

@@ -66,6 +66,10 @@ spec:
     - {{ $name }}-{{ . }}.{{ $.Release.Namespace }}
     - {{ $name }}-{{ . }}.{{ $.Release.Namespace }}.svc
     {{- end }}
+    {{- if and (eq $suffix "node") ($.Values.admin).enabled }}
+    # `doctor` reads the metrics of each node at its own address.
+    - "*.{{ $name }}-node.{{ $.Release.Namespace }}.svc"
+    {{- end }}
     {{- if eq $suffix "router" }}
     {{- range $.Values.routers.hosts }}
     - {{ . | quote }}

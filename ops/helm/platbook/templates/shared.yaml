@@ -46,5 +46,10 @@ spec:
         - podSelector:
             matchLabels:
               {{- include "platbook.selector" (dict "root" . "component" "router") | nindent 14 }}
+        {{- if (.Values.admin).enabled }}
+        - podSelector:
+            matchLabels:
+              {{- include "platbook.selector" (dict "root" . "component" "admin") | nindent 14 }}
+        {{- end }}
         - {{- toYaml .Values.networkPolicy.prometheus | nindent 10 }}
 {{- end }}
