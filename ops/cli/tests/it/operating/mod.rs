@@ -40,7 +40,8 @@ async fn documented_and_exported_metrics_are_the_same() {
         found.extend(metrics);
     }
     let guide = std::fs::read_to_string(format!("{DOCS}/operating.md")).expect("the guide");
-    let mut documented = names(guide.split("## Every metric").nth(1).expect("its table"));
+    let table = std::fs::read_to_string(format!("{DOCS}/reference/metrics.md"));
+    let mut documented = names(&table.expect("the reference"));
     for (sink, address) in sinks(&cluster, dir.path()).await {
         found.extend(names(&http::get(&address, "/metrics", &[]).await.expect("a page").text()));
         let page = std::fs::read_to_string(format!("{DOCS}/{}.md", sink.name()));
