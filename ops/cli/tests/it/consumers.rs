@@ -41,6 +41,17 @@ async fn prices(cluster: &Cluster) -> BTreeMap<String, u64> {
     prices
 }
 
+/// Returns the prices in an example's SQLite database by ZIP and ID.
+pub(crate) fn mirrored_prices(database: &Path) -> Result<BTreeMap<String, u64>, String> {
+    let script =
+        "import sqlite3, sys; print(*next(sqlite3.connect(sys.argv[1]).execute(sys.argv[2])))";
+    let query = "SELECT json_group_object(zip || ' ' || id, CAST(price AS INTEGER)) FROM prices";
+    let output = Command::new("python3").args(["-c", script]).arg(database).arg(query).output();
+    let output = output.expect("python3 runs");
+    serde_json::from_slice(&output.stdout)
+        .map_err(|_| String::from_utf8_lossy(&output.stderr).into_owned())
+}
+
 /// Starts the documentation's consumer.
 fn example(cluster: &Cluster, state: &Path) -> Child {
     let mut python = Command::new("python3");
@@ -59,7 +70,7 @@ async fn the_example_consumer_survives_consumer_and_router_crashes() {
     assert!(text.lines().count() <= 30, "{} lines, 30 are promised", text.lines().count());
     let dir = tempfile::tempdir().expect("a directory");
     let mut cluster = cluster(dir.path()).await;
-    let state = dir.path().join("state.json");
+    let state = dir.path().join("prices.db");
     for round in 0..3 {
         let mut consumer = example(&cluster, &state);
         for number in 0..20 {
@@ -72,10 +83,7 @@ async fn the_example_consumer_survives_consumer_and_router_crashes() {
         }
         let prices = prices(&cluster).await;
         wait::until("the consumer has every price", TIMEOUT, async || {
-            let kept = std::fs::read(&state).map_err(|e| e.to_string())?;
-            let kept: Value = serde_json::from_slice(&kept).map_err(|e| e.to_string())?;
-            let kept: BTreeMap<String, u64> =
-                serde_json::from_value(kept["prices"].clone()).map_err(|e| e.to_string())?;
+            let kept = mirrored_prices(&state)?;
             if kept == prices { Ok(()) } else { Err(format!("round {round}: {kept:?}")) }
         })
         .await

@@ -24,6 +24,7 @@ mod installation;
 mod interrupted;
 mod list_and_follow;
 mod load;
+mod new_service;
 mod openapi;
 mod operating;
 mod owners;
