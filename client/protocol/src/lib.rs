@@ -15,8 +15,10 @@
 //! 8. [`group`], [`backup`]: consumer groups, and the export and import of ordering state.
 //! 9. [`rpc`], [`problem`], [`loopback`], [`trace`]: RPC messages, error codes, loopback detection
 //!    and trace context. [`status`]: the JSON status of the cluster and its consumer groups.
-//! 10. [`oracle`], `planted`: a reference model and feature-gated bug injection for tests.
+//! 10. [`backoff`]: retry delays.
+//! 11. [`oracle`], `planted`: a reference model and feature-gated bug injection for tests.
 
+pub mod backoff;
 pub mod backup;
 pub mod codec;
 pub mod conditional;

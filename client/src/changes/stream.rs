@@ -8,6 +8,7 @@ use futures_core::Stream;
 use futures_core::future::BoxFuture;
 use http::{Response, StatusCode};
 use hyper::body::Incoming;
+use platbook_protocol::backoff::Backoff;
 use tokio::time::Instant;
 
 use super::body::{Body, DisconnectReason};
@@ -16,7 +17,7 @@ use super::event::Event;
 use super::follower::{Follower, GapDetection};
 use super::wire::{Control, Line};
 use crate::error::{AttemptError, Error, Source, source};
-use crate::limits::{BACKOFF_MIN, CHANGES_GAPS_MAX, CHANGES_RETRY_TIMEOUT};
+use crate::limits::{BACKOFF_MAX, BACKOFF_MIN, CHANGES_GAPS_MAX, CHANGES_RETRY_TIMEOUT};
 use crate::token::Token;
 use crate::transport::{Call, Failure, Retry, Stopped, Transport, escape};
 
@@ -140,7 +141,7 @@ impl Changes {
     /// Decides how to continue after a connection has ended.
     fn on_ended(&mut self, ended: Ended) -> Result<Link, Error> {
         // Back off from a router that accepts connections but delivers nothing.
-        let after = Some(BACKOFF_MIN * 2_u32.saturating_pow(self.fruitless.min(16)));
+        let after = Some(Backoff::new(BACKOFF_MIN, BACKOFF_MAX).ceiling_after(self.fruitless));
         self.fruitless += 1;
         let endpoint = self.settings.transport.attempts().endpoint().to_string();
         let broken = |source| {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use http::HeaderValue;
 use http::header::ACCEPT;
+use platbook_protocol::backoff::Backoff;
 use platbook_protocol::problem::Code;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -17,10 +18,10 @@ use super::hold::{Dropped, Unacknowledged};
 use super::{Batch, Group, Handler};
 use crate::changes::{Deliveries, Delivery};
 use crate::error::{Error, Source, WriteError};
-use crate::limits::{BACKOFF_MAX, HANDLER_PAUSE_MAX};
+use crate::limits::{BACKOFF_MAX, BACKOFF_MIN, HANDLER_PAUSE_MAX};
 use crate::problem::Problem;
 use crate::token::Token;
-use crate::transport::{Backoff, Call};
+use crate::transport::Call;
 
 const BINARY_OR_LINES: &str = "application/vnd.platbook.changes, application/x-ndjson;q=0.5";
 /// How often to acknowledge a position that advances only because a filter skips changes.
@@ -57,7 +58,7 @@ impl Group {
         stop: impl Future<Output = ()>,
     ) -> Result<(), Error> {
         let mut stop = pin!(stop);
-        let mut backoff = Backoff::new(BACKOFF_MAX);
+        let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
         loop {
             let began = Instant::now();
             let opened = async {
@@ -72,13 +73,13 @@ impl Group {
             };
             match ended {
                 Ended::Stopped => break,
-                Ended::Reassigned => backoff = Backoff::new(BACKOFF_MAX),
+                Ended::Reassigned => backoff.reset(),
                 Ended::Broken => {
                     // Reset the backoff after a long-lived connection.
                     if began.elapsed() >= BACKOFF_MAX {
-                        backoff = Backoff::new(BACKOFF_MAX);
+                        backoff.reset();
                     }
-                    let pause = sleep(backoff.pause());
+                    let pause = sleep(backoff.next_delay(rand::random()));
                     if unless(stop.as_mut(), pause).await.is_none() {
                         break;
                     }
@@ -178,7 +179,7 @@ impl Group {
         batch: Option<&Batch>,
         mut stop: Pin<&mut impl Future<Output = ()>>,
     ) -> bool {
-        let mut backoff = Backoff::new(HANDLER_PAUSE_MAX);
+        let mut backoff = Backoff::new(BACKOFF_MIN, HANDLER_PAUSE_MAX);
         loop {
             let attempt = async {
                 match batch {
@@ -189,7 +190,7 @@ impl Group {
             let Err(error) = self.present_during(attempt).await else { return true };
             // Discard the holds of the failed attempt.
             batch.map(Batch::take_holds);
-            let (error, pause) = (failed(error), backoff.pause());
+            let (error, pause) = (failed(error), backoff.next_delay(rand::random()));
             tracing::warn!(group = %self.name, %error, ?pause, "batch failed; retrying");
             if unless(stop.as_mut(), self.present_during(sleep(pause))).await.is_none() {
                 return false;
@@ -207,14 +208,14 @@ impl Group {
     }
 
     async fn positions<H: Handler>(&self, handler: &mut H) -> Vec<Token> {
-        let mut backoff = Backoff::new(HANDLER_PAUSE_MAX);
+        let mut backoff = Backoff::new(BACKOFF_MIN, HANDLER_PAUSE_MAX);
         loop {
             match handler.positions().await {
                 Ok(positions) => return positions,
                 Err(error) => {
                     let error = failed(error);
                     tracing::warn!(group = %self.name, %error, "cannot load positions; retrying");
-                    sleep(backoff.pause()).await;
+                    sleep(backoff.next_delay(rand::random())).await;
                 }
             }
         }

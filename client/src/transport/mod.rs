@@ -24,7 +24,7 @@ use self::connect::Connections;
 pub(crate) use self::connect::{Protocol, Tls};
 pub(crate) use self::credentials::Credentials;
 pub(crate) use self::endpoints::Endpoints;
-pub(crate) use self::retry::{Backoff, Failure, Retry, Stopped};
+pub(crate) use self::retry::{Failure, Retry, Stopped};
 use crate::error::{ArgumentError, Error, WriteError};
 
 /// The connections and credentials that all clones of a client share, and a deadline.

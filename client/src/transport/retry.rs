@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use rand::RngExt;
+use platbook_protocol::backoff::{Backoff, jitter};
 use tokio::time::{Instant, sleep};
 
 use crate::error::{AttemptError, Error, UnknownOutcome, WriteError};
@@ -105,35 +105,6 @@ impl Stopped {
     }
 }
 
-/// Exponential backoff with jitter, up to a limit.
-#[derive(Debug)]
-pub(crate) struct Backoff {
-    next: Duration,
-    max: Duration,
-}
-
-impl Backoff {
-    pub(crate) fn new(max: Duration) -> Backoff {
-        Backoff { next: limits::BACKOFF_MIN, max }
-    }
-
-    /// Returns the next delay.
-    pub(crate) fn pause(&mut self) -> Duration {
-        self.decide(None, jitter())
-    }
-
-    /// Computes the next delay from `Retry-After`, if any, and a jitter factor from 0.5 to 1.
-    fn decide(&mut self, after: Option<Duration>, jitter: f64) -> Duration {
-        let pause = after.unwrap_or(self.next).min(self.max).mul_f64(jitter);
-        self.next = (self.next * 2).min(self.max);
-        pause
-    }
-}
-
-fn jitter() -> f64 {
-    rand::rng().random_range(0.5..1.0)
-}
-
 /// The retry state of one call.
 #[derive(Debug)]
 pub(crate) struct Retry {
@@ -148,7 +119,7 @@ pub(crate) struct Retry {
 impl Retry {
     pub(crate) fn new(deadline: Duration) -> Retry {
         let ends = Instant::now() + deadline;
-        let backoff = Backoff::new(limits::BACKOFF_MAX);
+        let backoff = Backoff::new(limits::BACKOFF_MIN, limits::BACKOFF_MAX);
         Retry { deadline, ends, attempts: 0, backoff, may_have_applied: false }
     }
 
@@ -159,13 +130,13 @@ impl Retry {
 
     /// Sleeps until the next attempt, or returns the final error if there will be none.
     pub(crate) async fn pause(&mut self, failure: Failure) -> Result<(), Stopped> {
-        let pause = self.decide(failure, Instant::now(), jitter())?;
+        let pause = self.decide(failure, Instant::now(), rand::random())?;
         sleep(pause).await;
         Ok(())
     }
 
-    /// Returns the delay before the next attempt. `jitter` is a factor from 0.5 to 1.
-    fn decide(&mut self, failure: Failure, now: Instant, jitter: f64) -> Result<Duration, Stopped> {
+    /// Returns the delay before the next attempt. `random`, from 0 to 1, sets the jitter.
+    fn decide(&mut self, failure: Failure, now: Instant, random: f64) -> Result<Duration, Stopped> {
         self.attempts += 1;
         let (last, after) = match failure {
             Failure::Final { error, may_have_applied } => {
@@ -177,7 +148,8 @@ impl Retry {
                 (last, after)
             }
         };
-        let pause = self.backoff.decide(after, jitter);
+        let delay = self.backoff.next_delay(random);
+        let pause = after.map_or(delay, |after| jitter(after.min(limits::BACKOFF_MAX), random));
         if now + pause >= self.ends {
             return Err(self.stopped(End::OutOfTime(last)));
         }
@@ -210,9 +182,9 @@ mod tests {
         let mut retry = Retry::new(Duration::from_secs(3_600));
         let now = Instant::now();
         let mut pause =
-            |jitter| retry.decide(Failure::again(late()), now, jitter).expect("no final error");
+            |random| retry.decide(Failure::again(late()), now, random).expect("no final error");
         assert_eq!(pause(1.0), limits::BACKOFF_MIN);
-        assert_eq!(pause(0.5), limits::BACKOFF_MIN);
+        assert_eq!(pause(0.0), limits::BACKOFF_MIN);
         assert_eq!(pause(1.0), limits::BACKOFF_MIN * 4);
         assert_eq!((0..20).map(|_| pause(1.0)).max(), Some(limits::BACKOFF_MAX));
     }

@@ -6,6 +6,7 @@
 use std::mem::take;
 use std::time::Duration;
 
+use platbook_protocol::backoff::Backoff;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -65,7 +66,7 @@ pub(super) async fn run(ingest: Ingest, mut settled: mpsc::Receiver<Settled>) {
 }
 
 async fn delete(ingest: &Ingest, mut handles: Vec<String>, shares: Vec<BudgetShare>) {
-    let mut backoff = BACKOFF_MIN;
+    let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
     for attempt in 1..=ATTEMPTS_MAX {
         let entries: Vec<&str> = handles.iter().map(String::as_str).collect();
         match ingest.queue.delete(&entries).await {
@@ -84,8 +85,7 @@ async fn delete(ingest: &Ingest, mut handles: Vec<String>, shares: Vec<BudgetSha
             Err(error) => warn!(%error, attempt, messages = handles.len(), "delete failed"),
         }
         ingest.stats.delete_retries.add(handles.len() as u64);
-        sleep(backoff).await;
-        backoff = (backoff * 2).min(BACKOFF_MAX);
+        sleep(backoff.next_delay(rand::random())).await;
     }
     ingest.stats.done.add(shares.len() as u64);
 }

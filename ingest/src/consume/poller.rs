@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use platbook_protocol::backoff::Backoff;
 use platbook_protocol::trace::TRACEPARENT;
 use platbook_server::trace::Span;
 use tokio::sync::Notify;
@@ -87,7 +88,8 @@ pub(super) async fn run(ingest: Ingest, outlets: Downstream) {
 
 impl Poller {
     async fn run(mut self) {
-        let (ingest, mut backoff) = (self.ingest.clone(), BACKOFF_MIN);
+        let ingest = self.ingest.clone();
+        let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
         // The first poll does not wait, so that readiness is reported even if the queue is empty.
         let mut wait_seconds = 0;
         // Messages of a cancelled poll become visible again after their timeout.
@@ -95,7 +97,8 @@ impl Poller {
         {
             let demand = match polled {
                 Ok((messages, share)) => {
-                    (backoff, wait_seconds) = (BACKOFF_MIN, POLL_WAIT_SECONDS);
+                    backoff.reset();
+                    wait_seconds = POLL_WAIT_SECONDS;
                     ingest.stats.on_polled();
                     let lines = &self.outlets.lines;
                     let demand = demand(messages.len(), lines.max_capacity() - lines.capacity());
@@ -106,8 +109,8 @@ impl Poller {
                     wait_seconds = 0;
                     ingest.stats.on_poll_failed();
                     warn!(%error, "poll failed");
-                    ingest.stopping.run_until_cancelled(sleep(backoff)).await;
-                    backoff = (backoff * 2).min(BACKOFF_MAX);
+                    let delay = backoff.next_delay(rand::random());
+                    ingest.stopping.run_until_cancelled(sleep(delay)).await;
                     Demand::Fewer
                 }
             };

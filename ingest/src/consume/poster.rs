@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use platbook_client::error::chain;
 use platbook_protocol::TimeMs;
+use platbook_protocol::backoff::Backoff;
 use platbook_server::trace::{self, Span, SpanKind};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -76,7 +77,7 @@ pub(super) async fn run(ingest: Ingest, mut lines: mpsc::Receiver<Pending>, outl
 
 async fn post(ingest: &Ingest, outlets: &Downstream, batch: Vec<Pending>) {
     let mut work = vec![batch];
-    let mut backoff = BACKOFF_MIN;
+    let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
     while let Some(mut batch) = work.pop() {
         let lines = batch.iter().map(|pending| &pending.line[..]).collect::<Vec<_>>().concat();
         // Each line has its own timestamp. Use the oldest for the request, so that nothing depends
@@ -91,7 +92,7 @@ async fn post(ingest: &Ingest, outlets: &Downstream, batch: Vec<Pending>) {
         let error = match response {
             Ok(response) => {
                 if let Some(verdicts) = verdict::from_response(&response, batch.len()) {
-                    backoff = BACKOFF_MIN;
+                    backoff.reset();
                     ingest.stats.on_response(&response);
                     settle(ingest, outlets, batch, verdicts).await;
                 } else {
@@ -152,9 +153,8 @@ fn span_of(ingest: &Ingest, batch: &[Pending]) -> Option<Span> {
     Some(span.with_kind(SpanKind::Client))
 }
 
-async fn pause(backoff: &mut Duration) {
-    sleep(*backoff).await;
-    *backoff = (*backoff * 2).min(BACKOFF_MAX);
+async fn pause(backoff: &mut Backoff) {
+    sleep(backoff.next_delay(rand::random())).await;
 }
 
 /// Passes each message of a batch to its next stage, by its verdict.

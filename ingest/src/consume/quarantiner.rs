@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use platbook_client::admin::QuarantinePut;
 use platbook_client::error::chain;
+use platbook_protocol::backoff::Backoff;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tracing::{error, info, warn};
@@ -46,13 +47,13 @@ pub(super) async fn run(
 
 async fn put(ingest: &Ingest, settled: &mpsc::Sender<Settled>, batch: Vec<Refused>) {
     let mut work = vec![batch];
-    let mut backoff = BACKOFF_MIN;
+    let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
     while let Some(mut batch) = work.pop() {
         let sequence = ingest.config.sequence_attribute.as_deref();
         let puts: Vec<QuarantinePut> = batch.iter().map(|one| one.to_put(sequence)).collect();
         let error = match ingest.router.admin().quarantine_put(&puts).await {
             Ok(()) => {
-                backoff = BACKOFF_MIN;
+                backoff.reset();
                 for Refused { message, code, share, .. } in batch {
                     info!(message = message.message_id, code, "message quarantined");
                     ingest.stats.quarantined.add(1);
@@ -67,7 +68,7 @@ async fn put(ingest: &Ingest, settled: &mpsc::Sender<Settled>, batch: Vec<Refuse
         let is_full = error.problem().is_some_and(|problem| problem.code == "quarantine_full");
         match verdict::of_error(&error) {
             // Limit the retries, because later messages may belong to available shards.
-            Failure::Retry if !is_full && backoff < BACKOFF_MAX => {
+            Failure::Retry if !is_full && backoff.ceiling() < BACKOFF_MAX => {
                 let error = chain(&error);
                 warn!(error, messages = batch.len(), "quarantining failed; retrying");
                 work.push(batch);
@@ -89,7 +90,6 @@ async fn put(ingest: &Ingest, settled: &mpsc::Sender<Settled>, batch: Vec<Refuse
                 continue;
             }
         }
-        sleep(backoff).await;
-        backoff = (backoff * 2).min(BACKOFF_MAX);
+        sleep(backoff.next_delay(rand::random())).await;
     }
 }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use platbook_protocol::backoff::Backoff;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -135,14 +136,15 @@ impl ReturnedMessages {
 }
 
 /// Returns the backoff after `tries` attempts. It doubles each time, so that messages for an
-/// unavailable shard do not crowd out the others.
+/// unavailable shard do not crowd out the others. It has no jitter, so that messages that failed
+/// together are retried in one batch.
 pub(super) fn pause(first: Duration, tries: u32) -> Duration {
-    (first * (1 << tries.min(8))).min(PAUSE_MAX)
+    Backoff::new(first, PAUSE_MAX).ceiling_after(tries)
 }
 
 fn back_seconds(pause: Duration, doublings: u32) -> u32 {
-    let seconds = pause.as_secs() << doublings.min(16);
-    seconds.min(u64::from(BACK_SECONDS_MAX)) as u32
+    let max = Duration::from_secs(BACK_SECONDS_MAX.into());
+    Backoff::new(pause, max).ceiling_after(doublings).as_secs() as u32
 }
 
 /// Passes due messages back to their stage, until the ingester stops. The remaining ones are

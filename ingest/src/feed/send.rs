@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use platbook_protocol::backoff::Backoff;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -205,7 +206,7 @@ fn flatten(ended: Result<Result<(), SendError>, tokio::task::JoinError>) -> Resu
 async fn send_batch(queue: &QueueClient, batch: Batch, totals: &Totals) -> Result<(), SendError> {
     let mut left: Vec<String> = batch.bodies;
     let deadline = Instant::now() + BATCH_DEADLINE;
-    let mut backoff = BACKOFF_MIN;
+    let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
     loop {
         let bodies: Vec<&str> = left.iter().map(String::as_str).collect();
         match queue.send(&bodies).await {
@@ -226,7 +227,6 @@ async fn send_batch(queue: &QueueClient, batch: Batch, totals: &Totals) -> Resul
             Err(error) if error.retryable() && Instant::now() < deadline => {}
             Err(error) => return Err(error.into()),
         }
-        sleep(backoff).await;
-        backoff = (backoff * 2).min(BACKOFF_MAX);
+        sleep(backoff.next_delay(rand::random())).await;
     }
 }

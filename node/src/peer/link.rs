@@ -9,6 +9,7 @@ use bytes::{Bytes, BytesMut};
 use http_body_util::{BodyExt, Limited, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use platbook_protocol::backoff::Backoff;
 use platbook_protocol::{NodeId, ReplicaId, ShardId};
 use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -197,19 +198,19 @@ impl Link {
     }
 
     async fn keep_connected(self, cluster_view: ClusterView, shutdown: CancellationToken) {
-        let mut pause = RECONNECT_PAUSE_MIN;
+        let mut backoff = Backoff::new(RECONNECT_PAUSE_MIN, RECONNECT_PAUSE_MAX);
         let mut said = None;
         loop {
             let attempt = self.connect_once(&cluster_view, &mut said);
             match shutdown.run_until_cancelled(attempt).await {
                 None => return,
-                Some(Ok(())) => pause = RECONNECT_PAUSE_MIN,
+                Some(Ok(())) => backoff.reset(),
                 Some(Err(error)) => {
                     debug!(peer = %self.shared.peer, %error, "link is down");
-                    pause = (pause * 2).min(RECONNECT_PAUSE_MAX);
                 }
             }
             self.disconnect();
+            let pause = backoff.next_delay(rand::random());
             let retry = tokio::time::timeout(pause, self.shared.retry.notified());
             if shutdown.run_until_cancelled(retry).await.is_none() {
                 return;

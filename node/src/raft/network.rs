@@ -222,8 +222,8 @@ impl RaftNetworkV2<Types> for Client {
     /// Uses a short backoff, because checking a disconnected link is cheap and writes may be
     /// waiting for this follower.
     fn backoff(&self) -> Option<Backoff> {
-        let longer = |pause: &Duration| Some((*pause * 2).min(BACKOFF_MAX));
-        Some(Backoff::new(std::iter::successors(Some(BACKOFF_MIN), longer)))
+        let mut backoff = platbook_protocol::backoff::Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
+        Some(Backoff::new(std::iter::repeat_with(move || backoff.next_delay(rand::random()))))
     }
 
     async fn vote(

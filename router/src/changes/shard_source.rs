@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use platbook_protocol::backoff::Backoff;
 use platbook_protocol::codec::{self, ExpectedSlots};
 use platbook_protocol::follow::{FOLLOW_MESSAGE_BYTES_MAX, Follow, FollowMessage, FollowStart};
 use platbook_protocol::map::ClusterId;
@@ -108,7 +109,7 @@ pub(crate) struct ShardSource {
     shared_tails: Option<Arc<SharedTails>>,
     subscription: Option<TailSubscription>,
     turn: usize,
-    pause: Duration,
+    backoff: Backoff,
     reason: Arc<str>,
 }
 
@@ -137,7 +138,7 @@ impl ShardSource {
             shared_tails: None,
             subscription: None,
             turn: 0,
-            pause: PAUSE_MIN,
+            backoff: Backoff::new(PAUSE_MIN, PAUSE_MAX),
             reason: "no shard map received yet".into(),
         }
     }
@@ -161,7 +162,7 @@ impl ShardSource {
     pub(crate) async fn open(&mut self, deadline: Instant) -> Result<(), SourceError> {
         while self.open.is_none() && self.subscription.is_none() {
             self.try_replicas().await?;
-            if self.open.is_none() && Instant::now() + self.pause >= deadline {
+            if self.open.is_none() && Instant::now() + self.backoff.ceiling() >= deadline {
                 let (shard, reason) = (self.shard(), self.reason.clone());
                 return Err(SourceError::Unavailable { shard, reason });
             }
@@ -225,7 +226,7 @@ impl ShardSource {
                     continue;
                 }
             }
-            self.pause = PAUSE_MIN;
+            self.backoff.reset();
             return Ok(Some(message));
         }
     }
@@ -273,8 +274,7 @@ impl ShardSource {
     }
 
     async fn pause(&mut self) {
-        tokio::time::sleep(self.pause).await;
-        self.pause = (self.pause * 2).min(PAUSE_MAX);
+        tokio::time::sleep(self.backoff.next_delay(rand::random())).await;
     }
 
     /// Returns the last change that was delivered, or the last one included in the snapshot in

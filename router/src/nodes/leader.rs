@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bincode::Decode;
 use bytes::Bytes;
+use platbook_protocol::backoff::Backoff;
 use platbook_protocol::map::ClusterId;
 use platbook_protocol::rpc::RpcError;
 use platbook_protocol::{NodeId, ShardId};
@@ -22,10 +23,10 @@ use super::cluster_view::ClusterView;
 use super::link::Link;
 use crate::error::Failure;
 
-/// Initial retry backoff, which doubles up to [`PAUSE_MS_MAX`] and is jittered.
-const PAUSE_MS_MIN: u64 = 5;
+/// Initial retry backoff, which doubles up to [`PAUSE_MAX`] and is jittered.
+const PAUSE_MIN: Duration = Duration::from_millis(5);
 /// Maximum retry backoff.
-const PAUSE_MS_MAX: u64 = 100;
+const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// Maximum number of consecutive retries without backoff, after a leader redirect or an unreachable
 /// node.
 const HOPS_MAX: u32 = 2;
@@ -218,7 +219,7 @@ struct Search {
     /// Whether the last node was unreachable, so that another can be tried immediately.
     is_away: bool,
     hops: u32,
-    pause_ms: u64,
+    backoff: Backoff,
     wait_ms: u32,
     /// An attempt may have had an effect.
     uncertain: bool,
@@ -234,7 +235,7 @@ impl Search {
             follow: None,
             is_away: false,
             hops: 0,
-            pause_ms: PAUSE_MS_MIN,
+            backoff: Backoff::new(PAUSE_MIN, PAUSE_MAX),
             wait_ms: 0,
             uncertain: false,
             overloaded: false,
@@ -332,9 +333,7 @@ impl Search {
             return Duration::ZERO;
         }
         self.hops = 0;
-        let jittered = rand::rng().random_range(self.pause_ms / 2..=self.pause_ms);
-        self.pause_ms = (self.pause_ms * 2).min(PAUSE_MS_MAX);
-        Duration::from_millis(jittered.max(u64::from(self.wait_ms)))
+        self.backoff.next_delay(rand::random()).max(Duration::from_millis(u64::from(self.wait_ms)))
     }
 
     fn give_up(&self, is_write: bool) -> Failure {

@@ -12,10 +12,10 @@ use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use platbook_protocol::backoff::Backoff;
 use platbook_server::local_calls::LocalCalls;
 use platbook_server::net::TcpStream;
 use platbook_tls::{Dialer, Stream};
-use rand::RngExt;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -23,11 +23,11 @@ use tracing::{debug, info, warn};
 
 /// How long a TCP connect and an HTTP/2 handshake may take together.
 const CONNECT_MS_MAX: u64 = 1_000;
-/// Initial reconnect backoff, which doubles up to [`PAUSE_MS_MAX`].
-const PAUSE_MS_MIN: u64 = 20;
+/// Initial reconnect backoff, which doubles up to [`PAUSE_MAX`].
+const PAUSE_MIN: Duration = Duration::from_millis(20);
 /// Maximum reconnect backoff. It is short because leadership may be transferred to a restarted node
 /// immediately, and writes to its shards then wait for this connection.
-const PAUSE_MS_MAX: u64 = 250;
+const PAUSE_MAX: Duration = Duration::from_millis(250);
 /// Idle time after which a keep-alive ping is sent.
 const PING_INTERVAL_MS: u64 = 500;
 /// Time to wait for a ping response before closing the connection. Calls to a hung node fail over
@@ -196,7 +196,7 @@ async fn keep_up(
     traffic: Traffic,
     publish: watch::Sender<State>,
 ) {
-    let mut pause_ms = PAUSE_MS_MIN;
+    let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
     while !publish.is_closed() {
         let limit = Duration::from_millis(CONNECT_MS_MAX);
         let reason = match tokio::time::timeout(limit, connect(&address, &dialer, traffic)).await {
@@ -204,7 +204,7 @@ async fn keep_up(
             Ok(Err(error)) => error,
             Ok(Ok((sender, connection))) => {
                 info!(node = %address, ?traffic, "connected");
-                pause_ms = PAUSE_MS_MIN;
+                backoff.reset();
                 publish.send_replace(State::Up(sender));
                 let mut driver = tokio::spawn(connection);
                 loop {
@@ -237,12 +237,10 @@ async fn keep_up(
                 info!(node = %address, ?traffic, error = %reason, "disconnected");
             }
         }
-        let jittered = rand::rng().random_range(pause_ms / 2..=pause_ms);
         tokio::select! {
-            () = tokio::time::sleep(Duration::from_millis(jittered)) => {}
+            () = tokio::time::sleep(backoff.next_delay(rand::random())) => {}
             () = publish.closed() => return,
         }
-        pause_ms = (pause_ms * 2).min(PAUSE_MS_MAX);
     }
 }
 

@@ -15,11 +15,11 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use platbook_protocol::backoff::Backoff;
 use platbook_protocol::level::Level;
 use platbook_protocol::op::OpList;
 use platbook_protocol::rpc::RowView;
 use platbook_protocol::{ShardId, Slot};
-use rand::RngExt;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
@@ -29,10 +29,10 @@ use super::prepare::Preparer;
 use crate::batch::{ProposalOutcome, RequestNumber, Shards};
 use crate::error::Failure;
 
-/// Initial retry backoff, which doubles up to [`PAUSE_MS_MAX`] and is jittered.
-const PAUSE_MS_MIN: u64 = 4;
+/// Initial retry backoff, which doubles up to [`PAUSE_MAX`] and is jittered.
+const PAUSE_MIN: Duration = Duration::from_millis(4);
 /// Maximum retry backoff.
-const PAUSE_MS_MAX: u64 = 250;
+const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// Writes `deliveries` until `deadline`, and returns their results in the same order.
 pub(crate) async fn write_all(
@@ -45,9 +45,10 @@ pub(crate) async fn write_all(
     let _active = shards.begin();
     let writes = deliveries.into_iter().map(PendingWrite::new).collect();
     let groups = FuturesUnordered::new();
-    let (step, pause_ms) = (BatchStep::new(Instant::now()), PAUSE_MS_MIN);
+    let step = BatchStep::new(Instant::now());
+    let backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
     let mut batch =
-        WriteBatch { shards, preparer, request, deadline, writes, groups, step, pause_ms };
+        WriteBatch { shards, preparer, request, deadline, writes, groups, step, backoff };
     batch.dispatch((0..batch.writes.len()).collect());
     loop {
         let next = batch.groups.next();
@@ -81,7 +82,7 @@ struct WriteBatch {
     writes: Vec<PendingWrite>,
     groups: FuturesUnordered<BoxFuture<'static, Completed>>,
     step: BatchStep,
-    pause_ms: u64,
+    backoff: Backoff,
 }
 
 impl WriteBatch {
@@ -268,9 +269,7 @@ impl WriteBatch {
         if indices.is_empty() {
             return;
         }
-        let jittered = rand::rng().random_range(self.pause_ms / 2..=self.pause_ms);
-        let pause = Duration::from_millis(jittered);
-        self.pause_ms = (self.pause_ms * 2).min(PAUSE_MS_MAX);
+        let pause = self.backoff.next_delay(rand::random());
         if Instant::now() + pause >= self.deadline {
             for index in indices {
                 self.writes[index].give_up();

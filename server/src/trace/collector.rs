@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use percent_encoding::percent_decode_str;
 use platbook_http::{Client, Endpoint, Limits};
-use rand::RngExt;
+use platbook_protocol::backoff::Backoff;
 
 use crate::connection::BoxError;
 
@@ -32,7 +32,7 @@ pub(super) struct Destination {
 impl Destination {
     /// Posts `body`, retrying after connection failures and retryable statuses.
     pub(super) async fn post(&self, body: Bytes) -> Result<(), BoxError> {
-        let mut backoff = BACKOFF_FIRST;
+        let mut backoff = Backoff::new(BACKOFF_FIRST, DELAY_TOTAL_MAX);
         let mut waited = Duration::ZERO;
         loop {
             let (error, retry_after) = match self.attempt(body.clone()).await {
@@ -47,13 +47,12 @@ impl Destination {
                 }
                 Err(error) => (error.into(), Duration::ZERO),
             };
-            let delay = backoff.mul_f64(rand::rng().random_range(0.8..1.2)).max(retry_after);
+            let delay = backoff.next_delay(rand::random()).max(retry_after);
             waited = waited.saturating_add(delay);
             if waited > DELAY_TOTAL_MAX {
                 return Err(error);
             }
             tokio::time::sleep(delay).await;
-            backoff *= 2;
         }
     }
 

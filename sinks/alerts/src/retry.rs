@@ -1,11 +1,17 @@
 //! The retry policy for failed deliveries: exponential backoff with jitter, for about three days.
 
+use std::time::Duration;
+
+use platbook_protocol::backoff::Backoff;
+
 use crate::deliver::Failure;
 use crate::rejection::Cause;
 use crate::state::outbox::Outcome;
 
 const FIRST_DELAY_MS: u64 = 1_000;
 const DELAY_MS_MAX: u64 = 4 * 3_600_000;
+const BACKOFF: Backoff =
+    Backoff::new(Duration::from_millis(FIRST_DELAY_MS), Duration::from_millis(DELAY_MS_MAX));
 /// The number of retries whose delays add up to three days.
 pub(crate) const RETRIES_MAX: u32 = 31;
 
@@ -14,7 +20,7 @@ pub(crate) const RETRIES_MAX: u32 = 31;
 /// `jitter`, from 0 to 1, varies the delay by 25% either way, so that emails that were throttled
 /// together are not retried together.
 pub(crate) fn next_attempt(now: u64, attempts: u32, jitter: f64) -> u64 {
-    let delay = (FIRST_DELAY_MS << attempts.min(20)).min(DELAY_MS_MAX);
+    let delay = BACKOFF.ceiling_after(attempts).as_millis();
     now + (delay as f64 * (0.75 + jitter / 2.0)) as u64
 }
 

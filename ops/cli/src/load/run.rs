@@ -11,6 +11,7 @@ use anyhow::{Context, bail, ensure};
 use platbook_client::answer::{BulkAnswer, BulkResponseWithWarnings, Rejection};
 use platbook_client::{Client, ClientFlags, WriteError};
 use platbook_protocol::TimeMs;
+use platbook_protocol::backoff::Backoff;
 use platbook_protocol::listing::{Parser, Zone};
 use platbook_protocol::problem::{Code, ErrorClass};
 use platbook_source::Keys;
@@ -375,7 +376,7 @@ pub(crate) async fn load_batch(
     if left.lines.is_empty() {
         return Ok(loaded);
     }
-    let mut backoff = BACKOFF_MIN;
+    let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
     let mut last_progress = Instant::now();
     let mut is_retry = false;
     loop {
@@ -398,7 +399,8 @@ pub(crate) async fn load_batch(
                     return Ok(loaded);
                 }
                 if again.len() < left.lines.len() {
-                    (last_progress, backoff) = (Instant::now(), BACKOFF_MIN);
+                    last_progress = Instant::now();
+                    backoff.reset();
                 }
                 left = left.only(&again);
                 anyhow::anyhow!("{} lines are still pending", again.len())
@@ -411,8 +413,7 @@ pub(crate) async fn load_batch(
             return Err(failure.context("the load timed out without progress; rerun it to resume"));
         }
         tracing::debug!(error = %failure, "retrying batch");
-        tokio::time::sleep(backoff).await;
-        backoff = (backoff * 2).min(BACKOFF_MAX);
+        tokio::time::sleep(backoff.next_delay(rand::random())).await;
     }
 }
 

@@ -1,8 +1,8 @@
-//! Exponential backoff with jitter.
+//! The backoff limits and the retry loop that all sinks share.
 
 use std::time::Duration;
 
-use rand::RngExt;
+use platbook_protocol::backoff;
 use tokio_util::sync::CancellationToken;
 
 use crate::{Monitor, SinkError};
@@ -11,17 +11,21 @@ const DELAY_MIN: Duration = Duration::from_millis(200);
 const DELAY_MAX: Duration = Duration::from_secs(10);
 
 /// Delays between retries, doubling from 200 ms to 10 s. Jitter shortens each by up to half.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Backoff {
-    failures: u32,
+    delays: backoff::Backoff,
+}
+
+impl Default for Backoff {
+    fn default() -> Backoff {
+        Backoff { delays: backoff::Backoff::new(DELAY_MIN, DELAY_MAX) }
+    }
 }
 
 impl Backoff {
     /// Returns the delay before the next attempt.
     pub fn next_delay(&mut self) -> Duration {
-        let ceiling = DELAY_MIN.saturating_mul(2_u32.saturating_pow(self.failures)).min(DELAY_MAX);
-        self.failures = self.failures.saturating_add(1);
-        ceiling.mul_f64(rand::rng().random_range(0.5..=1.0))
+        self.delays.next_delay(rand::random())
     }
 
     /// Sleeps for the next delay. Returns `false` if `stop` was cancelled first.
@@ -31,7 +35,7 @@ impl Backoff {
 
     /// Returns to the shortest delay after a success.
     pub fn reset(&mut self) {
-        self.failures = 0;
+        self.delays.reset();
     }
 }
 
