@@ -9,22 +9,12 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use aws_config::SdkConfig;
-use aws_credential_types::Credentials;
-use aws_credential_types::provider::{ProvideCredentials, SharedCredentialsProvider};
-use aws_sigv4::http_request::{
-    PayloadChecksumKind, PercentEncodingMode, SignableBody, SignableRequest, SigningSettings,
-    UriPathNormalizationMode, sign,
-};
-use aws_sigv4::sign::v4;
-use aws_smithy_http_client::Connector;
-use aws_smithy_http_client::tls::Provider;
-use aws_smithy_http_client::tls::rustls_provider::CryptoMode;
-use aws_smithy_runtime_api::client::http::{HttpConnector, SharedHttpConnector};
-use aws_smithy_runtime_api::client::orchestrator::HttpRequest;
-use aws_smithy_types::body::SdkBody;
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http_body_util::{BodyExt, LengthLimitError, Limited};
+use http::{Request, Response};
+use platbook_aws::Identity;
 use platbook_client::error::chain;
+use platbook_http::{Client, ErrorKind, Limits, encode};
 use platbook_protocol::listing::MESSAGE_BYTES_MAX;
 use platbook_server::Clock;
 use tokio::sync::OnceCell;
@@ -37,8 +27,8 @@ use super::sdk::{self, Service};
 
 /// Timeout for fetching one object.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
-/// Credentials are refreshed this long before they expire.
-const EXPIRY_MARGIN: Duration = Duration::from_secs(300);
+/// How much of an error response is parsed.
+const ERROR_BYTES_MAX: usize = 64 << 10;
 /// The region used if none is configured.
 const DEFAULT_REGION: &str = "us-east-1";
 /// Maximum number of cached bucket regions. A bound is needed because messages choose the buckets.
@@ -107,27 +97,47 @@ fn advice(status: u16) -> &'static str {
     }
 }
 
+/// Sends a signed `GET` request. Tests replace it to imitate the regional endpoints.
+trait Transport: fmt::Debug + Send + Sync {
+    fn get(&self, signed: Request<()>) -> BoxFuture<'_, Result<Response<Bytes>, FetchError>>;
+}
+
+impl Transport for Client {
+    fn get(&self, signed: Request<()>) -> BoxFuture<'_, Result<Response<Bytes>, FetchError>> {
+        let mut request = Request::get(signed.uri());
+        for (name, value) in signed.headers() {
+            request = request.header(name, value);
+        }
+        let limits = Limits { timeout: FETCH_TIMEOUT, response_bytes: MESSAGE_BYTES_MAX };
+        Box::pin(async move {
+            self.send(request, Bytes::new(), limits).await.map_err(|error| match error.kind() {
+                ErrorKind::TooLarge => FetchError::TooLarge,
+                _ => unavailable(error.to_string()),
+            })
+        })
+    }
+}
+
 /// A minimal S3 client.
 pub(super) struct S3 {
-    http: SharedHttpConnector,
     /// The configured endpoint.
     endpoint: Option<String>,
     no_sign_request: bool,
     /// Resolved on first use, because most feeds never point to objects.
     access: OnceCell<Access>,
-    credentials: Mutex<Option<Credentials>>,
     /// The regions of buckets outside the default region in [`Access`].
     regions: Mutex<HashMap<String, String>>,
     clock: Clock,
 }
 
-/// The S3 endpoint, region and credential provider.
+/// The S3 endpoint, region, credentials and connections.
 #[derive(Debug)]
 struct Access {
     /// The scheme and authority for path-style requests. Defaults to the regional AWS endpoint.
     endpoint: Option<String>,
     region: String,
-    provider: Option<SharedCredentialsProvider>,
+    identity: Option<Identity>,
+    http: Box<dyn Transport>,
 }
 
 impl From<&SdkConfig> for Access {
@@ -135,7 +145,8 @@ impl From<&SdkConfig> for Access {
         Access {
             endpoint: shared.endpoint_url().map(|url| url.trim_end_matches('/').to_string()),
             region: shared.region().map_or(DEFAULT_REGION, |region| region.as_ref()).to_string(),
-            provider: shared.credentials_provider(),
+            identity: shared.credentials_provider().map(Identity::with_provider),
+            http: Box::new(Client::new()),
         }
     }
 }
@@ -171,18 +182,8 @@ impl Bodies for S3 {
 impl S3 {
     /// Creates a client for `endpoint`, or for the endpoint in the AWS configuration.
     pub(super) fn new(endpoint: Option<&str>, no_sign_request: bool, clock: Clock) -> S3 {
-        let tls = Provider::Rustls(CryptoMode::Ring);
-        let http = SharedHttpConnector::new(Connector::builder().tls_provider(tls).build());
         let endpoint = endpoint.map(ToString::to_string);
-        S3 {
-            http,
-            endpoint,
-            no_sign_request,
-            access: OnceCell::new(),
-            credentials: Mutex::default(),
-            regions: Mutex::default(),
-            clock,
-        }
+        S3 { endpoint, no_sign_request, access: OnceCell::new(), regions: Mutex::default(), clock }
     }
 
     async fn get(&self, bucket: &str, key: &str) -> Result<Vec<u8>, FetchError> {
@@ -224,83 +225,44 @@ impl S3 {
         bucket: &str,
         key: &str,
     ) -> Result<ObjectResponse, FetchError> {
-        let credentials = self.credentials(access).await?;
+        let identity =
+            access.identity.as_ref().ok_or_else(|| unavailable(NO_CREDENTIALS.into()))?;
         let endpoint = access.endpoint.clone().unwrap_or_else(|| aws_endpoint(region));
-        let uri = format!("{endpoint}/{}/{}", escape(bucket, false), escape(key, true));
-        let request = self.signed(&uri, region, credentials)?;
-        let response = self.http.call(request).await;
-        let response = response.map_err(|e| unavailable(format!("{endpoint}: {}", chain(&e))))?;
-        let status = response.status().as_u16();
-        let bucket_region = response.headers().get("x-amz-bucket-region").map(ToString::to_string);
-        let limit = if status == 200 { MESSAGE_BYTES_MAX } else { 64 << 10 };
-        let body = match Limited::new(response.into_body(), limit).collect().await {
-            Ok(body) => body.to_bytes().to_vec(),
-            Err(error) if error.is::<LengthLimitError>() => return Err(FetchError::TooLarge),
-            Err(error) => return Err(unavailable(error.to_string())),
-        };
+        let request = self.signed(&object_url(&endpoint, bucket, key), region, identity).await?;
+        let (head, body) = access.http.get(request).await?.into_parts();
+        let status = head.status.as_u16();
         if status == 200 {
-            return Ok(ObjectResponse::Body(body));
+            return Ok(ObjectResponse::Body(body.to_vec()));
         }
-        match s3_response::read(status, bucket_region.as_deref(), &body, region) {
+        let bucket_region = head.headers.get("x-amz-bucket-region").and_then(|v| v.to_str().ok());
+        let body = &body[..body.len().min(ERROR_BYTES_MAX)];
+        match s3_response::read(status, bucket_region, body, region) {
             Refusal::Elsewhere(region) => Ok(ObjectResponse::Elsewhere(region)),
             Refusal::Keys(error) => {
-                *lock(&self.credentials) = None;
+                identity.invalidate().await;
                 Err(error)
             }
             Refusal::Final(error) => Err(error),
         }
     }
 
-    fn signed(
+    async fn signed(
         &self,
         uri: &str,
         region: &str,
-        credentials: Credentials,
-    ) -> Result<HttpRequest, FetchError> {
-        let fail = |e: &dyn fmt::Display| unavailable(format!("cannot sign the request: {e}"));
-        let mut request = http::Request::builder()
-            .method("GET")
-            .uri(uri)
-            .body(SdkBody::empty())
-            .map_err(|e| fail(&e))?;
-        let mut settings = SigningSettings::default();
-        // S3 signs paths without normalization or double encoding.
-        settings.percent_encoding_mode = PercentEncodingMode::Single;
-        settings.uri_path_normalization_mode = UriPathNormalizationMode::Disabled;
-        settings.payload_checksum_kind = PayloadChecksumKind::XAmzSha256;
-        let identity = credentials.into();
-        let params = v4::SigningParams::builder()
-            .identity(&identity)
-            .region(region)
-            .name("s3")
-            // S3 rejects a signature whose timestamp is skewed by 15 minutes.
-            .time(UNIX_EPOCH + Duration::from_millis(self.clock.wall().0))
-            .settings(settings)
-            .build()
-            .map_err(|e| fail(&e))?
-            .into();
-        let host = request.uri().authority().map_or("", |a| a.as_str()).to_string();
-        let headers = [("host", host.as_str())];
-        let body = SignableBody::Bytes(&[]);
-        let signable = SignableRequest::new("GET", uri, headers.into_iter(), body);
-        let signed = sign(signable.map_err(|e| fail(&e))?, &params).map_err(|e| fail(&e))?;
-        signed.into_parts().0.apply_to_request_http1x(&mut request);
-        HttpRequest::try_from(request).map_err(|e| fail(&e))
-    }
-
-    async fn credentials(&self, access: &Access) -> Result<Credentials, FetchError> {
-        let known = lock(&self.credentials).clone();
-        let soon = UNIX_EPOCH + Duration::from_millis(self.clock.wall().0) + EXPIRY_MARGIN;
-        match known {
-            Some(known) if known.expiry().is_none_or(|end| end > soon) => return Ok(known),
-            Some(_) | None => {}
+        identity: &Identity,
+    ) -> Result<Request<()>, FetchError> {
+        let request = Request::get(uri).body(());
+        let mut request = request.map_err(|error| unavailable(format!("invalid URL: {error}")))?;
+        // S3 rejects a signature whose timestamp is skewed by 15 minutes.
+        let now = UNIX_EPOCH + Duration::from_millis(self.clock.wall().0);
+        match identity.sign_s3(region, &mut request, now).await {
+            Ok(()) => Ok(request),
+            Err(platbook_aws::Error::Credentials(cause)) => {
+                Err(unavailable(format!("{NO_CREDENTIALS}: {}", chain(&*cause))))
+            }
+            Err(error) => Err(unavailable(chain(&error))),
         }
-        let none = |reason: &str| unavailable(format!("{NO_CREDENTIALS}{reason}"));
-        let provider = access.provider.as_ref().ok_or_else(|| none(""))?;
-        let fresh = provider.provide_credentials().await;
-        let fresh = fresh.map_err(|e| none(&format!(": {}", chain(&e))))?;
-        *lock(&self.credentials) = Some(fresh.clone());
-        Ok(fresh)
     }
 }
 
@@ -313,19 +275,10 @@ fn unavailable(reason: String) -> FetchError {
     FetchError::Unavailable { reason: redact(&reason) }
 }
 
-/// Escapes a bucket or key as S3 signs it.
-fn escape(text: &str, keeps_slashes: bool) -> String {
-    let mut out = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte {
-            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => {
-                out.push(char::from(byte));
-            }
-            b'/' if keeps_slashes => out.push('/'),
-            _ => out.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    out
+/// Returns the path-style URL of an object, escaped as S3 signs it.
+fn object_url(endpoint: &str, bucket: &str, key: &str) -> String {
+    let segments: Vec<String> = key.split('/').map(encode).collect();
+    format!("{endpoint}/{}/{}", encode(bucket), segments.join("/"))
 }
 
 #[cfg(test)]
@@ -333,8 +286,9 @@ mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicU64, Ordering};
 
-    use aws_smithy_runtime_api::client::http::HttpConnectorFuture;
-    use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
+    use aws_credential_types::Credentials;
+    use aws_credential_types::credential_fn::provide_credentials_fn;
+    use aws_credential_types::provider::SharedCredentialsProvider;
     use platbook_protocol::TimeMs;
 
     use super::*;
@@ -356,23 +310,21 @@ mod tests {
         }
     }
 
-    impl HttpConnector for Wire {
-        fn call(&self, request: HttpRequest) -> HttpConnectorFuture {
-            let header = |name| request.headers().get(name).unwrap_or_default().to_string();
+    impl Transport for Wire {
+        fn get(&self, request: Request<()>) -> BoxFuture<'_, Result<Response<Bytes>, FetchError>> {
+            let header = |name: &str| request.headers()[name].to_str().unwrap().to_string();
             let region = header("authorization").split('/').nth(2).unwrap_or_default().to_string();
             let uri = request.uri().to_string();
             let host = uri.split('/').nth(2).unwrap_or_default().to_string();
             lock(&self.calls).push([uri, region.clone(), header("x-amz-date")]);
             let (status, bucket_region, body) = (self.script)(&host, &region);
-            let response = http::Response::builder()
+            let response = Response::builder()
                 .status(status)
                 .header("x-amz-bucket-region", bucket_region)
                 .header("location", "https://evil.example.com/bucket/key")
-                .body(SdkBody::from(body))
+                .body(Bytes::from(body))
                 .expect("a valid answer");
-            HttpConnectorFuture::ready(
-                Ok(HttpResponse::try_from(response).expect("a valid answer")),
-            )
+            Box::pin(std::future::ready(Ok(response)))
         }
     }
 
@@ -382,17 +334,13 @@ mod tests {
         script: fn(&str, &str) -> (u16, &'static str, &'static str),
     ) -> (S3, Wire) {
         let wire = Wire { script, calls: Arc::default() };
-        let keys = Credentials::new("AKIDEXAMPLE", "secret", None, None, "test");
         let access = Access {
             endpoint: endpoint.map(ToString::to_string),
             region: "us-east-1".to_string(),
-            provider: Some(SharedCredentialsProvider::new(keys)),
+            identity: Some(Identity::with_key("AKIDEXAMPLE", "secret")),
+            http: Box::new(wire.clone()),
         };
-        let s3 = S3 {
-            http: SharedHttpConnector::new(wire.clone()),
-            access: OnceCell::new_with(Some(access)),
-            ..S3::new(endpoint, false, clock)
-        };
+        let s3 = S3 { access: OnceCell::new_with(Some(access)), ..S3::new(endpoint, false, clock) };
         (s3, wire)
     }
 
@@ -400,13 +348,13 @@ mod tests {
         Clock::from_fn(|| TimeMs(START))
     }
 
-    #[test]
-    fn a_signed_request_names_its_scope_and_headers() {
+    #[tokio::test]
+    async fn a_signed_request_names_its_scope_and_headers() {
         let (s3, _) = s3(None, still(), |_, _| (200, "", ""));
-        let credentials = Credentials::new("AKIDEXAMPLE", "secret", None, None, "test");
+        let identity = Identity::with_key("AKIDEXAMPLE", "secret");
         let uri = "http://127.0.0.1:9/bucket/a%20b/%C3%A9";
-        let request = s3.signed(uri, "us-east-1", credentials).expect("signs");
-        let header = |name| request.headers().get(name).unwrap_or_default().to_string();
+        let request = s3.signed(uri, "us-east-1", &identity).await.expect("signs");
+        let header = |name: &str| request.headers()[name].to_str().unwrap().to_string();
         let scope = "Credential=AKIDEXAMPLE/20130524/us-east-1/s3/aws4_request";
         assert!(header("authorization").contains(scope), "{}", header("authorization"));
         assert_eq!(header("x-amz-date"), "20130524T000000Z");
@@ -417,8 +365,27 @@ mod tests {
 
     #[test]
     fn escaping_preserves_slashes_only_in_keys() {
-        assert_eq!(escape("a/b c+é", true), "a/b%20c%2B%C3%A9");
-        assert_eq!(escape("a/b", false), "a%2Fb");
+        assert_eq!(object_url("", "a/b", "a//b c+é"), "/a%2Fb/a//b%20c%2B%C3%A9");
+    }
+
+    #[tokio::test]
+    async fn credentials_are_cached_until_s3_rejects_them() {
+        let (mut s3, _) = s3(None, still(), |_, region| match region {
+            "us-east-1" => (200, "", "body"),
+            _ => (400, "", "<Error><Code>ExpiredToken</Code></Error>"),
+        });
+        let loads = Arc::new(AtomicU64::new(0));
+        let counter = Arc::clone(&loads);
+        let provider = SharedCredentialsProvider::new(provide_credentials_fn(move || {
+            counter.fetch_add(1, Ordering::Relaxed);
+            std::future::ready(Ok(Credentials::new("AKIDEXAMPLE", "secret", None, None, "test")))
+        }));
+        s3.access.get_mut().unwrap().identity = Some(Identity::with_provider(provider));
+        s3.remember("rejecting", "eu-west-1");
+        for (bucket, expected) in [("b", 1), ("b", 1), ("rejecting", 1), ("b", 2)] {
+            assert_eq!(s3.fetch(bucket, "k").await.is_ok(), bucket == "b");
+            assert_eq!(loads.load(Ordering::Relaxed), expected);
+        }
     }
 
     /// Hosts named in the response are ignored, so requests are signed only for AWS endpoints.

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use aws_config::environment::EnvironmentVariableCredentialsProvider;
 use aws_config::{BehaviorVersion, SdkConfig};
 pub use aws_credential_types::Credentials;
-use aws_credential_types::provider::ProvideCredentials;
+use aws_credential_types::provider::{ProvideCredentials, SharedCredentialsProvider};
 use aws_smithy_http_client::tls::Provider;
 use aws_smithy_http_client::tls::rustls_provider::CryptoMode;
 use tokio::sync::{Mutex, OnceCell};
@@ -34,6 +34,8 @@ pub enum Error {
 #[derive(Debug, Default)]
 pub struct Identity {
     config: OnceCell<SdkConfig>,
+    /// Replaces the default provider chain.
+    provider: Option<SharedCredentialsProvider>,
     cached: Mutex<Option<Credentials>>,
 }
 
@@ -46,7 +48,18 @@ impl Identity {
     /// Returns an identity with a fixed access key.
     pub fn with_key(key_id: &str, secret: &str) -> Identity {
         let credentials = Credentials::new(key_id, secret, None, None, "fixed");
-        Identity { config: OnceCell::new(), cached: Mutex::new(Some(credentials)) }
+        let provider = SharedCredentialsProvider::new(credentials.clone());
+        Identity { cached: Mutex::new(Some(credentials)), ..Identity::with_provider(provider) }
+    }
+
+    /// Returns an identity whose credentials come only from `provider`.
+    pub fn with_provider(provider: SharedCredentialsProvider) -> Identity {
+        Identity { provider: Some(provider), ..Identity::default() }
+    }
+
+    /// Discards the cached credentials after a service has rejected them.
+    pub async fn invalidate(&self) {
+        *self.cached.lock().await = None;
     }
 
     /// Returns the region of the environment or the profile, if there is one.
@@ -74,11 +87,17 @@ impl Identity {
     async fn resolve(&self) -> Result<Credentials, Error> {
         // Loading the configuration may query instance metadata for the region, which an access key
         // in the environment makes unnecessary.
-        if let Ok(key) = EnvironmentVariableCredentialsProvider::new().provide_credentials().await {
+        if self.provider.is_none()
+            && let Ok(key) =
+                EnvironmentVariableCredentialsProvider::new().provide_credentials().await
+        {
             return Ok(key);
         }
         let resolve = async {
-            let provider = self.config().await.credentials_provider();
+            let provider = match &self.provider {
+                Some(provider) => Some(provider.clone()),
+                None => self.config().await.credentials_provider(),
+            };
             let provider = provider.ok_or_else(|| Error::Credentials("no provider".into()))?;
             provider.provide_credentials().await.map_err(|error| Error::Credentials(error.into()))
         };

@@ -3,7 +3,8 @@
 use std::time::{Duration, SystemTime};
 
 use aws_sigv4::http_request::{
-    PayloadChecksumKind, SignableBody, SignableRequest, SignatureLocation, SigningSettings, sign,
+    PayloadChecksumKind, PercentEncodingMode, SignableBody, SignableRequest, SignatureLocation,
+    SigningSettings, UriPathNormalizationMode, sign,
 };
 use aws_sigv4::sign::v4;
 use http::Request;
@@ -35,6 +36,26 @@ impl Identity {
         let mut settings = SigningSettings::default();
         settings.payload_checksum_kind = PayloadChecksumKind::XAmzSha256;
         apply(self.credentials().await?, scope, settings, now(), request, body)
+    }
+
+    /// Like [`Identity::sign`], for an S3 request without a body that is sent at `time`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if there are no credentials, or if a header value is not text.
+    pub async fn sign_s3(
+        &self,
+        region: &str,
+        request: &mut Request<()>,
+        time: SystemTime,
+    ) -> Result<(), Error> {
+        let mut settings = SigningSettings::default();
+        // S3 signs paths without normalization or double encoding.
+        settings.percent_encoding_mode = PercentEncodingMode::Single;
+        settings.uri_path_normalization_mode = UriPathNormalizationMode::Disabled;
+        settings.payload_checksum_kind = PayloadChecksumKind::XAmzSha256;
+        let scope = Scope { service: "s3", region };
+        apply(self.credentials().await?, scope, settings, time, request, b"")
     }
 
     /// Returns `url` with a query signature that authorizes a `GET` request for `validity`.

@@ -25,7 +25,7 @@ const MAY_USE: &[(&str, &str)] = &[
     ("node", "protocol placement engine server tls"),
     ("client", "protocol tls"),
     ("router", "protocol input api server tls"),
-    ("ingest", "protocol client input source server tls http"),
+    ("ingest", "protocol client input source server tls http aws"),
     ("source", "protocol input listing"),
     ("listing", "protocol"),
     ("runtime", "protocol client server program http tls"),
