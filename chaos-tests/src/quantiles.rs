@@ -14,6 +14,12 @@ const BOUNDS_MS: [u64; 9] = [250, 400, 500, 600, 800, 1_000, 1_500, 2_000, 5_000
 /// Width of the longest bar, in columns.
 const BAR_COLUMNS: usize = 40;
 
+/// Returns the nearest-rank percentile of a sorted slice, or zero if it is empty.
+pub fn quantile(ascending: &[Duration], per_cent: usize) -> Duration {
+    let rank = (ascending.len() * per_cent).div_ceil(100).max(1);
+    ascending.get(rank - 1).copied().unwrap_or_default()
+}
+
 impl Quantiles {
     /// Collects and sorts the durations.
     pub fn of(durations: impl IntoIterator<Item = Duration>) -> Quantiles {
@@ -29,8 +35,7 @@ impl Quantiles {
 
     /// Returns the nearest-rank percentile, or zero if there are no samples.
     pub fn at(&self, per_cent: usize) -> Duration {
-        let rank = (self.sorted.len() * per_cent).div_ceil(100).max(1);
-        self.sorted.get(rank - 1).copied().unwrap_or_default()
+        quantile(&self.sorted, per_cent)
     }
 
     /// Returns the maximum, or zero if there are no samples.
@@ -70,6 +75,14 @@ impl fmt::Display for Quantiles {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn quantiles_are_observed_values() {
+        let ms = |ms: &[u64]| ms.iter().map(|ms| Duration::from_millis(*ms)).collect::<Vec<_>>();
+        assert_eq!(quantile(&ms(&[1, 2, 3, 4]), 50), Duration::from_millis(2));
+        assert_eq!(quantile(&ms(&[1, 2, 3, 4]), 99), Duration::from_millis(4));
+        assert_eq!(quantile(&[], 50), Duration::ZERO);
+    }
 
     #[test]
     fn a_quantile_is_one_of_the_durations() {

@@ -28,6 +28,7 @@ mod public;
 pub mod sales;
 pub mod spellings;
 pub mod states;
+pub mod statistics;
 #[cfg(test)]
 mod tests;
 pub mod usps;

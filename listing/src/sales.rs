@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::statistics::upper_median;
 use crate::{Date, Field, HomeIdentity, HomeIndex, Listing, Market, without_accents};
 
 /// A lower price of a building is a transfer between related parties, or a placeholder.
@@ -208,8 +209,7 @@ impl Usual {
         let median = |value: fn(f64, u32) -> Option<f64>| {
             let values = sales.iter().filter_map(|one| value(one.price? as f64, one.home.area));
             let mut values: Vec<f64> = values.collect();
-            values.sort_unstable_by(f64::total_cmp);
-            values.get(values.len() / 2).copied()
+            upper_median(&mut values)
         };
         Some(Usual {
             price: median(|price, _| Some(price))?,

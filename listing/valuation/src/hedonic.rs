@@ -3,6 +3,8 @@
 //! Each 1 km cell has a random intercept, so coefficients come mainly from differences between
 //! neighbours and do not absorb the price of a location.
 
+use platbook_listing::statistics::upper_median;
+
 use crate::cholesky::Cholesky;
 use crate::features::{self, AREA, CONDITION, COUNT, Values};
 use crate::market::Window;
@@ -102,7 +104,7 @@ fn priors(values: &Values) -> impl Iterator<Item = (usize, f64)> {
 
 /// Returns the upper median of a nonempty slice.
 pub(crate) fn median(values: &mut [f64]) -> f64 {
-    *values.select_nth_unstable_by(values.len() / 2, f64::total_cmp).1
+    upper_median(values).expect("the slice is not empty")
 }
 
 fn without_outliers<'a>(cell: impl Iterator<Item = &'a Sale>) -> Vec<&'a Sale> {

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use bytes::Bytes;
+use platbook_chaos_tests::quantiles::quantile;
 use tokio::task::JoinSet;
 
 /// A system that acknowledges listings once they are durable.
@@ -55,8 +56,7 @@ impl Measured {
 
     /// Returns a latency percentile.
     pub(super) fn latency(&self, per_cent: usize) -> Duration {
-        let rank = (self.latencies.len() * per_cent).div_ceil(100).max(1);
-        self.latencies.get(rank - 1).copied().unwrap_or_default()
+        quantile(&self.latencies, per_cent)
     }
 }
 

@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use platbook_program::svg::{escaped, header};
+
 /// One bar.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Bar {
@@ -23,11 +25,9 @@ pub(super) fn bars(title: &str, bars: &[Bar]) -> String {
     let most = bars.iter().map(|bar| bar.spread[2]).fold(f64::MIN_POSITIVE, f64::max);
     let scale = (WIDTH - LABEL_WIDTH - VALUE_WIDTH) / most;
     let height = TOP + ROW * bars.len() as f64 + 12.0;
-    let mut svg = format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {height}\" \
-         font-family=\"sans-serif\" font-size=\"13\">\n\
-         <rect width=\"100%\" height=\"100%\" fill=\"#ffffff\"/>\n\
-         <text x=\"12\" y=\"24\" font-size=\"15\" font-weight=\"bold\">{}</text>\n",
+    let mut svg = header(WIDTH, height, 13);
+    svg += &format!(
+        "<text x=\"12\" y=\"24\" font-size=\"15\" font-weight=\"bold\">{}</text>\n",
         escaped(title)
     );
     for (at, bar) in bars.iter().enumerate() {
@@ -79,10 +79,6 @@ pub(super) fn grouped(value: f64) -> String {
         out.push(digit);
     }
     out
-}
-
-fn escaped(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
 #[cfg(test)]

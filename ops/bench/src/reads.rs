@@ -95,12 +95,6 @@ where
     Ok(all)
 }
 
-/// Returns a percentile of a sorted slice.
-pub(super) fn quantile(ascending: &[Duration], per_cent: usize) -> Duration {
-    let rank = (ascending.len() * per_cent).div_ceil(100).max(1);
-    ascending.get(rank - 1).copied().unwrap_or_default()
-}
-
 /// Holds a reader's connection between requests.
 type Slot = Mutex<Option<SendRequest<Empty<Bytes>>>>;
 
@@ -220,13 +214,5 @@ mod tests {
         assert!(all.reads >= 3);
         assert_eq!((all.rows, all.bytes), (2 * all.reads, 10 * all.reads));
         assert_eq!((all.latencies.len(), all.firsts.len()), (all.reads, all.reads));
-    }
-
-    #[test]
-    fn quantiles_are_observed_values() {
-        let ms = |ms: &[u64]| ms.iter().map(|ms| Duration::from_millis(*ms)).collect::<Vec<_>>();
-        assert_eq!(quantile(&ms(&[1, 2, 3, 4]), 50), Duration::from_millis(2));
-        assert_eq!(quantile(&ms(&[1, 2, 3, 4]), 99), Duration::from_millis(4));
-        assert_eq!(quantile(&[], 50), Duration::ZERO);
     }
 }

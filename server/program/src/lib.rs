@@ -19,4 +19,5 @@ pub mod settings;
 pub mod shutdown;
 pub mod sibling;
 pub mod spill;
+pub mod svg;
 pub mod table;

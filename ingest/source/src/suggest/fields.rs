@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use platbook_input::{Decimal, number_in};
 use platbook_listing::names::contains_any;
+use platbook_listing::statistics::upper_median;
 use platbook_listing::{Field, Kind, PropertyType, Status, value};
 
 use super::profile::{Column, Profile};
@@ -182,8 +183,7 @@ pub(super) fn median(column: &Column) -> Option<f64> {
         number?.parse::<f64>().ok().filter(|number| *number > 0.0)
     };
     let mut numbers: Vec<f64> = column.examples.iter().filter_map(number).collect();
-    numbers.sort_unstable_by(f64::total_cmp);
-    numbers.get(numbers.len() / 2).copied()
+    upper_median(&mut numbers)
 }
 
 /// Returns whether many records all have the same value.

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use platbook_chaos_tests::quantiles::quantile;
 use platbook_client::changes::{Changes, Event, Start};
 use platbook_program::scratch::Scratch;
 use serde_json::Value;
@@ -20,7 +21,7 @@ use crate::etcd::{EtcdSink, Watch};
 use crate::nats::{Consumer, NatsSink, Publish};
 use crate::pace::pace;
 use crate::postgres::{Compression, PostgresSink, Replica, Writes};
-use crate::reads::{HttpReader, ReadProgress, quantile};
+use crate::reads::{HttpReader, ReadProgress};
 
 /// Number of listings loaded before the measurement.
 const FILLED: usize = 10_000;

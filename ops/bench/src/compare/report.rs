@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use platbook_chaos_tests::operator::{now_ms, timestamp};
+use platbook_chaos_tests::quantiles::quantile;
 use serde_json::{Map, Value, json};
 
 use super::live::{self, Live};
@@ -13,7 +14,7 @@ use super::zips::Measured;
 use super::{CompareArgs, Scale, machine};
 use crate::bare::Bare;
 use crate::ingest::spread;
-use crate::reads::{ReadLoop, quantile};
+use crate::reads::ReadLoop;
 
 /// A report under construction.
 pub(super) struct Report {

@@ -5,11 +5,12 @@ use std::time::{Duration, Instant};
 use anyhow::ensure;
 use platbook_chaos_tests::http;
 use platbook_chaos_tests::operator::now_ms;
+use platbook_chaos_tests::quantiles::quantile;
 use platbook_protocol::records;
 
 use super::Figures;
 use super::workload::{LARGE_ZIPS, large_zip};
-use crate::reads::{HttpReader, quantile};
+use crate::reads::HttpReader;
 use crate::store::Store;
 use crate::usage;
 

@@ -1,6 +1,7 @@
 //! What became of the homes that their real asking prices would have flagged.
 
 use anyhow::Result;
+use platbook_listing::statistics::upper_median;
 use platbook_program::{output, table};
 use platbook_valuation::{Interval, Level};
 use serde::Serialize;
@@ -44,8 +45,7 @@ fn results<'a>(name: &'static str, offers: impl Iterator<Item = &'a Offer>) -> O
     let offers: Vec<&Offer> = offers.collect();
     let median = |value: fn(&Offer) -> f64| {
         let mut values: Vec<f64> = offers.iter().copied().map(value).collect();
-        values.sort_unstable_by(f64::total_cmp);
-        values.get(values.len() / 2).copied()
+        upper_median(&mut values)
     };
     let share = |holds: fn(&Offer) -> bool| {
         offers.iter().filter(|one| holds(one)).count() as f64 / offers.len() as f64

@@ -2,6 +2,8 @@
 //!
 //! The image contains only numbers and dates, and no text from the input.
 
+use platbook_program::svg::{self, Axis};
+
 use super::Outcome;
 use super::report::Report;
 use crate::valuation::{percent, plain};
@@ -26,9 +28,8 @@ impl Panel {
     }
 
     fn line(&mut self, points: &[[f64; 2]], style: &str) {
-        let points = points.iter().map(|point| pixels(*point));
-        let points: Vec<_> = points.map(|[x, y]| format!("{x:.1},{y:.1}")).collect();
-        self.0 += &format!("<polyline fill='none' {style} points='{}'/>\n", points.join(" "));
+        let points = svg::points(points.iter().copied().map(pixels));
+        self.0 += &format!("<polyline fill='none' {style} points='{points}'/>\n");
     }
 
     fn axes(&mut self, (x_title, x_ticks): (&str, &[Tick]), (y_title, y_ticks): (&str, &[Tick])) {
@@ -47,7 +48,7 @@ impl Panel {
 }
 
 fn pixels([x, y]: [f64; 2]) -> [f64; 2] {
-    [x * SIDE, (1.0 - y) * SIDE]
+    [x, 1.0 - y].map(|position| Axis::new(0.0, SIDE).at(position))
 }
 
 pub(super) fn render(report: &Report, scored: &[Outcome]) -> String {
@@ -101,8 +102,7 @@ fn scatter(pairs: &[[f64; 2]]) -> Panel {
 
 fn error_curves(comps: &[[f64; 2]], baseline: &[[f64; 2]]) -> Panel {
     let ticks = |count: u8, end: f64| -> Vec<Tick> {
-        let positions = (0..=count).map(|step| f64::from(step) / f64::from(count));
-        positions.map(|at| (at, format!("{:.0}%", 100.0 * at * end))).collect()
+        svg::ticks(count).map(|at| (at, format!("{:.0}%", 100.0 * at * end))).collect()
     };
     let mut panel = Panel::default();
     panel.axes(
@@ -117,7 +117,7 @@ fn error_curves(comps: &[[f64; 2]], baseline: &[[f64; 2]]) -> Panel {
             pairs.iter().map(|[price, found]| (found / price - 1.0).abs()).collect();
         errors.sort_unstable_by(f64::total_cmp);
         let within = |x: f64| errors.partition_point(|error| *error <= x * ERROR_MAX) as f64;
-        let steps = (0..=100).map(|step| f64::from(step) / 100.0);
+        let steps = svg::ticks(100);
         let curve: Vec<_> = steps.map(|x| [x, within(x) / errors.len() as f64]).collect();
         let style = format!("stroke='{colour}' stroke-width='2.5' stroke-dasharray='{dashes}'");
         panel.line(&curve, &style);

@@ -116,10 +116,7 @@ pub(super) fn median(values: impl Iterator<Item = u64>) -> Option<f64> {
 }
 
 pub(super) fn median_f64(values: impl Iterator<Item = f64>) -> Option<f64> {
-    let mut values: Vec<f64> = values.collect();
-    values.sort_unstable_by(f64::total_cmp);
-    let upper = *values.get(values.len() / 2)?;
-    Some(values[(values.len() - 1) / 2].midpoint(upper))
+    platbook_listing::statistics::median(&mut values.collect::<Vec<_>>())
 }
 
 pub(super) fn summarize(rows: &[&Row], today: Date) -> Value {

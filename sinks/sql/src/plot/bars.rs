@@ -2,7 +2,9 @@
 
 use std::fmt::Write as _;
 
-use super::svg::{COLOURS, escaped};
+use platbook_program::svg::{escaped, header};
+
+use super::svg::COLOURS;
 use super::terminal::clean;
 use super::{Plot, label};
 
@@ -61,13 +63,8 @@ pub(super) fn text(plot: &Plot) -> String {
 pub(super) fn svg(plot: &Plot) -> String {
     let bars = bars(plot);
     let title = plot.lines.keys().map(|name| escaped(name)).collect::<Vec<_>>().join(", ");
-    let mut svg = format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 860 {}\" \
-         font-family=\"sans-serif\" font-size=\"12\">\n\
-         <rect width=\"100%\" height=\"100%\" fill=\"#ffffff\"/>\n\
-         <text x=\"{LEFT}\" y=\"22\" font-weight=\"bold\">{title}</text>\n",
-        (bars.len() + 3) * ROW_HEIGHT
-    );
+    let mut svg = header(860.0, ((bars.len() + 3) * ROW_HEIGHT) as f64, 12);
+    svg += &format!("<text x=\"{LEFT}\" y=\"22\" font-weight=\"bold\">{title}</text>\n");
     for (row, bar) in bars.iter().enumerate() {
         let y = (row + 2) * ROW_HEIGHT;
         let (x, width) = (LEFT + bar.start * WIDTH, bar.length * WIDTH);

@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use platbook_program::svg::{Axis, escaped, header, points, ticks};
+
 use super::{Plot, label};
 
 const WIDTH: f64 = 860.0;
@@ -11,23 +13,18 @@ const RIGHT: f64 = 20.0;
 const TOP: f64 = 40.0;
 const BOTTOM: f64 = 30.0;
 /// The number of horizontal grid lines.
-const MARKS: usize = 5;
+const MARKS: u8 = 5;
 pub(super) const COLOURS: [&str; 8] =
     ["#1f6f5c", "#c2571a", "#5b4bb5", "#2f7fc1", "#b3273d", "#8a7a12", "#5f6b73", "#111111"];
 
 /// Returns a complete SVG document.
 pub(super) fn draw(plot: &Plot) -> String {
-    let mut svg = format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {HEIGHT}\" \
-         font-family=\"sans-serif\" font-size=\"12\">\n\
-         <rect width=\"100%\" height=\"100%\" fill=\"#ffffff\"/>\n"
-    );
-    let x = |part: f64| LEFT + part * (WIDTH - LEFT - RIGHT);
-    let y = |part: f64| HEIGHT - BOTTOM - part * (HEIGHT - TOP - BOTTOM);
+    let mut svg = header(WIDTH, HEIGHT, 12);
+    let x = |part| Axis::new(LEFT, WIDTH - RIGHT).at(part);
+    let y = |part| Axis::new(HEIGHT - BOTTOM, TOP).at(part);
     let (least, greatest) = plot.heights();
     // Writing to a string cannot fail.
-    for mark in 0..MARKS {
-        let part = mark as f64 / (MARKS - 1) as f64;
+    for part in ticks(MARKS - 1) {
         let _ = writeln!(
             svg,
             "<line x1=\"{LEFT}\" x2=\"{:.0}\" y1=\"{y:.1}\" y2=\"{y:.1}\" stroke=\"#dddddd\"/>\n\
@@ -51,8 +48,6 @@ pub(super) fn draw(plot: &Plot) -> String {
     }
     let mut names = LEFT;
     for ((name, line), colour) in plot.scaled().zip(COLOURS) {
-        let points: Vec<String> =
-            line.iter().map(|(at, value)| format!("{:.1},{:.1}", x(*at), y(*value))).collect();
         let _ = match line.as_slice() {
             [(at, value)] => writeln!(
                 svg,
@@ -63,7 +58,7 @@ pub(super) fn draw(plot: &Plot) -> String {
             _ => writeln!(
                 svg,
                 "<polyline points=\"{}\" fill=\"none\" stroke=\"{colour}\" stroke-width=\"2\"/>",
-                points.join(" ")
+                points(line.iter().map(|(at, value)| [x(*at), y(*value)]))
             ),
         };
         let _ = writeln!(
@@ -74,18 +69,4 @@ pub(super) fn draw(plot: &Plot) -> String {
         names += 20.0 + 7.5 * name.chars().count() as f64;
     }
     svg + "</svg>\n"
-}
-
-/// Escapes text and drops control characters, most of which XML forbids.
-pub(super) fn escaped(text: &str) -> String {
-    let clean: String = text.chars().filter(|sign| !sign.is_control()).collect();
-    clean.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn series_names_are_escaped() {
-        assert_eq!(super::escaped("<a href=\"x\">&\u{1}"), "&lt;a href=&quot;x&quot;&gt;&amp;");
-    }
 }

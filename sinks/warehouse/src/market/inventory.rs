@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use bincode::{Decode, Encode};
 use platbook_listing::Status;
+use platbook_listing::statistics::quantile;
 
 use super::state::market_code;
 use super::version::Version;
@@ -132,26 +133,4 @@ pub(super) fn summarize<'a>(
         }
     }
     samples.into_iter().map(|(key, samples)| (key, samples.summary())).collect()
-}
-
-/// Returns a linearly interpolated quantile, like SQL's `percentile_cont`.
-pub(super) fn quantile(values: &mut [f64], part: f64) -> Option<f64> {
-    values.sort_unstable_by(f64::total_cmp);
-    let place = part * (values.len().checked_sub(1)? as f64);
-    let low = values[place.floor() as usize];
-    let high = values[place.ceil() as usize];
-    Some(low + (high - low) * place.fract())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn quantiles_lie_between_two_values() {
-        assert_eq!(quantile(&mut [], 0.5), None);
-        assert_eq!(quantile(&mut [7.0], 0.25), Some(7.0));
-        assert_eq!(quantile(&mut [4.0, 1.0, 2.0, 3.0], 0.5), Some(2.5));
-        assert_eq!(quantile(&mut [4.0, 1.0, 2.0, 3.0], 0.25), Some(1.75));
-    }
 }

@@ -7,13 +7,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use arrow_array::RecordBatch;
+use platbook_listing::statistics::quantile;
 use platbook_listing::{Date, Status};
 use platbook_protocol::TimeMs;
 
 use super::closings::Closings;
 use super::days::{DayChanges, day_key, month_of};
 use super::events::{Amendments, EventKind};
-use super::inventory::{DayKey, quantile, summarize};
+use super::inventory::{DayKey, summarize};
 use super::state::{self, ListingState, StateBuilder, ZipState};
 use super::version::{self, Change, Version};
 use crate::calendar::Calendar;
