@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
 use futures_util::future::join_all;
-use platbook_chaos_tests::operator::timestamp;
+use jiff::Timestamp;
 use platbook_node::config::Peer;
 use platbook_node::recovery::{Plan, Recovery, Salvage, Survivors};
 use platbook_protocol::ShardId;
@@ -157,12 +157,13 @@ fn approve(args: &RecoverArgs, plan: &Plan) -> anyhow::Result<()> {
     let shards = plan.map.shards.iter().zip(&plan.shards).zip(&plan.report.shards);
     for ((shard, planned), found) in shards {
         let written = Some(found.newest.time().0).filter(|ms| *ms > 0);
+        let written = written.and_then(|ms| Timestamp::from_millisecond(ms.try_into().ok()?).ok());
         let cells = [
             shard.id.to_string(),
             shard.slots.map_or("system".into(), |s| format!("{}-{}", s.first.0, s.last.0)),
             planned.source.map_or("LOST".into(), |node| format!("node {node}")),
             found.listings.to_string(),
-            written.map_or("-".into(), timestamp),
+            written.map_or("-".into(), |time| format!("{time:.3}")),
             joined(&planned.absent),
         ];
         output::line(&table::row(&COLUMNS, cells))?;
