@@ -131,7 +131,9 @@ pub(crate) async fn save(
         return Err(ApiError::new(Code::Forbidden, detail));
     }
     if let Some(session) = session {
-        let detail = "verify your email address with your identity provider, then sign in again";
+        let detail = "verify your email address with your identity provider, then sign in again; \
+                      with Microsoft Entra ID, ask an administrator to add the claims `email` and \
+                      `xms_edov` to the ID token";
         let email = session.email.ok_or_else(|| ApiError::new(Code::Forbidden, detail))?;
         let mut fields = object(&body)?;
         fields.insert("email".to_string(), email.into());

@@ -62,6 +62,16 @@ fn sha256(text: &str) -> String {
     BASE64_URL_SAFE_NO_PAD.encode(digest(&SHA256, text.as_bytes()))
 }
 
+/// Returns whether the provider vouches for the `email` in `claims`, or `None` if it does not say.
+///
+/// Microsoft Entra ID has no `email_verified`. Its optional claim `xms_edov` states that the owner
+/// of the address's domain is verified. Without that, a tenant can give a user any address.
+fn is_email_verified(claims: &Value) -> Option<bool> {
+    let candidates = [&claims["email_verified"], &claims["xms_edov"]];
+    let claim = candidates.into_iter().find(|claim| !claim.is_null())?;
+    Some(claim.as_bool() == Some(true) || claim.as_str() == Some("true"))
+}
+
 impl Provider {
     pub(super) fn new(
         issuer: String,
@@ -81,7 +91,7 @@ impl Provider {
     }
 
     fn form(&self, pairs: &[(&str, &str)]) -> String {
-        let own = [("client_id", self.client.as_str()), ("redirect_uri", self.redirect.as_str())];
+        let own = [("redirect_uri", self.redirect.as_str())];
         let pairs =
             own.iter().chain(pairs).map(|(name, value)| format!("{name}={}", encode(value)));
         pairs.collect::<Vec<_>>().join("&")
@@ -119,6 +129,7 @@ impl Provider {
         let endpoint = self.metadata().await?.authorization_endpoint;
         let attempt = Attempt { state: random(), nonce: random(), verifier: random(), next };
         let query = self.form(&[
+            ("client_id", self.client.as_str()),
             ("response_type", "code"),
             ("scope", "openid email"),
             ("state", &attempt.state),
@@ -130,6 +141,23 @@ impl Provider {
         Ok((attempt, format!("{endpoint}{separator}{query}")))
     }
 
+    /// Returns the request and the form that redeem `code`. The client is identified in only one of
+    /// them, because Okta rejects `client_id` together with Basic authentication.
+    fn token_request(&self, url: &str, code: &str, verifier: &str) -> (request::Builder, String) {
+        let mut request =
+            Request::post(url).header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
+        let mut fields =
+            vec![("grant_type", "authorization_code"), ("code", code), ("code_verifier", verifier)];
+        if let Some(secret) = &self.secret {
+            let pair =
+                BASE64_STANDARD.encode([encode(&self.client), encode(secret.trim())].join(":"));
+            request = request.header(header::AUTHORIZATION, format!("Basic {pair}"));
+        } else {
+            fields.push(("client_id", self.client.as_str()));
+        }
+        (request, self.form(&fields))
+    }
+
     /// Redeems an authorization code.
     pub(super) async fn finish(
         &self,
@@ -138,18 +166,7 @@ impl Provider {
         now: u64,
     ) -> anyhow::Result<Identity> {
         let metadata = self.metadata().await?;
-        let mut request = Request::post(&metadata.token_endpoint)
-            .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
-        if let Some(secret) = &self.secret {
-            let pair =
-                BASE64_STANDARD.encode([encode(&self.client), encode(secret.trim())].join(":"));
-            request = request.header(header::AUTHORIZATION, format!("Basic {pair}"));
-        }
-        let form = self.form(&[
-            ("grant_type", "authorization_code"),
-            ("code", code),
-            ("code_verifier", &attempt.verifier),
-        ]);
+        let (request, form) = self.token_request(&metadata.token_endpoint, code, &attempt.verifier);
         let tokens = self.fetch(request, form).await?;
         // Keys are fetched for each sign-in, so a rotation takes effect immediately.
         let keys = self.fetch(Request::get(&metadata.jwks_uri), String::new()).await?;
@@ -157,7 +174,7 @@ impl Provider {
             Expected { issuer: &metadata.issuer, client: &self.client, nonce: &attempt.nonce, now };
         let token = tokens["id_token"].as_str().context("the provider returned no ID token")?;
         let mut claims = id_token::verify(token, &keys, &expected).context("invalid ID token")?;
-        if claims["email_verified"].is_null()
+        if is_email_verified(&claims).is_none()
             && let Some(endpoint) = &metadata.userinfo_endpoint
             && let Some(token) = tokens["access_token"].as_str()
         {
@@ -167,10 +184,41 @@ impl Provider {
             ensure!(profile["sub"] == claims["sub"], "UserInfo describes another subject");
             claims = profile;
         }
-        let is_verified = claims["email_verified"] == true || claims["email_verified"] == "true";
+        let is_verified = is_email_verified(&claims) == Some(true);
         Ok(Identity {
             user: format!("oidc-{}", sha256(&json!([metadata.issuer, claims["sub"]]).to_string())),
             verified_email: claims["email"].as_str().filter(|_| is_verified).map(str::to_string),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_is_verified_only_if_the_provider_says_so() {
+        for (claims, expected) in [
+            (json!({"email": "a@example.com", "preferred_username": "a@example.com"}), None),
+            (json!({"email_verified": true}), Some(true)),
+            (json!({"email_verified": "true"}), Some(true)),
+            (json!({"xms_edov": true}), Some(true)),
+            (json!({"xms_edov": false}), Some(false)),
+            (json!({"xms_edov": "false"}), Some(false)),
+            (json!({"email_verified": false, "xms_edov": true}), Some(false)),
+        ] {
+            assert_eq!(is_email_verified(&claims), expected, "{claims}");
+        }
+    }
+
+    #[test]
+    fn a_token_request_identifies_the_client_once() {
+        for secret in [None, Some("secret")] {
+            let provider = Provider::new(String::new(), "app".into(), secret.map(String::from), "");
+            let (request, form) = provider.token_request("/token", "code", "verifier");
+            let has_basic = request.headers_ref().unwrap().contains_key(header::AUTHORIZATION);
+            assert_eq!(has_basic, secret.is_some());
+            assert_eq!(form.contains("client_id=app"), secret.is_none(), "{form}");
+        }
     }
 }
