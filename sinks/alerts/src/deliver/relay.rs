@@ -12,7 +12,7 @@ use clap::builder::TypedValueParser;
 use clap::error::ErrorKind;
 use mail_send::Credentials;
 use percent_encoding::percent_decode_str;
-use url::Url;
+use url::{Host, Url};
 
 use crate::address::is_loopback;
 
@@ -95,7 +95,20 @@ pub(super) struct Endpoint {
     pub(super) encryption: Encryption,
     pub(super) credentials: Option<Credentials<String>>,
     /// The name sent with `EHLO`, taken from the URL's path.
-    pub(super) client_id: String,
+    client_id: Option<String>,
+}
+
+impl Endpoint {
+    /// Returns the name to send with `EHLO`. It defaults to the sender's domain, because some
+    /// relays reject a loopback address, and a container's host name is not fully qualified.
+    pub(super) fn client_name(&self, sender_domain: &str) -> String {
+        match (&self.client_id, Host::parse(sender_domain)) {
+            (Some(name), _) => name.clone(),
+            (None, Ok(Host::Domain(ascii))) if ascii.contains('.') => ascii,
+            // Strict relays accept an address literal, but no unqualified name.
+            (None, _) => "[127.0.0.1]".to_string(),
+        }
+    }
 }
 
 impl FromStr for Endpoint {
@@ -126,16 +139,13 @@ impl FromStr for Endpoint {
             (_, None | Some(("tls", "required"))) => (Encryption::Implicit, SUBMISSIONS_PORT),
             _ => return Err(BadRelay("unsupported TLS option")),
         };
-        let client_id = match url.path().trim_matches('/') {
-            "" => "[127.0.0.1]",
-            name => name,
-        };
+        let client_id = Some(url.path().trim_matches('/')).filter(|name| !name.is_empty());
         Ok(Endpoint {
             host: host.to_string(),
             port: url.port().unwrap_or(default_port),
             encryption,
             credentials,
-            client_id: client_id.to_string(),
+            client_id: client_id.map(str::to_string),
         })
     }
 }
@@ -164,6 +174,18 @@ mod tests {
             assert_eq!((endpoint.host.as_str(), endpoint.port, endpoint.encryption), expected);
         }
         assert_eq!("maildir:/mail".parse::<Relay>().unwrap(), Relay::Maildir("/mail".into()));
+    }
+
+    #[test]
+    fn the_greeting_names_the_path_or_else_the_domain_of_the_sender() {
+        for (url, domain, expected) in [
+            ("smtp://relay", "example.com", "example.com"),
+            ("smtp://relay", "bücher.example", "xn--bcher-kva.example"),
+            ("smtp://relay", "localhost", "[127.0.0.1]"),
+            ("smtp://relay/mail.example.org?tls=required", "example.com", "mail.example.org"),
+        ] {
+            assert_eq!(url.parse::<Endpoint>().unwrap().client_name(domain), expected);
+        }
     }
 
     #[test]

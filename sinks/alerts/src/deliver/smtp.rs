@@ -158,7 +158,7 @@ impl SmtpClient {
         message: &[u8],
     ) -> Result<(), Failure> {
         let deadline = Instant::now() + self.timeout;
-        let mut connection = self.begin(&mail_command(from, message), deadline).await?;
+        let mut connection = self.begin(from, &mail_command(from, message), deadline).await?;
         let result = transfer(&mut connection, to, message, deadline).await;
         match &result {
             Ok(()) => self.idle().push((Instant::now(), connection)),
@@ -169,7 +169,12 @@ impl SmtpClient {
     }
 
     /// Returns a connection on which the relay has accepted `MAIL FROM`.
-    async fn begin(&self, mail: &str, deadline: Instant) -> Result<Connection, Failure> {
+    async fn begin(
+        &self,
+        from: &Address,
+        mail: &str,
+        deadline: Instant,
+    ) -> Result<Connection, Failure> {
         let reusable = self.idle().pop();
         if let Some((_, mut connection)) = reusable {
             match Stage::Sender.run(deadline, command(&mut connection, mail)).await {
@@ -179,7 +184,7 @@ impl SmtpClient {
                 Err(_) => {}
             }
         }
-        let name = &self.endpoint.client_id;
+        let name = &self.endpoint.client_name(from.domain());
         let mut connection = Stage::Connect.run(deadline, self.connect()).await?;
         let mut features = Stage::Connect.run(deadline, connection.ehlo(name)).await?;
         if self.endpoint.encryption == Encryption::StartTls {
