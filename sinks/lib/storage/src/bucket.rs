@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential, S3ConditionalPut};
+use object_store::aws::{
+    AmazonS3Builder, AmazonS3ConfigKey, AwsCredential, Checksum, S3ConditionalPut,
+};
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
 use object_store::{CredentialProvider, Error, ObjectStore, ObjectStoreExt, PutMode, PutPayload};
@@ -25,7 +27,8 @@ const OWN_CREDENTIALS: [AmazonS3ConfigKey; 3] = [
 /// Opens `prefix` in a bucket. The `AWS_*` environment variables take precedence. Without an access
 /// key among them, the AWS SDK supplies the credentials and any missing region or endpoint.
 pub(crate) fn open(bucket: &str, prefix: &str) -> Result<Arc<dyn ObjectStore>, Error> {
-    let mut builder = AmazonS3Builder::from_env();
+    let calculation = std::env::var("AWS_REQUEST_CHECKSUM_CALCULATION").unwrap_or_default();
+    let mut builder = with_checksums(AmazonS3Builder::from_env(), &calculation);
     let mut region = builder.get_config_value(&AmazonS3ConfigKey::Region);
     let mut endpoint = builder
         .get_config_value(&AmazonS3ConfigKey::S3Endpoint)
@@ -49,6 +52,16 @@ pub(crate) fn open(bucket: &str, prefix: &str) -> Result<Arc<dyn ObjectStore>, E
         .build()?;
     transport.sign_with(storage.credentials().clone());
     Ok(Arc::new(PrefixStore::new(storage, prefix)))
+}
+
+/// Adds a checksum to uploads, which buckets with Object Lock require. Signing computes SHA-256
+/// anyway. As in the AWS SDKs, `when_required` omits it for stores that reject the header.
+fn with_checksums(builder: AmazonS3Builder, calculation: &str) -> AmazonS3Builder {
+    let is_configured = builder.get_config_value(&AmazonS3ConfigKey::Checksum).is_some();
+    if is_configured || calculation.eq_ignore_ascii_case("when_required") {
+        return builder;
+    }
+    builder.with_checksum_algorithm(Checksum::SHA256)
 }
 
 /// Returns whether the bucket refuses to create an object that already exists. Without that
@@ -115,6 +128,16 @@ mod tests {
         let (mut stream, _) = listener.accept().await.unwrap();
         stream.read_u8().await.unwrap();
         stream
+    }
+
+    #[test]
+    fn uploads_have_a_checksum_unless_configured_otherwise() {
+        let key = AmazonS3ConfigKey::Checksum;
+        let chosen = |builder, mode| with_checksums(builder, mode).get_config_value(&key);
+        assert_eq!(chosen(AmazonS3Builder::new(), "").as_deref(), Some("sha256"));
+        assert_eq!(chosen(AmazonS3Builder::new(), "WHEN_REQUIRED"), None);
+        let configured = AmazonS3Builder::new().with_config(key, "crc64nvme");
+        assert_eq!(chosen(configured, "").as_deref(), Some("crc64nvme"));
     }
 
     #[tokio::test]
