@@ -95,8 +95,11 @@ TIER = status=0; $(NEXTEST) --profile quick $(2) || status=$$?; \
 # Every documented target is phony.
 .PHONY: setup-build setup-programs setup-package $(shell sed -n 's/^\([a-z-]*\):.*\#\# .*/\1/p' Makefile)
 
+##@ Getting started
+
 help: ## List the targets
-	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 22
+	@sed -n -e 's/^##@ \(.*\)/\n\1:/p' -e 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | \
+	    tail -n +2 | expand -t 30
 
 setup: ## Install missing system packages, RocksDB and test tools
 	@ops/setup/setup.sh
@@ -116,6 +119,15 @@ env: ## Print the variables for running Cargo and platbook directly: eval "$(mak
 build: setup-build ## Build the `platbook` command
 	@$(BUILD) --bin platbook
 	@echo "built $(CARGO_TARGET_DIR)/debug/platbook" >&2
+
+# The demo compiles the services itself, so that the store can be used in the meantime.
+demo: setup-build ## Replay real sales, and build and start the services (ARGS="--once --limit N", ARGS=--help)
+	@echo "demo: compiling the platbook command; the first time, platbook-node alone takes two minutes" >&2
+	@$(BUILD) --bin platbook
+	@export PLATBOOK_BUILD_SERVICES="exec nice $(BUILD) $(SERVICES)"; \
+	    exec "$(CARGO_TARGET_DIR)/debug/platbook" demo $(ARGS)
+
+##@ Tests and lints
 
 test: setup-programs ## Run every lint, and the tests of every crate and service
 	@trap '$(RECORD_SOURCES)' EXIT; ops/ci/steps.sh "make test" $(BUILD_STEP) $(LINT_STEPS) \
@@ -138,10 +150,6 @@ test-privileged: setup ## Run the disk-full, fsync-failure and power-loss tests 
 test-model: setup ## Model-check large configurations of the write protocol (slow)
 	@$(TEST) --test protocol -- --ignored model::
 
-test-postgres: setup ## Run all alerts tests on PostgreSQL, and random faults with replicas (KILLS=20; needs pgbouncer)
-	@ALERTS_BACKEND=postgres $(NEXTEST) -E 'package(platbook-alerts)'
-	@KILLS=$(KILLS) $(TEST) --test alerts -- --ignored random_faults pgbouncer
-
 check: setup ## Check formatting, lints, licences, advisories and rustdoc
 	@ops/setup/cargo-deny.sh $(CARGO_DENY)
 	@ops/ci/steps.sh "make check" $(BUILD_STEP) $(LINT_STEPS) \
@@ -156,12 +164,15 @@ fix: setup ## Apply formatting and lint fixes
 	@cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged -- -D warnings
 	@cargo fmt --all
 
-# The demo compiles the services itself, so that the store can be used in the meantime.
-demo: setup-build ## Replay real sales, and build and start the services (ARGS="--once --limit N", ARGS=--help)
-	@echo "demo: compiling the platbook command; the first time, platbook-node alone takes two minutes" >&2
-	@$(BUILD) --bin platbook
-	@export PLATBOOK_BUILD_SERVICES="exec nice $(BUILD) $(SERVICES)"; \
-	    exec "$(CARGO_TARGET_DIR)/debug/platbook" demo $(ARGS)
+compat: setup ## Check compatibility with each release, including a live upgrade (RELEASES=...)
+	@$(BUILD) $(PACKED)
+	@$(NEXTEST) -E 'package(platbook-compat) | binary_id(platbook::cli) & test(/^(released|stored|chart)::/)'
+	@for commit in $(RELEASES); do \
+	    old=$$(ops/setup/released.sh $$commit); \
+	    "$(CARGO_TARGET_DIR)/debug/platbook" chaos upgrade --from "$$old" --seed $(SEED); \
+	done
+
+##@ Packages and documentation
 
 package: setup-package ## Build all programs, optimised, as a .deb and a .tar.gz (DIST=...)
 	@cargo build --locked --profile dist --workspace $(PACKED)
@@ -169,6 +180,20 @@ package: setup-package ## Build all programs, optimised, as a .deb and a .tar.gz
 
 image: package ## Build the container image with Docker, Podman or Buildah (IMAGE=platbook)
 	@ops/image/image.sh "$(CARGO_TARGET_DIR)/dist" "$(IMAGE)"
+
+reference: setup ## Regenerate the CLI and configuration references in docs/reference
+	@$(BUILD) $(PACKED)
+	@PLATBOOK_UPDATE_REFERENCE=1 $(TEST) --test cli operating::reference
+
+report: setup ## Build the architecture report as a PDF (DIST=...)
+	@ops/report/report.sh "$(DIST)/platbook.pdf"
+
+screenshots: setup ## Capture every console page in DIST, and update the README's screenshot
+	@$(BUILD) $(PACKED)
+	@SHOTS="$(abspath $(DIST))/screenshots" $(TEST) --test console browser::
+	@PLATBOOK_BIN="$(CARGO_TARGET_DIR)/debug/platbook" node sinks/console/tests/browser/readme.mjs
+
+##@ Deployment tests
 
 rehearsal: setup ## Test the Helm chart's pods as local containers (needs root and runc)
 	@$(BUILD) $(PACKED)
@@ -185,12 +210,7 @@ cluster: setup ## Test the Helm chart on a local Kubernetes cluster (needs root 
 	@$(BUILD) $(PACKED)
 	@chaos-tests/kubernetes/cluster.sh "$(CARGO_TARGET_DIR)/debug"
 
-reference: setup ## Regenerate the CLI and configuration references in docs/reference
-	@$(BUILD) $(PACKED)
-	@PLATBOOK_UPDATE_REFERENCE=1 $(TEST) --test cli operating::reference
-
-report: setup ## Build the architecture report as a PDF (DIST=...)
-	@ops/report/report.sh "$(DIST)/platbook.pdf"
+##@ Fault tests
 
 chaos: setup build ## Run the fault-injection scenarios (ROUNDS=20, KILLS=20, CHAOS_FOR=2m)
 	@platbook="$(CARGO_TARGET_DIR)/debug/platbook"; \
@@ -217,16 +237,26 @@ availability: setup ## Kill each process of an installation with two replicas of
 	@ops/setup/opensearch.sh "$(PLATBOOK_PYTHON)" -B chaos-tests/availability/main.py \
 	    --platbook "$(CARGO_TARGET_DIR)/debug/platbook" --postgres "$$(ops/setup/postgresql.sh)" $(ARGS)
 
-streams: bench-streams ## The same as bench-streams
+sim: setup ## Run deterministic cluster simulations (SEEDS=200, START=1, TWICE=5)
+	@cargo build --locked --quiet --profile swarm --package platbook-sim --features simulation
+	@"$(CARGO_TARGET_DIR)/swarm/platbook-sim" swarm --seeds $(SEEDS) --start $(START) --twice $(TWICE)
 
-bench-streams: setup ## Measure the console's memory with 10,000 live streams
-	@$(BUILD) $(PACKED)
-	@$(TEST) --test console -- --ignored --nocapture browser::
+replay: setup ## Replay one simulation with logs and an event trace (SEED=1, TRACE=sim.trace)
+	@$(BUILD) $(SIM_TARGET) --quiet
+	@RUST_LOG="$${RUST_LOG:-info,openraft=warn}" "$(SIM)" run --seed $(SEED) --trace "$${TRACE:-sim.trace}"
 
-screenshots: setup ## Capture every console page in DIST, and update the README's screenshot
-	@$(BUILD) $(PACKED)
-	@SHOTS="$(abspath $(DIST))/screenshots" $(TEST) --test console browser::
-	@PLATBOOK_BIN="$(CARGO_TARGET_DIR)/debug/platbook" node sinks/console/tests/browser/readme.mjs
+fuzz: setup ## Fuzz the parsers (FUZZ_SECONDS=300 each, TARGETS=...; needs nightly Rust)
+	@ops/setup/fuzz.sh $(FUZZ_SECONDS) $(TARGETS)
+
+bite: setup ## Inject known bugs and show which check detects each
+	@$(BUILD) $(SIM_TARGET) --quiet
+	@chaos-tests/bite.sh "$(SIM)"
+
+##@ Tests against other systems
+
+test-postgres: setup ## Run all alerts tests on PostgreSQL, and random faults with replicas (KILLS=20; needs pgbouncer)
+	@ALERTS_BACKEND=postgres $(NEXTEST) -E 'package(platbook-alerts)'
+	@KILLS=$(KILLS) $(TEST) --test alerts -- --ignored random_faults pgbouncer
 
 engines: setup ## Run the search tests against OpenSearch (SEARCHES=500)
 	@$(BUILD) $(PACKED)
@@ -234,9 +264,6 @@ engines: setup ## Run the search tests against OpenSearch (SEARCHES=500)
 	    $(TEST) --test search -- --nocapture interface:: same_ids:: kills::; \
 	    $(TEST) --test search -- conformance:: --include-ignored --skip replicas --skip costs; \
 	    RECOVERY_SECONDS=20 $(TEST) --test search -- engine::replicas --nocapture'
-
-bench-search: setup ## Measure the CPU time and index size of search on OpenSearch
-	@ops/setup/opensearch.sh $(TEST) --test search -- engine::scale::costs --ignored --nocapture
 
 trino: setup ## Check that Trino returns the same rows as `platbook sql` (needs micromamba)
 	@$(BUILD) --bin platbook --bin platbook-warehouse
@@ -249,16 +276,7 @@ minio: setup ## Run the bucket tests of the warehouse and the backup against Min
 flink: build ## Read the Kafka bridge's Debezium events with Flink (needs a JDK, version 17 or newer)
 	@FLINK_LIB=$$(ops/setup/flink.sh) $(TEST) --test kafka -- --ignored flink
 
-bench-kafka: build ## Measure the Kafka bridge's CPU time per change
-	@$(TEST) --test kafka -- --ignored --nocapture cpu_time
-
-sim: setup ## Run deterministic cluster simulations (SEEDS=200, START=1, TWICE=5)
-	@cargo build --locked --quiet --profile swarm --package platbook-sim --features simulation
-	@"$(CARGO_TARGET_DIR)/swarm/platbook-sim" swarm --seeds $(SEEDS) --start $(START) --twice $(TWICE)
-
-replay: setup ## Replay one simulation with logs and an event trace (SEED=1, TRACE=sim.trace)
-	@$(BUILD) $(SIM_TARGET) --quiet
-	@RUST_LOG="$${RUST_LOG:-info,openraft=warn}" "$(SIM)" run --seed $(SEED) --trace "$${TRACE:-sim.trace}"
+##@ Benchmarks
 
 bench: setup setup-package ## Compare with etcd, NATS and PostgreSQL; update docs/benchmarks (QUICK=1, ARGS=...)
 	@cargo build --locked --release --workspace $(BENCH_PROGRAMS)
@@ -290,6 +308,18 @@ bench-warehouse-costs: setup-build ## Measure the warehouse's inputs of `platboo
 	@cargo build --locked --profile dist --package platbook-warehouse
 	@python3 ops/bench/warehouse_costs.py "$(CARGO_TARGET_DIR)/dist/platbook-warehouse"
 
+bench-search: setup ## Measure the CPU time and index size of search on OpenSearch
+	@ops/setup/opensearch.sh $(TEST) --test search -- engine::scale::costs --ignored --nocapture
+
+bench-kafka: build ## Measure the Kafka bridge's CPU time per change
+	@$(TEST) --test kafka -- --ignored --nocapture cpu_time
+
+bench-streams: setup ## Measure the console's memory with 10,000 live streams
+	@$(BUILD) $(PACKED)
+	@$(TEST) --test console -- --ignored --nocapture browser::
+
+streams: bench-streams ## The same as bench-streams
+
 bench-plan: setup setup-package ## Measure the services' inputs of `platbook plan`, and test its prediction (ARGS=...)
 	@cargo build --locked --profile dist --workspace $(PACKED)
 	@PYTHONPATH=chaos-tests/availability ops/setup/opensearch.sh "$(PLATBOOK_PYTHON)" -B ops/bench/capacity/main.py \
@@ -307,18 +337,3 @@ flames: setup setup-package ## Record flame graphs of the write path in docs/ben
 smoke: setup ## Run a short benchmark; fail on a 25% regression relative to etcd
 	@$(BUILD) $(BENCH_PROGRAMS)
 	@$(SMOKE)
-
-fuzz: setup ## Fuzz the parsers (FUZZ_SECONDS=300 each, TARGETS=...; needs nightly Rust)
-	@ops/setup/fuzz.sh $(FUZZ_SECONDS) $(TARGETS)
-
-compat: setup ## Check compatibility with each release, including a live upgrade (RELEASES=...)
-	@$(BUILD) $(PACKED)
-	@$(NEXTEST) -E 'package(platbook-compat) | binary_id(platbook::cli) & test(/^(released|stored|chart)::/)'
-	@for commit in $(RELEASES); do \
-	    old=$$(ops/setup/released.sh $$commit); \
-	    "$(CARGO_TARGET_DIR)/debug/platbook" chaos upgrade --from "$$old" --seed $(SEED); \
-	done
-
-bite: setup ## Inject known bugs and show which check detects each
-	@$(BUILD) $(SIM_TARGET) --quiet
-	@chaos-tests/bite.sh "$(SIM)"
