@@ -14,10 +14,12 @@ const MarkdownIt = tool("markdown-it");
 const markdown = new MarkdownIt();
 markdown.validateLink = () => true; // Images are embedded as data URLs.
 
-const decisions = readdirSync(join(root, "docs/adr")).sort().map((name) => `docs/adr/${name}`);
+const decisions = readdirSync(join(root, "docs/adr")).filter((file) => /^\d/.test(file)).sort().map((file) => `docs/adr/${file}`);
+const docs = (...names) => names.map((page) => `docs/${page}.md`);
 const PARTS = [
-  ["Architecture", ["README.md", "docs/ARCHITECTURE.md", "docs/life-of-a-write.md", "docs/invariants.md"]],
-  ["Operations", ["docs/operating.md", "docs/recovery.md", "docs/kubernetes.md", "docs/security.md", "docs/scale.md", "docs/faults.md", "docs/benchmarks.md"]],
+  ["Architecture", ["README.md", ...docs("quickstart", "ARCHITECTURE", "life-of-a-write", "invariants")]],
+  ["Services", docs("comps", "search", "alerts", "warehouse", "console", "kafka", "new-service")],
+  ["Operations", docs("production", "operating", "troubleshooting", "backup", "recovery", "kubernetes", "security", "scale", "faults", "benchmarks")],
   ["Design decisions", decisions],
 ];
 const pages = new Set(PARTS.flatMap(([, files]) => files));
@@ -74,7 +76,7 @@ const browser = await chromium.launch({ executablePath: "/usr/bin/chromium", arg
 const page = await browser.newPage();
 await page.setContent(`<!doctype html><html lang="en"><meta charset="utf-8"><title>Platbook</title>
   <style>${readFileSync(join(root, "ops/report/report.css"), "utf8")}</style>
-  <div class="cover"><h1>Platbook</h1><p>Architecture, operations and design decisions</p><p>${about}</p></div>
+  <div class="cover"><h1>Platbook</h1><p>Architecture, services, operations and design decisions</p><p>${about}</p></div>
   <nav><h2>Contents</h2><ul>${contents}</ul></nav>${body}</html>`);
 await page.addScriptTag({ path: join(TOOLS, "node_modules/mermaid/dist/mermaid.min.js") });
 await page.evaluate(async () => {
