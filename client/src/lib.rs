@@ -33,6 +33,7 @@ pub mod client;
 mod clock;
 pub mod config;
 pub mod error;
+mod explain;
 pub mod group;
 mod limits;
 mod lines;

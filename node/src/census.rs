@@ -1,4 +1,4 @@
-//! Counts the listings of each replica in the background, for the metrics.
+//! Counts the listings and suspects of each replica in the background, for the metrics.
 //!
 //! A shard stores no total, and adding up its ZIPs takes too long for a scrape. Followers count as
 //! well, so that the sum over all leaders does not drop after an election.
@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use platbook_engine::error::StoreError;
+use platbook_engine::store::ShardStore;
 use platbook_protocol::{Seq, ShardId, Slot, SlotRange};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -24,9 +26,10 @@ const SLOTS_PER_STEP: u16 = 2_048;
 
 #[derive(Clone, Copy)]
 struct Count {
-    /// A shard is counted again only after a change or a split.
+    /// The listings are counted again only after a change or a split.
     version: (Seq, SlotRange),
     listings: u64,
+    suspects: u64,
 }
 
 /// The latest count of each replica. Clones share the counts.
@@ -37,6 +40,11 @@ impl Census {
     /// Returns the live listings of a shard, or 0 before its first count.
     pub(crate) fn listings(&self, shard: ShardId) -> u64 {
         self.get(shard).map_or(0, |count| count.listings)
+    }
+
+    /// Returns the suspects of a shard, or 0 before its first count.
+    pub(crate) fn suspects(&self, shard: ShardId) -> u64 {
+        self.get(shard).map_or(0, |count| count.suspects)
     }
 
     fn get(&self, shard: ShardId) -> Option<Count> {
@@ -63,22 +71,35 @@ async fn count(node: &Node, shard: &Shard) -> Option<Count> {
     let slots = shard.store().slots()?;
     let version = (shard.store().applied().seq, slots);
     let known = node.health().census().get(shard.id());
-    if known.is_some_and(|known| known.version == version) {
-        return known;
-    }
-    let mut listings = 0;
+    let listings = match known {
+        Some(known) if known.version == version => Some(known.listings),
+        _ => sum(node, shard, slots, ShardStore::count_listings).await,
+    };
+    // Suspects come and go without a change, so they are counted every time.
+    let suspects = sum(node, shard, slots, ShardStore::count_suspects).await;
+    let counts = listings.zip(suspects);
+    counts.map(|(listings, suspects)| Count { version, listings, suspects }).or(known)
+}
+
+async fn sum(
+    node: &Node,
+    shard: &Shard,
+    slots: SlotRange,
+    count_in: fn(&ShardStore, SlotRange) -> Result<u64, StoreError>,
+) -> Option<u64> {
+    let mut total = 0;
     for first in (slots.first.0..=slots.last.0).step_by(SLOTS_PER_STEP.into()) {
         let last = Slot(first.saturating_add(SLOTS_PER_STEP - 1)).min(slots.last);
         let step = SlotRange { first: Slot(first), last };
         let store = shard.store().clone();
         // The step keeps the database open, so shutdown must wait for it as for a write.
-        match node.write(move || store.count_listings(step)).await.ok()? {
-            Ok(count) => listings += count,
+        match node.write(move || count_in(&store, step)).await.ok()? {
+            Ok(count) => total += count,
             Err(error) => {
-                warn!(shard = %shard.id(), %error, "counting the listings failed");
-                return known;
+                warn!(shard = %shard.id(), %error, "counting listings or suspects failed");
+                return None;
             }
         }
     }
-    Some(Count { version, listings })
+    Some(total)
 }

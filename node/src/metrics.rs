@@ -90,8 +90,15 @@ fn put_capacity(node: &Node, shards: &[Shard], put: &mut impl FnMut(&str, &str, 
         put("platbook_node_disk_size_bytes", "Size of the data disk.", size as f64);
     }
     let led = shards.iter().filter(|shard| shard.group().is_leader());
-    let listings: u64 = led.map(|shard| node.health().census().listings(shard.id())).sum();
+    let listings: u64 = led.clone().map(|shard| node.health().census().listings(shard.id())).sum();
     put("platbook_node_listings", "Live listings in shards that this node leads.", listings as f64);
+    let suspects: u64 = led.clone().map(|shard| node.health().census().suspects(shard.id())).sum();
+    put("platbook_node_suspects", "Suspects in shards that this node leads.", suspects as f64);
+    put(
+        "platbook_node_quarantined_messages",
+        "Quarantined messages in shards that this node leads.",
+        led.map(|shard| shard.store().applied().quarantine_count).sum::<u64>() as f64,
+    );
 }
 
 fn put_disk_health(node: &Node, put: &mut impl FnMut(&str, &str, f64)) {

@@ -52,6 +52,8 @@ pub(crate) struct App {
     pub(crate) shards: Arc<Shards>,
     /// Parses and compresses incoming messages.
     pub(crate) preparer: Preparer,
+    /// The field mapping, for interpreting stored listings.
+    pub(crate) mapping: Mapping,
     /// Detects whether most incoming listings are unchanged.
     pub(crate) reloads: ReloadDetector,
     /// Checks the ordering mode against the cluster's.
@@ -93,7 +95,7 @@ impl App {
         mapping: Mapping,
     ) -> Result<Arc<App>, RouterError> {
         let Config { listen, nodes, limits, fields, ordering, time_zone, .. } = config;
-        let parser = Parser::try_new(fields)?.with_mapping(mapping);
+        let parser = Parser::try_new(fields)?.with_mapping(mapping.clone());
         let metrics = Arc::new(Metrics::default());
         let cluster_view = Arc::new(ClusterView::new(&nodes, security.dialer(), local_node));
         let leaders = Leaders::new(cluster_view.clone());
@@ -123,6 +125,7 @@ impl App {
         tokio::spawn(stop.clone().run_until_cancelled_owned(clock_watcher.clone().run()));
         Ok(Arc::new(App {
             preparer,
+            mapping,
             reloads: ReloadDetector::default(),
             ordering,
             segments: Segments::new(cache.clone()),

@@ -237,6 +237,7 @@ pub struct Scan {
     pub filter: Filter,
 }
 
+pub mod lookup;
 pub mod scan;
 
 /// A message that could not be applied, as kept in the quarantine.

@@ -1,9 +1,10 @@
-//! Counts listings from the totals that are stored for each ZIP.
+//! Counts suspects, and listings from the totals that are stored for each ZIP.
 
 use platbook_protocol::{Slot, SlotRange};
 
 use super::db::Access;
 use super::key::{self, SlotList};
+use super::layout::LayoutError;
 use super::shard::ShardStore;
 use super::value::row::ZipTotals;
 use crate::error::StoreError;
@@ -11,20 +12,34 @@ use crate::error::StoreError;
 impl ShardStore {
     /// Counts the live listings in some of the shard's slots, with up to two seeks per slot.
     pub fn count_listings(&self, slots: SlotRange) -> Result<u64, StoreError> {
+        self.sum(SlotList::Zips, slots, |value| Ok(ZipTotals::decode(value)?.count))
+    }
+
+    /// Counts the suspects in some of the shard's slots, at the same cost.
+    pub fn count_suspects(&self, slots: SlotRange) -> Result<u64, StoreError> {
+        self.sum(SlotList::Suspects, slots, |_| Ok(1))
+    }
+
+    fn sum(
+        &self,
+        list: SlotList,
+        slots: SlotRange,
+        weigh: impl Fn(&[u8]) -> Result<u64, LayoutError>,
+    ) -> Result<u64, StoreError> {
         let all = key::slots_range(slots);
         let mut cursor = self.inner.db().cursor(&all.lower, &all.upper, Access::Bulk)?;
         let mut count = 0;
         while let Some((bytes, value)) = cursor.entry() {
             let slot = key::slot_of(bytes).unwrap_or(slots.last);
-            let totals = SlotList::Zips.range(slot);
-            if totals.contains(bytes) {
+            let range = list.range(slot);
+            if range.contains(bytes) {
                 let stored = key::decode_stored(bytes)?;
-                count += ZipTotals::decode(value).map_err(|source| stored.corrupt(source))?.count;
+                count += weigh(value).map_err(|source| stored.corrupt(source))?;
                 cursor.advance()?;
-            } else if bytes < totals.lower.as_slice() {
-                cursor.seek(&totals.lower)?;
+            } else if bytes < range.lower.as_slice() {
+                cursor.seek(&range.lower)?;
             } else if slot < slots.last {
-                cursor.seek(&SlotList::Zips.range(Slot(slot.0 + 1)).lower)?;
+                cursor.seek(&list.range(Slot(slot.0 + 1)).lower)?;
             } else {
                 break;
             }

@@ -3,6 +3,7 @@
 use platbook_protocol::op::Body;
 use platbook_protocol::register::{Register, Suspicion};
 use platbook_protocol::rpc::QuarantineRecord;
+use platbook_protocol::rpc::lookup::Winners;
 use platbook_protocol::{Slot, TimeMs};
 
 use super::db::Access;
@@ -37,6 +38,23 @@ pub struct HeldBody {
 }
 
 impl ShardStore {
+    /// Returns the winning messages of a listing ID and its entry among the suspects.
+    pub fn winners(&self, id: &str) -> Result<Winners, StoreError> {
+        let snapshot = self.inner.db().snapshot();
+        let record = read_at(&snapshot, &Key::Register(id), RegisterRecord::decode)?;
+        let suspect = read_at(&snapshot, &Key::Suspect(id), SuspectRecord::decode)?;
+        let Register { upsert, delete, alive, zip, revision, .. } =
+            record.unwrap_or_default().register;
+        let suspect = suspect.map(|record| (record.suspicion, record.noticed));
+        // A register gets its ZIP when it first becomes live. Until then, its revision is a floor.
+        Ok(Winners { upsert, delete, alive, revision: zip.and(Some(revision)), suspect })
+    }
+
+    /// Returns one quarantined message.
+    pub fn find_quarantined(&self, id: &str) -> Result<Option<QuarantineRecord>, StoreError> {
+        super::shard::read(self.inner.db(), &Key::Quarantine(id), decode_quarantined)
+    }
+
     /// Quarantined messages after the message id `after`, in the order of their keys.
     pub fn quarantined(
         &self,

@@ -5,7 +5,7 @@
 //! changes, using [`rows`] for the initial state and [`trimming`] for retention warnings.
 //! [`consumer_groups`], [`control`] and [`placement`] manage consumer groups, the cluster and
 //! replica placement. [`backup`] serves backups and restores, and [`repair`] the cluster time
-//! and repair commands.
+//! and repair commands. [`lookup`] has the point reads for administrators.
 
 mod backup;
 mod consumer_groups;
@@ -13,6 +13,7 @@ mod control;
 mod data;
 mod follow;
 mod listings;
+mod lookup;
 mod ordering;
 mod placement;
 mod repair;

@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::lookup::look_up;
 use super::{
     backup, consumer_groups, control, data, follow, listings, ordering, placement, repair, scan,
 };
@@ -21,6 +22,7 @@ use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
+use platbook_engine::store::ShardStore;
 use platbook_protocol::NodeId;
 use platbook_protocol::codec::{self, CodecError};
 use platbook_protocol::level::Levels;
@@ -151,6 +153,10 @@ impl Service {
             "rows" => self.encoded(caller, data::rows(node, body).await),
             "zip-state" => self.encoded(caller, data::zip_state(node, body).await),
             "list" => self.encoded(caller, data::list(node, body).await),
+            "explain" => self.encoded(caller, look_up(node, body, ShardStore::winners).await),
+            "quarantined" => {
+                self.encoded(caller, look_up(node, body, ShardStore::find_quarantined).await)
+            }
             "ordering-page" => self.encoded(caller, backup::ordering_page(node, body).await),
             "restore-point" => self.encoded(caller, backup::restore_point(node, body).await),
             "newest-change" => self.encoded(caller, follow::newest_change(node, body).await),

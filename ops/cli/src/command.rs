@@ -6,8 +6,8 @@ use platbook_program::shutdown::interruptible;
 
 use crate::help::{self, examples};
 use crate::{
-    certs, changes, chaos, cluster, debug, demo, dev, doctor, export, groups, listings, lists,
-    load, logging, plan, program, reconcile, servers, setup, shutdown, traces, version,
+    certs, changes, chaos, cluster, debug, demo, dev, doctor, explain, export, groups, listings,
+    lists, load, logging, plan, program, reconcile, servers, setup, shutdown, traces, version,
 };
 
 /// A replicated store for real-estate listings.
@@ -102,11 +102,16 @@ pub(crate) enum Command {
     #[command(after_help = examples(&["plan --listings 200M --rate 16667/s --users 100M"]))]
     Plan(plan::PlanArgs),
     /// Inspect, retry or drop messages that could not be applied
-    #[command(after_help = examples(&["quarantine list", "quarantine retry ID --body fixed.json"]))]
+    #[command(after_help = examples(&[
+        "quarantine list",
+        "quarantine retry ID --body fixed.json",
+        "quarantine retry --all",
+        "quarantine drop --code bad_json --yes",
+    ]))]
     Quarantine(lists::QuarantineArgs),
-    /// List listings whose provider and queue timestamps conflict
-    #[command(after_help = examples(&["suspects -o table"]))]
-    Suspects(lists::ListArgs),
+    /// List or clear listings whose provider and queue timestamps conflict
+    #[command(after_help = examples(&["suspects -o table", "suspects clear --all --yes"]))]
+    Suspects(lists::SuspectsArgs),
     /// Inject faults into a cluster and check its guarantees
     #[command(after_help = examples(&["chaos failover --kills 5", "chaos run --for 2m"]))]
     Chaos(chaos::ChaosArgs),
@@ -125,6 +130,12 @@ pub(crate) enum Command {
         "doctor --monitor ingest=http://127.0.0.1:8081 --monitor backup=http://127.0.0.1:8085",
     ]))]
     Doctor(doctor::DoctorArgs),
+    /// Explain what happened to a listing, in the store and in each service
+    #[command(after_help = examples(&[
+        "explain 7129300520",
+        "explain 7129300520 --monitor search=http://127.0.0.1:8083",
+    ]))]
+    Explain(explain::ExplainArgs),
     /// Collect a support bundle, or inspect the data directory of a stopped node
     #[command(after_help = examples(&["debug bundle", "debug log --data data --last 20"]))]
     Debug(debug::DebugArgs),
@@ -190,6 +201,7 @@ pub(crate) fn run(invocation: Invocation<Cli>) -> anyhow::Result<()> {
         Command::Certs(args) => certs::run(args),
         Command::Debug(args) => debug::run(args, cli.settings.config.as_deref()),
         Command::Doctor(args) => once(doctor::run(args)),
+        Command::Explain(args) => once(explain::run(args)),
         Command::Version(args) => version::run(&args),
         Command::Warehouse(args) => program::run(program::WAREHOUSE, args),
         Command::Sql(args) => program::run(program::SQL, args),

@@ -10,7 +10,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Server", &["node", "router", "ingest", "feed"]),
     ("Service", &["warehouse", "search", "comps", "alerts", "console", "kafka"]),
     ("Administration", &["setup", "cluster", "group", "quarantine", "suspects", "certs", "plan"]),
-    ("Diagnostic", &["doctor", "bench", "chaos", "debug", "version"]),
+    ("Diagnostic", &["doctor", "explain", "bench", "chaos", "debug", "version"]),
 ];
 
 /// Returns a help template that lists the subcommands of `root` by group.

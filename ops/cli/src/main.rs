@@ -14,6 +14,7 @@ mod debug;
 mod demo;
 mod dev;
 mod doctor;
+mod explain;
 mod export;
 mod groups;
 mod help;

@@ -25,6 +25,7 @@ use crate::problem::ApiError;
 use crate::read::lists::{Entry, ListPosition, find_quarantined, list};
 use crate::read::query::{format, number};
 use crate::read::render::Format;
+use crate::read::subject::listing_of;
 use crate::write::Delivery;
 use crate::write::lines::{Line, Lines};
 use crate::write::prepare::Times;
@@ -91,7 +92,7 @@ async fn page(
             (Format::Json, false) => out.push(b','),
             (Format::Ndjson, _) => {}
         }
-        out.extend_from_slice(summary(entry).to_string().as_bytes());
+        out.extend_from_slice(summary(app, entry).to_string().as_bytes());
         if format == Format::Ndjson {
             out.push(b'\n');
         }
@@ -119,7 +120,7 @@ pub(crate) async fn quarantined(
     let leaders = app.shards.leaders();
     let found = find_quarantined(leaders, &message_id, deadline).await?;
     let record = found.ok_or_else(|| not_quarantined(&message_id))?;
-    let mut shown = of_record(&message_id, &record);
+    let mut shown = of_record(&app, &message_id, &record);
     match String::from_utf8(record.body) {
         Ok(text) => shown.insert("body".into(), text.into()),
         Err(error) => {
@@ -290,10 +291,10 @@ async fn propose_one(
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn summary(entry: &Entry) -> Value {
+fn summary(app: &App, entry: &Entry) -> Value {
     match entry {
         Entry::Quarantined(message_id, record) => {
-            let mut shown = of_record(message_id, record);
+            let mut shown = of_record(app, message_id, record);
             shown.insert("body_bytes".into(), record.body.len().into());
             Value::Object(shown)
         }
@@ -303,10 +304,13 @@ fn summary(entry: &Entry) -> Value {
     }
 }
 
-fn of_record(message_id: &str, record: &QuarantineRecord) -> Map<String, Value> {
+fn of_record(app: &App, message_id: &str, record: &QuarantineRecord) -> Map<String, Value> {
     let attributes = record.attributes.iter().map(|(k, v)| (k.clone(), v.as_str().into()));
     let mut shown = Map::new();
     shown.insert("message_id".into(), message_id.into());
+    if let Some(id) = listing_of(app.preparer.parser(), &record.body) {
+        shown.insert("listing_id".into(), id.as_str().into());
+    }
     shown.insert("code".into(), record.code.as_str().into());
     shown.insert("detail".into(), record.detail.as_str().into());
     shown.insert("attributes".into(), Value::Object(attributes.collect()));
@@ -315,7 +319,7 @@ fn of_record(message_id: &str, record: &QuarantineRecord) -> Map<String, Value> 
     shown
 }
 
-fn reason(why: Suspicion) -> &'static str {
+pub(super) fn reason(why: Suspicion) -> &'static str {
     match why {
         Suspicion::ModifiedBeforeDelete => "modified_before_delete",
         Suspicion::ModifiedAhead => "modified_ahead",

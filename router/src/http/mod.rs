@@ -8,7 +8,7 @@
 //! - Change streams: [`changes`] for standalone consumers and [`members`] for consumer groups.
 //!   [`group_restart`] repositions a group across split shards.
 //! - Administration: [`groups`], [`lists`] (quarantine and suspects), [`cluster`],
-//!   [`placement`] and [`repairs`].
+//!   [`explain`], [`placement`] and [`repairs`].
 //! - Disaster recovery: [`backup`], [`restore`] and [`restore_batch`].
 //! - Introspection: [`process`] (health, metrics and version) and [`openapi`].
 //! - Authorization: [`permissions`] per route, and ZIP restrictions in [`reader`].
@@ -21,6 +21,7 @@ pub(crate) mod changes;
 pub(crate) mod cluster;
 mod cluster_health;
 pub(crate) mod conditions;
+mod explain;
 pub(crate) mod export;
 mod group_restart;
 pub(crate) mod groups;
@@ -74,6 +75,7 @@ pub(crate) fn routes(app: Arc<App>) -> Router {
             get(lists::quarantined).delete(lists::drop_quarantined),
         )
         .route("/v1/quarantine/{message_id}/retry", post(lists::retry))
+        .route("/v1/explain/{id}", get(explain::get))
         .route("/v1/suspects", get(lists::suspects))
         .route("/v1/suspects/{id}", delete(lists::drop_suspect))
         .route("/v1/groups", get(groups::list))

@@ -14,6 +14,7 @@ pub(crate) mod clock_watcher;
 pub(crate) mod cluster_view;
 pub(crate) mod leader;
 pub(crate) mod link;
+pub(crate) mod lookup;
 pub(crate) mod map_watcher;
 pub(crate) mod repair;
 pub(crate) mod split;

@@ -3,12 +3,13 @@
 use platbook_protocol::map::Shard;
 use platbook_protocol::register::Suspicion;
 use platbook_protocol::rpc::{List, ListKind, Listed, QuarantineRecord};
-use platbook_protocol::{ShardId, Slot, TimeMs, codec};
+use platbook_protocol::{ListingId, ShardId, Slot, TimeMs, codec};
 use tokio::time::Instant;
 
 use super::cursor;
 use crate::error::Failure;
 use crate::nodes::Leaders;
+use crate::nodes::lookup::look_up;
 use crate::nodes::split::by_slot;
 
 /// Maximum number of entries per call, chosen so that 1 MiB bodies fit in one response.
@@ -103,9 +104,14 @@ pub(crate) async fn find_quarantined(
     message_id: &str,
     deadline: Instant,
 ) -> Result<Option<QuarantineRecord>, Failure> {
-    by_slot(deadline, || find_once(leaders, message_id, deadline)).await
+    let Ok(key) = ListingId::try_new(message_id) else { return Ok(None) };
+    match look_up(leaders, "quarantined", &key, deadline).await? {
+        Some(found) => Ok(found),
+        None => by_slot(deadline, || find_once(leaders, message_id, deadline)).await,
+    }
 }
 
+/// Searches the list of a shard, for nodes that have no point read.
 async fn find_once(
     leaders: &Leaders,
     message_id: &str,

@@ -118,6 +118,11 @@ impl Preparer {
         self.worker.clocks(Order::default(), times)
     }
 
+    /// Returns the parser of messages.
+    pub(crate) fn parser(&self) -> &Parser {
+        &self.worker.parser
+    }
+
     /// Returns the name of the ID field, which identifies an object as a listing.
     pub(crate) fn id_name(&self) -> &str {
         self.worker.parser.id_name()

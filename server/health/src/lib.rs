@@ -2,15 +2,17 @@
 //!
 //! The caller reads the statuses of the cluster and its groups, and the metrics of each
 //! [`Process`]. The `check_*` functions turn them into [`Finding`]s, and a [`Diagnosis`] reduces
-//! those to one [`Verdict`].
+//! those to one [`Verdict`]. A [`CopyQuery`] judges one service's copy of one listing.
 
 mod cluster;
+mod copies;
 mod finding;
 mod groups;
 mod process;
 mod scrape;
 
 pub use cluster::{Quorum, ShardState, check_cluster};
+pub use copies::{CopyQuery, Explained, ServiceCopy};
 pub use finding::{Check, Diagnosis, Finding, Severity, Verdict};
 pub use groups::check_groups;
 pub use process::{Process, ScrapeError, check_process};

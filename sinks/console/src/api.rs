@@ -39,6 +39,7 @@ fn operations_routes(app: Arc<App>) -> Router<Arc<App>> {
         // The server requires a token or certificate by path, so sessions need their own paths.
         .route("/api/operations", get(operations::overview))
         .route("/api/operations/quarantine/{id}/retry", post(operations::retry))
+        .route("/api/operations/explain/{id}", get(operations::explain::get))
         .route("/api/operations/verify/{copy}", post(operations::verify))
         .route("/api/operations/reports/{name}", get(reports::get))
         .route_layer(from_fn_with_state(app, operations::authorize))

@@ -53,9 +53,9 @@ impl Service {
         Ok((response.status(), response.into_body()))
     }
 
-    pub(crate) async fn metrics(&self) -> anyhow::Result<http::Response<Bytes>> {
-        self.send(self.endpoint.request(Method::GET, "/metrics"), Bytes::new(), METRICS_LIMITS)
-            .await
+    /// Gets a small diagnostic page, such as the metrics.
+    pub(crate) async fn probe(&self, path: &str) -> anyhow::Result<http::Response<Bytes>> {
+        self.send(self.endpoint.request(Method::GET, path), Bytes::new(), METRICS_LIMITS).await
     }
 
     /// Gets a JSON object, or the service's own error.

@@ -11,12 +11,13 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use http::{Method, StatusCode, Uri};
 use platbook_api::job::{Job, Run};
-use platbook_api::params::{self, Document};
+use platbook_api::params::{self, Document, Segment};
 use platbook_api::{ApiError, Reader};
 use platbook_client::Client;
 use platbook_criteria::place::Area;
 use platbook_criteria::{MAY_REPEAT, bad, value};
 use platbook_protocol::problem::Code;
+use platbook_protocol::status::HeldRevision;
 use platbook_runtime::Monitor;
 use platbook_server::blocking::CpuPool;
 use platbook_server::metrics::Histogram;
@@ -79,6 +80,7 @@ pub(crate) fn routes(app: Arc<App>) -> Router {
     router
         .route("/v1/search/status", get(status))
         .route("/v1/search/rebuild", post(rebuild))
+        .route("/v1/search/revisions/{id}", get(revision))
         .route("/v1/search/verify", post(verify))
         .route("/v1/openapi.json", get(openapi))
         .fallback(async || ApiError::new(Code::NotFound, "no such path"))
@@ -379,4 +381,17 @@ async fn verify(State(app): State<Arc<App>>, reader: Reader) -> Result<StatusCod
         Ok(Verified { listings: report.listings, different: report.different, ids: report.ids })
     });
     Ok(StatusCode::ACCEPTED)
+}
+
+/// Returns the revision of a listing in the live index.
+async fn revision(
+    State(app): State<Arc<App>>,
+    reader: Reader,
+    Segment(id): Segment,
+) -> Result<Json<HeldRevision>, ApiError> {
+    reader.check(&[])?;
+    params::listing_id(&id)?;
+    let versions = app.measured(app.index()?.versions_of(vec![id])).await?;
+    let revision = versions.into_values().next().map(crate::document::revision);
+    Ok(Json(HeldRevision { revision: revision.map(|revision| revision.0) }))
 }

@@ -24,7 +24,7 @@ const MAY_USE: &[(&str, &str)] = &[
     ("placement", "protocol"),
     ("node", "protocol placement engine server tls"),
     ("client", "protocol tls"),
-    ("router", "protocol input api server tls"),
+    ("router", "protocol input listing api server tls"),
     ("ingest", "protocol client input source server tls http aws"),
     ("source", "protocol input listing"),
     ("listing", "protocol"),

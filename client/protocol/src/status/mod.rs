@@ -1,4 +1,5 @@
-//! The JSON responses of `/v1/cluster` and `/v1/groups`, which routers write and clients read.
+//! The JSON responses of `/v1/cluster`, `/v1/groups` and `/v1/explain`, which routers write and
+//! clients read.
 //!
 //! A missing field is an error, even if its value may be `null`: a consumer that mistook a damaged
 //! response for "no shards" or "no lag" would skip changes. The only exceptions are the fields
@@ -8,6 +9,7 @@
 mod cluster;
 mod group;
 mod json;
+mod listing;
 
 pub use cluster::{
     ClusterStatus, Content, NodeReport, NodeStatus, ReplicaReport, ReplicaStatus, ShardStatus,
@@ -16,3 +18,4 @@ pub use cluster::{
 pub use group::{
     GroupList, GroupShard, GroupStatus, GroupSummary, MemberStatus, Progress, Renewal,
 };
+pub use listing::{Explanation, HeldRevision};

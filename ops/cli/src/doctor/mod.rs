@@ -5,7 +5,7 @@
 //! [`bundle`] saves the evidence for support.
 
 pub(crate) mod bundle;
-mod probe;
+pub(crate) mod probe;
 mod redaction;
 mod report;
 mod survey;

@@ -16,14 +16,14 @@ const LIMITS: Limits = Limits { timeout: Duration::from_secs(5), response_bytes:
 const REASON_CHARS_MAX: usize = 300;
 
 /// A process to examine.
-pub(super) struct Target {
-    pub(super) name: String,
+pub(crate) struct Target {
+    pub(crate) name: String,
     pub(super) endpoint: Endpoint,
 }
 
 impl Target {
     /// Parses `NAME=URL`. Errors omit the text, which may contain a password.
-    pub(super) fn parse(pair: &str) -> anyhow::Result<Target> {
+    pub(crate) fn parse(pair: &str) -> anyhow::Result<Target> {
         // The name becomes a file name in a bundle.
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_. ".contains(c);
         let (name, url) = pair
@@ -49,13 +49,13 @@ pub(super) struct Probed {
 }
 
 /// An HTTP client with the administrator's credentials.
-pub(super) struct Prober {
+pub(crate) struct Prober {
     http: Client,
     token: Option<String>,
 }
 
 impl Prober {
-    pub(super) fn new(flags: &ClientFlags) -> anyhow::Result<Prober> {
+    pub(crate) fn new(flags: &ClientFlags) -> anyhow::Result<Prober> {
         let http = match &flags.tls {
             Some(source) => {
                 let identity = Identity::open(source.clone(), IdentityUsage::Client)?;
@@ -84,7 +84,11 @@ impl Prober {
 
     /// Sends the token only to a process that asks for credentials, because one that does not know
     /// the issuer would reject it. The token never crosses a network in plaintext.
-    async fn get(&self, target: &Target, path: &str) -> Result<Response<Bytes>, ScrapeError> {
+    pub(crate) async fn get(
+        &self,
+        target: &Target,
+        path: &str,
+    ) -> Result<Response<Bytes>, ScrapeError> {
         let request = || target.endpoint.request(Method::GET, path);
         let is_private = request().uri_ref().is_some_and(|uri| {
             uri.scheme_str() == Some("https") || uri.host().is_some_and(is_loopback)

@@ -192,6 +192,8 @@ def quarantine():
     ask("DELETE", "/v1/listings/{id}", id="S1")
     late = {"op": "upsert", "modified": 1, "listing": {"ListingKey": "S1", "PostalCode": "98103"}}
     ask("POST", "/v1/listings", body=json.dumps(late))
+    for listing_id in ("S1", "C1", "never-sent"):
+        ask("GET", "/v1/explain/{id}", id=listing_id)
     ask("GET", "/v1/suspects")
     ask("GET", "/v1/suspects", headers={"Accept": "application/x-ndjson"})
     ask("DELETE", "/v1/suspects/{id}", 204, id="S1")

@@ -14,6 +14,7 @@ mod params;
 mod ranking;
 mod reasons;
 mod reassess;
+mod revisions;
 mod selection;
 mod status;
 mod subject;
@@ -94,6 +95,7 @@ pub(crate) fn routes(app: Arc<App>) -> Router {
         .route("/v1/opportunities", get(opportunities::list).post(opportunities::list))
         .route("/v1/opportunities/changes", get(changes::follow).post(changes::follow))
         .route("/v1/comps/status", get(status::get))
+        .route("/v1/comps/revisions/{id}", get(revisions::get))
         .route("/v1/comps/verify", post(status::verify))
         .route("/v1/openapi.json", get(document))
         .fallback(async || ApiError::new(Code::NotFound, "no such path; see /v1/openapi.json"))

@@ -3,6 +3,7 @@
 //! The page matters most during an outage, so its parts load concurrently under one short deadline,
 //! and a part that fails reports its own error.
 
+pub(crate) mod explain;
 mod health;
 pub(crate) mod reports;
 mod sampler;

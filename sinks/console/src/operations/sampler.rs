@@ -51,12 +51,12 @@ pub(super) struct Observed {
 }
 
 pub(crate) struct Sampler {
-    targets: Vec<Service>,
+    pub(super) targets: Vec<Service>,
     pub(super) observed: watch::Sender<Observed>,
 }
 
 async fn scrape(target: &Service) -> Process {
-    let metrics = match timeout(SCRAPE_TIMEOUT, target.metrics()).await {
+    let metrics = match timeout(SCRAPE_TIMEOUT, target.probe("/metrics")).await {
         Ok(Ok(page)) if page.status().is_success() => {
             Ok(Scrape::parse(&String::from_utf8_lossy(page.body())))
         }

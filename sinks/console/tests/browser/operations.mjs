@@ -2,9 +2,12 @@
 import assert from "node:assert/strict";
 import { it } from "node:test";
 import { audit, follow, press, problems, see, signIn, visit } from "./chromium.mjs";
+import { explainTests } from "./explain.mjs";
 import { kill, processes, urls } from "./site.mjs";
 
 export function operationsTests() {
+  explainTests();
+
   it("verifies services, reports a rejected retry, and runs no script of a report", async () => {
     await fetch(urls.feed, {
       method: "POST",

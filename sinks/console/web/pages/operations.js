@@ -5,6 +5,7 @@ import { capitalize, compact, duration, MISSING, number, plural, time } from "..
 import { html, nothing } from "../core/html.js";
 import { chart } from "../ui/chart.js";
 import { openDialog } from "../ui/dialog.js";
+import { explainPanel } from "../ui/explain.js";
 import { icon } from "../ui/icons.js";
 import { badge, panel, statistics, table } from "../ui/layout.js";
 import { fullPage, loaded, signInButton, toast } from "../ui/states.js";
@@ -265,13 +266,14 @@ export function show(page) {
       signal: AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]),
     });
   const status = page.load(read, { pollMs: POLL_MS });
+  const explain = explainPanel(page);
   /** @param {Operations} found */
   const view = (found) => html`${
     status.error
       ? html`<p class="notice warn">Health is unknown. These figures are from ${time(found.at * 1000)}.</p>`
       : verdict(found)
   }
-    ${overview(found)}${charts(found)}${details(found)}`;
+    ${overview(found)}${charts(found)}${explain()}${details(found)}`;
   page.view = () =>
     html`<div class="container stack"><h1>Operations</h1>${loaded(status, view)}</div>`;
 }

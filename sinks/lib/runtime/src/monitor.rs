@@ -128,6 +128,7 @@ impl Monitor {
         for (name, value) in [
             ("platbook_sink_lag_seconds", self.lag().as_secs_f64()),
             ("platbook_sink_last_success_timestamp_seconds", timestamp(state.last_success)),
+            ("platbook_sink_position_timestamp_seconds", timestamp(state.resolved)),
             ("platbook_sink_last_gap_timestamp_seconds", timestamp(state.last_gap)),
             ("platbook_sink_stalled", f64::from(self.stalled_for().is_some())),
             ("platbook_sink_errors_total", state.errors as f64),

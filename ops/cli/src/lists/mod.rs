@@ -1,12 +1,16 @@
 //! `platbook quarantine` and `platbook suspects`: messages and listings that need manual review.
 
+mod bulk;
+
 use std::path::PathBuf;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
+use clap::ArgGroup;
 use platbook_client::ClientFlags;
 use platbook_client::admin::Page;
 use serde_json::Value;
 
+use self::bulk::{Action, Bulk};
 use crate::listings::read;
 use crate::output::{self, Format, OutputArgs};
 use crate::table::{self, Column};
@@ -28,15 +32,15 @@ enum QuarantineAction {
     List(ListArgs),
     /// Show a message and its body
     Show(MessageArgs),
-    /// Retry a message, optionally with a corrected body
+    /// Retry messages, or one message with a corrected body
     Retry(RetryArgs),
-    /// Delete a message permanently
-    Drop(MessageArgs),
+    /// Delete messages permanently
+    Drop(DropArgs),
 }
 
 /// Arguments of `quarantine list` and `suspects`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct ListArgs {
+struct ListArgs {
     #[command(flatten)]
     client: ClientFlags,
     #[command(flatten)]
@@ -60,7 +64,82 @@ struct RetryArgs {
     #[arg(long, value_name = "FILE")]
     body: Option<PathBuf>,
     #[command(flatten)]
-    message: MessageArgs,
+    messages: MessagesArgs,
+}
+
+/// Arguments of `quarantine drop`.
+#[derive(Debug, clap::Args)]
+struct DropArgs {
+    /// Confirm --all or --code, which otherwise only count the messages
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    messages: MessagesArgs,
+}
+
+/// Selects quarantined messages.
+#[derive(Debug, clap::Args)]
+#[command(group(ArgGroup::new("selection").required(true).args(["message_id", "all", "code"])))]
+struct MessagesArgs {
+    /// Message IDs assigned by the queue
+    message_id: Vec<String>,
+    /// Select every message
+    #[arg(long)]
+    all: bool,
+    /// Select the messages with this error code, such as `too_old`; repeatable
+    #[arg(long, value_delimiter = ',')]
+    code: Vec<String>,
+    #[command(flatten)]
+    client: ClientFlags,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// Arguments of `platbook suspects`.
+#[derive(Debug, clap::Args)]
+#[command(args_conflicts_with_subcommands = true)]
+pub(crate) struct SuspectsArgs {
+    #[command(subcommand)]
+    action: Option<SuspectsAction>,
+    #[command(flatten)]
+    list: ListArgs,
+}
+
+/// Subcommands of `platbook suspects`.
+#[derive(Debug, clap::Subcommand)]
+enum SuspectsAction {
+    /// Take listings off the list without changing them
+    Clear(ClearArgs),
+}
+
+/// Arguments of `suspects clear`.
+#[derive(Debug, clap::Args)]
+#[command(group(ArgGroup::new("selection").required(true).args(["id", "all", "reason"])))]
+struct ClearArgs {
+    /// Listing IDs
+    id: Vec<String>,
+    /// Select every suspect except the `half_written` ones, which still lack a write
+    #[arg(long)]
+    all: bool,
+    /// Select the suspects with this reason, such as `modified_ahead`; repeatable
+    #[arg(long, value_delimiter = ',')]
+    reason: Vec<String>,
+    /// Confirm --all or --reason, which otherwise only count the suspects
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    client: ClientFlags,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+impl MessagesArgs {
+    async fn run(self, action: Action, is_confirmed: bool) -> anyhow::Result<()> {
+        let ids = self.message_id.into_iter().collect();
+        let codes = if self.all { Vec::new() } else { self.code };
+        let bulk = Bulk { action, ids, codes, is_confirmed };
+        bulk.run(&self.client.connect()?.admin(), self.output.format()).await
+    }
 }
 
 /// Runs `platbook quarantine`.
@@ -75,6 +154,7 @@ pub(crate) async fn run_quarantine(args: QuarantineArgs) -> anyhow::Result<()> {
                 ("message_id", table::text("MESSAGE", 36)),
                 ("code", table::text("CODE", 20)),
                 ("detail", table::text("DETAIL", 60)),
+                ("listing_id", table::text("LISTING", 40)),
             ];
             list(&args.output, &columns, page).await
         }
@@ -84,14 +164,21 @@ pub(crate) async fn run_quarantine(args: QuarantineArgs) -> anyhow::Result<()> {
             let message = found.with_context(|| missing(&args.message_id))?;
             output::line(&serde_json::to_string_pretty(&message)?)
         }
-        QuarantineAction::Retry(args) => {
-            let RetryArgs { body, message } = args;
+        QuarantineAction::Retry(RetryArgs { body, messages }) => {
+            let [id] = messages.message_id.as_slice() else {
+                ensure!(body.is_none(), "--body replaces one message: give exactly one message ID");
+                // A retry loses nothing: a message keeps its order, and stays if it fails again.
+                return messages.run(Action::Retry, true).await;
+            };
             let body = body.as_ref().map(read).transpose()?;
-            let admin = message.client.connect()?.admin();
-            output::line(&admin.quarantine_retry(&message.message_id, body).await?.to_string())
+            let admin = messages.client.connect()?.admin();
+            output::line(&admin.quarantine_retry(id, body).await?.to_string())
         }
-        QuarantineAction::Drop(args) => {
-            Ok(args.client.connect()?.admin().quarantine_drop(&args.message_id).await?)
+        QuarantineAction::Drop(DropArgs { yes, messages }) => {
+            match messages.message_id.as_slice() {
+                [id] => Ok(messages.client.connect()?.admin().quarantine_drop(id).await?),
+                _ => messages.run(Action::Drop, yes).await,
+            }
         }
     }
 }
@@ -101,7 +188,14 @@ fn missing(message_id: &str) -> String {
 }
 
 /// Runs `platbook suspects`.
-pub(crate) async fn run_suspects(args: ListArgs) -> anyhow::Result<()> {
+pub(crate) async fn run_suspects(args: SuspectsArgs) -> anyhow::Result<()> {
+    if let Some(SuspectsAction::Clear(args)) = args.action {
+        let ids = args.id.into_iter().collect();
+        let codes = if args.all { Vec::new() } else { args.reason };
+        let bulk = Bulk { action: Action::Clear, ids, codes, is_confirmed: args.yes };
+        return bulk.run(&args.client.connect()?.admin(), args.output.format()).await;
+    }
+    let args = args.list;
     let admin = args.client.connect()?.admin();
     let page = async |cursor: Option<String>| admin.suspects(PAGE_SIZE, cursor.as_deref()).await;
     let columns = [("id", table::text("ID", 40)), ("reason", table::text("REASON", 40))];

@@ -1,0 +1,26 @@
+//! `GET /v1/comps/revisions/{id}`: the revision of a listing in this replica's database.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use platbook_api::Reader;
+use platbook_api::params::{self, Segment};
+use platbook_protocol::status::HeldRevision;
+use platbook_server::blocking::blocking;
+
+use super::{App, Result, unavailable};
+
+pub(super) async fn get(
+    State(app): State<Arc<App>>,
+    reader: Reader,
+    Segment(id): Segment,
+) -> Result<Json<HeldRevision>> {
+    reader.check(&[])?;
+    let id = params::listing_id(&id)?;
+    let read = async { blocking(move || app.engine.database.version(id.as_str())).await? };
+    let version =
+        read.await.map_err(|error: anyhow::Error| unavailable("read a revision", error))?;
+    let live = version.filter(|version| version.is_live);
+    Ok(Json(HeldRevision { revision: live.map(|version| version.revision.0) }))
+}
