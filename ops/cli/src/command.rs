@@ -133,7 +133,7 @@ pub(crate) enum Command {
     /// Explain what happened to a listing, in the store and in each service
     #[command(after_help = examples(&[
         "explain 7129300520",
-        "explain 7129300520 --monitor search=http://127.0.0.1:8083",
+        "explain 7129300520 --monitor search=http://127.0.0.1:8081",
     ]))]
     Explain(explain::ExplainArgs),
     /// Collect a support bundle, or inspect the data directory of a stopped node

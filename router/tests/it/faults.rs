@@ -53,6 +53,13 @@ async fn a_listing_is_read_even_if_the_early_read_of_its_row_fails() {
 }
 
 #[tokio::test]
+async fn explaining_a_listing_on_older_nodes_asks_for_an_upgrade() {
+    let cluster = Cluster::start().await;
+    let response = cluster.client.get("/v1/explain/a").await;
+    assert_eq!(response.problem(), (409, "earlier_release".to_string()));
+}
+
+#[tokio::test]
 async fn a_write_without_a_response_has_an_unknown_outcome() {
     let cluster = Cluster::start().await;
     cluster.fail("propose", [Fault::Hang]);

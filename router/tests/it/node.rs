@@ -182,8 +182,8 @@ async fn respond(
         if shared.away.contains(&me) {
             return Err(Broken);
         }
-        if name == "rescan" {
-            // Like an earlier release, so that the router falls back to a full scan.
+        if matches!(name.as_str(), "rescan" | "quarantined" | "explain") {
+            // Like an earlier release, so that the router falls back to a full scan if it can.
             let mut response = encoded(&Ok(()));
             *response.status_mut() = http::StatusCode::NOT_FOUND;
             return Ok(response);

@@ -137,6 +137,12 @@ async fn abandoned_writes_are_reported_and_never_make_a_condition_fail_early() {
     // Either write may win the race, but `edit` checks that a refusal is visible to readers.
     assert!([200, 412].contains(&edit(&cluster, "held").await));
     suspects_are(&cluster, 4).await;
+    assert_eq!(report(&run(&cluster, &["suspects", "clear", "--all", "--yes"]))["selected"], 0);
+    for (id, state) in [("moved", "live in ZIP 98101"), ("new", "cannot be read yet")] {
+        let text = String::from_utf8(run(&cluster, &["explain", id]).stdout).expect("text");
+        let phrases = [state, "a sender stopped during a write", "is incomplete"];
+        assert!(phrases.iter().all(|phrase| text.contains(phrase)), "{text}");
+    }
     let verified = run(&cluster, &["cluster", "verify"]);
     assert!(String::from_utf8_lossy(&verified.stderr).contains("4 listings are half-written"));
 

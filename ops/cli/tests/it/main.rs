@@ -16,6 +16,7 @@ mod disk;
 mod doctor;
 mod efficiency;
 mod examples;
+mod explain;
 mod follow;
 mod groups;
 mod holds;
