@@ -4,11 +4,12 @@
 //! fraction of each batch. The group handler therefore only queues batches. A worker combines all
 //! that are waiting, commits them together and then allows their acknowledgement.
 
+use std::panic::AssertUnwindSafe;
 use std::collections::{HashMap, HashSet};
 use std::panic::AssertUnwindSafe;
 
 use anyhow::anyhow;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use platbook_client::changes::ChangeOp;
 use platbook_client::group::{AckGuard, Batch, Handler};
 use platbook_client::{Change, Event, Revision, Seq, ShardId, Token};
@@ -109,7 +110,6 @@ struct Worker {
 
 impl Worker {
     async fn run(mut self, mut queue: mpsc::Receiver<Job>) {
-        let _ends_session = self.signals.restart.clone().drop_guard();
         while let Some(first) = queue.recv().await {
             let mut changes = self.owned(&first.batch);
             let mut token = first.batch.token().clone();
@@ -122,7 +122,12 @@ impl Worker {
                 token = job.batch.token().clone();
                 jobs.push(job);
             }
-            if self.process(&jobs, &newest_of_each_listing(changes), &token).await.is_none() {
+            let changes = newest_of_each_listing(changes);
+            let work = self.process(&jobs, &changes, &token);
+            // Only a failure may ask for a restart. A session that has caught up also drops its
+            // worker, and would otherwise be opened again.
+            if !matches!(AssertUnwindSafe(work).catch_unwind().await, Ok(Some(()))) {
+                self.signals.restart.cancel();
                 return;
             }
             jobs.into_iter().for_each(|job| job.guard.release());
@@ -245,7 +250,6 @@ fn newest_of_each_listing(mut changes: Vec<Change>) -> Vec<Change> {
 
 #[cfg(test)]
 mod tests {
-    use futures_util::FutureExt;
 
     use super::*;
 
