@@ -107,11 +107,26 @@ pub(super) async fn raise_level(node: &Arc<Node>, body: Bytes) -> Result<MapPut,
     if !Levels::OWN.contains(level) {
         return Err(RpcError::BadRequest { reason: format!("unsupported format level {level}") });
     }
+    edit_map(node, expected_epoch, |map| ShardMap { level, ..map }).await
+}
+
+/// Begins or finishes a restore, if the map has the epoch in `body`. A router may ask for this, but
+/// may not replace the map.
+pub(super) async fn next_incarnation(node: &Arc<Node>, body: Bytes) -> Result<MapPut, RpcError> {
+    let expected_epoch = codec::decode(&body).map_err(bad_request)?;
+    edit_map(node, expected_epoch, |map| ShardMap { incarnation: map.incarnation + 1, ..map }).await
+}
+
+async fn edit_map(
+    node: &Arc<Node>,
+    expected_epoch: u64,
+    edit: impl FnOnce(ShardMap) -> ShardMap,
+) -> Result<MapPut, RpcError> {
     let shard = shard_of(node, ShardId::SYSTEM)?;
     shard.barrier(Consistency::Linearizable, Instant::now() + SYSTEM_TIMEOUT).await?;
     match read(&shard, |shard| shard.store().map()).await? {
         Some(map) if map.epoch == expected_epoch => {
-            let map = ShardMap { level, epoch: expected_epoch + 1, ..map };
+            let map = ShardMap { epoch: expected_epoch + 1, ..edit(map) };
             swap_map(node, PutMap { expected_epoch, map }).await
         }
         map => Ok(MapPut { accepted: false, map }),

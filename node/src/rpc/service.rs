@@ -169,6 +169,7 @@ impl Service {
             "dictionary" => self.encoded(caller, control::dictionary(node, body).await),
             "put-dictionary" => self.encoded(caller, control::put_dictionary(node, body).await),
             "ordering" => self.encoded(caller, ordering::resolve(node, body).await),
+            "next-incarnation" => self.encoded(caller, control::next_incarnation(node, body).await),
             "put-map" => self.encoded(caller, control::put_map(node, body).await),
             "clock" => self.encoded(caller, control::clock(node, body).await),
             "time" => self.encoded(caller, repair::time(node, caller, body)),

@@ -191,9 +191,14 @@ fn next_incarnation(map: &ShardMap) -> ShardMap {
 
 /// Proposes the successor of a map. The caller reads the map again to learn the outcome.
 async fn put_map(app: &App, map: ShardMap, deadline: Instant) -> Result<MapPut, Failure> {
-    let request = codec::encode(&PutMap { expected_epoch: map.epoch - 1, map });
+    let expected_epoch = map.epoch - 1;
+    // Earlier nodes have only the general call, which they refuse a router's certificate.
+    let (call, request) = match map.level >= Level::RESTORE_IDENTITY {
+        true => ("next-incarnation", codec::encode(&expected_epoch)),
+        false => ("put-map", codec::encode(&PutMap { expected_epoch, map })),
+    };
     let leaders = app.shards.leaders();
-    let put = leaders.read(ShardId::SYSTEM, "put-map", deadline, |_| request.clone().into());
+    let put = leaders.read(ShardId::SYSTEM, call, deadline, |_| request.clone().into());
     put.await.map_err(|failure| Failure::Unknown {
         shard: ShardId::SYSTEM,
         reason: failure.to_string().into(),

@@ -4,6 +4,7 @@ mod group;
 mod ordering;
 mod parts;
 mod resume;
+mod secured;
 mod services;
 
 use std::path::PathBuf;
