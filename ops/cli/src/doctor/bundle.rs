@@ -2,7 +2,7 @@
 //!
 //! No listing or message body is requested, and no file that a setting names is copied.
 
-use std::io::Write;
+use std::io::{Cursor, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
@@ -20,7 +20,7 @@ use crate::output;
 /// Arguments of `debug bundle`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct BundleArgs {
-    /// ZIP archive to create; it must not exist
+    /// ZIP archive to create, or `-` for standard output; it must not exist
     #[arg(value_name = "FILE", default_value = "platbook-bundle.zip")]
     archive: PathBuf,
     #[command(flatten)]
@@ -53,7 +53,12 @@ pub(crate) async fn run(args: BundleArgs, config: Option<&Path>) -> anyhow::Resu
             files.push((name, probed.samples.clone()));
         }
     }
-    write(&args.archive, &files).with_context(|| format!("cannot write {shown}"))?;
+    let archive = pack(&files)?;
+    if args.archive == Path::new("-") {
+        let mut stdout = std::io::stdout().lock();
+        return Ok(stdout.write_all(&archive).and_then(|()| stdout.flush())?);
+    }
+    write(&args.archive, &archive).with_context(|| format!("cannot write {shown}"))?;
     output::line(&format!("wrote {} files to {shown}", files.len()))
 }
 
@@ -71,13 +76,18 @@ fn environment() -> toml::Table {
 }
 
 /// Creates the archive atomically, readable only by its owner.
-fn write(path: &Path, files: &[(String, String)]) -> anyhow::Result<()> {
-    let directory = path.parent().unwrap_or(Path::new("."));
-    let mut archive = ZipWriter::new(tempfile::NamedTempFile::new_in(directory)?);
+fn write(path: &Path, archive: &[u8]) -> anyhow::Result<()> {
+    let mut file = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(Path::new(".")))?;
+    file.write_all(archive)?;
+    file.persist_noclobber(path)?;
+    Ok(())
+}
+
+fn pack(files: &[(String, String)]) -> anyhow::Result<Vec<u8>> {
+    let mut archive = ZipWriter::new(Cursor::new(Vec::new()));
     for (name, text) in files {
         archive.start_file(name.as_str(), SimpleFileOptions::default())?;
         archive.write_all(text.as_bytes())?;
     }
-    archive.finish()?.persist_noclobber(path)?;
-    Ok(())
+    Ok(archive.finish()?.into_inner())
 }
