@@ -29,6 +29,8 @@ KB = len(home(0, FIRST_ZIP)) / 1e3
 # Both replicas of search, comps and the console, the opportunity feed, and the other four services.
 STREAMS = 11
 FACTOR_MAX = 1.5
+# The part of `compaction_us` that is one merge, according to warehouse_costs.py.
+MERGE_SHARE = 0.15
 Costs = dict[str, float]
 changes = itertools.count()
 
@@ -126,9 +128,10 @@ def validate(site: Site, costs: Costs) -> dict[str, dict[str, float]]:
     """Predicts a minute of changes, searches and emails together, and then runs it."""
     seconds, rate, requests, zips = 60, 300, 10, range(FIRST_ZIP + 15, FIRST_ZIP + 17)
     users = ZIPS * SEARCHES_PER_ZIP
-    # The run ends before any daily compaction or hourly snapshot, and no price in it is flagged.
-    local = costs | {"compaction_us": 0, "snapshot_rows_per_change": 0, "flagged_share": 0,
-                     "email_peak_factor": 1}
+    # The warehouse merges its files once, but the run ends before it clusters them and before the
+    # backup's next snapshot. No price in it is flagged.
+    local = costs | {"compaction_us": MERGE_SHARE * costs["compaction_us"], "flagged_share": 0,
+                     "snapshot_rows_per_change": 0, "email_peak_factor": 1}
     (site.directory / "costs.json").write_text(json.dumps(local))
     flags = {"listings": OFFERS + len(SALES), "bytes": round(KB * 1e3), "rate": rate, "zips": ZIPS,
              "users": users, "requests": requests, "costs": site.directory / "costs.json",

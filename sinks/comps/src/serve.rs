@@ -79,7 +79,13 @@ pub(crate) async fn run(args: ServeArgs, stop: CancellationToken) -> Result<()> 
     let mut sink = CompsSink::new(app.engine.clone());
     let follow = consume(&mut sink, &app.client, StreamOptions::default(), &app.monitor, &stop);
     let refit = async { stop.run_until_cancelled(refit_continuously(&app)).await.transpose() };
-    let attend = Box::pin(crate::group::attend(app.group.as_ref(), &app.engine, &app.client, &app.monitor, &stop));
+    let attend = Box::pin(crate::group::attend(
+        app.group.as_ref(),
+        &app.engine,
+        &app.client,
+        &app.monitor,
+        &stop,
+    ));
     tokio::try_join!(serve, Box::pin(follow), refit, attend)?;
     let engine = app.engine.clone();
     if let Err(error) = blocking(move || engine.save_ledger()).await? {

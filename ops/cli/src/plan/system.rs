@@ -311,7 +311,9 @@ impl System {
     fn comps(&self) -> Component {
         let scoring = self.per_change(self.cost.comps_score_us);
         let divided = HOLDERS * (scoring + self.hourly(self.cost.comps_refit_us_per_listing));
-        let replicas = needed(divided).max(REPLICAS_MIN);
+        // Scoring has the part of a core that storing leaves. Without any, replicas do not help.
+        let left = (1.0 - self.per_change(self.cost.comps_store_us)).max(0.1);
+        let replicas = needed(divided.max(HOLDERS * scoring / left)).max(REPLICAS_MIN);
         let repeated = (self.per_change(self.cost.comps_us_per_change) - scoring) * replicas as f64;
         let bytes = HOLDERS * self.workload.listings * self.cost.comps_bytes_per_listing;
         let comps = Component::new("comps", replicas, divided + repeated + self.feed_cores());

@@ -23,15 +23,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, Rw
 use anyhow::Result;
 use platbook_valuation::{BlockId, Home, Market, MarketId};
 
-pub(crate) use crate::board::{Board, Opportunity, Rank, Ranked};
 use self::commit::Unflagged;
 pub(crate) use self::fitted::Fitted;
 use self::layer::Layer;
-pub(crate) use crate::row::Tenure;
 pub(crate) use self::scorecard::RunningAccuracy;
 use self::scorecard::Scorecard;
 pub(crate) use self::share::Summary;
+pub(crate) use crate::board::{Board, Opportunity, Rank, Ranked};
 use crate::database::{Database, Position, StoredFlag};
+pub(crate) use crate::row::Tenure;
 use crate::row::{Key, Source};
 
 #[derive(Default)]

@@ -213,7 +213,13 @@ impl Group {
 }
 
 /// Takes part in the group until `stop` is cancelled.
-pub(crate) async fn attend(group: Option<&Group>, engine: &Arc<Engine>, client: &Client, monitor: &Monitor, stop: &CancellationToken) -> Result<()> {
+pub(crate) async fn attend(
+    group: Option<&Group>,
+    engine: &Arc<Engine>,
+    client: &Client,
+    monitor: &Monitor,
+    stop: &CancellationToken,
+) -> Result<()> {
     let Some(group) = group else { return Ok(()) };
     // A member that is still reading its snapshot could not fit the markets assigned to it.
     while !engine.state().is_current() && !stop.is_cancelled() {

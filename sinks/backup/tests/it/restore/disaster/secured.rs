@@ -18,7 +18,8 @@ async fn a_router_with_its_own_certificate_can_restore() {
     site.router = None;
     site.replace_node("secured", &format!("--tls={dir}/node"));
     let args = format!("router --listen={} --nodes={} --tls", site.address, site.node_address);
-    site.router = Some(site.spawn("router", "platbook", &args, Some(format!("{dir}/router").into())));
+    site.router =
+        Some(site.spawn("router", "platbook", &args, Some(format!("{dir}/router").into())));
     site.client.admin().restore_status().await.expect("the cluster starts");
     site.restore();
     assert_eq!(listings(&site.client).await, expected);
