@@ -14,6 +14,9 @@ const GROUP_MIN: usize = 5;
 /// The mean of a group with less weight is meaningless, because weights may be negative.
 const GROUP_WEIGHT_MIN: f64 = 0.02;
 
+/// Numbers with more digits can change when a replica parses and forwards them.
+const DECIMALS: i32 = 12;
+
 impl App {
     /// Returns the row of a comparable, unless it is concealed or has changed since the fit.
     pub(super) fn visible_row(&self, sale: &Sale, view: &View) -> Result<Option<Row>> {
@@ -66,8 +69,10 @@ impl App {
         shown.sort_by(|a, b| b.0.weight.total_cmp(&a.0.weight));
         let rows =
             shown.into_iter().map(|(comparable, row)| grid_row(comparable, row, view)).collect();
+        let [weight, log_contribution, recentring] =
+            [weight, log_contribution, estimate.recentring].map(|exact| round(exact, DECIMALS));
         let others = Others { count: rest.len(), weight, log_contribution, adjusted_price };
-        Ok(Grid { comparables: rows, others, recentring: estimate.recentring })
+        Ok(Grid { comparables: rows, others, recentring })
     }
 }
 
@@ -107,7 +112,7 @@ fn grid_row(comparable: &Comparable, row: Row, view: &View) -> GridRow {
         net_adjustment: round(adjusted_price / f64::from(price) - 1.0, 4),
         gross_adjustment: round(gross, 4),
         adjusted_price: round(adjusted_price, 2),
-        weight: comparable.weight,
+        weight: round(comparable.weight, DECIMALS),
     }
 }
 

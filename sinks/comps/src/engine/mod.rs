@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use anyhow::Result;
-use platbook_valuation::{BlockId, Home, Market, MarketId};
+use platbook_valuation::{BlockId, Home, Identity, MODEL_VERSION, Market, MarketId};
 
 use self::commit::Unflagged;
 pub(crate) use self::fitted::Fitted;
@@ -32,7 +32,7 @@ pub(crate) use self::share::Summary;
 pub(crate) use crate::board::{Board, Opportunity, Rank, Ranked};
 use crate::database::{Database, Position, StoredFlag};
 pub(crate) use crate::row::Tenure;
-use crate::row::{Key, Source};
+use crate::row::{Key, Row, Source};
 
 #[derive(Default)]
 pub(crate) struct State {
@@ -104,6 +104,8 @@ fn own_blocks(id: MarketId) -> impl Iterator<Item = BlockId> {
 
 pub(crate) struct Engine {
     pub(crate) database: Database,
+    /// A hash of everything besides the store that valuations depend on.
+    pub(crate) inputs: u64,
     state: RwLock<State>,
     /// Held during a commit, so that no model is replaced between scoring a row and publishing it.
     committing: Mutex<()>,
@@ -113,7 +115,14 @@ impl Engine {
     /// Opens an engine. If the markets are divided, it takes on new ones only when assigned.
     pub(crate) fn new(database: Database, is_divided: bool) -> Result<Engine> {
         let state = State { assigned: is_divided.then(BTreeSet::new), ..State::default() };
-        let engine = Engine { database, state: RwLock::new(state), committing: Mutex::default() };
+        let mut inputs = platbook_listing::mapping().fingerprint() ^ Identity::hash(MODEL_VERSION);
+        let imported = Source::Imported.all_keys();
+        database.scan(imported.start..=imported.end - 1, &mut |Row { sale, .. }| {
+            let summary = (sale.home.coordinates(), sale.home.area, sale.price, sale.day);
+            inputs = inputs.wrapping_add(Identity::hash(&format!("{summary:?}")));
+        })?;
+        let engine =
+            Engine { database, inputs, state: RwLock::new(state), committing: Mutex::default() };
         engine.resume().map(|()| engine)
     }
 

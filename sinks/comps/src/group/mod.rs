@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use http::{Method, Response};
@@ -55,6 +55,7 @@ pub(crate) struct Holdings {
     pub(crate) markets: Vec<(MarketId, Summary)>,
     pub(crate) pending: BTreeSet<MarketId>,
     is_lagging: bool,
+    inputs: u64,
 }
 
 impl Holdings {
@@ -62,7 +63,7 @@ impl Holdings {
         let state = engine.state();
         let markets = state.held.clone().into_iter().collect();
         let is_lagging = !state.is_current() || monitor.lag() > LAG_MAX;
-        Holdings { markets, pending: state.pending(), is_lagging }
+        Holdings { markets, pending: state.pending(), is_lagging, inputs: engine.inputs }
     }
 
     fn has(&self, market: MarketId) -> bool {
@@ -75,6 +76,8 @@ struct Directory {
     remotes: BTreeMap<String, Arc<Remote>>,
     /// The other members that answered their last request.
     holdings: BTreeMap<String, Holdings>,
+    /// The members whose valuations would differ from this one's. They get none of its markets.
+    incompatible: BTreeSet<String>,
     /// The markets that have had a holder, and without which a list would be incomplete.
     expected: BTreeSet<MarketId>,
 }
@@ -155,7 +158,7 @@ impl Group {
         Ok(response.inspect_err(|_| drop(self.directory().holdings.remove(member)))?)
     }
 
-    async fn poll(&self, member: &str) -> Result<()> {
+    async fn poll(&self, member: &str, inputs: u64) -> Result<()> {
         let response = self.call(member, "holdings", Vec::new()).await?;
         if !response.status().is_success() {
             self.directory().holdings.remove(member);
@@ -163,6 +166,12 @@ impl Group {
         }
         let holdings: Holdings = serde_json::from_slice(response.body())?;
         let mut directory = self.directory();
+        if holdings.inputs != inputs {
+            directory.holdings.remove(member);
+            directory.incompatible.insert(member.to_string());
+            bail!("it has other --sales, another field mapping or another model");
+        }
+        directory.incompatible.remove(member);
         directory.expected.extend(holdings.markets.iter().map(|(id, _)| id));
         directory.holdings.insert(member.to_string(), holdings);
         Ok(())
@@ -171,22 +180,24 @@ impl Group {
     async fn follow(&self, engine: &Arc<Engine>, roster: &watch::Sender<Assignment>) -> Result<()> {
         let mut unreachable = BTreeSet::new();
         loop {
-            let members = roster.borrow().members.clone();
+            let mut members = roster.borrow().members.clone();
             // A session also expires while the store is unavailable, so a former member is asked
             // for as long as it answers.
             let mut others: BTreeSet<_> = self.peers().into_keys().chain(members.clone()).collect();
             others.remove(&self.member);
             self.directory().remotes.retain(|member, _| others.contains(member));
-            let results = join_all(others.iter().map(|member| self.poll(member))).await;
+            let results =
+                join_all(others.iter().map(|member| self.poll(member, engine.inputs))).await;
             let reported = std::mem::take(&mut unreachable);
             for (member, result) in others.into_iter().zip(results) {
                 let Err(error) = result else { continue };
                 if !reported.contains(&member) {
                     let error = format!("{error:#}");
-                    tracing::warn!(member, error, "cannot reach a replica at its --member-url");
+                    tracing::warn!(member, error, "cannot use the replica at --member-url");
                 }
                 unreachable.insert(member);
             }
+            members.retain(|member| !self.directory().incompatible.contains(member));
             if !members.is_empty() {
                 self.rebalance(engine, &members).await?;
             }

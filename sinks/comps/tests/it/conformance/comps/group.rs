@@ -124,6 +124,20 @@ async fn members_share_the_refits_and_agree_through_kills_and_a_split() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_member_with_other_sales_answers_for_no_other() {
+    let store = Store::start().await;
+    std::fs::write(store.dir.path().join("extra.ndjson"), ndjson(&sales("98074"))).unwrap();
+    let plain = store.comps("plain", GROUP);
+    let _other = store.comps("other", &format!("{GROUP} --sales=DIR/extra.ndjson"));
+    let has_warned = async || {
+        let log = std::fs::read_to_string(plain.process.log()).unwrap();
+        log.contains("other --sales").then_some(()).ok_or(log)
+    };
+    wait::until("the difference is logged", TIMEOUT, has_warned).await.unwrap();
+    assert_eq!(plain.get("/v1/comps/status").await["replicas"], 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_forwarded_request_keeps_the_zip_limit_of_its_caller() {
     let store = Store::start().await;
     let dir = store.dir.path();
