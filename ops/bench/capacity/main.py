@@ -177,6 +177,34 @@ def instant_delays(site: Site) -> None:
     print(f"seconds for an instant alert: {alone} alone, {behind} behind digests", file=sys.stderr)
 
 
+def open_pages(console: Server, numbers: range) -> list[socket.socket]:
+    """Opens live streams of 20 listings each, none of which exists."""
+    pages = []
+    for number in numbers:
+        page = socket.create_connection(("127.0.0.1", console.port))
+        ids = "&".join(f"id=NWM{number}-{at}" for at in range(20))
+        page.sendall(f"GET /api/live?{ids} HTTP/1.1\r\nHost: 127.0.0.1:{console.port}\r\n\r\n".encode())
+        page.recv(4_096)
+        pages.append(page)
+    return pages
+
+
+def unwatched_changes(site: Site) -> None:
+    """Checks that ten times the live streams at most double the console's cost of other changes."""
+    site.start_store(nodes=1)
+    console = site.serve("console", "console")
+    site.settle()
+    pages: list[socket.socket] = []
+    costs = []
+    for count in 100, 1_000:
+        pages += open_pages(console, range(len(pages), count))
+        costs.append(site.cost(100_000, lambda: site.post(
+            home(n, FIRST_ZIP + n % ZIPS, False, ListPrice=len(pages)) for n in range(100_000)
+        ))["console"])
+    print(f"microseconds per change with 100 and 1,000 streams: {costs}", file=sys.stderr)
+    assert costs[1] <= 2 * costs[0]
+
+
 def dense_zip_costs(site: Site) -> Costs:
     """Changes every listing of a full ZIP seven times, as a day at the design peak does."""
     numbers = range(200_000, 200_000 + LISTINGS_PER_ZIP)
@@ -200,11 +228,7 @@ def dense_zip_costs(site: Site) -> Costs:
     console = site.serve("console", "console")
     console.wait_ready()
     before = memory(console)
-    pages = [socket.create_connection(("127.0.0.1", console.port)) for _ in range(900)]
-    for n, page in enumerate(pages):
-        ids = "&".join(f"id=NWM{n}-{at}" for at in range(20))
-        page.sendall(f"GET /api/live?{ids} HTTP/1.1\r\nHost: 127.0.0.1:{console.port}\r\n\r\n".encode())
-        page.recv(4_096)
+    pages = open_pages(console, range(900))
     return {
         "digest_us_per_listing": digests["alerts"],
         "postgresql_us_per_digest_listing": digests["PostgreSQL"],
@@ -282,7 +306,7 @@ def main() -> int:
     parser.add_argument("--postgres", required=True, type=Path, help="PostgreSQL's bin directory")
     parser.add_argument("--costs", required=True, type=Path, help="the file of costs to update")
     parser.add_argument("--errors", required=True, type=Path, help="where to write the validation")
-    parser.add_argument("--only", nargs="+", default=["warehouse", "market", "services"])
+    parser.add_argument("--only", nargs="+", default=["warehouse", "market", "streams", "services"])
     options = parser.parse_args()
     # Inherited settings could direct the services to a real cluster or email relay.
     for name in [name for name in os.environ if name.startswith(("PLATBOOK_", "AWS_"))]:
@@ -312,6 +336,7 @@ def main() -> int:
     steps: dict[str, Callable[[Site], None]] = {
         "warehouse": lambda site: record(warehouse_costs(site.platbook)),
         "market": lambda site: record(market_costs(site)),
+        "streams": unwatched_changes,
         "services": services,
     }
     for step in options.only:
