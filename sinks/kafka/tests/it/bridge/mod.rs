@@ -197,6 +197,8 @@ async fn an_independent_client_reads_every_format() {
 async fn the_last_message_of_each_listing_is_correct_after_crashes() {
     let setting = setting().await;
     setting.brokers.create_topic("homes", 3, 1).expect("is made");
+    // A bridge that is always killed before its first snapshot never sees the deleted listing.
+    setting.follow_until_now("homes", "listing");
     let mut bridge = Process::start(Program {
         name: "kafka".to_string(),
         binary: BINARY.into(),
