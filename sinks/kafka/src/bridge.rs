@@ -4,7 +4,6 @@
 //! fraction of each batch. The group handler therefore only queues batches. A worker combines all
 //! that are waiting, commits them together and then allows their acknowledgement.
 
-use std::panic::AssertUnwindSafe;
 use std::collections::{HashMap, HashSet};
 use std::panic::AssertUnwindSafe;
 

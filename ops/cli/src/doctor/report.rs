@@ -192,6 +192,9 @@ fn measured(survey: &Survey, check: Check) -> Option<String> {
             let responding = all.iter().filter(|one| one.metrics.is_ok()).count();
             format!("{responding} of {} routers and services responded", all.len())
         }
+        Check::Feed if least("ingest_queue_unavailable") > Some(0.0) => {
+            "the queue is unreadable, so its backlog is unknown".to_string()
+        }
         Check::Feed => {
             let waiting = most("ingest_queue_messages_waiting")? as usize;
             let lag = most("ingest_lag_seconds")?;
