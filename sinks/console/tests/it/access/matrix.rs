@@ -133,6 +133,10 @@ async fn every_route_admits_exactly_the_credentials_of_its_policy() {
     let mut site = Site::with_store().await;
     site.start_web_services("").await;
     site.start_background_services().await;
+    // In an empty cluster, the requests below would run a restore, which stops the backup.
+    let url = site.url("router") + "/v1/listings/resident";
+    let writer = site.token("loader", "write");
+    assert_eq!(writer.call("PUT", &url, r#"{"PostalCode":"98199"}"#).await.0, 200);
     let credentials = credentials(&site);
     let mut failures = Vec::new();
     for route in routes() {
