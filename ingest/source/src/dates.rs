@@ -92,6 +92,9 @@ pub(crate) fn to_iso(text: &str, format: Option<&DateFormat>) -> Result<Option<S
     {
         return Ok(Some(iso));
     }
+    if let Some(iso) = from_program(text) {
+        return Ok(Some(iso));
+    }
     let Some(NumericDate { first, second, year, time, .. }) = NumericDate::parse(text) else {
         // Some registers publish only the month, or each part in its own column.
         let patterns = ["%Y-%m", "%m/%Y", "%b %Y", "%B %Y", "%Y %m %d", "%Y %m"];
@@ -108,6 +111,25 @@ pub(crate) fn to_iso(text: &str, format: Option<&DateFormat>) -> Result<Option<S
     };
     let invalid = || format!("{text:.40} does not fit the column's format, {}", format.name());
     Ok(Some(format!("{}{time}", date.ok_or_else(invalid)?)))
+}
+
+/// Converts the default formats of C, Java and JavaScript, such as `Wed May 21 00:00:00 EDT 2008`.
+/// A zone's name is passed on, so that the listing model reports one that it does not know.
+fn from_program(text: &str) -> Option<String> {
+    let text = Some(text).filter(|text| text.starts_with(char::is_alphabetic))?;
+    // JavaScript repeats the zone in parentheses.
+    let words: Vec<&str> = text.split(" (").next()?.split_whitespace().take(7).collect();
+    let [weekday, month, day, ref rest @ ..] = words[..] else { return None };
+    let (year, time, zone) = match *rest {
+        [time, year] => (year, time, ""),
+        [time, zone, year] if time.contains(':') => (year, time, zone),
+        [year, time, zone] => (year, time, zone),
+        _ => return None,
+    };
+    let local = format!("{weekday} {month} {day} {year} {time}");
+    let local = by_pattern("%a %b %d %Y %H:%M:%S", &local).filter(|_| year.len() == 4)?;
+    let zone = zone.strip_prefix("GMT").filter(|offset| !offset.is_empty()).unwrap_or(zone);
+    Some(format!("{local} {zone}").trim_end().to_string())
 }
 
 /// Parses a date whose day defaults to the first of the month.

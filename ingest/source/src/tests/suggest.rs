@@ -132,3 +132,18 @@ fn a_misspelled_status_in_json_is_refused() {
     let error = try_load(SIMPLYRETS, Some(&mapping), Keys::Required).unwrap_err();
     assert!(error.to_string().contains("/mls/staus"), "{error}");
 }
+
+#[test]
+fn the_default_dates_of_c_java_and_javascript_keep_their_local_day() {
+    for date in [
+        "Wed May  7 23:30:00 2008",
+        "Wed May 07 23:30:00 EDT 2008",
+        "Wed May 07 00:00:00 GMT+02:00 2008",
+        "Wed May 07 23:30:00 GMT 2008",
+        "Wed May 07 2008 23:30:00 GMT-0400 (Eastern Daylight Time)",
+    ] {
+        let sold = format!("MLS Number,zip,price,sale_date\n7,95838,50000,{date}");
+        let loaded = load(&sold, Some(&suggest(&sold).unwrap()));
+        assert_eq!(loaded.facts(), ["7 95838 Closed 50000 2008-05-07"], "{date}");
+    }
+}
