@@ -142,6 +142,20 @@ impl<R: Read> Records<R> {
         std::mem::take(&mut self.notes)
     }
 
+    /// Returns the top-level columns that the mapping reads, each with the field that it supplies.
+    pub fn mapped_columns(&self) -> Vec<(String, &'static str)> {
+        let Some(mapping) = &self.mapping else { return Vec::new() };
+        let fields = mapping.rules.iter().map(|(field, rule)| (&rule.parts, field.name()));
+        let key = mapping.key.iter().map(|key| (&key.parts, "ListingKey"));
+        let mut columns = Vec::new();
+        for (parts, field) in fields.chain(key) {
+            // A pointer is looked up both below the root and at the top of the record.
+            let names = parts.iter().flat_map(|part| [mapping.root.0.first(), part.0.first()]);
+            columns.extend(names.flatten().map(|name| (name.clone(), field)));
+        }
+        columns
+    }
+
     /// Returns the underlying parser, for example to query the detected format.
     pub fn input(&self) -> &Input {
         self.reader.input()

@@ -1,5 +1,6 @@
 //! Reads listing files in any supported format for `load`, `reconcile` and `put`.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -41,6 +42,7 @@ impl InputArgs {
             files: files.to_vec(),
             source: self.source.open(keys)?,
             last_notes: Vec::new(),
+            mapped_columns: BTreeSet::new(),
             at: 0,
             count: 0,
             open: None,
@@ -62,6 +64,8 @@ pub(crate) struct Records {
     source: Source,
     /// The pages of one download have the same notes, which are shown once.
     last_notes: Vec<String>,
+    /// The columns that a mapping has read in the finished files, with the fields they supply.
+    pub(crate) mapped_columns: BTreeSet<(String, &'static str)>,
     at: usize,
     /// The number of records read from the current file.
     count: u64,
@@ -109,6 +113,7 @@ impl Records {
                 let place = (self.at, number);
                 return Ok(Some(FileRecord { place, content: record.content }));
             }
+            self.mapped_columns.extend(reader.mapped_columns());
             let has_next = reader.input().next_page().is_some();
             self.has_next_page |= has_next;
             self.has_last_page |= reader.input().shape() == Some(Shape::Page) && !has_next;

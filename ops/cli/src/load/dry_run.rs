@@ -74,6 +74,9 @@ pub(super) fn run(
             }
         }
     }
+    for (column, field) in &records.mapped_columns {
+        report.survey.note_mapping(column, field);
+    }
     if input.time_zone.is_some() {
         report.survey.warnings.remove(WarningKind::TimeWithoutZone.as_str());
     }
@@ -116,7 +119,8 @@ fn print_table(Report { deletes, rejected, survey, .. }: &Report) -> anyhow::Res
     for column in &survey.columns {
         let fields = match (column.values, &column.fields[..]) {
             (0, _) => "(empty)".to_string(),
-            (_, []) => "(stored only)".to_string(),
+            (_, []) if column.mapped_to.is_empty() => "(stored only)".to_string(),
+            (_, []) => format!("-> {}", column.mapped_to.join(", ")),
             (_, fields) => fields.join(", "),
         };
         let cells = [

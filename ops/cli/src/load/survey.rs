@@ -22,6 +22,9 @@ pub(super) struct ColumnReport {
     pub(super) column: String,
     /// The interpreted fields that the column supplies. It is stored even if there are none.
     pub(super) fields: Vec<&'static str>,
+    /// The fields that a mapping computes from the column. Each has a report of its own.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) mapped_to: Vec<&'static str>,
     pub(super) values: u64,
     pub(super) unreadable: u64,
     /// The first unreadable value, or else the first value.
@@ -112,6 +115,18 @@ impl Survey {
         });
     }
 
+    /// Records that a mapping has computed `field` from a column.
+    pub(super) fn note_mapping(&mut self, name: &str, field: &'static str) {
+        // A mapping renames a column whose own name has received the computed value.
+        let is_source =
+            |one: &&mut ColumnReport| names::same(one.column.trim_start_matches("Source."), name);
+        for column in self.columns.iter_mut().filter(is_source) {
+            if column.column != field && !column.mapped_to.contains(&field) {
+                column.mapped_to.push(field);
+            }
+        }
+    }
+
     fn column(&mut self, name: &str) -> Option<&mut ColumnReport> {
         let name = &name[..name.floor_char_boundary(SHOWN_CHARS_MAX)];
         if !self.positions.contains_key(name) && self.columns.len() < COLUMNS_MAX {
@@ -152,7 +167,7 @@ impl Survey {
             }
         }
         let ignored = self.columns.iter().filter(|one| one.fields.is_empty() && one.values > 0);
-        for ColumnReport { column, .. } in ignored {
+        for ColumnReport { column, .. } in ignored.filter(|one| one.mapped_to.is_empty()) {
             let is_missing = |field| !self.columns.iter().any(|one| one.fields.contains(&field));
             let ending = || likely_ending(column).filter(|_| self.census.has_assumed_offers());
             if let Some(field) =

@@ -161,3 +161,15 @@ fn a_dry_run_explains_each_column_without_a_cluster() {
     site.write("withheld.csv", "ListingKey,InternetAddressDisplayYN\na,Y\nb,N\n");
     assert_eq!(report(&site.try_run("load --dry-run withheld.csv"))["address_withheld"], 1);
 }
+
+#[test]
+fn a_dry_run_shows_where_a_mapping_puts_a_column() {
+    let site = Site::new("");
+    site.write("a.csv", "ref,cost,colour\na,500000,red\n");
+    site.write("a.toml", "[fields]\nid = '/ref'\nprice = '/cost'\n");
+    let table = site.run("load --dry-run --mapping a.toml a.csv -o table").stdout;
+    let table = String::from_utf8(table).unwrap().split_whitespace().collect::<Vec<_>>().join(" ");
+    for row in ["ref -> ListingKey 1", "cost -> ListPrice 1", "colour (stored only) 1"] {
+        assert!(table.contains(row), "{table}");
+    }
+}
