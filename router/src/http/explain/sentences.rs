@@ -80,7 +80,7 @@ fn update(version: Version, is_sequenced: bool) -> String {
     if is_sequenced {
         return format!("The newest update has sequence number {}.", version.sent);
     }
-    let sent = format!("sent at {} (queue's clock)", time(version.sent));
+    let sent = format!("sent at {}", time(version.sent));
     let modified = time(version.modified);
     if version.modified == version.sent {
         format!("The newest update was {sent}, which also counts as its modification time.")
@@ -96,7 +96,7 @@ fn delete(sent: TimeMs, is_sequenced: bool) -> String {
     if is_sequenced {
         return format!("The newest delete has sequence number {sent}.");
     }
-    format!("The newest delete was sent at {} (queue's clock).", time(sent))
+    format!("The newest delete was sent at {}.", time(sent))
 }
 
 fn ruling(winners: &Winners, is_sequenced: bool) -> Option<&'static str> {
