@@ -190,7 +190,7 @@ fn measured(survey: &Survey, check: Check) -> Option<String> {
             let all: Vec<_> =
                 survey.processes().filter(|one| !others.contains(&one.command())).collect();
             let responding = all.iter().filter(|one| one.metrics.is_ok()).count();
-            format!("{responding} of {} routers and services responded", all.len())
+            format!("{responding} of {} responded, besides nodes, ingesters and backups", all.len())
         }
         Check::Feed if least("ingest_queue_unavailable") > Some(0.0) => {
             "the queue is unreadable, so its backlog is unknown".to_string()
