@@ -7,7 +7,7 @@
 mod assign;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -33,6 +33,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const LIMITS: Limits = Limits { timeout: Duration::from_secs(4), response_bytes: 256 << 20 };
 /// A member that is further behind is asked last.
 const LAG_MAX: Duration = Duration::from_secs(15);
+/// Tells this process apart from another with the same `--member`.
+static INSTANCE: LazyLock<u64> = LazyLock::new(rand::random);
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct GroupArgs {
@@ -56,6 +58,7 @@ pub(crate) struct Holdings {
     pub(crate) pending: BTreeSet<MarketId>,
     is_lagging: bool,
     inputs: u64,
+    instance: u64,
 }
 
 impl Holdings {
@@ -63,7 +66,8 @@ impl Holdings {
         let state = engine.state();
         let markets = state.held.clone().into_iter().collect();
         let is_lagging = !state.is_current() || monitor.lag() > LAG_MAX;
-        Holdings { markets, pending: state.pending(), is_lagging, inputs: engine.inputs }
+        let pending = state.pending();
+        Holdings { markets, pending, is_lagging, inputs: engine.inputs, instance: *INSTANCE }
     }
 
     fn has(&self, market: MarketId) -> bool {
@@ -158,13 +162,35 @@ impl Group {
         Ok(response.inspect_err(|_| drop(self.directory().holdings.remove(member)))?)
     }
 
-    async fn poll(&self, member: &str, inputs: u64) -> Result<()> {
+    async fn holdings(&self, member: &str) -> Result<Holdings> {
         let response = self.call(member, "holdings", Vec::new()).await?;
         if !response.status().is_success() {
             self.directory().holdings.remove(member);
             return Err(self.remote(member)?.error(response.status(), response.body()));
         }
-        let holdings: Holdings = serde_json::from_slice(response.body())?;
+        Ok(serde_json::from_slice(response.body())?)
+    }
+
+    /// Warns if this member's own URL leads to another process. That is not an error, because a
+    /// name may briefly resolve to the replica that this one replaces.
+    async fn check_name(&self) {
+        let found = loop {
+            // The other members report a URL that does not answer.
+            match self.holdings(&self.member).await {
+                Ok(found) => break found,
+                Err(_) => sleep(5 * POLL_INTERVAL).await,
+            }
+        };
+        if found.instance != *INSTANCE {
+            tracing::warn!(
+                member = self.member,
+                "another replica answers to this name; give each one its own --member"
+            );
+        }
+    }
+
+    async fn poll(&self, member: &str, inputs: u64) -> Result<()> {
+        let holdings = self.holdings(member).await?;
         let mut directory = self.directory();
         if holdings.inputs != inputs {
             directory.holdings.remove(member);
@@ -239,7 +265,8 @@ pub(crate) async fn attend(
     let assignment = watch::Sender::default();
     let roster = Roster::new(client, &group.name, &group.member);
     let renew = async {
-        roster.run(&assignment, monitor, stop).await;
+        let check = stop.run_until_cancelled(group.check_name());
+        tokio::join!(roster.run(&assignment, monitor, stop), check);
         Ok(())
     };
     let follow =

@@ -56,6 +56,14 @@ async fn responses(service: &Service, home: &Value, cursor: &str) -> Vec<Value> 
     all
 }
 
+async fn logs(member: &Service, text: &str) {
+    let has_logged = async || {
+        let log = std::fs::read_to_string(member.process.log()).unwrap();
+        log.contains(text).then_some(()).ok_or(log)
+    };
+    wait::until(text, TIMEOUT, has_logged).await.unwrap();
+}
+
 /// Waits until every market has two holders.
 async fn balance(members: &[Service]) {
     let check = async || {
@@ -129,12 +137,18 @@ async fn a_member_with_other_sales_answers_for_no_other() {
     std::fs::write(store.dir.path().join("extra.ndjson"), ndjson(&sales("98074"))).unwrap();
     let plain = store.comps("plain", GROUP);
     let _other = store.comps("other", &format!("{GROUP} --sales=DIR/extra.ndjson"));
-    let has_warned = async || {
-        let log = std::fs::read_to_string(plain.process.log()).unwrap();
-        log.contains("other --sales").then_some(()).ok_or(log)
-    };
-    wait::until("the difference is logged", TIMEOUT, has_warned).await.unwrap();
+    logs(&plain, "other --sales").await;
     assert_eq!(plain.get("/v1/comps/status").await["replicas"], 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_warns_if_it_has_the_name_of_another() {
+    let store = Store::start().await;
+    let first = store.comps("first", GROUP);
+    first.settle().await;
+    let (_, port) = first.address.rsplit_once(':').unwrap();
+    logs(&store.comps("second", &GROUP.replace("PORT", port)), "its own --member").await;
+    assert!(!std::fs::read_to_string(first.process.log()).unwrap().contains("its own --member"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
