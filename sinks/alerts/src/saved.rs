@@ -196,6 +196,8 @@ impl SavedSearch {
                 self.quiet =
                     Some(QuietHours { from: hour(name, from)?, until: hour(name, until)? });
             }
+            // Programs edit a search by sending back every field that they do not know.
+            "next_digest" => {}
             "q" => {
                 return Err(bad("q: a saved search takes filters, such as `city`, and `keywords`"));
             }

@@ -263,6 +263,7 @@ interface SavedSearch {
   keywords?: string[];
   confirmed: boolean;
   undeliverable?: string;
+  next_digest?: number;
   [filter: string]: unknown;
 }
 

@@ -19,7 +19,8 @@ use tokio::sync::watch;
 
 use super::{ApiResult, User};
 use crate::app::App;
-use crate::saved::{EventKind, SavedSearch};
+use crate::saved::{EventKind, Frequency, SavedSearch};
+use crate::schedule;
 use crate::state::accounts;
 use crate::state::searches::{self, SaveOutcome, SaveRequest};
 
@@ -74,7 +75,16 @@ pub(super) async fn save(
         app.database.queue_email(email, now).await?;
     }
     app.count_searches().await;
-    Ok(Json(saved.to_json()))
+    Ok(Json(describe(&app, &saved)))
+}
+
+/// Returns the API representation of a search, with the time of its next digest.
+fn describe(app: &App, saved: &SavedSearch) -> Value {
+    let mut search = saved.to_json();
+    if saved.is_active() && saved.when != Frequency::Instant {
+        search["next_digest"] = schedule::due(saved, &[], app.clock.wall().0).into();
+    }
+    search
 }
 
 fn is_create_only(headers: &HeaderMap) -> ApiResult<bool> {
@@ -125,7 +135,7 @@ pub(super) async fn show(
 async fn load(app: &App, user: String) -> ApiResult<Vec<Value>> {
     let found = app.database.user_searches(user).await?;
     let searches = found.into_iter().map(|(saved, suppression)| {
-        let mut search = saved.to_json();
+        let mut search = describe(app, &saved);
         if let Some(reason) = suppression {
             search["undeliverable"] = reason.into();
         }

@@ -60,7 +60,7 @@ const pageOf = (search) => {
 
 /** @type {(search: SavedSearch, onChanged: () => unknown) => unknown} */
 const searchView = (search, onChanged) => {
-  const { user, name, created, confirmed, ended, undeliverable, ...fields } = search;
+  const { user, name, created, confirmed, ended, undeliverable, next_digest, ...fields } = search;
   const filters = filtersOf(search);
   for (const keyword of search.keywords ?? []) filters.append("keywords", keyword);
   const remove = () =>

@@ -53,6 +53,20 @@ async fn save(alerts: &Alerts, user: &str, fields: Value) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_active_digest_shows_when_it_is_due() {
+    let site = Site::start().await;
+    let alerts = site.alerts(&[]).await;
+    let shown = async |fields| {
+        save(&alerts, "ada", fields).await;
+        alerts.get("/v1/users/ada/searches/home").await["next_digest"].take()
+    };
+    let due = shown(json!({"next_digest": 1})).await;
+    assert_eq!(due, site.postgres.number("SELECT due FROM digests").await);
+    assert!(shown(json!({"paused": true})).await.is_null());
+    assert!(shown(json!({"when": "instant"})).await.is_null());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_change_is_stored_once_and_each_digest_reports_its_own_period() {
     let site = Site::start().await;
     let alerts = site.alerts(&[]).await;
