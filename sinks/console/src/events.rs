@@ -16,6 +16,7 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
+use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use http::{HeaderMap, HeaderValue, Uri, Version, header};
 use platbook_api::{ApiError, Reader, params};
@@ -23,6 +24,7 @@ use platbook_criteria::bad;
 use platbook_protocol::Zip;
 use platbook_protocol::problem::Code;
 use platbook_server::metrics::{Counter, Page};
+use serde::Serialize;
 use serde_json::json;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -83,6 +85,11 @@ impl Streams {
     }
 }
 
+#[derive(Serialize)]
+struct ChangedIds<'a> {
+    ids: Vec<&'a str>,
+}
+
 /// The listings that one browser watches.
 struct Subscription {
     reader: Reader,
@@ -127,15 +134,21 @@ impl Subscription {
     async fn events(&self, app: &App, batch: &[Changed], candidates: &[usize]) -> Vec<Event> {
         let candidates = candidates.iter().map(|at| &batch[*at]);
         let watched: Vec<&Changed> = candidates.filter(|changed| self.matches(changed)).collect();
-        let lookups: Vec<_> = watched.iter().map(|changed| is_hidden(app, changed)).collect();
-        let hidden: Vec<bool> = stream::iter(lookups).buffered(LOOKUPS_PER_STREAM).collect().await;
-        let visible = watched.iter().zip(&hidden).filter(|(_, is_hidden)| !**is_hidden);
-        let ids: BTreeSet<&str> = visible.map(|(changed, _)| changed.id.as_str()).collect();
+        let mut ids = Vec::new();
+        for chunk in watched.chunks(LOOKUPS_PER_STREAM) {
+            let hidden = join_all(chunk.iter().map(|changed| is_hidden(app, changed))).await;
+            let visible = chunk.iter().zip(hidden).filter(|(_, is_hidden)| !is_hidden);
+            ids.extend(visible.map(|(changed, _)| changed.id.as_str()));
+        }
+        let has_hidden = ids.len() < watched.len();
+        ids.sort_unstable();
+        ids.dedup();
         let mut events = Vec::new();
         if !ids.is_empty() {
-            events.push(Event::default().data(json!({"ids": ids}).to_string()));
+            let data = serde_json::to_string(&ChangedIds { ids }).expect("strings serialize");
+            events.push(Event::default().data(data));
         }
-        if hidden.contains(&true) {
+        if has_hidden {
             events.push(everything());
         }
         events
@@ -189,7 +202,8 @@ async fn is_hidden(app: &App, changed: &Changed) -> bool {
             tokio::time::sleep(LOOKUP_RETRY_DELAY).await;
         }
     };
-    *changed.is_hidden.get_or_init(look_up).await
+    // The request is a large future, and only one of the watching streams needs it.
+    *changed.is_hidden.get_or_init(|| Box::pin(look_up())).await
 }
 
 /// Opens a stream, which ends when the caller's credentials expire or are revoked.
@@ -210,12 +224,19 @@ pub(crate) async fn subscribe(
     // Lookups are shared between streams. A separate task completes them even if this browser
     // stops reading and its response body is no longer polled.
     tokio::spawn(async move {
+        // The set gives these rare conditions a waker of their own, so an event does not poll them.
+        let mut ended = stream::FuturesUnordered::from_iter([async {
+            tokio::select! {
+                _ = report_staleness(&app, &sender) => {}
+                () = sender.closed() => {}
+                () = reader.ended() => {}
+                () = app.streams.stop.cancelled() => {}
+            }
+        }]);
         tokio::select! {
+            biased;
+            _ = ended.next() => {}
             _ = subscription.send(&app, cursor, &sender) => {}
-            _ = report_staleness(&app, &sender) => {}
-            () = sender.closed() => {}
-            () = reader.ended() => {}
-            () = app.streams.stop.cancelled() => {}
         }
     });
     let events = stream::unfold((receiver, slot), async |(mut receiver, slot)| {
