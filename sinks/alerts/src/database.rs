@@ -22,7 +22,7 @@ use crate::state::notifications::{DueSearch, Match, Rendered};
 use crate::state::outbox::{Claims, Email, Exchange};
 use crate::state::profiles::Baseline;
 use crate::state::records::{self, Record};
-use crate::state::searches::{SaveOutcome, SaveRequest};
+use crate::state::searches::{SaveOutcome, SaveRequest, UserSearch};
 use crate::state::suppressions::Suppression;
 use crate::state::transitions::Update;
 use crate::state::{Embedded, Position, Result};
@@ -50,8 +50,8 @@ macro_rules! operations {
 operations! {
     /// Creates or replaces a search, and lifts the suppression of its address.
     save_search(request: SaveRequest) -> SaveOutcome;
-    /// Returns a user's searches by name, each with the suppression reason of its address, if any.
-    user_searches(user: String) -> Vec<(SavedSearch, Option<String>)>;
+    /// Returns a user's searches by name.
+    user_searches(user: String) -> Vec<UserSearch>;
     /// Returns the search that has this link secret.
     search_by_link(link: String) -> Option<SavedSearch>;
     /// Confirms or unsubscribes the search that has this link secret. Returns whether it exists.

@@ -112,6 +112,8 @@ impl SavedSearch {
         check_name("user", user)?;
         check_name("name", name)?;
         let mut all = parse_fields(body)?;
+        // Programs edit a search by sending back every field that they do not know.
+        all.retain(|(name, _)| name != "next_digest");
         let refinements = Refinements::take(&mut all)?;
         let mut others = all.clone();
         let criteria = Filter::take(&mut others)?.criteria;
@@ -196,8 +198,6 @@ impl SavedSearch {
                 self.quiet =
                     Some(QuietHours { from: hour(name, from)?, until: hour(name, until)? });
             }
-            // Programs edit a search by sending back every field that they do not know.
-            "next_digest" => {}
             "q" => {
                 return Err(bad("q: a saved search takes filters, such as `city`, and `keywords`"));
             }
@@ -350,6 +350,13 @@ mod tests {
         }
         let stored = serde_json::to_vec(&saved).unwrap();
         assert_eq!(serde_json::from_slice::<SavedSearch>(&stored).unwrap(), saved);
+    }
+
+    #[test]
+    fn the_time_of_the_next_digest_is_not_stored_when_it_is_sent_back() {
+        let body = br#"{"email": "a@b.c", "zip": "98103", "next_digest": 1}"#;
+        let saved = SavedSearch::parse("ada", "home", body).unwrap();
+        assert_eq!(saved.to_json().get("next_digest"), None);
     }
 
     #[test]

@@ -22,7 +22,7 @@ use crate::app::App;
 use crate::saved::{EventKind, Frequency, SavedSearch};
 use crate::schedule;
 use crate::state::accounts;
-use crate::state::searches::{self, SaveOutcome, SaveRequest};
+use crate::state::searches::{self, SaveOutcome, SaveRequest, UserSearch};
 
 /// How long saving a search waits for the first position in the change stream.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
@@ -75,16 +75,7 @@ pub(super) async fn save(
         app.database.queue_email(email, now).await?;
     }
     app.count_searches().await;
-    Ok(Json(describe(&app, &saved)))
-}
-
-/// Returns the API representation of a search, with the time of its next digest.
-fn describe(app: &App, saved: &SavedSearch) -> Value {
-    let mut search = saved.to_json();
-    if saved.is_active() && saved.when != Frequency::Instant {
-        search["next_digest"] = schedule::due(saved, &[], app.clock.wall().0).into();
-    }
-    search
+    Ok(Json(saved.to_json()))
 }
 
 fn is_create_only(headers: &HeaderMap) -> ApiResult<bool> {
@@ -134,8 +125,12 @@ pub(super) async fn show(
 /// Returns the API representation of all searches of a user.
 async fn load(app: &App, user: String) -> ApiResult<Vec<Value>> {
     let found = app.database.user_searches(user).await?;
-    let searches = found.into_iter().map(|(saved, suppression)| {
-        let mut search = describe(app, &saved);
+    let searches = found.into_iter().map(|UserSearch { saved, suppression, schedule }| {
+        let mut search = saved.to_json();
+        if saved.is_active() && saved.when != Frequency::Instant {
+            let next = || schedule::due(&saved, &schedule.sent, app.clock.wall().0);
+            search["next_digest"] = schedule.due.unwrap_or_else(next).into();
+        }
         if let Some(reason) = suppression {
             search["undeliverable"] = reason.into();
         }
@@ -177,8 +172,8 @@ pub(super) async fn delivery_log(
     let mut entries = app.database.delivery_log(user.clone(), LOG_ENTRIES_MAX).await?;
     if reader.is_limited() {
         let mut searches = app.database.user_searches(user).await?;
-        searches.retain(|(saved, _)| is_permitted(&reader, saved));
-        entries.retain(|entry| searches.iter().any(|(saved, _)| was_sent_by(entry, saved)));
+        searches.retain(|one| is_permitted(&reader, &one.saved));
+        entries.retain(|entry| searches.iter().any(|one| was_sent_by(entry, &one.saved)));
         entries.iter_mut().for_each(hide_comparables);
     }
     if reader.check_back_end().is_err() {

@@ -4,7 +4,7 @@
 
 use std::collections::HashMap;
 
-use super::{Postgres, Session, notifications, signed, unsigned};
+use super::{Postgres, Session, decode, notifications, signed, unsigned};
 use crate::saved::SavedSearch;
 use crate::schedule;
 use crate::state::Result;
@@ -77,7 +77,15 @@ pub(super) async fn open(
         "WITH moved AS (UPDATE schedules SET due = NULL WHERE search = $1 AND due IS NOT NULL)
         INSERT INTO digests (search, due) SELECT search, coalesce(due, $2) FROM schedules
         WHERE search = $1 ON CONFLICT (search) DO UPDATE SET until = NULL";
-    session.execute(sql, &[&id, &schedule::due(saved, &[], now).cast_signed()]).await.map(drop)
+    let due = next_due(session, id, saved, now).await?;
+    session.execute(sql, &[&id, &due]).await.map(drop)
+}
+
+/// Considers the recent emails, so that neither an upgrade nor an edit repeats this hour's digest.
+async fn next_due(session: &mut Session, id: i64, saved: &SavedSearch, now: u64) -> Result<i64> {
+    let row = session.one("SELECT sent FROM schedules WHERE search = $1", &[&id]).await?;
+    let sent: Vec<u64> = decode(&row, 0)?;
+    Ok(schedule::due(saved, &sent, now).cast_signed())
 }
 
 pub(super) async fn reschedule(
@@ -86,8 +94,11 @@ pub(super) async fn reschedule(
     saved: &SavedSearch,
     now: u64,
 ) -> Result<()> {
-    let due = schedule::due(saved, &[], now).cast_signed();
-    session.execute("UPDATE digests SET due = $2 WHERE search = $1", &[&id, &due]).await.map(drop)
+    let due = next_due(session, id, saved, now).await?;
+    // A search that is matched at each change has its pending email in `schedules`.
+    let sql = "WITH queued AS (UPDATE schedules SET due = $2 WHERE search = $1 AND due > $2)
+        UPDATE digests SET due = $2 WHERE search = $1";
+    session.execute(sql, &[&id, &due]).await.map(drop)
 }
 
 async fn remove(session: &mut Session, ids: &[i64]) -> Result<()> {

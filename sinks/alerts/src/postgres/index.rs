@@ -9,7 +9,7 @@ use tokio_postgres::Row;
 
 use super::{Postgres, Session, digests, notifications, searches, signed, unsigned};
 use crate::matching::{self, Bucket, BucketQuery, IndexEntry, PAGE_ENTRIES, Ranges, index_entries};
-use crate::saved::SavedSearch;
+use crate::saved::{Frequency, SavedSearch};
 use crate::state::Result;
 
 impl Postgres {
@@ -55,6 +55,7 @@ impl Postgres {
     /// Moves all searches out of `buckets`, a few per transaction.
     pub(crate) async fn upgrade_index(&self) -> Result<()> {
         let mut bucket: Bucket = 0;
+        let mut moved = 0_u64;
         loop {
             let mut session = self.begin_as_leader().await?;
             let sql = "SELECT bucket, search FROM buckets
@@ -62,6 +63,9 @@ impl Postgres {
             let rows = session.query(sql, &[&bucket]).await?;
             let is_blocked = may_be_led_by_earlier(&mut session).await?;
             let Some(first) = rows.first().filter(|_| !is_blocked) else {
+                if moved > 0 {
+                    tracing::info!(moved, "finished moving searches to the new index");
+                }
                 return session.commit().await;
             };
             bucket = first.get(0);
@@ -72,7 +76,12 @@ impl Postgres {
             session.execute(sql, &[&bucket, &ids]).await?;
             for (id, saved) in searches::load(&mut session, &ids).await? {
                 remove(&mut session, id.cast_signed(), &saved).await?;
+                if saved.when == Frequency::Instant {
+                    // An earlier release may have changed it from a digest that has matches.
+                    digests::reschedule(&mut session, id.cast_signed(), &saved, self.now()).await?;
+                }
                 add(&mut session, id.cast_signed(), &saved, self.now()).await?;
+                moved += 1;
             }
             session.commit().await?;
         }

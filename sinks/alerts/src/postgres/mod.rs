@@ -133,6 +133,7 @@ impl Postgres {
             let mut session = self.begin().await?;
             session.lock(lock_key("schema", "")).await?;
             if session.metadata::<u32>("format").await? < Some(format) {
+                tracing::info!("upgrading the schema platbook_alerts to format {format}");
                 session.batch(sql).await?;
             }
             session.commit().await?;

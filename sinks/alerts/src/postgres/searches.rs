@@ -6,7 +6,8 @@ use super::{
 };
 use crate::saved::SavedSearch;
 use crate::state::Result;
-use crate::state::searches::{PER_USER_MAX, SaveOutcome, SaveRequest};
+use crate::state::notifications::Schedule;
+use crate::state::searches::{PER_USER_MAX, SaveOutcome, SaveRequest, UserSearch};
 
 const COUNT_SLOTS: i64 = 256;
 
@@ -36,18 +37,22 @@ impl Postgres {
         session.commit().await.map(|()| SaveOutcome::Stored(Box::new(saved)))
     }
 
-    pub(crate) async fn user_searches(
-        &self,
-        user: String,
-    ) -> Result<Vec<(SavedSearch, Option<String>)>> {
+    pub(crate) async fn user_searches(&self, user: String) -> Result<Vec<UserSearch>> {
         let mut session = self.session().await?;
-        let sql = "SELECT json FROM searches WHERE user_id = $1 ORDER BY name";
+        let sql = "SELECT json, sent, least(due, (SELECT due FROM digests WHERE search = id))
+            FROM searches JOIN schedules ON search = id WHERE user_id = $1 ORDER BY name";
         let rows = session.query(sql, &[&text(&user)]).await?;
         let searches: Vec<SavedSearch> =
             rows.iter().map(|row| decode(row, 0)).collect::<Result<_>>()?;
         let addresses: Vec<&str> = searches.iter().map(|saved| saved.email.as_str()).collect();
         let reasons = suppressions::reasons(&mut session, &addresses).await?;
-        Ok(searches.into_iter().zip(reasons).collect())
+        let mut found = Vec::new();
+        for ((saved, suppression), row) in searches.into_iter().zip(reasons).zip(&rows) {
+            let due = row.get::<_, Option<i64>>(2).map(i64::cast_unsigned);
+            let schedule = Schedule { due, sent: decode(row, 1)?, ..Schedule::default() };
+            found.push(UserSearch { saved, suppression, schedule });
+        }
+        Ok(found)
     }
 
     pub(crate) async fn search_by_link(&self, link: String) -> Result<Option<SavedSearch>> {

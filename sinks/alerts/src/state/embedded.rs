@@ -11,7 +11,7 @@ use super::entries;
 use super::notifications::{self, DueSearch, Match, Rendered};
 use super::outbox::{self, Claims, Email, Exchange};
 use super::profiles::{self, Baseline};
-use super::searches::{self, SaveOutcome, SaveRequest};
+use super::searches::{self, SaveOutcome, SaveRequest, UserSearch};
 use super::suppressions::{self, Suppression};
 use super::transitions::{self, BATCH, CURSOR, Update};
 use super::{
@@ -56,10 +56,7 @@ impl Embedded {
         self.state.write(save).await
     }
 
-    pub(crate) async fn user_searches(
-        &self,
-        user: String,
-    ) -> Result<Vec<(SavedSearch, Option<String>)>> {
+    pub(crate) async fn user_searches(&self, user: String) -> Result<Vec<UserSearch>> {
         self.state.read(move |read| searches::by_user(read, &user)).await
     }
 

@@ -42,11 +42,17 @@ pub(crate) fn for_each(
     Ok(())
 }
 
-/// Returns a user's searches, each with the suppression reason of its address, if any.
-pub(crate) fn by_user(
-    read: &ReadTransaction,
-    user: &str,
-) -> Result<Vec<(SavedSearch, Option<String>)>> {
+/// A search with the state of its delivery.
+pub(crate) struct UserSearch {
+    pub(crate) saved: SavedSearch,
+    /// Why its address is suppressed.
+    pub(crate) suppression: Option<String>,
+    pub(crate) schedule: Schedule,
+}
+
+/// Returns a user's searches by name.
+pub(crate) fn by_user(read: &ReadTransaction, user: &str) -> Result<Vec<UserSearch>> {
+    let schedules = read.open_table(SCHEDULES)?;
     let names = read.open_table(NAMES)?;
     let searches = read.open_table(SEARCHES)?;
     let mut found = Vec::new();
@@ -56,8 +62,9 @@ pub(crate) fn by_user(
             break;
         }
         if let Some(saved) = get_by_id::<SavedSearch>(&searches, id.value())? {
-            let reason = suppressions::reason(read, &saved.email)?;
-            found.push((saved, reason));
+            let suppression = suppressions::reason(read, &saved.email)?;
+            let schedule = get_by_id(&schedules, id.value())?.unwrap_or_default();
+            found.push(UserSearch { saved, suppression, schedule });
         }
     }
     Ok(found)

@@ -60,7 +60,7 @@ fn format_5_opens_with_its_entries() -> Result<()> {
 fn check_sample(sample: &str) -> Result<()> {
     let (dir, state) = open(sample, "*");
     let read = state.0.begin_read()?;
-    let saved = searches::by_user(&read, "ada")?.remove(0).0;
+    let saved = searches::by_user(&read, "ada")?.remove(0).saved;
     let (buckets, _) = crate::matching::index_entries(&saved).expect("an active search");
     assert_eq!(index::occupied(&read, buckets.clone())?, buckets.into_iter().collect());
     assert_eq!(metadata(&read, index::ACTIVE)?, Some(1));

@@ -62,6 +62,9 @@ async fn an_active_digest_shows_when_it_is_due() {
     };
     let due = shown(json!({"next_digest": 1})).await;
     assert_eq!(due, site.postgres.number("SELECT due FROM digests").await);
+    // An upgrade keeps the time that the earlier release has scheduled.
+    site.postgres.execute("UPDATE digests SET due = due - 1").await;
+    assert_eq!(shown(json!({})).await, due.as_u64().unwrap() - 1);
     assert!(shown(json!({"paused": true})).await.is_null());
     assert!(shown(json!({"when": "instant"})).await.is_null());
 }
@@ -120,6 +123,42 @@ async fn a_digest_of_an_earlier_format_keeps_its_matches_and_sends_one_email() {
     site.send_digests().await;
     alerts.expect_events("ada", "elm:new oak:new").await;
     assert_eq!(alerts.relay.count(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_digest_that_an_earlier_release_has_just_sent_is_not_repeated_within_the_hour() {
+    let site = Site::start().await;
+    let alerts = site.alerts(&[]).await;
+    site.postgres.execute("UPDATE lease SET witness = NULL").await;
+    let now = platbook_chaos_tests::operator::now_ms();
+    // Whatever its minute, a digest in one of these two hours is due within 60 minutes.
+    for ahead in 0..2 {
+        save(&alerts, &format!("u{ahead}"), json!({"hour": (now / 3_600_000 + ahead) % 24})).await;
+    }
+    let sent = format!("UPDATE schedules SET sent = '[{now}]'; UPDATE lease SET witness = term");
+    site.postgres.execute(&sent).await;
+    site.postgres.reaches("SELECT count(*) FROM digests", 2).await;
+    let early = format!("SELECT count(*) FROM digests WHERE due < {now} + 3600000");
+    assert_eq!(site.postgres.number(&early).await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_digest_that_becomes_instant_during_an_upgrade_sends_its_matches() {
+    let site = Site::start().await;
+    let alerts = site.alerts(&[]).await;
+    save(&alerts, "moved", json!({})).await;
+    site.postgres.execute("UPDATE lease SET witness = NULL").await;
+    save(&alerts, "unmoved", json!({})).await;
+    site.put(&alerts, &[("elm", 2_000)]).await;
+    save(&alerts, "unmoved", json!({"when": "instant"})).await;
+    alerts.expect_events("unmoved", "elm:new").await;
+
+    // An earlier release edits a search without touching its digest.
+    let edit = "UPDATE searches SET json = replace(json, 'daily', 'instant');
+        INSERT INTO buckets SELECT bucket, search, 0, 65535, 0, 255 FROM digest_index;
+        UPDATE lease SET witness = term";
+    site.postgres.execute(edit).await;
+    alerts.expect_events("moved", "elm:new").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
