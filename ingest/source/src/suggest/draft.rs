@@ -29,6 +29,7 @@ const ESSENTIAL: [Field; 6] = [
 const SQUARE_FEET_MIN: f64 = 300.0;
 const LOT_SQUARE_FEET_MIN: f64 = 50.0;
 const OTHER_COLUMNS_MAX: usize = 60;
+const CODES_MAX: usize = 12;
 
 pub(super) struct Draft<'a> {
     profile: &'a Profile,
@@ -63,6 +64,18 @@ fn location(columns: &[&Column], is_list: bool) -> String {
 
 fn example(column: &Column) -> String {
     column.examples.first().map(|text| format!("{text:.40}")).unwrap_or_default()
+}
+
+/// Describes an unmapped column. All codes of a short list are shown, because it may be a status.
+fn sample(column: &Column) -> String {
+    let values = column.values();
+    let is_code = |text: &str| text.len() <= 4 && text.chars().all(char::is_alphabetic);
+    if (2..=CODES_MAX).contains(&values.len()) && values.iter().all(|(text, _)| is_code(text)) {
+        let counts = values.iter().map(|(text, count)| format!("{text} ({count})"));
+        return counts.collect::<Vec<_>>().join(", ");
+    }
+    // Longer text may be private notes, and mapping files are shared.
+    Some(example(column)).filter(|text| text.split(' ').count() <= 2).unwrap_or("text".into())
 }
 
 fn guess_mark(is_guess: bool) -> &'static str {
@@ -351,15 +364,14 @@ impl fmt::Display for Draft<'_> {
         write!(f, "{}{}{}", self.constants(), self.units(), self.dates())?;
         let others = self.others();
         if !others.is_empty() {
-            writeln!(f, "\n# Other columns, which are stored but not mapped:")?;
+            writeln!(f, "\n# Other columns, which are stored but not mapped. This list omits")?;
+            writeln!(
+                f,
+                "# those about people and those that need no mapping; --dry-run shows all."
+            )?;
         }
         for column in others.iter().take(OTHER_COLUMNS_MAX) {
-            // Longer text may be private notes, and mapping files are shared.
-            let sample = Some(example(column)).filter(|text| text.split(' ').count() <= 2);
-            f.write_str(&line(
-                &format!("# {}", location(&[column], false)),
-                sample.as_deref().unwrap_or("text"),
-            ))?;
+            f.write_str(&line(&format!("# {}", location(&[column], false)), &sample(column)))?;
         }
         match others.len().saturating_sub(OTHER_COLUMNS_MAX) {
             0 => Ok(()),

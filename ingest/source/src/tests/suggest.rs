@@ -147,3 +147,9 @@ fn the_default_dates_of_c_java_and_javascript_keep_their_local_day() {
         assert_eq!(loaded.facts(), ["7 95838 Closed 50000 2008-05-07"], "{date}");
     }
 }
+
+#[test]
+fn an_unmapped_column_of_codes_shows_each_of_them() {
+    let mapping = suggest("ML#,Price,Method\n1,5,S\n2,6,PI\n3,7,S").unwrap();
+    assert!(mapping.contains("# S (2), PI (1)"), "{mapping}");
+}

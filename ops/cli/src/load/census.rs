@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use platbook_listing::{Listing, Market, Record, json, value};
+use platbook_listing::{Date, Listing, Market, Record, json, value};
 use platbook_protocol::listing::{Parsed, Parser};
+use platbook_server::Clock;
 use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -34,6 +35,7 @@ struct Details {
     statuses: BTreeMap<String, u64>,
     keys: HashSet<u64>,
     first_repeated: Option<String>,
+    latest_closing: Option<Date>,
 }
 
 impl Census {
@@ -66,6 +68,7 @@ impl Census {
     pub(super) fn add(&mut self, id: &str, listing: &Listing<'_>) {
         let details = &mut self.details;
         details.listings += 1;
+        details.latest_closing = details.latest_closing.max(listing.closed_on());
         self.offers += u64::from(listing.is_offer());
         self.sales += u64::from(listing.is_closed() && listing.market() != Market::Lease);
         self.hidden_listings += u64::from(!listing.is_public());
@@ -140,6 +143,14 @@ impl Census {
              in a --mapping file",
             self.repeated_keys
         )));
+        // It may already be tomorrow where the file comes from.
+        let tomorrow = Date(Date::of(Clock::system().wall()).0 + 1);
+        if let Some(day) = self.details.latest_closing.filter(|day| *day > tomorrow) {
+            advice.push(format!(
+                "the latest sale closes on {day}, which is in the future; check the order of day \
+                 and month, and note that two-digit years stand for 1970 to 2069"
+            ));
+        }
         if keys.len() == KEYS_MAX {
             advice.push(format!("only repetitions of the first {KEYS_MAX} keys were counted"));
         }
@@ -150,6 +161,18 @@ impl Census {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_sale_in_the_future_is_reported() {
+        let advice = |status: &str, date: &str| {
+            let mut census = Census::default();
+            let record = format!(r#"{{"ListingKey":1,"Status":"{status}","CloseDate":"{date}"}}"#);
+            census.add_record(&Parser::default(), record.as_bytes());
+            census.advice().concat()
+        };
+        assert!(advice("Sold", "09-Apr-68").contains("closes on 2068-04-09"));
+        assert_eq!(advice("Sold", "09-Apr-98") + &advice("Pending", "09-Apr-68"), "");
+    }
 
     #[test]
     fn listings_are_counted_in_every_envelope() {
