@@ -14,6 +14,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterable
+from functools import partial
 from pathlib import Path
 
 import workload
@@ -68,6 +69,7 @@ def send_emails(site: Site, zips: range) -> None:
 
 def change_costs(site: Site, postgres: Path) -> Costs:
     site.start_store(nodes=3)
+    idle = site.cost(10e6, lambda: time.sleep(10), settle=False)
     site.post(itertools.chain(workload.sales(SALES), cuts(OFFERS)))
     alone = site.cost(8_000, lambda: site.enqueue(cuts(8_000)))
     site.start_services(postgres)
@@ -84,6 +86,7 @@ def change_costs(site: Site, postgres: Path) -> Costs:
     site.settle()
     read = request["store"] / 20
     return {
+        "idle_cores_per_node": idle["store"] / 3,
         "ingest_us_per_kb": change["ingesters"] / KB,
         "read_us": read,
         "stream_us": max(change["store"] - alone["store"] - read, 0) / STREAMS,
@@ -152,6 +155,21 @@ def validate(site: Site, costs: Costs) -> dict[str, dict[str, float]]:
     used = site.cost(seconds * 1e6, run)
     return {name: {"predicted_cores": round(cores, 3), "used_cores": round(used[name], 3),
                    "ratio": round(cores / used[name], 2)} for name, cores in predicted.items()}
+
+
+def small_batches(site: Site) -> None:
+    """Prints the store's busy cores for the same changes in one and in ten bursts per second. The
+    plan has no cost per batch, because batches grow with the load."""
+    seconds, rate = 15, 300
+
+    def run(bursts: int) -> None:
+        started = time.monotonic()
+        for burst in range(1, seconds * bursts + 1):
+            site.enqueue(cuts(rate // bursts))
+            time.sleep(max(started + burst / bursts - time.monotonic(), 0))
+
+    cores = [site.cost(seconds * 1e6, partial(run, bursts), settle=False)["store"] for bursts in (1, 10)]
+    print(f"store cores with 1 and 10 bursts per second: {cores}", file=sys.stderr)
 
 
 def instant_delays(site: Site) -> None:
@@ -250,6 +268,8 @@ def opensearch_costs(site: Site) -> Costs:
     browse(site["api"], "/v1/search", 400)
     request = site.cost(400, lambda: browse(site["api"], "/v1/search", 400), settle=False)
     session.post(f"{url}/plan*/_flush", timeout=60).raise_for_status()
+    # The pool may still hold the connection that OpenSearch is about to close.
+    session.close()
     index = session.get(f"{url}/plan*/_stats", timeout=60).json()["_all"]["primaries"]
     change = site.cost(8_000, lambda: site.post(cuts(8_000)))
     return {
@@ -328,6 +348,7 @@ def main() -> int:
         errors.update(validate(site, costs))
         print(json.dumps(errors), flush=True)
         options.errors.write_text(json.dumps(errors, indent=2) + "\n")
+        small_batches(site)
         site.stop("search", "console", "warehouse", "backup", "kafka")
         instant_delays(site)
         record(dense_zip_costs(site))

@@ -37,6 +37,8 @@ macro_rules! inputs {
 
 inputs! {
     measured {
+        /// The cores that a node with four shards uses without any load.
+        idle_cores_per_node,
         /// CPU time of an ingester.
         ingest_us_per_kb,
         /// CPU time of the store per listing of a search result.

@@ -245,7 +245,7 @@ fn plan(args: &PlanArgs, cost: &Costs) -> Value {
         "assumed": assumed(args, &machine),
     });
     plan["components"] = json!(components);
-    describe(&system, &mut plan);
+    describe(&system, nodes, &mut plan);
     if args.history.is_some() {
         plan["history"] = json!({
             "bytes": warehouse_bytes.round(),
@@ -281,14 +281,15 @@ fn audience(args: &PlanArgs, cost: &Costs) -> Audience {
 }
 
 /// Adds the demand of the users, the limits and the inputs of the services to `plan`.
-fn describe(system: &System, plan: &mut Value) {
+fn describe(system: &System, nodes: u64, plan: &mut Value) {
     let limits = system.limits();
     plan["users"] = system.audience.users.round().into();
     plan["requests_per_second"] = system.audience.requests.round().into();
     plan["emails_per_second"] = system.emails().round().into();
     plan["searches_per_zip"] = system.searches_per_zip().round().into();
     plan["alerts_log_text_days"] = system.log_text_days().into();
-    plan["node_cores"] = system.workload.node_cores().into();
+    let idle_cores = nodes as f64 * system.cost.idle_cores_per_node;
+    plan["node_cores"] = (system.workload.node_cores() + idle_cores).into();
     let ZipReads { per_second, listings, cached } = system.zip_reads;
     if per_second > 0.0 {
         let links =

@@ -123,3 +123,11 @@ fn zip_reads_add_routers_for_their_cpu_time_and_their_traffic() {
     assert!((routers("--network 1G") - 50.0).abs() <= 1.0);
     assert!(routers("--network 1T") > routers("--network 1T --zip-cached 100"));
 }
+
+#[test]
+fn nodes_use_cpu_time_without_any_load() {
+    let plan = plan("--listings 1k --rate 0");
+    let each = plan["measured"]["idle_cores_per_node"].as_f64().expect("a cost");
+    let all = plan["node_cores"].as_f64().expect("a number");
+    assert!(each > 0.0 && (all - 3.0 * each).abs() < 1e-9, "{plan}");
+}
