@@ -35,6 +35,8 @@ pub mod config;
 pub mod error;
 mod explain;
 pub mod group;
+#[doc(hidden)]
+pub mod internal;
 mod limits;
 mod lines;
 pub mod listing;

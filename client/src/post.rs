@@ -7,6 +7,7 @@ use futures_core::future::BoxFuture;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use platbook_protocol::TimeMs;
+use platbook_protocol::internal::FORWARD_PATH;
 use platbook_protocol::listing::Zone;
 
 use crate::answer::{BulkAnswer, BulkResponseWithWarnings};
@@ -29,6 +30,8 @@ pub struct PostRequest {
     lines: Bytes,
     sent: TimeMs,
     is_resent: bool,
+    /// Whether `lines` is a batch in the ingester's binary format.
+    is_forwarded: bool,
     zone: Option<Zone>,
     trace: HeaderMap,
 }
@@ -36,7 +39,11 @@ pub struct PostRequest {
 impl PostRequest {
     pub(crate) fn new(client: Client, lines: Bytes) -> PostRequest {
         let (sent, trace) = (clock::now(), HeaderMap::new());
-        PostRequest { client, lines, sent, is_resent: false, zone: None, trace }
+        PostRequest { client, lines, sent, is_resent: false, is_forwarded: false, zone: None, trace }
+    }
+
+    pub(crate) fn forwarded(self) -> PostRequest {
+        PostRequest { is_forwarded: true, ..self }
     }
 
     /// Sets the timestamp for lines without `sent`. It is the same for every attempt.
@@ -67,8 +74,12 @@ impl PostRequest {
     }
 
     fn into_call(self) -> (Client, Call) {
-        let PostRequest { client, lines, sent, is_resent, zone, trace } = self;
+        let PostRequest { client, lines, sent, is_resent, is_forwarded, zone, trace } = self;
         let mut call = call(lines, Some(sent), is_resent);
+        if is_forwarded {
+            call.path = FORWARD_PATH.to_string();
+            call.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
+        }
         call.headers.extend(trace);
         if let Some(zone) = zone {
             call.headers.insert(TIME_ZONE, zone_header(&zone));

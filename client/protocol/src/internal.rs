@@ -4,12 +4,18 @@ pub use crate::conditional_op::{has_conditional_ops, push_conditional};
 pub use crate::correction::{
     CORRECTION_MS, FUTURE_MS, LOWERED_TIMES, Lowering, follow_time, is_correction,
 };
+pub use crate::forward::*;
 pub use crate::history::calls::*;
 pub use crate::history::marks::{Marks, marks_of, with_marks};
 pub use crate::history::{ERAS_LEVEL, Era, Eras, Point};
 pub use crate::listing::bookkeeping::is_bookkeeping;
 pub use crate::listing::model::display::{DisplayFlag, IGNORE_FLAGS, Subject, Verdict};
-use crate::listing::{Listing, model};
+use crate::listing::{Listing, Parser, model};
+
+/// Returns a hash of everything that determines the IDs, ZIPs and digests that a parser finds.
+pub fn fingerprint(parser: &Parser) -> u64 {
+    parser.fingerprint()
+}
 
 /// Returns the display flags that the catalog does not list, except ignored ones.
 pub fn display_flags<'r, 'a>(record: &'r model::Record<'a>) -> &'r [DisplayFlag<'a>] {

@@ -10,7 +10,7 @@
 //!    `correction`: the recovery from clocks that were wrong together.
 //! 5. [`map`], [`placement`], [`level`], [`lineage`]: the shard map, placement RPCs, format levels
 //!    and split history.
-//! 6. [`listing`], [`frame`]: JSON parsing and compression.
+//! 6. [`listing`], [`frame`]: JSON parsing and compression. `forward`: the ingester's batches.
 //! 7. [`token`], [`follow`], [`records`]: resume tokens and the internal and public change stream
 //!    formats. `history`: how a position is recognised after a rewind.
 //! 8. [`group`], [`backup`]: consumer groups, and the export and import of ordering state.
@@ -27,6 +27,7 @@ mod conditional_op;
 pub mod coordination;
 mod correction;
 pub mod follow;
+mod forward;
 pub mod frame;
 pub mod group;
 mod history;

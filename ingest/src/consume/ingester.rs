@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::applied::AppliedObjects;
+use super::form::{Form, Forms};
 use super::in_flight::InFlight;
 use super::memory_budget::MemoryBudget;
 use super::message::{self, Content};
@@ -47,6 +48,7 @@ pub(super) struct Shared {
     pub(super) router: Client,
     pub(super) parser: Parser,
     mapping: Option<SourceMapping>,
+    pub(super) forms: Forms,
     pub(super) clock: Clock,
     pub(super) security: Security,
     pub(super) budget: MemoryBudget,
@@ -59,6 +61,15 @@ pub(super) struct Shared {
 }
 
 impl Shared {
+    /// Returns the form of a message that need not be [read](Shared::read) into a line.
+    pub(super) fn form(&self, message: &Received) -> Option<Form> {
+        // A mapping rewrites the body, and the router does not have it.
+        if self.mapping.is_some() {
+            return None;
+        }
+        self.forms.choose(&self.parser, message, self.config.sequence_attribute.as_deref())
+    }
+
     /// Reads the body of a message, or the `object` that it points to.
     pub(super) fn read(
         &self,
@@ -127,6 +138,7 @@ impl Ingester {
             router,
             parser,
             mapping,
+            forms: Forms::default(),
             clock,
             security,
             budget: MemoryBudget::new(config.held_bytes_max, config.held_messages_max),

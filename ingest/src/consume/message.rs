@@ -6,9 +6,11 @@ use bytes::Bytes;
 use platbook_client::admin::QuarantinePut;
 use platbook_input::{Input, Options};
 use platbook_protocol::TimeMs;
+use platbook_protocol::internal::QueueOrder;
 use platbook_protocol::listing::{ListingError, MESSAGE_BYTES_MAX, Notification, Parsed, Parser};
 use platbook_protocol::problem::Code;
 
+use super::form::Form;
 use super::memory_budget::BudgetShare;
 use crate::queue::Received;
 
@@ -18,12 +20,11 @@ const SEQUENCE: &str = "sequence";
 /// header in every listing, so a message can expand to many gigabytes.
 const COUNTED_BYTES_MAX: usize = 4 * MESSAGE_BYTES_MAX;
 
-/// A message with its line for the router.
+/// A message on its way to the router.
 #[derive(Debug)]
 pub(super) struct Pending {
     pub(super) message: Received,
-    /// The NDJSON line, including its line feed.
-    pub(super) line: Vec<u8>,
+    pub(super) form: Form,
     /// The object that the message points to, if any.
     pub(super) object: Option<Object>,
     pub(super) share: BudgetShare,
@@ -95,13 +96,10 @@ pub(super) fn read(
         return Ok(Content::Pointer(Object { bucket, key }));
     }
     let mut line = Vec::with_capacity(body.len() + 96);
-    let order = match sequence_attribute {
-        None => format!("\"sent\":{}", message.sent),
-        Some(name) => {
-            let value = message.attributes.iter().find(|(found, _)| found == name);
-            let sequence = value.and_then(|(_, text)| text.trim().parse::<u64>().ok());
-            let sequence = sequence.ok_or(ListingError::NoSequence)?;
-            format!("\"sent\":{},\"sequence\":{sequence}", message.sent)
+    let order = match order_of(message, sequence_attribute)? {
+        QueueOrder { sent, sequence: None } => format!("\"sent\":{sent}"),
+        QueueOrder { sent, sequence: Some(sequence) } => {
+            format!("\"sent\":{sent},\"sequence\":{sequence}")
         }
     };
     match parsed {
@@ -126,6 +124,18 @@ pub(super) fn read(
         line.shrink_to_fit();
     }
     Ok(Content::Line(line))
+}
+
+/// Returns the send time of a message, and its sequence number if the feed has them.
+pub(super) fn order_of(
+    message: &Received,
+    sequence_attribute: Option<&str>,
+) -> Result<QueueOrder, ListingError> {
+    let sequence = |name: &str| {
+        let value = message.attributes.iter().find(|(found, _)| found == name);
+        value.and_then(|(_, text)| text.trim().parse().ok()).ok_or(ListingError::NoSequence)
+    };
+    Ok(QueueOrder { sent: message.sent, sequence: sequence_attribute.map(sequence).transpose()? })
 }
 
 /// Copies the metadata of an SNS envelope to its message.

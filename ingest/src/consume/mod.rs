@@ -16,13 +16,15 @@
 //!
 //! - [`ingester`] starts and drains the stages: [`poller`], [`mod@pointer`] (bodies stored in S3),
 //!   [`poster`], [`quarantiner`] and [`acker`].
-//! - [`message`] parses bodies, and [`verdict`] classifies the router's responses.
+//! - [`form`] decides who parses a body, [`message`] parses it here, and [`verdict`] classifies the
+//!   router's responses.
 //! - [`in_flight`] tracks receipt handles, [`visibility`] extends their timeouts, and [`applied`]
 //!   remembers recently applied objects.
 //! - [`stats`] and [`status`] provide metrics and health checks.
 
 mod acker;
 mod applied;
+mod form;
 #[doc(hidden)]
 pub mod fuzz;
 mod in_flight;

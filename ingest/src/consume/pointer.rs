@@ -6,6 +6,7 @@ use platbook_protocol::listing::ListingError;
 use tokio::sync::mpsc;
 use tracing::warn;
 
+use super::form::Form;
 use super::ingester::Ingest;
 use super::memory_budget::{BudgetShare, MESSAGE_BYTES_MAX};
 use super::message::{Content, Object, Pending, Refused, Settled, memory_bytes};
@@ -43,7 +44,7 @@ pub(super) async fn send_downstream(
     match content {
         Ok(Content::Line(line)) => {
             let share = share.for_message(memory_bytes(&message).max(line.capacity()));
-            let pending = Pending { message, line, object, share, tries: 0 };
+            let pending = Pending { message, form: Form::Line(line), object, share, tries: 0 };
             // Downstream stages outlive this one. A closed channel means that the drain timed out,
             // in which case all in-flight messages are returned to the queue.
             let _ = outlets.lines.send(pending).await;

@@ -1,4 +1,4 @@
-//! The first stage, which long-polls the queue and parses each message.
+//! The first stage, which long-polls the queue and gives each message its form.
 //!
 //! A poll returns at most ten messages, so throughput is proportional to the number of concurrent
 //! polls divided by the queue's latency. The configured polls always run. Extra ones are added
@@ -19,7 +19,7 @@ use tracing::warn;
 
 use super::ingester::Ingest;
 use super::memory_budget::{BudgetShare, MESSAGE_BYTES_MAX};
-use super::message::Content;
+use super::message::{Content, Pending, memory_bytes};
 use super::pointer::{Downstream, PointerMessage, fetch, on_fetched, send_downstream};
 use super::visibility;
 use crate::queue::{BATCH_ENTRIES_MAX, POLL_WAIT_SECONDS, QueueError, Received};
@@ -154,6 +154,14 @@ async fn take(
     // A slow object must not hold up other objects, nor messages without one.
     let mut objects = FuturesUnordered::new();
     for mut message in fresh {
+        if let Some(form) = ingest.form(&message) {
+            trace(ingest, &message);
+            let share = share.for_message(memory_bytes(&message));
+            let pending = Pending { message, form, object: None, share, tries: 0 };
+            // Sending fails only after the drain has timed out.
+            let _ = outlets.lines.send(pending).await;
+            continue;
+        }
         let content = ingest.read(&mut message, None);
         trace(ingest, &message);
         match content {

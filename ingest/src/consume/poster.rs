@@ -4,24 +4,29 @@
 //! in flight, and for a [`gap`] between them. A batch is retried until the router responds. If one
 //! of its messages may have caused a failure, the batch is bisected to isolate it.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
+use platbook_client::WriteError;
+use platbook_client::answer::BulkAnswer;
 use platbook_client::error::chain;
+use platbook_client::internal::forward;
 use platbook_protocol::TimeMs;
 use platbook_protocol::backoff::Backoff;
+use platbook_protocol::internal::{FORWARDED_MAX, encode_forwarded, fingerprint};
 use platbook_server::trace::{self, Span, SpanKind};
 use tokio::sync::mpsc;
-use tokio::task::JoinSet;
+use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
-use tracing::{debug, warn};
+use tracing::{debug, info, warn};
 
+use super::form::Form;
 use super::ingester::Ingest;
-use super::message::{Pending, Refused, Settled};
+use super::message::{Content, Pending, Refused, Settled};
+use super::pointer::PointerMessage;
 use super::retries::{self, ReturnedMessages, Waiting};
 use super::verdict::{self, Failure, Verdict};
 
-/// Maximum number of messages per request.
-const BATCH_MESSAGES_MAX: usize = 1_024;
 /// The size in bytes at which a batch is considered full.
 const BATCH_BYTES_MAX: usize = 4 << 20;
 /// Number of concurrent requests. It is low so that batches stay large.
@@ -60,73 +65,193 @@ fn gap(messages: usize, took: Duration) -> Duration {
     (took * messages.min(GAP_FACTOR) as u32).min(GAP_MAX)
 }
 
+/// The requests in flight, and what the finished ones have left behind.
+#[derive(Default)]
+struct Requests {
+    running: JoinSet<(Duration, Vec<Pending>)>,
+    latest_gap: Duration,
+    /// Messages that were not accepted in their first form. They join the next batch as lines.
+    returned: VecDeque<Pending>,
+}
+
+impl Requests {
+    fn on_ended(&mut self, ended: Result<(Duration, Vec<Pending>), JoinError>) {
+        let (gap, returned) = ended.unwrap_or_default();
+        self.latest_gap = gap;
+        self.returned.extend(returned);
+    }
+
+    fn collect_ended(&mut self) {
+        while let Some(ended) = self.running.try_join_next() {
+            self.on_ended(ended);
+        }
+    }
+
+    /// Waits for the next message. Returns `None` once no other can follow.
+    async fn next(&mut self, lines: &mut mpsc::Receiver<Pending>) -> Option<Pending> {
+        loop {
+            if let Some(returned) = self.returned.pop_front() {
+                return Some(returned);
+            }
+            tokio::select! {
+                Some(next) = lines.recv() => return Some(next),
+                Some(ended) = self.running.join_next() => self.on_ended(ended),
+                else => return None,
+            }
+        }
+    }
+}
+
 /// Sends until the channel is closed.
 pub(super) async fn run(ingest: Ingest, mut lines: mpsc::Receiver<Pending>, outlets: Downstream) {
-    let mut requests = JoinSet::new();
-    let (mut started, mut latest_gap) = (Instant::now(), Duration::ZERO);
+    let (mut requests, mut started) = (Requests::default(), Instant::now());
     loop {
-        while let Some(ended) = requests.try_join_next() {
-            latest_gap = ended.unwrap_or_default();
-        }
+        requests.collect_ended();
         let requests_max = if lines.len() >= BACKLOG { BACKLOG_REQUESTS_MAX } else { REQUESTS_MAX };
-        if requests.len() >= requests_max {
+        if requests.running.len() >= requests_max {
             // The timeout notices a backlog that builds up in the meantime.
-            if let Ok(Some(Ok(gap))) = timeout(BACKLOG_CHECK, requests.join_next()).await {
-                latest_gap = gap;
+            if let Ok(Some(ended)) = timeout(BACKLOG_CHECK, requests.running.join_next()).await {
+                requests.on_ended(ended);
             }
             continue;
         }
-        let Some(first) = lines.recv().await else { break };
-        while let Some(ended) = requests.try_join_next() {
-            latest_gap = ended.unwrap_or_default();
-        }
+        let Some(first) = requests.next(&mut lines).await else { break };
+        requests.collect_ended();
         // With little memory, the backlog could never reach its threshold.
-        while let Some(left) = latest_gap.checked_sub(started.elapsed()).filter(|it| !it.is_zero())
+        while let Some(left) = requests.latest_gap.checked_sub(started.elapsed())
+            && !left.is_zero()
             && lines.len() < BACKLOG
             && !ingest.budget.is_half_used()
             && !ingest.stopping.is_cancelled()
         {
             sleep(left.min(BACKLOG_CHECK)).await;
         }
-        let mut bytes = first.line.len();
+        let mut bytes = first.form.bytes(&first.message);
         let mut batch = vec![first];
-        while batch.len() < BATCH_MESSAGES_MAX
+        while batch.len() < FORWARDED_MAX
             && bytes < BATCH_BYTES_MAX
-            && let Ok(next) = lines.try_recv()
+            && let Some(next) = requests.returned.pop_front().or_else(|| lines.try_recv().ok())
         {
-            bytes += next.line.len();
+            bytes += next.form.bytes(&next.message);
             batch.push(next);
         }
         let (ingest, outlets) = (ingest.clone(), outlets.clone());
         started = Instant::now();
-        requests.spawn(async move {
+        requests.running.spawn(async move {
             let messages = batch.len();
-            post(&ingest, &outlets, batch).await;
-            gap(messages, started.elapsed())
+            let returned = post(&ingest, &outlets, batch).await;
+            (gap(messages, started.elapsed()), returned)
         });
     }
-    while requests.join_next().await.is_some() {}
 }
 
-async fn post(ingest: &Ingest, outlets: &Downstream, batch: Vec<Pending>) {
+/// Sends one request. A batch that consists of lines takes the route that every release has.
+async fn send(ingest: &Ingest, batch: &[Pending]) -> Result<BulkAnswer, WriteError> {
+    let lines: Option<Vec<&[u8]>> = batch.iter().map(|pending| pending.form.line()).collect();
+    let request = match lines {
+        Some(lines) => ingest.router.post(lines.concat()),
+        None => {
+            let bytes = batch.iter().map(|pending| pending.form.bytes(&pending.message)).sum();
+            let messages = batch.iter().map(|pending| pending.form.forwarded(&pending.message));
+            forward(&ingest.router, encode_forwarded(fingerprint(&ingest.parser), messages, bytes))
+        }
+    };
+    // Each message has its own timestamp. Use the oldest for the request, so that nothing depends
+    // on this machine's clock.
+    let sent = batch.iter().map(|pending| pending.message.sent).min().unwrap_or(TimeMs(0));
+    let span = span_of(ingest, batch);
+    let headers = span.iter().flat_map(|span| span.traces().headers());
+    let response = request.at(sent).will_resend().traced(headers).await;
+    if let Some(span) = span {
+        span.finish(response.is_err());
+    }
+    response
+}
+
+/// Posts a batch, and returns the messages that must be posted again as lines.
+async fn post(ingest: &Ingest, outlets: &Downstream, batch: Vec<Pending>) -> Vec<Pending> {
+    let is_line = |pending: &Pending| pending.form.line().is_some();
+    if batch.iter().all(is_line) {
+        post_lines(ingest, outlets, batch).await;
+        return Vec::new();
+    }
+    let verdicts = match ingest.forms.is_paused() {
+        true => None,
+        false => try_forward(ingest, &batch).await,
+    };
+    let Some(verdicts) = verdicts else {
+        post_lines(ingest, outlets, into_lines(ingest, outlets, batch).await).await;
+        return Vec::new();
+    };
+    // A line has the final word, so that a rejection never depends on the form.
+    let is_final = |(pending, verdict): &(Pending, Verdict)| {
+        is_line(pending) || *verdict == Verdict::Done
+    };
+    let (settled, returned): (Vec<_>, Vec<_>) = batch.into_iter().zip(verdicts).partition(is_final);
+    let (batch, verdicts) = settled.into_iter().unzip();
+    settle(ingest, outlets, batch, verdicts).await;
+    into_lines(ingest, outlets, returned.into_iter().map(|(pending, _)| pending).collect()).await
+}
+
+/// Makes one attempt to forward a batch, and returns its verdicts if every message has one.
+async fn try_forward(ingest: &Ingest, batch: &[Pending]) -> Option<Vec<Verdict>> {
+    let error = match send(ingest, batch).await {
+        Ok(response) => match verdict::from_response(&response, batch.len()) {
+            Some(verdicts) => {
+                on_response(ingest, &response);
+                return Some(verdicts);
+            }
+            None => "the response is not from a router".to_string(),
+        },
+        Err(error) => chain(&error),
+    };
+    // An earlier release lacks the route, and answers with 403, 404 or a closed connection.
+    if ingest.forms.pause() {
+        info!(error, "the router did not accept unparsed messages; sending lines for a while");
+    }
+    None
+}
+
+fn on_response(ingest: &Ingest, response: &BulkAnswer) {
+    ingest.stats.on_response(response);
+    ingest.forms.on_response(response);
+}
+
+/// Reads the messages that are not lines yet. Invalid ones and pointers leave for their stages.
+async fn into_lines(ingest: &Ingest, outlets: &Downstream, batch: Vec<Pending>) -> Vec<Pending> {
+    let (mut lines, mut back) = (Vec::with_capacity(batch.len()), ReturnedMessages::default());
+    for mut pending in batch {
+        if pending.form.line().is_some() {
+            lines.push(pending);
+            continue;
+        }
+        match ingest.read(&mut pending.message, None) {
+            Ok(Content::Line(line)) => lines.push(Pending { form: Form::Line(line), ..pending }),
+            Ok(Content::Pointer(object)) => {
+                let pointed = PointerMessage { message: pending.message, object, tries: 0 };
+                back.unless_held(ingest, Waiting::Object(pointed, pending.share), Duration::ZERO);
+            }
+            Err(error) => {
+                let refused = Refused::new(pending.message, &error, pending.share);
+                // Sending fails only after the drain has timed out.
+                let _ = outlets.refused.send(refused).await;
+            }
+        }
+    }
+    back.hide(ingest).await;
+    lines
+}
+
+/// Posts lines until each has a verdict.
+async fn post_lines(ingest: &Ingest, outlets: &Downstream, batch: Vec<Pending>) {
     let mut work = vec![batch];
     let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
-    while let Some(mut batch) = work.pop() {
-        let lines = batch.iter().map(|pending| &pending.line[..]).collect::<Vec<_>>().concat();
-        // Each line has its own timestamp. Use the oldest for the request, so that nothing depends
-        // on this machine's clock.
-        let sent = batch.iter().map(|pending| pending.message.sent).min().unwrap_or(TimeMs(0));
-        let span = span_of(ingest, &batch);
-        let headers = span.iter().flat_map(|span| span.traces().headers());
-        let response = ingest.router.post(lines).at(sent).will_resend().traced(headers).await;
-        if let Some(span) = span {
-            span.finish(response.is_err());
-        }
-        let error = match response {
+    while let Some(mut batch) = work.pop().filter(|batch| !batch.is_empty()) {
+        let error = match send(ingest, &batch).await {
             Ok(response) => {
                 if let Some(verdicts) = verdict::from_response(&response, batch.len()) {
                     backoff.reset();
-                    ingest.stats.on_response(&response);
+                    on_response(ingest, &response);
                     settle(ingest, outlets, batch, verdicts).await;
                 } else {
                     warn!(

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use super::ingester::Ingest;
-use super::memory_budget::{BudgetShare, RetryPermit};
+use super::memory_budget::{BudgetShare, MESSAGE_BYTES_MAX, RetryPermit};
 use super::message::{Pending, Refused};
 use super::pointer::{self, Downstream, PointerMessage};
 use super::visibility;
@@ -164,6 +164,10 @@ pub(super) async fn run(ingest: Ingest, outlets: Downstream) {
             Waiting::Object(pointed, mut share) => {
                 let (ingest, outlets) = (ingest.clone(), outlets.clone());
                 fetches.spawn(async move {
+                    // Memory for the object is reserved before the first fetch, and then kept.
+                    if pointed.tries == 0 {
+                        ingest.budget.grow(&mut share, MESSAGE_BYTES_MAX).await;
+                    }
                     let fetched = pointer::fetch(&ingest, pointed).await;
                     pointer::on_fetched(&ingest, &outlets, fetched, &mut share).await;
                 });

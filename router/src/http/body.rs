@@ -26,6 +26,8 @@ pub(crate) struct BodyReader {
     body: Body,
     deadline: Instant,
     memory: Reservation,
+    /// The `content-length`, or 0 without one.
+    announced_bytes: usize,
     read_bytes: usize,
     bytes_max: usize,
 }
@@ -116,7 +118,8 @@ impl BodyReader {
         if announced.is_some_and(|bytes| bytes > bytes_max as u64) {
             return Err(too_large(bytes_max));
         }
-        Ok(BodyReader { body, deadline, memory: Reservation::new(app), read_bytes: 0, bytes_max })
+        let (announced_bytes, memory) = (announced.unwrap_or(0) as usize, Reservation::new(app));
+        Ok(BodyReader { body, deadline, memory, announced_bytes, read_bytes: 0, bytes_max })
     }
 
     /// Returns the next chunk, or `None` at the end. The caller must reserve the chunk's memory.
@@ -157,6 +160,8 @@ impl BodyReader {
         while let Some(bytes) = self.next().await? {
             self.memory.grow_to(self.read_bytes).await?;
             if all.is_empty() {
+                // The pages take no memory until they are written, and growing would copy them.
+                all.reserve(self.announced_bytes);
                 all.extend_from_slice(&whole);
             }
             all.extend_from_slice(&bytes);

@@ -18,6 +18,7 @@ use http::HeaderMap;
 use platbook_input::{BadRecord, Input, Options, Shape, ShapeError};
 use platbook_protocol::listing::{ListingError, MESSAGE_BYTES_MAX, Warning, Zone};
 use platbook_protocol::problem::Code;
+use platbook_protocol::register::Message;
 use platbook_server::Messages;
 use platbook_server::internal::contained;
 use platbook_server::trace::{Traces, within};
@@ -33,10 +34,10 @@ use crate::app::App;
 use crate::config::Limits;
 use crate::params;
 use crate::problem::ApiError;
-use crate::write::prepare::{PreparedMessage, Record, Times};
+use crate::write::prepare::{Outcome, PreparedMessage, Record, Times};
 use crate::write::tally::Tally;
 use crate::write::warned::WarningReport;
-use crate::write::{Delivery, WriteResult};
+use crate::write::{Delivery, Mode, WriteResult};
 
 /// With the value `promised`, the client undertakes to resend unacknowledged messages, so the
 /// registers do not need to hold the bodies.
@@ -127,8 +128,8 @@ type Settled = (u64, Result<WriteResult, ApiError>);
 
 /// The results of a batch.
 #[derive(Default)]
-struct BatchResult {
-    settled: Vec<Settled>,
+pub(super) struct BatchResult {
+    pub(super) settled: Vec<Settled>,
     warned: Vec<(u64, Vec<Warning>)>,
 }
 
@@ -250,10 +251,7 @@ impl Request {
             return;
         };
         for (number, result) in settled {
-            match result {
-                Ok(result) => self.tally.on_result(number, result),
-                Err(error) => self.tally.reject(number, error),
-            }
+            self.tally.on_settled(number, result);
         }
         for (number, warnings) in warned {
             self.warned.note(number, warnings);
@@ -301,17 +299,26 @@ async fn write_records(
     permit: Reservation,
 ) -> BatchResult {
     let numbers: Vec<u64> = records.iter().map(|(number, _)| *number).collect();
-    let all = |numbers: Vec<u64>, error: ApiError| -> Vec<Settled> {
-        let failed = |number| (number, Err(ApiError::new(error.code(), error.detail())));
-        numbers.into_iter().map(failed).collect()
-    };
     let is_deferred = !plan.keep_body && app.reloads.is_reloading();
-    let outcomes = match app.preparer.records(records, plan.times, plan.zone, is_deferred).await {
-        Ok(outcomes) => outcomes,
-        Err(error) => {
-            return BatchResult { settled: all(numbers, error), ..BatchResult::default() };
-        }
-    };
+    match app.preparer.records(records, plan.times, plan.zone, is_deferred).await {
+        Ok(outcomes) => write_prepared(app, outcomes, plan.keep_body, permit, plan.deadline).await,
+        Err(error) => BatchResult { settled: failed(numbers, &error), ..BatchResult::default() },
+    }
+}
+
+fn failed(numbers: Vec<u64>, error: &ApiError) -> Vec<Settled> {
+    let failed = |number| (number, Err(ApiError::new(error.code(), error.detail())));
+    numbers.into_iter().map(failed).collect()
+}
+
+/// Writes the messages that were prepared, and passes on the errors of the others.
+pub(super) async fn write_prepared(
+    app: &Arc<App>,
+    outcomes: Vec<Outcome>,
+    keep_body: bool,
+    permit: Reservation,
+    deadline: Instant,
+) -> BatchResult {
     let mut done = BatchResult::default();
     let mut carried = Vec::with_capacity(outcomes.len());
     let mut deliveries = Vec::with_capacity(outcomes.len());
@@ -319,8 +326,10 @@ async fn write_records(
         match outcome {
             Ok(PreparedMessage { prepared, uncompressed, warnings }) => {
                 carried.push(number);
-                deliveries
-                    .push(Delivery { uncompressed, ..Delivery::new(prepared, plan.keep_body) });
+                deliveries.push(match (&prepared.message, &prepared.body) {
+                    (Message::Upsert(_), None) => Delivery::if_unchanged(prepared),
+                    _ => Delivery { uncompressed, ..Delivery::new(prepared, keep_body) },
+                });
                 if !warnings.is_empty() {
                     done.warned.push((number, warnings));
                 }
@@ -328,16 +337,20 @@ async fn write_records(
             Err(error) => done.settled.push((number, Err(error))),
         }
     }
-    match write_in_own_task(app, deliveries, permit, plan.deadline).await {
+    let has_digests = deliveries.iter().any(|delivery| delivery.mode == Mode::Digest);
+    match write_in_own_task(app, deliveries, permit, deadline).await {
         Ok(results) => {
-            app.reloads.observe(&results);
+            // The listings that follow rejected digests have all changed.
+            if !has_digests {
+                app.reloads.observe(&results);
+            }
             done.settled.extend(carried.into_iter().zip(results.into_iter().map(Ok)));
         }
         // A panic, perhaps caused by one of the messages: report the whole batch as lost.
         Err(lost) if lost.is_panic() => resume_unwind(lost.into_panic()),
         Err(lost) => {
             let error = ApiError::new(Code::OutcomeUnknown, lost.to_string());
-            done.settled.extend(all(carried, error));
+            done.settled.extend(failed(carried, &error));
         }
     }
     done

@@ -4,6 +4,7 @@
 //!   [`response_length`] handles framing, and [`holding`] ties permits to responses.
 //! - Writes: [`writes`] for single listings, with preconditions in [`conditions`], and [`bulk`] for
 //!   many. Both read requests through [`body`], and [`bulk_memory`] accounts for decompression.
+//!   [`ingest`] takes the ingester's batches.
 //! - Reads: [`zips`] by ZIP, [`export`] by shard and [`listings`] by ID, all using [`rendering`].
 //! - Change streams: [`changes`] for standalone consumers and [`members`] for consumer groups.
 //!   [`group_restart`] repositions a group across split shards.
@@ -27,6 +28,7 @@ mod future_times;
 mod group_restart;
 pub(crate) mod groups;
 pub(crate) mod holding;
+mod ingest;
 pub(crate) mod listings;
 pub(crate) mod lists;
 pub(crate) mod members;
@@ -71,6 +73,7 @@ pub(crate) fn routes(app: Arc<App>) -> Router {
         .route("/v1/zips/{zip}/listings", get(zips::get))
         .route("/v1/listings", get(listings::compare).post(bulk::post))
         .route("/v1/listings/{id}", get(listings::get).put(writes::put).delete(writes::delete))
+        .route("/v1/ingest", post(ingest::post))
         .route("/v1/export", get(export::get))
         .route("/v1/quarantine", get(lists::quarantine).post(lists::put))
         .route(

@@ -99,7 +99,7 @@ fn route_of(request: &Request) -> Route {
     let path = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
     match (path, request.method()) {
         (Some("/v1/zips/{zip}/listings"), _) => Route::Zip,
-        (Some("/v1/listings"), &Method::POST) => Route::Bulk,
+        (Some("/v1/listings" | "/v1/ingest"), &Method::POST) => Route::Bulk,
         (Some("/v1/listings/{id}"), &Method::PUT | &Method::DELETE) => Route::Write,
         (Some("/v1/listings" | "/v1/listings/{id}"), _) => Route::Listing,
         (Some(_) | None, _) => Route::Other,

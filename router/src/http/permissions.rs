@@ -22,7 +22,7 @@ pub(crate) fn needs(method: &Method, path: &str) -> RequiredAccess {
         {
             Permission::Read
         }
-        (["v1", "listings"], &Method::POST)
+        (["v1", "listings" | "ingest"], &Method::POST)
         | (["v1", "listings", _], &Method::PUT | &Method::DELETE)
         | (["v1", "restore", "begin" | "batch" | "finish"], &Method::POST)
         | (["v1", "quarantine"], &Method::POST) => Permission::Write,
@@ -51,11 +51,12 @@ mod tests {
     #[test]
     fn every_route_requires_its_documented_permission() {
         use Permission::{Follow, Operate, Read, Write};
-        let rows: [(&str, &str, Permission); 31] = [
+        let rows: [(&str, &str, Permission); 32] = [
             ("GET", "/v1/zips/98103/listings", Read),
             ("HEAD", "/v1/listings/7", Read),
             ("GET", "/v1/listings", Read),
             ("POST", "/v1/listings", Write),
+            ("POST", "/v1/ingest", Write),
             ("PUT", "/v1/listings/7", Write),
             ("DELETE", "/v1/listings/7", Write),
             ("POST", "/v1/quarantine", Write),

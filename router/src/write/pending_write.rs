@@ -8,6 +8,7 @@
 use bytes::Bytes;
 use platbook_protocol::conditional::WriteKey;
 use platbook_protocol::coordination::{Answer, Coordination, Step, Verdict};
+use platbook_protocol::internal::IF_UNCHANGED;
 use platbook_protocol::level::Level;
 use platbook_protocol::listing::{Prepared, PreparedBody};
 use platbook_protocol::op::{Op, OpOutcome};
@@ -50,12 +51,20 @@ pub(crate) enum Mode {
     Immediate,
     /// It repeats the stored listing, to give it at least this revision.
     Republish(Revision),
+    /// It is an upsert without its body, and succeeds only if no row needs to be written.
+    Digest,
 }
 
 impl Delivery {
     /// Creates an unconditional delivery of a compressed message.
     pub(crate) fn new(prepared: Prepared, keep_body: bool) -> Delivery {
         Delivery { prepared, uncompressed: None, if_match: None, keep_body, mode: Mode::Plain }
+    }
+
+    /// Creates the delivery of an upsert that has no body.
+    pub(crate) fn if_unchanged(prepared: Prepared) -> Delivery {
+        let if_match = Some(IF_UNCHANGED);
+        Delivery { if_match, mode: Mode::Digest, ..Delivery::new(prepared, false) }
     }
 
     /// Adapts the message to the cluster's format level. Nodes of the first release do not support
@@ -121,6 +130,7 @@ pub(crate) struct PendingWrite {
     /// Whether the caller will resend the message, so that the router need not wait for other
     /// messages.
     is_resent: bool,
+    is_digest: bool,
     busy_tries: u8,
     /// Whether the last verdict was "busy".
     is_busy: bool,
@@ -138,7 +148,7 @@ impl PendingWrite {
         let Prepared { id, message, queued_at, body } = prepared;
         let admission = Admission { message, queued_at, floor: Revision(0), if_match, keep_body };
         let admission = match mode {
-            Mode::Plain | Mode::Immediate => admission,
+            Mode::Plain | Mode::Immediate | Mode::Digest => admission,
             Mode::Keyed(key) => admission.with_key(key),
             Mode::Republish(floor) => Admission { floor, ..admission },
         };
@@ -154,6 +164,7 @@ impl PendingWrite {
             maybe_applied: false,
             is_lost: false,
             is_resent: !keep_body || matches!(mode, Mode::Republish(_)),
+            is_digest: mode == Mode::Digest,
             busy_tries: 0,
             is_busy: false,
             last_failure: None,
@@ -326,6 +337,10 @@ impl PendingWrite {
                 self.release = Some(revision);
                 verdict
             }
+            // The register has the listing, but its row is missing.
+            Step::Write { revision, .. } if self.is_digest => {
+                Verdict::PreconditionFailed { revision }
+            }
             Step::Admit(_)
             | Step::CheckRow { .. }
             | Step::Write { .. }
@@ -359,6 +374,12 @@ impl PendingWrite {
                 self.coordination.start_over();
                 let reason = "a newer write to the listing is incomplete".into();
                 self.pause(Failure::Unknown { shard, reason })
+            }
+            // A conditional admission reports every repetition as a duplicate.
+            Verdict::Acknowledge { label: Label::Duplicate, revision, is_own } if self.is_digest => {
+                let verdict = Verdict::Acknowledge { label: Label::Unchanged, revision, is_own };
+                self.result = Some(WriteResult::Verdict(verdict));
+                Progress::Done
             }
             // The first attempt may have succeeded, and another write followed it.
             Verdict::PreconditionFailed { .. } if self.is_lost => {

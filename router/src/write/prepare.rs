@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use platbook_protocol::frame::{Compressor, Dictionary};
-use platbook_protocol::internal::DictionaryName;
+use platbook_protocol::internal::{DictionaryName, ListingDigest, QueueOrder};
 use platbook_protocol::listing::{
     Clocks, Listing, ListingError, Order, Parsed, Parser, Prepared, PreparedBody, Warning,
     WarningKind, Zone,
@@ -65,6 +65,27 @@ pub(crate) struct Rules {
 
 /// A record number with the record's JSON message or its read error.
 pub(crate) type Record = (u64, Result<Bytes, ApiError>);
+
+/// A message before it is prepared.
+#[derive(Debug)]
+pub(crate) enum Source {
+    /// A JSON message, or its read error.
+    Record(Result<Bytes, ApiError>),
+    /// A body as the queue delivered it.
+    Body(QueueOrder, Bytes),
+    /// An upsert without its listing.
+    Digest(QueueOrder, ListingDigest),
+}
+
+impl Source {
+    /// Returns the number of bytes that must be parsed.
+    fn bytes(&self) -> usize {
+        match self {
+            Source::Record(Ok(bytes)) | Source::Body(_, bytes) => bytes.len(),
+            Source::Record(Err(_)) | Source::Digest(..) => 0,
+        }
+    }
+}
 
 /// A parsed message and its warnings.
 #[derive(Debug)]
@@ -228,9 +249,21 @@ impl Preparer {
         zone: Option<Zone>,
         is_deferred: bool,
     ) -> Result<Vec<Outcome>, ApiError> {
+        let sources = records.into_iter().map(|(number, read)| (number, Source::Record(read)));
+        self.sources(sources.collect(), times, zone, is_deferred).await
+    }
+
+    /// Like [`Preparer::records`], for messages in any form. A digest yields an upsert that has no
+    /// body.
+    pub(crate) async fn sources(
+        &self,
+        records: Vec<(u64, Source)>,
+        times: Times,
+        zone: Option<Zone>,
+        is_deferred: bool,
+    ) -> Result<Vec<Outcome>, ApiError> {
         let dictionary = self.dictionaries.newest();
-        let contents = records.iter().filter_map(|(_, content)| content.as_ref().ok());
-        if contents.map(Bytes::len).sum::<usize>() <= INLINE_BYTES_MAX {
+        if records.iter().map(|(_, source)| source.bytes()).sum::<usize>() <= INLINE_BYTES_MAX {
             let (zone, dictionary) = (zone.as_ref(), dictionary.as_deref());
             return Ok(self.worker.records(records, times, zone, dictionary, is_deferred));
         }
@@ -253,7 +286,7 @@ impl Preparer {
 impl Worker {
     fn records(
         &self,
-        records: Vec<Record>,
+        records: Vec<(u64, Source)>,
         times: Times,
         zone: Option<&Zone>,
         dictionary: Option<&Dictionary>,
@@ -261,15 +294,24 @@ impl Worker {
     ) -> Vec<Outcome> {
         let numbers: Vec<u64> = records.iter().map(|(number, _)| *number).collect();
         let all = |compressor: &mut Compressor| {
-            let read = |(number, content): Record| {
-                let message = |bytes: Bytes| {
-                    let compress = match is_deferred {
-                        true => Compress::OnDemand(&bytes),
-                        false => Compress::Now(compressor),
-                    };
-                    alone(|| self.message(&bytes, times, zone, compress))
+            let read = |(number, source): (u64, Source)| {
+                let (order, bytes) = match source {
+                    Source::Record(Ok(bytes)) => (None, bytes),
+                    Source::Record(Err(error)) => return (number, Err(error)),
+                    Source::Body(order, bytes) => (Some(order), bytes),
+                    Source::Digest(order, digest) => {
+                        return (number, self.digest(order, digest, times, zone));
+                    }
                 };
-                (number, content.and_then(message))
+                let compress = match is_deferred {
+                    true => Compress::OnDemand(&bytes),
+                    false => Compress::Now(compressor),
+                };
+                let prepare = || match order {
+                    Some(order) => self.body(order, &bytes, times, zone, compress),
+                    None => self.message(&bytes, times, zone, compress),
+                };
+                (number, alone(prepare))
             };
             records.into_iter().map(read).collect()
         };
@@ -300,6 +342,35 @@ impl Worker {
                 Err(ApiError::new(Code::PointerMissing, detail))
             }
         }
+    }
+
+    /// Prepares a body that no ingester has read. Anything but a plain upsert needs the ingester,
+    /// which has the message's attributes and can follow a pointer.
+    fn body(
+        &self,
+        order: QueueOrder,
+        bytes: &[u8],
+        times: Times,
+        zone: Option<&Zone>,
+        compress: Compress<'_>,
+    ) -> Result<PreparedMessage, ApiError> {
+        let (Parsed::Upsert(listing), None) = self.parser.delivery(bytes).map_err(refused)? else {
+            return Err(ApiError::new(Code::NoListing, "only an upsert may be forwarded unread"));
+        };
+        let clocks = self.clocks(order.into(), times)?;
+        self.prepare(listing, clocks, zone, compress)
+    }
+
+    fn digest(
+        &self,
+        order: QueueOrder,
+        digest: ListingDigest,
+        times: Times,
+        zone: Option<&Zone>,
+    ) -> Result<PreparedMessage, ApiError> {
+        let clocks = self.clocks(order.into(), times)?;
+        let prepared = digest.prepare(clocks, zone.or(self.rules.time_zone.as_ref()));
+        Ok(PreparedMessage { prepared, uncompressed: None, warnings: Vec::new() })
     }
 
     /// Resolves the time zone of the modification time and compresses the listing.
@@ -402,7 +473,7 @@ fn refused(error: ListingError) -> ApiError {
 }
 
 /// Splits records into jobs of about `CHUNK_BYTES` each.
-fn chunks(records: Vec<Record>) -> Vec<Vec<Record>> {
+fn chunks(records: Vec<(u64, Source)>) -> Vec<Vec<(u64, Source)>> {
     let mut chunks = vec![Vec::new()];
     let mut bytes = 0;
     for record in records {
@@ -410,7 +481,7 @@ fn chunks(records: Vec<Record>) -> Vec<Vec<Record>> {
             chunks.push(Vec::new());
             bytes = 0;
         }
-        bytes += record.1.as_ref().map_or(0, Bytes::len);
+        bytes += record.1.bytes();
         chunks.last_mut().expect("there is always a last chunk").push(record);
     }
     chunks
@@ -436,7 +507,7 @@ mod tests {
 
     #[test]
     fn chunks_keep_every_record_in_order() {
-        let record = |number| (number, Ok(Bytes::from(vec![b'x'; 100_000])));
+        let record = |number| (number, Source::Record(Ok(Bytes::from(vec![b'x'; 100_000]))));
         let cut = chunks((0..10).map(record).collect());
         assert!(cut.len() > 2);
         let numbers: Vec<u64> = cut.iter().flatten().map(|(number, _)| *number).collect();

@@ -52,6 +52,14 @@ impl Tally {
         }
     }
 
+    /// Records the result of the message on `line`, or the error for which it was not written.
+    pub(crate) fn on_settled(&mut self, line: u64, result: Result<WriteResult, ApiError>) {
+        match result {
+            Ok(result) => self.on_result(line, result),
+            Err(error) => self.reject(line, error),
+        }
+    }
+
     /// Records that the results of a batch, including its line numbers, were lost.
     pub(crate) fn on_lost_batch(&mut self) {
         self.is_incomplete = true;

@@ -138,6 +138,11 @@ impl Parser {
         Parser { has_summaries: false, ..self }
     }
 
+    pub(crate) fn fingerprint(&self) -> u64 {
+        let FieldMap { id, zip, modified } = &self.fields;
+        crate::slot::hash([env!("CARGO_PKG_VERSION"), id, zip, modified].join("\0").as_bytes())
+    }
+
     fn summary_mapping(&self) -> Option<&Mapping> {
         self.has_summaries.then_some(&self.mapping)
     }

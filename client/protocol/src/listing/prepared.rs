@@ -8,7 +8,7 @@ use super::{LISTING_BYTES_MAX, Listing, ListingError, Summary, WrittenTime};
 use crate::frame::{Compressor, FrameHead};
 use crate::op::Body;
 use crate::register::{Message, Upsert, Version};
-use crate::{ListingId, TimeMs};
+use crate::{Digest, ListingId, TimeMs};
 
 /// The optional ordering fields of a bulk request line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -45,6 +45,19 @@ impl Clocks {
     fn order(&self) -> TimeMs {
         self.sequence.map_or(self.sent, TimeMs)
     }
+
+    /// Returns the version of an upsert. Without a modification time, the send time is used.
+    pub(crate) fn version(&self, modified: Option<WrittenTime>, digest: Digest) -> Version {
+        let own = WrittenTime { at: self.order(), zoneless: false };
+        let WrittenTime { at, zoneless } =
+            modified.filter(|_| self.sequence.is_none()).unwrap_or(own);
+        Version { modified: at, sent: self.order(), digest, zoneless }
+    }
+}
+
+/// Returns the modification time of the envelope, or else that of the listing.
+pub(crate) fn modified_of(listing: &Listing<'_>) -> Option<WrittenTime> {
+    listing.order.modified.map(|at| WrittenTime { at, zoneless: false }).or(listing.modified)
 }
 
 /// A message ready for the store. It has a body if and only if it is an upsert.
@@ -99,14 +112,7 @@ impl Prepared {
         clocks: Clocks,
         frame: Vec<u8>,
     ) -> (Prepared, Cow<'_, [u8]>) {
-        let given = listing.order.modified.map(|at| WrittenTime { at, zoneless: false });
-        let sent = WrittenTime { at: clocks.sent, zoneless: false };
-        let WrittenTime { at: modified, zoneless } = match clocks.sequence {
-            Some(sequence) => WrittenTime { at: TimeMs(sequence), zoneless: false },
-            None => given.or(listing.modified).unwrap_or(sent),
-        };
-        let version =
-            Version { modified, sent: clocks.order(), digest: listing.digest(), zoneless };
+        let version = clocks.version(modified_of(&listing), listing.digest());
         let prepared = Prepared {
             id: listing.id,
             message: Message::Upsert(Upsert { version, zip: listing.zip }),
