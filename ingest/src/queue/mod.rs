@@ -20,6 +20,7 @@ use aws_sdk_sqs::types::{
     DeleteMessageBatchRequestEntry, MessageSystemAttributeName, QueueAttributeName,
     SendMessageBatchRequestEntry,
 };
+use futures_util::TryFutureExt;
 use platbook_protocol::TimeMs;
 use platbook_server::Clock;
 
@@ -30,7 +31,7 @@ pub(crate) use receive::PollResponse;
 pub(crate) use unescape::check_against_serde;
 
 use objects::S3;
-use receive::TakeBody;
+use receive::with_body;
 use sdk::Service;
 
 use crate::config::QueueConfig;
@@ -130,8 +131,8 @@ impl QueueClient {
         wait_seconds: i32,
         visibility_seconds: u32,
     ) -> Result<PollResponse, QueueError> {
-        let body = TakeBody::default();
-        self.polls
+        let call = self
+            .polls
             .receive_message()
             .queue_url(&self.url)
             .max_number_of_messages(BATCH_ENTRIES_MAX as i32)
@@ -139,13 +140,8 @@ impl QueueClient {
             .visibility_timeout(visibility_seconds as i32)
             .message_system_attribute_names(MessageSystemAttributeName::SentTimestamp)
             .message_system_attribute_names(MessageSystemAttributeName::ApproximateReceiveCount)
-            .message_attribute_names("All")
-            .customize()
-            .interceptor(body.clone())
-            .send()
-            .await
-            .map_err(|e| QueueError::call("ReceiveMessage", &e))?;
-        body.into_response()
+            .message_attribute_names("All");
+        with_body(call.send().map_err(|e| QueueError::call("ReceiveMessage", &e))).await
     }
 
     /// Deletes up to ten messages by receipt handle and returns the failed entries by index.

@@ -4,8 +4,8 @@
 //! successful response before the SDK reads it. The caller can then reserve memory for the
 //! announced length, and the message bodies are decoded only once.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
 
 use aws_smithy_runtime_api::box_error::BoxError;
 use aws_smithy_runtime_api::client::interceptors::Intercept;
@@ -26,9 +26,15 @@ const ACTION: &str = "ReceiveMessage";
 /// Maximum response size: ten messages of 1 MiB, in which every byte takes a six-byte escape.
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
-/// An interceptor that keeps the unread body of a successful response.
-#[derive(Clone, Debug, Default)]
-pub(super) struct TakeBody(Arc<Mutex<Option<SdkBody>>>);
+tokio::task_local! {
+    /// The body that [`TakeBody`] has taken for the current poll. An interceptor that is passed with
+    /// each call would make the SDK merge its configuration each time.
+    static BODY: Cell<Option<SdkBody>>;
+}
+
+/// An interceptor that keeps the unread body of a successful response for [`with_body`].
+#[derive(Debug)]
+pub(super) struct TakeBody;
 
 impl Intercept for TakeBody {
     fn name(&self) -> &'static str {
@@ -44,17 +50,18 @@ impl Intercept for TakeBody {
         let response = context.response_mut();
         if response.status().is_success() {
             let body = std::mem::replace(response.body_mut(), SdkBody::from("{}"));
-            *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(body);
+            BODY.try_with(|slot| slot.set(Some(body)))?;
         }
         Ok(())
     }
 }
 
-impl TakeBody {
-    pub(super) fn into_response(self) -> Result<PollResponse, QueueError> {
-        let body = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
-        body.map(PollResponse).ok_or_else(|| QueueError::bad_response(ACTION, "it has no body"))
-    }
+/// Awaits a call of a client that has [`TakeBody`], and returns its response.
+pub(super) async fn with_body<T>(
+    call: impl Future<Output = Result<T, QueueError>>,
+) -> Result<PollResponse, QueueError> {
+    let body = BODY.scope(Cell::new(None), async { call.await.map(|_| BODY.with(Cell::take)) });
+    body.await?.map(PollResponse).ok_or_else(|| QueueError::bad_response(ACTION, "it has no body"))
 }
 
 /// A successful response whose body has not been read yet.
@@ -106,8 +113,15 @@ struct Message {
     receipt_handle: Option<String>,
     /// An index into the extracted bodies.
     body: Option<usize>,
-    attributes: Option<BTreeMap<String, Option<String>>>,
+    attributes: Option<SystemAttributes>,
     message_attributes: Option<BTreeMap<String, Option<Attribute>>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct SystemAttributes {
+    sent_timestamp: Option<String>,
+    approximate_receive_count: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -128,10 +142,10 @@ fn decode(json: &[u8]) -> Result<Vec<Received>, &'static str> {
     let outline: Outline = serde_json::from_slice(&outline).map_err(|_| MALFORMED)?;
     let convert = |message: Message| {
         let system = message.attributes.unwrap_or_default();
-        let number = |name: &str| system.get(name)?.as_ref()?.parse::<u64>().ok();
+        let number = |text: Option<String>| text?.parse::<u64>().ok();
         let text = |value: Attribute| value.string_value.or(value.binary_value).unwrap_or_default();
         let attributes = message.message_attributes.unwrap_or_default().into_iter();
-        let count = number("ApproximateReceiveCount").unwrap_or(1);
+        let count = number(system.approximate_receive_count).unwrap_or(1);
         Some(Received {
             message_id: message.message_id?,
             receipt_handle: message.receipt_handle?,
@@ -139,7 +153,7 @@ fn decode(json: &[u8]) -> Result<Vec<Received>, &'static str> {
                 Some(index) => std::mem::take(bodies.get_mut(index)?),
                 None => String::new(),
             },
-            sent: TimeMs(number("SentTimestamp")?),
+            sent: TimeMs(number(system.sent_timestamp)?),
             receive_count: u32::try_from(count).unwrap_or(u32::MAX),
             attributes: attributes.filter_map(|(name, value)| Some((name, text(value?)))).collect(),
         })

@@ -16,6 +16,7 @@ use aws_types::service_config::ServiceConfigKey;
 
 use super::POLL_WAIT_SECONDS;
 use super::endpoint::{Signer, signer};
+use super::receive::TakeBody;
 
 /// Timeout for establishing a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -121,20 +122,20 @@ fn dummy() -> Credentials {
 
 /// Settings of short calls.
 pub(super) fn calls(shared: &SdkConfig) -> Config {
-    with_timeout(shared, CALL_TIMEOUT)
+    with_timeout(shared, CALL_TIMEOUT).build()
 }
 
 /// Settings of long polls.
 pub(super) fn polls(shared: &SdkConfig) -> Config {
-    with_timeout(shared, POLL_TIMEOUT)
+    with_timeout(shared, POLL_TIMEOUT).interceptor(TakeBody).build()
 }
 
-fn with_timeout(shared: &SdkConfig, attempt: Duration) -> Config {
+fn with_timeout(shared: &SdkConfig, attempt: Duration) -> Builder {
     let timeouts = TimeoutConfig::builder()
         .connect_timeout(CONNECT_TIMEOUT)
         .operation_attempt_timeout(attempt)
         .build();
-    Builder::from(shared).timeout_config(timeouts).build()
+    Builder::from(shared).timeout_config(timeouts)
 }
 
 #[cfg(test)]

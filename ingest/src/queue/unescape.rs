@@ -4,6 +4,8 @@
 //! decoders handle each escape separately, which made them the ingester's largest cost. Everything
 //! other than the bodies is small and is left to `serde_json`.
 
+use std::cell::Cell;
+
 use wide::u8x16;
 
 /// The name of the field whose values are extracted, with its quotes.
@@ -12,12 +14,30 @@ const BODY: &[u8] = b"\"Body\"";
 const MESSAGE_DEPTH: usize = 3;
 /// Number of bytes that are examined at once.
 const WORD: usize = size_of::<u8x16>();
+/// The usual size of a full response without its bodies.
+const OUTLINE_BYTES: usize = 8 << 10;
+/// A larger scratch buffer is freed after use.
+const SCRATCH_BYTES_MAX: usize = 512 << 10;
+
+thread_local! {
+    /// Receives each decoded string. It is reused, because a new buffer would have to be zeroed.
+    static SCRATCH: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
 
 /// Returns the response with each body replaced by its index, and the bodies. Returns `None` if a
 /// string is malformed.
 pub(super) fn split_bodies(response: &[u8]) -> Option<(Vec<u8>, Vec<String>)> {
-    let (mut outline, mut bodies) = (Vec::new(), Vec::new());
-    let mut scratch = vec![0; response.len() + WORD];
+    let mut scratch = SCRATCH.take();
+    scratch.resize(scratch.len().max(response.len() + WORD), 0);
+    let split = split_with(response, &mut scratch);
+    if scratch.len() <= SCRATCH_BYTES_MAX {
+        SCRATCH.set(scratch);
+    }
+    split
+}
+
+fn split_with(response: &[u8], scratch: &mut [u8]) -> Option<(Vec<u8>, Vec<String>)> {
+    let (mut outline, mut bodies) = (Vec::with_capacity(OUTLINE_BYTES), Vec::new());
     let (mut at, mut depth, mut is_body) = (0, 0_usize, false);
     while let Some(&byte) = response.get(at) {
         if byte != b'"' {
@@ -31,7 +51,7 @@ pub(super) fn split_bodies(response: &[u8]) -> Option<(Vec<u8>, Vec<String>)> {
             at += 1;
             continue;
         }
-        let (read, written) = unescape(&response[at + 1..], &mut scratch)?;
+        let (read, written) = unescape(&response[at + 1..], scratch)?;
         let literal = &response[at..at + 1 + read];
         if is_body {
             outline.extend_from_slice(bodies.len().to_string().as_bytes());
