@@ -39,7 +39,15 @@ pub struct PostRequest {
 impl PostRequest {
     pub(crate) fn new(client: Client, lines: Bytes) -> PostRequest {
         let (sent, trace) = (clock::now(), HeaderMap::new());
-        PostRequest { client, lines, sent, is_resent: false, is_forwarded: false, zone: None, trace }
+        PostRequest {
+            client,
+            lines,
+            sent,
+            is_resent: false,
+            is_forwarded: false,
+            zone: None,
+            trace,
+        }
     }
 
     pub(crate) fn forwarded(self) -> PostRequest {

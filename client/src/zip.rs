@@ -4,23 +4,29 @@ mod lazy;
 mod summaries;
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures_core::Stream;
-use http::header::IF_NONE_MATCH;
+use http::header::{CONTENT_TYPE, IF_NONE_MATCH};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use hyper::body::Incoming;
 use platbook_protocol::{Zip, records};
 
 pub use self::lazy::{LazyRow, LazyRows};
 pub use self::summaries::{SummaryRow, SummaryRows};
-use crate::client::{Client, NDJSON};
+use crate::changes::Records;
+use crate::client::Client;
 use crate::error::{ArgumentError, Error};
 use crate::limits::STREAM_IDLE;
 use crate::lines::{LineBody, Lines};
 use crate::listing::Listing;
 use crate::token::Token;
 use crate::transport::{Call, escape};
+
+/// The router sends lines for a projection or a summary, as does a release without stored frames.
+const FRAMES_OR_LINES: HeaderValue =
+    HeaderValue::from_static("application/vnd.platbook.changes, application/x-ndjson;q=0.9");
 
 /// Filters, pagination and projection for a ZIP read. The default selects everything.
 #[derive(Clone, Debug, Default)]
@@ -120,22 +126,23 @@ impl ZipRead {
         self
     }
 
-    /// Streams the listings from a consistent snapshot.
+    /// Streams the listings from a consistent snapshot. Whole listings are transferred compressed,
+    /// as they are stored.
     pub async fn stream(self) -> Result<ZipListings, Error> {
-        let response = self.open(NDJSON, None).await?;
+        let response = self.open(FRAMES_OR_LINES, None).await?;
         Ok(ZipListings::new(response))
     }
 
     /// Streams the listings if the ZIP has changed since this [`ZipListings::etag`]. Otherwise
     /// returns `None`, which costs the store only one small read.
     pub async fn stream_if_changed(self, etag: &str) -> Result<Option<ZipListings>, Error> {
-        let response = self.open(NDJSON, Some(etag)).await?;
+        let response = self.open(FRAMES_OR_LINES, Some(etag)).await?;
         let is_unchanged = response.status() == StatusCode::NOT_MODIFIED;
         Ok((!is_unchanged).then(|| ZipListings::new(response)))
     }
 
-    /// Like [`ZipRead::stream`], but transfers the listings compressed, as they are stored, and
-    /// decompresses each only on request. This is the cheapest way to read a large ZIP.
+    /// Like [`ZipRead::stream`], but decompresses each listing only on request. This is the
+    /// cheapest way to read a large ZIP.
     ///
     /// ```no_run
     /// # async fn f(client: platbook_client::Client) -> Result<(), platbook_client::Error> {
@@ -154,9 +161,7 @@ impl ZipRead {
     /// does not support the format.
     pub async fn stream_lazy(self) -> Result<LazyRows, Error> {
         let response = self.open(HeaderValue::from_static(records::MEDIA_TYPE), None).await?;
-        let (parts, body) = response.into_parts();
-        let lines = LineBody::cut(body, Lines::records(), STREAM_IDLE);
-        Ok(LazyRows::new(ZipListings { headers: parts.headers, lines }))
+        Ok(LazyRows::new(ZipListings::of_records(response)))
     }
 
     /// Streams only each listing's ID, revision, price, status, size and location. The store does
@@ -234,12 +239,24 @@ impl ZipQuery {
 pub struct ZipListings {
     headers: HeaderMap,
     lines: LineBody,
+    /// The decoder, if the response consists of records instead of lines.
+    records: Option<Arc<Records>>,
 }
 
 impl ZipListings {
     pub(crate) fn new(response: Response<Incoming>) -> ZipListings {
+        if response.headers().get(CONTENT_TYPE).is_some_and(|name| name == records::MEDIA_TYPE) {
+            return ZipListings::of_records(response);
+        }
         let (parts, body) = response.into_parts();
-        ZipListings { headers: parts.headers, lines: LineBody::new(body, STREAM_IDLE) }
+        let lines = LineBody::new(body, STREAM_IDLE);
+        ZipListings { headers: parts.headers, lines, records: None }
+    }
+
+    fn of_records(response: Response<Incoming>) -> ZipListings {
+        let (parts, body) = response.into_parts();
+        let lines = LineBody::cut(body, Lines::records(), STREAM_IDLE);
+        ZipListings { headers: parts.headers, lines, records: Some(Records::new(true)) }
     }
 
     /// Returns the number of listings in the ZIP, ignoring filters and the limit.
@@ -286,8 +303,10 @@ impl Stream for ZipListings {
     type Item = Result<Listing, Error>;
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let line = self.get_mut().lines.poll_line(cx);
-        line.map(|line| line.map(|line| line.map(Listing::new)))
+        let ZipListings { lines, records, .. } = self.get_mut();
+        let Some(records) = records else { return lines.poll_line(cx).map_ok(Listing::new) };
+        lazy::poll_row(lines, records, cx)
+            .map(|row| Some(row?.and_then(|row| row.listing.decode())))
     }
 }
 

@@ -13,6 +13,7 @@ use platbook_protocol::{ListingId, Revision};
 use super::ZipListings;
 use crate::changes::{ListingSummary, Records};
 use crate::error::{Error, Source, source};
+use crate::lines::LineBody;
 use crate::listing::LazyListing;
 use crate::token::Token;
 
@@ -63,34 +64,43 @@ impl LazyRows {
     pub async fn try_next(&mut self) -> Result<Option<LazyRow>, Error> {
         std::future::poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await.transpose()
     }
-
-    fn decode(&mut self, record: &Bytes) -> Result<Option<LazyRow>, Source> {
-        Records::learn(&mut self.records, record)?;
-        let Some(Record::Change(row)) = Record::read(record).map_err(source)? else {
-            return Ok(None);
-        };
-        let summary = row.after.map(Summary::decode).transpose().map_err(source)?;
-        Ok(Some(LazyRow {
-            id: ListingId::try_new(row.id).map_err(source)?,
-            revision: row.revision,
-            summary: summary.map(ListingSummary::from).unwrap_or_default(),
-            listing: self.records.lazy(row.frame, record),
-        }))
-    }
 }
 
 impl Stream for LazyRows {
     type Item = Result<LazyRow, Error>;
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let this = self.get_mut();
-        while let Some(record) = ready!(this.response.lines.poll_line(cx)) {
-            let decode =
-                |record| this.decode(&record).map_err(|source| Error::BadAnswer { source });
-            if let Some(row) = record.and_then(decode).transpose() {
-                return Poll::Ready(Some(row));
-            }
-        }
-        Poll::Ready(None)
+        let LazyRows { response, records } = self.get_mut();
+        poll_row(&mut response.lines, records, cx)
     }
+}
+
+/// Polls for the next row of a body that is split into records.
+pub(super) fn poll_row(
+    body: &mut LineBody,
+    records: &mut Arc<Records>,
+    cx: &mut Context<'_>,
+) -> Poll<Option<Result<LazyRow, Error>>> {
+    while let Some(record) = ready!(body.poll_line(cx)) {
+        let decode =
+            |record| decode(records, &record).map_err(|source| Error::BadAnswer { source });
+        if let Some(row) = record.and_then(decode).transpose() {
+            return Poll::Ready(Some(row));
+        }
+    }
+    Poll::Ready(None)
+}
+
+fn decode(records: &mut Arc<Records>, record: &Bytes) -> Result<Option<LazyRow>, Source> {
+    Records::learn(records, record)?;
+    let Some(Record::Change(row)) = Record::read(record).map_err(source)? else {
+        return Ok(None);
+    };
+    let summary = row.after.map(Summary::decode).transpose().map_err(source)?;
+    Ok(Some(LazyRow {
+        id: ListingId::try_new(row.id).map_err(source)?,
+        revision: row.revision,
+        summary: summary.map(ListingSummary::from).unwrap_or_default(),
+        listing: records.lazy(row.frame, record),
+    }))
 }

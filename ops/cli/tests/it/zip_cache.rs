@@ -104,6 +104,8 @@ impl Model {
             assert_eq!((own.id, own.revision, own.summary), (row.id, row.revision, row.summary));
         }
         assert!(found == self.expected("view=full", min_price), "the binary format");
+        let whole = read().collect().await.expect("a response");
+        assert!(whole.iter().map(|one| one.json::<Value>().expect("JSON")).eq(found), "`collect`");
     }
 
     async fn change_and_check(&mut self, cluster: &Cluster) {
