@@ -12,11 +12,14 @@ import httpx
 
 from ._errors import BadResponse, Refused
 from ._json import Listing, decode_object, present, segment
+from ._records import MEDIA_TYPE
 from ._transport import NDJSON, Call, Transport
 
 IDS_MAX = 100
 # Proxies commonly limit a request line to 8 KiB.
 IDS_BYTES_MAX = 6_000
+# The router sends lines for a projection, as does a release without stored frames.
+FRAMES_OR_LINES = {"Accept": f"{MEDIA_TYPE}, {NDJSON};q=0.9"}
 
 
 @dataclass(frozen=True)
@@ -76,7 +79,7 @@ def _listings(count: int, body: bytes, _: httpx.Headers) -> list[Listing | None]
 def iter_zip(
     router: Transport, zip_code: str, params: Mapping[str, Any]
 ) -> Generator[Listing, None, None]:
-    call = Call("GET", f"/v1/zips/{segment(zip_code)}/listings", params, {"Accept": NDJSON})
+    call = Call("GET", f"/v1/zips/{segment(zip_code)}/listings", params, FRAMES_OR_LINES)
     with closing(router.lines(call)) as lines:
         for line in lines:
             try:

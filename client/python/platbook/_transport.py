@@ -8,6 +8,7 @@ from typing import Any, TypeVar
 
 import httpx
 
+from . import _records
 from ._connections import Connections, log
 from ._errors import BadResponse, BrokenStream, InvalidArgument, PlatbookError
 from ._json import MALFORMED, decode_object
@@ -70,12 +71,13 @@ class Transport:
             self.attempt(call, lambda *_: None, Retry(min(self.deadline_s, CONNECT_TIMEOUT_S)))
 
     def lines(self, call: Call) -> Generator[bytes, None, None]:
-        """Streams the lines of a response. Only opening it is retried."""
+        """Streams the lines of a response, or its stored listings. Only opening it is retried."""
         index, response = self._repeat(
             lambda retry: self._open(call, retry, is_stream=True), tracks_doubt=False
         )
+        is_binary = response.headers.get("Content-Type") == _records.MEDIA_TYPE
         try:
-            yield from split_lines(response.iter_bytes())
+            yield from (_records.listings if is_binary else split_lines)(response.iter_bytes())
         except httpx.RequestError as error:
             raise self._lost(index, error) from error
         finally:

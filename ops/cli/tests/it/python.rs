@@ -29,6 +29,11 @@ fn the_client_reports_the_right_outcome_for_scripted_responses() {
 }
 
 #[test]
+fn stored_listings_are_decoded() {
+    run("test_records");
+}
+
+#[test]
 fn the_client_and_its_wheel_work_with_real_processes() {
     run("test_api");
 }
