@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt, stream};
+use platbook_protocol::Zip;
 use platbook_protocol::frame::Dictionary;
 use platbook_protocol::problem::Code;
 use platbook_server::internal::contained;
@@ -78,6 +79,11 @@ impl Rendering {
     /// Sends listings as stored frames instead of text.
     pub(super) fn with_frames(self, frames: Option<FrameWriter>) -> Rendering {
         Rendering { frames, ..self }
+    }
+
+    /// Caches the selected fields of each listing, which must be in `zip`.
+    pub(super) fn with_cache(self, zip: Zip) -> Rendering {
+        Rendering { renderer: self.renderer.with_cache(&self.app.cache, zip), ..self }
     }
 
     /// Sets whether summaries are sent in place of the listings.

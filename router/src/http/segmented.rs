@@ -142,6 +142,7 @@ impl Segmented {
             return Ok(Segment { bytes: exact(records), dictionaries, ..segment });
         }
         let renderer = Renderer::new(query.format, query.fields.clone(), []);
+        let renderer = renderer.with_cache(&app.cache, self.zip);
         let renderer =
             with_dictionaries(app, renderer.with_summaries(query.is_summary), &rows).await?;
         let [_, separator, _] = query.format.punctuation();

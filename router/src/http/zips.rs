@@ -315,6 +315,7 @@ impl ZipRead {
         let ZipQuery { format, fields, encoding, .. } = &self.query;
         let frames = self.query.is_binary.then(|| FrameWriter::new(self.shard, self.zip));
         Ok(Rendering::try_new(self.app.clone(), *format, fields.clone(), *encoding)?
+            .with_cache(self.zip)
             .with_summaries(self.query.is_summary)
             .with_frames(frames))
     }

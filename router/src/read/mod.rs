@@ -7,7 +7,7 @@
 //!    give it [priority](crate::read_priority).
 //! 4. [`render`] decompresses and formats rows, [`fields`] projects them and [`encoding`] applies
 //!    gzip or zstd. Large chunks are processed off the async runtime. [`frames`] and [`summary`]
-//!    skip decompression altogether.
+//!    skip decompression altogether, as do cached [`projections`].
 //! 5. [`stream`] is a response body with backpressure, and [`whole`] is an in-memory body.
 //!
 //! [`by_id`] reads listings by ID, and [`lists`] reads the quarantine and the suspects.
@@ -22,6 +22,7 @@ pub(crate) mod frames;
 pub(crate) mod gzip;
 pub(crate) mod lists;
 pub(crate) mod open;
+pub(crate) mod projections;
 pub(crate) mod query;
 pub(crate) mod render;
 pub(crate) mod scan;

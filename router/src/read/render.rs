@@ -4,9 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use platbook_protocol::Zip;
 use platbook_protocol::frame::{Decompressor, Dictionary, FrameError, FrameHead};
 
+use super::cache::Cache;
 use super::fields::Fields;
+use super::projections::Projections;
 use super::scan::ScannedRow;
 use super::summary;
 
@@ -59,6 +62,7 @@ pub(crate) struct Renderer {
     decompressor: Decompressor,
     format: Format,
     fields: Option<Fields>,
+    projections: Option<Projections>,
     is_summary: bool,
 }
 
@@ -73,7 +77,13 @@ impl Renderer {
         for dictionary in dictionaries {
             decompressor.add(dictionary);
         }
-        Renderer { decompressor, format, fields, is_summary: false }
+        Renderer { decompressor, format, fields, projections: None, is_summary: false }
+    }
+
+    /// Reuses and stores the selected fields of each listing, which must be in `zip`.
+    pub(crate) fn with_cache(self, cache: &Arc<Cache>, zip: Zip) -> Renderer {
+        let projections = self.fields.as_ref().map(|own| Projections::new(cache.clone(), zip, own));
+        Renderer { projections, ..self }
     }
 
     /// Sets whether summaries are rendered in place of the listings.
@@ -146,10 +156,16 @@ impl Renderer {
         let Some(fields) = &self.fields else {
             return self.decompressor.decompress_into(&row.frame, out);
         };
-        scratch.clear();
-        self.decompressor.decompress_into(&row.frame, scratch)?;
-        fields.project(scratch, out);
-        Ok(())
+        let mut project = |out: &mut Vec<u8>| {
+            scratch.clear();
+            self.decompressor.decompress_into(&row.frame, scratch)?;
+            fields.project(scratch, out);
+            Ok(())
+        };
+        match &self.projections {
+            Some(projections) => projections.append(row, out, project),
+            None => project(out),
+        }
     }
 }
 

@@ -41,7 +41,11 @@ enum View {
     Whole,
     /// Whole listings in the encodings that a browser accepts.
     Compressed,
+    /// Whole listings through the client library.
+    Client,
     Fields,
+    /// Fields in a list that the router has never seen.
+    NewFields,
     Summary,
 }
 
@@ -57,13 +61,15 @@ enum Case {
     ManyReaders,
 }
 
-const CASES: [(&str, Case); 9] = [
+const CASES: [(&str, Case); 11] = [
     ("zip_after_write_cpu_us", Case::AfterWrite(View::Whole)),
     ("zip_browser_after_write_cpu_us", Case::AfterWrite(View::Compressed)),
     ("zip_uncached_cpu_us", Case::Uncached(View::Whole)),
+    ("zip_client_uncached_cpu_us", Case::Uncached(View::Client)),
     ("zip_browser_uncached_cpu_us", Case::Uncached(View::Compressed)),
     ("fields_after_write_cpu_us", Case::AfterWrite(View::Fields)),
     ("fields_uncached_cpu_us", Case::Uncached(View::Fields)),
+    ("new_fields_uncached_cpu_us", Case::Uncached(View::NewFields)),
     ("summary_uncached_cpu_us", Case::Uncached(View::Summary)),
     ("by_id_one_reader_cpu_us", Case::OneReader),
     ("by_id_16_readers_per_second", Case::ManyReaders),
@@ -252,16 +258,24 @@ impl Run<'_> {
         let (zip, rows) = (workload::large_zip(0).to_string(), self.workload.large_zip_listings());
         self.requests += 1;
         let mut query = Vec::new();
+        // Every listing matches, but each limit has its own cached responses.
+        let max_price = 1_000_000_000 + self.requests as u64;
         match is_uncached {
-            // Every listing matches, but each limit has its own cache entries.
-            true => query.push(format!("max_price={}", 1_000_000_000 + self.requests)),
+            true => query.push(format!("max_price={max_price}")),
             false => self.write(system, &[self.requests * 7_919 % rows]).await?,
         }
         query.extend((view == View::Fields).then(|| format!("fields={}", FIELDS.join(","))));
+        let absent = self.requests;
+        let new_fields = || format!("fields={},Absent{absent}", FIELDS.join(","));
+        query.extend((view == View::NewFields).then(new_fields));
         query.extend((view == View::Summary).then(|| "view=summary".to_string()));
         let found = match system {
             Reader::Postgres(table) => {
-                table.zip(&zip, matches!(view, View::Whole | View::Compressed)).await?.rows
+                let is_whole = matches!(view, View::Whole | View::Compressed | View::Client);
+                table.zip(&zip, is_whole).await?.rows
+            }
+            Reader::Platbook(_) if view == View::Client => {
+                self.store.client().zip(zip).max_price(max_price).collect().await?.len()
             }
             Reader::Platbook(http) | Reader::Gateway(http, _) => {
                 let path = format!("/v1/zips/{zip}/listings?{}", query.join("&"));
