@@ -67,12 +67,18 @@ impl ListingDigest {
     /// Hashes a listing.
     pub fn of(listing: &Listing<'_>) -> ListingDigest {
         let modified = prepared::modified_of(listing).map(|time| (time.at, time.zoneless));
-        ListingDigest { id: listing.id.clone(), zip: listing.zip, modified, digest: listing.digest() }
+        ListingDigest {
+            id: listing.id.clone(),
+            zip: listing.zip,
+            modified,
+            digest: listing.digest(),
+        }
     }
 
     /// Returns the message that the whole listing would produce, without a body.
     pub fn prepare(self, clocks: Clocks, zone: Option<&Zone>) -> Prepared {
-        let modified = self.modified.map(|(at, zoneless)| WrittenTime { at, zoneless }.in_zone(zone));
+        let modified =
+            self.modified.map(|(at, zoneless)| WrittenTime { at, zoneless }.in_zone(zone));
         let version = clocks.version(modified, self.digest);
         let message = Message::Upsert(Upsert { version, zip: self.zip });
         Prepared { id: self.id, message, queued_at: clocks.sent, body: None }

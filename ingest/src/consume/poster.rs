@@ -184,9 +184,8 @@ async fn post(ingest: &Ingest, outlets: &Downstream, batch: Vec<Pending>) -> Vec
         return Vec::new();
     };
     // A line has the final word, so that a rejection never depends on the form.
-    let is_final = |(pending, verdict): &(Pending, Verdict)| {
-        is_line(pending) || *verdict == Verdict::Done
-    };
+    let is_final =
+        |(pending, verdict): &(Pending, Verdict)| is_line(pending) || *verdict == Verdict::Done;
     let (settled, returned): (Vec<_>, Vec<_>) = batch.into_iter().zip(verdicts).partition(is_final);
     let (batch, verdicts) = settled.into_iter().unzip();
     settle(ingest, outlets, batch, verdicts).await;

@@ -82,5 +82,8 @@ fn decode(app: &App, bytes: &Bytes) -> Result<Vec<(u64, Source)>, ApiError> {
 }
 
 fn incompatible(cause: &str) -> ApiError {
-    ApiError::new(Code::UnsupportedMediaType, format!("{cause}; post lines to /v1/listings instead"))
+    ApiError::new(
+        Code::UnsupportedMediaType,
+        format!("{cause}; post lines to /v1/listings instead"),
+    )
 }

@@ -376,7 +376,9 @@ impl PendingWrite {
                 self.pause(Failure::Unknown { shard, reason })
             }
             // A conditional admission reports every repetition as a duplicate.
-            Verdict::Acknowledge { label: Label::Duplicate, revision, is_own } if self.is_digest => {
+            Verdict::Acknowledge { label: Label::Duplicate, revision, is_own }
+                if self.is_digest =>
+            {
                 let verdict = Verdict::Acknowledge { label: Label::Unchanged, revision, is_own };
                 self.result = Some(WriteResult::Verdict(verdict));
                 Progress::Done

@@ -8,6 +8,11 @@ use std::time::Duration;
 use http::Method;
 use platbook_chaos_tests::operator::oracle::{self, Expected};
 use platbook_chaos_tests::operator::{Chance, timestamp};
+use platbook_protocol::TimeMs;
+use platbook_protocol::internal::{
+    FORWARD_PATH, Forwarded, ListingDigest, QueueOrder, encode_forwarded, fingerprint,
+};
+use platbook_protocol::listing::{Parsed, Parser};
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -26,6 +31,8 @@ const VISIBLE_AFTER_MS: u64 = 2_000;
 const REDELIVERY_PER_MILLE: u64 = 100;
 /// Probability, per mille, that the ingester crashes during a batch and loses its state.
 const CRASH_PER_MILLE: u64 = 30;
+/// Probability, per mille, that a batch is first sent as digests and unread bodies.
+const FORWARD_PER_MILLE: u64 = 500;
 /// The error of the provider's clock in a few messages, which exceeds the allowed skew.
 const PROVIDER_ERROR_MS: u64 = 365 * 24 * 60 * 60 * 1_000;
 const FIRST_ZIP: u64 = 70_000;
@@ -154,7 +161,7 @@ pub(crate) async fn ingest(feed: Rc<Feed>, phase: Phase, plan: Plan, number: u64
     let mut rng = Chance::new(plan.seed, &format!("ingester {number}"));
     let mut http = Http::to(router);
     while !phase.is_finished() {
-        let batch = feed.receive(&mut rng, plan.batch_max);
+        let mut batch = feed.receive(&mut rng, plan.batch_max);
         if batch.is_empty() {
             sleep(Duration::from_millis(20)).await;
             continue;
@@ -164,7 +171,14 @@ pub(crate) async fn ingest(feed: Rc<Feed>, phase: Phase, plan: Plan, number: u64
             http = Http::to(format!("router{}:8080", 1 + rng.below(plan.routers)));
             continue;
         }
-        let done = post(&feed, &mut http, &batch).await;
+        let mut done = Vec::new();
+        if rng.happens(FORWARD_PER_MILLE) {
+            done = forward(&feed, &mut http, &mut rng, &batch).await;
+            batch.retain(|number| !done.contains(number));
+        }
+        if !batch.is_empty() {
+            done.extend(post(&feed, &mut http, "/v1/listings", lines(&feed, &batch), &batch).await);
+        }
         done.iter().for_each(|number| feed.delete(&mut rng, *number));
         if done.is_empty() {
             sleep(Duration::from_millis(100)).await;
@@ -172,21 +186,57 @@ pub(crate) async fn ingest(feed: Rc<Feed>, phase: Phase, plan: Plan, number: u64
     }
 }
 
-/// Sends a batch and returns the messages that the store acknowledged.
-async fn post(feed: &Feed, http: &mut Http, batch: &[usize]) -> Vec<usize> {
+fn lines(feed: &Feed, batch: &[usize]) -> Vec<u8> {
     let line = |number: &usize| {
         let (body, sent) = &feed.messages.borrow()[*number];
         format!("{body},\"sent\":{sent}}}\n")
     };
-    let body: String = batch.iter().map(line).collect();
+    batch.iter().map(line).collect::<String>().into()
+}
+
+/// Sends most upserts as digests and the other messages unread. Returns those that the store
+/// acknowledged.
+async fn forward(feed: &Feed, http: &mut Http, rng: &mut Chance, batch: &[usize]) -> Vec<usize> {
+    let message = |number: &usize| {
+        let (body, sent) = &feed.messages.borrow()[*number];
+        (format!("{body}}}"), QueueOrder { sent: TimeMs(*sent), sequence: None })
+    };
+    let (parser, messages) = (Parser::default(), batch.iter().map(message).collect::<Vec<_>>());
+    let forms = messages.iter().map(|(body, order)| match parser.message(body.as_bytes()) {
+        Ok(Parsed::Upsert(listing)) if rng.below(4) > 0 => {
+            Forwarded::Digest(*order, ListingDigest::of(&listing))
+        }
+        _ => Forwarded::Body(*order, body.as_bytes()),
+    });
+    let forms: Vec<Forwarded<'_>> = forms.collect();
+    let body = encode_forwarded(fingerprint(&parser), forms.clone(), 0);
+    let done = post(feed, http, FORWARD_PATH, body, batch).await;
+    for (number, form) in batch.iter().zip(forms) {
+        if done.contains(number) && matches!(form, Forwarded::Digest(..)) {
+            feed.recorder.reached("digest acknowledged");
+        }
+    }
+    done
+}
+
+/// Sends a batch and returns the messages that the store acknowledged.
+async fn post(
+    feed: &Feed,
+    http: &mut Http,
+    path: &str,
+    body: Vec<u8>,
+    batch: &[usize],
+) -> Vec<usize> {
+    let is_binary = path == FORWARD_PATH;
     let headers = [
-        ("content-type", "application/x-ndjson"),
+        (
+            "content-type",
+            if is_binary { "application/octet-stream" } else { "application/x-ndjson" },
+        ),
         ("platbook-resend", "promised"),
         ("x-deadline-ms", DEADLINE_MS),
     ];
-    let Ok(response) =
-        http.call(Method::POST, "/v1/listings", &headers, body, REQUEST_TIMEOUT).await
-    else {
+    let Ok(response) = http.call(Method::POST, path, &headers, body, REQUEST_TIMEOUT).await else {
         return Vec::new();
     };
     let said = response.json();

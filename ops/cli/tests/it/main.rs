@@ -13,6 +13,7 @@ mod copies;
 mod credentials;
 mod debug;
 mod demo;
+mod digests;
 mod disk;
 mod doctor;
 mod efficiency;
@@ -41,6 +42,8 @@ mod renewal;
 mod repairs;
 mod retention;
 mod rewind;
+#[path = "../../../../client/tests/it/scripted.rs"]
+mod scripted;
 mod setup;
 mod splits;
 mod start;

@@ -130,6 +130,7 @@ def listings():
     lines = '{"ListingKey":"B1","PostalCode":"98103"}\n{"ListingKey":"B2","ListPrice":"?"}\n{'
     ask("POST", "/v1/listings", body=lines)
     ask("POST", "/v1/listings", 400, body="{", headers={"X-Deadline-Ms": None})
+    ask("POST", "/v1/ingest", 415, body=lines)
     bulk = ask("POST", "/v1/listings", body=[home], headers={"Platbook-Resend": "promised"})
     assert bulk.json()["rejected"] == [], bulk.text
     found = ask("GET", "/v1/listings", query="?ids=A1,A9&fields=ListPrice,ListingKey").json()
@@ -260,6 +261,8 @@ operations = [
     for item in description["paths"].values()
     for method, operation in item.items()
     if method in ("get", "put", "post", "delete")
+    # Only an ingester can build such a request; `digests.rs` covers it.
+    and not operation.get("x-internal")
 ]
 missing = set(operations) - succeeded
 assert not missing, f"never answered with success: {sorted(missing)}"

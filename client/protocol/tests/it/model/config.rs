@@ -62,6 +62,8 @@ pub(crate) enum Mutation {
     OnlyTheTargetIsWritten,
     /// A row that keeps its body gets a new revision without a change event.
     SameBodyIsNoChange,
+    /// A message that repeats the register's listing is acknowledged without checking the row.
+    UnchangedIsNotChecked,
     /// The repair leaves future times in the register.
     FutureIsKept,
     /// The repair lowers future times below those of earlier messages.
@@ -102,6 +104,8 @@ pub(crate) struct Config {
     pub(crate) reads: u8,
     /// Whether a read may fetch the row of any ZIP before the register.
     pub(crate) guesses: bool,
+    /// Whether an upsert may also be delivered without its body.
+    pub(crate) digests: bool,
     /// How far the clock of the register's shard lags behind the row shards.
     pub(crate) lag_ms: u64,
     pub(crate) mutation: Option<Mutation>,
@@ -129,6 +133,7 @@ impl Config {
             crashes: true,
             reads: 0,
             guesses: false,
+            digests: false,
             lag_ms: 0,
             mutation: None,
             final_states: Vec::new(),
@@ -155,6 +160,10 @@ impl Config {
 
     pub(crate) fn guesses(self) -> Config {
         Config { guesses: true, ..self }
+    }
+
+    pub(crate) fn digests(self) -> Config {
+        Config { digests: true, ..self }
     }
 
     pub(crate) fn at_once(self, zips_here: usize) -> Config {
@@ -196,6 +205,11 @@ impl Config {
 
     pub(crate) fn has(&self, mutation: Mutation) -> bool {
         self.mutation == Some(mutation)
+    }
+
+    pub(crate) fn may_send_digest(&self, index: usize) -> bool {
+        let Sending { message, hold } = self.sendings[index];
+        self.digests && !hold && matches!(message, Message::Upsert(_))
     }
 
     pub(crate) fn has_future_times(&self) -> bool {

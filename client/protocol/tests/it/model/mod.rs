@@ -78,6 +78,18 @@ fn equal_bodies_hold() {
 }
 
 #[test]
+fn digests_hold() {
+    must_hold(a_move().digests());
+    must_hold(a_move().digests().repeats().ticks(0));
+    must_hold(copies_with_another_sent().digests().copies(0));
+    must_hold(copies_with_another_sent().digests().hold(0).copies(0).ticks(0));
+    must_hold(back_with_the_same_body().digests().copies(0).ticks(0));
+    must_hold(recreated().digests().collects().copies(0));
+    let config = copies_with_another_sent().digests().without(Mutation::UnchangedIsNotChecked);
+    must_break(config, &[Violation::AcknowledgedIsLost]);
+}
+
+#[test]
 fn plain_puts_hold() {
     must_hold(a_move().hold(0).hold(1));
     must_hold(same_body_again().hold(2).copies(0));
@@ -150,6 +162,7 @@ fn larger_configurations_hold() {
         must_hold(scenario.clone().reads(1).copies(0));
         must_hold(scenario.clone().reads(2).ticks(0));
         must_hold(scenario.clone().queue_time());
+        must_hold(scenario.clone().digests().copies(0));
         must_hold(scenario.clone().at_once(1).copies(0));
         must_hold(scenario.clone().at_once(3));
         must_hold(scenario.clone().routers(3).copies(0));

@@ -17,7 +17,7 @@ impl World {
         let before = self.register.revision;
         let context = self.context(config);
         let mut admitted = self.register.admit(admission, &context);
-        if admitted.decision != Decision::TooOld {
+        if !matches!(admitted.decision, Decision::TooOld | Decision::PreconditionFailed { .. }) {
             for (i, sending) in config.sendings.iter().enumerate() {
                 self.admitted |= u8::from(sending.message == admission.message) << i;
             }
@@ -77,6 +77,7 @@ impl World {
             Message::Delete { .. } => true,
         };
         let pretend = (config.has(Mutation::StaleIsNotChecked) && superseded)
+            || (config.has(Mutation::UnchangedIsNotChecked) && !superseded)
             || (config.has(Mutation::SameBodyCountsAsWritten) && body_of(row) == Some(digest));
         if pretend { Some(Row::Live { revision, digest }) } else { row }
     }

@@ -2,6 +2,7 @@
 //! action is one atomic step of one actor.
 
 use platbook_protocol::coordination::{Answer, Coordination, Step, Verdict};
+use platbook_protocol::internal::IF_UNCHANGED;
 use platbook_protocol::read_by_id::{ReadById, ReadStep};
 use platbook_protocol::register::{Admission, Register};
 use platbook_protocol::row::{self, Row};
@@ -48,6 +49,11 @@ pub(crate) enum Violation {
 pub(crate) enum Action {
     /// A router takes a message and admits it.
     Deliver {
+        router: u8,
+        message: u8,
+    },
+    /// A router takes an upsert without its body and admits it.
+    DeliverDigest {
         router: u8,
         message: u8,
     },
@@ -104,6 +110,7 @@ pub(crate) enum DeliveryState {
 pub(crate) struct Carrier {
     pub(crate) message: u8,
     pub(crate) coordination: Coordination,
+    is_digest: bool,
     /// Only with [`Mutation::EraseBeforeWrite`].
     early: Vec<Zip>,
 }
@@ -191,9 +198,12 @@ impl World {
                 }
             } else if std::mem::take(&mut idle) {
                 // Idle routers are interchangeable.
-                let deliverable =
-                    (0..config.sendings.len()).filter(|i| self.may_deliver(config, *i));
-                actions.extend(deliverable.map(|i| Action::Deliver { router, message: i as u8 }));
+                for i in (0..config.sendings.len()).filter(|i| self.may_deliver(config, *i)) {
+                    let message = i as u8;
+                    actions.push(Action::Deliver { router, message });
+                    let digest = Action::DeliverDigest { router, message };
+                    actions.extend(config.may_send_digest(i).then_some(digest));
+                }
             }
         }
         for message in (0..config.sendings.len()).filter(|i| self.may_deliver(config, *i)) {
@@ -247,7 +257,10 @@ impl World {
     pub(crate) fn act(&mut self, config: &Config, action: Action) -> Result<(), Violation> {
         let clock = self.clock();
         match action {
-            Action::Deliver { router, message } => self.deliver(config, router, message)?,
+            Action::Deliver { router, message } => self.deliver(config, router, message, false)?,
+            Action::DeliverDigest { router, message } => {
+                self.deliver(config, router, message, true)?
+            }
             Action::DeliverAtOnce { message, is_heard } => {
                 self.deliver_at_once(config, message, is_heard)?;
             }
@@ -294,9 +307,17 @@ impl World {
         Ok(())
     }
 
-    fn deliver(&mut self, config: &Config, router: u8, message: u8) -> Result<(), Violation> {
-        let coordination = Coordination::new(self.take_delivery(config, message));
-        let carrier = Carrier { message, coordination, early: Vec::new() };
+    fn deliver(
+        &mut self,
+        config: &Config,
+        router: u8,
+        message: u8,
+        is_digest: bool,
+    ) -> Result<(), Violation> {
+        let if_match = is_digest.then_some(IF_UNCHANGED);
+        let coordination =
+            Coordination::new(Admission { if_match, ..self.take_delivery(config, message) });
+        let carrier = Carrier { message, coordination, is_digest, early: Vec::new() };
         self.routers[usize::from(router)] = Some(carrier);
         self.step(config, router)
     }
@@ -349,6 +370,12 @@ impl World {
         carrier.coordination.on(response).expect("the world answers what was asked");
         let message = usize::from(carrier.message);
         match carrier.coordination.next() {
+            // The digest is rejected, and the message stays in the queue to be sent whole.
+            Step::Finished(Verdict::PreconditionFailed { .. }) | Step::Write { .. }
+                if carrier.is_digest =>
+            {
+                Ok(())
+            }
             // The verdict was already reported.
             Step::Finished(_) if matches!(step, Step::Release { .. }) => Ok(()),
             Step::Finished(verdict) => self.conclude(message, verdict),
