@@ -1,6 +1,7 @@
 //! Fuzzing entry points for the router's query parsers.
 
 use axum::http::{HeaderMap, HeaderValue, Uri, header};
+use platbook_protocol::internal::decode_forwarded;
 
 use crate::changes::query::ChangesQuery;
 use crate::groups::access::UNRESTRICTED;
@@ -11,7 +12,9 @@ use crate::read::query::ZipQuery;
 
 /// Uses the first line of `input` as the content negotiation headers, and parses the rest as a ZIP
 /// query, a change stream query, a group member query, a JSON body and a listing to project.
+/// All of `input` is also decoded as an ingester's batch.
 pub fn query(input: &[u8]) {
+    drop(decode_forwarded(input));
     let Ok(text) = std::str::from_utf8(input) else { return };
     let (accept, query) = text.split_once('\n').unwrap_or(("", text));
     let Ok(uri) = Uri::try_from(format!("/v1/changes?{query}")) else { return };

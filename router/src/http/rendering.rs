@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt, stream};
-use platbook_protocol::Zip;
 use platbook_protocol::frame::Dictionary;
 use platbook_protocol::problem::Code;
 use platbook_server::internal::contained;
@@ -18,6 +17,7 @@ use crate::read::encoding::{Encoder, Encoding};
 use crate::read::fields::Fields;
 use crate::read::frames::{FrameWriter, dictionaries_of};
 use crate::read::open::OpenScan;
+use crate::read::projections::Projections;
 use crate::read::render::{Format, RenderError, Renderer, raw_bytes};
 use crate::read::scan::{ScanError, ScannedRow};
 use crate::read::stream::{Pump, StreamError};
@@ -81,9 +81,9 @@ impl Rendering {
         Rendering { frames, ..self }
     }
 
-    /// Caches the selected fields of each listing, which must be in `zip`.
-    pub(super) fn with_cache(self, zip: Zip) -> Rendering {
-        Rendering { renderer: self.renderer.with_cache(&self.app.cache, zip), ..self }
+    /// Reuses and stores the selected fields of each listing.
+    pub(super) fn with_projections(self, projections: Option<Projections>) -> Rendering {
+        Rendering { renderer: self.renderer.with_projections(projections), ..self }
     }
 
     /// Sets whether summaries are sent in place of the listings.

@@ -19,6 +19,7 @@ use crate::read::etag::ZipVersion;
 use crate::read::frames::{self, FrameWriter};
 use crate::read::gzip::{self, Checksum};
 use crate::read::open::OpenScan;
+use crate::read::projections::Projections;
 use crate::read::query::ZipQuery;
 use crate::read::render::{Renderer, raw_bytes};
 use crate::read::scan::{Scanned, ScannedRow, UNKNOWN_RANGE};
@@ -38,6 +39,7 @@ pub(super) struct Segmented {
     pub(super) app: Arc<App>,
     pub(super) query: ZipQuery,
     pub(super) keys: Keys,
+    pub(super) projections: Option<Projections>,
     pub(super) shard: ShardId,
     pub(super) zip: Zip,
 }
@@ -142,7 +144,7 @@ impl Segmented {
             return Ok(Segment { bytes: exact(records), dictionaries, ..segment });
         }
         let renderer = Renderer::new(query.format, query.fields.clone(), []);
-        let renderer = renderer.with_cache(&app.cache, self.zip);
+        let renderer = renderer.with_projections(self.projections.clone());
         let renderer =
             with_dictionaries(app, renderer.with_summaries(query.is_summary), &rows).await?;
         let [_, separator, _] = query.format.punctuation();

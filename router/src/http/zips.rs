@@ -39,6 +39,7 @@ use crate::read::encoding::Encoding;
 use crate::read::etag::{self, ZipVersion};
 use crate::read::frames::FrameWriter;
 use crate::read::open::{OpenScan, open};
+use crate::read::projections::Projections;
 use crate::read::query::ZipQuery;
 use crate::read::scan_limiter::ScanPermit;
 use crate::read::segments::{Keys, Manifest, Previous};
@@ -47,6 +48,8 @@ use crate::read::whole::BufferedBody;
 
 /// The size in bytes at which a page ends regardless of `limit`.
 const PAGE_BYTES_MAX: usize = 8 << 20;
+/// The selected fields of single listings add one part in this many to a response's cache limit.
+const PROJECTIONS_SHARE: usize = 4;
 /// Reads of ZIPs with at least this many stored bytes have priority over bulk writes.
 const PRIORITY_BYTES_MIN: u64 = 256 << 10;
 /// `Retry-After` when a ZIP has too many readers.
@@ -179,11 +182,18 @@ impl ZipRead {
         Previous::find(&self.app.cache, &self.keys(self.query.encoding))
     }
 
+    fn projections(&self) -> Option<Projections> {
+        let bytes_max = self.app.limits.cache_entry_bytes_max / PROJECTIONS_SHARE;
+        let fields = self.query.fields.as_ref()?;
+        Some(Projections::new(self.app.cache.clone(), self.zip, fields, bytes_max))
+    }
+
     fn segmented(&self) -> Segmented {
         Segmented {
             app: self.app.clone(),
             query: self.query.clone(),
             keys: self.keys(self.query.encoding),
+            projections: self.projections(),
             shard: self.shard,
             zip: self.zip,
         }
@@ -315,7 +325,7 @@ impl ZipRead {
         let ZipQuery { format, fields, encoding, .. } = &self.query;
         let frames = self.query.is_binary.then(|| FrameWriter::new(self.shard, self.zip));
         Ok(Rendering::try_new(self.app.clone(), *format, fields.clone(), *encoding)?
-            .with_cache(self.zip)
+            .with_projections(self.projections())
             .with_summaries(self.query.is_summary)
             .with_frames(frames))
     }

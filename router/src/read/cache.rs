@@ -36,7 +36,7 @@ pub(crate) struct Key {
 
 impl Key {
     /// Returns the memory of an entry with this key and no body.
-    fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         OVERHEAD_BYTES + self.query.len()
     }
 }

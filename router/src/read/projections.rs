@@ -4,6 +4,7 @@
 //! An entry is stored under a hash of the listing's content, so it cannot be stale.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use platbook_protocol::Zip;
 
@@ -23,17 +24,25 @@ impl Entry for Projection {
     }
 }
 
-/// The cached projections of one ZIP's listings to one list of fields.
+/// The cached projections that one response uses. Clones share its allowance.
 #[derive(Clone)]
 pub(crate) struct Projections {
     cache: Arc<Cache>,
     zip: Zip,
     scope: blake3::Hash,
+    /// How much the response may still add, so that one large ZIP cannot evict everything else.
+    bytes_left: Arc<AtomicUsize>,
 }
 
 impl Projections {
-    pub(crate) fn new(cache: Arc<Cache>, zip: Zip, fields: &Fields) -> Projections {
-        Projections { cache, zip, scope: blake3::hash(format!("{fields:?}").as_bytes()) }
+    pub(crate) fn new(
+        cache: Arc<Cache>,
+        zip: Zip,
+        fields: &Fields,
+        bytes_max: usize,
+    ) -> Projections {
+        let scope = blake3::hash(format!("{fields:?}").as_bytes());
+        Projections { cache, zip, scope, bytes_left: Arc::new(bytes_max.into()) }
     }
 
     /// Appends the projection of a row, calling `project` only if it is not cached.
@@ -55,7 +64,11 @@ impl Projections {
         }
         let start = out.len();
         project(out)?;
-        if out.len() - start <= BYTES_MAX {
+        let bytes = out.len() - start;
+        let take = |left: usize| left.checked_sub(key.bytes() + bytes);
+        if bytes <= BYTES_MAX
+            && self.bytes_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok()
+        {
             self.cache.put(key, Arc::new(Projection(out[start..].into())));
         }
         Ok(())
@@ -65,6 +78,7 @@ impl Projections {
 #[cfg(test)]
 mod tests {
     use platbook_protocol::Digest;
+    use platbook_server::metrics::Gauge;
 
     use super::*;
 
@@ -79,7 +93,8 @@ mod tests {
                 out.extend(text.as_bytes());
                 Ok::<_, ()>(())
             };
-            let projections = Projections::new(cache.clone(), Zip::Unknown, &Fields::parse(fields));
+            let projections =
+                Projections::new(cache.clone(), Zip::Unknown, &Fields::parse(fields), 10_000);
             projections.append(&row, &mut out, project).unwrap();
             String::from_utf8(out).unwrap()
         };
@@ -88,5 +103,17 @@ mod tests {
         assert_eq!([append("a", None, "5"), append("a", None, "6")], ["[5", "[6"]);
         append("a", Some(3), &"x".repeat(BYTES_MAX + 1));
         assert_eq!(append("a", Some(3), "7"), "[7");
+    }
+
+    #[test]
+    fn a_response_adds_no_more_than_its_allowance() {
+        let gauge = Arc::new(Gauge::default());
+        let cache = Cache::new(100_000, 100_000, gauge.clone());
+        let projections = Projections::new(cache, Zip::Unknown, &Fields::parse("a"), 5_000);
+        for digest in 0..100 {
+            let row = ScannedRow { digest: Some(Digest([digest; 16])), ..ScannedRow::default() };
+            projections.clone().append(&row, &mut Vec::new(), |_| Ok::<_, ()>(())).unwrap();
+        }
+        assert!((4_000..=5_000).contains(&gauge.get()), "{}", gauge.get());
     }
 }

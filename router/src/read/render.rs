@@ -4,10 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
-use platbook_protocol::Zip;
 use platbook_protocol::frame::{Decompressor, Dictionary, FrameError, FrameHead};
 
-use super::cache::Cache;
 use super::fields::Fields;
 use super::projections::Projections;
 use super::scan::ScannedRow;
@@ -80,9 +78,8 @@ impl Renderer {
         Renderer { decompressor, format, fields, projections: None, is_summary: false }
     }
 
-    /// Reuses and stores the selected fields of each listing, which must be in `zip`.
-    pub(crate) fn with_cache(self, cache: &Arc<Cache>, zip: Zip) -> Renderer {
-        let projections = self.fields.as_ref().map(|own| Projections::new(cache.clone(), zip, own));
+    /// Reuses and stores the selected fields of each listing.
+    pub(crate) fn with_projections(self, projections: Option<Projections>) -> Renderer {
         Renderer { projections, ..self }
     }
 
