@@ -244,6 +244,7 @@ async fn the_store_is_the_same_whether_messages_arrive_whole_or_digest_first() {
     let (earlier, failing) = tokio::join!(earlier, failing);
     tokio::join!(ingest(&messages, &earlier), ingest(&messages, &failing));
 
+    assert!(earlier.calls().iter().any(|call| call.path == FORWARD_PATH));
     let Traffic { bodies, digests, rejected_digests, failures, .. } =
         *traffic.lock().expect("not poisoned");
     assert!(
