@@ -27,8 +27,8 @@ const ACTION: &str = "ReceiveMessage";
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 tokio::task_local! {
-    /// The body that [`TakeBody`] has taken for the current poll. An interceptor that is passed with
-    /// each call would make the SDK merge its configuration each time.
+    /// The body that [`TakeBody`] has taken for the current poll. An interceptor that is passed
+    /// with each call would make the SDK merge its configuration each time.
     static BODY: Cell<Option<SdkBody>>;
 }
 
