@@ -11,6 +11,7 @@ use platbook_client::answer::BulkAnswer;
 use platbook_protocol::internal::{Forwarded, ListingDigest, QueueOrder};
 use platbook_protocol::listing::{Parsed, Parser};
 use tokio::time::Instant;
+use tracing::info;
 
 use super::message::order_of;
 use crate::queue::Received;
@@ -72,6 +73,8 @@ pub(super) struct Forms(Mutex<State>);
 struct State {
     /// A moving estimate of how many of the last [`WINDOW`] messages repeated their listing.
     unchanged: u64,
+    /// Whether the log has reported a reload, and not yet its end.
+    is_reported: bool,
     paused_until: Option<Instant>,
 }
 
@@ -113,6 +116,14 @@ impl Forms {
         let mut state = self.lock();
         state.unchanged = state.unchanged * (WINDOW - weight) / WINDOW
             + (unchanged * weight).checked_div(done).unwrap_or(0);
+        // The end is reported late, so that a feed near the threshold does not flood the log.
+        if !state.is_reported && state.unchanged >= UNCHANGED_MIN {
+            state.is_reported = true;
+            info!("a reload has begun: most listings are unchanged");
+        } else if state.is_reported && state.unchanged < UNCHANGED_MIN / 2 {
+            state.is_reported = false;
+            info!("the reload has ended");
+        }
     }
 
     /// Returns whether messages must be sent as lines.

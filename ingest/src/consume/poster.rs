@@ -18,7 +18,7 @@ use platbook_server::trace::{self, Span, SpanKind};
 use tokio::sync::mpsc;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
-use tracing::{debug, info, warn};
+use tracing::{debug, warn};
 
 use super::form::Form;
 use super::ingester::Ingest;
@@ -206,7 +206,12 @@ async fn try_forward(ingest: &Ingest, batch: &[Pending]) -> Option<Vec<Verdict>>
     };
     // An earlier release lacks the route, and answers with 403, 404 or a closed connection.
     if ingest.forms.pause() {
-        info!(error, "the router did not accept unparsed messages; sending lines for a while");
+        warn!(
+            error,
+            "POST /v1/ingest failed, so the slower POST /v1/listings is used for now; unless an \
+             upgrade or an outage is in progress, check that ingesters and routers have the same \
+             version and `[fields]`"
+        );
     }
     None
 }

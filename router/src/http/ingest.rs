@@ -66,7 +66,10 @@ fn decode(app: &App, bytes: &Bytes) -> Result<Vec<(u64, Source)>, ApiError> {
     })?;
     // Another parser might find a listing unchanged that this one would store differently.
     if parser != fingerprint(app.preparer.parser()) {
-        return Err(incompatible("the ingester has another version or other `[fields]`"));
+        return Err(incompatible(
+            "the ingester and the router differ in their version, or in `id`, `zip` or `modified` \
+             under `[fields]`",
+        ));
     }
     let messages_max = app.limits.bulk_lines_max.min(app.limits.wave_messages_max);
     if messages.len() > messages_max {
@@ -82,8 +85,5 @@ fn decode(app: &App, bytes: &Bytes) -> Result<Vec<(u64, Source)>, ApiError> {
 }
 
 fn incompatible(cause: &str) -> ApiError {
-    ApiError::new(
-        Code::UnsupportedMediaType,
-        format!("{cause}; post lines to /v1/listings instead"),
-    )
+    ApiError::new(Code::UnsupportedMediaType, cause)
 }
