@@ -7,7 +7,9 @@ use std::sync::Arc;
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use platbook_client::zip::{SummaryRow, SummaryRows};
-use platbook_client::{ClientFlags, Listing, ListingId, Revision, Write, Written, Zip, ZipQuery};
+use platbook_client::{
+    ClientFlags, Listing, ListingId, Revision, Write, Written, Zip, ZipListings, ZipQuery,
+};
 use platbook_protocol::listing::{Parsed, Parser, WarningKind};
 use platbook_source::Keys;
 use serde_json::{Value, json};
@@ -149,11 +151,14 @@ pub(crate) async fn run_zip(args: ZipArgs) -> anyhow::Result<()> {
         min_beds: args.min_beds,
         status: args.status,
         property_type: args.property_type,
-        fields: args.fields,
+        fields: args.fields.clone(),
     };
     let read = args.client.connect()?.zip(args.zip).query(query);
     let format = args.output.format();
     let mut listings = match (args.view, format) {
+        (View::Full, Format::Table) if !args.fields.is_empty() => {
+            return print_fields(read.stream().await?, &args.fields).await;
+        }
         (View::Full, _) => read.stream().await?,
         (View::Summary, Format::Table) => {
             return print_summaries(read.stream_summaries().await?).await;
@@ -185,6 +190,25 @@ pub(crate) async fn run_zip(args: ZipArgs) -> anyhow::Result<()> {
         Format::Json => output::line("]"),
         Format::Ndjson => Ok(()),
     }
+}
+
+/// Prints a table with a column for each selected field.
+async fn print_fields(mut listings: ZipListings, fields: &[String]) -> anyhow::Result<()> {
+    const WIDTH_MIN: usize = 20;
+    let names: Vec<&str> = fields.iter().map(|name| name.trim()).collect();
+    // A title must be static, and the command prints only this table.
+    let column = |name: &&str| table::text(name.to_string().leak(), name.len().max(WIDTH_MIN));
+    let columns: Vec<Column> = names.iter().map(column).collect();
+    output::line(&table::head(&columns))?;
+    let mut count = 0_u64;
+    while let Some(listing) = listings.try_next().await? {
+        let listing: Value = listing.json()?;
+        let cells =
+            names.iter().map(|name| listing.get(name).map(table::shown).unwrap_or_default());
+        output::line(&table::row(&columns, cells))?;
+        count += 1;
+    }
+    output::line(&format!("{count} listings"))
 }
 
 async fn print_summaries(mut rows: SummaryRows) -> anyhow::Result<()> {
