@@ -11,11 +11,10 @@ pub(crate) const ROUTER_US: (f64, f64) = (12.0, 8.0);
 pub(crate) const COPY_US: (f64, f64) = (12.0, 2.0);
 /// The additional CPU time in the router and in each replica for a change that arrives through a
 /// queue and is not cached, from `platbook bench feed`.
-pub(crate) const FEED_CHANGE_US: (f64, f64) = (36.0, 100.0);
-/// The same for a message that does not change its listing.
-pub(crate) const FEED_UNCHANGED_US: (f64, f64) = (2.0, 36.0);
-/// The share of the router's cost per KB that remains for such a message, which is not compressed.
-const UNCHANGED_ROUTER_SHARE: f64 = 0.5;
+pub(crate) const FEED_CHANGE_US: (f64, f64) = (37.0, 94.0);
+/// The same for a message that does not change its listing. The router receives only its digest, so
+/// this is its whole cost.
+pub(crate) const FEED_UNCHANGED_US: (f64, f64) = (8.0, 41.0);
 /// SST bytes per byte of JSON.
 pub(crate) const TABLE_RATIO: f64 = 0.22;
 /// Compressed bytes in the log and on the network per byte of JSON.
@@ -25,9 +24,9 @@ pub(crate) const WAREHOUSE_RATIO: f64 = 0.24;
 /// The assumed log and table bytes for a message that does not change its listing.
 pub(crate) const UNCHANGED_BYTES: f64 = 250.0;
 /// Disk reads per replica for a change, from `platbook bench feed`.
-pub(crate) const READS_PER_CHANGE: f64 = 0.40;
+pub(crate) const READS_PER_CHANGE: f64 = 0.39;
 /// The same for a message that does not change its listing.
-pub(crate) const READS_PER_UNCHANGED: f64 = 0.05;
+pub(crate) const READS_PER_UNCHANGED: f64 = 0.048;
 /// The assumed size of a listing's register and row metadata.
 pub(crate) const METADATA_BYTES: f64 = 230.0;
 /// The share of a node's memory that caches table blocks.
@@ -130,8 +129,7 @@ impl Workload {
     fn message_us(&self) -> (f64, f64) {
         let mean = |change: f64, unchanged: f64| unchanged + self.changed * (change - unchanged);
         (
-            cpu_us(ROUTER_US, self.bytes * mean(1.0, UNCHANGED_ROUTER_SHARE))
-                + mean(FEED_CHANGE_US.0, FEED_UNCHANGED_US.0),
+            mean(cpu_us(ROUTER_US, self.bytes) + FEED_CHANGE_US.0, FEED_UNCHANGED_US.0),
             cpu_us(COPY_US, self.bytes * self.changed)
                 + mean(FEED_CHANGE_US.1, FEED_UNCHANGED_US.1),
         )
