@@ -60,7 +60,7 @@ fn feed_drains_the_queue_in_every_phase() {
         assert!(figure(name) > 0.0, "{name}: {report}");
     }
     let reads = report["reads"].as_array().expect("the read cases");
-    assert!(reads.len() == 9 && reads.iter().all(|read| read["platbook"].is_number()), "{report}");
+    assert!(reads.len() == 11 && reads.iter().all(|read| read["platbook"].is_number()), "{report}");
     assert!(reads.iter().all(|read| read["same_job"].is_number()), "{report}");
     assert!(figure("reload_log_bytes") > 0.0 && figure("node_peak_memory_mib") < 512.0, "{report}");
 }
