@@ -25,6 +25,7 @@ use crate::api::{ApiResult, configured, not_found, take_array};
 use crate::app::App;
 use crate::auth::{self, Session};
 use crate::search::named_zips;
+use crate::shares::KEY_HOLDER;
 
 /// The owner of the saved searches when the caller is not an individual user.
 const SHARED_USER: &str = "console";
@@ -39,6 +40,7 @@ pub(crate) fn user(reader: &Reader) -> &str {
 
 /// A path on the alerts service. It can be extracted only if the caller may act for its user.
 pub(crate) struct UserPath {
+    pub(crate) user: String,
     path: String,
     session: Option<Session>,
 }
@@ -61,6 +63,9 @@ impl FromRequestParts<Arc<App>> for UserPath {
         if session.is_some() && named != own {
             return Err(ApiError::new(Code::Forbidden, "cannot access another user's data"));
         }
+        if named == KEY_HOLDER {
+            return Err(not_found());
+        }
         // A proxy in front of the alerts service could resolve `..` to another user's path.
         let names = segments.values().map(String::as_str).chain([named]);
         if names.flat_map(|name| name.split('/')).any(|part| part == "..") {
@@ -70,7 +75,7 @@ impl FromRequestParts<Arc<App>> for UserPath {
             Some(rest) => format!("/v1/users/{}{rest}", encode(own)),
             None => parts.uri.path().replacen("/api/alerts", "/v1", 1),
         };
-        Ok(UserPath { path, session })
+        Ok(UserPath { user: named.to_string(), path, session })
     }
 }
 
@@ -97,7 +102,7 @@ pub(crate) async fn put(
 /// Adds a favourite. A signed-in user also gets the search that reports its price cuts.
 pub(crate) async fn favour(
     State(app): State<Arc<App>>,
-    UserPath { path, session }: UserPath,
+    UserPath { path, session, .. }: UserPath,
 ) -> ApiResult<Response> {
     let alerts = configured(app.alerts.as_ref(), "alerts")?;
     if let Some(Session { sub, email: Some(email), .. }) = session {
@@ -116,7 +121,7 @@ pub(crate) async fn favour(
 /// Saves a search. A signed-in user's emails can go only to the address of the account.
 pub(crate) async fn save(
     State(app): State<Arc<App>>,
-    UserPath { path, session }: UserPath,
+    UserPath { path, session, .. }: UserPath,
     reader: Reader,
     headers: HeaderMap,
     Document(mut body): Document,
@@ -155,7 +160,7 @@ pub(crate) async fn preview(
 /// Returns the delivery log, restricted as the alerts service restricts it for direct callers.
 pub(crate) async fn emails(
     State(app): State<Arc<App>>,
-    UserPath { path, session }: UserPath,
+    UserPath { path, session, .. }: UserPath,
     reader: Reader,
 ) -> ApiResult {
     let alerts = configured(app.alerts.as_ref(), "alerts")?;

@@ -20,7 +20,8 @@ use crate::app::App;
 use crate::auth::{self, handlers};
 use crate::operations::{self, reports};
 use crate::{
-    accounts, basemap, events, files, history, listings, market, photos, places, search, valuations,
+    accounts, basemap, entries, events, files, history, listings, market, photos, places, search,
+    shares, valuations,
 };
 
 /// A change stream reconnects indefinitely, so reading a ZIP needs a deadline of its own.
@@ -57,8 +58,10 @@ fn account_routes() -> Router<Arc<App>> {
         .route("/api/account/searches/{name}", put(accounts::save).delete(accounts::forward))
         .route("/api/account/favourites", get(accounts::forward))
         .route("/api/account/favourites/{id}", put(accounts::favour).delete(accounts::forward))
+        .route("/api/account/entries", get(entries::of_kinds))
         .route("/api/account/entries/{kind}", get(accounts::forward))
         .route("/api/account/entries/{kind}/{id}", put(accounts::put).delete(accounts::forward))
+        .route("/api/account/shares", post(shares::create))
         .route("/api/account/mails", get(accounts::emails))
         .route("/api/alerts/users/{user}", delete(accounts::forward))
         .route("/api/alerts/users/{user}/searches", get(accounts::forward))
@@ -88,6 +91,7 @@ pub(crate) fn routes(app: Arc<App>) -> Router {
         .route("/api/opportunities", get(valuations::opportunities))
         .route("/api/estimates/{id}", get(valuations::estimate))
         .route("/api/estimates", get(valuations::estimates))
+        .route("/api/shares/{token}", get(shares::read))
         .route("/api/leads", get(valuations::leads))
         .route("/api/rankings", get(market::rankings))
         .route("/api/related/{id}", get(market::related))
@@ -202,6 +206,7 @@ async fn about(State(app): State<Arc<App>>, reader: Reader, headers: HeaderMap) 
         "comps": app.comps.is_some(),
         "map": app.basemap.describe(),
         "disclaimer": app.disclaimer,
+        "notice": app.notice,
         "sign_in": app.sign_in.as_ref().map(auth::SignIn::describe),
         "user": user,
         "email": session.as_ref().map(|session| &session.email),

@@ -40,6 +40,8 @@ pub(crate) struct App {
     pub(crate) photos: Option<Photos>,
     /// The notice at the end of every page.
     pub(crate) disclaimer: Option<String>,
+    /// The line near the top of every page.
+    pub(crate) notice: Option<String>,
     /// Whether administrative actions are enabled.
     pub(crate) may_operate: bool,
     pub(crate) sign_in: Option<SignIn>,

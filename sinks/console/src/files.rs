@@ -14,6 +14,7 @@ use http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::app::App;
+use crate::preload::{self, PAGES};
 
 const EMBEDDED: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/web.rs"));
 
@@ -21,6 +22,21 @@ static FILES: LazyLock<BTreeMap<&str, File>> = LazyLock::new(|| {
     let file = |name, bytes| File::new(media_type(name), Bytes::from_static(bytes));
     EMBEDDED.iter().map(|&(name, bytes)| (name, file(name, bytes))).collect()
 });
+
+/// For each page, `index.html` with links to the page's scripts.
+static DOCUMENTS: LazyLock<BTreeMap<&str, File>> = LazyLock::new(|| {
+    let index = source("index.html").expect("web/index.html is embedded");
+    let document = |page| {
+        let html = index.replacen("</head>", &(preload::links(page, source) + "</head>"), 1);
+        File::new(media_type("index.html"), html.into())
+    };
+    PAGES.iter().map(|&(_, page)| (page, document(page))).collect()
+});
+
+/// Returns an embedded text file.
+pub(crate) fn source(name: &str) -> Option<&'static str> {
+    str::from_utf8(&FILES.get(name)?.plain).ok()
+}
 
 /// An immutable response that is compressed on first use.
 pub(crate) struct File {
@@ -90,7 +106,9 @@ pub(crate) async fn get(State(app): State<Arc<App>>, uri: Uri, headers: HeaderMa
     let names_listing = name.starts_with("listing/") || name.starts_with("valuation/");
     let file = match FILES.get(name) {
         Some(file) => file,
-        None if names_listing || !name.contains('.') => &FILES["index.html"],
+        None if names_listing || !name.contains('.') => {
+            preload::page_of(name).map_or(&FILES["index.html"], |page| &DOCUMENTS[page])
+        }
         None => return StatusCode::NOT_FOUND.into_response(),
     };
     ([(header::CONTENT_SECURITY_POLICY, app.policy.clone())], file.respond(&headers))

@@ -28,7 +28,7 @@ use crate::operations::Sampler;
 use crate::photos::Photos;
 use crate::service::Service;
 use crate::warehouse::Warehouse;
-use crate::{api, files, sink};
+use crate::{api, files, market, sink};
 
 const MARKETS_CACHE_BYTES: usize = 128 << 20;
 const LABELS_CACHE_BYTES: usize = 2 << 20;
@@ -83,6 +83,9 @@ pub struct ServeArgs {
     /// Notice at the end of every page, such as the one that the feed's licence requires
     #[arg(long, value_name = "TEXT", env = "PLATBOOK_DISCLAIMER")]
     disclaimer: Option<String>,
+    /// One line of plain text near the top of every page, such as a label for sample data
+    #[arg(long, value_name = "TEXT", env = "PLATBOOK_CONSOLE_NOTICE")]
+    notice: Option<String>,
     /// Show agents' names and contact details even with sign-in, if the feed's licence permits
     #[arg(long, env = "PLATBOOK_CONSOLE_AGENT_CONTACTS")]
     agent_contacts: bool,
@@ -115,7 +118,7 @@ pub async fn run(args: ServeArgs, stop: CancellationToken) -> anyhow::Result<()>
     let serve = async {
         tokio::select! {
             () = listener.server.needs(needs).serve(routes, stop.clone()) => {}
-            () = app.sampler.run(&app) => {}
+            _ = async { tokio::join!(app.sampler.run(&app), market::prefetch(&app)) } => {}
         }
         Ok(())
     };
@@ -152,6 +155,7 @@ fn open(args: ServeArgs, url: &str, streams: Streams) -> anyhow::Result<App> {
         with_pictures: args.pictures,
         photos: args.photos.map(Photos::new),
         disclaimer: args.disclaimer.filter(|text| !text.trim().is_empty()),
+        notice: args.notice.filter(|text| !text.trim().is_empty()),
         may_operate: args.operator,
         sign_in,
         policy: files::policy(&basemap.tile_origin()).context("invalid --tiles")?,

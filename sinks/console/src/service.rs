@@ -76,7 +76,7 @@ impl Service {
         ApiError::new(code, format!("the {name} service is unavailable: try again later"))
     }
 
-    /// Sends a JSON object and returns the response as [`Service::json`] does.
+    /// Sends a JSON object and returns the response as [`Service::json`] does, or `null` for 204.
     pub(crate) async fn submit(
         &self,
         method: Method,
@@ -88,7 +88,7 @@ impl Service {
 
     fn parse(&self, (status, body): (StatusCode, Bytes)) -> ApiResult<Value> {
         let body: Value = serde_json::from_slice(&body).unwrap_or_default();
-        if status.is_success() && body.is_object() {
+        if status == StatusCode::NO_CONTENT || (status.is_success() && body.is_object()) {
             return Ok(body);
         }
         let code = body["code"].as_str().and_then(Code::try_parse).unwrap_or(Code::NotReady);

@@ -25,7 +25,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 pub(crate) use self::mirror::Mirror;
-pub(crate) use self::ranking::{RankingCache, rankings};
+pub(crate) use self::ranking::{RankingCache, prefetch, rankings};
 pub(crate) use self::related::related;
 use self::statistics::{Row, Stage};
 use crate::api::{ApiResult, configured, read_store};

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use http::{Method, Uri};
 use platbook_api::{Reader, params};
 use platbook_criteria::{MAY_REPEAT, city_key};
@@ -36,6 +37,11 @@ const FACET_VALUES_MAX: usize = 50;
 const AGE_MAX: Duration = Duration::from_secs(300);
 /// After this long, a request starts reading no further ZIP.
 const READ_TIME: Duration = Duration::from_secs(5);
+/// Half of the console's limit, so that a ranking does not hold up the pages of single ZIPs.
+const CONCURRENT_READS: usize = 8;
+/// The pauses before each round of [`prefetch`]. The later ones serve an installation whose search
+/// service was not ready, or whose listings were still being loaded.
+const PREFETCH_PAUSES_S: [u64; 5] = [2, 8, 30, 120, 480];
 const YEAR_DAYS: i32 = 365;
 const QUARTER_DAYS: i32 = 91;
 /// The sales that each of two periods needs for a change between them.
@@ -133,8 +139,11 @@ async fn find_region(app: &App, query: &str, names_city: bool) -> ApiResult<Regi
         return Ok((zips, zip.len() == FACET_VALUES_MAX));
     }
     let mut is_partial = cities.len() == FACET_VALUES_MAX;
-    for city in cities {
-        let found: Faceted = search.get(&format!("{path}&city={}", encode(&city.name))).await?;
+    let paths: Vec<String> =
+        cities.iter().map(|city| format!("{path}&city={}", encode(&city.name))).collect();
+    let reads: Vec<_> = paths.iter().map(|path| search.get::<Faceted>(path)).collect();
+    let mut reads = stream::iter(reads).buffered(CONCURRENT_READS);
+    while let Some(found) = reads.try_next().await? {
         is_partial |= found.facets.zip.len() == FACET_VALUES_MAX;
         let more = &zips | &parse(&found.facets.zip);
         if more.len() > ZIPS_MAX {
@@ -155,6 +164,30 @@ fn recent(rows: &BTreeMap<String, Row>, today: Date) -> Recent {
     sales.retain(|row| row.day > last.map(|day| Date(day.0 - YEAR_DAYS - QUARTER_DAYS)));
     let active = at(Stage::Active).map(|(id, row)| (Some(id.clone()), row.clone()));
     Arc::new(active.chain(sales.into_iter().map(|row| (None, row))).collect())
+}
+
+/// Returns the recent rows of a ZIP, or `None` if it is too late to start reading them.
+async fn read_recent(app: &App, zip: Zip, deadline: Instant) -> ApiResult<Option<Recent>> {
+    if Instant::now() > deadline {
+        return Ok(None);
+    }
+    let load = with_rows(app, zip, |rows| recent(rows, app.today()));
+    app.rankings.rows.get_or_load(zip, AGE_MAX, load).await.map(Some)
+}
+
+/// Reads the ZIPs of the default ranking after startup, so that its first visitor waits only for
+/// the changes since then. It caches no figures, which could be out of date by that time.
+pub(crate) async fn prefetch(app: &App) {
+    for seconds in PREFETCH_PAUSES_S {
+        tokio::time::sleep(Duration::from_secs(seconds)).await;
+        // The services log their failures, and a visitor's request tries again.
+        let Ok((zips, _)) = find_region(app, "", false).await else { continue };
+        for zip in zips {
+            if with_rows(app, zip, |_| ()).await.is_err() {
+                break;
+            }
+        }
+    }
 }
 
 /// Returns the IDs of the opportunities, or `None` if they are unavailable or too many.
@@ -212,16 +245,14 @@ pub(crate) async fn rankings(
     let named: Vec<String> = named.map(|(_, city)| city_key(&city)).collect();
     let (zips, partial) =
         region(&app, &restricted_query(&reader, &uri)?, !named.is_empty()).await?;
-    let (started, today) = (Instant::now(), app.today());
-    let mut loaded = Vec::new();
-    for &zip in &zips {
-        if started.elapsed() > READ_TIME {
-            return Ok(Json(Ranking { pending: zips.len() - loaded.len(), ..Ranking::default() }));
-        }
-        let load = with_rows(&app, zip, |rows| recent(rows, today));
-        loaded.push(app.rankings.rows.get_or_load(zip, AGE_MAX, load).await?);
+    let (deadline, today) = (Instant::now() + READ_TIME, app.today());
+    let reads: Vec<_> = zips.iter().map(|&zip| read_recent(&app, zip, deadline)).collect();
+    let reads = stream::iter(reads).buffered(CONCURRENT_READS).try_collect::<Vec<_>>();
+    let (loaded, flagged) = tokio::join!(reads, flagged(&app, &zips));
+    let loaded: Vec<Recent> = loaded?.into_iter().flatten().collect();
+    if loaded.len() < zips.len() {
+        return Ok(Json(Ranking { pending: zips.len() - loaded.len(), ..Ranking::default() }));
     }
-    let flagged = flagged(&app, &zips).await;
     let all = || loaded.iter().flat_map(|rows| rows.iter());
     let until = all().filter(|(id, _)| id.is_none()).filter_map(|(_, row)| row.day).max();
     let place = |rows: Vec<_>| place(&rows, [until.unwrap_or(today), today], flagged.as_ref());

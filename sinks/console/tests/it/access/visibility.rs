@@ -162,6 +162,22 @@ impl Fixture {
         assert_eq!(column(&page["searches"], "name"), json!(["home"]));
     }
 
+    async fn check_shares(&self) {
+        let Fixture { ada, partner, back_end, .. } = self;
+        let shared = json!({"listing": "outside", "edits": "repairs=5"});
+        let (status, link) =
+            ada.call("POST", &self.url("account/shares"), &shared.to_string()).await;
+        assert_eq!(status, 200, "{link}");
+        let link: Value = serde_json::from_str(&link).expect("JSON");
+        let path = format!("shares/{}", link["token"].as_str().expect("a token"));
+        assert_eq!(self.get(back_end, &path).await, shared);
+        assert_eq!(partner.call("GET", &self.url(&path), "").await.0, 404);
+        let key_holder = self.url("alerts/users/platbook:link-keys");
+        assert_eq!(back_end.call("DELETE", &key_holder, "").await.0, 404);
+        assert_eq!(ada.call("DELETE", &self.url("account"), "").await.0, 204);
+        assert_eq!(back_end.call("GET", &self.url(&path), "").await.0, 404);
+    }
+
     async fn check_emails(&self) {
         for zip in ["98115", "10001"] {
             let url = self.url(&format!("alerts/users/partner/searches/{zip}"));
@@ -209,4 +225,5 @@ async fn callers_see_only_public_listings_in_their_zips_and_their_own_searches()
     fixture.check_accounts().await;
     fixture.check_emails().await;
     fixture.check_live().await;
+    fixture.check_shares().await;
 }
