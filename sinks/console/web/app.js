@@ -38,10 +38,13 @@ function failure(error) {
   return fullPage("Cannot load this page", error instanceof Error ? error.message : "", reload);
 }
 
-function drawDisclaimer() {
-  const footer = /** @type {HTMLElement} */ (document.getElementById("disclaimer"));
-  footer.textContent = about.disclaimer?.trim() ?? "";
-  footer.hidden = !about.disclaimer;
+/** Shows the texts that the operator has set for every page. */
+function drawNotices() {
+  for (const name of /** @type {const} */ (["notice", "disclaimer"])) {
+    const element = /** @type {HTMLElement} */ (document.getElementById(name));
+    element.textContent = about[name]?.trim() ?? "";
+    element.hidden = !about[name];
+  }
 }
 
 async function route() {
@@ -56,7 +59,7 @@ async function route() {
     const [pattern, load] = ROUTES.find(([pattern]) => pattern.test(location.pathname)) ?? [];
     const [module] = await Promise.all([load?.(), account]);
     if (page !== current) return;
-    drawDisclaimer();
+    drawNotices();
     const home = html`<a class="button primary" href="/">Search homes</a>`;
     page.view = () => fullPage("Page not found", "Check the address, or start a new search.", home);
     module?.show(page, decodeURIComponent(pattern?.exec(location.pathname)?.[1] ?? ""));
@@ -86,5 +89,10 @@ addEventListener("scroll", () => {
   scrollTimer = setTimeout(() => remember({ scroll: scrollY }), 300);
 });
 addEventListener("popstate", route);
+// A map fills the rest of the window, and the notice's height depends on how its text wraps.
+new ResizeObserver(([{ target }]) => {
+  const height = `${target.getBoundingClientRect().height}px`;
+  document.documentElement.style.setProperty("--notice", height);
+}).observe(/** @type {HTMLElement} */ (document.getElementById("notice")));
 history.scrollRestoration = "manual";
 route();

@@ -18,6 +18,7 @@ interface About {
   user: string | null;
   email: string | null;
   disclaimer: string | null;
+  notice?: string | null;
   sign_in: { email: boolean; oidc: boolean; origin: string } | null;
   map: {
     outlines: boolean;
@@ -118,6 +119,7 @@ type Facts = Record<string, string | number | boolean | null>;
 interface Comparable {
   facts: Facts;
   added: boolean;
+  weak?: boolean;
   gross_adjustment: number;
   id: string;
   source: "store" | "file";
@@ -148,12 +150,15 @@ interface Estimate {
   discount: number | null;
   score: number | null;
   confidence: "high" | "medium" | "low";
+  confidence_reason?: string;
+  likely_close?: Record<"price" | "p10" | "p90" | "ratio" | "sales", number> | null;
   level: "strong" | "possible" | "suspect" | null;
   basis: "sales" | "asking";
   as_of: string | null;
   recentring: number;
   reasons: { kind: string; text: string }[];
   caveats?: string[];
+  suspect_words?: string[];
   kind: "bargain" | "renovation" | null;
   flagged_at: number | null;
   facts: Facts;
@@ -164,9 +169,9 @@ interface Estimate {
   rent:
     | (Pick<Estimate, "estimate" | "p10" | "p90" | "confidence"> & { gross_yield: number | null })
     | null;
-  overrides: { unedited_estimate: number | null } | null;
+  overrides: { unedited_estimate: number | null; unavailable?: number } | null;
   /** The result of the user's saved edits, which lists add. */
-  edited?: number | null;
+  edited?: Estimate;
   comparables: Comparable[];
   others: { count: number; weight: number; adjusted_price: number | null };
 }
@@ -175,8 +180,11 @@ type Valuation =
   | Estimate
   | ({ estimate: null; abstained: { detail: string }; facts: Facts | null } & Pick<
       Estimate,
-      "card" | "rent" | "reasons" | "caveats"
+      "card" | "rent" | "reasons" | "caveats" | "suspect_words"
     >);
+
+/** The results of the user's terms for a home. The yield is a fraction. */
+type OwnFigures = Record<"offer" | "netYield" | "payment", number | null>;
 
 /** An opportunity without its valuation. */
 interface Lead {

@@ -11,6 +11,23 @@ const PENDING_MS = 30 * 60_000;
 export let about;
 /** @type {string[]} Newest first. */
 export let favourites = [];
+let hasLoadedFavourites = false;
+/** @type {Promise<unknown>} */
+let firstLoad = Promise.resolve();
+
+/** Until they are loaded, an empty list of favourites means nothing. */
+export const hasFavourites = () => hasLoadedFavourites || !about.alerts || !about.user;
+
+/** Waits for the favourites, and requests them again if the first attempt failed. */
+export async function requireFavourites() {
+  await firstLoad;
+  if (hasFavourites()) return;
+  await loadFavourites().catch((error) => {
+    // Credentials that may only read have no favourites.
+    if (error.status !== 403) throw error;
+    hasLoadedFavourites = true;
+  });
+}
 
 export async function loadAccount() {
   about = await request("/api/about");
@@ -18,7 +35,7 @@ export async function loadAccount() {
   redraw();
   // Browsing works without favourites. The saved page reports the error.
   if (about.alerts && about.user)
-    addPendingFavourite()
+    firstLoad = addPendingFavourite()
       .finally(loadFavourites)
       .catch(() => {});
 }
@@ -37,6 +54,7 @@ export async function loadFavourites() {
   /** @type {{favourites: {id: string}[]}} */
   const page = await request("/api/account/favourites");
   favourites = page.favourites.map(({ id }) => id);
+  hasLoadedFavourites = true;
   redraw();
   return favourites;
 }

@@ -1,4 +1,5 @@
-// The user's notes, dismissals, saved valuations and visits.
+// The user's notes, dismissals and saved valuations. `visits` holds what pages remember: the homes
+// that were seen, the defaults of an offer, and shared links.
 import { about } from "./account.js";
 import { request } from "./api.js";
 import { redraw } from "./html.js";
@@ -11,20 +12,30 @@ export const entries = {
   visits: new Map(),
 };
 
+/** @type {Set<EntryKind>} */
+const known = new Set();
+let isForbidden = false;
+
+export const hasAccount = () => Boolean(about.alerts && about.user) && !isForbidden;
+
+/** @type {(kind: EntryKind) => boolean} Until they are loaded, no entry means nothing. */
+export const hasEntries = (kind) => known.has(kind) || !hasAccount();
+
 /** @param {EntryKind[]} kinds */
 export async function loadEntries(...kinds) {
-  if (!about.alerts || !about.user) return entries;
-  /** @param {EntryKind} kind */
-  const load = async (kind) => {
-    /** @type {{entries: Entry[]}} */
-    const page = await request(`/api/account/entries/${kind}`).catch((error) => {
-      // Credentials that may only read have no account, and therefore no entries.
-      if (error.status === 403) return { entries: [] };
-      throw error;
-    });
-    entries[kind] = new Map(page.entries.map((entry) => [entry.id, entry]));
-  };
-  await Promise.all(kinds.map(load));
+  if (!hasAccount()) return entries;
+  /** @type {{entries: (Entry & {kind: EntryKind})[]}} */
+  const page = await request(`/api/account/entries?kinds=${kinds}`).catch((error) => {
+    // Credentials that may only read have no account, and therefore no entries.
+    isForbidden = error.status === 403;
+    if (isForbidden) return { entries: [] };
+    throw error;
+  });
+  for (const kind of kinds) {
+    const own = page.entries.filter((entry) => entry.kind === kind);
+    entries[kind] = new Map(own.map((entry) => [entry.id, entry]));
+    known.add(kind);
+  }
   return entries;
 }
 
@@ -34,7 +45,9 @@ export async function loadEntries(...kinds) {
  */
 export const setEntry = async (kind, id, content) => {
   const options = content ? { method: "PUT", body: JSON.stringify(content) } : { method: "DELETE" };
-  await request(`/api/account/entries/${kind}/${encodeURIComponent(id)}`, options);
+  const path = `/api/account/entries/${kind}/${encodeURIComponent(id)}`;
+  // The write completes even if the user closes the tab.
+  await request(path, { ...options, keepalive: true });
   if (content)
     entries[kind].set(id, { id, text: "", price: null, updated: Date.now(), ...content });
   else entries[kind].delete(id);

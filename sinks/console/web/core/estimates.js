@@ -2,9 +2,8 @@
 import { BATCH_MAX, request } from "./api.js";
 import { entries } from "./entries.js";
 import { query } from "./navigation.js";
+import { ownFigures, TERMS } from "./offer.js";
 
-/** The inputs of an offer, which do not affect the estimate. */
-export const COSTS = ["repairs", "closing", "margin", "resale"];
 /** Marks a URL whose edits replace the reader's saved ones, even if it has none. */
 export const EXPLICIT = "edited";
 
@@ -23,39 +22,40 @@ const only = (params, keeps) => {
 export const savedEdits = (id) => new URLSearchParams(entries.valuations.get(id)?.text);
 
 /**
- * Computes the maximum offer. Repairs add no value unless the user states the value after them.
- * @param {number} estimate
- * @param {URLSearchParams} edits
+ * @param {Estimate} valuation From `readEstimates`. Edits that no longer apply give no figures.
+ * @returns {Partial<OwnFigures>}
  */
-export function offerOf(estimate, edits) {
-  const costs = COSTS.map((name) => Number(edits.get(name)));
-  const [repairs, closing, , resale] = costs.map(Math.round);
-  const value = edits.has("resale") ? resale : estimate;
-  const margin = costs[2];
-  const kept = Math.round((value * margin) / 100);
-  const rest = value - kept - repairs - closing;
-  const isValid = costs.every((cost) => cost >= 0);
-  return {
-    value,
-    repairs,
-    closing,
-    margin,
-    kept,
-    isValid,
-    most: isValid && rest > 0 ? rest : null,
-  };
+export function savedFigures(valuation) {
+  const edits = savedEdits(valuation.card.id);
+  const subject = only(edits, isOverride).size ? valuation.edited : valuation;
+  return subject ? ownFigures(subject, edits) : {};
 }
 
-/** @param {Estimate} valuation From `readEstimates`. Edits that no longer apply give no offer. */
-export function savedOffer({ card: { id }, estimate, edited }) {
-  const value = only(savedEdits(id), isOverride).size ? edited : estimate;
-  return value && entries.valuations.has(id) ? offerOf(value, savedEdits(id)).most : null;
-}
+/** @type {{token: string, edits: string} | undefined} */
+let opened;
 
-/** @type {(id: string) => URLSearchParams} The edits in the URL, or else the saved ones. */
+/**
+ * Reads the edits of the shared link in the URL, if there is one.
+ * @type {(id: string, signal: AbortSignal) => Promise<boolean>} Whether the link is for this home.
+ */
+export const openSharedLink = async (id, signal) => {
+  const token = query().get("share");
+  if (!token) return true;
+  opened = undefined;
+  /** @type {{listing: string, edits: string} | null} */
+  const shared = await request(`/api/shares/${encodeURIComponent(token)}`, { signal }).catch(
+    (error) => (error.status === 404 ? null : Promise.reject(error)),
+  );
+  if (shared?.listing === id) opened = { token, edits: shared.edits };
+  return opened !== undefined;
+};
+
+/** @type {(id: string) => URLSearchParams} The edits in the URL or its link, or the saved ones. */
 export const currentEdits = (id) => {
-  const edits = only(query(), (name) => isOverride(name) || COSTS.includes(name));
-  return edits.size || query().has(EXPLICIT) ? edits : savedEdits(id);
+  const shared = opened?.token === query().get("share") ? opened : null;
+  const stated = shared ? new URLSearchParams(shared.edits) : query();
+  const edits = only(stated, (name) => isOverride(name) || TERMS.includes(name));
+  return edits.size || shared || query().has(EXPLICIT) ? edits : savedEdits(id);
 };
 
 /** @type {(path: string, edits: URLSearchParams) => string} */
@@ -80,11 +80,18 @@ export const excluding = (id, sale) => ({
 });
 
 /** @type {(id: string, signal: AbortSignal, edits: URLSearchParams) => Promise<Valuation>} */
-export const readValuation = (id, signal, edits) => {
+export const readValuation = async (id, signal, edits) => {
   const overrides = only(edits, isOverride);
+  const path = `/api/estimates/${encodeURIComponent(id)}`;
+  if (!edits.has("include")) return request(`${path}?${overrides}`, { signal });
   // Added comparables must not push the others out of the table.
-  if (edits.has("include")) overrides.set("comparables", `${10 + edits.getAll("include").length}`);
-  return request(`/api/estimates/${encodeURIComponent(id)}?${overrides}`, { signal });
+  overrides.set("comparables", `${10 + edits.getAll("include").length}`);
+  // An added sale may have been hidden since, or be outside this reader's ZIPs.
+  return request(`${path}?${overrides}&skip_unavailable=true`, { signal }).catch((error) => {
+    // During an upgrade, the comps service may not know the parameter.
+    if (error.status !== 400 || !/skip_unavailable/i.test(error.message)) throw error;
+    return request(`${path}?${overrides}`, { signal });
+  });
 };
 
 /**
@@ -104,7 +111,8 @@ export async function readEstimates(ids, signal) {
   for (const [id, one] of found) {
     if (!only(savedEdits(id), isOverride).size) continue;
     // The valuation's own page explains why its edits no longer apply.
-    one.edited = (await readValuation(id, signal, savedEdits(id)).catch(() => null))?.estimate;
+    const edited = await readValuation(id, signal, savedEdits(id)).catch(() => null);
+    if (edited?.estimate != null) one.edited = edited;
   }
   return found;
 }

@@ -9,6 +9,9 @@ const RETRY_MS = 5000;
 /** The search and comps services apply a change slightly after the console reports it. */
 const SERVICE_LAG_MS = 2000;
 
+/** How long a page waits for data that it can do without. */
+const PROMPT_MS = 400;
+
 /**
  * Data that a page loads and keeps current.
  * @template T
@@ -20,6 +23,15 @@ export class Resource {
   error;
   /** Whether `value` is missing or belongs to the previous query. */
   isLoading = true;
+  /** Whether a page that waited for the first value has gone on without it. */
+  isLate = false;
+  #onValue = () => {};
+  /** @type {Promise<void>} Resolves with the first value, which may follow several failures. */
+  available = new Promise((resolve) => {
+    this.#onValue = resolve;
+  });
+  /** @type {Promise<void> | undefined} */
+  #promptly;
   #page;
   #read;
   #request = new AbortController();
@@ -34,6 +46,17 @@ export class Resource {
     this.#page = page;
     this.#read = read;
     this.loaded = this.#run();
+  }
+
+  /** Waits for the first attempt, but not for a service that hangs. */
+  promptly() {
+    this.#promptly ??= Promise.race([
+      this.loaded,
+      new Promise((resolve) => setTimeout(resolve, PROMPT_MS)),
+    ]).then(() => {
+      this.isLate = this.value === undefined;
+    });
+    return this.#promptly;
   }
 
   /** Loads a new query, and abandons the previous one. */
@@ -63,6 +86,7 @@ export class Resource {
     const isTransient = status === 0 || status === 429 || status >= 500;
     if (result.status === "fulfilled") this.value = result.value;
     else if (this.isLoading || !isTransient) this.value = undefined;
+    if (result.status === "fulfilled") this.#onValue();
     this.isLoading = false;
     if (isTransient) setTimeout(() => signal.aborted || this.refresh(), RETRY_MS);
     setTimeout(() => {
@@ -99,14 +123,20 @@ export class Page {
 
   /**
    * Loads data that refreshes when a watched listing changes (`live`), once more when the services
-   * have caught up (`lags`), and periodically while the tab is visible (`pollMs`).
+   * have caught up (`lags`), and periodically while the tab is visible (`pollMs`). It waits
+   * briefly for the resource `after`, and refreshes if that arrives later.
    * @template T
    * @param {(signal: AbortSignal) => Promise<T>} read
-   * @param {{live?: boolean, lags?: boolean, pollMs?: number}} options
+   * @param {{live?: boolean, lags?: boolean, pollMs?: number,
+   *   after?: Pick<Resource<unknown>, "promptly" | "available" | "isLate">}} options
    */
-  load(read, { live, lags, pollMs } = {}) {
+  load(read, { live, lags, pollMs, after } = {}) {
     const { signal } = this;
-    const resource = new Resource(this, read);
+    const resource = new Resource(this, async (signal) => {
+      if (after) await after.promptly();
+      return read(signal);
+    });
+    after?.available.then(() => after.isLate && resource.refresh());
     this.#loads.push(resource.loaded);
     let lagTimer = 0;
     const onChange = () => {

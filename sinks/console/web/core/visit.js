@@ -1,42 +1,110 @@
-// Decides which opportunities are new since the user's last visit.
+// Decides which opportunities are new: those that were flagged after the user's first visit, and
+// that have not been on their screen.
 //
-// The user's record is the newest flag that a visit displayed, so no two clocks are compared. A tab
-// keeps the record that it started with, so that opening a home does not clear the marks.
+// The first visit records the newest flag at that time, so no two clocks are compared. A home stays
+// marked for the rest of the visit that displays it, so that the list does not change under the user.
 import { about } from "./account.js";
-import { entries, setEntry } from "./entries.js";
+import { entries, hasAccount, hasEntries, setEntry } from "./entries.js";
+import { HOMES_MAX, hashesIn, hashOf, planAddition } from "./seen.js";
+import { browserStorage, tabStorage } from "./storage.js";
 
-const PAGE = "opportunities";
+const BASELINE_ID = "opportunities";
+const RECORD_PREFIX = "seen-";
 /** After this long away from the list, a tab starts a new visit. */
 const PAUSE_MS = 30 * 60_000;
+/** Homes that scroll into view within this time are stored together. */
+const BATCH_MS = 500;
 
-/** @type {{seen: number, active: number} | null | undefined} */
-let visit;
-let recorded = 0;
+/** @type {number | undefined} Flags up to this time are not new. */
+let baseline;
+/** @type {Set<string>} The hashes of the homes that have been displayed. */
+let seen = new Set();
+/** @type {Set<string>} Those that this visit displayed first. */
+let recent = new Set();
+/** @type {Set<string>} Those that are not stored yet. */
+const unsaved = new Set();
+let saving = Promise.resolve();
+
+/** @param {string} name */
+const key = (name) => `${name}-${about.user}`;
+const records = () => [...entries.visits.values()].filter(({ id }) => id.startsWith(RECORD_PREFIX));
+const localHashes = () => hashesIn(browserStorage.get(key("seen")) ?? "");
+const keepVisit = () => tabStorage.set(key("recent"), `${Date.now()} ${[...recent].join("")}`);
+
+export const isVisitKnown = () => baseline !== undefined;
+
+/** @type {(id: string, flaggedAt: Maybe<number>) => boolean} */
+export const isUnseen = (id, flaggedAt) =>
+  (flaggedAt ?? 0) > (baseline ?? Infinity) && (recent.has(hashOf(id)) || !seen.has(hashOf(id)));
 
 /**
- * Records that the list shows flags up to the time `newest`, and returns the last visit's record.
- * On a first visit, only later arrivals are new.
+ * Starts or continues a visit to a list whose newest flag has the time `newest`.
  * @param {number} newest
  */
-export function recordVisit(newest) {
-  const hasAccount = about.alerts && about.user;
-  const key = `visit-${about.user}`;
-  let stored = Number(entries.visits.get(PAGE)?.text ?? 0);
-  try {
-    if (!hasAccount) stored = Number(localStorage.getItem(key));
-    visit ??= JSON.parse(sessionStorage.getItem(key) ?? "null");
-    const seen = visit && Date.now() - visit.active < PAUSE_MS ? visit.seen : stored;
-    visit = { seen: seen || newest, active: Date.now() };
-    sessionStorage.setItem(key, JSON.stringify(visit));
-    if (!hasAccount && newest > stored) localStorage.setItem(key, `${newest}`);
-  } catch {
-    // If the browser blocks storage, the visit lasts until the page is reloaded.
-    visit ??= { seen: stored || newest, active: Date.now() };
+export function continueVisit(newest) {
+  if (!hasEntries("visits")) return;
+  const stored = hasAccount()
+    ? entries.visits.get(BASELINE_ID)?.text
+    : browserStorage.get(key("visit"));
+  baseline = stored == null ? (baseline ?? newest) : Number(stored);
+  if (stored == null && !hasAccount()) browserStorage.set(key("visit"), `${baseline}`);
+  // After a failure, the next poll tries again.
+  else if (stored == null) setEntry("visits", BASELINE_ID, { text: `${baseline}` }).catch(() => {});
+  const hashes = hasAccount() ? records().flatMap(({ text }) => hashesIn(text)) : localHashes();
+  seen = new Set([...hashes, ...unsaved]);
+  const [active, displayed = ""] = tabStorage.get(key("recent"))?.split(" ") ?? [];
+  recent = new Set(Date.now() - Number(active) < PAUSE_MS ? hashesIn(displayed) : []);
+  if (!document.hidden) keepVisit();
+}
+
+async function save() {
+  const hashes = [...unsaved];
+  if (!hashes.length) return;
+  if (hasAccount()) {
+    const { write, remove } = planAddition(records(), hashes);
+    for (const text of write)
+      await setEntry("visits", RECORD_PREFIX + Math.random().toString(36).slice(2), { text });
+    for (const id of remove) await setEntry("visits", id, null);
+  } else {
+    browserStorage.set(key("seen"), [...localHashes(), ...hashes].slice(-HOMES_MAX).join(""));
   }
-  if (hasAccount && newest > Math.max(stored, recorded)) {
-    recorded = newest;
-    // A lost record only marks the same homes as new again.
-    setEntry("visits", PAGE, { text: `${newest}` }).catch(() => {});
-  }
-  return visit.seen;
+  for (const hash of hashes) unsaved.delete(hash);
+}
+
+function flush() {
+  // A failed write is repeated with the next batch. If none follows, its homes are new once more.
+  saving = saving.then(save).catch(() => {});
+}
+
+/**
+ * Records the homes that come into view. Returns the function to call with the list's rows whenever
+ * it has been drawn.
+ * @param {AbortSignal} signal
+ * @returns {(rows: Iterable<Element>) => void}
+ */
+export function recordDisplayed(signal) {
+  /** @type {Set<string>} These wait here while it is unknown whether they were seen before. */
+  const displayed = new Set();
+  let timer = 0;
+  /** @param {IntersectionObserverEntry[]} changes */
+  const onChange = (changes) => {
+    for (const { target, intersectionRatio } of changes)
+      if (intersectionRatio >= 0.5) displayed.add(hashOf(`${target.getAttribute("data-home")}`));
+    if (!isVisitKnown()) return;
+    const first = [...displayed].filter((hash) => !seen.has(hash));
+    displayed.clear();
+    if (!first.length) return;
+    for (const hash of first) for (const set of [seen, recent, unsaved]) set.add(hash);
+    keepVisit();
+    clearTimeout(timer);
+    timer = setTimeout(flush, BATCH_MS);
+  };
+  const observer = new IntersectionObserver(onChange, { threshold: 0.5 });
+  document.addEventListener("visibilitychange", flush, { signal });
+  signal.addEventListener("abort", () => observer.disconnect());
+  return (rows) => {
+    // A table reuses its rows for other homes, which causes no change of intersection.
+    observer.disconnect();
+    if (!signal.aborted) for (const row of rows) observer.observe(row);
+  };
 }

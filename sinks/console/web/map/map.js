@@ -17,6 +17,9 @@ const UNITED_STATES = [
   [49, -67],
 ];
 const CORNERS_MAX = 50;
+/** @type {L.PointTuple} Half the size of a pin, so that the outermost ones are not cut off. */
+const PADDING = [26, 16];
+const CONTROLS = ".leaflet-control, .map-tools > *, .map-links > *, .map-toggle";
 
 /**
  * Parses the `bounds` or `polygon` parameter.
@@ -94,6 +97,9 @@ export class HomeMap {
     });
     const observer = new ResizeObserver(() => this.#schedule());
     observer.observe(this.element);
+    // The credits appear once their layer has loaded, and pins must make room for them.
+    const credits = this.#map.attributionControl.getContainer();
+    if (credits) observer.observe(credits);
     signal.addEventListener("abort", () => {
       observer.disconnect();
       // Leaflet's canvas may have a redraw pending for the next frame.
@@ -135,9 +141,8 @@ export class HomeMap {
     if (this.#signal.aborted || !this.element.clientWidth) return;
     this.#map.invalidateSize();
     if (this.#frame) {
-      const margin = query().has("bounds") ? -2 : 16;
       this.#map.fitBounds(this.#frame, {
-        padding: [margin, margin],
+        padding: query().has("bounds") ? [-2, -2] : PADDING,
         maxZoom: this.#frame.length > 2 ? 16 : 14,
         animate: false,
       });
@@ -148,8 +153,6 @@ export class HomeMap {
       this.#wasMoved = false;
     }
     if (!this.#hasView) return;
-    const covered = this.#pinLayer.draw(this.#pins);
-    this.#placeLayer?.drawLabels(covered);
     this.#area.setLatLngs(this.#corners ?? pointsOf("polygon"));
     this.element.classList.toggle("drawing", Boolean(this.#corners));
     render(
@@ -157,6 +160,19 @@ export class HomeMap {
       this.#links,
     );
     if (this.#update) render(this.#toolsView(), this.#tools);
+    const controls = this.#controlAreas();
+    const covered = this.#pinLayer.draw(this.#pins, controls);
+    this.#placeLayer?.drawLabels([...covered, ...controls]);
+  }
+
+  /** Returns the areas that buttons and legends cover, in the pixel coordinates of the pins. */
+  #controlAreas() {
+    const map = this.#map.getContainer().getBoundingClientRect();
+    const origin = this.#map.getPixelBounds().getTopLeft().subtract([map.left, map.top]);
+    return [...(this.element.parentElement?.querySelectorAll(CONTROLS) ?? [])]
+      .map((control) => control.getBoundingClientRect())
+      .filter(({ width }) => width > 0)
+      .map((box) => L.bounds(origin.add([box.left, box.top]), origin.add([box.right, box.bottom])));
   }
 
   /** The same view on another site, with a marker if the map is about one home. */

@@ -84,11 +84,32 @@ export class PinLayer {
   }
 
   /**
-   * Draws the pins and returns the areas that they cover. One that would overlap an earlier pin
-   * moves aside or shrinks to a dot.
-   * @param {Pin[]} pins
+   * Returns the areas that a pin may cover, nearest first. There is at least one.
+   * @param {Pin} pin
+   * @param {L.Bounds[]} controls
    */
-  draw(pins) {
+  #places(pin, controls) {
+    const centre = this.#map.project(pin.at);
+    /** @param {number[]} offset */
+    const boxAt = ([x, y]) => boxAround(centre.add([x, y]), pin.label.length * 7.5 + 18, 26);
+    /** @param {L.Bounds} box */
+    const isClear = (box) => !controls.some((control) => control.overlaps(box));
+    const exact = boxAt(OFFSETS[0]);
+    const view = this.#map.getPixelBounds();
+    if (!view.overlaps(exact) || (isClear(exact) && !pin.keepsLabel)) return [exact];
+    const clear = OFFSETS.map(boxAt).filter(
+      (box) => isClear(box) && view.contains(box.getCenter()),
+    );
+    return clear.length ? clear.slice(0, pin.keepsLabel ? undefined : 1) : [exact];
+  }
+
+  /**
+   * Draws the pins and returns the areas that they cover. One that would overlap an earlier pin
+   * moves aside or shrinks to a dot, and one beneath a control moves next to it.
+   * @param {Pin[]} pins
+   * @param {L.Bounds[]} controls
+   */
+  draw(pins, controls) {
     const byId = new Map(pins.map((pin) => [pin.id, pin]));
     for (const [id, { marker }] of this.#markers) {
       if (!byId.has(id) && this.#markers.delete(id)) marker.remove();
@@ -96,14 +117,12 @@ export class PinLayer {
     /** @type {L.Bounds[]} */
     const taken = [];
     for (const pin of pins) {
-      const centre = this.#map.project(pin.at);
-      const box = (pin.keepsLabel ? OFFSETS : [OFFSETS[0]])
-        .map(([x, y]) => boxAround(centre.add([x, y]), pin.label.length * 7.5 + 18, 26))
-        .find((candidate) => !taken.some((other) => other.overlaps(candidate)));
+      const places = this.#places(pin, controls);
+      const box = places.find((candidate) => !taken.some((other) => other.overlaps(candidate)));
       const isFull = pin.kind !== "latent" && box !== undefined;
       if (isFull) taken.push(box);
       const { marker, element } = this.#marker(pin);
-      const at = box && pin.keepsLabel ? this.#map.unproject(box.getCenter()) : pin.at;
+      const at = this.#map.unproject((box ?? places[0]).getCenter());
       marker.setLatLng(at).setZIndexOffset(isFull ? 1000 : 0);
       const view = html`<button class="pin ${pin.kind} ${isFull ? "" : "dot"}" data-home=${pin.id}
         aria-label="${pin.label} ${pin.name}" tabindex=${isFull ? nothing : -1}

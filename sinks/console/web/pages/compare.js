@@ -2,99 +2,21 @@
 import { about } from "../core/account.js";
 import { readCards, readTimeline, request } from "../core/api.js";
 import { COMPARED_MAX, compared, comparePath, setCompared } from "../core/comparison.js";
-import { downloadCsv } from "../core/csv.js";
 import { loadEntries } from "../core/entries.js";
 import { readValuation, savedEdits } from "../core/estimates.js";
-import {
-  area,
-  capitalize,
-  lot,
-  MISSING,
-  money,
-  number,
-  plural,
-  shortMoney,
-} from "../core/format.js";
+import { plural } from "../core/format.js";
 import { html, nothing } from "../core/html.js";
 import { listingPath } from "../core/navigation.js";
-import { card, locality, picture, price, status, title } from "../ui/card.js";
+import { ownFigures } from "../core/offer.js";
+import { card, locality, picture, status, title } from "../ui/card.js";
 import { priceChart } from "../ui/chart.js";
+import { comparisonRows, exportComparison, haveSameUnit, LETTERS } from "../ui/comparison-rows.js";
 import { icon } from "../ui/icons.js";
 import { panel } from "../ui/layout.js";
-import { failure, fullPage, loaded } from "../ui/states.js";
-import { difference, staleNotice } from "../ui/valuation.js";
+import { failure, fullPage, loaded, ownDataNotice } from "../ui/states.js";
+import { staleNotice } from "../ui/valuation.js";
 
-/**
- * @typedef {Card & {valuation?: Estimate, isEstimating?: boolean}} Home
- * @typedef {object} Row
- * @property {string} label
- * @property {(home: Home) => Maybe<string | number>} value
- * @property {(value: number, home: Home) => unknown} [format]
- * @property {(...values: number[]) => number} [best]
- * @property {boolean} [needsEstimate]
- * @property {Record<string, Row["value"]>} [csv] The exported columns, if they differ from the row.
- */
-
-const LETTERS = "ABCDE";
 const SUGGESTIONS_MAX = 4;
-const { min, max } = Math;
-
-/** @param {Home} home */
-const editNote = ({ valuation }) =>
-  valuation?.overrides && `Edited from ${money(valuation.overrides.unedited_estimate)}`;
-
-/** @type {Row[]} */
-const ROWS = [
-  {
-    label: "Price",
-    value: (home) => home.listing.Price?.amount,
-    format: (_, home) => price(home),
-    best: min,
-  },
-  {
-    label: "Estimate",
-    value: (home) => home.valuation?.estimate,
-    format: money,
-    needsEstimate: true,
-  },
-  { label: "Edits", value: editNote, csv: {} },
-  {
-    label: "80% range",
-    value: ({ valuation: range }) => range && `${shortMoney(range.p10)}–${shortMoney(range.p90)}`,
-    needsEstimate: true,
-    csv: {
-      "Estimate low": (home) => home.valuation?.p10,
-      "Estimate high": (home) => home.valuation?.p90,
-      "Valuation date": (home) => home.valuation?.as_of,
-    },
-  },
-  {
-    label: "Compared with estimate",
-    value: (home) => discount(home),
-    format: difference,
-    best: max,
-    needsEstimate: true,
-    csv: { "Discount to estimate": (home) => discount(home) },
-  },
-  { label: "Price per sq ft", value: (home) => home.price_per_sqft, format: money, best: min },
-  { label: "Bedrooms", value: (home) => home.listing.BedroomsTotal, best: max },
-  { label: "Bathrooms", value: (home) => home.listing.Baths, best: max },
-  { label: "Living area", value: (home) => home.listing.LivingArea, format: area, best: max },
-  { label: "Lot", value: (home) => home.listing.LotSizeSquareFeet, format: lot, best: max },
-  { label: "Year built", value: (home) => home.listing.YearBuilt, format: String, best: max },
-  { label: "Garage spaces", value: (home) => home.listing.GarageSpaces, best: max },
-  { label: "HOA fee per month", value: (home) => home.monthly_fee, format: money, best: min },
-  {
-    label: "Tax per year",
-    value: (home) => home.listing.TaxAnnualAmount,
-    format: money,
-    best: min,
-  },
-  { label: "Price cut", value: (home) => home.price_cut, format: money, best: max },
-  { label: "Days on market", value: (home) => home.days_on_market },
-  { label: "Type", value: ({ listing }) => listing.PropertySubType ?? listing.PropertyType },
-  { label: "Features", value: (home) => capitalize(home.listing.Features.join(", ")) || null },
-];
 
 /** An ID may contain an encoded comma, so the list is split before it is decoded. */
 function requestedIds() {
@@ -104,37 +26,7 @@ function requestedIds() {
     : [...new Set(list.split(",").filter(Boolean).map(decodeURIComponent))];
 }
 
-/**
- * A rent cannot be ranked or charted against a purchase price.
- * @param {Maybe<Card>[]} homes
- */
-const haveSameUnit = (homes) =>
-  new Set(homes.flatMap((home) => home?.listing.Price?.unit ?? [])).size <= 1;
-
-/** @type {(row: Row, homes: Maybe<Home>[], onlyDifferences: boolean) => unknown} */
-const rowView = (
-  { label, value, format = number, best, needsEstimate },
-  homes,
-  onlyDifferences,
-) => {
-  const values = homes.map((home) => (home && value(home)) ?? null);
-  const isSame = homes.length > 1 && new Set(values).size === 1;
-  const loading = homes.map((home) => needsEstimate && home?.isEstimating);
-  const isHidden = values.every((one) => one === null) || (isSame && onlyDifferences);
-  if (isHidden && !loading.includes(true)) return nothing;
-  const numbers = values.filter((one) => typeof one === "number");
-  const isRanked = new Set(numbers).size > 1 && (!label.startsWith("Price") || haveSameUnit(homes));
-  const cells = homes.map((home, at) => {
-    const own = values[at];
-    const isBest = isRanked && own === best?.(...numbers);
-    return html`<td class=${isBest ? "best" : ""} data-letter=${LETTERS[at]}>
-      ${home && typeof own === "number" ? format(own, home) : (own ?? (loading[at] ? "Loading…" : MISSING))}
-      ${isBest ? html`<span class="best-label">Best</span>` : nothing}</td>`;
-  });
-  return html`<tr class=${isSame ? "same" : ""}><th scope="row">${label}</th>${cells}</tr>`;
-};
-
-/** @type {(home: Maybe<Home>, at: number, remove: () => void) => unknown} */
+/** @type {(home: Maybe<Card>, at: number, remove: () => void) => unknown} */
 const columnHeader = (home, at, remove) => html`<th scope="col">
   ${picture(home?.listing.Pictures[0])}
   <div class="numbered"><span class="rank series-${at}">${LETTERS[at]}</span>
@@ -145,27 +37,6 @@ const columnHeader = (home, at, remove) => html`<th scope="col">
     }</div>
     <button class="quiet" aria-label="Remove home ${LETTERS[at]}" @click=${remove}>${icon("close")}</button>
   </div></th>`;
-
-/** @param {Home[]} homes */
-function exportCsv(homes) {
-  const columns = ROWS.flatMap((row) => Object.entries(row.csv ?? { [row.label]: row.value }));
-  // Spreadsheets refer to columns by position, so this one stays last.
-  columns.push(["Edits", editNote]);
-  const rows = homes.map((home) => {
-    const { StandardStatus: status, Price: price } = home.listing;
-    return [
-      home.id,
-      home.address,
-      status,
-      price && price.label + price.unit,
-      ...columns.map(([, value]) => value(home)),
-    ];
-  });
-  downloadCsv("comparison.csv", [
-    ["ID", "Address", "Status", "Price type", ...columns.map(([label]) => label)],
-    ...rows,
-  ]);
-}
 
 /**
  * Finds active listings near the first home, closest in price and size first.
@@ -215,12 +86,6 @@ async function readEach(ids, read) {
   return new Map(ids.map((id, at) => [id, values[at]]));
 }
 
-/** @param {Home} home Compares the displayed price, which may be a sold price, with the estimate. */
-function discount({ valuation, listing: { Price: price } }) {
-  if (!valuation || price?.label !== "Sold price") return valuation?.discount;
-  return Number((1 - price.amount / valuation.estimate).toFixed(4));
-}
-
 /** @param {import("../core/page.js").Page} page */
 export function show(page) {
   let ids = requestedIds().slice(0, COMPARED_MAX);
@@ -236,13 +101,10 @@ export function show(page) {
   /** @param {string} id */
   const edits = (id) =>
     id === passed.get("subject") ? new URLSearchParams(passed.get("edits") ?? "") : savedEdits(id);
-  const own = page.load(() => loadEntries("valuations"));
+  const own = page.load(() => loadEntries("valuations", "notes"));
   const valuations = page.load(
-    (signal) =>
-      own.loaded.then(() =>
-        readEach(about.comps ? ids : [], (id) => readValuation(id, signal, edits(id))),
-      ),
-    { ...live, lags: true },
+    (signal) => readEach(about.comps ? ids : [], (id) => readValuation(id, signal, edits(id))),
+    { ...live, lags: true, after: own },
   );
   const timelines = page.load((signal) => readEach(ids, (id) => readTimeline(id, signal)), live);
   const suggestions = page.load((signal) => similarHomes(ids, signal), live);
@@ -274,15 +136,11 @@ export function show(page) {
   /** @param {{id: string, home: Card | null}[]} columns */
   function view(columns) {
     const homes = columns.map(({ id, home }) => {
-      const valuation = valuations.value?.get(id);
-      const isEstimating = about.comps && valuations.isLoading && !valuation;
-      return (
-        home && {
-          ...home,
-          isEstimating,
-          valuation: valuation?.estimate == null ? undefined : valuation,
-        }
-      );
+      const evidence = valuations.value?.get(id) ?? undefined;
+      const isEstimating = about.comps && valuations.isLoading && !evidence;
+      const valuation = evidence?.estimate == null ? undefined : evidence;
+      const figures = valuation && ownFigures(valuation, edits(id));
+      return home && { ...home, isEstimating, evidence, valuation, own: figures };
     });
     const histories = columns.map(({ id, home }, at) => ({
       label: `Home ${LETTERS[at]}`,
@@ -298,14 +156,14 @@ export function show(page) {
         <label class="check"><input type="checkbox" .checked=${onlyDifferences}
           @change=${toggleDifferences}>Only differences</label>
         <button ?disabled=${valuations.isLoading}
-          @click=${() => exportCsv(homes.filter((home) => home !== null))}>${icon("download")}Export CSV</button>
+          @click=${() => exportComparison(homes.filter((home) => home !== null))}>${icon("download")}Export CSV</button>
       </div></div>
       ${requestedIds().length > COMPARED_MAX ? html`<p class="notice">Only the first ${COMPARED_MAX} homes are shown.</p>` : nothing}
-      ${failure(valuations.error ?? timelines.error)}
+      ${failure(valuations.error ?? timelines.error)}${ownDataNotice(own)}
       ${staleNotice(homes.map((home) => home?.valuation))}
       <div class="panel"><table class="comparison" data-homes=${homes.length}>
         <thead><tr><th scope="col">Home</th>${headers}</tr></thead>
-        <tbody>${ROWS.map((row) => rowView(row, homes, onlyDifferences))}</tbody></table>
+        <tbody>${comparisonRows(homes, onlyDifferences)}</tbody></table>
         ${notice && html`<p class="note">${notice}</p>`}</div>
       ${chart === nothing ? nothing : panel("Price history", chart)}
       ${

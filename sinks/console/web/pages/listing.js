@@ -29,7 +29,7 @@ import { priceChart } from "../ui/chart.js";
 import { comparablePin, comparables } from "../ui/comparables.js";
 import { contactPanel, relatedPanel } from "../ui/home-story.js";
 import { badge, panel, statistics, table } from "../ui/layout.js";
-import { fullPage, loaded } from "../ui/states.js";
+import { fullPage, loaded, ownDataNotice } from "../ui/states.js";
 import { annotations, noteButton } from "../ui/triage.js";
 import { summary } from "../ui/valuation.js";
 
@@ -97,7 +97,7 @@ const priceHistory = (home, timeline) => {
     return [
       day ? date(day) : "Date unknown",
       event,
-      html`${price?.text ?? MISSING} <small>${fraction ? change(fraction) : ""}</small>`,
+      price ? html`${price.text} <small>${fraction ? change(fraction) : ""}</small>` : MISSING,
     ];
   });
   return html`${priceChart([{ label: "Price", home, timeline }])}
@@ -139,7 +139,8 @@ export function show(page, id) {
   const listing = page.load(async (signal) => (await readCards([id], signal))[0], { live: true });
   const timeline = page.load((signal) => readTimeline(id, signal), { live: true });
   const valuation = about.comps
-    ? page.load((signal) => own.loaded.then(() => readValuation(id, signal, currentEdits(id))), {
+    ? page.load((signal) => readValuation(id, signal, currentEdits(id)), {
+        after: own,
         live: true,
         lags: true,
         pollMs: ESTIMATE_POLL_MS,
@@ -183,7 +184,7 @@ export function show(page, id) {
         loaded(valuation, summary),
         home.listing.Market === "sale" ? next : nothing,
       );
-    return html`${header(home, about.alerts && Boolean(own.value))}${annotations(home)}${gallery(home)}${keyFacts(home)}
+    return html`${header(home, about.alerts && Boolean(own.value))}${ownDataNotice(own)}${annotations(home)}${gallery(home)}${keyFacts(home)}
       <div class="columns story">
         <div class="stack">${panel("About this home", description(home))}
           ${panel(

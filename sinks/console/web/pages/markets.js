@@ -1,7 +1,7 @@
 // Where to look: the cities and ZIPs of a region, ranked by their figures.
 import { about } from "../core/account.js";
 import { request } from "../core/api.js";
-import { change, date, money, number, plural, share } from "../core/format.js";
+import { change, date, MISSING, money, number, plural, share } from "../core/format.js";
 import { html, nothing } from "../core/html.js";
 import { navigate, query, setQuery } from "../core/navigation.js";
 import { filterChips, segments } from "../ui/controls.js";
@@ -32,7 +32,9 @@ function cells(place) {
     zip
       ? html`<a href="/zip/${zip}">${zip}</a> <small>${city}</small>`
       : html`<a href="/zip?${filter}">${city}</a>`,
-    html`${money(place.price)} <small>${plural(place.sales, "sale")}</small>`,
+    place.sales
+      ? html`${money(place.price)} <small>${plural(place.sales, "sale")}</small>`
+      : MISSING,
     change(place.annual_change),
     number(place.inventory),
     number(place.days),

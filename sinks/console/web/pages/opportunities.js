@@ -1,18 +1,18 @@
 // The list through which an analyst works. It polls for all opportunities in brief, sorts and maps
 // them itself, and reads the valuations of those that it displays.
-import { about, favourites } from "../core/account.js";
+import { about, favourites, hasFavourites, requireFavourites } from "../core/account.js";
 import { conditionalReader, readCards, readPages } from "../core/api.js";
 import { downloadCsv } from "../core/csv.js";
-import { entries, isDismissed, loadEntries } from "../core/entries.js";
+import { entries, hasEntries, isDismissed, loadEntries } from "../core/entries.js";
 import { readEstimates } from "../core/estimates.js";
 import { CAVEATS, caption, filtersOf, KINDS } from "../core/filters.js";
-import { money, number, percent, plural } from "../core/format.js";
+import { MISSING, money, number, percent, plural, shortMoney } from "../core/format.js";
 import { html, nothing, repeat } from "../core/html.js";
 import { query, setQuery } from "../core/navigation.js";
 import { asChanges, NO_PLACE } from "../core/understand.js";
-import { recordVisit } from "../core/visit.js";
+import { continueVisit, isUnseen, isVisitKnown, recordDisplayed } from "../core/visit.js";
 import { HomeMap } from "../map/map.js";
-import { preview } from "../ui/card.js";
+import { pinOf, preview } from "../ui/card.js";
 import { filterChips, filterMenu, PRICES, segments, select } from "../ui/controls.js";
 import { openFilters } from "../ui/filter-dialog.js";
 import { icon } from "../ui/icons.js";
@@ -27,13 +27,16 @@ import { placeBox } from "../ui/place-box.js";
 import { listAndMap, resultCount, showMore } from "../ui/results.js";
 import { resumeSaving, saveLabel, saveSearch } from "../ui/save-search.js";
 import { sorted, sorting } from "../ui/sorting.js";
-import { empty, failure, loaded, notEnabled, toast } from "../ui/states.js";
+import { empty, failure, loaded, notEnabled, ownDataNotice, toast } from "../ui/states.js";
 import { enableShortcuts } from "../ui/triage.js";
 import { staleNotice } from "../ui/valuation.js";
 
 /**
  * @typedef {import("../ui/controls.js").Update} Update
- * @typedef {Pick<Lead, "id" | "price" | "flagged_at">} Sortable
+ * @typedef {Pick<Lead, "id" | "at"> & {[F in "price" | "discount" | "area" | "flagged_at"]?:
+ *   Maybe<number>}} Listed An opportunity, or a shortlisted home that need not be one.
+ * @typedef {Partial<Estimate> & {card: Card}} ExportedRow
+ * @typedef {{label: string, includes(lead: Omit<Listed, "at">): boolean, isKnown(): boolean}} Pile
  */
 
 /** A new opportunity is not among the watched listings, so the page also polls. */
@@ -59,27 +62,69 @@ const FILTER_CHOICES = {
   feature: choices(["basement", "garage", "view", "waterfront", "pool", "fireplace"]),
 };
 
-/** The time of the newest flag that the previous visit displayed. */
-let seen = Infinity;
-
-/** @type {(lead: Sortable) => boolean} A dismissed home that has returned is new too. */
+/** @type {Pile["includes"]} A dismissed home that has returned is new too. */
 const isNew = ({ id, price, flagged_at: at }) =>
   !isDismissed(id, price) &&
-  (at > seen || (entries.dismissals.has(id) && !favourites.includes(id)));
+  (isUnseen(id, at) || (entries.dismissals.has(id) && !favourites.includes(id)));
 
-/** @type {Record<string, [label: string, includes: (lead: Sortable) => boolean]>} */
+/** @type {Record<string, Pile>} */
 const PILES = {
-  open: ["Open", ({ id, price }) => !isDismissed(id, price)],
-  new: ["New", isNew],
-  shortlist: ["Shortlist", ({ id }) => favourites.includes(id)],
-  dismissed: ["Dismissed", ({ id, price }) => isDismissed(id, price)],
+  open: {
+    label: "Open",
+    includes: ({ id, price }) => !isDismissed(id, price),
+    isKnown: () => hasEntries("dismissals"),
+  },
+  new: { label: "New", includes: isNew, isKnown: isVisitKnown },
+  shortlist: {
+    label: "Shortlist",
+    includes: ({ id }) => favourites.includes(id),
+    isKnown: hasFavourites,
+  },
+  dismissed: {
+    label: "Dismissed",
+    includes: ({ id, price }) => isDismissed(id, price),
+    isKnown: () => hasEntries("dismissals"),
+  },
 };
 const pile = () => Object.keys(PILES).find((name) => name === query().get("show")) ?? "open";
 const order = () => query().get("sort") ?? "";
 
-/** @param {AbortSignal} signal */
-async function exportCsv(signal) {
-  toast("Preparing the export…");
+/**
+ * Returns the shortlisted homes, whatever their status and the page's filters.
+ * @type {(signal: AbortSignal) => Promise<Map<string, Card | null>>}
+ */
+const readShortlist = async (signal) => {
+  const ids = favourites;
+  return new Map((await readCards(ids, signal)).map((home, at) => [ids[at], home]));
+};
+
+/** @type {(leads: Lead[], homes: Map<string, Card | null>) => Listed[]} Opportunities come first. */
+const withShortlist = (leads, homes) => {
+  const flagged = new Set(leads.map(({ id }) => id));
+  const others = [...homes].filter(([id]) => !flagged.has(id));
+  return [
+    ...leads,
+    ...others.map(([id, home]) => ({
+      id,
+      at: home && (pinOf(home)[0]?.at ?? null),
+      price: home?.listing.Price?.amount,
+      area: home?.listing.LivingArea,
+    })),
+  ];
+};
+
+/** @type {(signal: AbortSignal) => Promise<{rows: ExportedRow[], total: number}>} */
+const shortlistRows = async (signal) => {
+  const homes = [...(await readShortlist(signal)).values()].filter((home) => home !== null);
+  const valued = await readEstimates(
+    homes.map(({ id }) => id),
+    signal,
+  );
+  return { rows: homes.map((card) => valued.get(card.id) ?? { card }), total: favourites.length };
+};
+
+/** @type {typeof shortlistRows} */
+const opportunityRows = async (signal) => {
   /** @type {Opportunities[]} */
   const pages = await readPages(
     `/api/opportunities?comparables=0&${filtersOf(query())}`,
@@ -94,28 +139,35 @@ async function exportCsv(signal) {
     [...entries.valuations.keys()].filter((id) => byId.has(id)),
     signal,
   );
-  const all = [...byId].map(([id, row]) => ({
+  const rows = [...byId].map(([id, row]) => ({ ...row, edited: valued.get(id)?.edited }));
+  return { rows, total: pages[0].total };
+};
+
+/** @param {AbortSignal} signal */
+async function exportCsv(signal) {
+  toast("Preparing the export…");
+  const found = await (pile() === "shortlist" ? shortlistRows : opportunityRows)(signal);
+  const all = found.rows.map((row) => ({
     ...row,
-    edited: valued.get(id)?.edited,
-    id,
-    price: row.asking_price ?? 0,
-    flagged_at: row.flagged_at ?? 0,
+    id: row.card.id,
+    price: row.card.listing.Price?.amount,
     area: row.card.listing.LivingArea,
   }));
-  const rows = sorted(all.filter(PILES[pile()][1]), order()).map((row) =>
+  const rows = sorted(all.filter(PILES[pile()].includes), order()).map((row) =>
     Object.values(CSV_COLUMNS).map((value) => value(row)),
   );
   downloadCsv("opportunities.csv", [Object.keys(CSV_COLUMNS), ...rows]);
-  toast(`Exported ${number(rows.length)} of ${plural(pages[0].total, "home")}.`);
+  toast(`Exported ${number(rows.length)} of ${plural(found.total, "home")}.`);
 }
 
-/** @type {(lead: Lead, signal: AbortSignal) => import("../map/pins.js").Pin[]} */
+/** @type {(lead: Listed, signal: AbortSignal) => import("../map/pins.js").Pin[]} */
 const pins = ({ id, at, price, discount }, signal) => {
   const popup = () =>
     readCards([id], signal).then(([home]) => (home ? preview(home) : "No longer listed"), failure);
-  return at
-    ? [{ id, at, kind: "accent", label: `−${percent(discount)}`, name: money(price), popup }]
-    : [];
+  if (!at) return [];
+  return discount == null
+    ? [{ id, at, label: shortMoney(price), name: "on your shortlist", popup }]
+    : [{ id, at, kind: "accent", label: `−${percent(discount)}`, name: money(price), popup }];
 };
 
 /** @param {Update} update */
@@ -138,21 +190,24 @@ function save(map) {
   saveSearch(filters, { events: ["opportunity"], omitted, mapArea: map.view?.bounds });
 }
 
-/** @type {(leads: Lead[], rows: Map<string, Estimate>, heading: (name: string) => unknown) => unknown} */
-const list = (leads, rows, heading) => {
+/**
+ * @param {Listed[]} leads
+ * @param {Map<string, Estimate>} rows
+ * @param {Map<string, Card | null> | undefined} shortlist
+ * @param {(name: string) => unknown} heading
+ */
+const list = (leads, rows, shortlist, heading) => {
   const usesRepairs = ["renovation", "all"].includes(`${query().get("kind")}`);
   const items = leads.flatMap((lead) => {
-    const row = rows.get(lead.id);
-    return row
-      ? [
-          {
-            row,
-            lead,
-            isNew: isNew(lead),
-            isAfterRepair: usesRepairs && Boolean(row.after_repair?.level),
-          },
-        ]
-      : [];
+    const { id } = lead;
+    const row = rows.get(id);
+    const home = shortlist?.has(id) ? shortlist.get(id) : row?.card;
+    if (home === undefined) return [];
+    // The list of leads can lag behind the valuation, and omits the homes outside its filters.
+    const flaggedAt =
+      row?.level || row?.after_repair?.level ? (lead.flagged_at ?? row.flagged_at) : null;
+    const isAfterRepair = usesRepairs && Boolean(row?.after_repair?.level);
+    return [{ id, home, row, flaggedAt, isNew: isNew(lead), isAfterRepair }];
   });
   return html`${staleNotice([...rows.values()])}
     ${
@@ -160,12 +215,27 @@ const list = (leads, rows, heading) => {
         ? html`<div class="panel">${table(
             TABLE_COLUMNS,
             items.map(opportunityCells),
-            items.map(({ lead }) => lead.id),
+            items.map(({ id }) => id),
             heading,
           )}</div>`
-        : repeat(items, ({ lead }) => lead.id, opportunityCard)
+        : repeat(items, ({ id }) => id, opportunityCard)
     }`;
 };
+
+/** @param {number} total */
+function emptyPile(total) {
+  // The notice above the list explains why a pile is unknown.
+  if (pile() !== "open" && !PILES[pile()].isKnown()) return nothing;
+  if (pile() === "shortlist")
+    return empty(
+      "Your shortlist is empty",
+      "A home that you shortlist stays here, even once it is sold.",
+    );
+  return empty(
+    total ? "Nothing here" : "No opportunities right now",
+    "Remove a filter, or keep this page open to see new ones.",
+  );
+}
 
 /** @param {import("../core/page.js").Page} page */
 export function show(page) {
@@ -175,23 +245,34 @@ export function show(page) {
   }
   /** @type {(path: string, signal: AbortSignal) => Promise<{total: number, briefs: Lead[]}>} */
   const readLeads = conditionalReader();
-  const own = page.load(() => loadEntries("notes", "dismissals", "valuations", "visits"));
+  const own = page.load(() =>
+    Promise.all([loadEntries("notes", "dismissals", "valuations", "visits"), requireFavourites()]),
+  );
   const leads = page.load(
     async (signal) => {
       const [found] = await Promise.all([
         readLeads(`/api/leads?${filtersOf(query())}`, signal),
-        own.loaded,
+        own.promptly(),
       ]);
-      if (!document.hidden && !own.error)
-        seen = recordVisit(Math.max(0, ...found.briefs.map((lead) => lead.flagged_at)));
+      continueVisit(Math.max(0, ...found.briefs.map((lead) => lead.flagged_at)));
       return found;
     },
     { live: true, lags: true, pollMs: POLL_MS },
   );
+  own.available.then(() => own.isLate && leads.refresh());
+  const shortlist = page.load(
+    async (signal) => (pile() === "shortlist" ? readShortlist(signal) : new Map()),
+    { live: true, after: own },
+  );
   const selected = () => {
-    const all = leads.value?.briefs.filter(PILES[pile()][1]) ?? [];
+    const briefs = leads.value?.briefs ?? [];
+    const all =
+      pile() === "shortlist" ? withShortlist(briefs, shortlist.value ?? new Map()) : briefs;
+    /** @param {Listed} lead */
+    const estimate = ({ price, discount }) =>
+      price && discount != null ? price / (1 - discount) : null;
     return sorted(
-      all.map((lead) => ({ ...lead, estimate: lead.price / (1 - lead.discount) })),
+      all.filter(PILES[pile()].includes).map((lead) => ({ ...lead, estimate: estimate(lead) })),
       order(),
     );
   };
@@ -199,19 +280,20 @@ export function show(page) {
   let requested = "";
   const details = page.load(
     async (signal) => {
-      await leads.loaded;
+      await Promise.all([leads.loaded, shortlist.loaded]);
       requested = JSON.stringify(displayed());
       return readEstimates(
         displayed().map(({ id }) => id),
         signal,
       );
     },
-    { live: true },
+    { live: true, after: own },
   );
   /** @type {Update} */
   const update = (changes) => {
     setQuery(changes);
     leads.reload();
+    shortlist.reload();
   };
   const box = placeBox(page, (filters) => {
     // Another city or ZIP is added to those of its kind, and replaces any other place.
@@ -230,43 +312,47 @@ export function show(page) {
     ]);
     const piles = Object.entries(PILES)
       .slice(0, about.alerts ? undefined : 2)
-      .map(([name, [label, includes]]) => [
-        name,
-        `${label} ${number(briefs.filter(includes).length)}`,
-      ]);
-    const none = empty(
-      total ? "Nothing here" : "No opportunities right now",
-      "Remove a filter, or keep this page open to see new ones.",
-    );
+      .map(([name, { label, includes, isKnown }]) => {
+        const count = name === "shortlist" ? favourites.length : briefs.filter(includes).length;
+        return [name, `${label} ${isKnown() ? number(count) : MISSING}`];
+      });
+    const isShortlist = pile() === "shortlist";
+    /** @param {Map<string, Estimate>} rows */
+    const homes = (rows) => list(displayed(), rows, shortlist.value, heading);
+    const isFiltered = filtersOf(query()).size > 0;
     return html`<div class="heading">${segments("Show", piles, pile(), (show) => update({ show }))}${menu}</div>
-      ${total > briefs.length ? html`<p class="notice">This page has the best ${number(briefs.length)}. Add a place to see the rest.</p>` : nothing}
-      ${selected().length ? loaded(details, (rows) => list(displayed(), rows, heading)) : none}
+      ${total > briefs.length && !isShortlist ? html`<p class="notice">This page has the best ${number(briefs.length)}. Add a place to see the rest.</p>` : nothing}
+      ${isShortlist && isFiltered ? html`<p class="note">Filters do not apply to your shortlist.</p>` : nothing}
+      ${failure(shortlist.error)}
+      ${selected().length ? loaded(details, homes) : shortlist.isLoading ? nothing : emptyPile(total)}
       ${showMore(selected().length, details)}`;
   }
 
+  const observe = recordDisplayed(page.signal);
   enableShortcuts(page.signal);
   resumeSaving(page, () => save(map));
   page.topics = () => ({ ids: displayed().map(({ id }) => id) });
   page.view = () => {
     const { value, isLoading } = leads;
+    queueMicrotask(() => observe(page.root.querySelectorAll(".results [data-home]")));
     if (requested && requested !== JSON.stringify(displayed())) {
       requested = "";
       queueMicrotask(() => details.reload());
     }
-    if (!isLoading)
+    if (!isLoading && !shortlist.isLoading)
       map.show(
         selected().flatMap((lead) => pins(lead, page.signal)),
-        `${filtersOf(query())}`,
+        pile() === "shortlist" ? "shortlist" : `${filtersOf(query())}`,
       );
     const isTable = query().has("table");
     const alert = html`<button class="primary" @click=${() => save(map)}>${icon("bell")}<span>${saveLabel()}</span></button>`;
     const content = html`<div class="heading">
         <h1 aria-live="polite">${value ? plural(value.total, "opportunity", "opportunities") : "Opportunities"}</h1>
         <div class="row"><button @click=${() => update({ table: isTable ? null : "1" })}>${isTable ? "Cards and map" : "Table"}</button>
-          <button ?disabled=${!value?.total} @click=${() => exportCsv(page.signal).catch(toast)}>${icon("download")}Export CSV</button></div></div>
+          <button class="compact" aria-label="Export CSV" ?disabled=${!selected().length} @click=${() => exportCsv(page.signal).catch(toast)}>${icon("download")}<span>Export CSV</span></button></div></div>
       <p class="lead">Leads to inspect, not appraisals. Fresh prices without caveats come first.
         <span class="keys"><kbd>J</kbd> <kbd>K</kbd> move${about.alerts ? html`, <kbd>S</kbd> shortlist, <kbd>N</kbd> note, <kbd>D</kbd> dismiss` : nothing}</span></p>
-      <div class="chips">${filterChips(update)}</div>${failure(own.error)}${loaded(leads, results)}`;
+      <div class="chips">${filterChips(update)}</div>${ownDataNotice(own)}${loaded(leads, results)}`;
     const toolbar = html`${box.view()}${menus(update)}${about.alerts ? alert : nothing}`;
     return listAndMap(
       toolbar,

@@ -2,15 +2,17 @@
 import { about, favourites, loadFavourites, toggleFavourite } from "../core/account.js";
 import { readCards, request } from "../core/api.js";
 import { entries, loadEntries, setEntry } from "../core/entries.js";
-import { readEstimates, savedOffer } from "../core/estimates.js";
+import { readEstimates, savedFigures } from "../core/estimates.js";
 import { caption, isFilter, MINIMUMS } from "../core/filters.js";
-import { joined, money, time } from "../core/format.js";
+import { joined, money, share, time } from "../core/format.js";
 import { html, nothing } from "../core/html.js";
 import { listingPath, valuationPath } from "../core/navigation.js";
+import { sharedLinks } from "../core/shares.js";
 import { card, title } from "../ui/card.js";
 import { openDialog } from "../ui/dialog.js";
 import { badge, panel } from "../ui/layout.js";
 import { EVENTS, FREQUENCIES, searchPath } from "../ui/save-search.js";
+import { linksPanel } from "../ui/shares.js";
 import { empty, fullPage, loaded, notEnabled, signInButton, toast } from "../ui/states.js";
 
 const POLL_MS = 5000;
@@ -108,22 +110,47 @@ function followFavourites(onSaved) {
 function figures(valuation) {
   if (!valuation) return nothing;
   const { edited, estimate } = valuation;
-  return html`<p>${edited ? "Edited estimate" : "Estimate"} <b>${money(edited ?? estimate)}</b>,
-    maximum offer <b>${money(savedOffer(valuation))}</b></p>`;
+  const { offer, netYield, payment } = savedFigures(valuation);
+  const own = Object.entries({
+    "maximum offer": offer && money(offer),
+    "net yield": netYield != null && share(netYield),
+    "monthly payment": payment && money(payment),
+  }).filter(([, text]) => text);
+  return html`<p>${edited ? "Edited estimate" : "Estimate"} <b>${money(edited?.estimate ?? estimate)}</b>${own.map(
+    ([label, text]) => html`, ${label} <b>${text}</b>`,
+  )}</p>`;
 }
+
+/** @type {(id: string, homes: Map<string, Card | null>) => string} */
+const nameOf = (id, homes) => {
+  const home = homes.get(id);
+  return home ? title(home) : `Listing ${id}`;
+};
 
 /** @type {(kind: EntryKind, homes: Map<string, Card | null>) => unknown} */
 const entriesView = (kind, homes) => {
   const all = [...entries[kind].values()].sort((a, b) => b.updated - a.updated);
-  if (!all.length) return html`<p class="muted">None yet.</p>`;
   return all.map(({ id, text, updated }) => {
     const home = homes.get(id);
-    const name = home ? title(home) : `Listing ${id}`;
+    const name = nameOf(id, homes);
     return html`<div class="entry"><div class="stack"><a href=${(kind === "valuations" ? valuationPath : listingPath)(id)}>${name}</a>
         ${kind === "valuations" ? figures(home?.valuation) : html`<p class="remarks">${text}</p>`}<p class="note">${time(updated)}</p></div>
       <button aria-label="Remove ${name} from ${kind}" @click=${() => setEntry(kind, id, null).catch(toast)}>Remove</button></div>`;
   });
 };
+
+/** @param {Map<string, Card | null>} homes */
+function ownWork(homes) {
+  const panels = OWN.filter(([kind]) => entries[kind].size).map(([kind, label]) =>
+    panel(label, entriesView(kind, homes)),
+  );
+  const none = empty(
+    "No valuations, notes or dismissals yet",
+    "They appear here as you work through homes.",
+  );
+  return html`${panels.length ? html`<div class="own-work">${panels}</div>` : none}
+    ${linksPanel(sharedLinks(), (id) => nameOf(id, homes))}`;
+}
 
 /** @param {Email} email */
 const emailView = ({ subject, at, to, result, text }) => html`<details class="email">
@@ -156,7 +183,7 @@ function accountView() {
   const remove = () =>
     openDialog({
       title: "Delete your account?",
-      body: html`<p>This permanently deletes your saved searches, favourites, notes, dismissals, valuations and email history.</p>`,
+      body: html`<p>This permanently deletes your saved searches, favourites, notes, dismissals, valuations, shared links and email history.</p>`,
       action: "Delete permanently",
       isDestructive: true,
       submit: () => signOut("/api/account"),
@@ -195,8 +222,9 @@ export function show(page) {
   );
 
   const annotated = page.load(async (signal) => {
-    await loadEntries(...OWN.map(([kind]) => kind));
-    const ids = [...new Set(OWN.flatMap(([kind]) => [...entries[kind].keys()]))];
+    await loadEntries("visits", ...OWN.map(([kind]) => kind));
+    const shared = sharedLinks().map(({ listing }) => listing);
+    const ids = [...new Set([...OWN.flatMap(([kind]) => [...entries[kind].keys()]), ...shared])];
     const valued = about.comps ? [...entries.valuations.keys()] : [];
     // The notes stay readable while valuations are unavailable.
     const estimates = await readEstimates(valued, signal).catch(() => null);
@@ -224,7 +252,7 @@ export function show(page) {
       <div class="columns">${panel("Searches", searchList)}${panel("Recent emails", emailList)}</div>
       <div class="heading"><h2>Favourites <small>(your shortlist)</small></h2>${isFollowed ? nothing : follow}</div>
       ${loaded(homes, favouritesView)}
-      ${loaded(annotated, (found) => html`<div class="columns thirds">${OWN.map(([kind, label]) => panel(label, entriesView(kind, found)))}</div>`)}
+      ${loaded(annotated, ownWork)}
       ${about.sign_in ? panel("Account", accountView()) : nothing}</div>`;
   };
 }

@@ -242,10 +242,10 @@ export function show(page) {
   const estimates = page.load(
     async (signal) => {
       // Caveats make a card taller, so the scroll position is restored only after this load.
-      await Promise.all([own.loaded, results.loaded]);
+      await results.loaded;
       return estimatesOf(results.value?.hits ?? [], signal);
     },
-    { live: true },
+    { live: true, after: own },
   );
   box.text = query().get("q") ?? "";
   const map = new HomeMap(page.signal, update);

@@ -1,47 +1,38 @@
-// A valuation of one's own. Its URL holds every edit, so a link shares it and nothing else.
+// A valuation of one's own. Its URL holds every edit, or the token of a link that holds them.
 import { about } from "../core/account.js";
 import { readCards } from "../core/api.js";
-import { entries, loadEntries, setEntry } from "../core/entries.js";
+import { offerDefaults } from "../core/defaults.js";
+import { entries, hasEntries, loadEntries, setEntry } from "../core/entries.js";
 import {
-  COSTS,
   changeEdits,
   currentEdits,
   excluding,
+  openSharedLink,
   readValuation,
   withEdits,
 } from "../core/estimates.js";
 import { joined, time } from "../core/format.js";
 import { html, nothing } from "../core/html.js";
-import { listingPath, valuationPath } from "../core/navigation.js";
+import { listingPath } from "../core/navigation.js";
+import { TERMS, withDefaults } from "../core/offer.js";
+import { sharedLinks } from "../core/shares.js";
 import { facts, locality, price, title } from "../ui/card.js";
 import { comparables } from "../ui/comparables.js";
 import { chip, select } from "../ui/controls.js";
-import { openDialog } from "../ui/dialog.js";
 import { panel } from "../ui/layout.js";
-import { offer } from "../ui/offer.js";
-import { fullPage, loaded, notEnabled, toast } from "../ui/states.js";
+import { OfferForm } from "../ui/offer.js";
+import { linksPanel, shareValuation } from "../ui/shares.js";
+import { fullPage, loaded, notEnabled, ownDataNotice, toast } from "../ui/states.js";
 import { whenSignedIn } from "../ui/triage.js";
 import { summary } from "../ui/valuation.js";
 import { addComparables, correctFacts, editCaption, LIMITS } from "../ui/valuation-edits.js";
 
-/** @param {string} id */
-function share(id) {
-  const link = location.origin + withEdits(valuationPath(id), currentEdits(id));
-  const byHand = () => Promise.reject(new Error("Select the link and copy it."));
-  openDialog({
-    title: "Share this valuation",
-    action: "Copy link",
-    body: html`<label>Link <input readonly value=${link}></label>
-      <p class="note">The link has your edits and costs, but not your notes. Its figures follow the latest sales,
-        and a reader sees only the listings that they are allowed to see.</p>`,
-    submit: () =>
-      navigator.clipboard?.writeText(link).then(() => toast("Link copied."), byHand) ?? byHand(),
-  });
-}
+const NOT_COMPARABLE =
+  "Only a sale of another home in this market, from before the valuation date, can be added.";
 
 /** @param {Card} home */
 function header(home) {
-  const edits = currentEdits(home.id);
+  const edits = withDefaults(currentEdits(home.id), offerDefaults());
   const isSaved = entries.valuations.get(home.id)?.text === `${edits}`;
   const save = whenSignedIn(() =>
     setEntry("valuations", home.id, { text: `${edits}` }).catch(toast),
@@ -51,8 +42,8 @@ function header(home) {
         <a class="screen" href=${withEdits(listingPath(home.id), edits)}>View the listing</a></p>
       <p class="note paper">Prepared with Platbook on ${time(Date.now())}</p></div>
     <div class="stack"><p>${price(home)} <small>${home.listing.Price?.label === "Asking price" ? "Asking price" : ""}</small></p>
-      <div class="row screen"><button @click=${() => print()}>Print</button><button @click=${() => share(home.id)}>Share</button>
-        ${about.alerts ? html`<button class="primary" ?disabled=${isSaved} @click=${save}>${isSaved ? "Saved" : "Save valuation"}</button>` : nothing}
+      <div class="row screen"><button @click=${() => print()}>Print</button><button @click=${() => shareValuation(home.id, edits).catch(toast)}>Share</button>
+        ${about.alerts ? html`<button class="primary" ?disabled=${isSaved || !hasEntries("valuations")} @click=${save}>${isSaved ? "Saved" : "Save valuation"}</button>` : nothing}
       </div></div></div>`;
 }
 
@@ -66,18 +57,19 @@ export function show(page, id) {
     return;
   }
   const edits = () => currentEdits(id);
-  const own = page.load(() => loadEntries("valuations"));
+  const own = page.load(() => loadEntries("valuations", "visits"));
+  const link = page.load((signal) => openSharedLink(id, signal));
   const homes = page.load(
     async (signal) => {
-      await own.loaded;
+      await link.available;
       const ids = [id, ...edits().getAll("include"), ...edits().getAll("exclude")];
       return new Map((await readCards(ids, signal)).map((home, at) => [ids[at], home]));
     },
-    { live: true },
+    { live: true, after: own },
   );
   const valuation = page.load(
-    (signal) => own.loaded.then(() => readValuation(id, signal, edits())),
-    { live: true, lags: true },
+    (signal) => link.available.then(() => readValuation(id, signal, edits())),
+    { live: true, lags: true, after: own },
   );
 
   /** @type {import("../ui/valuation-edits.js").Apply} */
@@ -85,21 +77,24 @@ export function show(page, id) {
     changeEdits(id, changes);
     await Promise.all([valuation.reload(), homes.reload()]);
   };
+  const skipped = () =>
+    valuation.value?.estimate == null ? 0 : (valuation.value.overrides?.unavailable ?? 0);
   /** @type {import("../ui/valuation-edits.js").Apply} A refused edit is undone, and its dialog shows why. */
   const tryEdit = async (changes) => {
     const before = location.href;
+    const skippedBefore = skipped();
     await edit(changes);
-    const { error } = valuation;
+    const error = valuation.error ?? (skipped() > skippedBefore && new Error(NOT_COMPARABLE));
     if (!error) return;
     history.replaceState(null, "", before);
     valuation.reload();
+    homes.reload();
     throw error;
   };
-  /** @type {import("../ui/controls.js").Update} */
-  const changeCosts = (changes) => {
+  const offer = new OfferForm(edits, (changes) => {
     changeEdits(id, changes);
     page.draw();
-  };
+  });
 
   /** @param {Valuation} found */
   function view(found) {
@@ -116,7 +111,7 @@ export function show(page, id) {
     const correct = html`<button class="screen" @click=${() => correctFacts(found.facts, tryEdit)}>Correct the facts</button>`;
     if (found.estimate == null)
       return panel("Estimate", html`${summary(found)}${edits().size ? tools : nothing}`, correct);
-    return html`<div class="columns">${panel("Estimate", summary(found), correct)}${panel("Offer", offer(found, edits(), changeCosts))}</div>
+    return html`<div class="stack decision">${panel("Estimate", summary(found), correct)}${offer.view(found)}</div>
       ${panel(
         "Comparables",
         comparables(found, (sale) => edit(excluding(id, sale))),
@@ -134,16 +129,27 @@ export function show(page, id) {
       }),
     );
 
-  page.topics = () => ({ ids: [id] });
-  page.view = () =>
-    html`<div class="container stack" aria-busy=${valuation.isLoading}>${loaded(homes, (found) => {
-      const home = found.get(id);
-      if (!home)
-        return fullPage(
-          "Home not available",
-          "It is no longer listed, or you do not have access to it.",
-        );
-      const chips = [...edits()].filter(([name]) => !COSTS.includes(name)).map(editChip);
-      return html`${header(home)}${loaded(own, () => nothing)}<div class="chips">${chips}</div>${loaded(valuation, view)}`;
-    })}</div>`;
+  /** @param {Map<string, Card | null>} found */
+  function report(found) {
+    const home = found.get(id);
+    if (!home)
+      return fullPage(
+        "Home not available",
+        "It is no longer listed, or you do not have access to it.",
+      );
+    const chips = [...edits()].filter(([name]) => !TERMS.includes(name)).map(editChip);
+    const links = sharedLinks().filter(({ listing }) => listing === id);
+    return html`${header(home)}${ownDataNotice(own)}<div class="chips">${chips}</div>
+      ${loaded(valuation, view)}${linksPanel(links, () => title(home))}`;
+  }
+
+  const revoked = () =>
+    fullPage(
+      "Link not available",
+      "Its owner has revoked it, or you do not have access to the home.",
+      html`<a class="button primary" href=${listingPath(id)}>View the listing</a>`,
+    );
+  page.topics = () => ({ ids: [id, ...edits().getAll("include")] });
+  page.view = () => html`<div class="container stack" aria-busy=${valuation.isLoading}>
+    ${loaded(link, (isOpen) => (isOpen ? loaded(homes, report) : revoked()))}</div>`;
 }

@@ -18,9 +18,6 @@ import { badge, table } from "./layout.js";
 
 /** Smaller adjustments would display as 0%. */
 const ADJUSTMENT_MIN = 0.0005;
-/** A comparable whose price changes by more than this is weak evidence. */
-const NET_MAX = 0.25;
-const GROSS_MAX = 0.5;
 /** @type {Record<string, string | undefined>} */
 const RELATIONS = { previous_sale: "This home", same_building: "Same building" };
 const AMENITIES = ["waterfront", "view", "pool", "fireplace", "cooling"];
@@ -74,11 +71,13 @@ function adjustments(sale) {
   const items = Object.entries(sale.adjustments)
     .filter(([, fraction]) => Math.abs(fraction) >= ADJUSTMENT_MIN)
     .sort(([, a], [, b]) => Math.abs(b) - Math.abs(a))
-    .map(([name, fraction]) =>
-      badge(`${capitalize(name.replaceAll("_", " "))} ${change(fraction)}`),
-    );
-  const isWeak = Math.abs(sale.net_adjustment) > NET_MAX || sale.gross_adjustment > GROSS_MAX;
-  return html`<div class="badges adjustments">${isWeak ? badge("Large adjustment: weak evidence", "warn") : nothing}${items}</div>`;
+    .map(([name, fraction]) => [capitalize(name.replaceAll("_", " ")), change(fraction)]);
+  if (!items.length) return "None";
+  const net = html`${change(sale.net_adjustment)} net ${sale.weak ? badge("Weak match", "warn") : nothing}`;
+  // A closed <details> stays closed on paper, so the report has its own copy.
+  return html`<details class="adjustments screen"><summary>${net}</summary>
+      <dl>${items.map(([name, amount]) => html`<div><dt>${name}</dt><dd>${amount}</dd></div>`)}</dl></details>
+    <div class="paper">${net}<p class="note">${joined(items.map((item) => item.join("\u00a0")))}</p></div>`;
 }
 
 /** @param {Estimate} valuation */
@@ -103,13 +102,13 @@ export function comparables(valuation, exclude) {
         <div>${saleLink(sale)} ${sale.added ? badge("Added", "good") : nothing}
           <p class="note">${joined([RELATIONS[sale.relation] ?? miles, describe(sale.facts)])}</p></div></div>`,
       html`${money(sale.price)}<p class="note nowrap">${date(sale.date)}</p>`,
-      html`<b>${money(sale.adjusted_price)}</b><p class="note">${change(sale.net_adjustment)}</p>`,
-      percent(sale.weight),
       adjustments(sale),
+      html`<b>${money(sale.adjusted_price)}</b>`,
+      percent(sale.weight),
       html`<button aria-label="Exclude comparable ${at + 1}" @click=${() => exclude(sale.id)}>Exclude</button>`,
     ];
   });
-  const columns = ["Comparable", "Price", "Adjusted", "Weight", "Adjustments", "Action"];
+  const columns = ["Comparable", "Price", "Adjustments", "Adjusted", "Weight", "Action"];
   return html`<p class="note"><b>Valued as:</b> ${describe(facts)}</p>
     <div class="grid">${table(
       columns,

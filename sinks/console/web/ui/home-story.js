@@ -46,7 +46,7 @@ export function relatedPanel({ listings }) {
     return [
       date(isClosed ? CloseDate : `${OnMarketDate ?? ListingContractDate ?? ""}`),
       html`<a href=${listingPath(home.id)}>${isClosed ? closing : status}</a><p class="note">${facts(home)}</p>`,
-      html`${Price?.text ?? MISSING}<p class="note">${Price?.label}</p>`,
+      Price ? html`${Price.text}<p class="note">${Price.label}</p>` : MISSING,
     ];
   });
   return rows.length

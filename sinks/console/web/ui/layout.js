@@ -1,5 +1,9 @@
 // Panels, statistics, badges and tables.
+import { MISSING } from "../core/format.js";
 import { html, nothing } from "../core/html.js";
+
+/** @type {unknown[]} */
+const EMPTY_CELLS = [undefined, null, "", MISSING, nothing];
 
 /** @type {(title: string, body: unknown, actions?: unknown) => unknown} */
 export const panel = (title, body, actions) => html`<section class="panel">
@@ -17,7 +21,7 @@ export const badge = (text, tone = "") => html`<span class="badge ${tone}">${tex
 
 /**
  * Renders a table whose first column names the rows. On a phone, each row of a wide table becomes
- * a block of labelled values.
+ * a block of labelled values. A column without any value is left out.
  * @param {string[]} columns
  * @param {unknown[][]} rows
  * @param {string[]} homes The ID of the map pin that belongs to each row.
@@ -29,11 +33,18 @@ export function table(
   homes = [],
   heading = (name) => html`<th scope="col">${name}</th>`,
 ) {
-  /** @type {(value: unknown, at: number) => unknown} */
-  const cell = (value, at) =>
-    at ? html`<td data-label=${columns[at]}>${value}</td>` : html`<th scope="row">${value}</th>`;
-  return html`<table class=${columns.length > 3 ? "stacks" : ""}>
-    <thead><tr>${columns.map(heading)}</tr></thead>
-    <tbody>${rows.map((row, at) => html`<tr data-home=${homes[at] ?? nothing}>${row.map(cell)}</tr>`)}
+  const shown = [...columns.keys()].filter(
+    (at) => !at || !rows.length || rows.some((row) => !EMPTY_CELLS.includes(row[at])),
+  );
+  /** @param {unknown[]} row */
+  const cells = (row) =>
+    shown.map((at) =>
+      at
+        ? html`<td data-label=${columns[at]}>${row[at]}</td>`
+        : html`<th scope="row">${row[at]}</th>`,
+    );
+  return html`<table class=${shown.length > 3 ? "stacks" : ""}>
+    <thead><tr>${shown.map((at) => heading(columns[at]))}</tr></thead>
+    <tbody>${rows.map((row, at) => html`<tr data-home=${homes[at] ?? nothing}>${cells(row)}</tr>`)}
     </tbody></table>`;
 }

@@ -1,11 +1,13 @@
 // An opportunity as a card, as a table row and as a line of CSV.
+import { toggleFavourite } from "../core/account.js";
 import { entries } from "../core/entries.js";
-import { savedOffer } from "../core/estimates.js";
-import { ago, area, joined, money, number, percent, time } from "../core/format.js";
+import { savedFigures } from "../core/estimates.js";
+import { ago, area, joined, MISSING, money, number, percent, time } from "../core/format.js";
 import { html, nothing } from "../core/html.js";
 import { listingPath } from "../core/navigation.js";
-import { actions, facts, locality, price, title } from "./card.js";
+import { actions, facts, locality, price, status, title } from "./card.js";
 import { badge } from "./layout.js";
+import { toast } from "./states.js";
 import { annotations, triageButtons } from "./triage.js";
 import {
   caveatBadges,
@@ -17,14 +19,19 @@ import {
   reasons,
 } from "./valuation.js";
 
-/** @typedef {{row: Estimate, lead: Lead, isNew: boolean, isAfterRepair: boolean}} Item */
+/**
+ * A shortlisted home stays in the list without a flag, without an estimate, or without a listing.
+ * @typedef {{id: string, home: Card | null, row?: Estimate, flaggedAt: Maybe<number>,
+ *   isNew: boolean, isAfterRepair: boolean}} Item
+ */
 
-/** @type {Record<string, (row: Estimate) => Maybe<string | number>>} */
+/** @type {Record<string, (row: Partial<Estimate> & {card: Card}) => Maybe<string | number>>} */
 export const CSV_COLUMNS = {
   id: ({ card }) => card.id,
   address: ({ card }) => card.address,
   zip: ({ card }) => card.zip,
-  asking_price: (row) => row.asking_price,
+  asking_price: ({ asking_price: asking, card: { listing } }) =>
+    asking ?? (listing.Price?.label === "Asking price" ? listing.Price.amount : null),
   estimate: (row) => row.estimate,
   estimate_low: (row) => row.p10,
   estimate_high: (row) => row.p90,
@@ -38,42 +45,62 @@ export const CSV_COLUMNS = {
   sqft: ({ card }) => card.listing.LivingArea,
   price_per_sqft: ({ card }) => card.price_per_sqft,
   days_on_market: ({ card }) => card.days_on_market,
-  reasons: (row) => row.reasons.map((reason) => reason.text).join(" | "),
+  reasons: (row) => row.reasons?.map((reason) => reason.text).join(" | "),
   url: ({ card }) => location.origin + listingPath(card.id),
   kind: (row) => row.kind,
   caveats: (row) => row.caveats?.join(" "),
   after_repair: (row) => row.after_repair?.estimate,
   flagged_at: (row) => row.flagged_at && new Date(row.flagged_at).toISOString(),
   note: ({ card }) => entries.notes.get(card.id)?.text,
-  edited_estimate: (row) => row.edited,
-  maximum_offer: savedOffer,
+  edited_estimate: (row) => row.edited?.estimate,
+  maximum_offer: (row) => row.estimate && savedFigures(/** @type {Estimate} */ (row)).offer,
+  status: ({ card }) => card.listing.StandardStatus,
+  suspect_words: (row) => row.suspect_words?.join(", "),
+  likely_close: (row) => row.likely_close?.price,
 };
 
-/** @type {(item: Item) => Estimate} The figures under which the home is listed. */
-const listed = ({ row, isAfterRepair }) => (isAfterRepair ? { ...row, ...row.after_repair } : row);
+/** @type {(item: Item) => Estimate | undefined} The figures under which the home is listed. */
+const listed = ({ row, isAfterRepair }) =>
+  row && isAfterRepair ? { ...row, ...row.after_repair } : row;
 
 /** @param {Item} item */
-const flagged = ({ lead }) =>
-  html`<span title=${time(lead.flagged_at)}>${ago(lead.flagged_at)}</span>`;
+const flagged = ({ flaggedAt: at }) =>
+  at ? html`<span title=${time(at)}>${ago(at)}</span>` : MISSING;
 
-/** @param {Item} item */
-const news = ({ isNew }) => (isNew ? badge("New", "new") : nothing);
+/** @param {Item} item Only a status other than Active is worth stating in this list. */
+const news = ({ isNew, home }) => html`${isNew ? badge("New", "new") : nothing}
+  ${home && home.listing.StandardStatus !== "Active" ? status(home) : nothing}`;
+
+/** @param {string} id */
+const removeButton = (id) => html`<div class="row triage"><button aria-keyshortcuts="s"
+  aria-label="Remove listing ${id}" @click=${() => toggleFavourite(id).catch(toast)}>Remove</button></div>`;
+
+/** @type {(item: Item, home: Card) => unknown} */
+const figures = (item, home) => {
+  const row = listed(item);
+  const isFlagged = item.flaggedAt && row?.discount != null;
+  return html`<div class="valuation"><dl>
+    ${isFlagged ? html`<div><dt>Discount</dt><dd class="discount">${percent(row.discount)}</dd></div>` : nothing}
+    <div><dt>${home.listing.Price?.label === "Asking price" ? "Asking" : "Price"}</dt><dd>${price(home)}</dd></div>
+    ${row && html`<div><dt>${item.isAfterRepair ? "After repair" : "Estimate"}</dt><dd>${money(row.estimate)}</dd></div>`}
+    </dl>${row && rangeBar(row)}</div>${row && html`<div class="evidence">${reasons(row)}</div>`}`;
+};
 
 /** @type {(item: Item, at: number) => unknown} */
 export const opportunityCard = (item, at) => {
-  const [row, home] = [listed(item), item.row.card];
-  return html`<article class="card opportunity" data-home=${home.id}>
+  const { id, home } = item;
+  if (!home)
+    return html`<article class="card opportunity" data-home=${id}><div class="heading">
+      <div><h2>No longer listed</h2><p class="note">Listing ${id}</p></div>${removeButton(id)}</div></article>`;
+  const row = listed(item);
+  return html`<article class="card opportunity" data-home=${id}>
   <div class="card-top"><div class="numbered"><span class="rank">${at + 1}</span><div>
-    <h2><a class="cover" href=${listingPath(home.id)}>${title(home)}</a> ${news(item)}</h2>
+    <h2><a class="cover" href=${listingPath(id)}>${title(home)}</a> ${news(item)}</h2>
     <p class="note"><span>${joined([locality(home), home.listing.ListOfficeName])}</span>
-      <span>${facts(home)}</span><span>Flagged ${flagged(item)}</span></p>
+      <span>${facts(home)}</span><span>${item.flaggedAt ? html`Flagged ${flagged(item)}` : "Not flagged now"}</span></p>
     </div></div>${actions(home, false)}</div>
-  <div class="valuation"><dl>
-    <div><dt>Discount</dt><dd class="discount">${percent(row.discount)}</dd></div>
-    <div><dt>Asking</dt><dd>${price(home)}</dd></div>
-    <div><dt>${item.isAfterRepair ? "After repair" : "Estimate"}</dt><dd>${money(row.estimate)}</dd></div></dl>${rangeBar(row)}</div>
-  <div class="evidence">${reasons(row)}</div>${annotations(home)}
-  <div class="heading"><div class="badges">${kind(row)}${level(row)}${confidence(row)}${ownEstimate(row)}</div>
+  ${figures(item, home)}${annotations(home)}
+  <div class="heading"><div class="badges">${row && html`${kind(row)}${level(row)}${confidence(row)}${ownEstimate(row)}`}</div>
     ${triageButtons(home)}</div></article>`;
 };
 
@@ -91,14 +118,22 @@ export const TABLE_COLUMNS = [
 
 /** @param {Item} item */
 export function opportunityCells(item) {
-  const [row, home] = [listed(item), item.row.card];
+  const { id, home } = item;
+  if (!home) {
+    const name = html`No longer listed<p class="note">Listing ${id}</p>`;
+    return [name, ...TABLE_COLUMNS.slice(2).map(() => MISSING), removeButton(id)];
+  }
+  const row = listed(item);
+  const isFlagged = item.flaggedAt && row?.discount != null;
   return [
-    html`<a href=${listingPath(home.id)}>${title(home)}</a> ${news(item)}<p class="note">${locality(home)}</p>${annotations(home)}`,
-    html`${kind(row)} ${confidence(row)} ${caveatBadges(row)}`,
-    html`<b class="discount">${percent(row.discount)}</b>`,
+    html`<a href=${listingPath(id)}>${title(home)}</a> ${news(item)}<p class="note">${locality(home)}</p>${annotations(home)}`,
+    row ? html`${kind(row)} ${confidence(row)} ${caveatBadges(row)}` : MISSING,
+    isFlagged ? html`<b class="discount">${percent(row.discount)}</b>` : MISSING,
     price(home),
-    html`${money(row.estimate)}${item.isAfterRepair ? " after repair" : ""} ${ownEstimate(row)}`,
-    area(item.lead.area),
+    row
+      ? html`${money(row.estimate)}${item.isAfterRepair ? " after repair" : ""} ${ownEstimate(row)}`
+      : MISSING,
+    area(home.listing.LivingArea),
     number(home.days_on_market),
     flagged(item),
     triageButtons(home),

@@ -19,7 +19,7 @@ const COLUMNS = {
   price_kind: ({ listing: { Price: price } }) => price && price.label + price.unit,
   close_date: ({ listing }) => listing.CloseDate,
   estimate: ({ valuation }) => valuation?.estimate,
-  edited_estimate: ({ valuation }) => valuation?.edited,
+  edited_estimate: ({ valuation }) => valuation?.edited?.estimate,
   caveats: ({ valuation }) => valuation?.caveats?.join(" "),
   beds: ({ listing }) => listing.BedroomsTotal,
   baths: ({ listing }) => listing.Baths,
@@ -28,6 +28,7 @@ const COLUMNS = {
   year_built: ({ listing }) => listing.YearBuilt,
   days_on_market: (home) => home.days_on_market,
   url: (home) => location.origin + listingPath(home.id),
+  suspect_words: ({ valuation }) => valuation?.suspect_words?.join(", "),
 };
 
 /**

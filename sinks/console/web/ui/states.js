@@ -46,6 +46,17 @@ export function loaded(resource, view) {
   return html`${failure(error, retry)}${value === undefined ? nothing : view(value)}`;
 }
 
+/**
+ * Explains why a page lacks the user's own data.
+ * @param {Pick<import("../core/page.js").Resource<unknown>, "value" | "error" | "isLate">} own
+ */
+export function ownDataNotice({ value, error, isLate }) {
+  if (value !== undefined || !(error || isLate)) return nothing;
+  if (error instanceof RequestError && error.status === 401) return failure(error);
+  return html`<p class="notice screen ${error ? "warn" : ""}" role="status">Your shortlist, notes and saved
+    valuations ${error ? "are unavailable right now" : "are still loading"}, so this page does not reflect them.</p>`;
+}
+
 /** @param {unknown} message */
 export function toast(message) {
   const element = /** @type {HTMLElement} */ (document.getElementById("toast"));

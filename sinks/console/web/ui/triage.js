@@ -1,6 +1,6 @@
 // Dismissing a home, shortlisting it and writing a note, with the mouse or the keyboard.
-import { about, favourites, toggleFavourite } from "../core/account.js";
-import { entries, isDismissed, setEntry } from "../core/entries.js";
+import { about, favourites, hasFavourites, toggleFavourite } from "../core/account.js";
+import { entries, hasEntries, isDismissed, setEntry } from "../core/entries.js";
 import { money } from "../core/format.js";
 import { html, nothing } from "../core/html.js";
 import { navigate, signInPath } from "../core/navigation.js";
@@ -61,7 +61,8 @@ export function annotations({ id, listing }) {
 
 /** @param {Card} home */
 export const noteButton = (home) =>
-  html`<button aria-keyshortcuts="n" aria-label="Note on ${title(home)}" @click=${whenSignedIn(() => writeNote(home))}>Note</button>`;
+  html`<button aria-keyshortcuts="n" aria-label="Note on ${title(home)}" ?disabled=${!hasEntries("notes")}
+    @click=${whenSignedIn(() => writeNote(home))}>Note</button>`;
 
 /** @param {Card} home */
 export function triageButtons(home) {
@@ -72,9 +73,10 @@ export function triageButtons(home) {
     isGone ? setEntry("dismissals", home.id, null).catch(toast) : dismiss(home);
   return html`<div class="row triage">
     <button aria-keyshortcuts="s" aria-label="Shortlist ${title(home)}" aria-pressed=${favourites.includes(home.id)}
-      @click=${() => toggleFavourite(home.id).catch(toast)}>Shortlist</button>
+      ?disabled=${!hasFavourites()} @click=${() => toggleFavourite(home.id).catch(toast)}>Shortlist</button>
     ${noteButton(home)}
-    <button aria-keyshortcuts="d" aria-label="${label} ${title(home)}" @click=${whenSignedIn(toggle)}>${label}</button></div>`;
+    <button aria-keyshortcuts="d" aria-label="${label} ${title(home)}" ?disabled=${!hasEntries("dismissals")}
+      @click=${whenSignedIn(toggle)}>${label}</button></div>`;
 }
 
 /**
@@ -102,7 +104,10 @@ export function enableShortcuts(signal) {
     const [at, key] = [focused(), event.key.toLowerCase()];
     if (at < 0) focus(position);
     else if ("jk".includes(key)) focus(at + (key === "j" ? 1 : -1));
-    else rows()[at].querySelector(`[aria-keyshortcuts=${key}]`)?.dispatchEvent(new Event("click"));
+    else
+      rows()
+        [at].querySelector(`[aria-keyshortcuts=${key}]:enabled`)
+        ?.dispatchEvent(new Event("click"));
   };
   const onFocus = () => {
     if (focused() >= 0) position = focused();

@@ -1,6 +1,15 @@
 // An estimate and the evidence for it.
 import { CAVEATS } from "../core/filters.js";
-import { capitalize, date, money, percent, sentence, share, shortMoney } from "../core/format.js";
+import {
+  capitalize,
+  date,
+  money,
+  percent,
+  plural,
+  sentence,
+  share,
+  shortMoney,
+} from "../core/format.js";
 import { html, nothing } from "../core/html.js";
 import { icon } from "./icons.js";
 import { badge } from "./layout.js";
@@ -8,6 +17,8 @@ import { badge } from "./layout.js";
 const STALE_MS = 180 * 86_400_000;
 /** The reasons that pages display separately. */
 const SEPARATE = ["discount", "old_sales", "edited"];
+/** The reasons that count against an estimate, apart from caveats. */
+const WARNINGS = ["suspect_words", "suspect", "stale_price", "zip_only", "unpriced"];
 
 /**
  * Warns about estimates whose market has no recent sales.
@@ -47,12 +58,13 @@ export const kind = ({ kind, level }) => {
 };
 
 /** @param {Estimate} valuation */
-export const caveatBadges = ({ caveats = [] }) =>
-  caveats.map((name) => html`${badge(CAVEATS[name] ?? capitalize(name), "warn")} `);
+export const caveatBadges = ({ caveats = [], suspect_words: words }) =>
+  html`${caveats.map((name) => html`${badge(CAVEATS[name] ?? capitalize(name), "warn")} `)}
+    ${words?.length ? html`<span class="badge hint" title=${words.join(", ")}>Check the remarks</span>` : nothing}`;
 
 /** @param {Estimate} valuation */
 export const ownEstimate = ({ edited }) =>
-  edited ? badge(`Your edited estimate: ${money(edited)}`) : nothing;
+  edited ? badge(`Your edited estimate: ${money(edited.estimate)}`) : nothing;
 
 /** @param {number} discount */
 export const difference = (discount) =>
@@ -75,21 +87,41 @@ export function rangeBar({ p10, p90, estimate, asking_price: asking }) {
       <span><i class="likely"></i> 80% range ${shortMoney(p10)}–${shortMoney(p90)}</span></p></div>`;
 }
 
+/** @param {Pick<Estimate, "reasons" | "caveats">} valuation What the listing says against the home. */
+export const caveatReasons = ({ reasons, caveats = [] }) =>
+  reasons.filter(({ kind }) => caveats.includes(kind) || kind === "suspect_words");
+
+/** @type {(reasons: Estimate["reasons"], caveats?: string[]) => unknown} */
+export const reasonList = (reasons, caveats = []) => {
+  const items = reasons.map(({ kind, text }) => {
+    const isCaveat = caveats.includes(kind);
+    const tone = isCaveat ? "caveat" : kind === "suspect_words" ? "suspicion" : "";
+    return html`<li class=${tone}>${icon(isCaveat || WARNINGS.includes(kind) ? "alert" : "check")}${capitalize(text)}</li>`;
+  });
+  return items.length ? html`<ul class="reasons">${items}</ul>` : nothing;
+};
+
 /** @param {Pick<Estimate, "reasons" | "caveats"> & Partial<Pick<Estimate, "comparables" | "basis">>} valuation */
-export function reasons({ reasons, caveats = [], comparables: [best] = [], basis }) {
-  const shown = reasons.filter(({ kind }) => !SEPARATE.includes(kind));
+export function reasons(valuation) {
+  const { comparables: [best] = [], basis } = valuation;
+  const first = caveatReasons(valuation);
+  const rest = valuation.reasons.filter(
+    (one) => !SEPARATE.includes(one.kind) && !first.includes(one),
+  );
   if (best) {
     const price = `${basis === "sales" ? "sold for" : "asks"} ${shortMoney(best.price)}`;
     const adjusted = `${shortMoney(best.adjusted_price)} adjusted`;
-    shown.unshift({ kind: "comparable", text: `Top comparable ${price} (${adjusted})` });
+    rest.unshift({ kind: "comparable", text: `Top comparable ${price} (${adjusted})` });
   }
-  const warnings = [...caveats, "suspect", "stale_price", "zip_only", "unpriced"];
-  shown.sort((a, b) => Number(caveats.includes(b.kind)) - Number(caveats.includes(a.kind)));
-  const items = shown.map(
-    ({ kind, text }) =>
-      html`<li class=${caveats.includes(kind) ? "caveat" : ""}>${icon(warnings.includes(kind) ? "alert" : "check")}${capitalize(text)}</li>`,
-  );
-  return items.length ? html`<ul class="reasons">${items}</ul>` : nothing;
+  return reasonList([...first, ...rest], valuation.caveats);
+}
+
+/** @param {Estimate} valuation */
+function unavailableNotice({ overrides }) {
+  const count = overrides?.unavailable;
+  if (!count) return nothing;
+  return html`<p class="notice warn">${icon("alert")}<span>${plural(count, "added comparable")}
+    ${count === 1 ? "is" : "are"} no longer available to you, and left out of this estimate.</span></p>`;
 }
 
 /**
@@ -108,7 +140,7 @@ function rentLine({ rent }) {
   if (!rent) return nothing;
   const gain = rent.gross_yield ? `, a gross yield of ${share(rent.gross_yield)}` : "";
   return html`<p>Estimated rent: <b>${money(rent.estimate)}/mo</b>${gain}
-    <small>(80% range ${money(rent.p10)}–${money(rent.p90)}, ${rent.confidence} confidence)</small></p>`;
+    <small>(80% range ${money(rent.p10)}–${money(rent.p90)}${rent.confidence === "low" ? "; only a rough guide" : ""})</small></p>`;
 }
 
 /** @param {Valuation} valuation */
@@ -121,9 +153,11 @@ export function summary(valuation) {
     basis === "asking"
       ? "Based on asking prices, because this market has too few closing prices."
       : `Based on sales up to ${date(day)}.`;
-  return html`<p class="figure">${money(estimate)}</p>
+  return html`<div class="halves"><div class="stack"><p class="figure">${money(estimate)}</p>
     ${overrides ? html`<p class="notice warn">${icon("pen")}<span>Edited estimate.${unedited ? ` Without the edits, it is ${money(unedited)}.` : ""}</span></p>` : nothing}
-    <div class="badges">${kind(valuation)}${level(valuation)}${confidence(valuation)}${priceGap(valuation)}</div>
-    ${staleNotice([valuation])}
-    ${rangeBar(valuation)}${reasons(valuation)}${rentLine(valuation)}<p class="note">${source} ${notice}</p>`;
+    ${unavailableNotice(valuation)}
+    <div class="badges">${kind(valuation)}${level(valuation)}${priceGap(valuation)}</div>
+    ${staleNotice([valuation])}${rangeBar(valuation)}
+    <p class="confidence">${confidence(valuation)} ${valuation.confidence_reason}</p></div>
+    <div class="stack">${reasons(valuation)}${rentLine(valuation)}<p class="note">${source} ${notice}</p></div></div>`;
 }

@@ -1,0 +1,4 @@
+// The tests of the web application's pure modules, which need neither a browser nor a server.
+import "./doubts.mjs";
+import "./offer.mjs";
+import "./seen.mjs";

@@ -1,0 +1,34 @@
+// Decides whether the leading figure of a comparison can be called the best.
+
+/**
+ * @typedef {Partial<Pick<Estimate, "caveats" | "suspect_words" | "confidence" | "level" | "rent">>}
+ *   Evidence
+ * @typedef {"fact" | "price" | "yield"} Figure What a row compares, which determines its doubts.
+ */
+
+/**
+ * Returns the reason not to take a home's figure at face value, if there is one.
+ * @type {(evidence: Evidence, figure: Figure) => string | null}
+ */
+export const doubtOf = ({ caveats, suspect_words: words, confidence, level, rent }, figure) => {
+  if (caveats?.length) return "see caveats";
+  if (words?.length) return "check the remarks";
+  // The number of bedrooms is as certain with a poor estimate as with a good one.
+  if (figure === "fact") return null;
+  if (level === "suspect") return "may be an error";
+  const isRough = confidence === "low" || (figure === "yield" && rent?.confidence === "low");
+  return isRough ? "low confidence" : null;
+};
+
+/**
+ * Returns the mark of the leading figure in a row. Without evidence, the home's caveats are unknown.
+ * @type {(evidence: Maybe<Evidence>, figure: Figure, extreme: string) =>
+ *   {tone: "best" | "doubtful" | "", text: string}}
+ */
+export const leaderMark = (evidence, figure, extreme) => {
+  if (!evidence) return { tone: "", text: extreme };
+  const doubt = doubtOf(evidence, figure);
+  return doubt
+    ? { tone: "doubtful", text: `${extreme}, but ${doubt}` }
+    : { tone: "best", text: "Best" };
+};

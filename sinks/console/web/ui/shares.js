@@ -1,0 +1,58 @@
+// Sharing a valuation, and the list of links that can be revoked.
+import { hasAccount, hasEntries } from "../core/entries.js";
+import { withEdits } from "../core/estimates.js";
+import { time } from "../core/format.js";
+import { html, nothing, redraw } from "../core/html.js";
+import { valuationPath } from "../core/navigation.js";
+import { createLink, linkUrl, revokeLink } from "../core/shares.js";
+import { openDialog } from "./dialog.js";
+import { panel } from "./layout.js";
+import { toast } from "./states.js";
+
+/** @typedef {import("../core/shares.js").StoredLink} StoredLink */
+
+/** @type {(url: string, lifetime: string) => void} */
+const showLink = (url, lifetime) => {
+  const byHand = () => Promise.reject(new Error("Select the link and copy it."));
+  openDialog({
+    title: "Share this valuation",
+    action: "Copy link",
+    body: html`<label>Link <input readonly value=${url}></label><p>${lifetime}</p>
+      <p class="note">The link has your edits and costs, but not your name or notes. Its figures follow the latest
+        sales, and a reader sees only the listings that they are allowed to see.</p>`,
+    submit: () =>
+      navigator.clipboard?.writeText(url).then(() => toast("Link copied."), byHand) ?? byHand(),
+  });
+};
+
+/** @param {import("../core/shares.js").Link} link */
+const showRevocable = (link) =>
+  showLink(linkUrl(link), "It works until you revoke it, on this page or under Saved.");
+
+/** @type {(id: string, edits: URLSearchParams) => Promise<void>} */
+export const shareValuation = async (id, edits) => {
+  if (hasAccount() && hasEntries("visits")) {
+    showRevocable(await createLink(id, edits));
+    redraw();
+    return;
+  }
+  const cause = hasAccount() ? "your account is unavailable" : "you have no account here";
+  const url = location.origin + withEdits(valuationPath(id), edits);
+  showLink(url, `This link cannot be revoked, because ${cause}.`);
+};
+
+/** @type {(links: StoredLink[], nameOf: (listing: string) => string) => unknown} */
+export const linksPanel = (links, nameOf) => {
+  /** @param {StoredLink} link */
+  const entry = (link) => {
+    const name = nameOf(link.listing);
+    const revoke = () => revokeLink(link).then(() => toast("The link no longer works."), toast);
+    return html`<div class="entry"><div class="stack"><a href=${linkUrl(link)}>${name}</a>
+        <p class="note">Shared on ${time(link.created)}</p></div>
+      <div class="row"><button aria-label="Copy ${name}" @click=${() => showRevocable(link)}>Copy</button>
+        <button aria-label="Revoke ${name}" @click=${revoke}>Revoke</button></div></div>`;
+  };
+  return links.length
+    ? html`<div class="screen">${panel("Shared links", links.map(entry))}</div>`
+    : nothing;
+};
