@@ -2,7 +2,8 @@
 //!
 //! [`serve`] starts the process. `files` serves the pages in `web/`, and `api` routes their
 //! requests to the store, the search, alerts and comps services, and the warehouse. `auth` signs
-//! users in, `market` computes ZIP statistics, and `operations` assesses the cluster's health.
+//! users in, `shares` issues revocable links, `market` computes ZIP statistics, and `operations`
+//! assesses the cluster's health.
 //!
 //! The console calls those back ends with its own credentials, which allow more than its callers'
 //! do. Every handler therefore applies the caller's ZIP limit and the listing's display flags.

@@ -16,7 +16,8 @@ pub(crate) enum EntryKind {
     Dismissals,
     /// The text is the query of an edited valuation.
     Valuations,
-    /// The ID names a page, and the text marks the newest item that the user has seen on it.
+    /// The state of the console's pages, such as the homes that the user has seen. The console
+    /// defines the IDs and texts.
     Visits,
 }
 
