@@ -15,6 +15,7 @@ use crate::database::accounts::{Account, Favourite, SignInLink};
 use crate::database::notifications::{DueSearch, Match, Rendered};
 use crate::database::outbox::{Claims, Email, Exchange, Origin};
 use crate::database::profiles::{Baseline, Retention};
+use crate::database::recipients::{MailQuery, UserMail};
 use crate::database::records::Record;
 use crate::database::replicas::{LeaseStatus, Share};
 use crate::database::searches::{SaveOutcome, SaveRequest, UserSearch};
@@ -140,6 +141,8 @@ operations! {
     /// Given the IDs and addresses of queued emails, returns the searches of those that were not
     /// cancelled, by email ID.
     origins(emails: Vec<(u64, String)>) -> HashMap<u64, Origin>;
+    /// Returns the queued emails, recent log entries and searches of users, from one snapshot.
+    user_mail(query: MailQuery) -> HashMap<String, UserMail>;
     /// Removes listings from the homes and opportunities that a search has reported.
     retract(search: u64, listings: Vec<String>) -> ();
     /// Returns the number of unsent emails.

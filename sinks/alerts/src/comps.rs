@@ -10,6 +10,7 @@ use platbook_server::Clock;
 use platbook_server::metrics::Counter;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use tokio::time::{Instant, timeout_at};
 
 use crate::users::saved::{OpportunityKind, SavedSearch};
 
@@ -20,9 +21,11 @@ const ESTIMATE_LIMITS: Limits = Limits { timeout: Duration::from_secs(5), respon
 /// After a failure, estimates fail immediately for this long, so that a stalled service cannot hold
 /// up other emails.
 pub(crate) const RETRY_DELAY_MS: u64 = 10_000;
+/// After a slow answer, emails do without optional estimates for this long.
+const SLOW_MS: u64 = 30_000;
 
 /// The fields that decide [`Valuation::qualifies_for`] are also stored for digests.
-#[derive(Debug, Deserialize, Serialize)]
+#[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct Valuation {
     pub(crate) asking_price: Option<u64>,
     #[serde(flatten)]
@@ -41,7 +44,7 @@ pub(crate) struct Valuation {
     pub(crate) notice: String,
 }
 
-#[derive(Debug, Deserialize, Serialize)]
+#[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct Estimate {
     #[serde(rename = "estimate")]
     pub(crate) median: Option<u64>,
@@ -52,7 +55,7 @@ pub(crate) struct Estimate {
     confidence: Option<String>,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 struct Reason {
     kind: String,
     text: String,
@@ -88,7 +91,7 @@ impl Valuation {
     }
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Comparable {
     pub(crate) id: String,
     pub(crate) address: String,
@@ -120,18 +123,26 @@ pub(crate) struct Change {
 }
 
 /// A failed call, which has already been logged.
+#[derive(Clone)]
 pub(crate) struct Unavailable;
 
 pub(crate) struct Comps {
     remote: Remote,
     clock: Clock,
     retry_at: AtomicU64,
+    slow_until: AtomicU64,
     pub(crate) errors: Counter,
 }
 
 impl Comps {
     pub(crate) fn new(remote: Remote, clock: Clock) -> Comps {
-        Comps { remote, clock, retry_at: AtomicU64::new(0), errors: Counter::default() }
+        Comps {
+            remote,
+            clock,
+            retry_at: AtomicU64::new(0),
+            slow_until: AtomicU64::new(0),
+            errors: Counter::default(),
+        }
     }
 
     /// Waits for the changes after `cursor`. Without one, returns the current position.
@@ -169,6 +180,24 @@ impl Comps {
             self.retry_at.store(self.clock.wall().0 + RETRY_DELAY_MS, Ordering::Relaxed);
             Unavailable
         })
+    }
+
+    /// Awaits an estimate that an email can do without. Once one has missed its deadline, the
+    /// following ones are skipped, so that a stalled service does not delay every email.
+    pub(crate) async fn if_prompt<T>(
+        &self,
+        deadline: Instant,
+        estimate: impl Future<Output = T>,
+    ) -> Option<T> {
+        if self.clock.wall().0 < self.slow_until.load(Ordering::Relaxed) {
+            return None;
+        }
+        let result = timeout_at(deadline, estimate).await;
+        if result.is_err() {
+            tracing::warn!("the comps service is slow; opportunities may get separate emails");
+            self.slow_until.store(self.clock.wall().0 + SLOW_MS, Ordering::Relaxed);
+        }
+        result.ok()
     }
 
     async fn fetch_estimate(&self, id: &str) -> anyhow::Result<Option<Valuation>> {

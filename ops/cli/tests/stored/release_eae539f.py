@@ -49,6 +49,13 @@ from postgres import Database, postgres
 from sample import Sample, check_restore, check_upgrade, has, includes
 
 ALERTS = ["alerts", "postgres-alerts"]
+WEEKLY = {
+    "zip": "98103",
+    "when": "weekly",
+    "hour": 9,
+    "time_zone": "America/Chicago",
+    "quiet": "22-7",
+}
 USER = "/v1/users/u1"
 # The state that an alerts backup holds.
 ALERTS_PATHS = [f"{USER}/searches", f"{USER}/favourites", "/v1/suppressions"]
@@ -131,8 +138,7 @@ def fill_alerts(server: str) -> None:
     wait("the listings are read", lambda: metric(server, "platbook_alerts_baseline_complete"))
     search = {"email": "u1@example.com", "zip": "98103"}
     call(server, "PUT", f"{USER}/searches/instant", search)
-    digest = {"when": "weekly", "hour": 9, "time_zone": "America/Chicago", "quiet": "22-7"}
-    call(server, "PUT", f"{USER}/searches/weekly", search | digest)
+    call(server, "PUT", f"{USER}/searches/weekly", search | WEEKLY)
     deals = {"zip": "98101", "events": ["opportunity"], "level": "possible", "confidence": "medium"}
     call(server, "PUT", f"{USER}/searches/deals", search | deals)
     call(server, "PUT", f"{USER}/account", {"email": "u1@example.com"})
@@ -365,6 +371,9 @@ def check_alerts(site: Installation, expected: Any, links: dict[str, list[str]])
 
 def check_digests(site: Installation, database: Database, expected: Any) -> None:
     """The weekly search holds the matches of the release until its next Monday."""
+    # A digest leaves out what the instant search has sent to the same address.
+    for server in ALERTS:
+        call(server, "PUT", f"{USER}/searches/weekly", WEEKLY | {"email": "digest@example.com"})
     stop_alerts(site)
     site.set_clock(expected["time"] + 8 * DAY_SECONDS)
     start_alerts(site, database)

@@ -9,6 +9,7 @@ pub(crate) mod notifications;
 pub(crate) mod outbox;
 pub(crate) mod profiles;
 pub(crate) mod recent_homes;
+pub(crate) mod recipients;
 pub(crate) mod records;
 pub(crate) mod replicas;
 pub(crate) mod searches;

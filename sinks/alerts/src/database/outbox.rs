@@ -10,6 +10,12 @@ use crate::users::saved::SavedSearch;
 
 /// How long the delivery log keeps an entry.
 pub(crate) const LOG_DAYS: u8 = 30;
+/// The result of a log entry whose email the relay accepted.
+pub(crate) const SENT: &str = "sent";
+/// An email shows this many of its listings, which come first. The rest are only counted.
+pub(crate) const SHOWN_MAX: usize = 20;
+/// How long an email stays unclaimed after [`Outcome::Yielded`].
+pub(crate) const YIELD_MS: u64 = 200;
 
 /// An email. A queued alert is only a draft, which the check before sending completes. Field
 /// names are part of the stored format.
@@ -84,6 +90,9 @@ pub(crate) enum Outcome {
     Released,
     /// The email could not be checked, and waits until this time without using up an attempt.
     PostponedTo(u64),
+    /// The email waits for another one to the same recipient. It keeps its due time, so an instant
+    /// alert stays ahead of the digests.
+    Yielded,
     /// The check found that the email must not be sent.
     Cancelled,
 }
@@ -92,9 +101,10 @@ impl Outcome {
     /// Returns the result for the delivery log, or `None` if the email is not logged.
     pub(crate) fn result(&self) -> Option<&str> {
         match self {
-            Outcome::Sent => Some("sent"),
+            Outcome::Sent => Some(SENT),
             Outcome::Suppress(reason) | Outcome::Expired(reason) => Some(reason),
-            Outcome::RetryAt(_) | Outcome::Released | Outcome::PostponedTo(_) => None,
+            Outcome::RetryAt(_) | Outcome::PostponedTo(_) => None,
+            Outcome::Released | Outcome::Yielded => None,
             // Users can read the log, and the text may show what has since been withheld.
             Outcome::Cancelled => None,
         }

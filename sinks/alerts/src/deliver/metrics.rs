@@ -28,6 +28,7 @@ pub(crate) struct DeliveryMetrics {
     in_doubt: Counter,
     cancelled: Counter,
     postponed: Counter,
+    redundant: Counter,
 }
 
 impl DeliveryMetrics {
@@ -68,6 +69,10 @@ impl DeliveryMetrics {
 
     pub(crate) fn cancelled(&self) {
         self.cancelled.add(1);
+    }
+
+    pub(crate) fn redundant(&self) {
+        self.redundant.add(1);
     }
 
     pub(crate) fn postponed(&self) {
@@ -119,6 +124,7 @@ impl DeliveryMetrics {
         page.put("platbook_alerts_in_doubt_total", &self.in_doubt);
         page.put("platbook_alerts_cancelled_total", &self.cancelled);
         page.put("platbook_alerts_postponed_total", &self.postponed);
+        page.put("platbook_alerts_redundant_total", &self.redundant);
     }
 }
 

@@ -7,6 +7,9 @@
 //! Emails that were claimed together form a [`Batch`], which reads their searches in one query and
 //! each of their listings once. A check is as old as the start of those reads.
 //!
+//! The check also applies the rules of [`crate::database::recipients`], by which the searches of
+//! one recipient report a change once.
+//!
 //! The check fails closed. If anything that it needs is unavailable, the email waits.
 
 use std::collections::HashMap;
@@ -20,6 +23,7 @@ use crate::app::App;
 use crate::database::StateError;
 use crate::database::notifications::DueSearch;
 use crate::database::outbox::{Email, Origin, Outcome};
+use crate::database::recipients::{MailQuery, Recipient, UserMail};
 use crate::render::compose;
 use crate::render::listings::{Listings, READ_MAX};
 use crate::render::select::{Purpose, Selection, select};
@@ -63,6 +67,7 @@ impl Batch {
 struct Reads {
     started: Instant,
     origins: HashMap<u64, Origin>,
+    mail: HashMap<String, UserMail>,
     listings: Listings,
 }
 
@@ -70,6 +75,10 @@ struct Reads {
 enum Obstacle {
     /// Nothing is left to send, or the recipient no longer wants it.
     Obsolete,
+    /// The recipient has heard of all its changes through other searches.
+    Redundant,
+    /// An earlier email may report one of its changes. That email's next attempt is at this time.
+    Preceded(u64),
     /// The database, the store or the comps service is unavailable. The cause has been logged.
     Unavailable,
 }
@@ -103,6 +112,14 @@ impl Checker {
                 self.app.delivery.cancelled();
                 Outcome::Cancelled
             }
+            Obstacle::Redundant => {
+                self.app.delivery.redundant();
+                Outcome::Cancelled
+            }
+            Obstacle::Preceded(next) if next > self.app.clock.wall().0 => {
+                Outcome::PostponedTo(next)
+            }
+            Obstacle::Preceded(_) => Outcome::Yielded,
             Obstacle::Unavailable => {
                 self.app.delivery.postponed();
                 Outcome::PostponedTo(self.app.clock.wall().0 + RETRY_DELAY_MS)
@@ -114,8 +131,15 @@ impl Checker {
     async fn read(&self, emails: &[(u64, Arc<Email>)]) -> Option<Reads> {
         let started = Instant::now();
         let addressed = emails.iter().map(|(id, email)| (*id, email.to.clone())).collect();
+        let mut query = MailQuery::default();
+        for (_, email) in emails {
+            let events = email.listings.iter().map(|(_, event)| event);
+            query.add(&email.user, events, self.app.clock.wall().0);
+        }
         let origins = self.app.database.origins(addressed).await;
         let origins = origins.map_err(|error| self.database_failed(error)).ok()?;
+        let mail = self.app.database.user_mail(query).await;
+        let mail = mail.map_err(|error| self.database_failed(error)).ok()?;
         let listings = Listings::new(&self.app.client);
         // A single email reads its listings in as few requests without a prefetch.
         if emails.len() > 1 {
@@ -123,7 +147,7 @@ impl Checker {
             let ids = events.map(|(id, _)| id.as_str()).collect();
             listings.prefetch(ids).await;
         }
-        Some(Reads { started, origins, listings })
+        Some(Reads { started, origins, mail, listings })
     }
 
     async fn revise(
@@ -140,9 +164,17 @@ impl Checker {
         if queued.is_confirmation() {
             return Ok(Checked { email: queued.clone(), started, content: None });
         }
+        let mail = reads.mail.get(&saved.user);
+        let recipient = mail.map(|it| it.recipient(&saved, app.clock.wall().0)).unwrap_or_default();
+        if queued.listings.iter().all(|(id, event)| recipient.has_heard_of(id, event)) {
+            return Err(Obstacle::Redundant);
+        }
+        if let Some(next) = recipient.awaited(id, queued) {
+            return Err(Obstacle::Preceded(next));
+        }
         let due = reopen(search, saved, queued);
-        let selection = self.select(&reads.listings, &due).await?;
-        let omitted = omitted(queued, &selection);
+        let selection = self.select(&reads.listings, &due, &recipient).await?;
+        let omitted = omitted(queued, &selection, &recipient);
         if !omitted.is_empty() {
             // The recipient never sees these listings, so they must not silence later alerts.
             let retracted = app.database.retract(search, omitted).await;
@@ -168,9 +200,15 @@ impl Checker {
         }
     }
 
-    async fn select(&self, listings: &Listings, due: &DueSearch) -> Result<Selection, Obstacle> {
+    async fn select(
+        &self,
+        listings: &Listings,
+        due: &DueSearch,
+        recipient: &Recipient<'_>,
+    ) -> Result<Selection, Obstacle> {
         let filter = due.saved.filter().map_err(|_| Obstacle::Obsolete)?;
-        match select(listings, self.app.comps.as_ref(), due, &filter, Purpose::Message).await {
+        let comps = self.app.comps.as_ref();
+        match select(listings, comps, due, &filter, recipient, Purpose::Message).await {
             Ok(selection) if selection.deferred.is_empty() => Ok(selection),
             Ok(_) => Err(Obstacle::Unavailable),
             Err(error) => {
@@ -209,20 +247,23 @@ fn reopen(search: u64, saved: SavedSearch, alert: &Email) -> DueSearch {
 }
 
 /// Hashes all that can differ between two messages of one email in one process.
-fn content(Selection { cards, listed, more, .. }: &Selection) -> Option<blake3::Hash> {
-    serde_json::to_vec(&(cards, listed, more)).ok().map(|json| blake3::hash(&json))
+fn content(selection: &Selection) -> Option<blake3::Hash> {
+    let Selection { cards, listed, more, also_matching, .. } = selection;
+    serde_json::to_vec(&(cards, listed, more, also_matching)).ok().map(|json| blake3::hash(&json))
 }
 
-/// Returns the listings of an alert that have left it, or are no longer opportunities in it.
-fn omitted(alert: &Email, selection: &Selection) -> Vec<String> {
+/// Returns the listings of an alert that have left it, or are no longer opportunities in it,
+/// unless the recipient has seen them in another email.
+fn omitted(alert: &Email, selection: &Selection, recipient: &Recipient<'_>) -> Vec<String> {
     let kept: HashMap<&String, bool> = selection
         .listed
         .iter()
         .map(|(id, event)| (id, event.opportunity_price.is_some()))
         .collect();
-    let listings = alert.listings.iter();
-    let omitted =
-        listings.filter(|(id, event)| kept.get(id) != Some(&event.opportunity_price.is_some()));
+    let listings = alert.listings.iter().filter(|(id, event)| !recipient.has_heard_of(id, event));
+    let omitted = listings.filter(|(id, event)| {
+        kept.get(id).is_none_or(|is_flagged| event.opportunity_price.is_some() && !is_flagged)
+    });
     omitted.map(|(id, _)| id.clone()).collect()
 }
 
@@ -281,6 +322,6 @@ mod tests {
         alert.listings[2].1.opportunity_price = Some(5);
         let listed = email("", &["kept", "revalued"]).listings;
         let selection = Selection { listed, ..Selection::default() };
-        assert_eq!(omitted(&alert, &selection), ["hidden", "revalued"]);
+        assert_eq!(omitted(&alert, &selection, &Recipient::default()), ["hidden", "revalued"]);
     }
 }

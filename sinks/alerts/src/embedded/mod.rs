@@ -15,6 +15,7 @@ mod notifications;
 mod operations;
 mod outbox;
 mod profiles;
+mod recipients;
 pub(crate) mod records;
 mod replicas;
 pub(crate) mod searches;

@@ -2,18 +2,20 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use redb::{ReadTransaction, ReadableTable, WriteTransaction};
 use serde_json::Value;
 
 use super::{
     METADATA, SEARCHES, State, accounts, digests, entries, get_by_id, histories, index, metadata,
-    notifications, outbox, profiles, searches, set_metadata, suppressions, transitions,
+    notifications, outbox, profiles, recipients, searches, set_metadata, suppressions, transitions,
 };
 use crate::database::accounts::{Account, Favourite, SignInLink};
 use crate::database::notifications::{DueSearch, Match, Rendered};
-use crate::database::outbox::{Claims, Email, Exchange, Origin};
+use crate::database::outbox::{Claims, Email, Exchange, Origin, Outcome, YIELD_MS};
 use crate::database::profiles::{Baseline, Retention};
+use crate::database::recipients::{MailQuery, UserMail};
 use crate::database::searches::{SaveOutcome, SaveRequest, UserSearch};
 use crate::database::suppressions::Suppression;
 use crate::database::transitions::{BATCH, CURSOR, Due, Evaluation, Limits, Step, Update};
@@ -29,11 +31,13 @@ use crate::users::throttle::Throttle;
 pub(crate) struct Embedded {
     pub(crate) state: State,
     throttle: Mutex<Throttle>,
+    /// When each email that has yielded may be claimed again. After a restart it yields anew.
+    yielded: Mutex<HashMap<u64, Instant>>,
 }
 
 impl Embedded {
     pub(crate) fn new(state: State) -> Embedded {
-        Embedded { state, throttle: Mutex::default() }
+        Embedded { state, throttle: Mutex::default(), yielded: Mutex::default() }
     }
 
     pub(crate) async fn save_search(&self, request: SaveRequest) -> Result<SaveOutcome> {
@@ -226,7 +230,16 @@ impl Embedded {
 
     pub(crate) async fn exchange(&self, exchange: Exchange) -> Result<Claims> {
         let Exchange { finished, held, renew, free, now } = exchange;
-        let skip = held.iter().copied().chain(finished.iter().map(|one| one.id)).collect();
+        let mut skip: HashSet<u64> = finished.iter().map(|one| one.id).collect();
+        skip.extend(&held);
+        {
+            let started = Instant::now();
+            let mut yielded = self.yielded.lock().unwrap_or_else(PoisonError::into_inner);
+            yielded.retain(|_, until| started < *until);
+            let new = finished.iter().filter(|one| one.outcome == Outcome::Yielded);
+            yielded.extend(new.map(|one| (one.id, started + Duration::from_millis(YIELD_MS))));
+            skip.extend(yielded.keys());
+        }
         let due = self.state.read(move |read| outbox::due(read, now, &skip, free)).await?;
         // No other process can take over a claim.
         let renewed = if renew { held } else { Vec::new() };
@@ -247,6 +260,18 @@ impl Embedded {
             let mut found = HashMap::new();
             for (id, address) in emails {
                 found.extend(outbox::origin(read, id, &address)?.map(|origin| (id, origin)));
+            }
+            Ok(found)
+        };
+        self.state.read(load).await
+    }
+
+    pub(crate) async fn user_mail(&self, query: MailQuery) -> Result<HashMap<String, UserMail>> {
+        let load = |read: &ReadTransaction| {
+            let mut found = HashMap::new();
+            for (user, since) in query.0 {
+                let mail = recipients::mail(read, &user, since)?;
+                found.insert(user, mail);
             }
             Ok(found)
         };

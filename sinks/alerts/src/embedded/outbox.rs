@@ -112,7 +112,7 @@ pub(crate) fn finish(write: &WriteTransaction, finished: &Finished, now: u64) ->
     };
     email.is_claimed = false;
     match outcome {
-        Outcome::Released => return put_by_id(&mut outbox, id, &email),
+        Outcome::Released | Outcome::Yielded => return put_by_id(&mut outbox, id, &email),
         Outcome::RetryAt(next) | Outcome::PostponedTo(next) => {
             by_due.remove((email.next, id))?;
             by_due.insert((*next, id), ())?;

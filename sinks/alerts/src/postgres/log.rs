@@ -9,12 +9,13 @@ use serde_json::Value;
 use super::{Postgres, Session, decode, packed, signed, text, unsigned};
 use crate::database::Result;
 use crate::database::outbox::{Email, LOG_DAYS};
+use crate::database::recipients::{Logged, LoggedListing};
 use crate::model::notification::Notification;
 
-const PERIOD_DAYS: i64 = 3;
-const SLOTS: i64 = 13;
+pub(super) const PERIOD_DAYS: i64 = 3;
+pub(super) const SLOTS: i64 = 13;
 /// The number of days since 1970 by the server's clock.
-const TODAY: &str = "floor(extract(epoch FROM now()) / 86400)::bigint";
+pub(super) const TODAY: &str = "floor(extract(epoch FROM now()) / 86400)::bigint";
 
 /// Field names are part of the stored format.
 #[derive(Deserialize, Serialize)]
@@ -27,8 +28,16 @@ struct Entry {
     listings: Vec<(String, Notification)>,
 }
 
-fn user_hash(user: &str) -> Vec<u8> {
+pub(super) fn user_hash(user: &str) -> Vec<u8> {
     blake3::hash(user.as_bytes()).as_bytes()[..16].to_vec()
+}
+
+/// Decodes the column `packed` of an entry that was written at time `at`.
+pub(super) fn unpack(bytes: &[u8], at: u64) -> Result<Logged> {
+    let Entry { search, to, result, listings, .. } =
+        serde_json::from_slice(&packed::unpack(bytes)?)?;
+    let listings = listings.into_iter().map(|(id, because)| LoggedListing { id, because });
+    Ok(Logged { at, search, to, result, listings: listings.collect() })
 }
 
 /// Returns the slots that hold nothing from the last `days` days, and receive nothing tomorrow.

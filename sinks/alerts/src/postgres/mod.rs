@@ -11,7 +11,7 @@
 //!
 //! Transactions run at `READ COMMITTED`, and lock a user before that user's `schedules`, and those
 //! before their `inboxes`, each in order of ID. A statement that follows a lock therefore sees the
-//! previous holder's changes.
+//! previous holder's changes. The lock that orders a user's queued emails is taken last.
 //!
 //! The size of a queue changes faster than its statistics. Statements therefore avoid joins whose
 //! order the planner could choose, and address batches with `= ANY`, `LATERAL` and `ON CONFLICT`.
@@ -32,6 +32,7 @@ mod outbox;
 mod packed;
 mod pinned;
 mod positions;
+mod recipients;
 mod reported;
 mod schedules;
 mod searches;

@@ -6,11 +6,11 @@
 //! An earlier release would send a draft as it is. To such a replica, every email that this release
 //! has queued or claimed therefore appears claimed for ever, and `held_until` has the real claim.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
-use super::{Postgres, Session, decode, signed, suppressions, unsigned};
+use super::{Postgres, Session, decode, lock_key, signed, suppressions, unsigned};
 use crate::database::Result;
-use crate::database::outbox::{Claims, Email, Exchange, Finished, Origin, Outcome};
+use crate::database::outbox::{Claims, Email, Exchange, Finished, Origin, Outcome, YIELD_MS};
 use crate::database::replicas::CLAIM_SECONDS;
 use crate::database::suppressions::Suppression;
 use crate::model::schedule;
@@ -104,7 +104,7 @@ impl Postgres {
             Outcome::RetryAt(time) | Outcome::PostponedTo(time) => {
                 Some((one.id.cast_signed(), Some(time.cast_signed())))
             }
-            Outcome::Released => Some((one.id.cast_signed(), None)),
+            Outcome::Released | Outcome::Yielded => Some((one.id.cast_signed(), None)),
             Outcome::Sent | Outcome::Suppress(_) | Outcome::Expired(_) | Outcome::Cancelled => None,
         };
         let (ids, times): (Vec<i64>, Vec<Option<i64>>) =
@@ -114,11 +114,17 @@ impl Postgres {
         }
         let failed = finished.iter().filter(|one| matches!(one.outcome, Outcome::RetryAt(_)));
         let failed = signed(failed.map(|one| one.id));
-        let sql = "UPDATE outbox SET owner = NULL, claims = 0, held_until = 'epoch',
+        let yielded = finished.iter().filter(|one| one.outcome == Outcome::Yielded);
+        let yielded = signed(yielded.map(|one| one.id));
+        let seconds = YIELD_MS as f64 / 1_000.0;
+        let sql = "UPDATE outbox SET owner = NULL, claims = 0, held_until = CASE
+                    WHEN id = ANY($5::bigint[]) THEN now() + make_interval(secs => $6) ELSE 'epoch'
+                END,
                 due = coalesce(($2::bigint[])[array_position($1::bigint[], id)], due),
                 attempts = attempts + (id = ANY($4::bigint[]))::integer
             WHERE id = ANY($1::bigint[]) AND owner = $3";
-        session.execute(sql, &[&ids, &times, &self.owner, &failed]).await.map(drop)
+        session.execute(sql, &[&ids, &times, &self.owner, &failed, &yielded, &seconds]).await?;
+        Ok(())
     }
 
     pub(crate) async fn outbox_len(&self) -> Result<u64> {
@@ -148,10 +154,15 @@ impl Postgres {
     }
 }
 
-/// Queues emails with their due times.
+/// Queues emails with their due times. This must be the last step of its transaction.
 pub(super) async fn add(session: &mut Session, emails: Vec<(Email, u64)>) -> Result<()> {
     let (emails, times): (Vec<Email>, Vec<u64>) = emails.into_iter().unzip();
     let users: Vec<&str> = emails.iter().map(|email| email.user.as_str()).collect();
+    // A user's emails must become visible in the order of their IDs. Otherwise two emails about one
+    // change could each find no earlier one to wait for.
+    let keys: BTreeSet<i64> = users.iter().map(|user| lock_key("outbox", user)).collect();
+    let sql = "SELECT pg_advisory_xact_lock(key) FROM unnest($1::bigint[]) key";
+    session.execute(sql, &[&Vec::from_iter(keys)]).await?;
     let searches: Vec<&str> = emails.iter().map(|email| email.search.as_str()).collect();
     let values =
         emails.iter().map(serde_json::to_string).collect::<serde_json::Result<Vec<_>>>()?;

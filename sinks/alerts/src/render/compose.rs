@@ -82,7 +82,7 @@ impl Composer {
         selection: Selection,
         message_id: &str,
     ) -> Result<Email, ComposeError> {
-        let Selection { mut cards, listed, more, .. } = selection;
+        let Selection { mut cards, listed, more, also_matching, .. } = selection;
         for card in &mut cards {
             let id = platbook_http::encode(&card.id);
             card.page = self.listing_page.as_ref().map(|page| page.replace("{id}", &id));
@@ -104,6 +104,7 @@ impl Composer {
             more,
             disclaimer => minijinja::value::Serde(&disclaimer),
             search => saved.name.clone(),
+            others => minijinja::value::Serde(&also_matching),
             unsubscribe => unsubscribe.clone(),
         };
         let text = self.templates.get_template("alert.txt")?.render(&parts)?;
@@ -210,7 +211,8 @@ mod tests {
         let body = HOME.as_bytes();
         let cards = vec![Card::new("A1", &event, &platbook_listing::read(body), body, None)];
         let listed = vec![("A1".to_string(), event)];
-        let selection = Selection { cards, listed, more, ..Selection::default() };
+        let also_matching = vec!["<two>".to_string(), "three".to_string()];
+        let selection = Selection { cards, listed, more, also_matching, ..Selection::default() };
         composer.alert(&saved.unwrap(), selection, "<1@b.c>").unwrap()
     }
 
@@ -240,6 +242,14 @@ mod tests {
         for html in ["Listed by A &amp; &lt;B&gt;", "&lt;i&gt;Reliable<br>{{ more }}</p>"] {
             assert!(unfolded(&email).contains(html), "{}", email.message);
         }
+    }
+
+    #[test]
+    fn both_parts_name_the_other_searches_as_text() {
+        let email = alert(false, "", 0);
+        let end = "\n\nAlso matched: \"<two>\", \"three\". The link above stops only \"7 homes\".";
+        assert!(email.text.ends_with(end), "{}", email.text);
+        assert!(unfolded(&email).contains("&lt;two&gt;"), "{}", email.message);
     }
 
     #[test]

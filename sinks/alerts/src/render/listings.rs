@@ -1,17 +1,22 @@
-//! Reads the listings of a batch of emails, which often share them.
+//! Reads and values the listings of a batch of emails, which often share them.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use axum::body::Bytes;
 use futures_util::future::join_all;
 use platbook_client::{Client, Error};
+use tokio::sync::OnceCell;
+
+use crate::comps::{Comps, Unavailable, Valuation};
 
 /// The number of listings in one read from the store.
 pub(crate) const READ_MAX: usize = 100;
 /// The size at which a batch stops keeping listings in memory.
 const CACHE_BYTES_MAX: usize = 16 << 20;
+/// The number of valuations that a batch keeps in memory.
+const ESTIMATES_MAX: usize = 1_000;
 /// The number of concurrent reads of a prefetch.
 const PREFETCH_READS: usize = 4;
 /// A shard that is unavailable delays the emails about other shards by no more than this.
@@ -29,7 +34,10 @@ struct Cache {
     /// `None` stands for a deleted listing.
     bodies: HashMap<String, Option<Bytes>>,
     bytes: usize,
+    estimates: HashMap<String, Arc<OnceCell<Estimated>>>,
 }
+
+type Estimated = Result<Option<Valuation>, Unavailable>;
 
 impl Listings {
     pub(crate) fn new(client: &Client) -> Listings {
@@ -80,6 +88,18 @@ impl Listings {
             }
         }
         Ok(bodies)
+    }
+
+    /// Values a listing, once for the whole batch. Returns `None` if it was deleted or hidden.
+    pub(crate) async fn estimate(&self, comps: &Comps, id: &str) -> Estimated {
+        let cell = {
+            let estimates = &mut self.cache().estimates;
+            if estimates.len() == ESTIMATES_MAX {
+                estimates.clear();
+            }
+            estimates.entry(id.to_string()).or_default().clone()
+        };
+        cell.get_or_init(|| comps.estimate(id)).await.clone()
     }
 
     fn cache(&self) -> MutexGuard<'_, Cache> {

@@ -1,30 +1,35 @@
 //! Selects the listings for an email.
 //!
 //! Listings are read from the store again, and opportunities are valued again, so an email shows
-//! current prices and omits everything that was deleted or hidden or no longer matches.
+//! current prices and omits everything that was deleted or hidden or no longer matches. It also
+//! omits the changes that the recipient has heard of through another search.
 
 use std::cmp::Reverse;
+use std::time::Duration;
 
 use platbook_client::Error;
 use platbook_criteria::Filter;
 use platbook_listing::{HomeIdentity, Listing, read};
 use platbook_protocol::Zip;
+use tokio::time::Instant;
 
 use crate::comps::{Comps, Valuation};
 use crate::database::notifications::DueSearch;
+use crate::database::outbox::SHOWN_MAX;
 use crate::database::recent_homes::Mention;
+use crate::database::recipients::Recipient;
 use crate::model::notification::Notification;
 use crate::render::card::Card;
 use crate::render::listings::{Listings, READ_MAX};
 use crate::users::keywords::Text;
 use crate::users::refinements::Refinements;
-use crate::users::saved::{EventKind, includes_zip};
+use crate::users::saved::{EventKind, SavedSearch, includes_zip};
 
-/// The maximum number of listings shown in an email. The rest are only counted.
-const SHOWN_MAX: usize = 20;
 const COMPARABLES: usize = 3;
 /// An opportunity is reported again when its price falls to this percentage of the reported one.
 const REPEAT_PERCENT: u128 = 95;
+/// How long an email waits for valuations that only the recipient's other searches ask for.
+const OTHER_VALUATIONS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What a selection is made for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -46,6 +51,8 @@ pub(crate) struct Selection {
     pub(crate) more: usize,
     /// The opportunities that must wait because the comps service is unavailable.
     pub(crate) deferred: Vec<(String, Notification)>,
+    /// The names of the recipient's other searches that match a shown listing. Empty for a draft.
+    pub(crate) also_matching: Vec<String>,
 }
 
 pub(crate) async fn select(
@@ -53,6 +60,7 @@ pub(crate) async fn select(
     comps: Option<&Comps>,
     due: &DueSearch,
     filter: &Filter,
+    recipient: &Recipient<'_>,
     purpose: Purpose,
 ) -> Result<Selection, Error> {
     let mut pending = due.pending();
@@ -61,7 +69,18 @@ pub(crate) async fn select(
     });
     let Refinements { keywords, favourites, .. } = &due.saved.refinements;
     pending.retain(|(id, _)| !favourites || due.saved.listings.contains(id));
-    let mut selector = Selector { comps, due, filter, purpose, found: Selection::default() };
+    pending.retain(|(id, event)| !recipient.has_heard_of(id, event));
+    let mut selector = Selector {
+        listings,
+        comps,
+        due,
+        filter,
+        recipient,
+        purpose,
+        deadline: None,
+        flagging: Vec::new(),
+        found: Selection::default(),
+    };
     for batch in pending.chunks(READ_MAX) {
         if selector.found.mentions.len() == SHOWN_MAX && keywords.is_empty() {
             selector.found.more += batch.len();
@@ -82,15 +101,24 @@ pub(crate) async fn select(
             }
         }
     }
-    selector.found.more += due.overflow as usize;
-    Ok(selector.found)
+    let Selector { mut found, flagging, .. } = selector;
+    found.more += due.overflow as usize;
+    let shown = found.cards.iter().map(|card| card.id.as_str());
+    found.also_matching = recipient.also_matching(shown, &flagging);
+    Ok(found)
 }
 
 struct Selector<'a> {
+    listings: &'a Listings,
     comps: Option<&'a Comps>,
     due: &'a DueSearch,
     filter: &'a Filter,
+    recipient: &'a Recipient<'a>,
     purpose: Purpose,
+    /// The end of [`OTHER_VALUATIONS_TIMEOUT`], once it has started.
+    deadline: Option<Instant>,
+    /// The other searches for which a listing is shown as an opportunity.
+    flagging: Vec<String>,
     found: Selection,
 }
 
@@ -122,17 +150,28 @@ impl Selector<'_> {
         listing: &Listing<'_>,
         body: &[u8],
     ) {
-        let valuation = self.valuation(id, &event, listing).await;
+        let mut valuation = self.valuation(id, &event, listing).await;
         event.opportunity_price = valuation.as_ref().and_then(|valuation| valuation.asking_price);
         // A price cut remains if the status change that it was merged with has been reverted.
         let mut kinds = [EventKind::Opportunity, event.kind, EventKind::Price].into_iter();
         let Some(kind) = kinds.find(|kind| self.applies(*kind, &event, listing)) else { return };
         event.kind = kind;
+        // An opportunity that has ended may leave a change that another search has reported.
+        if self.recipient.has_heard_of(id, &event) {
+            return;
+        }
+        let has_cards = self.purpose == Purpose::Message;
+        if has_cards && valuation.is_none() && self.found.mentions.len() < SHOWN_MAX {
+            valuation = self.valuation_for_others(id, home.0, &event, listing).await;
+            if let Some(valuation) = &valuation {
+                event.kind = EventKind::Opportunity;
+                event.opportunity_price = valuation.asking_price;
+            }
+        }
         let mention = Mention::new(id, home, listing, &event);
         if self.due.homes.covers(&mention) {
             return;
         }
-        let has_cards = self.purpose == Purpose::Message;
         let card = || Card::new(id, &event, listing, body, valuation.as_ref());
         if let Some(at) = self.found.mentions.iter().position(|shown| mention.is_twin(shown)) {
             // An email shows a home once, under its best listing.
@@ -171,25 +210,65 @@ impl Selector<'_> {
         {
             return None;
         }
-        let Ok(valuation) = comps.estimate(id).await else {
+        let Ok(valuation) = self.listings.estimate(comps, id).await else {
             let retry = Notification::opportunity(event.opportunity_price?, event.at);
             self.found.deferred.push((id.to_string(), retry));
             return None;
         };
         // If the price has just changed, that change flags the listing again.
-        let mut valuation = valuation.filter(|valuation| {
+        let valuation = valuation.filter(|valuation| {
             valuation.qualifies_for(&self.due.saved)
                 && valuation.asking_price == listing.list_price()
         })?;
-        if self.due.saved.is_zip_limited {
-            valuation.comparables.retain(|home| {
-                let zip = home.zip.as_deref().and_then(Zip::try_parse);
-                zip.is_some_and(|zip| includes_zip(self.filter, zip))
-            });
-        }
-        valuation.comparables.truncate(COMPARABLES);
-        Some(valuation)
+        Some(limit_comparables(valuation, &self.due.saved, self.filter))
     }
+
+    /// Returns the valuation if the listing is an opportunity for another search of the recipient.
+    ///
+    /// That search learns of the flag a few seconds after the change, and would send a second
+    /// email. It still does if the comps service does not answer in time, so no lead is lost.
+    async fn valuation_for_others(
+        &mut self,
+        id: &str,
+        zip: Zip,
+        event: &Notification,
+        listing: &Listing<'_>,
+    ) -> Option<Valuation> {
+        let comps = self.comps?;
+        let flag = Notification::opportunity(listing.list_price()?, event.at);
+        let mut searches = Vec::new();
+        for rule in &self.recipient.opportunity_rules {
+            let Some(saved) = &rule.saved else { continue };
+            if rule.filter.matches_ignoring_status(zip, listing)
+                && flag.holds(EventKind::Opportunity, &rule.filter, listing)
+                && (!saved.refinements.favourites || saved.listings.iter().any(|it| it == id))
+                && (rule.keywords().is_empty() || Text::of(listing).has_all(rule.keywords()))
+            {
+                searches.push((saved, &rule.filter));
+            }
+        }
+        if searches.is_empty() {
+            return None;
+        }
+        let deadline = *self.deadline.get_or_insert(Instant::now() + OTHER_VALUATIONS_TIMEOUT);
+        let valuation = comps.if_prompt(deadline, self.listings.estimate(comps, id)).await?.ok()?;
+        let valuation = valuation.filter(|it| it.asking_price == flag.opportunity_price)?;
+        searches.retain(|(saved, _)| valuation.qualifies_for(saved));
+        self.flagging.extend(searches.iter().map(|(saved, _)| saved.name.clone()));
+        searches.first().map(|(saved, filter)| limit_comparables(valuation, saved, filter))
+    }
+}
+
+/// Keeps the best comparables that a search may show.
+fn limit_comparables(mut valuation: Valuation, saved: &SavedSearch, filter: &Filter) -> Valuation {
+    if saved.is_zip_limited {
+        valuation.comparables.retain(|home| {
+            let zip = home.zip.as_deref().and_then(Zip::try_parse);
+            zip.is_some_and(|zip| includes_zip(filter, zip))
+        });
+    }
+    valuation.comparables.truncate(COMPARABLES);
+    valuation
 }
 
 #[cfg(test)]
@@ -197,7 +276,6 @@ mod tests {
     use platbook_chaos_tests::beside::store;
 
     use super::*;
-    use crate::users::saved::SavedSearch;
     use platbook_client::Client;
 
     #[tokio::test(flavor = "multi_thread")]
@@ -226,6 +304,7 @@ mod tests {
             None,
             &due,
             &due.saved.filter().unwrap(),
+            &Recipient::default(),
             Purpose::Draft,
         )
         .await

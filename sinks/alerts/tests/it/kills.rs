@@ -1,5 +1,5 @@
 //! Kills the service and its relay at random points. Every listing must appear in exactly one
-//! email, although that email may be delivered twice.
+//! email, although two searches match it and that email may be delivered twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,11 +20,14 @@ async fn no_alert_is_lost_when_the_service_or_the_relay_is_killed() {
     let store = client(&cluster);
     let mut alerts = Alerts::start(&cluster, dir.path(), &[]).await;
     let kills = std::env::var("KILLS").map_or(KILLS, |kills| kills.parse().expect("a number"));
-    // Use one search per round to stay below the limit of six emails per search and hour.
+    // Use one user per round to stay below the limit of six emails per search and hour.
     let zip = |search: usize| format!("98{search:03}");
     for search in 0..kills {
         let wanted = json!({"email": "ada@example.com", "zip": zip(search)});
-        assert_eq!(alerts.save(&format!("user{search}/searches/home"), &wanted).await.0, 200);
+        for name in ["home", "overlapping"] {
+            let path = format!("user{search}/searches/{name}");
+            assert_eq!(alerts.save(&path, &wanted).await.0, 200);
+        }
     }
     let mut random = StdRng::seed_from_u64(2);
     let mut homes = BTreeSet::new();

@@ -1,4 +1,6 @@
 //! Compares the emails with a reference model that evaluates every search against every change.
+//! Searches with their own addresses must report every event. Of those with one user and address,
+//! exactly one must report each change.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -98,10 +100,20 @@ impl Home {
     }
 }
 
-async fn save(alerts: &Alerts, user: &str, searches: &[Search]) {
+/// The addresses of a user's searches.
+enum Addresses {
+    Shared,
+    OnePerSearch,
+}
+
+async fn save(alerts: &Alerts, user: &str, searches: &[Search], addresses: Addresses) {
     for (number, wanted) in searches.iter().enumerate() {
+        let email = match addresses {
+            Addresses::Shared => "ada@example.com".to_string(),
+            Addresses::OnePerSearch => format!("ada{number}@example.com"),
+        };
         let mut search = json!({
-            "email": "ada@example.com", "zip": wanted.zips, "min_price": wanted.prices.0,
+            "email": email, "zip": wanted.zips, "min_price": wanted.prices.0,
             "max_price": wanted.prices.1, "min_beds": wanted.beds,
         });
         wanted.status.into_iter().for_each(|status| search["status"] = status.into());
@@ -110,7 +122,7 @@ async fn save(alerts: &Alerts, user: &str, searches: &[Search]) {
 }
 
 /// Returns the search, listing and event of each entry in a delivery log.
-fn logged_events(log: &Value) -> BTreeSet<(String, String, String)> {
+fn logged_events(log: &Value) -> Vec<(String, String, String)> {
     let text = |value: &Value| value.as_str().unwrap().to_string();
     let mails = log["mails"].as_array().expect("a list").iter();
     let listings = mails.flat_map(|mail| {
@@ -118,6 +130,22 @@ fn logged_events(log: &Value) -> BTreeSet<(String, String, String)> {
         listings.map(|one| (text(&mail["search"]), text(&one["id"]), text(&one["because"]["kind"])))
     });
     listings.collect()
+}
+
+/// Returns a user's events once there are at least `count`, and no queued email can add another.
+async fn wait_for_events(
+    alerts: &Alerts,
+    user: &str,
+    count: usize,
+) -> Vec<(String, String, String)> {
+    let log = async || logged_events(&alerts.get(&format!("/v1/users/{user}/mails")).await);
+    let check = async || {
+        let found = log().await;
+        if found.len() >= count { Ok(()) } else { Err(format!("{found:?}")) }
+    };
+    wait::until("the emails of the round arrive", Duration::from_secs(60), check).await.unwrap();
+    alerts.wait_for_metric("outbox", |queued| queued == 0.0).await;
+    log().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -130,9 +158,12 @@ async fn emails_match_the_reference_model() {
     let searches: Vec<Search> = (0..SEARCHES).map(|_| Search::random(&mut random)).collect();
     let mut homes: Vec<Option<Home>> = vec![None; HOMES];
     for round in 0..ROUNDS {
-        // Use a new user per round to stay below the limit of six emails per search and hour.
+        // Use a new user per round to stay below the limit of six emails per search and hour. The
+        // earlier users have the same address, and must not silence this one.
         let user = format!("user{round}");
-        save(&alerts, &user, &searches).await;
+        save(&alerts, &user, &searches, Addresses::Shared).await;
+        let control = format!("control{round}");
+        save(&alerts, &control, &searches, Addresses::OnePerSearch).await;
         let mut expected = BTreeSet::new();
         for (number, home) in homes.iter_mut().enumerate() {
             let next = match &home {
@@ -152,16 +183,15 @@ async fn emails_match_the_reference_model() {
             }
             *home = next;
         }
-        let arrived =
-            wait::until("the emails of the round arrive", Duration::from_secs(60), async || {
-                let found = logged_events(&alerts.get(&format!("/v1/users/{user}/mails")).await);
-                if found.len() >= expected.len() {
-                    Ok(found)
-                } else {
-                    Err(format!("{:?}", expected.difference(&found).take(5).collect::<Vec<_>>()))
-                }
-            });
-        assert_eq!(arrived.await.unwrap(), expected, "round {round}");
-        assert!(expected.len() > 10, "round {round} has {} events", expected.len());
+        let changed: BTreeSet<&String> = expected.iter().map(|(_, id, _)| id).collect();
+        assert!(expected.len() > changed.len().max(10), "round {round}: {expected:?}");
+        let mut all = wait_for_events(&alerts, &control, expected.len()).await;
+        all.sort();
+        assert_eq!(all, Vec::from_iter(expected.iter().cloned()), "round {round}");
+        let once = wait_for_events(&alerts, &user, changed.len()).await;
+        assert!(once.iter().all(|one| expected.contains(one)), "round {round}: {once:?}");
+        let mut reported: Vec<&String> = once.iter().map(|(_, id, _)| id).collect();
+        reported.sort();
+        assert_eq!(reported, Vec::from_iter(changed), "round {round}");
     }
 }

@@ -7,10 +7,21 @@ use serde_json::{Value, json};
 use crate::service::{Alerts, client, listing_ids};
 
 /// Each of these users has a search in a ZIP of their own, and a listing with the same name.
-const USERS: [&str; 10] = [
-    "control", "hidden", "deleted", "address", "several", "paused", "moved", "removed", "erased",
+const USERS: [&str; 11] = [
+    "control",
+    "hidden",
+    "deleted",
+    "address",
+    "several",
+    "paused",
+    "moved",
+    "removed",
+    "erased",
     "bounced",
+    OVERLAPPING,
 ];
+/// This user's listing also matches the searches that [`save_overlapping`] adds.
+const OVERLAPPING: &str = "overlapping";
 
 fn zip(user: &str) -> String {
     (60_001 + USERS.iter().position(|known| *known == user).unwrap()).to_string()
@@ -46,6 +57,12 @@ async fn save(alerts: &Alerts, user: &str, more: Value) {
     assert_eq!(alerts.save(&format!("{user}/searches/home"), &search).await.0, 200);
 }
 
+async fn save_overlapping(alerts: &Alerts, name: &str, paused: bool) {
+    let email = format!("{OVERLAPPING}@example.com");
+    let search = json!({"email": email, "zip": zip(OVERLAPPING), "paused": paused});
+    assert_eq!(alerts.save(&format!("{OVERLAPPING}/searches/{name}"), &search).await.0, 200);
+}
+
 /// Waits until the outbox is empty, and returns the emails and the sorted listings in them.
 async fn drain(alerts: &Alerts) -> (Vec<Value>, Vec<String>) {
     alerts.wait_for_metric("outbox", |queued| queued == 0.0).await;
@@ -67,8 +84,11 @@ async fn after_a_relay_outage_emails_show_only_what_is_still_permitted() {
         save(&alerts, user, json!({})).await;
         listings.push(home(user, user, json!({})));
     }
+    for name in ["paused", "third", "fourth"] {
+        save_overlapping(&alerts, name, false).await;
+    }
     write(&cluster, &listings).await;
-    alerts.wait_for_metric("outbox", |queued| queued >= USERS.len() as f64).await;
+    alerts.wait_for_metric("outbox", |queued| queued >= (USERS.len() + 3) as f64).await;
 
     let withheld = home("address", "address", json!({"InternetAddressDisplayYN": false}));
     write(&cluster, &[hidden("hidden", "hidden"), hidden("several", "several"), withheld]).await;
@@ -78,6 +98,8 @@ async fn after_a_relay_outage_emails_show_only_what_is_still_permitted() {
     save(&alerts, "moved", json!({"email": "new@example.com"})).await;
     assert_eq!(alerts.status("DELETE /v1/users/removed/searches/home").await, 204);
     assert_eq!(alerts.status("DELETE /v1/users/erased").await, 204);
+    assert_eq!(alerts.status("DELETE /v1/users/overlapping/searches/home").await, 204);
+    save_overlapping(&alerts, "paused", true).await;
     let report = "Content-Type: message/delivery-status\n\nAction: failed\nStatus: 5.1.1\n\
                   Final-Recipient: rfc822; bounced@example.com\n";
     assert_eq!(alerts.call(None, "POST /v1/bounces", report).await.0, 200);
@@ -88,7 +110,11 @@ async fn after_a_relay_outage_emails_show_only_what_is_still_permitted() {
     alerts.relay.set_reply("MAIL", "");
 
     let (mails, ids) = drain(&alerts).await;
-    assert_eq!(ids, ["address", "control", "other"]);
+    assert_eq!(ids, ["address", "control", "other", OVERLAPPING]);
+    // One of the two remaining searches has sent the change, and names the other.
+    let text = alerts.expect_events(OVERLAPPING, "overlapping:new").await;
+    let named = ["home", "paused", "third", "fourth"].map(|it| text.contains(&format!("\"{it}\"")));
+    assert_eq!(named, [false, false, true, true], "{text}");
     for part in mails.iter().flat_map(|mail| [&mail["text"], &mail["html"]]) {
         let part = part.as_str().unwrap();
         assert!(part.contains("Listed by Sample Realty · 555-0100"), "{part}");

@@ -94,6 +94,9 @@ async fn an_opportunity_is_emailed_once_with_three_comparables() {
         assert_eq!(alerts.save(&format!("{user}/searches/leads"), &search).await.0, 200);
     }
     alerts.subscribe("buyer", "98103").await;
+    alerts.subscribe("both", "98103").await;
+    let leads = json!({"email": "both@example.com", "zip": "98103", "events": ["opportunity"]});
+    assert_eq!(alerts.save("both/searches/leads", &leads).await.0, 200);
 
     let mut opted_out = house(350_000);
     opted_out["InternetAutomatedValuationDisplayYN"] = false.into();
@@ -109,9 +112,15 @@ async fn an_opportunity_is_emailed_once_with_three_comparables() {
     assert!(text.contains("% below the estimate of $") && text.contains("appraisal"), "{text}");
     assert!(text.contains(" as of 20") && text.contains("Leased land"), "{text}");
     assert_eq!(text.matches(": sold for $").count(), 3, "{text}");
-    assert_eq!(json!(alerts.relay.mails()).to_string().matches("<li>").count(), 3);
+    let mut mails = alerts.relay.mails();
+    mails.retain(|mail| mail["headers"]["x-to"] == "ada@example.com");
+    assert_eq!(json!(mails).to_string().matches("<li>").count(), 3);
     let ordinary = "private:new fair:new typo:new lead:new";
     alerts.expect_events("buyer", ordinary).await;
+    // A new listing that is an opportunity is reported once, with its valuation.
+    let merged = "private:new fair:new typo:new lead:opportunity";
+    let text = alerts.expect_events("both", merged).await;
+    assert!(text.contains("% below the estimate of $") && text.contains("\"leads\""), "{text}");
 
     // Other alerts continue during an outage. Afterwards, the rebuild and the small cut send
     // nothing, and the large cut is not lost.
@@ -120,8 +129,11 @@ async fn an_opportunity_is_emailed_once_with_three_comparables() {
     put(&store, "lead", 355_000).await;
     put(&store, "fair", 360_000).await;
     alerts.expect_events("buyer", &format!("{ordinary} lead:price fair:price")).await;
+    alerts.expect_events("both", &format!("{merged} lead:price fair:price")).await;
     comps.start_again().unwrap();
     alerts.expect_events("analyst", "lead:opportunity fair:opportunity").await;
+    // The email about the cut had no valuation, so the opportunity is still news.
+    alerts.expect_events("both", &format!("{merged} lead:price fair:price fair:opportunity")).await;
     assert!(alerts.metric("comps_errors_total").await > 0.0);
 
     // This price is low only compared with the value after repair.

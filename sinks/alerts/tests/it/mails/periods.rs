@@ -27,16 +27,22 @@ async fn a_digest_applies_its_current_criteria_to_its_own_period() {
         alerts.wait_for_metric("evaluated_total", |count| count >= goal).await;
     };
     save(&alerts, "widened", "daily", 2_500).await;
+    save(&alerts, "both", "daily", 1).await;
+    let instant = json!({"email": "ada@example.com", "city": "Seattle", "min_price": 2_500});
+    assert_eq!(alerts.save("both/searches/instant", &instant).await.0, 200);
     put(&alerts, "elm", 2_000).await;
     put(&alerts, "oak", 3_000).await;
     save(&alerts, "late", "daily", 1).await;
     put(&alerts, "elm", 1_000).await;
-    assert_eq!(alerts.relay.count(), 0);
+    alerts.expect_events("both", "oak:new").await;
+    assert_eq!(alerts.relay.count(), 1);
     alerts.process.kill().unwrap();
     alerts.process.start_again().unwrap();
     alerts.ready().await;
 
-    for (user, events) in [("widened", "elm:new oak:new"), ("late", "elm:price")] {
+    // The digest of `both` leaves out what its other search has sent. Other users are unaffected.
+    let all = "elm:new oak:new";
+    for (user, events) in [("widened", all), ("late", "elm:price"), ("both", all)] {
         save(&alerts, user, "instant", 1).await;
         alerts.expect_events(user, events).await;
     }

@@ -50,10 +50,12 @@ async fn matches_are_packed_and_bounded_and_a_search_stays_small() {
     for user in 0..SEARCHES {
         save(&alerts, &format!("u{user}"), json!({"zip": "60001", "quiet": quiet})).await;
     }
+    let mut other = json!({"email": "ada@example.com", "zip": "60001", "quiet": quiet});
+    assert_eq!(alerts.save("u0/searches/other", &other).await.0, 200);
     let per_match = (logged(480_000).await - without_matches) / SEARCHES / LISTINGS as i64;
     // A row for each match logs over 300 bytes.
     assert!(per_match < 75, "{per_match} bytes of WAL per match");
-    site.postgres.reaches("SELECT count(*) FROM inboxes WHERE is_scheduled", SEARCHES).await;
+    site.postgres.reaches("SELECT count(*) FROM inboxes WHERE is_scheduled", SEARCHES + 1).await;
     // Further cuts merge with the first, instead of growing the inbox.
     let size = "SELECT max(length(older) + length(recent))::bigint FROM inboxes";
     let first = site.postgres.number(size).await;
@@ -68,6 +70,14 @@ async fn matches_are_packed_and_bounded_and_a_search_stays_small() {
     assert!(text.starts_with("200 updates") && text.contains("(before: $490,000)"), "{text}");
     let shown = "SELECT max(length(shown) + length(homes))::bigint FROM schedules";
     assert!((20 * 10..20 * 17).contains(&site.postgres.number(shown).await));
+
+    // The draft of the user's other search is filled with listings that have not been shown.
+    other.as_object_mut().unwrap().remove("quiet");
+    assert_eq!(alerts.save("u0/searches/other", &other).await.0, 200);
+    alerts.wait_for_logged(2).await;
+    let entry = alerts.get("/v1/users/u0/mails").await["mails"][0].take();
+    assert_eq!(entry["subject"], "180 updates for your search: other");
+    assert_eq!(entry["listings"].as_array().unwrap().len(), 100);
 }
 
 #[tokio::test(flavor = "multi_thread")]

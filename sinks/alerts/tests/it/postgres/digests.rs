@@ -76,6 +76,9 @@ async fn a_change_is_stored_once_and_each_digest_reports_its_own_period() {
     for user in ["all", "edited", "switched", "paused"] {
         save(&alerts, user, json!({})).await;
     }
+    save(&alerts, "both", json!({})).await;
+    let instant = json!({"email": "ada@example.com", "zip": "98103", "max_price": 1_500});
+    assert_eq!(alerts.save("both/searches/instant", &instant).await.0, 200);
     save(&alerts, "cheap", json!({"max_price": 1_500})).await;
     save(&alerts, "words", json!({"keywords": ["oak"]})).await;
     site.put(&alerts, &[("elm", 2_000), ("oak", 3_000)]).await;
@@ -88,11 +91,13 @@ async fn a_change_is_stored_once_and_each_digest_reports_its_own_period() {
     save(&alerts, "switched", json!({"when": "instant"})).await;
     alerts.expect_events("switched", "elm:new oak:new").await;
     site.put(&alerts, &[("elm", 1_000)]).await;
+    alerts.expect_events("both", "elm:new").await;
     site.send_digests().await;
     site.put(&alerts, &[("oak", 2_900)]).await;
     site.send_digests().await;
     for (user, events) in [
         ("all", "elm:new oak:new oak:price"),
+        ("both", "elm:new oak:new oak:price"),
         ("cheap", "elm:new"),
         ("words", "oak:new oak:price"),
         ("edited", "oak:new oak:price"),
@@ -102,7 +107,7 @@ async fn a_change_is_stored_once_and_each_digest_reports_its_own_period() {
     ] {
         alerts.expect_events(user, events).await;
     }
-    assert_eq!(site.postgres.number("SELECT count(*) FROM digests").await, 5);
+    assert_eq!(site.postgres.number("SELECT count(*) FROM digests").await, 6);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -58,6 +58,12 @@ impl Deployment {
         for user in 0..USERS {
             self.replicas[user % 2].subscribe(&format!("{zip}-{user}"), zip).await;
         }
+        // A second search must not cause a second email, whichever replica sends it.
+        for user in (0..USERS).step_by(2).map(|user| format!("{zip}-{user}")) {
+            let search = json!({"email": format!("{user}@example.com"), "zip": zip});
+            let path = format!("{user}/searches/overlapping");
+            assert_eq!(self.replicas[0].save(&path, &search).await.0, 200);
+        }
     }
 
     async fn publish(&mut self, id: &str, zip: &str) {
@@ -190,7 +196,7 @@ async fn replicas_share_limits_and_survive_a_crash_of_the_database() {
     deployment.verify_recovery(restarted).await;
     for replica in &deployment.replicas {
         replica.ready().await;
-        replica.wait_for_metric("searches", |count| count == 140.0).await;
+        replica.wait_for_metric("searches", |count| count == 160.0).await;
     }
 }
 
