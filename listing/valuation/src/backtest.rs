@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::calibration::{CALIBRATION_SALES, Replay};
 use crate::hedonic::median;
-use crate::model::{Replay, test};
-use crate::{Block, BlockId, Interval, Market, MarketId, Sale, ZipIndex};
+use crate::{Block, BlockId, Choice, Interval, Market, MarketId, Model, Sale, ZipIndex};
 
+/// The age up to which the price of a sale is a fair test of a current estimate.
+const SERVED_DAYS: i32 = 60;
 const BASELINE_DAYS: i32 = 180;
 const BASELINE_SALES_MIN: usize = 5;
 const BASELINE_SALES_MAX: usize = 2_000;
@@ -24,38 +26,78 @@ pub fn multi_parcel_sales(sales: &[Sale]) -> usize {
     by_block(sales).values_mut().map(crate::block::qualify).sum()
 }
 
+/// The sales of a data set, arranged as the service arranges them.
+struct Markets {
+    blocks: BTreeMap<BlockId, Arc<Block>>,
+    zips: ZipIndex,
+}
+
+impl Markets {
+    fn new(sales: &[Sale]) -> Markets {
+        let index = |(id, sales)| (id, Arc::new(Block::new(sales)));
+        let blocks: BTreeMap<_, _> = by_block(sales).into_iter().map(index).collect();
+        let mut zips = ZipIndex::default();
+        blocks.iter().for_each(|(id, block)| zips.replace(*id, None, block));
+        Markets { blocks, zips }
+    }
+
+    /// Returns each market with the sales that it values, by date.
+    fn iter(&self) -> impl Iterator<Item = (Market, Vec<&Sale>)> {
+        let mut subjects: BTreeMap<MarketId, Vec<&Sale>> = BTreeMap::new();
+        for sale in self.blocks.values().flat_map(|block| block.sales()) {
+            subjects.entry(self.zips.market(&sale.home)).or_default().push(sale);
+        }
+        subjects.into_iter().map(|(id, mut subjects)| {
+            subjects.sort_by_key(|sale| sale.order());
+            let blocks = id.blocks().filter_map(|block| self.blocks.get(&block).cloned());
+            (Market::new(blocks), subjects)
+        })
+    }
+}
+
 /// Visits each distinct sale with its estimate, or with `None` if there were too few earlier sales.
 pub fn backtest(sales: &[Sale], visit: &mut dyn FnMut(&Sale, Option<Interval>)) {
-    let blocks: BTreeMap<_, _> =
-        by_block(sales).into_iter().map(|(id, sales)| (id, Arc::new(Block::new(sales)))).collect();
-    let mut zips = ZipIndex::default();
-    blocks.iter().for_each(|(id, block)| zips.replace(*id, None, block));
-    let mut subjects: BTreeMap<MarketId, Vec<&Sale>> = BTreeMap::new();
-    for sale in blocks.values().flat_map(|block| block.sales()) {
-        subjects.entry(zips.market(&sale.home)).or_default().push(sale);
-    }
-    for (id, mut subjects) in subjects {
-        let market = Market::new(id.blocks().filter_map(|block| blocks.get(&block).cloned()));
-        let is_own = |sale: &&Sale| zips.market(&sale.home) == id;
-        // A sale without coordinates can be valued by a market that does not learn from it.
-        let is_guest = |sale: &Sale| !MarketId::reading(BlockId::of(&sale.home)).contains(&id);
-        subjects.retain(|sale| is_guest(sale));
-        subjects.extend(market.latest(usize::MAX, i32::MAX));
-        subjects.sort_by_key(|sale| sale.order());
+    for (market, subjects) in Markets::new(sales).iter() {
+        // A market also learns from the sales around its square, and values sales without
+        // coordinates that it does not learn from.
+        let evidence = market.latest(usize::MAX, i32::MAX);
+        let mut unlearned = evidence.chunk_by(|a, b| a.day == b.day).peekable();
         let mut replay = Replay::new(&market);
-        for sales in subjects.chunk_by(|a, b| a.day == b.day) {
-            let predictor = replay.predictor(sales[0].day);
-            let needed = predictor.as_ref().filter(|_| sales.iter().any(is_own));
-            let calibration = needed.and_then(|predictor| replay.calibration(predictor));
-            for sale in sales {
-                let prediction = match is_guest(sale) {
-                    true => predictor.as_ref().and_then(|predictor| test(predictor, sale)),
-                    false => replay.step(predictor.as_ref(), sale),
-                };
-                if is_own(sale) {
-                    let both = calibration.zip(prediction);
-                    visit(sale, both.map(|(calibration, found)| calibration.interval(&found)));
-                }
+        for subjects in subjects.chunk_by(|a, b| a.day == b.day) {
+            let day = subjects[0].day;
+            let mut forecasts = BTreeMap::new();
+            while let Some(sales) = unlearned.next_if(|sales| sales[0].day < day) {
+                replay.learn(sales[0].day, sales, &forecasts);
+            }
+            let model = replay.model(day);
+            for sale in subjects {
+                let choice = Choice::for_known_price(sale);
+                let found = model.as_ref().and_then(|model| model.assess(&sale.home, &choice));
+                let (estimate, forecast) = found.unzip();
+                forecasts.extend(forecast.map(|found| (sale.home.identity.listing, found)));
+                visit(sale, estimate.map(|found| found.interval));
+            }
+            if let Some(sales) = unlearned.next_if(|sales| sales[0].day == day) {
+                replay.learn(day, sales, &forecasts);
+            }
+        }
+    }
+}
+
+/// Visits the latest sales with their estimates from the models that a service would fit to all
+/// the sales. No sale is its own comparable.
+///
+/// A replay scores a day before learning from it, so it never tests the model after the last day.
+pub fn test_served_models(sales: &[Sale], visit: &mut dyn FnMut(&Sale, Interval)) {
+    for (market, subjects) in Markets::new(sales).iter() {
+        let Some(newest) = market.latest(1, i32::MAX).first().map(|sale| sale.day) else {
+            continue;
+        };
+        let Some(model) = Model::from_sales(&market, newest + 1) else { continue };
+        let recent = subjects.iter().rev().take_while(|sale| sale.day > newest - SERVED_DAYS);
+        for sale in recent.take(CALIBRATION_SALES) {
+            if let Ok(found) = model.estimate_with(&sale.home, &Choice::for_known_price(sale)) {
+                visit(sale, found.interval);
             }
         }
     }

@@ -89,6 +89,11 @@ impl Block {
         self.slice(&self.by_day, days)
     }
 
+    /// Returns the number of sales in a period.
+    pub(crate) fn count(&self, days: Range<i32>) -> usize {
+        self.positions(&self.by_day, days).len()
+    }
+
     /// Returns the sales of a period for each cell.
     pub(crate) fn cells(
         &self,
@@ -102,9 +107,12 @@ impl Block {
         by_day: &'a [u32],
         days: Range<i32>,
     ) -> impl DoubleEndedIterator<Item = &'a Sale> {
-        let sale = |index: &u32| &self.sales[*index as usize];
-        let position = |day| by_day.partition_point(|index| sale(index).day < day);
-        by_day[position(days.start)..position(days.end)].iter().map(sale)
+        by_day[self.positions(by_day, days)].iter().map(|index| &self.sales[*index as usize])
+    }
+
+    fn positions(&self, by_day: &[u32], days: Range<i32>) -> Range<usize> {
+        let position = |day| by_day.partition_point(|index| self.sales[*index as usize].day < day);
+        position(days.start)..position(days.end)
     }
 }
 

@@ -55,6 +55,13 @@ impl Choice<'_> {
             || self.age_days_max.is_some()
     }
 
+    /// Returns the choice with which a known price is predicted. A landlord prices the flats of one
+    /// site together, which would make rents look far more predictable than they are for a home
+    /// that is not yet let.
+    pub(crate) fn for_known_price(sale: &Sale) -> Choice<'static> {
+        Choice { other_sites_only: sale.home.details.is_rental, ..Choice::default() }
+    }
+
     pub(crate) fn includes(&self, sale: &Sale) -> bool {
         self.included.contains(sale)
     }

@@ -73,7 +73,8 @@ pub enum Confidence {
     Low,
     /// Between the other two.
     Medium,
-    /// The 80% interval is within ±15%, and the home is not known to need repair.
+    /// The 80% interval is within ±15%, most comparables are close matches, and the home is not
+    /// known to need repair.
     High,
 }
 

@@ -38,6 +38,7 @@ pub(crate) type Effects = [f64; COUNT + 1];
 #[derive(Debug)]
 struct Calendar {
     trend_column: usize,
+    first_day: i32,
     last_day: i32,
     step_days: i32,
     steps: usize,
@@ -45,7 +46,8 @@ struct Calendar {
 
 impl Calendar {
     fn expand(&self, day: i32) -> [(usize, f64); 3] {
-        let age = f64::from((self.last_day - day).max(-TREND_DAYS));
+        // Nothing is known about the prices before the window, so the index is flat there.
+        let age = f64::from((self.last_day - day.max(self.first_day)).max(-TREND_DAYS));
         let position = (age / f64::from(self.step_days)).clamp(0.0, self.steps as f64);
         let step = (position as usize).min(self.steps - 1);
         let share = position - step as f64;
@@ -71,10 +73,12 @@ pub(crate) struct Hedonic {
 impl Hedonic {
     pub(crate) fn fit(market: &Market, window: Window) -> Option<Hedonic> {
         let last_day = market.latest(1, window.days.end).first()?.day.min(window.as_of);
-        let span = last_day - window.days.start;
+        let first_day = window.days.start;
+        let span = last_day - first_day;
         let step_days = MONTH_DAYS.max(span / STEPS_MAX);
         let steps = (span / step_days + 1) as usize;
-        let calendar = Calendar { trend_column: features::columns(), last_day, step_days, steps };
+        let trend_column = features::columns();
+        let calendar = Calendar { trend_column, first_day, last_day, step_days, steps };
         let mut equations = Equations::new(&calendar);
         for cell in market.blocks.iter().flat_map(|block| block.cells(window.days.clone())) {
             equations.add_cell(&without_outliers(cell));

@@ -13,7 +13,7 @@ use crate::hedonic::{Effects, Hedonic, median};
 use crate::home::Plane;
 use crate::market::Window;
 use crate::nearest::Neighbour;
-use crate::{Choice, Comparable, Confidence, Home, Market, Relation, weights};
+use crate::{Choice, Comparable, Home, Market, Relation, Sale, weights};
 
 const BUILDING_VARIANCE: f32 = 0.5;
 
@@ -41,20 +41,24 @@ const UNKNOWN_DIFFERENCE: f32 = 0.3;
 const COMPARABLES: usize = 40;
 /// A comparable loses weight once its error exceeds this many standard deviations.
 const DAMPING_THRESHOLD: f64 = 1.5;
-/// The confidence is low if the fifth-nearest sale of the subject's type is further away.
-const CONFIDENT_KM: f32 = 2.0;
-/// The same if every comparable is this many times larger or smaller than the subject.
-const SIZE_RATIO_MAX: f32 = 2.0;
+/// The sales that show the prices at the time of an old sale closed this near to it.
+const CONTEMPORARY_DAYS: i32 = 182;
 /// A floor on the local noise, for neighbourhoods where all prices are equal.
 const NOISE_MIN: f64 = 0.01;
 
-/// An estimate before calibration.
-pub(crate) struct Prediction {
+/// A price before calibration.
+#[derive(Clone, Copy)]
+pub(crate) struct Forecast {
     pub(crate) log_price: f64,
     /// The standard deviation of `log_price`.
     pub(crate) deviation: f64,
-    /// The highest confidence that the evidence permits, however narrow the interval.
-    pub(crate) confidence_max: Confidence,
+}
+
+/// A forecast and its evidence.
+pub(crate) struct Prediction {
+    pub(crate) forecast: Forecast,
+    /// The distance to the fifth-nearest sale of the subject's type.
+    pub(crate) fifth_km: f32,
     pub(crate) comparables: Vec<Comparable>,
 }
 
@@ -121,34 +125,52 @@ impl Predictor {
     pub(crate) fn predict(&self, home: &Home, choice: &Choice<'_>) -> Option<Prediction> {
         let search = Candidates { market: &self.market, window: &self.window, home, choice };
         let (candidates, fifth_km) = search.find()?;
-        let (mut chosen, mut points) = self.most_similar(home, choice, &candidates);
+        let (mut chosen, points) = self.most_similar(home, choice, &candidates);
         chosen.extend(search.previous());
         let (mut comparables, unknown_variance) = self.adjust(home, choice, &chosen);
-        let previous = comparables.drain(points.len()..).next();
-        for (point, comparable) in points.iter_mut().zip(&comparables) {
-            point.adjustment = comparable.effects[..COUNT].iter().sum::<f64>() as f32;
+        let mut previous = comparables.drain(points.len()..).next();
+        for added in comparables.iter_mut().filter(|one| one.is_added) {
+            added.effects[COUNT] += self.change_before_index(&added.sale).unwrap_or(0.0);
         }
-        let prices: Vec<f64> = comparables.iter().map(Comparable::log_adjusted_price).collect();
-        let (weights, variance) = weigh(&Point::subject(home), &points, &prices)?;
-        comparables.iter_mut().zip(&weights).for_each(|(one, weight)| one.weight = *weight);
+        // Without the prices of its own time, an old sale says nothing about the home.
+        previous = previous.and_then(|mut previous| {
+            previous.effects[COUNT] += self.change_before_index(&previous.sale)?;
+            Some(previous)
+        });
+        let variance = assign_weights(home, points, &mut comparables)?;
         if let Some(previous) = previous {
             let age_days = self.window.as_of - previous.sale.day;
             weights::add_previous(&mut comparables, previous, age_days);
         }
         weights::favour_added(&mut comparables);
-        let has_like_size = comparables.iter().any(|one| {
-            (f32::from(one.sale.home.area) / f32::from(home.area)).ln().abs() < SIZE_RATIO_MAX.ln()
-        });
-        let confidence_max = match fifth_km {
-            _ if !has_like_size => Confidence::Low,
-            // No field says how much work a home needs.
-            ..=CONFIDENT_KM if home.needs_repair() => Confidence::Medium,
-            ..=CONFIDENT_KM => Confidence::High,
-            _ => Confidence::Low,
-        };
         let deviation = (variance + unknown_variance).sqrt();
-        let log_price = weights::mean(&comparables);
-        Some(Prediction { log_price, deviation, confidence_max, comparables })
+        let forecast = Forecast { log_price: weights::mean(&comparables), deviation };
+        Some(Prediction { forecast, fifth_km, comparables })
+    }
+
+    /// Returns the log change in prices between a sale and the start of the price index, which is
+    /// 0 for a later sale. It compares the home's neighbours of that time with the current ones.
+    fn change_before_index(&self, sale: &Sale) -> Option<f64> {
+        if sale.day >= self.hedonic.window.days.start {
+            return Some(0.0);
+        }
+        let days = sale.day - CONTEMPORARY_DAYS..sale.day + CONTEMPORARY_DAYS;
+        let window = Window { days, as_of: sale.day, ..self.window };
+        let then = Predictor { window, ..self.clone() };
+        Some(self.local_level(sale)? - then.local_level(sale)?)
+    }
+
+    /// Returns the part of the log price of a home that its features and the index do not explain,
+    /// judged by its neighbours alone.
+    fn local_level(&self, sale: &Sale) -> Option<f64> {
+        let (home, choice) = (&sale.home, &Choice::for_known_price(sale));
+        let search = Candidates { market: &self.market, window: &self.window, home, choice };
+        let (chosen, points) = self.most_similar(home, choice, &search.find()?.0);
+        let (mut comparables, _) = self.adjust(home, choice, &chosen);
+        assign_weights(home, points, &mut comparables)?;
+        let as_of = self.window.as_of;
+        let explained = self.hedonic.effects(&features::values(home, as_of), as_of);
+        Some(weights::mean(&comparables) - explained.iter().sum::<f64>())
     }
 
     fn most_similar<'a>(
@@ -223,6 +245,17 @@ impl Predictor {
         }
         (comparables, variance)
     }
+}
+
+/// Weights the comparables at `points`, and returns the variance of their weighted log price.
+fn assign_weights(home: &Home, mut points: Vec<Point>, all: &mut [Comparable]) -> Option<f64> {
+    for (point, comparable) in points.iter_mut().zip(&*all) {
+        point.adjustment = comparable.effects[..COUNT].iter().sum::<f64>() as f32;
+    }
+    let prices: Vec<f64> = all.iter().map(Comparable::log_adjusted_price).collect();
+    let (weights, variance) = weigh(&Point::subject(home), &points, &prices)?;
+    all.iter_mut().zip(weights).for_each(|(one, weight)| one.weight = weight);
+    Some(variance)
 }
 
 /// Returns weights that sum to 1, and the variance of the weighted log price.

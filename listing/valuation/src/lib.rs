@@ -13,22 +13,27 @@
 mod accuracy;
 mod backtest;
 mod block;
+mod calibration;
 mod candidates;
 mod caveat;
 mod cholesky;
 mod condition;
+mod confidence;
 mod details;
 mod estimate;
 mod facts;
 mod features;
 mod hedonic;
 mod home;
+#[doc(hidden)]
+pub mod internal;
 mod kriging;
 mod market;
 mod model;
 mod nearest;
 mod read;
 mod remarks;
+mod repair;
 #[cfg(test)]
 mod tests;
 mod unlocated;
@@ -54,4 +59,4 @@ pub use remarks::Remarks;
 pub use zips::ZipIndex;
 
 /// Identifies the method and its constants. Change it whenever estimates change.
-pub const MODEL_VERSION: &str = "kriging-3";
+pub const MODEL_VERSION: &str = "kriging-4";

@@ -82,6 +82,11 @@ impl Market {
         sales.split_off(sales.len().saturating_sub(count))
     }
 
+    /// Returns the number of sales in a period.
+    pub(crate) fn count(&self, days: Range<i32>) -> usize {
+        self.blocks.iter().map(|block| block.count(days.clone())).sum()
+    }
+
     /// Returns the window for estimates on `day`, or `None` if there are too few earlier sales.
     pub(crate) fn window(&self, day: i32) -> Option<Window> {
         let latest = self.latest(WINDOW_RANK, day);

@@ -269,3 +269,77 @@ fn without_coordinates_a_home_is_valued_from_its_zip_and_never_flagged() {
     assert_eq!((interval.confidence, interval.level(300_000.0)), (Confidence::Low, None));
     assert!(comparables.iter().all(|one| one.sale.price < 300 * u32::from(one.sale.home.area)));
 }
+
+/// Returns eight years of sales, whose prices rise by 40% in the first four and are then flat.
+fn boom_and_plateau() -> Vec<Sale> {
+    let spread = |(index, sale): (i32, Sale)| {
+        let rise = 0.4 * (f64::from(index) / 750.0).min(1.0);
+        let price = (f64::from(sale.price) * (1.0 + rise)) as u32;
+        Sale { day: FIRST_DAY + 2 * index, price, ..sale }
+    };
+    (0..).zip(sales(1_500)).map(spread).collect()
+}
+
+#[test]
+fn a_sale_before_the_price_index_is_adjusted_by_the_real_change_in_prices() {
+    let mut sales = boom_and_plateau();
+    let subject = sales.pop().unwrap();
+    // The regression attributes part of any change to the ageing of the house.
+    let time = |one: &Comparable| {
+        let parts = one.adjustments().filter(|(name, _)| ["time", "age"].contains(name));
+        parts.map(|(_, by)| 1.0 + by).product::<f64>()
+    };
+    sales[140..160].iter_mut().for_each(|sale| sale.home.built = subject.home.built);
+    let mut own = Sale { day: FIRST_DAY + 300, price: subject.price / 13 * 10, ..subject };
+    own.home.identity.listing = 1;
+    sales.push(own);
+    let model = Model::from_sales(&market(&sales), subject.day).unwrap();
+    let choice = Choice { included: &sales[140..160], ..Choice::default() };
+    let found = model.estimate_with(&subject.home, &choice).unwrap();
+    let old = found.comparables.iter().filter(|one| one.is_added || one.sale == own);
+    let changes: Vec<f64> = old.map(time).collect();
+    let mean = changes.iter().sum::<f64>() / 21.0;
+    assert!((mean - 1.4 / 1.08).abs() < 0.03, "{changes:?}");
+    assert!(changes.iter().all(|change| (1.15..1.45).contains(change)), "{changes:?}");
+    sales.retain(|sale| sale.day > FIRST_DAY + 1_000 || *sale == own);
+    let found = estimate(&sales, &subject);
+    assert!(found.comparables.iter().all(|one| one.sale != own), "no prices of its time");
+}
+
+#[test]
+fn a_batch_of_one_day_does_not_recentre_the_model_that_contains_it() {
+    // The batch is either from a dearer town, or from the same one after prices have risen.
+    for (north, days_later) in [(900_000, 1), (0, 700)] {
+        let mut sales = sales(500);
+        for sale in &mut sales[200..] {
+            sale.home.position[0] += north;
+            (sale.day, sale.price) = (FIRST_DAY + 20 + days_later, sale.price / 3 * 4);
+        }
+        let mut pairs = Vec::new();
+        internal::test_served_models(&sales, &mut |sale, interval| {
+            pairs.push((f64::from(sale.price), interval));
+        });
+        let accuracy = Accuracy::of(&pairs).unwrap();
+        assert!(accuracy.median_error < 0.065, "{north}: {accuracy:?}");
+    }
+}
+
+#[test]
+fn the_confidence_is_not_high_if_the_comparables_are_weak_or_the_home_is_yet_to_be_repaired() {
+    let model = Model::from_sales(&market(&sales(600)), FIRST_DAY + 60).unwrap();
+    let home = |area: u32, remarks: &str| {
+        let fields = json!({"Latitude": 47.62, "Longitude": -122.38, "LivingArea": area,
+            "YearBuilt": 1970, "PublicRemarks": remarks});
+        read("x", fields).unwrap().home
+    };
+    let doubt = |home: Home| internal::doubt(&home, &model.estimate(&home, &[]).unwrap());
+    assert_eq!(doubt(home(2_200, "")), None);
+    assert_eq!(doubt(home(5_000, "")), Some(internal::Doubt::WeakComparables));
+    assert_eq!(doubt(home(8_000, "")), Some(internal::Doubt::UnusualSize));
+    let ruin = home(2_200, "A fixer");
+    assert_eq!(doubt(ruin), Some(internal::Doubt::NeedsRepair));
+    let existing = model.estimate(&ruin.repaired().unwrap(), &[]).unwrap().interval;
+    let repaired = internal::after_repair(&model, &ruin, &Choice::default()).unwrap();
+    assert_eq!((repaired.estimate, repaired.confidence), (existing.estimate, Confidence::Medium));
+    assert!(repaired.p10 < 0.95 * existing.p10 && repaired.p90 > 1.05 * existing.p90);
+}

@@ -2,12 +2,14 @@
 //!
 //! The text is split into `words`, searched for fixed `phrases`, and each occurrence is checked
 //! against its `context`. Every finding can therefore be quoted, and nothing else in the remarks
-//! can influence an estimate.
+//! can influence an estimate. The `suspicion` of a problem only changes the order of a list.
 
 mod context;
 mod phrases;
+pub(crate) mod suspicion;
 #[cfg(test)]
 mod tests;
+pub(crate) mod vocabulary;
 mod words;
 
 use std::ops::Range;

@@ -26,8 +26,12 @@ pub(super) enum Meaning {
     DenialBefore,
     /// Cancels the phrases that precede it.
     DenialAfter,
+    /// Cancels only the phrase that starts with the next word.
+    DenialPrefix,
     /// Ends the reach of a denial.
     Turn,
+    /// Something that is often denied. It ends the reach of the denial, unless a list continues.
+    Object,
 }
 
 impl Meaning {
@@ -40,6 +44,8 @@ impl Meaning {
             "harmless" => Meaning::Harmless,
             "denial_before" => Meaning::DenialBefore,
             "denial_after" => Meaning::DenialAfter,
+            "denial_prefix" => Meaning::DenialPrefix,
+            "object" => Meaning::Object,
             "turn" => Meaning::Turn,
             _ => Meaning::Caveat(Caveat::parse(name)?),
         })

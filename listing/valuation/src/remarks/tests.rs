@@ -4,6 +4,8 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
+use super::suspicion::{WordCounts, WordWeights};
+use super::vocabulary::Words;
 use super::*;
 
 /// A language model wrote and labelled these without seeing the phrases, which were then extended
@@ -51,6 +53,13 @@ fn statements_are_quoted_unless_they_are_denied() {
         ("Want a fixer? Not here. Short sale: no", ""),
         ("Ready to finish basement; roof stripped in 2019.", ""),
         ("The water damage was professionally repaired.", ""),
+        ("No HOA dues or land lease. No HOA, lot rent or tax. A non-distressed sale.", ""),
+        ("No HOA low space rent. No FHA, fixer or teardown", "fixer|teardown|space rent"),
+        ("A non-refundable short sale fee. Rent it for maximum annual income.", "short sale"),
+        ("Maximum household income is $80,000", "Maximum household income"),
+        ("Do not disturb / conveyed in the current condition", "conveyed in the current condition"),
+        ("A project for a handy man; the garage suits a contractor.", "project for a handy"),
+        ("Update it or build anew", "Update it or build"),
         ("Split level home with knock-down texture, bright, as is the den.", ""),
     ] {
         let remarks = Remarks::read(text);
@@ -82,4 +91,38 @@ fn any_text_gives_short_quotes() {
         let mut quotes = Caveat::ALL.iter().filter_map(|one| remarks.quote(*one));
         assert!(quotes.all(|quote| (1..=QUOTE_BYTES_MAX).contains(&quote.len())), "{text}");
     }
+}
+
+#[test]
+fn a_market_learns_to_suspect_the_words_around_its_caveats_but_never_people_or_places() {
+    let read = |text: &str| {
+        let caveats = Remarks::read(text).caveats();
+        (Words::read(text, caveats), caveats)
+    };
+    let mut block = WordCounts::default();
+    let problem = "A fixer in Eastside with potential. Cash. Tenants and immigrants welcome.";
+    let sound = "Gorgeous granite kitchen in Westside.";
+    for (words, caveats) in [[problem; 25], [sound; 25], [sound; 25]].concat().into_iter().map(read)
+    {
+        block.add(words, caveats);
+    }
+    assert!(WordWeights::fit(&block).is_none(), "too few examples");
+    let mut market = block.clone();
+    market.merge(&block);
+    let weights = WordWeights::fit(&market).unwrap();
+    let suspects = |text: &str| weights.suspects(read(text).0, read(text).1);
+    let hidden = "So much POTENTIAL, and potential for cash";
+    assert!(suspects(hidden));
+    assert_eq!(weights.worst(hidden, Caveats::default()), ["POTENTIAL", "cash"]);
+    for text in [problem, sound, "Eastside tenants and immigrants", "Vacant shell", "Cash. Granite"]
+    {
+        assert!(!suspects(text), "{text}");
+    }
+}
+
+#[test]
+fn the_stored_positions_of_the_vocabulary_are_stable() {
+    let entries: Vec<&str> = vocabulary::entries().collect();
+    assert!(entries.len() <= vocabulary::CAPACITY);
+    assert_eq!(crate::Identity::hash(&entries[..260].join(" ")), 10_516_714_295_696_706_343);
 }
