@@ -22,6 +22,8 @@ pub(crate) struct Opportunity {
     pub(crate) home: HomeIdentity,
     pub(crate) price: u64,
     pub(crate) flags: Flags,
+    /// Whether the words of the remarks suggest a problem that no caveat states.
+    pub(crate) has_suspect_words: bool,
     pub(crate) allows_valuation: bool,
     pub(crate) price_age: Option<PriceAge>,
     pub(crate) profile: Profile,
@@ -29,7 +31,7 @@ pub(crate) struct Opportunity {
 
 impl Opportunity {
     /// Returns `None` unless the row is a public offer.
-    pub(crate) fn new(row: &Row, flags: Flags) -> Option<Opportunity> {
+    pub(crate) fn new(row: &Row, flags: Flags, has_suspect_words: bool) -> Option<Opportunity> {
         Some(Opportunity {
             profile: row.profile.as_deref()?.clone(),
             id: row.id.as_str().into(),
@@ -37,6 +39,7 @@ impl Opportunity {
             price: row.sale.price.into(),
             home: row.sale.home.home_identity(),
             flags,
+            has_suspect_words,
             allows_valuation: row.allows_valuation,
             price_age: row.price_age,
         })

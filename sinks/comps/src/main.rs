@@ -10,6 +10,7 @@ mod api;
 mod backtest;
 mod board;
 mod cli;
+mod closings;
 mod csv;
 mod database;
 mod engine;

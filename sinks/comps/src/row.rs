@@ -6,11 +6,12 @@ use anyhow::Result;
 use bincode::{Decode, Encode};
 use platbook_client::Change;
 use platbook_client::changes::ChangeOp;
-use platbook_listing::{Date, Listing, Visibility};
+use platbook_listing::{Date, Field, Listing, Visibility};
 use platbook_protocol::internal::is_correction;
 use platbook_protocol::{Revision, TimeMs, Zip, codec};
 use platbook_runtime::verify::Version;
-use platbook_valuation::{BlockId, Caveat, Details, Identity, MarketId, Sale};
+use platbook_valuation::internal::Words;
+use platbook_valuation::{BlockId, Caveat, Caveats, Details, Identity, MarketId, Sale};
 
 use crate::price_age::PriceAge;
 use crate::profile::Profile;
@@ -18,6 +19,8 @@ use crate::profile::Profile;
 const ADDRESS_CHARS_MAX: usize = 200;
 /// The first byte of a row in format 3. Earlier rows start with an integer, which cannot.
 const FORMAT_3: u8 = 0xff;
+/// The same in format 6.
+const FORMAT_6: u8 = 0xfe;
 
 /// The origin of a row's price.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,10 +117,16 @@ pub(crate) struct Row {
     pub(crate) price_age: Option<PriceAge>,
     /// The last asking price.
     pub(crate) asking_price: Option<u64>,
+    /// Empty if the row predates format 6.
+    pub(crate) words: Words,
 }
 
 /// A row in formats 1 and 2, whose last flag marks a distressed offer.
 type EarlierRow = (Sale, String, Zip, String, bool, bool, bool, Option<Box<Profile>>);
+
+pub(crate) fn words(listing: &Listing<'_>, caveats: Caveats) -> Words {
+    listing.text(Field::PublicRemarks).map(|text| Words::read(&text, caveats)).unwrap_or_default()
+}
 
 impl Row {
     pub(crate) fn new(sale: Sale, id: &str, zip: Zip, listing: &Listing<'_>) -> Row {
@@ -131,6 +140,7 @@ impl Row {
             allows_valuation: listing.allows_valuation(),
             price_age: None,
             asking_price: listing.list_price(),
+            words: words(listing, sale.home.details().caveats),
             profile: if is_offered { Profile::of(listing).map(Box::new) } else { None },
         }
     }
@@ -164,17 +174,27 @@ impl Row {
         (!self.has(Caveat::Distressed) && !self.has(Caveat::Fractional)).then_some(self.sale)
     }
 
+    /// Returns everything that a fit reads, so that a change to it can queue another.
+    pub(crate) fn fitted_part(&self) -> Option<(Sale, Option<u64>, Words)> {
+        Some((self.evidence()?, self.asking_price, self.words))
+    }
+
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(256);
-        codec::encode_into(&(FORMAT_3, self), &mut bytes);
+        codec::encode_into(&(FORMAT_6, self), &mut bytes);
         bytes
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Row> {
-        if let [FORMAT_3, row @ ..] = bytes {
+        if let [FORMAT_6, row @ ..] = bytes {
             return Ok(codec::decode_borrowed(row)?);
         }
         let mut completed = Vec::with_capacity(256);
+        if let [FORMAT_3, row @ ..] = bytes {
+            completed.extend_from_slice(row);
+            codec::encode_into(&Words::default(), &mut completed);
+            return Ok(codec::decode_borrowed(&completed)?);
+        }
         codec::encode_into(&Details::default(), &mut completed);
         completed.extend_from_slice(bytes);
         let (mut sale, id, zip, address, is_locatable, allows_valuation, is_distressed, profile) =
@@ -190,6 +210,7 @@ impl Row {
             profile,
             price_age: None,
             asking_price: None,
+            words: Words::default(),
         })
     }
 }

@@ -32,9 +32,12 @@ pub(crate) struct Valuation {
     pub(crate) flagged_at: Option<u64>,
     #[serde(default)]
     pub(crate) caveats: Vec<Caveat>,
+    #[serde(default)]
+    pub(crate) suspect_words: Vec<String>,
     pub(crate) reasons: Vec<Reason>,
     pub(crate) facts: Option<HomeFacts>,
     pub(crate) after_repair: Option<AfterRepair>,
+    pub(crate) likely_close: Option<LikelyClose>,
     pub(crate) rent: Option<Rent>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) rent_abstained: Option<Abstained>,
@@ -63,6 +66,8 @@ pub(crate) struct Details {
     pub(crate) p10: u64,
     pub(crate) p90: u64,
     pub(crate) confidence: Confidence,
+    #[serde(default)]
+    pub(crate) confidence_reason: String,
     pub(crate) basis: Basis,
     pub(crate) as_of: Option<String>,
     pub(crate) discount: Option<f64>,
@@ -96,6 +101,16 @@ pub(crate) struct AfterRepair {
     pub(crate) discount: Option<f64>,
     pub(crate) score: Option<f64>,
     pub(crate) level: Option<Level>,
+}
+
+/// The closing price that the asking price predicts.
+#[derive(Debug, Deserialize, Serialize)]
+pub(crate) struct LikelyClose {
+    pub(crate) price: u64,
+    pub(crate) p10: u64,
+    pub(crate) p90: u64,
+    pub(crate) ratio: f64,
+    pub(crate) sales: usize,
 }
 
 #[derive(Debug, Deserialize, Serialize)]
@@ -133,6 +148,9 @@ pub(crate) struct AppliedOverrides {
     pub(crate) excluded: Vec<String>,
     /// The number of exclusions that name none of the comparables that the caller may see.
     pub(crate) ignored: usize,
+    /// The number of added sales that `skip_unavailable` has left out. It is present with that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) unavailable: Option<usize>,
     #[serde(flatten)]
     pub(crate) limits: Limits,
     pub(crate) facts: BTreeMap<String, Correction>,
@@ -180,6 +198,8 @@ pub(crate) struct GridRow {
     pub(crate) adjustments: BTreeMap<String, f64>,
     pub(crate) net_adjustment: f64,
     pub(crate) gross_adjustment: f64,
+    #[serde(default)]
+    pub(crate) weak: bool,
     pub(crate) adjusted_price: f64,
     pub(crate) weight: f64,
 }

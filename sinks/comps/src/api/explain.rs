@@ -7,15 +7,15 @@ use platbook_listing::Date;
 use platbook_protocol::Revision;
 use platbook_valuation::{Abstention, Estimate, Facts, Home, Interval, Model, Sale, can_be_bought};
 
-use super::overrides::{Estimates, Overrides};
+use super::overrides::{Applied, Estimates, Overrides};
 use super::params::View;
 use super::selection::Selection;
 use super::subject::Subject;
 use super::{App, Result, grid, reasons, unreadable};
-use crate::engine::{Board, Tenure};
+use crate::engine::{Board, Fitted, Tenure};
 use crate::flag::{Flags, Intervals};
 use crate::row::{Row, key};
-use crate::valuation::{Abstained, AfterRepair, Details, Rent, Valuation, round};
+use crate::valuation::{Abstained, AfterRepair, Details, LikelyClose, Rent, Valuation, round};
 
 const OPTED_OUT: &str = "the seller does not allow automated valuations to be shown";
 const FEW_LEASES: &str = "a rent needs 100 leases in the market and 5 of this type within 25 km";
@@ -35,6 +35,17 @@ fn abstained(reason: Abstention) -> Option<Abstained> {
 
 fn whole(amount: f64) -> u64 {
     amount.round() as u64
+}
+
+fn likely_close(
+    valuation: &Valuation,
+    subject: &Subject<'_>,
+    home: &Home,
+    market: &Fitted,
+) -> Option<LikelyClose> {
+    // An opening bid or a price that a lender has yet to approve predicts nothing.
+    let is_ordinary = can_be_bought(&subject.listing) && !valuation.distressed;
+    market.likely_close(home, valuation.whole_price().filter(|_| is_ordinary)?)
 }
 
 impl App {
@@ -60,7 +71,7 @@ impl App {
         overrides: &Overrides,
     ) -> Result<(Valuation, Option<Flags>)> {
         let mut valuation = subject.describe(self.today());
-        let (mut flags, mut estimate) = (None, None);
+        let (mut flags, mut estimate, mut suspicion) = (None, None, None);
         match subject.home(&overrides.facts) {
             _ if !view.is_full && !subject.listing.allows_valuation() => {
                 valuation.abstained = Some(Abstained::new("opted_out", OPTED_OUT));
@@ -73,12 +84,16 @@ impl App {
                 {
                     flags = self.add_estimates(&mut valuation, subject, &home, view, &found)?;
                     estimate = Some(found.as_is);
+                    let market = self.market(Tenure::Sale, &home)?;
+                    valuation.likely_close = likely_close(&valuation, subject, &home, &market);
+                    suspicion = reasons::suspicion(&mut valuation, subject, view, &market);
                 }
                 self.add_rent(&mut valuation, subject, &home, view)?;
                 self.add_history(&mut valuation, subject)?;
             }
         }
         valuation.reasons = reasons::of(&valuation, subject, view, estimate.as_ref(), self.today());
+        valuation.reasons.extend(suspicion);
         Ok((valuation, flags))
     }
 
@@ -123,7 +138,7 @@ impl App {
         };
         let found = match placed {
             Some(Placed { estimate, .. }) if overrides.is_empty() && !home.needs_repair() => {
-                Some(Estimates { as_is: estimate, after_repair: None, excluded: Vec::new() })
+                Some(Estimates { as_is: estimate, after_repair: None, applied: Applied::default() })
             }
             Some(Placed { model, home, .. }) => overrides.estimate(
                 self,
@@ -137,8 +152,7 @@ impl App {
         if !overrides.is_empty() {
             let listed = subject.home(&Facts::default()).ok();
             let facts = [listed.map(|home| grid::facts(&home, view).values), Some(home.facts())];
-            let mut applied =
-                overrides.report(facts, found.as_ref().map_or(&[], |it| &it.excluded));
+            let mut applied = overrides.report(facts, found.as_ref().map(|it| &it.applied));
             let unedited = place(listed.as_ref())?;
             applied.unedited_estimate = unedited.map(|it| whole(it.estimate.interval.estimate));
             valuation.overrides = Some(applied);
@@ -168,6 +182,7 @@ impl App {
             p10: whole(interval.p10),
             p90: whole(interval.p90),
             confidence: interval.confidence,
+            confidence_reason: reasons::confidence(home, as_is),
             basis: as_is.basis,
             as_of: self.as_of(as_is),
             discount: discount(&interval),

@@ -1,6 +1,7 @@
 //! Builds the adjustment grid, showing only the comparables that the caller may see.
 
 use platbook_listing::Date;
+use platbook_valuation::internal::{gross_adjustment, is_weak};
 use platbook_valuation::{Comparable, Estimate, Home, Relation, Sale};
 
 use super::params::View;
@@ -76,17 +77,11 @@ impl App {
     }
 }
 
-/// Compounds the sizes of the adjustments. Their sum could be less than the net adjustment.
-fn gross_adjustment(fractions: impl Iterator<Item = f64>) -> f64 {
-    fractions.map(|fraction| 1.0 + fraction.abs()).product::<f64>() - 1.0
-}
-
 fn grid_row(comparable: &Comparable, row: Row, view: &View) -> GridRow {
     let Sale { home, price, day, is_imported } = comparable.sale;
     let zip_only = comparable.is_zip_only;
     let [latitude, longitude] = if zip_only { [0.0; 2] } else { home.coordinates() };
     let adjusted_price = comparable.log_adjusted_price().exp();
-    let gross = gross_adjustment(comparable.adjustments().map(|(_, fraction)| fraction));
     GridRow {
         id: row.id,
         source: if is_imported { "file" } else { "store" }.to_string(),
@@ -110,7 +105,8 @@ fn grid_row(comparable: &Comparable, row: Row, view: &View) -> GridRow {
             .map(|(name, by)| (name.into(), round(by, 10)))
             .collect(),
         net_adjustment: round(adjusted_price / f64::from(price) - 1.0, 4),
-        gross_adjustment: round(gross, 4),
+        gross_adjustment: round(gross_adjustment(comparable), 4),
+        weak: is_weak(comparable),
         adjusted_price: round(adjusted_price, 2),
         weight: round(comparable.weight, DECIMALS),
     }
@@ -121,17 +117,4 @@ pub(super) fn facts(home: &Home, view: &View) -> HomeFacts {
     // `YearBuiltEffective` is not a public field.
     values.year_renovated.take_if(|_| !view.is_full);
     HomeFacts { values, condition_inferred: home.details().is_condition_inferred }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_gross_adjustment_is_at_least_the_net_adjustment() {
-        for [first, second] in [[0.2_f64, 0.15], [-0.2, -0.15], [0.2, -0.15]] {
-            let net = (1.0 + first) * (1.0 + second) - 1.0;
-            assert!(gross_adjustment([first, second].into_iter()) >= net.abs());
-        }
-    }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use platbook_criteria::bad;
+use platbook_valuation::internal::after_repair;
 use platbook_valuation::{Basis, Choice, Estimate, Facts, Home, Identity, Interval, Model, Sale};
 
 use super::params::{Params, View};
@@ -18,14 +19,22 @@ pub(super) struct Overrides {
     excluded: Vec<String>,
     limits: Limits,
     pub(super) facts: Facts,
+    /// Whether a sale that cannot be added is left out instead of refused.
+    skips_unavailable: bool,
 }
 
 /// The estimates of a home, with any overrides applied.
 pub(super) struct Estimates {
     pub(super) as_is: Estimate,
     pub(super) after_repair: Option<Interval>,
-    /// The ID hashes of the exclusions that had an effect.
-    pub(super) excluded: Vec<u64>,
+    pub(super) applied: Applied,
+}
+
+/// The ID hashes of the additions and exclusions that had an effect.
+#[derive(Default)]
+pub(super) struct Applied {
+    included: Vec<u64>,
+    excluded: Vec<u64>,
 }
 
 fn take_facts(params: &mut Params) -> Result<Facts> {
@@ -79,7 +88,10 @@ impl Overrides {
             age_days: params.number("max_age_days", 1..=3_653)?,
             area_difference: params.number("max_area_difference", 0.0..=1.0)?,
         };
-        Ok(Overrides { included, excluded, limits, facts })
+        let skips = params.choice("skip_unavailable", &[("false", false), ("true", true)])?;
+        // On its own, the parameter edits nothing.
+        let skips_unavailable = skips && !included.is_empty();
+        Ok(Overrides { included, excluded, limits, facts, skips_unavailable })
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -92,7 +104,11 @@ impl Overrides {
     }
 
     /// Lists the overrides, given the facts as listed and as used.
-    pub(super) fn report(&self, facts: [Option<Facts>; 2], excluded: &[u64]) -> AppliedOverrides {
+    pub(super) fn report(
+        &self,
+        facts: [Option<Facts>; 2],
+        applied: Option<&Applied>,
+    ) -> AppliedOverrides {
         let [mut listed, mut used] = facts.map(present_fields);
         let correction = |(name, _): (String, _)| {
             let [from, to] =
@@ -101,11 +117,21 @@ impl Overrides {
         };
         let facts: BTreeMap<_, _> =
             present_fields(self.facts).into_iter().map(correction).collect();
-        let applied = self.excluded.iter().filter(|id| excluded.contains(&Identity::hash(id)));
-        let excluded: Vec<String> = applied.cloned().collect();
-        let ignored = self.excluded.len() - excluded.len();
-        let (included, limits) = (self.included.clone(), self.limits);
-        AppliedOverrides { included, excluded, ignored, limits, facts, unedited_estimate: None }
+        let among = |ids: &[String], hashes: &[u64]| -> Vec<String> {
+            ids.iter().filter(|id| hashes.contains(&Identity::hash(id))).cloned().collect()
+        };
+        let excluded = applied.map_or(Vec::new(), |it| among(&self.excluded, &it.excluded));
+        let included =
+            applied.map_or_else(|| self.included.clone(), |it| among(&self.included, &it.included));
+        AppliedOverrides {
+            ignored: self.excluded.len() - excluded.len(),
+            unavailable: self.skips_unavailable.then_some(self.included.len() - included.len()),
+            included,
+            excluded,
+            limits: self.limits,
+            facts,
+            unedited_estimate: None,
+        }
     }
 
     /// Values a home. `view` is `None` if the caller may see none of its comparables.
@@ -128,7 +154,8 @@ impl Overrides {
 
     /// Refuses a limit that could only be ignored.
     fn check(&self, model: &Model, home: &Home, view: Option<&View>) -> Result<()> {
-        Err(bad(if self.is_restrictive() && view.is_none() {
+        let must_add = !self.included.is_empty() && !self.skips_unavailable;
+        Err(bad(if (must_add || self.limits != Limits::default()) && view.is_none() {
             "the comparables of a withheld address cannot be added to or limited"
         } else if self.limits.km.is_some() && !home.is_located() {
             "max_km: distances are unknown, because the home is valued from its ZIP"
@@ -155,7 +182,9 @@ impl Overrides {
                 ))
             })
         };
-        let included = self.included.iter().map(find).collect::<Result<Vec<Sale>>>()?;
+        let found = self.included.iter().map(find);
+        let found = found.filter(|found| found.is_ok() || !self.skips_unavailable);
+        let included = found.collect::<Result<Vec<Sale>>>()?;
         let (unwanted, mut excluded) = (hashes(&self.excluded), Vec::new());
         loop {
             let mut choice = Choice::default();
@@ -165,7 +194,7 @@ impl Overrides {
             choice.age_days_max = self.limits.age_days;
             choice.area_difference_max = self.limits.area_difference.map(|most| most as f32);
             // Narrow limits could single out a concealed sale.
-            choice.permits = self.is_restrictive().then_some(is_visible);
+            choice.permits = choice.is_restrictive().then_some(is_visible);
             let Ok(as_is) = model.estimate_with(home, &choice) else { return Ok(None) };
             // Only visible comparables can be excluded, because the difference would reveal the
             // others. Each exclusion admits another sale, which may be unwanted too.
@@ -173,10 +202,10 @@ impl Overrides {
             let sales = sales.filter(|sale| unwanted.contains(&sale.home.identity.listing));
             let more: Vec<Sale> = sales.filter(is_visible).collect();
             if more.is_empty() {
-                let repaired =
-                    home.repaired().and_then(|it| model.estimate_with(&it, &choice).ok());
-                let after_repair = repaired.map(|estimate| estimate.interval);
-                return Ok(Some(Estimates { as_is, after_repair, excluded }));
+                let after_repair = after_repair(model, home, &choice);
+                let included = included.iter().map(|sale| sale.home.identity.listing).collect();
+                let applied = Applied { included, excluded };
+                return Ok(Some(Estimates { as_is, after_repair, applied }));
             }
             excluded.extend(more.iter().map(|sale| sale.home.identity.listing));
         }

@@ -34,7 +34,7 @@ pub(super) enum Format {
 
 #[derive(Clone, Copy)]
 enum Order {
-    /// Homes without a drawback first, then fresh prices, then by score.
+    /// Homes without a drawback first, then those without suspect words, then fresh prices, then by score.
     Best,
     Score,
     Newest,
@@ -194,7 +194,12 @@ impl Ranking {
                 Order::Best => {
                     let has_drawback = selection.has_drawback(&one.flags);
                     let is_stale = one.price_age.is_none_or(|age| is_stale(age.days(today)));
-                    u64::from(has_drawback) << 63 | u64::from(is_stale) << 62 | by_score >> 2
+                    let is_suspect = one.has_suspect_words;
+                    let marks = [has_drawback, is_suspect, is_stale];
+                    marks
+                        .into_iter()
+                        .rev()
+                        .fold(by_score, |rest, is| u64::from(is) << 63 | rest >> 1)
                 }
                 Order::Score => by_score,
                 Order::Newest => !flagged_at,

@@ -1,11 +1,14 @@
 //! The sentences that explain a valuation.
 
 use platbook_listing::{Date, Field};
-use platbook_valuation::{Basis, Estimate, Level, Remarks};
+use platbook_valuation::internal::{Doubt, doubt};
+use platbook_valuation::{Basis, Caveats, Estimate, Home, Interval, Level, Remarks};
 
 use super::params::View;
 use super::subject::Subject;
+use crate::engine::Fitted;
 use crate::price_age::is_stale;
+use crate::row;
 use crate::valuation::{Reason, Valuation, money, present_fields};
 
 /// A valuation date that lies further back deserves a warning.
@@ -75,11 +78,52 @@ fn unpriced(valuation: &Valuation, estimate: &Estimate) -> Option<String> {
     (!names.is_empty()).then(|| format!("Not priced, because no sale records it: {names}"))
 }
 
-fn caveats(valuation: &Valuation, subject: &Subject<'_>, view: &View) -> Vec<Reason> {
+/// Explains the confidence of an estimate.
+pub(super) fn confidence(home: &Home, estimate: &Estimate) -> String {
+    let Interval { p10, p90, .. } = estimate.interval;
+    let spread = format!("about ±{:.0}%", 50.0 * (p90 / p10).ln());
+    match doubt(home, estimate) {
+        None => format!("Similar homes nearby agree: four of five sell within {spread}."),
+        Some(Doubt::WideInterval) => format!("Prices of similar homes here vary by {spread}."),
+        Some(Doubt::WeakComparables) => "Many comparables need large adjustments.".into(),
+        Some(Doubt::NeedsRepair) => "The home needs an unknown amount of work.".into(),
+        Some(Doubt::DistantSales) => "Few comparable homes of this type are nearby.".into(),
+        Some(Doubt::UnusualSize) => "No comparable has a similar size.".into(),
+        Some(Doubt::ZipOnly) => "The comparables come from anywhere in the ZIP.".into(),
+    }
+}
+
+/// Returns the remarks if the caller may see them.
+fn visible_remarks(subject: &Subject<'_>, view: &View) -> Option<String> {
     // The public projection drops remarks that reveal a withheld address.
     let listing = subject.listing.clone();
-    let visible = if view.is_full { Some(listing) } else { listing.into_public() };
-    let text = visible.as_ref().and_then(|listing| listing.text(Field::PublicRemarks));
+    let visible = if view.is_full { listing } else { listing.into_public()? };
+    visible.text(Field::PublicRemarks).map(|text| text.to_string())
+}
+
+/// Records the words that make the market suspect the remarks, and returns their reason.
+pub(super) fn suspicion(
+    valuation: &mut Valuation,
+    subject: &Subject<'_>,
+    view: &View,
+    market: &Fitted,
+) -> Option<Reason> {
+    let caveats: Caveats = valuation.caveats.iter().copied().collect();
+    let weights = market.words.as_ref()?;
+    if !weights.suspects(row::words(&subject.listing, caveats), caveats) {
+        return None;
+    }
+    let mut text = "The remarks resemble those of homes that need work".to_string();
+    if let Some(remarks) = visible_remarks(subject, view) {
+        let words = weights.worst(&remarks, caveats);
+        text += &format!(": “{}”", words.join("”, “"));
+        valuation.suspect_words = words.into_iter().map(str::to_string).collect();
+    }
+    Some(Reason { kind: "suspect_words".to_string(), text, quote: None })
+}
+
+fn caveats(valuation: &Valuation, subject: &Subject<'_>, view: &View) -> Vec<Reason> {
+    let text = visible_remarks(subject, view);
     let remarks = text.as_deref().filter(|_| !valuation.caveats.is_empty()).map(Remarks::read);
     let reasons = valuation.caveats.iter().map(|caveat| {
         let quote = remarks.as_ref().and_then(|remarks| remarks.quote(*caveat));

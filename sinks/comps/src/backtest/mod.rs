@@ -1,5 +1,6 @@
 //! `platbook comps backtest`: estimates each sale in a file from the sales of earlier days.
 
+mod closing;
 mod flagged;
 mod plot;
 mod report;
@@ -11,6 +12,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use platbook_listing::sales::Defect;
 use platbook_program::output::{self, Format};
+use platbook_valuation::internal::test_served_models;
 use platbook_valuation::{Abstention, Interval, Sale, multi_parcel_sales, zip_baseline};
 
 use self::report::Report;
@@ -70,8 +72,9 @@ pub(crate) fn run(args: &BacktestArgs) -> Result<()> {
     if sales > 0 {
         tracing::warn!(sales, "sales without a ZIP share one baseline; map `zip` under [fields]");
     }
-    let parts = multi_parcel_sales(&rows.iter().map(|row| row.sale).collect::<Vec<_>>());
-    let outcomes = replay(rows);
+    let sales: Vec<Sale> = rows.iter().map(|row| row.sale).collect();
+    let parts = multi_parcel_sales(&sales);
+    let outcomes = replay(rows, &sales);
     let duplicates = read - outcomes.len() - parts;
     for (defect, count) in [(Defect::MultiParcel, parts), (Defect::Duplicate, duplicates)] {
         if count > 0 {
@@ -88,7 +91,9 @@ pub(crate) fn run(args: &BacktestArgs) -> Result<()> {
         files::describe(&skipped),
         Abstention::FewSales.detail()
     );
-    let report = Report::new(outcomes.len(), skipped, scored);
+    let mut served = Vec::new();
+    test_served_models(&sales, &mut |sale, interval| served.push((sale.price.into(), interval)));
+    let report = Report::new(&outcomes, scored, &served, skipped);
     if let Some(path) = &args.estimates {
         write(path, &estimates_csv(&outcomes))?;
     }
@@ -117,16 +122,15 @@ fn write(path: &Path, text: &str) -> Result<()> {
 }
 
 /// Returns the distinct sales by date and ID.
-fn replay(mut rows: Vec<Row>) -> Vec<Outcome> {
+fn replay(mut rows: Vec<Row>, sales: &[Sale]) -> Vec<Outcome> {
     let progress = |text: &str| {
         if std::io::stderr().is_terminal() {
             // Progress is optional, so a failure to show it is ignored.
             let _ = write!(std::io::stderr(), "\r\x1b[K{text}");
         }
     };
-    let sales: Vec<Sale> = rows.iter().map(|row| row.sale).collect();
     let mut intervals = HashMap::with_capacity(sales.len());
-    platbook_valuation::backtest(&sales, &mut |sale, interval| {
+    platbook_valuation::backtest(sales, &mut |sale, interval| {
         intervals.insert(sale.home.identity.listing, interval);
         if intervals.len().is_multiple_of(PROGRESS_SALES) {
             progress(&format!("Estimated {} of {} sales", intervals.len(), sales.len()));

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use platbook_listing::Date;
+use platbook_listing::statistics::upper_median;
 use platbook_program::{output, table};
 use platbook_valuation::{Accuracy, Confidence, FlagAccuracy, Interval, Level, MODEL_VERSION};
 use serde::Serialize;
 
-use super::{Outcome, flagged};
+use super::{Outcome, closing, flagged};
 use crate::files::{self, Skipped};
 use crate::valuation::{money, percent, plain};
 
@@ -20,9 +21,11 @@ const FLAGS: [(Level, Confidence); 3] = [
 ];
 const CUTS: [f64; 2] = [0.15, 0.25];
 const LEGEND: &str = "\
-ERROR: median absolute error. PPE10: estimates within 10%. COD: dispersion (IAAO range 5-15).
-PRD: bias by price (0.98-1.03). COVERED: prices within the 80% interval. LOW CONF: never flagged.
-BASELINE: median error of the ZIP's median price per sq ft over the previous 180 days.";
+ERROR: median absolute error. BIAS: median error; above 0, the estimates are too high.
+PPE10: estimates within 10%. COD: dispersion (IAAO range 5-15). PRD: bias by price (0.98-1.03).
+COVERED: prices within the 80% interval. LOW CONF: never flagged.
+BASELINE: median error of the ZIP's median price per sq ft over the previous 180 days.
+Current model: what the service would now estimate for the last 60 days, each from all the others.";
 
 #[derive(Serialize)]
 pub(super) struct Report {
@@ -32,12 +35,17 @@ pub(super) struct Report {
     pub(super) scored_from: String,
     pub(super) scored_to: String,
     pub(super) overall: Group,
+    /// The model of all the sales, on the latest ones.
+    current_model: Group,
+    by_estimate: Vec<Group>,
+    /// Bands of the outcome make any estimator look biased. They remain for existing programs.
     by_price: Vec<Group>,
     by_confidence: Vec<Group>,
     by_zip: Vec<Group>,
     /// A simulation that overstates the value of a flag. It remains for existing programs.
     flags: Vec<FlagAccuracy>,
     asking_prices: Vec<flagged::Results>,
+    likely_close: Option<closing::Results>,
     rents: bool,
 }
 
@@ -48,6 +56,8 @@ pub(super) struct Group {
     pub(super) estimated: usize,
     low_confidence: usize,
     pub(super) comps: Option<Accuracy>,
+    /// The median of the estimate divided by the price, minus 1.
+    bias: Option<f64>,
     /// Measured on the same sales as `comps`.
     pub(super) baseline: Option<Accuracy>,
 }
@@ -57,26 +67,36 @@ fn pairs(outcomes: &[&Outcome]) -> Vec<(f64, Interval)> {
 }
 
 impl Group {
+    fn of_pairs(name: String, pairs: &[(f64, Interval)]) -> Group {
+        let mut errors = Vec::from_iter(pairs.iter().map(|(price, it)| it.estimate / price - 1.0));
+        Group {
+            name,
+            sales: pairs.len(),
+            estimated: pairs.len(),
+            low_confidence: pairs.iter().filter(|one| one.1.confidence == Confidence::Low).count(),
+            comps: Accuracy::of(pairs),
+            bias: upper_median(&mut errors),
+            baseline: None,
+        }
+    }
+
     fn new(name: String, outcomes: &[&Outcome]) -> Group {
-        let pairs = pairs(outcomes);
         let baseline =
             outcomes.iter().filter_map(|one| Some((one.price(), one.interval.and(one.baseline)?)));
         Group {
-            name,
             sales: outcomes.len(),
-            estimated: pairs.len(),
-            low_confidence: pairs.iter().filter(|one| one.1.confidence == Confidence::Low).count(),
-            comps: Accuracy::of(&pairs),
             baseline: Accuracy::of_points(&baseline.collect::<Vec<_>>()),
+            ..Group::of_pairs(name, &pairs(outcomes))
         }
     }
 
     fn cells(&self) -> Vec<String> {
-        let share = |count: usize| percent(count as f64 / self.sales as f64);
+        let share = |count: usize| percent(count as f64 / self.sales.max(1) as f64);
         let mut cells = vec![self.name.clone(), self.sales.to_string(), share(self.estimated)];
         if let Some(Accuracy { median_error, ppe10, cod, prd, coverage }) = self.comps {
             let baseline = self.baseline.map(|baseline| percent(baseline.median_error));
-            cells.extend([percent(median_error), plain(baseline), percent(ppe10)]);
+            let bias = self.bias.map(|bias| format!("{:+.1}%", 100.0 * bias));
+            cells.extend([percent(median_error), plain(bias), plain(baseline), percent(ppe10)]);
             cells.extend([format!("{cod:.1}"), format!("{prd:.3}")]);
             if let Some(coverage) = coverage {
                 cells.extend([percent(coverage), share(self.low_confidence)]);
@@ -97,31 +117,46 @@ fn group_by<K: Ord + Serialize>(
     groups.iter().map(|(key, members)| Group::new(plain(key), members)).collect()
 }
 
+/// Divides the outcomes that have an amount into bands of equal size.
+fn bands(outcomes: &[Outcome], amount: fn(&Outcome) -> Option<u64>) -> Vec<Group> {
+    let mut all: Vec<&Outcome> = outcomes.iter().filter(|one| amount(one).is_some()).collect();
+    all.sort_by_key(|one| amount(one));
+    let band = |band: &[&Outcome]| {
+        let [low, high] = [0, band.len() - 1].map(|at| plain(amount(band[at]).map(money)));
+        Group::new(format!("{low}-{high}"), band)
+    };
+    all.chunks(all.len().div_ceil(PRICE_BANDS)).map(band).collect()
+}
+
 impl Report {
-    /// Summarizes `scored`, which is ordered by date and not empty.
-    pub(super) fn new(sales: usize, skipped: Skipped, scored: &[Outcome]) -> Report {
-        let mut all: Vec<&Outcome> = scored.iter().collect();
-        all.sort_by_key(|one| one.row.sale.price);
-        let band = |band: &[&Outcome]| {
-            let [low, high] = [0, band.len() - 1].map(|at| money(band[at].row.sale.price.into()));
-            Group::new(format!("{low}-{high}"), band)
-        };
+    /// Summarizes `scored`, which is the end of `outcomes` and has an estimate. Both are ordered by
+    /// date. `served` has the prices and estimates of the current model.
+    pub(super) fn new(
+        outcomes: &[Outcome],
+        scored: &[Outcome],
+        served: &[(f64, Interval)],
+        skipped: Skipped,
+    ) -> Report {
+        let all: Vec<&Outcome> = scored.iter().collect();
         let pairs = pairs(&all);
         let flag =
             |(level, confidence)| CUTS.map(|cut| FlagAccuracy::of(&pairs, level, confidence, cut));
         let rents = scored[0].row.sale.home.details().is_rental;
         Report {
             model: MODEL_VERSION,
-            sales,
+            sales: outcomes.len(),
             skipped,
             scored_from: Date(scored[0].row.sale.day).to_string(),
             scored_to: Date(scored[scored.len() - 1].row.sale.day).to_string(),
             overall: Group::new(format!("Comparable {}", noun(rents)), &all),
-            by_price: all.chunks(all.len().div_ceil(PRICE_BANDS)).map(band).collect(),
+            current_model: Group::of_pairs("Current model".to_string(), served),
+            by_estimate: bands(scored, |one| Some(one.interval?.estimate.round() as u64)),
+            by_price: bands(scored, |one| Some(one.row.sale.price.into())),
             by_confidence: group_by(scored, |one| Some(one.interval?.confidence)),
             by_zip: group_by(scored, |one| Some(one.row.zip.to_string())),
             flags: FLAGS.map(flag).concat(),
             asking_prices: if rents { Vec::new() } else { flagged::summarize(scored) },
+            likely_close: closing::test(outcomes, scored[0].row.sale.day),
             rents,
         }
     }
@@ -129,18 +164,19 @@ impl Report {
     /// Prints the overall result last, where a terminal leaves it visible.
     pub(super) fn print(&self) -> Result<()> {
         print_groups(self.rents, "ZIP", self.by_zip.iter())?;
-        print_groups(
-            self.rents,
-            if self.rents { "MONTHLY RENT" } else { "CLOSING PRICE" },
-            self.by_price.iter(),
-        )?;
+        print_groups(self.rents, "ESTIMATE", self.by_estimate.iter())?;
         print_groups(self.rents, "CONFIDENCE", self.by_confidence.iter().rev())?;
         if !self.rents {
             flagged::print(&self.asking_prices)?;
         }
+        if let Some(results) = &self.likely_close {
+            output::line(&format!("{results}\n"))?;
+        }
         let name = "ZIP price per sq ft".to_string();
-        let baseline = Group { name, comps: self.overall.baseline, baseline: None, ..self.overall };
-        print_groups(self.rents, "OVERALL", [&self.overall, &baseline].into_iter())?;
+        let Group { sales, estimated, baseline, .. } = self.overall;
+        let baseline = Group { name, sales, estimated, comps: baseline, ..Group::default() };
+        let groups = [&self.overall, &baseline, &self.current_model];
+        print_groups(self.rents, "OVERALL", groups.into_iter())?;
         let Report { sales, scored_from, scored_to, .. } = self;
         output::line(&format!(
             "Scored {} of {sales} usable {} ({scored_from} to {scored_to}), each from earlier \
@@ -166,6 +202,7 @@ fn print_groups<'a>(
         table::number(if rents { "LEASES" } else { "SALES" }, 7),
         table::number("VALUED", 6),
         table::number("ERROR", 6),
+        table::number("BIAS", 6),
         table::number("BASELINE", 8),
         table::number("PPE10", 6),
         table::number("COD", 5),

@@ -174,7 +174,9 @@ fn print(page: &OpportunityPage, is_after_repair: bool) -> Result<()> {
 
 /// Prints what can explain the price, below its row.
 fn print_notes(valuation: &Valuation, is_after_repair: bool) -> Result<()> {
-    let is_shown = |kind: &str| kind == "stale_price" || Caveat::parse(kind).is_some();
+    let is_shown = |kind: &str| {
+        ["stale_price", "suspect_words"].contains(&kind) || Caveat::parse(kind).is_some()
+    };
     for reason in valuation.reasons.iter().filter(|reason| is_shown(&reason.kind)) {
         output::line(&format!("    {}", reason.text))?;
     }

@@ -29,7 +29,8 @@ pub(super) fn print(valuation: &Valuation, is_rent: bool) -> Result<()> {
     output::line(&format!(
         "\nThe estimate is the weighted geometric mean, times {:.4} for recent bias.\n\
          Each adjustment shows the comparable's own value in parentheses.\n\
-         NET compounds the adjustments; GROSS compounds them without their signs.\n{}",
+         NET compounds the adjustments; GROSS compounds them without their signs.\n\
+         A WEAK comparable needs adjustments of over 25% net or 50% gross.\n{}",
         grid.recentring, valuation.notice
     ))
 }
@@ -63,7 +64,8 @@ fn summary(valuation: &Valuation) -> Vec<(&'static str, Vec<String>)> {
         };
         let estimate = format!("{} {}", money(estimate), range(details.p10, details.p90));
         lines.push(("Estimate", vec![estimate]));
-        lines.extend([("Confidence", vec![plain(details.confidence)]), ("Basis", vec![basis])]);
+        let confidence = format!("{}. {}", plain(details.confidence), details.confidence_reason);
+        lines.extend([("Confidence", vec![confidence.trim().into()]), ("Basis", vec![basis])]);
     }
     if let Some(value) = &valuation.after_repair {
         let text = format!("{} {}", money(value.estimate), range(value.p10, value.p90));
@@ -77,6 +79,11 @@ fn summary(valuation: &Valuation) -> Vec<(&'static str, Vec<String>)> {
         lines.push(("Rent", parts));
     }
     lines.extend(valuation.asking_price.map(|price| ("Asking", vec![money(price)])));
+    if let Some(close) = &valuation.likely_close {
+        let price = format!("{} {}", money(close.price), range(close.p10, close.p90));
+        let evidence = format!("{} of asking in {} sales", percent(close.ratio), close.sales);
+        lines.push(("Likely close", vec![price, evidence]));
+    }
     let repaired = valuation.after_repair.as_ref().and_then(|value| value.level);
     let flag = [
         valuation.kind.map(plain),
@@ -190,6 +197,7 @@ fn notes(row: &GridRow) -> Vec<String> {
         (row.added, "ADDED"),
         (row.relation == Relation::PreviousSale, "THIS HOME"),
         (row.relation == Relation::SameBuilding, "SAME BUILDING"),
+        (row.weak, "WEAK"),
         (all.is_empty(), "no adjustments"),
     ];
     let roles = roles.into_iter().filter(|(holds, _)| *holds).map(|(_, role)| role.to_string());

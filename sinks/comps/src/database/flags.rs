@@ -18,11 +18,18 @@ use crate::row::Key;
 /// from format 3 has only its time.
 pub(super) type Record = (u64, Option<(u64, Flags)>);
 
+/// Returns a record, and the mark of suspect words that follows it since format 6.
+fn decode(bytes: &[u8]) -> Result<(Record, bool)> {
+    let earlier = |_| codec::decode_borrowed(bytes).map(|record| (record, false));
+    Ok(codec::decode_borrowed(bytes).or_else(earlier)?)
+}
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct StoredFlag {
     pub(crate) at: u64,
     pub(crate) price: u64,
     pub(crate) flags: Flags,
+    pub(crate) has_suspect_words: bool,
 }
 
 impl Database {
@@ -33,18 +40,18 @@ impl Database {
     ) -> Result<Vec<(Key, u64, Option<Opportunity>)>> {
         let [first, end] =
             [*range.start(), range.end() + 1].map(|at| keys::of_row(keys::FLAGS, at));
-        let mut records: Vec<(Key, Record)> = Vec::new();
+        let mut records = Vec::new();
         self.with(|tables| {
             tables.scan((&first, &end), usize::MAX, &mut |key, value| {
-                records.push((keys::row_of(key), codec::decode_borrowed(value)?));
+                records.push((keys::row_of(key), decode(value)?));
                 Ok(())
             })
         })?;
         let mut found = Vec::new();
-        for (key, (at, score)) in records {
+        for (key, ((at, score), has_suspect_words)) in records {
             let opportunity = score.zip(self.row(key)?).and_then(|((price, flags), row)| {
                 // Flags are saved after their rows, so a crash can leave them behind.
-                Opportunity::new(&row, flags).filter(|one| one.price == price)
+                Opportunity::new(&row, flags, has_suspect_words).filter(|one| one.price == price)
             });
             found.push((key, at, opportunity));
         }
@@ -57,8 +64,9 @@ impl Database {
         for (key, flag) in changes {
             let key = keys::of_row(keys::FLAGS, *key);
             match *flag {
-                Some(StoredFlag { at, price, flags }) => {
-                    batch.put(&key, &keys::value::<Record>(&(at, Some((price, flags)))));
+                Some(StoredFlag { at, price, flags, has_suspect_words }) => {
+                    let record: Record = (at, Some((price, flags)));
+                    batch.put(&key, &keys::value(&(record, has_suspect_words)));
                 }
                 None => batch.delete(&key),
             }

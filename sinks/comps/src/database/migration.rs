@@ -20,6 +20,8 @@ use super::{Database, FORMAT, Position, decode};
 use crate::row::{Key, block_of};
 
 const FILE: &str = "comps.redb";
+/// The first format whose tables are in RocksDB. Later formats read them unchanged.
+const ROCKSDB_FORMAT: u32 = 5;
 const CACHE_BYTES: usize = 16 << 20;
 const BATCH_RECORDS: usize = 10_000;
 const PROGRESS_RECORDS: usize = 1_000_000;
@@ -84,12 +86,14 @@ impl FormatFile {
         if found == FORMAT {
             return database.reopen().map(|()| file);
         }
-        // Any tables are from an interrupted migration, or from before the file was deleted.
-        ignore_missing(std::fs::remove_dir_all(&database.path))
-            .with_context(|| format!("cannot remove {}", database.path.display()))?;
+        if found < ROCKSDB_FORMAT {
+            // Any tables are from an interrupted migration, or from before the file was deleted.
+            ignore_missing(std::fs::remove_dir_all(&database.path))
+                .with_context(|| format!("cannot remove {}", database.path.display()))?;
+        }
         database.reopen()?;
         // Without a format, the file has had no commit.
-        if found > 0 {
+        if (1..ROCKSDB_FORMAT).contains(&found) {
             tracing::info!(format = found, listings = position.listings, "converting the database");
             file.copy(position, database).with_context(|| {
                 format!("cannot convert {}, which is unchanged", path.display())

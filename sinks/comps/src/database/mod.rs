@@ -40,7 +40,8 @@ use crate::row::{Key, Row, Source, block_of, key};
 /// Format 3 adds leases and the times of flags, and extends each row when it is next written.
 /// Format 4 adds the flags themselves, their ledger and the index of places.
 /// Format 5 moves everything from redb to RocksDB, and adds the catalog of blocks.
-const FORMAT: u32 = 5;
+/// Format 6 adds the words of the remarks to each row and flag when it is next written.
+const FORMAT: u32 = 6;
 const PAGE_ROWS: usize = 2_000;
 const PAGE_VERSIONS: usize = 20_000;
 

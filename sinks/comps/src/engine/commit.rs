@@ -88,9 +88,9 @@ impl Engine {
     }
 
     pub(super) fn replace(&self, Replacement { old, new, at, .. }: &Replacement) -> Result<()> {
-        let evidence = [old, new].map(|row| row.as_ref().and_then(Row::evidence));
-        if evidence[0] != evidence[1] {
-            evidence.iter().flatten().for_each(|sale| self.state_mut().invalidate(sale));
+        let parts = [old, new].map(|row| row.as_ref().and_then(Row::fitted_part));
+        if parts[0] != parts[1] {
+            parts.iter().flatten().for_each(|(sale, ..)| self.state_mut().invalidate(sale));
         }
         let new_key = new.as_ref().map(|row| key(&row.sale));
         let removed = old.iter().filter(|row| Some(key(&row.sale)) != new_key);

@@ -3,17 +3,37 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use platbook_valuation::{Basis, Home, Interval, Market, Model};
+use platbook_valuation::internal::{WordCounts, WordWeights, after_repair};
+use platbook_valuation::{Basis, Block, BlockId, Choice, Home, Interval, Market, Model};
 
 use super::Opportunity;
+use crate::closings::Closings;
 use crate::flag::{Flags, Intervals};
 use crate::row::Row;
+use crate::valuation::LikelyClose;
 
 const PAST_MODELS_MAX: usize = 256;
 const CURRENT_DAYS: u32 = 60;
 
 /// A model that is fitted lazily, by the first request for its date.
 type LazyModel = Arc<OnceLock<Option<Arc<Model>>>>;
+
+/// What a fit needs of the rows of one block.
+pub(super) struct Evidence {
+    pub(super) block: Arc<Block>,
+    pub(super) closings: Closings,
+    pub(super) words: WordCounts,
+}
+
+fn market(blocks: &[Arc<Evidence>]) -> Market {
+    Market::new(blocks.iter().map(|one| one.block.clone()))
+}
+
+fn fit_words(blocks: &[Arc<Evidence>]) -> Option<WordWeights> {
+    let mut counts = WordCounts::default();
+    blocks.iter().for_each(|one| counts.merge(&one.words));
+    WordWeights::fit(&counts)
+}
 
 /// An immutable snapshot of a market. The default is an empty one.
 #[derive(Default)]
@@ -22,12 +42,30 @@ pub(crate) struct Fitted {
     /// The date of the newest sale that is not in the future.
     newest: Option<i32>,
     pub(crate) model: Option<Arc<Model>>,
+    pub(crate) words: Option<WordWeights>,
+    closings: Closings,
     past: Mutex<VecDeque<(i32, LazyModel)>>,
 }
 
 impl Fitted {
-    pub(super) fn new(sales: Market, newest: Option<i32>, model: Option<Model>) -> Fitted {
-        Fitted { sales, newest, model: model.map(Arc::new), past: Mutex::default() }
+    /// Fits a market to its sales or leases, ignoring those after `today`.
+    pub(super) fn new(blocks: &[Arc<Evidence>], today: i32) -> Fitted {
+        let sales = market(blocks);
+        let newest = sales.latest(1, today + 1).first().map(|sale| sale.day);
+        let model = newest.and_then(|day| Model::from_sales(&sales, day + 1)).map(Arc::new);
+        let mut closings = Closings::default();
+        blocks.iter().for_each(|one| closings.merge(&one.closings));
+        Fitted { sales, newest, model, words: fit_words(blocks), closings, past: Mutex::default() }
+    }
+
+    /// Replaces the models with those of the homes on the market.
+    pub(super) fn with_offers(self, blocks: &[Arc<Evidence>]) -> Fitted {
+        let model = Model::from_asking_prices(&market(blocks)).map(Arc::new);
+        Fitted { model, words: fit_words(blocks), ..self }
+    }
+
+    pub(crate) fn likely_close(&self, home: &Home, asking: u64) -> Option<LikelyClose> {
+        self.closings.predict(BlockId::of(home), self.newest?, asking)
     }
 
     /// Returns whether a sale on `day` is a fair test of the model, unlike a load of past sales.
@@ -62,7 +100,8 @@ impl Fitted {
     /// Returns the estimates that can flag a home.
     pub(crate) fn intervals(&self, home: &Home) -> Option<Intervals> {
         let as_is = home.is_located().then(|| self.interval(home))??;
-        Some(Intervals { as_is, after_repair: home.repaired().and_then(|it| self.interval(&it)) })
+        let after_repair = after_repair(self.model.as_ref()?, home, &Choice::default());
+        Some(Intervals { as_is, after_repair })
     }
 
     pub(super) fn is_based_on_sales(&self) -> bool {
@@ -71,6 +110,8 @@ impl Fitted {
 
     pub(super) fn assess(&self, row: &Row) -> Option<Opportunity> {
         let home = row.profile.as_ref().map(|_| &row.sale.home)?;
-        Opportunity::new(row, Flags::of(home, &self.intervals(home)?, row.sale.price.into())?)
+        let flags = Flags::of(home, &self.intervals(home)?, row.sale.price.into())?;
+        let suspects = |weights: &WordWeights| weights.suspects(row.words, flags.caveats);
+        Opportunity::new(row, flags, self.words.as_ref().is_some_and(suspects))
     }
 }

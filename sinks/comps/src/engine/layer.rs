@@ -5,8 +5,9 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Instant;
 
 use anyhow::Result;
-use platbook_valuation::{Block, BlockId, MarketId};
+use platbook_valuation::{BlockId, MarketId};
 
+use super::fitted::Evidence;
 use super::{Fitted, own_blocks};
 
 const GUESTS_MAX: usize = 8;
@@ -37,7 +38,7 @@ impl Guest {
 #[derive(Default)]
 pub(super) struct Layer {
     pub(super) markets: BTreeMap<MarketId, Arc<Fitted>>,
-    pub(super) blocks: BTreeMap<BlockId, Arc<Block>>,
+    pub(super) blocks: BTreeMap<BlockId, Arc<Evidence>>,
     pub(super) stale_blocks: BTreeSet<BlockId>,
     pub(super) stale_markets: BTreeSet<MarketId>,
     /// The most recently used comes first.
@@ -47,7 +48,7 @@ pub(super) struct Layer {
 impl Layer {
     pub(super) fn comparables(&self, id: MarketId) -> usize {
         let blocks = own_blocks(id).filter_map(|block| self.blocks.get(&block));
-        blocks.map(|block| block.sales().len()).sum()
+        blocks.map(|one| one.block.sales().len()).sum()
     }
 
     /// Clears the stale mark of a market, and returns whether it must be fitted.
@@ -56,7 +57,7 @@ impl Layer {
     }
 
     /// Clears the stale mark of a block, and returns it unless it must be loaded.
-    pub(super) fn current_block(&mut self, id: BlockId) -> Option<Arc<Block>> {
+    pub(super) fn current_block(&mut self, id: BlockId) -> Option<Arc<Evidence>> {
         let is_stale = self.stale_blocks.remove(&id);
         self.blocks.get(&id).filter(|_| !is_stale).cloned()
     }
@@ -66,7 +67,7 @@ impl Layer {
         &mut self,
         id: MarketId,
         fitted: Arc<Fitted>,
-        blocks: Vec<(BlockId, Arc<Block>)>,
+        blocks: Vec<(BlockId, Arc<Evidence>)>,
     ) {
         self.markets.insert(id, fitted);
         self.blocks.extend(blocks);

@@ -8,9 +8,12 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use platbook_valuation::{Block, BlockId, Home, Market, MarketId};
+use platbook_valuation::internal::WordCounts;
+use platbook_valuation::{Block, BlockId, Home, MarketId};
 
+use super::fitted::Evidence;
 use super::{Engine, Fitted, Tenure};
+use crate::closings::Closings;
 use crate::database::{Place, RowPage};
 use crate::row::{Key, Row, Source, block_of};
 
@@ -67,9 +70,10 @@ impl Engine {
         }
     }
 
-    pub(super) fn load(&self, block: BlockId, sources: &[Source]) -> Result<Arc<Block>> {
+    pub(super) fn load(&self, block: BlockId, sources: &[Source]) -> Result<Arc<Evidence>> {
         let holders = self.holders_of(block)?;
-        let mut sales = Vec::new();
+        let (mut sales, mut closings) = (Vec::new(), Closings::default());
+        let mut words = WordCounts::default();
         for keys in sources.iter().map(|source| source.keys(block)) {
             let mut next = Some(*keys.start());
             while let Some(first) = next {
@@ -78,12 +82,16 @@ impl Engine {
                     Some(holders) => holders.page(first, *keys.end())?,
                     None => self.database.page(first..=*keys.end())?,
                 };
-                sales.extend(rows.iter().filter_map(Row::evidence));
+                for row in rows.iter().filter(|row| row.evidence().is_some()) {
+                    sales.push(row.sale);
+                    closings.add(row);
+                    words.add(row.words, row.sale.home.details().caveats);
+                }
             }
         }
         let is_whole = holders.is_some() || self.database.catalog().has(block);
         ensure!(is_whole, "the market has moved to other replicas");
-        Ok(Arc::new(Block::new(sales)))
+        Ok(Arc::new(Evidence { block: Arc::new(Block::new(sales)), closings, words }))
     }
 
     /// Returns the market of a home. One that is not in memory is fitted for the occasion.
@@ -105,8 +113,7 @@ impl Engine {
             let started = Instant::now();
             let is_local = self.database.catalog().has_market(id);
             let blocks = id.blocks().map(|block| self.load(block, tenure.sources()));
-            let sales = Market::new(blocks.collect::<Result<Vec<_>>>()?);
-            let fitted = self.fit(tenure, id, sales, today)?;
+            let fitted = self.fit(tenure, id, &blocks.collect::<Result<Vec<_>>>()?, today)?;
             if !is_local {
                 guest.expire_at(started + started.elapsed() * GUEST_LIFETIME_FITS);
             }

@@ -104,7 +104,8 @@ impl State {
         if let Some(new) = opportunity {
             let since = new.price_age.map_or(self.resolved_ms, |age| age.written_at).max(at);
             let at = *board.flagged_at.entry(key).or_insert(since);
-            self.unsaved.insert(key, Some(StoredFlag { at, price: new.price, flags: new.flags }));
+            let Opportunity { price, flags, has_suspect_words, .. } = new;
+            self.unsaved.insert(key, Some(StoredFlag { at, price, flags, has_suspect_words }));
             board.insert(key, new);
         } else {
             self.unsaved.extend(board.flagged_at.remove(&key).map(|_| (key, None)));

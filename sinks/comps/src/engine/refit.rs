@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::Result;
-use platbook_valuation::{BlockId, Market, MarketId, Model};
+use platbook_valuation::{BlockId, MarketId};
 
+use super::fitted::Evidence;
 use super::{Engine, Fitted, Summary, Tenure, own_blocks};
 use crate::row::{Source, key};
 
@@ -115,8 +116,8 @@ impl Engine {
             self.state_mut().layer_mut(tenure).blocks.insert(block, loaded.clone());
             blocks.push((block, loaded));
         }
-        let sales = Market::new(blocks.iter().map(|(_, block)| block.clone()));
-        let fitted = self.fit(tenure, id, sales, today)?;
+        let evidence = Vec::from_iter(blocks.iter().map(|(_, block)| block.clone()));
+        let fitted = self.fit(tenure, id, &evidence, today)?;
         let _committing = self.exclude_commits();
         self.load_board(id)?;
         self.state_mut().layer_mut(tenure).insert(id, fitted.clone(), blocks);
@@ -135,16 +136,15 @@ impl Engine {
         &self,
         tenure: Tenure,
         id: MarketId,
-        sales: Market,
+        blocks: &[Arc<Evidence>],
         today: i32,
     ) -> Result<Arc<Fitted>> {
-        let newest = sales.latest(1, today + 1).first().map(|sale| sale.day);
-        let mut model = newest.and_then(|day| Model::from_sales(&sales, day + 1));
-        if tenure == Tenure::Sale && model.is_none() {
+        let mut fitted = Fitted::new(blocks, today);
+        if tenure == Tenure::Sale && fitted.model.is_none() {
             let offers = id.blocks().map(|block| self.load(block, &[Source::Offered]));
-            model = Model::from_asking_prices(&Market::new(offers.collect::<Result<Vec<_>>>()?));
+            fitted = fitted.with_offers(&offers.collect::<Result<Vec<_>>>()?);
         }
-        Ok(Arc::new(Fitted::new(sales, newest, model)))
+        Ok(Arc::new(fitted))
     }
 
     fn rescore(&self, block: BlockId, fitted: &Fitted, flagged_at: u64) -> Result<()> {

@@ -36,11 +36,14 @@ fn update(random: &mut StdRng, id: usize, revision: u64, status: &str, spread: f
     let [latitude, longitude] = [48.0, -122.2].map(|at| at + random.random_range(-spread..spread));
     let date = platbook_listing::Date(TODAY - random.random_range(1..700));
     let built = random.random_range(1920..2020);
+    // The remarks take no random number, so that they leave the homes of a seed unchanged.
+    let remarks = ["Granite", "Granite", "A fixer with potential. Cash", "Much potential. Cash"];
+    let remarks = remarks[if status == "Active" { area % 4 } else { area % 3 } as usize];
     let body = format!(
         r#"{{"StandardStatus":"{status}","ListPrice":{price},"ClosePrice":{price},
         "LivingArea":{area},
         "CloseDate":"{date}","Latitude":{latitude:.6},"Longitude":{longitude:.6},
-        "YearBuilt":{built},
+        "YearBuilt":{built},"PublicRemarks":"{remarks}","PropertyCondition":"Average",
         "UnparsedAddress":"{id} Main St","City":"Everett","BedroomsTotal":3,"LotSizeAcres":0.2}}"#
     );
     let id = format!("listing-{id:012}");
@@ -163,6 +166,21 @@ fn a_flag_keeps_its_time_across_edits_and_restarts_until_it_ends() {
     assert_eq!(times(&engine), [60]);
 }
 
+#[test]
+fn a_change_to_only_the_words_of_sales_refits_their_market() {
+    let dir = tempfile::tempdir().unwrap();
+    let (engine, position) = fitted(dir.path());
+    let mut updates = feed(700, 1, MIXED);
+    for Update { version, row, .. } in &mut updates {
+        if let Some(row) = row.as_mut().filter(|row| row.profile.is_none()) {
+            (version.revision, row.words) = (Revision(2), Default::default());
+        }
+    }
+    engine.commit(updates, position).unwrap();
+    engine.refit_pending(TODAY).unwrap();
+    assert!(flags(&engine).iter().all(|(_, one)| !one.has_suspect_words));
+}
+
 /// Returns new versions of the offers in the first feed.
 fn new_offers(revision: u64) -> Vec<Update> {
     let is_offer = |one: &Update| one.row.as_ref().is_some_and(|row| row.profile.is_some());
@@ -183,6 +201,7 @@ fn a_restart_keeps_the_flags_and_refits_only_after_a_crash() {
     let before = flags(&fitted(dir.path()).0);
     let (engine, position) = open(dir.path());
     assert_eq!(flags(&engine), before);
+    assert!(before.iter().any(|(_, one)| one.has_suspect_words));
     engine.commit(new_offers(2), position).unwrap();
     assert_equals_rebuild(&engine, new_offers(2));
     assert_eq!(engine.state().refits, 0);

@@ -14,14 +14,21 @@ fn sample(name: &str) -> TempDir {
     dir
 }
 
+#[derive(serde::Deserialize)]
+struct Stamp {
+    model: String,
+}
+
 /// Checks that a sample has its position, its listings and its flag without any refit. Returns the
 /// flag with its time and the age of its price.
 fn sample_flag(dir: &Path) -> (u64, Opportunity) {
     let (engine, position) = open(dir);
+    // A later model refits its markets in the background.
+    let is_current = engine.database.ledger::<Stamp>().unwrap().unwrap().model == MODEL_VERSION;
     assert!(position.token.is_some() && position.epoch == 1);
     assert_eq!(position.listings, 201);
     assert!(engine.database.version("H200").unwrap().unwrap().0.is_live);
-    assert!(engine.state().pending().is_empty());
+    assert_eq!(engine.state().pending().is_empty(), is_current);
     let places = [Locality::Zip("98103".parse().unwrap())].into();
     let market = engine.database.markets_in(&places).pop_first().unwrap();
     assert_eq!(engine.database.catalog().listings(), [(market, 201)]);
@@ -38,8 +45,10 @@ fn sample_flag(dir: &Path) -> (u64, Opportunity) {
 }
 
 #[test]
-fn the_stored_sample_of_format_5_has_its_flags() {
-    sample_flag(sample("comps-5").path());
+fn the_stored_samples_of_formats_5_and_6_have_their_flags() {
+    let earlier = sample("comps-5");
+    assert_eq!(sample_flag(earlier.path()), sample_flag(earlier.path()));
+    assert!(sample_flag(sample("comps-6").path()).1.has_suspect_words);
 }
 
 #[test]
@@ -112,7 +121,7 @@ fn the_stored_row_format_is_stable() {
     let body = br#"{"Status":"Active","ListPrice":450000,"SqFt":1500,"Beds":3,"Baths":2.5,
         "APN":"12","Zip":"98103","ListDate":"2024-05-06","LandLeaseYN":true,
         "Lat":47.6,"Lon":-122.3,"YearBuilt":1990,"Address":"1 Elm St","City":"Kent",
-        "ViewYN":true}"#;
+        "PublicRemarks":"Bright","PropertyCondition":"Average","ViewYN":true}"#;
     let read = |body: &[u8]| {
         Row::read("a", "98103".parse().unwrap(), &platbook_listing::read(body), TimeMs(7)).unwrap()
     };
@@ -123,13 +132,17 @@ fn the_stored_row_format_is_stable() {
     let hex: String = read(body).encode().iter().map(|byte| format!("{byte:02x}")).collect();
     assert_eq!(
         hex,
-        include_str!("../../../tests/row-format-3.hex").trim(),
+        include_str!("../../../tests/row-format-6.hex").trim(),
         "raise database::FORMAT"
     );
     assert_eq!(decode(&hex), read(body));
 
+    let remarks = r#""PublicRemarks":"Bright","PropertyCondition":"Average","#;
+    let body = String::from_utf8_lossy(body).replace(remarks, "");
+    assert_eq!(decode(include_str!("../../../tests/row-format-3.hex")), read(body.as_bytes()));
+
     let added = r#""Zip":"98103","ListDate":"2024-05-06","LandLeaseYN":true,"#;
-    let earlier = read(String::from_utf8_lossy(body).replace(added, "").as_bytes());
+    let earlier = read(body.replace(added, "").as_bytes());
     let earlier = Row { price_age: None, asking_price: None, ..earlier };
     assert_eq!(decode(include_str!("../../../tests/row-format-2.hex")), earlier);
     let mut first = decode(include_str!("../../../tests/row-format-1.hex"));

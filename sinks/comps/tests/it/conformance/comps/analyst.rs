@@ -10,6 +10,11 @@ async fn an_analyst_can_tell_bargains_from_problems_and_edit_a_valuation() {
     let mut closed = sales("98074");
     let at = closed.iter().position(|sale| id(sale) == "20150508-0629811340").unwrap();
     let sale = closed.remove(at);
+    for (index, sale) in closed.iter_mut().enumerate() {
+        let text = if index % 5 == 0 { "A fixer with potential. Cash." } else { "New granite." };
+        let asking = sale["ClosePrice"].as_u64().unwrap() * (100 + index as u64 % 5) / 100;
+        *sale = with(sale, json!({"PublicRemarks": text, "ListPrice": asking}));
+    }
     let home = |name: &str, factor, fields| {
         let own = json!({"ListingKey": name, "ParcelNumber": format!("{name}1"),
             "PropertyCondition": null});
@@ -23,6 +28,7 @@ async fn an_analyst_can_tell_bargains_from_problems_and_edit_a_valuation() {
         home("fixer", 0.8, remarks("Needs a complete renovation.")),
         home("auction", 0.7, remarks("Online auction ends Friday.")),
         home("share", 0.7, remarks("Own a 1/2 share.")),
+        home("hint", 0.6, remarks("So much Potential! Cash preferred.")),
         home("nowhere", 0.6, json!({"Latitude": null})),
         home(
             "withheld",
@@ -46,11 +52,11 @@ async fn check_lists(store: &Store, service: &Service, stale: &Value) {
         service.opportunities(query).await.iter().map(id).collect::<Vec<_>>().join(" ")
     };
     for (query, expected) in [
-        ("", "fresh stale ruin"),
-        ("sort=score", "ruin stale fresh"),
-        ("kind=bargain", "fresh stale"),
+        ("", "fresh stale hint ruin"),
+        ("sort=score", "ruin hint stale fresh"),
+        ("kind=bargain", "fresh stale hint"),
         ("kind=renovation", "ruin fixer"),
-        ("kind=all&without_caveat=as_is", "fresh stale fixer"),
+        ("kind=all&without_caveat=as_is", "fresh stale hint fixer"),
         ("caveat=distressed,fractional", "auction"),
     ] {
         assert_eq!(ids(query).await, expected, "{query}");
@@ -61,20 +67,28 @@ async fn check_lists(store: &Store, service: &Service, stale: &Value) {
     let new = json!({"ListingKey": "new", "ParcelNumber": "new1"});
     store.write(&[with(stale, json!({"ListPrice": price})), with(stale, new)]).await;
     service.settle().await;
-    assert_eq!(ids("").await, "stale fresh new ruin");
+    assert_eq!(ids("").await, "stale fresh new hint ruin");
     assert_eq!(ids(&format!("flagged_since={since}")).await, "new");
     assert!(ids("sort=newest").await.starts_with("new "));
     let after = service.estimate(stale, "").await;
     assert!(["flagged_at", "estimate"].iter().all(|name| after[name] == before[name]), "{after}");
 }
 
-async fn check_reasons(store: &Store, service: &Service, homes: &[Value; 8]) {
-    let [fresh, ruin, .., nowhere, withheld] = homes;
+async fn check_reasons(store: &Store, service: &Service, homes: &[Value; 9]) {
+    let [fresh, ruin, _, _, auction, _, hint, nowhere, withheld] = homes;
+    let found = service.estimate(hint, "").await;
+    assert_eq!(found["suspect_words"], json!(["Potential", "Cash"]));
+    assert!(found["reasons"].to_string().contains("need work: “Potential”, “Cash”"), "{found}");
+    let close = found["likely_close"]["price"].as_f64().unwrap();
+    assert!((close * 1.02 / hint["ListPrice"].as_f64().unwrap() - 1.0).abs() < 1e-4, "{found}");
+    assert!(service.estimate(auction, "").await["likely_close"].is_null());
     let found = service.estimate(ruin, "").await;
     assert_eq!(found["caveats"], json!(["needs_work", "as_is"]));
     assert!(found["confidence"] == "medium" && found["facts"]["condition"] == "poor", "{found}");
     let repaired = service.estimate(ruin, "set_condition=good").await;
     assert_eq!(found["after_repair"]["estimate"], repaired["estimate"]);
+    assert!(found["after_repair"]["p10"].as_u64() < repaired["p10"].as_u64());
+    assert_eq!(found["confidence_reason"], "The home needs an unknown amount of work.");
     assert!(repaired["estimate"].as_u64() > found["estimate"].as_u64());
     for words in ["estimate ruin -o table", "opportunities -o table", "opportunities -o csv"] {
         let text = run(store.dir.path(), &format!("{words} --comps http://{}", service.address));
@@ -110,6 +124,11 @@ async fn check_overrides(service: &Service, home: &Value, closed: &[Value]) {
         assert!(row["distance_km"].as_f64() <= Some(1.5) && row["date"].as_str() > Some("2014-10"));
         assert!((2_400..=3_600).contains(&row["facts"]["area"].as_u64().unwrap()), "{row}");
     }
+    let skipping = "include=stale&include=unknown&skip_unavailable=true";
+    let skipped = service.estimate(home, skipping).await;
+    assert!(skipped["overrides"]["unavailable"] == 2 && skipped["estimate"] == usual["estimate"]);
+    let kept = service.estimate(home, &format!("{skipping}&include={added}")).await;
+    assert_eq!(kept["overrides"]["included"], json!([added]));
     let reasons =
         service.estimate(home, "set_pool=true&set_view=true").await["reasons"].to_string();
     assert!(reasons.contains("records it: pool\"") && reasons.contains("old_sales"), "{reasons}");

@@ -8,8 +8,9 @@ use super::*;
 fn king_county_meets_the_accuracy_targets() {
     let dir = tempfile::tempdir().unwrap();
     let mut sales = sales("");
-    for sale in &mut sales {
-        sale["ListPrice"] = (sale["ClosePrice"].as_u64().unwrap() * 5 / 4).into();
+    for (index, sale) in sales.iter_mut().enumerate() {
+        let percent = [120, 125, 125, 125, 130][index % 5];
+        sale["ListPrice"] = (sale["ClosePrice"].as_u64().unwrap() * percent / 100).into();
     }
     fs::write(dir.path().join("sales"), ndjson(&sales)).unwrap();
     let report = run(dir.path(), "backtest sales -o json --estimates out.csv --plot out.svg");
@@ -23,6 +24,11 @@ fn king_county_meets_the_accuracy_targets() {
     assert!((0.77..=0.83).contains(&number("/comps/coverage")), "{overall}");
     assert!((0.13..0.16).contains(&number("/baseline/median_error")), "{overall}");
     assert!(number("/estimated") >= 0.97 * 8_654.0, "{overall}");
+    for group in report["by_estimate"].as_array().unwrap().iter().chain([&report["current_model"]])
+    {
+        assert!(group["bias"].as_f64().unwrap().abs() < 0.03, "{group}");
+    }
+    assert!(report["likely_close"]["median_error"].as_f64().unwrap() < 1e-4, "{report}");
     assert_eq!(report["by_zip"].as_array().unwrap().len(), 70);
     let read = |name| fs::read_to_string(dir.path().join(name)).unwrap();
     assert!(read("out.csv").starts_with("ListingKey,p02,p10,estimate,p90\n"));
