@@ -3,9 +3,11 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { it } from "node:test";
+import { hashOf } from "../../web/core/seen.js";
 import { audit, exported, follow, press, search, see, signIn, visit } from "./chromium.mjs";
 import { daysAgo, home, startConsole, valuationsReady } from "./fixture.mjs";
-import { amend, json, kill, takeEmail, until, urls, write } from "./site.mjs";
+import { checkOffers, checkRenovation, enter } from "./offers.mjs";
+import { amend, json, kill, processes, takeEmail, until, urls, write } from "./site.mjs";
 
 const MARKUP = "<img src=x onerror=window.injected=1> Call first";
 
@@ -54,7 +56,8 @@ async function triage(page) {
 
 async function value(page) {
   await follow(page, "Make your valuation");
-  await see(page, "Maximum offer");
+  await see(page, "To see your maximum offer");
+  assert.equal(await page.locator(".sum").count(), 0);
   await edited(page, () => press(page, "Exclude comparable 1"));
   await edited(page, () => page.getByLabel("Distance").selectOption("0.805"));
   await press(page, "Add comparables");
@@ -64,9 +67,16 @@ async function value(page) {
   await page.getByLabel("Living area").fill("2200");
   await audit(page, "facts");
   const estimate = await edited(page, () => press(page, "Apply"));
-  await page.getByLabel("Repair costs").fill("40000");
-  await page.getByLabel("Closing costs").fill("9000");
-  await page.getByLabel("Value after repair").fill("900000");
+  await enter(page, {
+    "Repair costs": 40_000,
+    "Closing costs": 3000,
+    "Holding period": 6,
+    "Holding costs": 1000,
+    "Financing rate": 0,
+    "Selling costs": 0,
+    "Profit margin": 0,
+    "Value after repair": 900_000,
+  });
   await see(page.locator(".sum div").last(), "$851,000");
   await page.getByLabel("Value after repair").clear();
   const offer = `$${(dollars(estimate) - 49_000).toLocaleString("en-US")}`;
@@ -81,10 +91,58 @@ async function print(page, offer) {
   await page.emulateMedia({ media: "print" });
   await see(page, "Prepared with Platbook");
   await see(page, offer);
+  await see(page.locator(".grid"), /Area\s[+-][\d.]+%/);
   assert.equal(await page.locator("nav, input, select").filter({ visible: true }).count(), 0);
   const pdf = await page.pdf({ path: process.env.SHOTS && `${process.env.SHOTS}/report.pdf` });
   assert(`${pdf}`.match(/\/Type \/Page\b/g).length <= 2);
   await page.emulateMedia({ media: "screen" });
+}
+
+/** A visit to one ZIP must leave the homes of another new, and its own no longer. */
+async function checkNewHomes(page) {
+  const visits = `${urls.web}/api/account/entries/visits`;
+  const stored = async () => (await page.request.get(visits)).text();
+  for (const id of ["noisy", "keeper"])
+    await until(async () => (await stored()).includes(hashOf(id)));
+  const next = await page.context().newPage();
+  await next.goto(`${urls.web}/opportunities?zip=98004&show=new`);
+  await see(row(next, "elsewhere"), /^New$/);
+  await next.goto(`${urls.web}/opportunities?zip=98103`);
+  await see(next, "New 0");
+  await next.close();
+}
+
+async function checkShortlist(page) {
+  await page.goto(`${urls.web}/opportunities?show=shortlist`);
+  await see(row(page, "keeper"), "Discount");
+  await amend("keeper", { StandardStatus: "Pending" });
+  await see(row(page, "keeper"), "Not flagged now");
+  await page.reload();
+  await see(row(page, "keeper"), /^Pending$/);
+  await see(page, "Shortlist 1");
+  assert.match(await exported(page), /^"keeper",.*"Pending"/m);
+  await audit(page, "shortlist");
+}
+
+/** The owner is on the saved page. */
+async function checkLink(owner, reader, link) {
+  const token = new URL(link).searchParams.get("share");
+  const shared = await json(`${urls.web}/api/shares/${token}`);
+  assert.deepEqual(Object.keys(shared), ["listing", "edits"]);
+  assert.doesNotMatch(shared.edits, /Call|morning/);
+  const added = new URLSearchParams(shared.edits).get("include");
+  await amend(added, { InternetEntireListingDisplayYN: false });
+  await reader.goto(link);
+  await see(reader, /1 added comparable\s+is no longer available/);
+  await see(reader, "Maximum offer");
+  assert.equal(await reader.locator(`.grid [data-home="${added}"]`).count(), 0);
+  await amend("keeper", { InternetAutomatedValuationDisplayYN: false });
+  await see(reader, /seller/i);
+  assert.equal(await reader.locator(".figure, .sum").count(), 0);
+  await press(owner, "Revoke 2 Alder St");
+  await see(owner, "The link no longer works");
+  await reader.reload();
+  await see(reader, "Link not available");
 }
 
 export function analystTests() {
@@ -96,12 +154,21 @@ export function analystTests() {
     await until(async () => (await (await yesterday.request.get(visits)).json()).entries.length);
     const page = await yesterday.context().newPage();
     await yesterday.close();
+    const bellevue = {
+      City: "Bellevue",
+      PostalCode: "98004",
+      Latitude: 47.62,
+      Longitude: -122.205,
+    };
+    await write([house("elsewhere", 9, { ...bellevue, LotSizeSquareFeet: 9000, YearBuilt: 1960 })]);
+    await until(async () => (await json(`${urls.comps}/v1/estimates/elsewhere`)).level);
     await write([
       house("noisy", 1, { ListPrice: 470_000 }),
       house("keeper", 2, { ListPrice: 475_000 }),
     ]);
     await page.goto(`${urls.web}/opportunities?zip=98103`);
     await triage(page);
+    await checkNewHomes(page);
     await follow(page, "2 Alder St");
     const { estimate, offer } = await value(page);
     await print(page, offer);
@@ -118,6 +185,7 @@ export function analystTests() {
       await page.goto(`${urls.web}/${path}`);
       await see(page, estimate);
       await see(page, /edited/i);
+      if (path.startsWith("compare")) for (const text of [offer, MARKUP]) await see(page, text);
     }
     await see(page, "Dismissed 1");
     assert((await exported(page)).includes(`,${dollars(estimate)},${dollars(offer)}`));
@@ -125,14 +193,13 @@ export function analystTests() {
     await see(row(page, "noisy"), "Cheaper than when you dismissed it at $470,000: Location");
     await amend("keeper", { ListPrice: 465_000 });
     await takeEmail("morning@example.com", "/listing/keeper");
+    await checkOffers(page);
+    await checkShortlist(page);
     await follow(page, "Saved");
     await see(page, MARKUP);
     await see(page, offer);
     await audit(page, "saved-work");
-    await amend("keeper", { InternetAutomatedValuationDisplayYN: false });
-    await colleague.goto(link);
-    await see(colleague, /seller/i);
-    assert.equal(await colleague.locator(".figure, .sum").count(), 0);
+    await checkLink(page, colleague, link);
   });
 
   it("tells a home's story, with its caveats and earlier sale, and ranks a ruin low", async () => {
@@ -158,12 +225,19 @@ export function analystTests() {
     await see(page.locator(".panel", { hasText: "Other listings" }), "$612,000");
     await see(page.locator('[href="tel:2065550100"]'), "555");
     await see(page.locator(".grid"), /lot · built \d{4}/);
-    await see(page.locator(".grid"), "Large adjustment");
+    await see(page.locator(".grid"), "Large adjustments");
+    const { confidence_reason: reason } = await json(`${urls.comps}/v1/estimates/ruin`);
+    await see(page.locator(".confidence"), reason);
+    assert.equal(await page.locator(".badge", { hasText: "confidence" }).count(), 1);
+    assert(!(await page.locator(".adjustments dl").first().isVisible()));
+    await page.locator(".adjustments summary").first().click();
+    await see(page.locator(".adjustments"), "Condition");
     assert.doesNotMatch(await page.locator("main").innerText(), /remaining [-−]/);
     await audit(page, "story");
     await page.setViewportSize({ width: 360, height: 800 });
     assert((await page.locator(".figure").boundingBox()).y < 600);
     await page.setViewportSize({ width: 1280, height: 800 });
+    await checkRenovation(page);
     await page.goto(`${urls.local}/opportunities?kind=all&table=1`);
     await see(row(page, "ruin"), "Needs work");
     assert.notEqual(await page.locator("tbody tr").first().getAttribute("data-home"), "ruin");
@@ -218,6 +292,18 @@ export function analystTests() {
     await row(page, "bargain").waitFor();
   });
 
+  it("lists opportunities with unknown counts while the alerts service hangs", async (test) => {
+    test.after(() => processes.alerts.kill("SIGCONT"));
+    processes.alerts.kill("SIGSTOP");
+    const page = await visit(`${urls.local}/opportunities`);
+    await row(page, "bargain").waitFor();
+    // Had the list waited for the timeout, the page would report an error instead.
+    await see(page, "are still loading");
+    await see(page, "Shortlist –");
+    processes.alerts.kill("SIGCONT");
+    await see(page, "Shortlist 0");
+  });
+
   it("transfers under 10 KB in a minute while no opportunity changes", async (test) => {
     const page = await visit(`${urls.local}/opportunities`);
     await row(page, "bargain").waitFor();
@@ -253,10 +339,14 @@ export function analystTests() {
     }).unref();
     await once(server.listen(0, "127.0.0.1"), "listening");
     const host = `127.0.0.1:${server.address().port}`;
-    await startConsole("streets", `--offer-tiles http://${host}/{z}/{x}/{y}.png`);
+    await startConsole(
+      "streets",
+      `--offer-tiles http://${host}/{z}/{x}/{y}.png --notice <i>Sample`,
+    );
     const page = await visit(`${urls.streets}/listing/bargain`);
     await see(page.locator(".leaflet-control-scale"), /\d (ft|mi)/);
     await page.locator('[href*="openstreetmap.org/?mlat=47.672&mlon=-122.348"]').waitFor();
+    await see(page.getByRole("complementary"), "<i>Sample");
     await audit(page, "streets");
     assert.deepEqual(paths, []);
     await press(page, `Show streets from ${host}`);

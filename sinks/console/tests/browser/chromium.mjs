@@ -90,8 +90,32 @@ export const signIn = async (page, email) => {
   return link;
 };
 
+/** Runs in the page, and names the empty columns and the map pins that a control covers. */
+function layoutFaults() {
+  const all = (selector, root = document) => [...root.querySelectorAll(selector)];
+  const emptyColumns = all("table:not(.u-legend)").flatMap((table) => {
+    const rows = all("tbody tr", table);
+    const isEmpty = (_, at) => rows.every((row) => /^\s*–?\s*$/.test(row.cells[at].textContent));
+    return rows.length ? all("thead th", table).filter(isEmpty) : [];
+  });
+  const overlap = (...elements) => {
+    const boxes = elements.map((element) => element.getBoundingClientRect());
+    const edges = (side) => boxes.map((box) => box[side]);
+    const length = (from, to) => Math.min(...edges(to)) - Math.max(...edges(from));
+    return length("left", "right") > 1 && length("top", "bottom") > 1;
+  };
+  const controls = all(".leaflet-control, .map-tools > *, .map-links > *, .map-toggle");
+  const covered = all(".pin").filter((pin) =>
+    controls.some((control) => overlap(pin, control, pin.closest(".map"))),
+  );
+  return [
+    ...emptyColumns.map((heading) => `empty column ${heading.textContent}`),
+    ...covered.map((pin) => `covered pin ${pin.ariaLabel}`),
+  ];
+}
+
 /**
- * Checks accessibility and overflow. CI covers each width and theme once; SHOTS adds the rest.
+ * Checks accessibility and layout. CI covers each width and theme once; SHOTS adds the rest.
  * @type {(page: Page, name: string) => Promise<void>}
  */
 export const audit = async (page, name) => {
@@ -116,6 +140,7 @@ export const audit = async (page, name) => {
       const overflow = document.documentElement.scrollWidth > innerWidth ? ["overflow"] : [];
       return [...overflow, ...violations.map(({ id, nodes }) => `${id} at ${nodes[0].target}`)];
     });
+    found.push(...(await page.evaluate(layoutFaults)));
     problems.push(...found.map((problem) => `${label}: ${problem}`));
     if (SHOTS)
       await page.screenshot({

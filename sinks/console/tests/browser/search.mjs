@@ -154,6 +154,7 @@ export function searchTests() {
     const page = await visit(`${urls.web}/zip`);
     await page.getByRole("heading", { level: 1 }).waitFor();
     assert.equal(await page.getByRole("contentinfo").count(), 0);
+    assert.equal(await page.getByRole("complementary").count(), 0);
   });
 
   it("filters by source, and links a listing to the others of its office", async () => {

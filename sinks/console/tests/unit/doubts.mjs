@@ -7,9 +7,15 @@ const mark = (evidence, figure) => leaderMark(evidence, figure, "Lowest").text;
 
 describe("the leading figure", () => {
   it("is best only if nothing speaks against its home", () => {
-    assert.equal(mark({ caveats: [], suspect_words: [], confidence: "medium" }, "price"), "Best");
+    assert.equal(
+      mark({ caveats: [], reasons: [{ kind: "discount" }], confidence: "medium" }, "price"),
+      "Best",
+    );
     assert.equal(mark({ caveats: ["as_is"] }, "fact"), "Lowest, but see caveats");
-    assert.equal(mark({ suspect_words: ["rehab"] }, "price"), "Lowest, but check the remarks");
+    assert.equal(
+      mark({ reasons: [{ kind: "suspect_words" }] }, "price"),
+      "Lowest, but check the remarks",
+    );
     assert.equal(mark({ level: "suspect" }, "price"), "Lowest, but may be an error");
     assert.equal(mark(undefined, "price"), "Lowest");
   });

@@ -1,18 +1,23 @@
 // Decides whether the leading figure of a comparison can be called the best.
 
 /**
- * @typedef {Partial<Pick<Estimate, "caveats" | "suspect_words" | "confidence" | "level" | "rent">>}
+ * @typedef {Partial<Pick<Estimate, "caveats" | "reasons" | "confidence" | "level" | "rent">>}
  *   Evidence
  * @typedef {"fact" | "price" | "yield"} Figure What a row compares, which determines its doubts.
  */
+
+/** @param {Evidence} evidence The reason is present even if the words themselves are withheld. */
+export const hasSuspectWords = ({ reasons = [] }) =>
+  reasons.some(({ kind }) => kind === "suspect_words");
 
 /**
  * Returns the reason not to take a home's figure at face value, if there is one.
  * @type {(evidence: Evidence, figure: Figure) => string | null}
  */
-export const doubtOf = ({ caveats, suspect_words: words, confidence, level, rent }, figure) => {
+export const doubtOf = (evidence, figure) => {
+  const { caveats, confidence, level, rent } = evidence;
   if (caveats?.length) return "see caveats";
-  if (words?.length) return "check the remarks";
+  if (hasSuspectWords(evidence)) return "check the remarks";
   // The number of bedrooms is as certain with a poor estimate as with a good one.
   if (figure === "fact") return null;
   if (level === "suspect") return "may be an error";

@@ -38,7 +38,7 @@ export const hashesIn = (text) => text.match(new RegExp(`.{${HASH_LENGTH}}`, "g"
  * @type {(records: SeenRecord[], hashes: string[]) => {write: string[], remove: string[]}}
  */
 export const planAddition = (records, hashes) => {
-  const oldestFirst = records.toSorted((a, b) => a.updated - b.updated);
+  const oldestFirst = [...records].sort((a, b) => a.updated - b.updated);
   const full = oldestFirst.filter(({ text }) => text.length >= RECORD_HOMES * HASH_LENGTH);
   const partial = oldestFirst.filter((record) => !full.includes(record));
   const merged = [...new Set([...partial.flatMap(({ text }) => hashesIn(text)), ...hashes])];

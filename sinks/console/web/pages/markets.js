@@ -52,7 +52,12 @@ const rankingView = ({ cities, zips, until, pending, partial }, choose) => {
   if (!zips.length) return empty("No homes for sale or sold here", "Try another city or ZIP.");
   const by = query().get("by") ?? (regionOf(query()).size || !cities.length ? "zip" : "city");
   const order = query().get("sort") ?? (about.comps ? "-opportunities" : "-inventory");
-  const { heading, menu } = sorting(SORTS, order, (sort) => choose({ sort }));
+  const places = by === "zip" ? zips : cities;
+  // The table leaves out a column without values, so the menu does too.
+  const sorts = Object.entries(SORTS).filter(([, sort]) =>
+    places.some((place) => place[/** @type {PlaceFigure} */ (sort.replace("-", ""))] != null),
+  );
+  const { heading, menu } = sorting(Object.fromEntries(sorts), order, (sort) => choose({ sort }));
   const columns = [by === "zip" ? "ZIP" : "City", ...Object.keys(SORTS)];
   return html`<section class="panel"><div class="heading">
       ${segments(
@@ -65,7 +70,7 @@ const rankingView = ({ cities, zips, until, pending, partial }, choose) => {
         (by) => choose({ by }),
       )}${menu}</div>
     ${partial ? html`<p class="notice">Only the largest ${number(zips.length)} ZIPs count, so a city may be incomplete. Enter a city for its own ZIPs.</p>` : nothing}
-    ${table(columns, sorted(by === "zip" ? zips : cities, order).map(cells), [], heading)}
+    ${table(columns, sorted(places, order).map(cells), [], heading)}
     <p class="note">Prices and sale-to-list ratios are medians of the year to ${date(until)}, the latest sale in
       any of these places; a ZIP's own page counts back from its own latest sale. The annual change compares
       the price per square foot in the last three months with a year earlier, and needs ten sales in each.

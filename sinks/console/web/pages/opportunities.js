@@ -26,6 +26,7 @@ import {
 import { placeBox } from "../ui/place-box.js";
 import { listAndMap, resultCount, showMore } from "../ui/results.js";
 import { resumeSaving, saveLabel, saveSearch } from "../ui/save-search.js";
+import { estimatesOf } from "../ui/search-export.js";
 import { sorted, sorting } from "../ui/sorting.js";
 import { empty, failure, loaded, notEnabled, ownDataNotice, toast } from "../ui/states.js";
 import { enableShortcuts } from "../ui/triage.js";
@@ -116,10 +117,7 @@ const withShortlist = (leads, homes) => {
 /** @type {(signal: AbortSignal) => Promise<{rows: ExportedRow[], total: number}>} */
 const shortlistRows = async (signal) => {
   const homes = [...(await readShortlist(signal)).values()].filter((home) => home !== null);
-  const valued = await readEstimates(
-    homes.map(({ id }) => id),
-    signal,
-  );
+  const valued = await estimatesOf(homes, signal);
   return { rows: homes.map((card) => valued.get(card.id) ?? { card }), total: favourites.length };
 };
 
@@ -282,10 +280,11 @@ export function show(page) {
     async (signal) => {
       await Promise.all([leads.loaded, shortlist.loaded]);
       requested = JSON.stringify(displayed());
-      return readEstimates(
-        displayed().map(({ id }) => id),
-        signal,
-      );
+      // A sold home would need a model of its own for its closing date.
+      const ids = displayed()
+        .map(({ id }) => id)
+        .filter((id) => shortlist.value?.get(id)?.listing.StandardStatus !== "Closed");
+      return readEstimates(ids, signal);
     },
     { live: true, after: own },
   );

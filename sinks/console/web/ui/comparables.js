@@ -73,7 +73,7 @@ function adjustments(sale) {
     .sort(([, a], [, b]) => Math.abs(b) - Math.abs(a))
     .map(([name, fraction]) => [capitalize(name.replaceAll("_", " ")), change(fraction)]);
   if (!items.length) return "None";
-  const net = html`${change(sale.net_adjustment)} net ${sale.weak ? badge("Weak match", "warn") : nothing}`;
+  const net = html`${change(sale.net_adjustment)} net ${sale.weak ? badge("Large adjustments", "warn") : nothing}`;
   // A closed <details> stays closed on paper, so the report has its own copy.
   return html`<details class="adjustments screen"><summary>${net}</summary>
       <dl>${items.map(([name, amount]) => html`<div><dt>${name}</dt><dd>${amount}</dd></div>`)}</dl></details>

@@ -47,8 +47,8 @@ const resale = (figures, terms, valuation) => {
     deduction("Closing costs", figures.closing),
     deduction("Holding", figures.holding, `${months} at ${money(Number(terms.get("holding")))}`),
     deduction("Financing", figures.financing, `${months} at ${rate(terms, "interest")} a year`),
-    deduction("Selling", figures.selling, rate(terms, "selling")),
-    deduction("Profit", figures.profit, rate(terms, "margin")),
+    deduction("Selling", figures.selling, `${rate(terms, "selling")} of the value`),
+    deduction("Profit", figures.profit, `${rate(terms, "margin")} of the value`),
     ["Maximum offer", most ? money(most) : "None"],
   ])}<p class="note">${againstAsking(most, valuation.asking_price)} ${cautious && cautious < most ? risk : ""}</p>`;
 };

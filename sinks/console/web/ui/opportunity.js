@@ -91,7 +91,8 @@ export const opportunityCard = (item, at) => {
   const { id, home } = item;
   if (!home)
     return html`<article class="card opportunity" data-home=${id}><div class="heading">
-      <div><h2>No longer listed</h2><p class="note">Listing ${id}</p></div>${removeButton(id)}</div></article>`;
+      <div class="numbered"><span class="rank">${at + 1}</span><div><h2>No longer listed</h2>
+        <p class="note">Listing ${id}</p></div></div>${removeButton(id)}</div></article>`;
   const row = listed(item);
   return html`<article class="card opportunity" data-home=${id}>
   <div class="card-top"><div class="numbered"><span class="rank">${at + 1}</span><div>

@@ -1,4 +1,5 @@
 // An estimate and the evidence for it.
+import { hasSuspectWords } from "../core/doubts.js";
 import { CAVEATS } from "../core/filters.js";
 import {
   capitalize,
@@ -58,9 +59,12 @@ export const kind = ({ kind, level }) => {
 };
 
 /** @param {Estimate} valuation */
-export const caveatBadges = ({ caveats = [], suspect_words: words }) =>
-  html`${caveats.map((name) => html`${badge(CAVEATS[name] ?? capitalize(name), "warn")} `)}
-    ${words?.length ? html`<span class="badge hint" title=${words.join(", ")}>Check the remarks</span>` : nothing}`;
+export function caveatBadges(valuation) {
+  const { caveats = [], suspect_words: words = [] } = valuation;
+  const hint = html`<span class="badge hint" title=${words.join(", ")}>Check the remarks</span>`;
+  return html`${caveats.map((name) => html`${badge(CAVEATS[name] ?? capitalize(name), "warn")} `)}
+    ${hasSuspectWords(valuation) ? hint : nothing}`;
+}
 
 /** @param {Estimate} valuation */
 export const ownEstimate = ({ edited }) =>

@@ -1,0 +1,78 @@
+// Steps of the analyst's scenarios that concern offers and the comparison.
+import assert from "node:assert/strict";
+import { audit, exported, press, see } from "./chromium.mjs";
+import { json, until, urls } from "./site.mjs";
+
+const money = (amount) => `$${Math.round(amount).toLocaleString("en-US")}`;
+const result = (page) => page.locator(".sum div").last();
+
+/** @type {(page: import("./chromium.mjs").Page, values: Record<string, number>) => Promise<void>} */
+export const enter = async (page, values) => {
+  for (const [label, value] of Object.entries(values))
+    await page.getByLabel(label).fill(`${value}`);
+};
+
+/** The user has entered $3,000 of closing costs and $6,000 of holding costs for another home. */
+export async function checkOffers(page) {
+  const { estimate } = await json(`${urls.comps}/v1/estimates/bargain`);
+  await page.goto(`${urls.web}/valuation/bargain`);
+  await see(result(page), money(estimate - 9000));
+  await enter(page, { "Holding period": 10 });
+  await see(result(page), money(estimate - 13_000));
+  await press(page, "Use my defaults");
+  assert.equal(await page.getByLabel("Holding period").inputValue(), "6");
+  await enter(page, { "Holding period": 2 });
+  await press(page, "Save as my defaults");
+  const visits = `${urls.web}/api/account/entries/visits`;
+  await until(async () => (await (await page.request.get(visits)).text()).includes("months=2"));
+
+  // A link of an earlier release has no plan, and does not take the reader's defaults.
+  await page.goto(
+    `${urls.web}/valuation/bargain?repairs=40000&closing=9000&margin=10&resale=900000`,
+  );
+  await see(result(page), "$761,000");
+  await press(page, "Rent out");
+  await enter(page, {
+    "Monthly rent": 3000,
+    "Property tax": 1350,
+    Vacancy: 5,
+    Upkeep: 15,
+    Insurance: 1000,
+  });
+  await see(result(page), "5.0%");
+  await press(page, "Live in");
+  await enter(page, { "Purchase price": 400_000, "Down payment": 25, "Mortgage rate": 6 });
+  await see(result(page), "$1,995");
+}
+
+/** `ruin` is fire-damaged, and cheaper than `bargain`. */
+export async function checkRenovation(page) {
+  await page.goto(`${urls.local}/compare?ids=bargain,ruin`);
+  const row = (label) =>
+    page.getByRole("row").filter({ has: page.getByText(label, { exact: true }) });
+  await see(row("Caveats"), "“Fire damage”");
+  await see(row("Price"), "Lowest, but see caveats");
+  assert.equal(await page.locator('.best[data-letter="B"]').count(), 0);
+  await see(row("Confidence"), "confidence");
+  const { after_repair: repaired } = await json(`${urls.comps}/v1/estimates/ruin`);
+  await see(row("Value after repair"), money(repaired.estimate));
+  assert.match(await exported(page), /"Edits","Caveats".*Fire damage/s);
+  await audit(page, "compare-caveats");
+
+  // These sales have neither the asking prices nor the remarks from which comps derives these.
+  const derived = {
+    likely_close: { price: 326_700, p10: 310_000, p90: 345_000, ratio: 0.99, sales: 200 },
+    caveats: [],
+    reasons: [{ kind: "suspect_words", text: "The remarks resemble others: “rehab”" }],
+  };
+  await page.route(/api\/estimates\/ruin/, async (route) =>
+    route.fulfill({ json: { ...(await json(route.request().url())), ...derived } }),
+  );
+  await page.reload();
+  await see(row("Caveats"), "“rehab”");
+  await see(row("Price"), "Lowest, but check the remarks");
+  await page.goto(`${urls.local}/valuation/ruin?repairs=100000`);
+  await see(result(page), money(repaired.estimate - 100_000));
+  await see(page.locator(".likely-close"), "$326,700");
+  await page.unrouteAll({ behavior: "ignoreErrors" });
+}
