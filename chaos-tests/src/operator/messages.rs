@@ -6,9 +6,11 @@ use serde_json::{Value, json};
 
 use super::chance::Chance;
 use super::listing::{ListingInput, listing};
-use super::market::{self, Market};
-use super::plan::{MarketEvent, Poison, plan};
+use super::market::Market;
+use super::plan::{MarketEvent, Poison, PostalCode, plan};
+use super::present::{self, Present, Stage};
 use super::sales::Sales;
+use super::story;
 
 /// Maximum delay between a modification and its message, in milliseconds.
 const LAG_MS_MAX: u64 = 2_000;
@@ -25,8 +27,10 @@ pub struct Messages {
     rng: Chance,
     /// The last modification time of each id, used to keep these times strictly increasing.
     modified: BTreeMap<String, u64>,
-    /// The opening time of the [`Market`] whose initial state these messages describe, if any.
-    market_opens: Option<u64>,
+    /// Present if the messages describe the initial state of a [`Market`].
+    present: Option<Present>,
+    /// The market's homes for rent, which follow the events.
+    rentals: Vec<(usize, Stage)>,
 }
 
 impl Messages {
@@ -35,22 +39,24 @@ impl Messages {
         sales.sales.truncate(limit);
         let events = plan(&sales.sales, seed).into_iter();
         let rng = Chance::new(seed, "messages");
-        Messages { sales, events, seed, rng, modified: BTreeMap::new(), market_opens: None }
+        let modified = BTreeMap::new();
+        Messages { sales, events, seed, rng, modified, present: None, rentals: Vec::new() }
     }
 
     /// Creates the initial state of a market from the first `limit` sales, and the [`Market`] that
     /// continues from it. `now` is the Unix time in milliseconds.
     pub fn with_market(sales: Sales, seed: u64, limit: usize, now: u64) -> (Messages, Market) {
         let all = Messages::new(sales, seed, limit);
-        let listed = all.sales.count() * market::LISTED_PERCENT / 100;
-        let events = plan(&all.sales.sales[..listed], seed);
-        let market = Market::after(&events, all.sales.clone(), seed, now);
-        (Messages { events: events.into_iter(), market_opens: Some(now), ..all }, market)
+        let present = Present::new(all.sales.clone(), now);
+        let events = plan(&all.sales.sales[..present.listed()], seed);
+        let market = Market::after(&events, present.clone(), seed);
+        let (events, rentals) = (events.into_iter(), present.rentals());
+        (Messages { events, rentals, present: Some(present), ..all }, market)
     }
 
     /// Number of remaining messages.
     pub fn remaining(&self) -> usize {
-        self.events.len()
+        self.events.len() + self.rentals.len()
     }
 
     /// Returns up to `most` message bodies to send at `now`. The batch is empty once the feed is
@@ -61,32 +67,38 @@ impl Messages {
 
     /// Returns the next message body to send at `now` (milliseconds since the Unix epoch).
     pub fn next(&mut self, now: u64) -> Option<String> {
-        Some(match self.events.next()? {
-            MarketEvent::Upsert { sale, edition, place, price } => {
-                let stage =
-                    self.market_opens.map(|at| market::initial_stage(&self.sales, sale, at));
-                let sale = self.sales.sales[sale].clone();
+        let (event, stage) = match self.events.next() {
+            Some(event) => (event, None),
+            None => {
+                let (sale, stage) = self.rentals.pop()?;
+                let (place, price) = (PostalCode::True, self.sales.sales[sale].price);
+                (MarketEvent::Upsert { sale, edition: 0, place, price }, Some(stage))
+            }
+        };
+        Some(match event {
+            MarketEvent::Upsert { sale: index, edition, place, price } => {
+                let sale = &self.sales.sales[index];
                 let wanted = now - self.rng.below(LAG_MS_MAX);
                 let last = self.modified.entry(sale.id.clone()).or_default();
                 let modified = wanted.max(*last + 1);
                 *last = modified;
-                let city = self.sales.city(&sale);
-                let seed = self.seed;
-                let facts = ListingInput {
-                    sale: &sale,
-                    city,
-                    place: &place,
-                    price,
-                    edition,
-                    modified,
-                    seed,
+                let (city, place, seed) = (self.sales.city(sale), &place, self.seed);
+                let facts = ListingInput { sale, city, place, price, edition, modified, seed };
+                let body = match &self.present {
+                    None => listing(&facts),
+                    Some(present) => {
+                        let stage = stage.unwrap_or_else(|| present.initial_stage(index));
+                        // A sale that closed long ago does not change its asking price now.
+                        let is_closed = matches!(stage, Stage::Closed { .. });
+                        let price = if is_closed { sale.price } else { price };
+                        story::render(present, &ListingInput { price, ..facts }, stage)
+                    }
                 };
-                let body = stage.map_or_else(|| listing(&facts), |at| market::render(&facts, at));
                 self.wrap("upsert", "listing", body)
             }
             MarketEvent::Delete { sale } => {
                 let sale = &self.sales.sales[sale];
-                let id = self.market_opens.map_or_else(|| sale.id.clone(), |_| market::key(sale));
+                let id = if self.present.is_some() { present::key(sale) } else { sale.id.clone() };
                 match self.rng.below(3) {
                     0 => json!({ "ListingKey": id }).to_string(),
                     1 => json!({ "id": id }).to_string(),

@@ -13,8 +13,10 @@ pub mod medians;
 pub mod messages;
 pub mod oracle;
 mod plan;
+mod present;
 pub mod queue;
 pub mod sales;
+mod story;
 
 pub use calendar::timestamp;
 pub use chance::Chance;

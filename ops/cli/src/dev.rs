@@ -118,6 +118,8 @@ pub(crate) async fn run(
             without,
             wait: None,
             config,
+            base_port: crate::services::DEFAULT_BASE_PORT,
+            notice: None,
         })?;
         services.lines().try_for_each(|line| output::line(&line))?;
         if let Some(missing) = &services.missing {

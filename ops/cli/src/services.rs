@@ -5,6 +5,7 @@ use std::fs::File;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use clap::ValueEnum;
@@ -48,14 +49,15 @@ impl Service {
         }
     }
 
-    /// The preferred port, or 0 for a service that exposes only probes and metrics.
-    fn port(self) -> u16 {
+    /// How far the preferred port lies above the router's, or `None` for a service that exposes
+    /// only probes and metrics.
+    fn port_offset(self) -> Option<u16> {
         match self {
-            Service::Search => 8081,
-            Service::Alerts => 8082,
-            Service::Console => 8083,
-            Service::Warehouse | Service::Backup => 0,
-            Service::Comps => 8088,
+            Service::Search => Some(1),
+            Service::Alerts => Some(2),
+            Service::Console => Some(3),
+            Service::Warehouse | Service::Backup => None,
+            Service::Comps => Some(8),
         }
     }
 
@@ -70,6 +72,11 @@ impl Service {
         }
     }
 }
+
+/// The router's port from which the services' default ports follow.
+pub(crate) const DEFAULT_BASE_PORT: u16 = 8080;
+/// How long a service stays down before [`Services::restart_exited`] starts it again.
+const RESTART_DELAY: Duration = Duration::from_secs(5);
 
 /// The street map that a visitor can choose. Nothing is loaded from it before that.
 const OFFERED_TILES: (&str, &str) =
@@ -88,8 +95,21 @@ struct Running {
     place: String,
     /// The address of the probes and metrics, as `host:port`.
     address: String,
+    command: Command,
     process: Child,
+    exited_at: Option<Instant>,
     log: PathBuf,
+}
+
+impl Running {
+    /// Describes the exit of the process with its last log line, if it has exited.
+    fn exit(&mut self) -> anyhow::Result<Option<String>> {
+        Ok(self.process.try_wait()?.map(|status| {
+            let log = std::fs::read_to_string(&self.log).unwrap_or_default();
+            let last = log.lines().last().unwrap_or_default();
+            format!("{} exited ({status}): {last}", self.service.name())
+        }))
+    }
 }
 
 /// Options for starting the services.
@@ -105,6 +125,10 @@ pub(crate) struct Plan<'a> {
     pub(crate) wait: Option<u64>,
     /// The configuration file, which holds the field mapping.
     pub(crate) config: Option<&'a Path>,
+    /// The services prefer the ports just above this one.
+    pub(crate) base_port: u16,
+    /// A line for the top of the console's pages.
+    pub(crate) notice: Option<&'a str>,
 }
 
 impl Services {
@@ -122,7 +146,8 @@ impl Services {
             match sibling::find(program.name, program.package) {
                 Ok(path) => {
                     programs.push((service, path));
-                    addresses.push((service, address(service.port())?));
+                    let port = service.port_offset().and_then(|by| plan.base_port.checked_add(by));
+                    addresses.push((service, address(port.unwrap_or(0))?));
                 }
                 Err(missing) => services.missing = Some(missing.to_string()),
             }
@@ -165,6 +190,7 @@ impl Services {
                 if std::env::var_os(OFFERED_TILES.0).is_none() {
                     command.env(OFFERED_TILES.0, OFFERED_TILES.1);
                 }
+                command.args(plan.notice.map(|text| format!("--notice={text}")));
                 command.arg("--operator").arg(format!("--monitor=ingest=http://{}", plan.ingest))
             }
         };
@@ -180,19 +206,41 @@ impl Services {
             .process_group(0)
             .kill_on_drop(true)
             .spawn()?;
-        Ok(Running { service, place, address: own_address, process, log })
+        Ok(Running { service, place, address: own_address, command, process, exited_at: None, log })
     }
 
     /// Returns an error with the last log line if a service has exited.
     pub(crate) fn check(&mut self) -> anyhow::Result<()> {
-        for Running { service, process, log, .. } in &mut self.running {
-            if let Some(status) = process.try_wait()? {
-                let log = std::fs::read_to_string(log).unwrap_or_default();
-                let last = log.lines().last().unwrap_or_default();
-                bail!("{} exited ({status}): {last}", service.name());
+        for running in &mut self.running {
+            if let Some(exit) = running.exit()? {
+                bail!(exit);
             }
         }
         Ok(())
+    }
+
+    /// Restarts each service some seconds after it has exited, and returns what has happened.
+    pub(crate) fn restart_exited(&mut self) -> anyhow::Result<Vec<String>> {
+        let mut news = Vec::new();
+        for running in &mut self.running {
+            let Some(exit) = running.exit()? else { continue };
+            let name = running.service.name();
+            match running.exited_at {
+                None => {
+                    running.exited_at = Some(Instant::now());
+                    news.push(exit);
+                    news.push(format!("restarting {name} in {} s", RESTART_DELAY.as_secs()));
+                }
+                Some(at) if at.elapsed() >= RESTART_DELAY => {
+                    let started = running.command.spawn();
+                    running.process = started.with_context(|| format!("restarting {name}"))?;
+                    running.exited_at = None;
+                    news.push(format!("restarted {name}"));
+                }
+                Some(_) => {}
+            }
+        }
+        Ok(news)
     }
 
     /// Returns a service's URL or directory; `None` if it does not run.

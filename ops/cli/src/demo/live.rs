@@ -1,4 +1,4 @@
-//! The interactive phase of the demo: keeps the market moving and restarts killed nodes.
+//! The interactive phase of the demo: keeps the market moving and restarts what is killed.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -10,12 +10,12 @@ use crate::output;
 use crate::screen::Screen;
 use crate::services::Services;
 
-/// The time between market events.
+/// How often the processes are checked, and the market is asked for an event.
 const EVENT_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a killed node stays down, so that the user can observe the outage.
+/// How long a killed part of the store stays down, so that the user can observe the outage.
 const RESTART_DELAY: Duration = Duration::from_secs(20);
 
-/// Runs until the future is dropped or a process other than a node exits.
+/// Runs until the future is dropped, or a process cannot be started again.
 pub(super) async fn serve(
     mut cluster: Cluster,
     mut services: Services,
@@ -26,28 +26,31 @@ pub(super) async fn serve(
     output::line("sending new listings, price cuts and closings; serving until Ctrl-C")?;
     let queue = Queue::of(&cluster);
     let mut down_since = BTreeMap::new();
+    let mut unsent: Option<String> = None;
     loop {
-        for (index, node) in cluster.nodes.iter_mut().enumerate() {
-            if node.check().is_ok() {
+        let others = [&mut cluster.feed, &mut cluster.router, &mut cluster.ingest];
+        for (index, process) in cluster.nodes.iter_mut().chain(others).enumerate() {
+            if process.check().is_ok() {
                 continue;
             }
             let since = down_since.entry(index).or_insert_with(|| {
                 let delay = RESTART_DELAY.as_secs();
-                screen.say(&format!("{} exited; restarting it in {delay} s", node.name()));
+                screen.say(&format!("{} exited; restarting it in {delay} s", process.name()));
                 Instant::now()
             });
             if since.elapsed() >= RESTART_DELAY {
                 down_since.remove(&index);
-                node.start_again()?;
-                screen.say(&format!("restarted {} as process {}", node.name(), node.pid()));
+                process.start_again()?;
+                screen.say(&format!("restarted {} as process {}", process.name(), process.pid()));
             }
         }
-        for process in [&mut cluster.feed, &mut cluster.router, &mut cluster.ingest] {
-            process.check()?;
-        }
-        services.check()?;
-        if let Some(message) = market.next(now_ms()) {
-            queue.send(&[message]).await?;
+        services.restart_exited()?.iter().for_each(|news| screen.say(news));
+        // An event that the queue has not accepted is sent again, so the market stays consistent.
+        unsent = unsent.or_else(|| market.next(now_ms()));
+        if let Some(message) = &unsent
+            && queue.send(std::slice::from_ref(message)).await.is_ok()
+        {
+            unsent = None;
         }
         tokio::time::sleep(EVENT_INTERVAL).await;
     }

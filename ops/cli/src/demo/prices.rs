@@ -20,6 +20,7 @@ use crate::program::{SQL, WAREHOUSE};
 use crate::screen::Screen;
 
 const ZIPS: [&str; 3] = ["98052", "98103", "98115"];
+const MONTHS_SHOWN: usize = 12;
 const COLUMNS: [Column; 4] = [
     table::text("month", 8),
     table::number(ZIPS[0], 9),
@@ -128,7 +129,7 @@ fn print(medians: &Medians, by: &str) -> anyhow::Result<()> {
     output::line(&format!("\nmedian price of sales ({by})"))?;
     output::line(&table::head(&COLUMNS))?;
     let months: BTreeSet<&str> = medians.keys().map(|(_, month)| month.as_str()).collect();
-    for month in months {
+    for month in months.iter().skip(months.len().saturating_sub(MONTHS_SHOWN)) {
         let price = |zip: &str| medians.get(&(zip.to_string(), month.to_string()));
         let prices = ZIPS.iter().map(|zip| price(zip).map_or(String::new(), f64::to_string));
         output::line(&table::row(&COLUMNS, [month.to_string()].into_iter().chain(prices)))?;

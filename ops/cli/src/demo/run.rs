@@ -19,7 +19,7 @@ use crate::output;
 use crate::sales::SalesArgs;
 use crate::scratch::Scratch;
 use crate::screen::Screen;
-use crate::services::{Service, Services};
+use crate::services::{DEFAULT_BASE_PORT, Service, Services};
 
 const NODES: usize = 3;
 /// The number of steps that the demo announces, not counting the wait for a build.
@@ -60,7 +60,7 @@ pub(crate) struct DemoArgs {
     /// Random seed for events and faults
     #[arg(long, value_name = "N", default_value_t = 1)]
     seed: u64,
-    /// Router address; a free port is used if it is taken
+    /// Router address; the services use the next ports, and any port that is taken is replaced
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8080")]
     listen: String,
 }
@@ -130,11 +130,13 @@ pub(crate) async fn run(args: DemoArgs) -> anyhow::Result<()> {
     steps.next(&mut screen, "writing every change into the warehouse's tables");
     prices::show(&router, dir.path(), &expected, !args.once, &mut screen).await?;
     steps.next(&mut screen, "starting the services");
-    let mut services = tour::start(&router, &cluster.ingest_address, dir.path(), &mut screen)?;
+    let port = args.listen.rsplit(':').next().and_then(|port| port.parse().ok());
+    let port = port.filter(|port| *port > 0).unwrap_or(DEFAULT_BASE_PORT);
+    let ingest = &cluster.ingest_address;
+    let mut services = tour::start(&router, ingest, port, dir.path(), &mut screen)?;
     let result = tour::show(&router, &mut services, &mut screen).await;
     // A service that exited explains a failure better than the resulting connection error.
-    services.check()?;
-    tolerate(result, &args, &mut screen)?;
+    tolerate(services.check().and(result), &args, &mut screen)?;
     if !args.once {
         print_addresses(&services, dir.path())?;
         return live::serve(cluster, services, market, &mut screen).await;
@@ -176,7 +178,7 @@ fn print_addresses(services: &Services, dir: &Path) -> anyhow::Result<()> {
         output::line(&format!("\ntry:  '{}' sql --at '{tables}' '{query}'", program.display()))?;
     }
     if let Some(console) = services.place(Service::Console) {
-        output::line(&format!("\nopen the web application at {console}\n"))?;
+        output::line(&format!("\nopen the web application at {console}/opportunities\n"))?;
     }
     Ok(())
 }

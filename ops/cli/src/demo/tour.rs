@@ -21,15 +21,19 @@ const WORD: &str = "garden";
 const ZIP: &str = "98103";
 /// Seconds for which alerts coalesces changes; the default of a minute is too slow for a demo.
 const WAIT: u64 = 1;
+const NOTICE: &str = "Demo: real King County sales of 2014–15, with their dates moved to the \
+                      present. Addresses, asking prices, remarks and rents are synthetic.";
 
-/// Starts the installed services.
+/// Starts the installed services, on the ports after `base_port` if those are free.
 pub(super) fn start(
     router: &str,
     ingest: &str,
+    base_port: u16,
     dir: &Path,
     screen: &mut Screen,
 ) -> anyhow::Result<Services> {
-    let plan = Plan { router, ingest, dir, without: &[], wait: Some(WAIT), config: None };
+    let (wait, notice) = (Some(WAIT), Some(NOTICE));
+    let plan = Plan { router, ingest, dir, without: &[], wait, config: None, base_port, notice };
     let services = Services::start(&plan)?;
     if let Some(missing) = &services.missing {
         screen.say(&format!("some services were not started: {missing}"));
@@ -96,7 +100,7 @@ async fn print_opportunities(services: &mut Services, screen: &mut Screen) -> an
     let args = ["opportunities", "--comps", comps, "--limit", "5", "-o", "table"];
     output::line("\ntop opportunities")?;
     output::text(&prices::run(program, &args, "").await?)?;
-    output::line("sales are real; addresses and asking prices are synthetic (see demo --sources)")
+    output::line("closing prices are real; dates and asking prices are not (see demo --sources)")
 }
 
 /// Succeeds if the console reports more than one version of the listing.
@@ -119,7 +123,7 @@ async fn ready(url: &str) -> Result<(), String> {
 }
 
 async fn find(search: &str) -> anyhow::Result<Value> {
-    let path = format!("/v1/search?q={WORD}&zip={ZIP}&status=Active&limit=1");
+    let path = format!("/v1/search?q={WORD}&zip={ZIP}&status=Active&market=sale&limit=1");
     let response = http::get(host(search), &path, &[]).await?;
     ensure!(response.status == 200, "search: {}", response.text());
     Ok(response.json())
@@ -137,6 +141,7 @@ async fn cut_price(router: &str, alerts: &str, id: &str) -> anyhow::Result<()> {
     let price = listing["ListPrice"].as_u64().context("the listing has no ListPrice")?;
     listing["ListPrice"] = (price / 10 * 9).into();
     listing["ModificationTimestamp"] = timestamp(now_ms()).into();
+    listing["PriceChangeTimestamp"] = listing["ModificationTimestamp"].clone();
     store.put(id, listing.to_string()).await?;
     Ok(())
 }

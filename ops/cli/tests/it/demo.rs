@@ -5,6 +5,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use platbook_chaos_tests::cluster::free_addresses;
+use platbook_chaos_tests::operator::{now_ms, timestamp};
 use platbook_chaos_tests::{Process, Program, http, wait};
 
 const BINARY: &str = env!("CARGO_BIN_EXE_platbook");
@@ -52,7 +53,9 @@ fn a_small_demo_prints_every_count_and_succeeds() {
     assert!(stderr.contains("SIGKILL"), "{stderr}");
     // The programs of the warehouse are built with the tests, and DuckDB is installed for them.
     let agreed = "median price of sales (platbook sql and DuckDB agree)";
-    assert!(stdout.contains(agreed) && stdout.contains("\n2014-05 "), "{stdout}\n{stderr}");
+    let last_week = timestamp(now_ms() - 7 * 86_400_000);
+    let month = format!("\n{} ", &last_week[..7]);
+    assert!(stdout.contains(agreed) && stdout.contains(&month), "{stdout}\n{stderr}");
     assert!((1..=6).all(|step| stderr.contains(&format!("step {step} of 6: "))), "{stderr}");
     let (_, after) = stdout.split_once(agreed).expect("the medians are printed");
     assert!(after.contains("\nprice history: http://"), "{stdout}\n{stderr}");
@@ -88,12 +91,12 @@ async fn an_interrupted_demonstration_leaves_nothing_running() {
     demo.interrupt().expect("the command runs");
     let status = demo.ended_within(TIMEOUT).await.expect("the process exits");
     assert_eq!(status.code(), Some(0));
-    let left: Vec<u32> = parts.into_iter().filter(|part| is_platbook(*part)).collect();
+    let left: Vec<u32> = parts.into_iter().filter(|part| name_of(*part) == "platbook").collect();
     assert!(left.is_empty(), "still running: {left:?}");
 }
 
 #[tokio::test]
-async fn the_market_keeps_moving_after_the_user_kills_a_node() {
+async fn the_market_keeps_moving_after_the_user_kills_a_node_and_a_service() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let address = free_addresses(1).expect("a free port").remove(0);
     let program = Program {
@@ -104,6 +107,7 @@ async fn the_market_keeps_moving_after_the_user_kills_a_node() {
         logs: dir.path().to_owned(),
     };
     let mut demo = Process::start(program).expect("the demo starts");
+    let pid = demo.id();
     let mut text_after = async |marker: &str| {
         let found = wait::until(marker, TIMEOUT, async || {
             demo.check().expect("the demo is running");
@@ -113,7 +117,12 @@ async fn the_market_keeps_moving_after_the_user_kills_a_node() {
         });
         found.await.expect("the demo prints the marker")
     };
-    let kill = text_after("stop a node: ").await;
+    let page = text_after("open the web application at http://").await;
+    let console = page.strip_suffix("/opportunities").expect("it opens on the opportunities");
+    let port = |address: &str| address.rsplit(':').next()?.parse::<u16>().ok();
+    assert_eq!(port(console), port(&address).map(|port| port + 3));
+    let comps = children_of(pid).into_iter().find(|child| name_of(*child) == "platbook-comps");
+    let kill = text_after("stop a node: ").await + &format!(" {}", comps.expect("comps runs"));
     assert!(Command::new("sh").args(["-c", &kill]).status().expect("a shell").success());
     text_after("exited; restarting").await;
     let changed = wait::until("the market changes", TIMEOUT, async || {
@@ -122,6 +131,13 @@ async fn the_market_keeps_moving_after_the_user_kills_a_node() {
         events.contains("ListPrice").then_some(()).ok_or(events)
     });
     changed.await.expect("the feed continues");
+    text_after("restarted comps").await;
+    let valued = wait::until("the opportunities return", TIMEOUT, async || {
+        let response = http::get(console, "/api/opportunities", &[]).await;
+        let response = response.map_err(|error| error.to_string())?;
+        (response.status == 200).then_some(()).ok_or_else(|| response.text())
+    });
+    valued.await.expect("the service is back");
     demo.interrupt().expect("the demo is running");
     assert_eq!(demo.ended_within(TIMEOUT).await.expect("the demo exits").code(), Some(0));
 }
@@ -139,7 +155,6 @@ fn children_of(parent: u32) -> Vec<u32> {
     pids.filter(is_child).collect()
 }
 
-fn is_platbook(pid: u32) -> bool {
-    let name = std::fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
-    name.trim() == "platbook"
+fn name_of(pid: u32) -> String {
+    std::fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default().trim().to_string()
 }
