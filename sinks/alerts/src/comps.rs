@@ -67,13 +67,15 @@ impl Valuation {
         let meets = |found: &Option<String>, best: &str, minimum: &Option<String>| {
             found.as_deref() == Some(best) || (found.is_some() && found == minimum)
         };
-        let is_flagged = |estimate: &Estimate| {
+        let is_flagged = |estimate: &Estimate, confidence: &Option<String>| {
             meets(&estimate.level, "strong", &saved.level)
-                && meets(&estimate.confidence, "high", &saved.confidence)
+                && meets(&estimate.confidence, "high", confidence)
                 && estimate.discount >= saved.refinements.min_discount
         };
-        let is_underpriced = is_flagged(&self.as_is);
-        let is_renovation = self.after_repair.as_ref().is_some_and(is_flagged);
+        let is_underpriced = is_flagged(&self.as_is, &saved.confidence);
+        // The confidence of a value after repair is at most medium, so `high` would match nothing.
+        let medium = Some("medium".to_string());
+        let is_renovation = self.after_repair.as_ref().is_some_and(|it| is_flagged(it, &medium));
         saved.refinements.accept_caveats(&self.caveats, self.distressed)
             && match saved.kind {
                 None | Some(OpportunityKind::Underpriced) => is_underpriced,

@@ -136,14 +136,14 @@ async fn an_opportunity_is_emailed_once_with_three_comparables() {
     alerts.expect_events("both", &format!("{merged} lead:price fair:price fair:opportunity")).await;
     assert!(alerts.metric("comps_errors_total").await > 0.0);
 
-    // This price is low only compared with the value after repair.
-    let mut ruin = house(420_000);
+    // A renovation is judged by its value after repair, whose confidence is only medium.
+    let mut ruin = house(380_000);
     ruin["UnitNumber"] = "ruin".into();
     ruin["PublicRemarks"] = "Fire damage, not a short sale. Sold as-is.".into();
     store.put("ruin", ruin.to_string()).await.unwrap();
     put(&store, "lead", 342_000).await;
     let text = alerts.expect_events("builder", "ruin:opportunity").await;
-    assert!(text.starts_with("Renovation candidate: $420,000") && text.contains("after repair"));
+    assert!(text.starts_with("Renovation candidate: $380,000") && text.contains("after repair"));
     assert!(text.contains("Needs work: “Fire damage”. Sold as is: “Sold as-is”"), "{text}");
     let events = "lead:opportunity fair:opportunity lead:opportunity";
     assert!(alerts.expect_events("analyst", events).await.starts_with("Opportunity: $342,000"));
