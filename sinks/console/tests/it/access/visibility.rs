@@ -224,6 +224,6 @@ async fn callers_see_only_public_listings_in_their_zips_and_their_own_searches()
     fixture.check_history().await;
     fixture.check_accounts().await;
     fixture.check_emails().await;
-    fixture.check_live().await;
     fixture.check_shares().await;
+    fixture.check_live().await;
 }
