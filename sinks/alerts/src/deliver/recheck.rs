@@ -44,6 +44,8 @@ pub(crate) struct Checked {
     started: Instant,
     /// Identifies what an alert was rendered from.
     content: Option<blake3::Hash>,
+    /// What the first check read. A repeated one reuses it, because later emails wait for this one.
+    mail: Arc<UserMail>,
 }
 
 impl Checked {
@@ -67,7 +69,8 @@ impl Batch {
 struct Reads {
     started: Instant,
     origins: HashMap<u64, Origin>,
-    mail: HashMap<String, UserMail>,
+    /// Empty in a repeated check.
+    mail: HashMap<String, Arc<UserMail>>,
     listings: Listings,
 }
 
@@ -94,7 +97,8 @@ impl Checker {
     }
 
     /// Returns the current form of an email in a batch, or else the outcome to record for it. The
-    /// message of an `earlier` check is reused if nothing in it has changed.
+    /// message of an `earlier` check is reused if nothing in it has changed. Such a repeated check
+    /// must have a batch of its own.
     pub(crate) async fn check(
         &self,
         batch: &Batch,
@@ -103,7 +107,7 @@ impl Checker {
         earlier: Option<&Checked>,
     ) -> Result<Checked, Outcome> {
         let _permit = self.reads.acquire().await;
-        let result = match batch.reads.get_or_init(|| self.read(&batch.emails)).await {
+        let result = match batch.reads.get_or_init(|| self.read(&batch.emails, earlier)).await {
             Some(reads) => self.revise(reads, id, queued, earlier).await,
             None => Err(Obstacle::Unavailable),
         };
@@ -128,18 +132,12 @@ impl Checker {
     }
 
     /// Returns `None` if the database is unavailable.
-    async fn read(&self, emails: &[(u64, Arc<Email>)]) -> Option<Reads> {
+    async fn read(&self, emails: &[(u64, Arc<Email>)], earlier: Option<&Checked>) -> Option<Reads> {
         let started = Instant::now();
         let addressed = emails.iter().map(|(id, email)| (*id, email.to.clone())).collect();
-        let mut query = MailQuery::default();
-        for (_, email) in emails {
-            let events = email.listings.iter().map(|(_, event)| event);
-            query.add(&email.user, events, self.app.clock.wall().0);
-        }
         let origins = self.app.database.origins(addressed).await;
         let origins = origins.map_err(|error| self.database_failed(error)).ok()?;
-        let mail = self.app.database.user_mail(query).await;
-        let mail = mail.map_err(|error| self.database_failed(error)).ok()?;
+        let mail = if earlier.is_some() { HashMap::new() } else { self.read_mail(emails).await? };
         let listings = Listings::new(&self.app.client);
         // A single email reads its listings in as few requests without a prefetch.
         if emails.len() > 1 {
@@ -148,6 +146,20 @@ impl Checker {
             listings.prefetch(ids).await;
         }
         Some(Reads { started, origins, mail, listings })
+    }
+
+    async fn read_mail(
+        &self,
+        emails: &[(u64, Arc<Email>)],
+    ) -> Option<HashMap<String, Arc<UserMail>>> {
+        let mut query = MailQuery::default();
+        for (_, email) in emails {
+            let events = email.listings.iter().map(|(_, event)| event);
+            query.add(&email.user, events, self.app.clock.wall().0);
+        }
+        let found = self.app.database.user_mail(query).await;
+        let found = found.map_err(|error| self.database_failed(error)).ok()?;
+        Some(found.into_iter().map(|(user, mail)| (user, Arc::new(mail))).collect())
     }
 
     async fn revise(
@@ -161,11 +173,12 @@ impl Checker {
         let started = reads.started;
         let origin = reads.origins.get(&id).filter(|origin| is_wanted(queued, origin));
         let Origin { search, saved, .. } = origin.cloned().ok_or(Obstacle::Obsolete)?;
+        let mail = earlier.map(|it| &it.mail).or(reads.mail.get(&saved.user));
+        let mail = mail.cloned().unwrap_or_default();
         if queued.is_confirmation() {
-            return Ok(Checked { email: queued.clone(), started, content: None });
+            return Ok(Checked { email: queued.clone(), started, content: None, mail });
         }
-        let mail = reads.mail.get(&saved.user);
-        let recipient = mail.map(|it| it.recipient(&saved, app.clock.wall().0)).unwrap_or_default();
+        let recipient = mail.recipient(&saved, app.clock.wall().0);
         if queued.listings.iter().all(|(id, event)| recipient.has_heard_of(id, event)) {
             return Err(Obstacle::Redundant);
         }
@@ -185,12 +198,12 @@ impl Checker {
         }
         let content = content(&selection);
         if let Some(same) = earlier.filter(|it| content.is_some() && it.content == content) {
-            return Ok(Checked { email: same.email.clone(), started, content });
+            return Ok(Checked { email: same.email.clone(), started, content, mail });
         }
         match app.composer.alert(&due.saved, selection, &queued.message_id) {
             Ok(email) => {
                 let email = Arc::new(Email { attempts: queued.attempts, ..email });
-                Ok(Checked { email, started, content })
+                Ok(Checked { email, started, content, mail })
             }
             // Rendering is deterministic, so a retry would fail again.
             Err(error) => {
