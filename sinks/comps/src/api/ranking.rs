@@ -34,7 +34,7 @@ pub(super) enum Format {
 
 #[derive(Clone, Copy)]
 enum Order {
-    /// Homes without a drawback first, then those without suspect words, then fresh prices, then by score.
+    /// By the absence of a drawback, of suspect words and of a stale price, and then by score.
     Best,
     Score,
     Newest,

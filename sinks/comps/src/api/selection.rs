@@ -65,12 +65,15 @@ impl Selection {
         let with_distressed = params.choice("distressed", &[("false", false), ("true", true)])?
             || wanted.contains(Caveat::Distressed);
         let hidden = (!with_distressed).then_some(Caveat::Distressed);
+        let kinds = params.choice("kind", &kinds)?;
+        let confidence = params.choice("confidence", &confidences)?;
         Ok(Selection {
             filter,
             view: View::take(params, reader, 3)?,
-            kinds: params.choice("kind", &kinds)?,
+            kinds,
             levels: params.choice("level", &levels)?,
-            confidence: params.choice("confidence", &confidences)?,
+            // No value after repair has high confidence, so that filter would select nothing.
+            confidence: if kinds == Kinds::Renovation { Confidence::Medium } else { confidence },
             discount_min: params.number("min_discount", 0.0..=1.0)?.unwrap_or(0.0),
             wanted,
             unwanted: caveats(params, "without_caveat")?.iter().chain(hidden).collect(),

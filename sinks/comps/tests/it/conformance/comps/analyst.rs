@@ -56,6 +56,7 @@ async fn check_lists(store: &Store, service: &Service, stale: &Value) {
         ("sort=score", "ruin hint stale fresh"),
         ("kind=bargain", "fresh stale hint"),
         ("kind=renovation", "ruin fixer"),
+        ("kind=renovation&confidence=high", "ruin fixer"),
         ("kind=all&without_caveat=as_is", "fresh stale hint fixer"),
         ("caveat=distressed,fractional", "auction"),
     ] {
