@@ -132,6 +132,7 @@ tools)
     python_tools
     browser_tools
     "$here/postgresql.sh" >/dev/null
+    "$here/sql-drivers.sh" >/dev/null
     "$here/prometheus.sh"
     "$here/helm.sh"
     "$here/nextest.sh"
