@@ -52,6 +52,7 @@ export class HomeMap {
   #subject;
   /** @type {[L.LatLng, number] | undefined} The centre and zoom to restore after Back. */
   #restored = history.state?.map;
+  #nextFrame = 0;
   #hasView = false;
   #wasMoved = false;
   #map;
@@ -133,8 +134,12 @@ export class HomeMap {
     return this.element;
   }
 
+  /** Drawing is slow, so it waits for the next frame. The page sends its requests first. */
   #schedule() {
-    queueMicrotask(() => this.#draw());
+    this.#nextFrame ||= requestAnimationFrame(() => {
+      this.#nextFrame = 0;
+      this.#draw();
+    });
   }
 
   #draw() {
