@@ -9,9 +9,8 @@ use platbook_tls::{Role, Source};
 use tempfile::NamedTempFile;
 use toml::Table;
 
-use super::config;
-use super::service::Service;
 use super::site::Site;
+use super::{RESTORE, config};
 use crate::certs::Temporary;
 
 /// Fails if a server would reject the access file or a key of its configuration.
@@ -20,7 +19,10 @@ pub(super) fn files(site: &Site) -> Result<()> {
     let mut processes = site.processes();
     processes.dedup_by_key(|(service, _)| *service);
     for (service, host) in processes {
-        keys(service, &config::process(site, service, host, ""))?;
+        keys(service.name(), &config::process(site, service, host, ""))?;
+    }
+    if let Some(host) = site.restoring_host() {
+        keys(RESTORE, &config::restore(site, host))?;
     }
     Ok(())
 }
@@ -40,10 +42,10 @@ fn access(table: &Table) -> Result<()> {
 }
 
 /// Only a service's own program knows its keys, and it checks them before it prints its help.
-fn keys(service: Service, table: &Table) -> Result<()> {
+fn keys(service: &str, table: &Table) -> Result<()> {
     let file = temporary(table)?;
     let mut command = Command::new(std::env::current_exe()?);
-    command.args([service.name(), "--help"]).env("PLATBOOK_CONFIG", file.path());
+    command.args([service, "--help"]).env("PLATBOOK_CONFIG", file.path());
     let output = command.output().with_context(|| format!("checking [{service}]"))?;
     if output.status.code() == Some(EXIT_NOT_FOUND.into()) {
         tracing::warn!(%service, "the service is not installed here; its keys are unchecked");

@@ -5,14 +5,17 @@ use std::net::SocketAddr;
 use serde_json::json;
 use toml::{Table, Value};
 
-use super::permissions;
 use super::service::Service;
 use super::site::{Site, is_bucket};
+use super::{RESTORE, permissions};
 
 /// With fewer replicas, each one would hold every market anyway.
 const COMPS_GROUP_REPLICAS_MIN: usize = 3;
 /// The services that the console calls.
 const CONSOLE_BACK_ENDS: [Service; 3] = [Service::Search, Service::Comps, Service::Alerts];
+
+/// Covers the elections of a cluster that has only just formed.
+const RESTORE_DEADLINE_MS: i64 = 60_000;
 
 /// Sets the key at `path`, creating the tables that lead to it.
 fn set(table: &mut Table, path: &[&str], value: impl Into<Value>) {
@@ -33,7 +36,7 @@ fn merge(table: &mut Table, overrides: Table) {
     }
 }
 
-/// Returns the configuration of one process.
+/// Returns the configuration of one process. A node also needs [`with_peers`].
 pub(super) fn process(site: &Site, service: Service, host: &str, session_key: &str) -> Table {
     let mut own = specific(site, service, host);
     set(&mut own, &["listen"], SocketAddr::new(site.bind(host), site.port(service)).to_string());
@@ -42,15 +45,46 @@ pub(super) fn process(site: &Site, service: Service, host: &str, session_key: &s
         set(&mut own, &["access"], "/etc/platbook/access.toml");
         set(&mut own, &["auth"], true);
     }
-    if !matches!(service, Service::Node | Service::Router) {
+    if !matches!(service, Service::Node | Service::Router | Service::Sql) {
         set(&mut own, &["router"], urls(site, Service::Router, host).join(","));
     }
     if service == Service::Console && site.has_sign_in() {
         set(&mut own, &["session_key"], session_key);
     }
     merge(&mut own, site.settings(service));
-    let mut file = site.common.clone();
+    // Commands such as `debug bundle` do not read the service's table.
+    let routers = own.get("router").filter(|_| service != Service::Node).cloned();
+    let routers = routers.unwrap_or_else(|| urls(site, Service::Router, host).join(",").into());
+    let mut file = Table::new();
+    set(&mut file, &["client", "router"], routers);
+    set(&mut file, &["client", "tls"], format!("/etc/platbook/{service}"));
+    merge(&mut file, site.common.clone());
+    if let (Service::Warehouse, Some(at)) = (service, own.get("at")) {
+        set(&mut file, &["sql", "at"], at.clone());
+    }
     set(&mut file, &[service.name()], own);
+    file
+}
+
+/// Completes the configuration of a node. It can form a cluster only if it is among the `peers`.
+pub(super) fn with_peers(mut file: Table, peers: Vec<String>) -> Table {
+    if !peers.is_empty() {
+        set(&mut file, &["node", "peers"], peers);
+    }
+    file
+}
+
+/// Returns the configuration of the restore that runs on `host`.
+pub(super) fn restore(site: &Site, host: &str) -> Table {
+    let mut own = Table::new();
+    // A restore must use a single router.
+    set(&mut own, &["router"], urls(site, Service::Router, host).swap_remove(0));
+    set(&mut own, &["tls"], format!("/etc/platbook/{RESTORE}"));
+    set(&mut own, &["resume"], true);
+    set(&mut own, &["deadline_ms"], RESTORE_DEADLINE_MS);
+    merge(&mut own, site.restore.clone().unwrap_or_default());
+    let mut file = site.common.clone();
+    set(&mut file, &[RESTORE], own);
     file
 }
 
@@ -65,8 +99,8 @@ fn specific(site: &Site, service: Service, host: &str) -> Table {
             let machine = &site.hosts[host];
             set(&mut own, &["id"], machine.node.expect("the hosts were checked").get());
             set(&mut own, &["advertise"], site.address(service, host));
-            set(&mut own, &["peers"], site.peers());
-            set(&mut own, &["join"], machine.join);
+            // This also makes a node that has lost its disk rejoin.
+            set(&mut own, &["join"], true);
             if let Some(zone) = &machine.zone {
                 set(&mut own, &["zone"], zone.as_str());
             }
@@ -91,21 +125,34 @@ fn specific(site: &Site, service: Service, host: &str) -> Table {
                 set(&mut own, &["listing_page"], page);
             }
         }
-        Service::Warehouse => {
-            set(&mut own, &["to"], service.state_dir());
-            set(&mut own, &["member"], host);
-        }
-        Service::Backup if replicas.len() > 1 => {
-            set(&mut own, &["group"], "backup");
-            set(&mut own, &["member"], host);
-        }
+        Service::Warehouse | Service::Backup | Service::Sql => return storage(site, service, host),
         Service::Kafka => {
             let part = replicas.iter().take_while(|other| **other != host).count();
             set(&mut own, &["part"], format!("{part}/{}", replicas.len()));
         }
         Service::Pull => set(&mut own, &["member"], host),
         Service::Console => return console(site, host),
-        Service::Ingest | Service::Search | Service::Comps | Service::Backup => {}
+        Service::Ingest | Service::Search | Service::Comps => {}
+    }
+    own
+}
+
+/// Returns the keys of a service that uses the tables or the backup. Subcommands such as `verify`
+/// have their own key for the location.
+fn storage(site: &Site, service: Service, host: &str) -> Table {
+    let mut own = Table::new();
+    if service == Service::Backup {
+        set(&mut own, &["from"], site.text(service, "to").unwrap_or_default());
+        if site.count(service) > 1 {
+            set(&mut own, &["group"], "backup");
+            set(&mut own, &["member"], host);
+        }
+    } else {
+        set(&mut own, &["at"], site.tables(service, host).expect("the services were checked"));
+    }
+    if service == Service::Warehouse {
+        set(&mut own, &["to"], service.state_dir());
+        set(&mut own, &["member"], host);
     }
     own
 }
@@ -123,9 +170,7 @@ fn console(site: &Site, host: &str) -> Table {
     }
     called.push(site.url(Service::Console, host));
     set(&mut own, &["monitor"], monitors(site, &called));
-    let default = Service::Warehouse.state_dir();
-    let tables = site.text(Service::Warehouse, "to").unwrap_or(&default);
-    if is_bucket(tables) || site.hosts[host].run.contains(&Service::Warehouse) {
+    if let Some(tables) = site.tables(Service::Console, host) {
         set(&mut own, &["warehouse"], tables);
     }
     let is_local = site.hosts[host].run.contains(&Service::Pull);
@@ -148,7 +193,7 @@ fn monitors(site: &Site, except: &[String]) -> Vec<String> {
     let mut pairs = Vec::new();
     for (service, host) in site.processes() {
         let url = site.url(service, host);
-        if service != Service::Node && !except.contains(&url) {
+        if service != Service::Node && service.has_metrics() && !except.contains(&url) {
             let suffix = if site.count(service) > 1 { format!("-{host}") } else { String::new() };
             pairs.push(format!("{service}{suffix}={url}"));
         }
@@ -177,6 +222,11 @@ pub(super) fn administrator(site: &Site, tls: &str) -> Table {
             set(&mut file, &path, bucket);
         }
     }
+    for key in ["brokers", "topic", "format"] {
+        if let Some(value) = site.text(Service::Kafka, key) {
+            set(&mut file, &["kafka", key], value);
+        }
+    }
     file
 }
 
@@ -192,7 +242,7 @@ pub(super) fn access(site: &Site, id_of: impl Fn(&str) -> String) -> Table {
 
 /// Returns a Prometheus configuration, whose paths are relative to its file. JSON is valid YAML.
 pub(super) fn prometheus(site: &Site) -> String {
-    let processes = site.processes().into_iter();
+    let processes = site.processes().into_iter().filter(|(service, _)| service.has_metrics());
     let targets: Vec<_> = processes.map(|(service, host)| site.address(service, host)).collect();
     let job = json!({
         "job_name": "platbook",

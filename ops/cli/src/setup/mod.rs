@@ -1,18 +1,24 @@
 //! `platbook setup`: prepares the files of an installation from a description of its hosts.
 //!
 //! [`site`] parses the description, [`config`] and [`systemd`] derive the files, and [`check`]
-//! validates them before anything is written. The only state is the CA, the certificates and the
-//! console's session key, which later runs keep. The command contacts no host.
+//! validates them before anything is written. Later runs keep the CA, the certificates, the
+//! console's session key and the [`state`], from which [`formation`] decides who may form a
+//! cluster. The command contacts no host; the [`scripts`] do.
 
 mod check;
 mod config;
+mod formation;
 mod permissions;
+mod prune;
+mod scripts;
+mod secrets;
 mod service;
 mod site;
+mod state;
 mod systemd;
 
 use std::fs;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
@@ -21,12 +27,18 @@ use base64::engine::general_purpose::STANDARD;
 use platbook_tls::Role;
 use toml::{Table, Value};
 
+use self::formation::Request;
 use self::service::Service;
 use self::site::Site;
+use self::state::State;
 use crate::certs::{Provisioner, ProvisionerArgs, files};
 use crate::output;
 
 const HEADER: &str = "# Generated. Change the description of the hosts instead of this file.\n";
+/// The command, table and identity of a restore.
+const RESTORE: &str = "restore";
+/// The configuration that `deploy.sh` gives a node once the cluster has formed.
+const MEMBER_FILE: &str = "member.toml";
 
 /// Arguments of `platbook setup`.
 #[derive(Debug, clap::Args)]
@@ -38,46 +50,98 @@ pub(crate) struct SetupArgs {
     /// Output directory. A later run keeps its CA and renews the certificates that are due
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
+    /// Let the nodes form a new cluster, because the old one is lost or was never started
+    #[arg(long)]
+    new_cluster: bool,
     #[command(flatten)]
     certificates: ProvisionerArgs,
+}
+
+/// What the files of every host depend on, besides the description.
+struct Shared {
+    session_key: String,
+    may_form: bool,
+    retiring_peers: Vec<String>,
 }
 
 /// Runs `platbook setup`.
 pub(crate) fn run(args: &SetupArgs) -> Result<()> {
     let invalid = || format!("invalid description in {}", args.file.display());
-    let site = Site::parse(&files::read(&args.file)?).with_context(invalid)?;
+    let text = files::read(&args.file)?;
+    let site = Site::parse(&text).with_context(invalid)?;
     check::files(&site).with_context(invalid)?;
     let out = prepare(&args.out)?;
+    let state = State::read(&out)?;
+    let previous = state.previous.as_ref().map(|record| &record.formation);
+    let formation = formation::decide(previous, state.progress, &request(&site, args))?;
     let revoked = site.access.get("revoked").and_then(|revoked| revoked.get("ids")).cloned();
     let revoked = revoked.map(Value::try_into).transpose()?.unwrap_or_default();
     let mut ca = Provisioner::open(&out.join("ca"), &args.certificates, revoked)?;
-    let session_key = session_key(&out.join("ca/session.key"))?;
+    scripts::disable(&out)?;
+    state.write(&site, &formation)?;
+    let shared = Shared {
+        session_key: session_key(&out.join("ca/session.key"))?,
+        may_form: formation.may_form,
+        retiring_peers: state.retiring_peers()?,
+    };
     for host in site.hosts.keys() {
-        write_host(&site, host, &out.join("hosts").join(host), &mut ca, &session_key)?;
+        write_host(&site, host, &out.join("hosts").join(host), &mut ca, &shared)?;
     }
+    prune::removed_processes(&site, &out)?;
     let admin = out.join("admin");
     ca.provide(&admin, Role::Operator, "admin", &[])?;
     let admin = admin.to_str().context("the path of --out is not UTF-8")?;
     write_toml(&out, "admin.toml", &config::administrator(&site, admin))?;
     let prometheus = out.join("prometheus");
-    ca.provide(&prometheus, Role::Client, "prometheus", &[])?;
+    ca.provide(&prometheus, Role::Client, permissions::holder("metrics"), &[])?;
     write(&prometheus, "prometheus.yml", &config::prometheus(&site), 0o644)?;
-    let hosts: Vec<&str> = site.hosts.keys().map(String::as_str).collect();
-    let deploy = include_str!("deploy.sh").replace("@HOSTS@", &hosts.join(" "));
-    write(&out, "deploy.sh", &deploy, 0o755)?;
+    scripts::write_all(&site, &out)?;
+    warn(&site, &args.file, &text)?;
+    if previous.is_some_and(|it| it.may_form) && !formation.may_form && !state.progress.has_formed {
+        output::line(
+            "Warning: the nodes now only join an existing cluster. If it has never been started, \
+             pass --new-cluster.",
+        )?;
+    }
+    output::line(&format!("Certificates: {} issued, {} kept.", ca.issued, ca.kept))?;
+    output::line(&next_step(&site, &state.retiring()?, &args.out))
+}
+
+fn request(site: &Site, args: &SetupArgs) -> Request {
+    let nodes = site.hosts.iter().filter_map(|(name, host)| Some((host.node?, name.clone())));
+    Request {
+        nodes: nodes.collect(),
+        joining: site.hosts.values().filter(|host| host.join).filter_map(|it| it.node).collect(),
+        restores: site.restore.is_some(),
+        is_new_cluster: args.new_cluster,
+    }
+}
+
+fn warn(site: &Site, file: &Path, text: &str) -> Result<()> {
     if site.count(Service::Node) < 3 {
         output::line("Warning: with fewer than three nodes, losing one stops the store.")?;
     }
     if site.count(Service::Backup) == 0 {
         output::line("Warning: no host runs a backup.")?;
     }
-    output::line(&format!(
-        "Certificates: {} issued, {} kept.\nInstall with {}, and administer with --config {}.",
-        ca.issued,
-        ca.kept,
-        args.out.join("deploy.sh").display(),
-        args.out.join("admin.toml").display(),
-    ))
+    let is_shared = fs::metadata(file)?.mode() & 0o044 != 0;
+    if is_shared && let Some(key) = secrets::find(&Value::Table(text.parse()?)) {
+        let file = file.display();
+        output::line(&format!("Warning: others can read `{key}` in {file}; use `chmod 600`."))?;
+    }
+    Ok(())
+}
+
+fn next_step(site: &Site, retiring: &[String], out: &Path) -> String {
+    let path = |name| out.join(name).display().to_string();
+    let deploy = path("deploy.sh");
+    if !retiring.is_empty() {
+        format!("Removed: {}.\nApply the change with {}.", retiring.join(" "), path("retire.sh"))
+    } else if site.restore.is_some() {
+        format!("Start the store with {deploy}, and fill it with {}.", path("restore.sh"))
+    } else {
+        format!("Install with {deploy}, and administer with --config {}.", path("admin.toml"))
+    }
 }
 
 /// Creates the output directory and returns its absolute path.
@@ -106,7 +170,7 @@ fn write_host(
     name: &str,
     dir: &Path,
     ca: &mut Provisioner,
-    session_key: &str,
+    shared: &Shared,
 ) -> Result<()> {
     let host = &site.hosts[name];
     let mut names = vec![name.to_string()];
@@ -116,18 +180,42 @@ fn write_host(
         let (role, holder) = match service {
             Service::Node => (Role::Node, name),
             Service::Router => (Role::Router, name),
-            _ => (Role::Client, service.name()),
+            _ => (Role::Client, permissions::holder(service.name())),
         };
         let own = dir.join(service.name());
         ca.provide(&own, role, holder, &names)?;
-        write_toml(&own, "platbook.toml", &config::process(site, service, name, session_key))?;
-        let unit = format!("{HEADER}{}", systemd::unit(site, service));
+        let file = config::process(site, service, name, &shared.session_key);
+        if service == Service::Node {
+            write_node(site, name, &own, file, shared)?;
+        } else {
+            write_toml(&own, "platbook.toml", &file)?;
+        }
+        let unit = format!("{HEADER}{}", systemd::unit(site, service, name));
         write(dir, &format!("platbook-{service}.service"), &unit, 0o644)?;
+    }
+    if site.restoring_host() == Some(name) {
+        ca.provide(&dir.join(RESTORE), Role::Client, permissions::holder(RESTORE), &[])?;
+        write_toml(&dir.join(RESTORE), "platbook.toml", &config::restore(site, name))?;
     }
     write_toml(dir, "access.toml", &config::access(site, |client| ca.id_of(Role::Client, client)))?;
     let services = host.run.iter().map(|service| service.name()).collect::<Vec<_>>().join(" ");
-    write(dir, "install.sh", &include_str!("install.sh").replace("@SERVICES@", &services), 0o755)?;
+    write(dir, "install.sh", &scripts::installer(site, &services), 0o755)?;
     output::line(&format!("{name}  {services}"))
+}
+
+fn write_node(site: &Site, host: &str, dir: &Path, file: Table, shared: &Shared) -> Result<()> {
+    let own = site.peer(host);
+    // If every host is replaced at once, only the removed nodes can admit the new ones.
+    let all = site.peers().into_iter().chain(shared.retiring_peers.iter().cloned());
+    let others = all.filter(|peer| Some(peer) != own.as_ref()).collect();
+    let member = config::with_peers(file.clone(), others);
+    if shared.may_form {
+        write_toml(dir, MEMBER_FILE, &member)?;
+        write_toml(dir, "platbook.toml", &config::with_peers(file, site.peers()))
+    } else {
+        state::remove(&dir.join(MEMBER_FILE))?;
+        write_toml(dir, "platbook.toml", &member)
+    }
 }
 
 /// Writes a file that only its owner can read, because settings may contain passwords.

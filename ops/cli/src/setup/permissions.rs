@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::RESTORE;
 use super::service::Service;
 use super::site::Site;
 
@@ -16,10 +17,9 @@ type Permissions = BTreeMap<&'static str, Vec<&'static str>>;
 /// was removed would gain every permission of the `client` role.
 pub(super) fn of_site(site: &Site) -> Permissions {
     let mut all: Permissions = serde_json::from_str(TABLE).expect("a test parses the table");
-    // Only the chart has an identity for restores. Here, the name may be the administrator's own.
-    all.remove("restore");
-    let metrics = all.remove("metrics").unwrap_or_default();
-    all.insert("prometheus", metrics);
+    if site.restore.is_none() {
+        all.insert(RESTORE, Vec::new());
+    }
     let console = all.entry(Service::Console.name()).or_default();
     let has_alerts = site.count(Service::Alerts) > 0
         || site.text(Service::Console, "alerts").is_some()
@@ -30,5 +30,17 @@ pub(super) fn of_site(site: &Site) -> Permissions {
     if site.is_enabled(Service::Console, "operator") {
         console.push("operate");
     }
-    all
+    all.into_iter().map(|(identity, allow)| (holder(identity), allow)).collect()
+}
+
+/// Returns the name in the certificate of an identity of the table.
+pub(super) fn holder(identity: &'static str) -> &'static str {
+    match identity {
+        "metrics" => "prometheus",
+        // An administrator may have issued certificates with these two names, and an entry in the
+        // access file would restrict them.
+        RESTORE => "setup-restore",
+        "sql" => "sql-server",
+        other => other,
+    }
 }

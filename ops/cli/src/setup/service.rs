@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
-/// A command that runs as a server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+/// A command that runs as a server. A restart follows this order, so callers come last.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Service {
     Node,
@@ -18,10 +18,26 @@ pub(super) enum Service {
     Warehouse,
     Backup,
     Kafka,
+    Sql,
     Console,
 }
 
 impl Service {
+    pub(super) const ALL: [Service; 12] = [
+        Service::Node,
+        Service::Router,
+        Service::Ingest,
+        Service::Pull,
+        Service::Search,
+        Service::Comps,
+        Service::Alerts,
+        Service::Warehouse,
+        Service::Backup,
+        Service::Kafka,
+        Service::Sql,
+        Service::Console,
+    ];
+
     pub(super) fn name(self) -> &'static str {
         match self {
             Service::Node => "node",
@@ -34,6 +50,7 @@ impl Service {
             Service::Warehouse => "warehouse",
             Service::Backup => "backup",
             Service::Kafka => "kafka",
+            Service::Sql => "sql",
             Service::Console => "console",
         }
     }
@@ -41,6 +58,7 @@ impl Service {
     /// Returns the port of the packaged configuration.
     pub(super) fn default_port(self) -> u16 {
         match self {
+            Service::Sql => 5433,
             Service::Node => 7001,
             Service::Router => 8080,
             Service::Search => 8081,
@@ -53,6 +71,11 @@ impl Service {
             Service::Comps => 8088,
             Service::Pull => 8089,
         }
+    }
+
+    /// Returns whether the service has HTTP probes and metrics.
+    pub(super) fn has_metrics(self) -> bool {
+        self != Service::Sql
     }
 
     /// Returns the directory that systemd creates for the service.

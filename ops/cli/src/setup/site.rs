@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::num::{NonZeroU16, NonZeroU32};
+use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
@@ -38,6 +39,8 @@ pub(super) struct Site {
     /// Additions to the access file.
     #[serde(default)]
     pub(super) access: Table,
+    /// Keys of the restore command. While they are present, only nodes and routers run.
+    pub(super) restore: Option<Table>,
     #[serde(flatten)]
     settings: BTreeMap<Service, Table>,
 }
@@ -48,7 +51,7 @@ pub(super) struct Host {
     /// The ID of the host's storage node. It is explicit so that edits never renumber a node.
     pub(super) node: Option<NonZeroU32>,
     pub(super) zone: Option<String>,
-    /// Whether the node was added after the cluster formed.
+    /// States that the cluster existed before this node was added.
     #[serde(default)]
     pub(super) join: bool,
     #[serde(default)]
@@ -65,7 +68,7 @@ impl Site {
         for host in site.hosts.values_mut().filter(|host| host.node.is_some()) {
             host.run.insert(Service::Node);
         }
-        for table in site.settings.values_mut().chain([&mut site.common]) {
+        for table in site.settings.values_mut().chain([&mut site.common]).chain(&mut site.restore) {
             let entries = std::mem::take(table).into_iter();
             *table = entries.map(|(key, value)| (key.replace('-', "_"), value)).collect();
             if let Some(key) = RESERVED_KEYS.iter().find(|key| table.contains_key(**key)) {
@@ -74,6 +77,8 @@ impl Site {
         }
         site.check_hosts()?;
         site.check_services()?;
+        site.check_sql()?;
+        site.check_restore()?;
         Ok(site)
     }
 
@@ -99,7 +104,7 @@ impl Site {
                 ensure!(ports.insert(port), "host {name} uses port {port} twice; change [ports]");
             }
         }
-        ensure!(!self.peers().is_empty(), "no host forms the cluster; give one `node = 1`");
+        ensure!(!ids.is_empty(), "no host has a node; give one `node = 1`");
         ensure!(self.count(Service::Router) > 0, "no host runs a router; add it to a `run` list");
         Ok(())
     }
@@ -134,11 +139,7 @@ impl Site {
         for &service in self.settings.keys() {
             ensure!(self.count(service) > 0, "no host runs {service}; add it to a `run` list");
             for path in self.directories(service) {
-                ensure!(
-                    path.starts_with('/') && is_plain(path, "/.-_"),
-                    "invalid directory {path:?} in [{service}]: use an absolute path of letters, \
-                     digits, `.`, `-` and `_`"
-                );
+                check_directory(path, service.name())?;
             }
             ensure!(
                 self.count(service) == 1 || self.text(service, "to").is_none_or(is_bucket),
@@ -151,6 +152,66 @@ impl Site {
             ensure!(url.is_some(), "[console] needs `public_url` for sign-in");
         }
         Ok(())
+    }
+
+    fn check_sql(&self) -> Result<()> {
+        for host in self.hosts_of(Service::Sql) {
+            let tables = self.tables(Service::Sql, host).with_context(|| {
+                format!("sql on {host} needs the warehouse on that host or in a bucket, or `at`")
+            })?;
+            if !is_bucket(&tables) {
+                check_directory(&tables, "sql")?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check_restore(&self) -> Result<()> {
+        let Some(restore) = &self.restore else { return Ok(()) };
+        let from = restore.get("from").and_then(Value::as_str).context("[restore] needs `from`")?;
+        let to = self.text(Service::Backup, "to");
+        let to = to.context("[restore] runs on the backup's host; add backup to a `run` list")?;
+        if !is_bucket(from) {
+            check_directory(from, "restore")?;
+        }
+        ensure!(
+            Path::new(from) != Path::new(to),
+            "a restored cluster cannot continue the old backup; change `to` in [backup]"
+        );
+        Ok(())
+    }
+
+    /// Returns the host that runs the restore, which is one that can reach the backups.
+    pub(super) fn restoring_host(&self) -> Option<&str> {
+        self.restore.as_ref().and(self.hosts_of(Service::Backup).first().copied())
+    }
+
+    /// Returns the location of the warehouse's tables, if `reader` can reach them from `host`.
+    pub(super) fn tables(&self, reader: Service, host: &str) -> Option<String> {
+        if let (Service::Sql, Some(at)) = (reader, self.text(Service::Sql, "at")) {
+            return Some(at.to_string());
+        }
+        let to = self.text(Service::Warehouse, "to");
+        let to = to.map_or(Service::Warehouse.state_dir(), str::to_string);
+        (is_bucket(&to) || self.hosts[host].run.contains(&Service::Warehouse)).then_some(to)
+    }
+
+    /// Returns the directory of the warehouse's tables, if the service reads it.
+    pub(super) fn local_tables(&self, service: Service, host: &str) -> Option<String> {
+        let is_reader = matches!(service, Service::Console | Service::Sql);
+        self.tables(service, host).filter(|tables| is_reader && !is_bucket(tables))
+    }
+
+    /// Returns the directory whose contents the service cannot rebuild from the store.
+    pub(super) fn irreplaceable_directory(&self, service: Service) -> Option<String> {
+        let or_default = |key| self.text(service, key).map_or(service.state_dir(), str::to_string);
+        let location = match service {
+            Service::Alerts if self.setting(service, "database").is_none() => or_default("data"),
+            Service::Warehouse | Service::Backup => or_default("to"),
+            Service::Pull => self.text(service, "photos")?.to_string(),
+            _ => return None,
+        };
+        Some(location).filter(|location| !is_bucket(location))
     }
 
     pub(super) fn has_sign_in(&self) -> bool {
@@ -202,13 +263,13 @@ impl Site {
         self.hosts_of(service).len()
     }
 
-    /// Returns the nodes that form the cluster, as `ID=ADDRESS`.
+    /// Returns the node of a host as `ID=ADDRESS`.
+    pub(super) fn peer(&self, host: &str) -> Option<String> {
+        Some(format!("{}={}", self.hosts[host].node?, self.address(Service::Node, host)))
+    }
+
     pub(super) fn peers(&self) -> Vec<String> {
-        let founders = self.hosts.iter().filter(|(_, host)| !host.join);
-        let peer = |(name, host): (&String, &Host)| {
-            Some(format!("{}={}", host.node?, self.address(Service::Node, name)))
-        };
-        founders.filter_map(peer).collect()
+        self.hosts.keys().filter_map(|host| self.peer(host)).collect()
     }
 
     pub(super) fn port(&self, service: Service) -> u16 {
@@ -232,6 +293,16 @@ impl Site {
 
 pub(super) fn is_bucket(location: &str) -> bool {
     location.starts_with("s3://")
+}
+
+/// Directories become words of units and scripts.
+fn check_directory(path: &str, table: &str) -> Result<()> {
+    ensure!(
+        path.starts_with('/') && is_plain(path, "/.-_"),
+        "invalid directory {path:?} in [{table}]: use an absolute path of letters, digits, `.`, \
+         `-` and `_`"
+    );
+    Ok(())
 }
 
 fn is_plain(text: &str, punctuation: &str) -> bool {

@@ -70,6 +70,9 @@ fn the_disaster_rehearsals_run_every_command_of_the_runbook() {
     let output = rehearse("quorum") + &restore.join().expect("the restore succeeds");
     says(&output, &["was fenced", "writes resumed after", "backup, alerts, search, warehouse"]);
     let page = package_text("../../docs/recovery.md");
+    // The test of the production walkthrough follows this section.
+    let (before, rest) = page.split_once("## Restoring an installation").expect("a section");
+    let page = format!("{before}{}", rest.split_once("\n## ").expect("further sections").1);
     let blocks = page.split("```").skip(1).step_by(2);
     let commands: Vec<_> = blocks.flat_map(|block| block.trim_end().lines().skip(1)).collect();
     assert!(commands.len() > 10, "{commands:?}");

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::process::Command;
 
@@ -49,6 +49,7 @@ fn replicas_divide_their_work_and_an_added_node_joins() {
     let more = "b = { run = ['kafka', 'backup'] }\n\
                 c = { node = 2, join = true, run = ['kafka', 'backup'] }\n\
                 [kafka]\nbrokers = '127.0.0.1:9'\n[backup]\nto = 's3://b/p'\n[ports]\nnode = 7";
+    setup(dir.path(), "").unwrap();
     setup(dir.path(), more).unwrap();
     for (process, line) in [
         ("b/kafka", r#"part = "0/2""#),
@@ -60,6 +61,55 @@ fn replicas_divide_their_work_and_an_added_node_joins() {
         let path = dir.path().join(format!("site/hosts/{process}/platbook.toml"));
         let text = fs::read_to_string(path).unwrap();
         assert!(text.contains(line), "{line} in {text}");
+    }
+}
+
+fn generated(dir: &Path, path: &str) -> String {
+    fs::read_to_string(dir.join("site").join(path)).expect(path)
+}
+
+#[test]
+fn nodes_of_an_earlier_release_only_join_and_removed_ones_admit_their_successors() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    setup(dir, "b = { node = 2 }").unwrap();
+    assert!(generated(dir, "hosts/a/node/platbook.toml").contains("1=a:7001"));
+    fs::remove_dir_all(dir.join("site/state")).unwrap();
+    setup(dir, "b = { node = 2 }").unwrap();
+    assert!(generated(dir, "hosts/a/node/platbook.toml").contains(r#"peers = ["2=b:7001"]"#));
+
+    fs::write(dir.join("site/hosts/b/notes"), "not generated").unwrap();
+    assert!(setup(dir, "c = { node = 3 }").unwrap().contains("Removed: node@b."));
+    assert!(generated(dir, "hosts/c/node/platbook.toml").contains("2=b:7001"));
+    assert_eq!(fs::read_dir(dir.join("site/hosts/b")).unwrap().count(), 1, "only the notes stay");
+    assert!(setup(dir, "b = { node = 2 }").unwrap().contains("Removed: node@c."));
+}
+
+#[test]
+fn units_wait_for_their_mounts_and_only_readers_can_enter_the_tables() {
+    let dir = tempfile::tempdir().unwrap();
+    let more = "b = { run = ['warehouse', 'sql', 'ingest'] }\n[warehouse]\nto = '/mnt/t'\n\
+                [ingest]\nqueue_url = 'http://127.0.0.1:9/1/q'";
+    setup(dir.path(), more).unwrap();
+    for (service, uses_tables) in [("warehouse", true), ("sql", true), ("ingest", false)] {
+        let unit = generated(dir.path(), &format!("hosts/b/platbook-{service}.service"));
+        let (dependencies, _) = unit.split_once("[Service]").unwrap();
+        assert_eq!(dependencies.contains("\nRequiresMountsFor=/mnt/t\n"), uses_tables, "{unit}");
+        assert_eq!(unit.contains("=platbook-warehouse\n"), uses_tables, "{unit}");
+    }
+}
+
+#[test]
+fn a_password_that_others_can_read_causes_a_warning() {
+    let dir = tempfile::tempdir().unwrap();
+    let more = "[common]\notlp = 'http://user:hunter2@127.0.0.1:9'";
+    fs::write(dir.path().join("site.toml"), "").unwrap();
+    for (mode, warns) in [(0o644, true), (0o600, false)] {
+        let permissions = fs::Permissions::from_mode(mode);
+        fs::set_permissions(dir.path().join("site.toml"), permissions).unwrap();
+        let printed = setup(dir.path(), more).unwrap();
+        assert_eq!(printed.contains("others can read `otlp`"), warns, "{printed}");
+        assert!(!printed.contains("hunter2"), "{printed}");
     }
 }
 
@@ -115,6 +165,10 @@ fn an_invalid_description_is_explained_and_nothing_is_written() {
         ("[node]\ndata = '/a b'", "invalid directory"),
         ("[ports]\nnode = 8080", "port 8080 twice"),
         ("[access.revoked]\nids = ['1']", "revocation ID"),
+        ("b = { run = ['sql'] }", "needs the warehouse"),
+        ("b = { run = ['sql'] }\n[sql]\nat = '/a%h'", "invalid directory"),
+        ("[restore]\nfrom = '/b'", "add backup"),
+        ("b = { run = ['backup'] }\n[backup]\nto = '/b/'\n[restore]\nfrom = '/b'", "change `to`"),
     ] {
         let error = setup(dir.path(), more).expect_err(more);
         assert!(error.contains(expected), "{more}: {error}");

@@ -1,152 +1,106 @@
 """Runs the commands of docs/production.md as written, and checks the resulting installation.
 
-Usage: production.py PLATBOOK DIR
+Usage: production.py PLATBOOK DIR [RELEASED]
 
-Hosts are loopback addresses, and their file systems are directories. `ssh` and `sudo` are replaced
-by scripts that install into those directories. This script takes the place of systemd: it starts
-what the installed units specify. The queue, the email relay and Kafka are local.
+hosts.py imitates the hosts, and life.py continues with upgrades, replacements and a restore. The queue,
+the email relay and Kafka are local. With RELEASED, that earlier `platbook` command makes the installation
+and runs its store until the upgrade.
 """
 
 import email
 import email.policy
-import http.client
 import json
-import os
 import re
 import shutil
-import ssl
-import subprocess
 import sys
-import time
-from collections.abc import Callable
+import zipfile
 from functools import partial
 from pathlib import Path
 
 import confluent_kafka
+import life
+import psycopg
+from hosts import (BINARY, DIR, NET, QUEUE, TIMEOUT_S, edit, eventually, expect, prepare_hosts, section, shell, step, steps,
+                   systemd)
 
-BINARY, DIR = Path(sys.argv[1]), Path(sys.argv[2])
-PAGE = Path(__file__).resolve().parents[4] / "docs/production.md"
-# A network of its own lets the test use the documented ports beside other tests.
-NET = f"127.{1 + os.getpid() // 256 % 250}.{os.getpid() % 256}."
-QUEUE = f"http://{NET}9:9324/000000000000/listings"
+RELEASED = Path(sys.argv[3]) if len(sys.argv) > 3 else None
 ROUTER, ALERTS, CONSOLE = f"{NET}1:8080", f"{NET}2:8082", f"{NET}3:8083"
 LISTING = {"ListingKey": "A1", "PostalCode": "98103", "ListPrice": 750000, "StandardStatus": "Active"}
-TIMEOUT_S = 180
-ENV = {
-    "PATH": f"{DIR}/bin:{BINARY.parent}:/usr/bin:/bin",
-    "HOME": str(DIR),
-    "AWS_ACCESS_KEY_ID": "dummy",
-    "AWS_SECRET_ACCESS_KEY": "dummy",
-    "AWS_REGION": "us-west-2",
-    "AWS_ENDPOINT_URL": f"http://{NET}9:9324",
-    "AWS_EC2_METADATA_DISABLED": "true",
-}
-running: dict[str, subprocess.Popen[bytes]] = {}
-exports: list[str] = []
 
 
-def shell(command: str) -> str:
-    script = "\n".join([*exports, command])
-    done = subprocess.run(["sh", "-ec", script], cwd=DIR, env=ENV, capture_output=True, text=True, timeout=TIMEOUT_S)
-    assert done.returncode == 0, f"{command}: {done.stdout}{done.stderr}"
-    return done.stdout
-
-
-def eventually(check: Callable[[], object]) -> None:
-    deadline = time.monotonic() + TIMEOUT_S
-    while True:
-        for name, process in running.items():
-            assert process.poll() is None, f"{name} exited: {(DIR / f'{name}.log').read_text()[-2000:]}"
-        try:
-            check()
-            return
-        except (AssertionError, OSError):
-            if time.monotonic() > deadline:
-                raise
-        time.sleep(0.5)
-
-
-def start(name: str, words: list[str], env: dict[str, str]) -> None:
-    with open(DIR / f"{name}.log", "w") as log:
-        running[name] = subprocess.Popen(words, cwd=DIR, env=ENV | env, stdout=log, stderr=log)
-
-
-def expect(status: int, address: str, request: str, tls: str = "", token: str = "", body: object = None) -> str:
-    """Sends a request with the certificate in the directory `tls`, or the token in the file `token`."""
-    context = ssl.create_default_context(cafile=DIR / "site/ca/ca.crt")
-    if tls:
-        context.load_cert_chain(DIR / tls / "tls.crt", DIR / tls / "tls.key")
-    headers = {"Content-Type": "application/json"}
-    if token:
-        headers["Authorization"] = f"Bearer {(DIR / token).read_text().strip()}"
-    connection = http.client.HTTPSConnection(address, context=context, timeout=30)
-    method, path = request.split()
-    connection.request(method, path, None if body is None else json.dumps(body), headers)
-    response = connection.getresponse()
-    text = response.read().decode()
-    connection.close()
-    assert response.status == status, f"{request} at {address} as {tls or token}: {response.status} {text}"
-    return text
-
-
-def prepare(page: str, brokers: str) -> None:
-    (site,) = re.findall(r"```toml\n(.*?)```", page, re.S)
-    for key, local in {"queue_url": QUEUE, "smtp": f"maildir:{DIR}/mail", "brokers": brokers, "to": DIR / "backup"}.items():
-        site, count = re.subn(rf"(?m)^{key} = .*", f'{key} = "{local}"', site)
-        assert count == 1, key
+def prepare(brokers: str) -> None:
+    (site,) = re.findall(r"```toml\n(.*?)```", section("production.md", "Describe the hosts"), re.S)
     (DIR / "site.toml").write_text(site)
-    (DIR / "bin").mkdir()
-    for name, script in {"ssh": 'DESTDIR="$HOME/roots/$2" exec sh -c "$3"', "sudo": '[ -n "$DESTDIR" ] && exec "$@"'}.items():
-        (DIR / "bin" / name).write_text(f"#!/bin/sh\n{script}\n")
-        (DIR / "bin" / name).chmod(0o755)
-    start("feed", [str(BINARY), "feed", "serve", "--listen", f"{NET}9:9324", "--data", "queue"], {})
+    for key, local in {"queue_url": QUEUE, "smtp": f"maildir:{DIR}/mail", "brokers": brokers}.items():
+        edit(rf"^{key} = .*", f'{key} = "{local}"')
+    edit(r"^\[warehouse\]", "[warehouse]\nevery = 3")
+    edit(r"^\[alerts\]", "[alerts]\nbackup_interval = 3\nwait = 0")
+    prepare_hosts(RELEASED or BINARY)
+    systemd.spawn("", "feed", [str(BINARY), "feed", "serve", "--listen", f"{NET}99:9324", "--data", "queue"], {})
     (DIR / "listing.ndjson").write_text(json.dumps(LISTING))
     eventually(partial(shell, f"platbook feed send --queue-url {QUEUE} listing.ndjson"))
 
 
-def boot() -> None:
-    """Starts every installed unit, and waits until Prometheus could scrape it."""
-    for path in sorted(DIR.glob("roots/*/etc/systemd/system/*.service")):
-        root = path.parents[3]
-        name = f"{path.stem}-{root.name}"
-        text = path.read_text().replace("/usr/bin/platbook", str(BINARY))
-        (DIR / f"{name}.service").write_text(text)
-        unit = dict(re.findall(r"(?m)^(\w+)=(.*)", text))
-        (root / "var/lib" / unit["StateDirectory"]).mkdir(parents=True)
-        variable, file = unit["Environment"].split("=")
-        config = re.sub(r'"(/etc|/var/lib)/platbook', rf'"{root}\1/platbook', Path(f"{root}{file}").read_text())
-        (DIR / f"{name}.toml").write_text(config)
-        start(name, unit["ExecStart"].split(), {variable: f"{name}.toml"})
-    if shutil.which("systemd-analyze"):
-        assert "platbook" not in shell("systemd-analyze verify --man=no ./*.service 2>&1")
+def check_processes() -> None:
+    """Waits until Prometheus could scrape every process."""
     (job,) = json.loads((DIR / "site/prometheus/prometheus.yml").read_text())["scrape_configs"]
     targets = job["static_configs"][0]["targets"]
-    assert len(targets) == len(running) - 1, targets
+    assert len(targets) == len([service for _, service in systemd.running if service not in ("feed", "sql")]), targets
     assert len({target.split(":")[1] for target in targets}) == 10, "every service runs"
     for target in targets:
         eventually(partial(expect, 200, target, "GET /readyz"))
         expect(200, target, "GET /metrics", "site/prometheus")
 
 
-def step(command: str, shown: str) -> None:
-    printed = shell(command)
-    assert re.fullmatch(".*".join(map(re.escape, shown.split("..."))), printed, re.S), f"{command}: {printed}"
-    print(f"$ {command}\n{printed}", end="", flush=True)
+def install() -> None:
+    installing, checking = (steps(section("production.md", heading)) for heading in ("Install", "Check"))
+    assert len(installing + checking) == 5 and checking[-1][0].startswith("platbook doctor"), checking
+    for command, shown in installing:
+        step(command, shown)
+    check_processes()
+    if shutil.which("systemd-analyze"):
+        for path in DIR.glob("roots/*/etc/systemd/system/*.service"):
+            (DIR / path.name).write_text(path.read_text().replace("/usr/bin/platbook", str(BINARY)))
+        assert "platbook" not in shell("systemd-analyze verify --man=no ./*.service 2>&1")
+    # These commands only read, and the services may still be catching up.
+    for command, shown in checking + steps(section("production.md", "Running a service's commands")):
+        eventually(partial(step, command, shown))
 
 
-def follow(page: str) -> None:
-    steps = re.findall(r"(?m)^\$ (.*)\n((?:[^$`\n].*\n|\n)*)", page)
-    assert len(steps) <= 8 and steps[-1][0].startswith("platbook doctor"), steps
-    for command, shown in steps:
-        if command.startswith("export "):
-            exports.append(command)
-        elif exports:
-            # The remaining commands only read, and the services may still be catching up.
-            eventually(partial(step, command, shown))
-        else:
-            step(command, shown)
-        if command.endswith("deploy.sh"):
-            boot()
+def install_released() -> None:
+    """Installs with the earlier release, which has no SQL server, and whose script starts nothing here."""
+    edit('"sql", ', "")
+    shell("platbook setup site.toml --out site && site/deploy.sh")
+    for unit in DIR.glob("roots/*/etc/systemd/system/*.service"):
+        systemd.perform(unit.parents[3].name, "daemon-reload")
+        systemd.perform(unit.parents[3].name, "enable", unit.name)
+    check_processes()
+    step(*steps(section("production.md", "Check"))[0])
+    edit('"warehouse", ', '"warehouse", "sql", ')
+
+
+def check_sql() -> None:
+    def query(allow: str) -> object:
+        token = shell(f"platbook certs token analyst --ca site/ca --allow {allow}").strip()
+        with psycopg.connect(host=f"{NET}3", port=5433, user="analyst", password=token, sslmode="verify-full",
+                             sslrootcert=str(DIR / "site/ca/ca.crt")) as connection:
+            return connection.execute("SELECT list_price FROM listing_changes WHERE id = 'A1'").fetchall()
+
+    shell("site/restart.sh --changed sql")
+    assert query("follow") == [(750000,)]
+    try:
+        query("read")
+    except psycopg.OperationalError as error:
+        assert "follow" in str(error), error
+    else:
+        raise AssertionError("the tables include hidden listings, so they need `follow`")
+
+
+def check_bundle() -> None:
+    shell(f"platbook debug bundle --config site/hosts/{NET}3/search/platbook.toml --tls site/admin")
+    with zipfile.ZipFile(DIR / "platbook-bundle.zip") as bundle:
+        assert len(json.loads(bundle.read("cluster.json"))["nodes"]) == 3
+        assert "[search]" in bundle.read("configuration.toml").decode()
 
 
 def redeem_link() -> None:
@@ -162,8 +116,8 @@ def check_permissions() -> None:
     expect(200, CONSOLE, "GET /api/opportunities")
     expect(202, CONSOLE, "POST /auth/link", body={"email": "user@example.com"})
     eventually(redeem_link)
-    assert '"/v1/sign-ins"' in (DIR / f"platbook-alerts-{NET}2.log").read_text(), "sign-ins are audited"
-    shell("platbook comps verify; platbook alerts backup --to alerts.ndjson")
+    assert '"/v1/sign-ins"' in systemd.log(f"{NET}2", "alerts"), "sign-ins are audited"
+    shell("platbook comps verify; platbook kafka verify; platbook alerts backup --to alerts.ndjson")
     for log in DIR.glob("*.log"):
         refused = [line for line in log.read_text().splitlines() if '"refused"' in line]
         assert not refused, f"a service lacks a permission: {log.name}: {refused[:3]}"
@@ -191,7 +145,7 @@ def check_revocation() -> None:
     expect(200, ROUTER, read, token="new")
 
     def has_recovered() -> None:
-        log = (DIR / f"platbook-search-{NET}3.log").read_text()
+        log = systemd.log(f"{NET}3", "search")
         expect(200, f"{NET}3:8081", "GET /metrics", "site/prometheus")
         assert "certificates renewed" in log
         shell(f"echo '{json.dumps(LISTING | {'ListingKey': 'A2'})}' >2.json; platbook put 2.json")
@@ -202,19 +156,24 @@ def check_revocation() -> None:
 
 
 def main() -> None:
-    page = PAGE.read_text().replace("10.0.0.", NET)
     # The mock broker lives as long as this client, and creates a topic when asked about it.
     kafka = confluent_kafka.Producer({"test.mock.num.brokers": 1, "log_level": 3})
     (broker,) = kafka.list_topics("listings", timeout=TIMEOUT_S).brokers.values()
     try:
-        prepare(page, f"{broker.host}:{broker.port}")
-        follow(page)
-        check_permissions()
-        check_revocation()
+        prepare(f"{broker.host}:{broker.port}")
+        if RELEASED:
+            install_released()
+        else:
+            install()
+            check_permissions()
+            check_sql()
+            check_bundle()
+            check_revocation()
+            # This halves the time of the remaining steps.
+            life.remove_optional_services()
+        life.live()
     finally:
-        for process in running.values():
-            process.kill()
-            process.wait()
+        systemd.kill(lambda _: True)
 
 
 if __name__ == "__main__":
