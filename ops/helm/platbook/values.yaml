@@ -121,6 +121,20 @@ warehouse:
   tolerations: []
   affinity: {}
 
+# Serves the warehouse's tables to PostgreSQL clients, at RELEASE-sql:5433. Requires `warehouse.to`.
+sql:
+  enabled: false
+  replicas: 2
+  # Queries share 1 GiB, unless `settings` has another memory_mib under [sql].
+  resources:
+    requests: {cpu: "1", memory: 3Gi}
+    limits: {memory: 3Gi}
+  # AWS credentials that can read the tables, if the pod has no IAM role.
+  envFrom: []
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+
 # Continuous backup to s3://BUCKET/PREFIX. Disabled if `to` is empty.
 backup:
   to: ""
@@ -333,8 +347,8 @@ admin:
 serviceAccount:
   # For example, eks.amazonaws.com/role-arn for access to SQS and S3.
   annotations: {}
-  # Give ingest, warehouse, backup, kafka, search, indexer and console a ServiceAccount each, named
-  # RELEASE-COMPONENT, so that they can have different IAM roles.
+  # Give ingest, warehouse, backup, kafka, search, indexer, console and sql a ServiceAccount each,
+  # named RELEASE-COMPONENT, so that they can have different IAM roles.
   perComponent: false
 
 networkPolicy:

@@ -76,7 +76,8 @@ fn every_manifest_matches_the_kubernetes_schema() {
                     admin.enabled=true,tls.identities=perService,pods.priorityClassName=high,\
                     alerts.enabled=true,alerts.database.secret=database,\
                     alerts.database.migrate=true,settings=alerts.smtp = 'smtp://relay'";
-    let job = "warehouse.to=s3://bucket/a,warehouse.job.command=verify,warehouse.job.parts=8";
+    let job = "warehouse.to=s3://bucket/a,warehouse.job.command=verify,warehouse.job.parts=8,\
+               sql.enabled=true";
     let restore = "restore.from=s3://bucket/a,restore.parts=3,restore.exchange=s3://bucket/b";
     let all = [ALL, &replicated, changing, job, restore].map(|set| render(set).expect(set));
     assert!(all[3].contains("completions: 8") && all[3].contains("- $(JOB_COMPLETION_INDEX)/8"));
@@ -102,6 +103,11 @@ fn every_service_has_replicas_spreading_a_budget_and_probes() {
 #[test]
 fn each_member_of_comps_has_an_address_that_its_certificate_names() {
     passes("members");
+}
+
+#[test]
+fn the_sql_server_reads_the_warehouse_and_is_probed_over_tcp() {
+    passes("sql");
 }
 
 #[test]
@@ -195,6 +201,7 @@ fn unsafe_and_unknown_values_are_rejected() {
         ("console.exposed=true,console.ingress.host=a.example", "requires console.signIn"),
         ("console.ingress.host=a.example", "console.exposed"),
         ("alerts.ingress.host=a.example", "requires alerts.enabled"),
+        ("sql.enabled=true", "requires warehouse.to"),
         ("comps.group=a/b", "/comps/group"),
         ("restore.from=s3://bucket/a,restore.parts=2", "requires restore.exchange"),
         ("restore.from=s3://bucket/a/,backup.to=s3://bucket/a", "must differ from restore.from"),

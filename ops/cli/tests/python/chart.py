@@ -148,6 +148,22 @@ def members(values: str) -> None:
     assert immutable(render("--set", f"{values},comps.group=")).items() <= immutable(documents).items()
 
 
+def sql(values: str) -> None:
+    documents = render("--set", f"{values},sql.enabled=true")
+    check_redundant(documents)
+    pod = named(documents, "Deployment", "platbook-sql")["spec"]["template"]["spec"]
+    container = pod["containers"][0]
+    assert container["args"] == ["sql", "serve", "--listen", "[::]:5433", "--at", "s3://bucket/warehouse"]
+    # The PodMonitor scrapes every port that is named `http`.
+    assert container["ports"] == [{"name": "postgres", "containerPort": 5433}]
+    for probe in ("startupProbe", "livenessProbe", "readinessProbe"):
+        assert container[probe]["tcpSocket"] == {"port": "postgres"} and "httpGet" not in container[probe]
+    assert named(documents, "Service", "platbook-sql")["spec"]["ports"][0]["port"] == 5433
+    assert "platbook-sql.default.svc" in certificate(documents, pod)["dnsNames"]
+    assert named(documents, "ServiceAccount", pod["serviceAccountName"])["metadata"]["name"] == "platbook-sql"
+    assert permissions(documents)["sql"] == set()
+
+
 def restore(values: str) -> None:
     documents = render("--set", values, "--set", "backup.envFrom[0].secretRef.name=s3,restore.from=s3://bucket/old",
                        "--set", "restore.at=2026-12-17T09:00:00Z,restore.parts=3,restore.exchange=s3://bucket/exchange")
@@ -437,5 +453,5 @@ def check_cluster(documents: list[Manifest], embedded: list[Manifest], prepare: 
 if sys.argv[1] == "record":
     record(sys.argv[2], pathlib.Path(sys.argv[3]))
 else:
-    CHECKS = (redundancy, members, restore, identities, administration, customisation, upgrade, effects, agreement)
+    CHECKS = (redundancy, members, sql, restore, identities, administration, customisation, upgrade, effects, agreement)
     {check.__name__: check for check in CHECKS}[sys.argv[1]](sys.argv[2])

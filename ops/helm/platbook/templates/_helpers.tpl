@@ -76,11 +76,11 @@ emptyDir, unless the volume is declared disposable.
 
 {{/* The components that have their own ServiceAccount, separated by spaces. */}}
 {{- define "platbook.accounts" -}}
-{{- if .Values.serviceAccount.perComponent }}ingest warehouse backup kafka search indexer console{{ if (.Values.pull).sources }} pull{{ end }}{{ end -}}
+{{- if .Values.serviceAccount.perComponent }}ingest warehouse backup kafka search indexer console{{ if (.Values.pull).sources }} pull{{ end }}{{ if (.Values.sql).enabled }} sql{{ end }}{{ end -}}
 {{- end }}
 
 {{- define "platbook.probe" -}}
-httpGet: {path: {{ .path }}, port: http, scheme: HTTPS}
+{{ if .portName }}tcpSocket: {port: {{ .portName }}}{{ else }}httpGet: {path: {{ .path }}, port: http, scheme: HTTPS}{{ end }}
 timeoutSeconds: 5
 {{- end }}
 
@@ -92,6 +92,7 @@ The pod spec of a component. Parameters:
   identity   the service whose certificate replaces it, unless identities are shared
   router, config  replace the router's URL and the name of the configuration file
   port       the HTTP port; without it the pod has no probes
+  portName   the name of a port that does not speak HTTP; it gets TCP probes and is not scraped
   storage    whether to mount a persistent volume at /data
   claim      an existing claim for that volume; a StatefulSet supplies its own
   secret     a Secret to mount at /secrets
@@ -151,19 +152,19 @@ containers:
     {{- end }}
     {{- if .port }}
     ports:
-      - {name: http, containerPort: {{ .port }}}
+      - {name: {{ .portName | default "http" }}, containerPort: {{ .port }}}
     {{- if .startup }}
     startupProbe:
-      {{- include "platbook.probe" (dict "path" "/healthz") | nindent 6 }}
+      {{- include "platbook.probe" (dict "path" "/healthz" "portName" .portName) | nindent 6 }}
       periodSeconds: 5
       failureThreshold: {{ div .startup 5 }}
     {{- end }}
     livenessProbe:
-      {{- include "platbook.probe" (dict "path" "/healthz") | nindent 6 }}
+      {{- include "platbook.probe" (dict "path" "/healthz" "portName" .portName) | nindent 6 }}
       periodSeconds: 10
       failureThreshold: 6
     readinessProbe:
-      {{- include "platbook.probe" (dict "path" "/readyz") | nindent 6 }}
+      {{- include "platbook.probe" (dict "path" "/readyz" "portName" .portName) | nindent 6 }}
       periodSeconds: 2
       failureThreshold: 1
     {{- end }}

@@ -58,7 +58,7 @@ spec:
     statefulset.kubernetes.io/pod-name: {{ include "platbook.fullname" $.root }}-{{ . }}
     {{- end }}
   ports:
-    - {name: http, port: {{ .port }}, appProtocol: {{ .protocol | default "https" }}}
+    - {name: {{ .portName | default "http" }}, port: {{ .port }}, appProtocol: {{ .protocol | default "https" }}}
 {{- end }}
 
 {{/*
