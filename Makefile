@@ -174,6 +174,7 @@ compat: setup ## Check compatibility with each release, including a live upgrade
 	    old=$$(ops/setup/released.sh $$commit); \
 	    "$(CARGO_TARGET_DIR)/debug/platbook" chaos upgrade --from "$$old" --seed $(SEED); \
 	done
+	@old=$$(ops/setup/released.sh a201da72); PLATBOOK_RELEASED=$$old $(TEST) --test cli -- production::
 
 ##@ Packages and documentation
 
