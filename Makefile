@@ -196,10 +196,11 @@ reference: setup ## Regenerate the CLI and configuration references in docs/refe
 report: setup ## Build the architecture report as a PDF (DIST=...)
 	@ops/report/report.sh "$(DIST)/platbook.pdf"
 
-screenshots: setup ## Capture every console page in DIST, and update the README's screenshot
+screenshots: setup ## Capture every console page in DIST, and update the manual's screenshots from the demo
 	@$(BUILD) $(PACKED)
 	@SHOTS="$(abspath $(DIST))/screenshots" $(TEST) --test console browser::
-	@PLATBOOK_BIN="$(CARGO_TARGET_DIR)/debug/platbook" node sinks/console/tests/browser/readme.mjs
+	@SHOTS="$(abspath $(DIST))/screenshots" PLATBOOK_BIN="$(CARGO_TARGET_DIR)/debug/platbook" \
+	    node sinks/console/tests/browser/readme.mjs
 
 ##@ Deployment tests
 

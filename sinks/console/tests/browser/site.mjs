@@ -112,6 +112,15 @@ export async function startStore(ids) {
   await start("router", `router --nodes ${nodes}`);
 }
 
+/** Runs `platbook demo` until it serves, and returns the address of its web application. */
+export async function startDemo() {
+  const demo = launch("demo", `demo --data demo --listen ${await address("router")}`);
+  const printed = () => log("demo").match(/web application at (http:\/\/[^/]+)/)?.[1];
+  await until(() => demo.exitCode !== null || printed(), 15 * PATIENCE_MS);
+  assert.equal(demo.exitCode, null, log("demo"));
+  return printed();
+}
+
 /** @param {string} url */
 export async function json(url) {
   const response = await fetch(url);
