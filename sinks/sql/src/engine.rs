@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
+use datafusion::catalog::TableProvider;
+use datafusion::catalog::empty::EmptyTable;
 use datafusion::execution::context::SQLOptions;
 use datafusion::execution::memory_pool::FairSpillPool;
 use datafusion::execution::object_store::ObjectStoreUrl;
@@ -145,9 +147,18 @@ impl Engine {
         // Every session pins in this order, so no two can wait for each other.
         for (at, handle @ Handle { name, .. }) in self.tables.iter().enumerate() {
             if query.reads(name) || (at < 2 && query.mentions(listings_at::NAME)) {
-                // The derived tables are created by the first round of maintenance.
-                let Some(pinned) = handle.pin().await? else { continue };
-                session.pins.insert(name, Arc::new(pinned));
+                match handle.pin().await? {
+                    Some(pinned) => drop(session.pins.insert(name, Arc::new(pinned))),
+                    // The derived tables are created by the first round of maintenance. Until
+                    // then, the view of the sales is empty, and the warning above says why.
+                    None if query.mentions(SALES) && SALES_SQL.contains(name) => {
+                        let files = Files::new(&self.url, Weak::new(), columns(name).into_iter());
+                        let empty = EmptyTable::new(files.schema());
+                        session.context.register_table(*name, Arc::new(empty))?;
+                        continue;
+                    }
+                    None => continue,
+                }
             }
             let files = Files::new(&self.url, session.table(name), columns(name).into_iter());
             session.context.register_table(*name, Arc::new(files))?;

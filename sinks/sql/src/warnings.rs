@@ -42,18 +42,23 @@ pub(crate) fn about(plan: &LogicalPlan) -> BTreeSet<String> {
     found
 }
 
-fn pitfall(expression: &Expr, schema: &DFSchema) -> Option<String> {
+/// Returns the warning about a division, if it drops a fraction.
+pub(crate) fn division(left: &Expr, right: &Expr, schema: &DFSchema) -> Option<String> {
     let is_integer = |side: &Expr| side.get_type(schema).is_ok_and(|kind| kind.is_integer());
+    // A constant divisor usually forms buckets on purpose.
+    (right.any_column_refs() && is_integer(left) && is_integer(right)).then(|| {
+        format!(
+            "the division by {} is an integer division, which drops the fraction; \
+             write `1.0 * a / b` to keep it",
+            right.human_display()
+        )
+    })
+}
+
+fn pitfall(expression: &Expr, schema: &DFSchema) -> Option<String> {
     match expression {
-        // A constant divisor usually forms buckets on purpose.
-        Expr::BinaryExpr(BinaryExpr { left, op: Operator::Divide, right })
-            if right.any_column_refs() && is_integer(left) && is_integer(right) =>
-        {
-            Some(format!(
-                "the division by {} is an integer division, which drops the fraction; \
-                 write `1.0 * a / b` to keep it",
-                right.human_display()
-            ))
+        Expr::BinaryExpr(BinaryExpr { left, op: Operator::Divide, right }) => {
+            division(left, right, schema)
         }
         Expr::Cast(_) if expression.get_type(schema).ok()? == DataType::Float32 => {
             Some("FLOAT and REAL keep only seven digits; cast to DOUBLE PRECISION".to_string())

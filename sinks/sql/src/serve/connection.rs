@@ -1,18 +1,14 @@
 //! The simple and the extended query protocol of one session. Results are streamed.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::time::Duration;
 
-use datafusion::arrow::datatypes::Schema;
-use datafusion::execution::SendableRecordBatchStream;
-use datafusion::logical_expr::LogicalPlan;
 use datafusion::prelude::DataFrame;
-use datafusion::sql::parser::Statement as Parsed;
 use datafusion::sql::sqlparser::tokenizer::Token;
-use futures_util::{SinkExt, TryStreamExt};
+use futures_util::SinkExt;
 use pgwire::api::results::{FieldFormat, FieldInfo, Tag};
 use pgwire::api::{ConnectionHandle, Type};
-use pgwire::messages::data::{DataRow, NoData, ParameterDescription, RowDescription};
+use pgwire::messages::data::{NoData, ParameterDescription, RowDescription};
 use pgwire::messages::extendedquery::{
     Bind, BindComplete, CloseComplete, Parse, ParseComplete, PortalSuspended,
     TARGET_TYPE_BYTE_PORTAL,
@@ -21,15 +17,18 @@ use pgwire::messages::response::{EmptyQueryResponse, ReadyForQuery, TransactionS
 use pgwire::messages::{PgWireBackendMessage as Out, PgWireFrontendMessage as In};
 use tokio::time::{sleep, timeout};
 
+use super::cursor::{Declaration, Fetch};
+use super::dialect::{self, Planned};
+use super::portal::{Portal, Rows, fields};
 use super::startup::{Credentials, STEP_TIMEOUT, Socket, receive};
-use super::statement::{self, Statement};
-use super::{Failure, Server, catalog, code, types};
+use super::statement::{self, Form, Statement};
+use super::{Failure, Server, catalog, code, copy, types};
 use crate::engine::{Session, read_only};
 use crate::query::{NOW, Query};
-use crate::warnings;
 
 /// How long a session may be idle. With an unfinished result, the query timeout applies instead.
 const IDLE_MAX: Duration = Duration::from_secs(12 * 60 * 60);
+/// The number of open cursors and unfinished results.
 const PORTALS_MAX: usize = 8;
 /// The memory for a session's prepared statements, and the least that each one counts.
 const PREPARED_BYTES_MAX: usize = 32 << 20;
@@ -44,14 +43,6 @@ struct Prepared {
     bytes: usize,
 }
 
-/// A statement that is ready to return its result.
-struct Portal {
-    statement: Statement,
-    fields: Vec<FieldInfo>,
-    stream: Option<SendableRecordBatchStream>,
-    rows: VecDeque<DataRow>,
-}
-
 pub(super) struct Connection<'a> {
     server: &'a Server,
     socket: &'a mut Socket,
@@ -59,33 +50,24 @@ pub(super) struct Connection<'a> {
     prepared: HashMap<Option<String>, Prepared>,
     portals: HashMap<Option<String>, Portal>,
     is_in_transaction: bool,
+    /// `statement_timeout` for the session and for the current transaction. Zero is no limit.
+    timeout: Duration,
+    local_timeout: Option<Duration>,
 }
 
 fn unknown() -> Failure {
     Failure::new(code::PROTOCOL, "the prepared statement or portal does not exist")
 }
 
-fn fields(schema: &Schema, promised: &[Type], formats: &[i16]) -> Vec<FieldInfo> {
-    let fields = schema.fields().iter().enumerate().map(|(at, field)| {
-        let kind = promised.get(at).cloned().unwrap_or_else(|| types::of(field.data_type()));
-        FieldInfo::new(
-            field.name().replace('\0', " "),
-            None,
-            None,
-            kind,
-            types::format(formats, at),
-        )
-    });
-    fields.collect()
+fn no_cursor(name: &str) -> Failure {
+    Failure::new(code::NO_CURSOR, format!("cursor {name:?} does not exist"))
 }
 
 fn description(statement: &Statement, fields: &[FieldInfo]) -> Out {
-    match statement {
-        Statement::Query(_) => {
-            Out::RowDescription(RowDescription::new(fields.iter().map(Into::into).collect()))
-        }
-        _ => Out::NoData(NoData::new()),
+    if !statement.returns_rows() {
+        return Out::NoData(NoData::new());
     }
+    Out::RowDescription(RowDescription::new(fields.iter().map(Into::into).collect()))
 }
 
 impl<'a> Connection<'a> {
@@ -101,6 +83,8 @@ impl<'a> Connection<'a> {
             prepared: HashMap::new(),
             portals: HashMap::new(),
             is_in_transaction: false,
+            timeout: Duration::ZERO,
+            local_timeout: None,
         }
     }
 
@@ -110,7 +94,7 @@ impl<'a> Connection<'a> {
         // After an error, the protocol discards the messages up to the next `Sync`.
         let mut has_failed = false;
         loop {
-            let is_reading = self.portals.values().any(|portal| portal.stream.is_some());
+            let is_reading = self.portals.values().any(|portal| portal.rows.is_open());
             let idle = if is_reading { *limit } else { IDLE_MAX };
             let closed = |reason| Err(Failure::new(code::CLOSED, reason));
             let message = tokio::select! {
@@ -124,10 +108,12 @@ impl<'a> Connection<'a> {
             }
             if !has_failed {
                 let cancelled = cancel.start_query().await;
+                let own = self.local_timeout.unwrap_or(self.timeout);
+                let limit = if own.is_zero() { *limit } else { own.min(*limit) };
                 let result = tokio::select! {
                     result = self.handle(message) => result,
                     _ = cancelled => Err(Failure::new(code::CANCELLED, "the query was cancelled")),
-                    () = sleep(*limit) => Err(Failure::new(code::CANCELLED, "the query timed out")),
+                    () = sleep(limit) => Err(Failure::new(code::CANCELLED, "the query timed out")),
                 };
                 if let Err(failure) = result {
                     has_failed = true;
@@ -136,7 +122,7 @@ impl<'a> Connection<'a> {
             }
             if is_last {
                 if std::mem::take(&mut has_failed) || !self.is_in_transaction {
-                    self.portals.clear();
+                    self.end_transaction();
                 }
                 let status = if self.is_in_transaction {
                     TransactionStatus::Transaction
@@ -146,6 +132,17 @@ impl<'a> Connection<'a> {
                 self.send(Out::ReadyForQuery(ReadyForQuery::new(status))).await?;
             }
         }
+    }
+
+    /// Drops what lasts only as long as a transaction.
+    fn end_transaction(&mut self) {
+        self.local_timeout = None;
+        self.portals.retain(|_, portal| {
+            let Statement::Query(_, Form::Cursor(declaration)) = &portal.statement else {
+                return false;
+            };
+            portal.is_cursor && declaration.is_held
+        });
     }
 
     async fn send(&mut self, message: Out) -> Result<(), Failure> {
@@ -159,13 +156,13 @@ impl<'a> Connection<'a> {
             In::Bind(bind) => self.bind(bind).await?,
             In::Describe(what) if what.target_type == TARGET_TYPE_BYTE_PORTAL => {
                 let portal = self.portals.get(&what.name).ok_or_else(unknown)?;
-                description(&portal.statement, &portal.fields)
+                portal.description()
             }
             In::Describe(what) => self.describe(what.name).await?,
             In::Execute(execute) => {
                 let mut portal = self.portals.remove(&execute.name).ok_or_else(unknown)?;
                 let rows_max = usize::try_from(execute.max_rows).ok().filter(|rows| *rows > 0);
-                let reply = self.execute(&mut portal, rows_max).await?;
+                let reply = self.execute(&mut portal, rows_max.unwrap_or(usize::MAX)).await?;
                 self.portals.insert(execute.name, portal);
                 reply
             }
@@ -186,10 +183,10 @@ impl<'a> Connection<'a> {
     async fn query(&mut self, sql: &str) -> Result<(), Failure> {
         for statement in statement::split(sql)? {
             let mut portal = self.open(statement, &[], &[]).await?;
-            if portal.stream.is_some() {
-                self.socket.feed(description(&portal.statement, &portal.fields)).await?;
+            if portal.statement.returns_rows() {
+                self.socket.feed(portal.description()).await?;
             }
-            let end = self.execute(&mut portal, None).await?;
+            let end = self.execute(&mut portal, usize::MAX).await?;
             self.socket.feed(end).await?;
         }
         Ok(())
@@ -219,38 +216,35 @@ impl<'a> Connection<'a> {
         Ok(Out::ParseComplete(ParseComplete::new()))
     }
 
+    /// Plans a statement without values, with the types of its parameters that are known.
+    async fn plan_prepared(&mut self, prepared: &Prepared) -> Result<Planned, Failure> {
+        let mut values = Vec::new();
+        for (at, kind) in (1..).zip(&prepared.parameters) {
+            values.push(types::typed(kind, Token::Placeholder(format!("${at}")))?);
+        }
+        Ok(self.plan(&prepared.statement.bind(&values)?).await?.1)
+    }
+
     /// Infers the types of a statement's parameters and columns before it has any values.
     async fn infer(&mut self, prepared: &mut Prepared) -> Result<Vec<FieldInfo>, Failure> {
-        let mut found = Vec::new();
-        if matches!(prepared.statement, Statement::Query(_)) {
-            let mut values = Vec::new();
-            for (at, kind) in (1..).zip(&prepared.parameters) {
-                let typed = types::literal(kind, FieldFormat::Text, None)?;
-                values.push(if typed.len() > 1 {
-                    typed
-                } else {
-                    vec![Token::Placeholder(format!("${at}"))]
-                });
-            }
-            let (session, plan) = self.plan(&prepared.statement.bind(&values)?).await?;
-            let state = session.context.state();
-            drop(session);
-            let inferred = plan.get_parameter_types()?;
-            for (at, kind) in
-                (1..).zip(&mut prepared.parameters).filter(|(_, kind)| **kind == Type::UNKNOWN)
-            {
-                *kind = inferred
-                    .get(&format!("${at}"))
-                    .and_then(Option::as_ref)
-                    .map_or(Type::TEXT, types::of);
-            }
-            // Coercion can widen a column, as in a union of integers and fractions.
-            let coerced =
-                state.analyzer().execute_and_check(plan.clone(), state.config_options(), |_, _| {});
-            let plan = coerced.unwrap_or(plan);
-            found = fields(plan.schema().as_arrow(), &[], &[]);
-            prepared.columns = found.iter().map(|field| field.datatype().clone()).collect();
+        match &prepared.statement {
+            Statement::Query(..) => {}
+            Statement::Fetch(fetch) => return self.cursor_fields(fetch, &[]),
+            _ => return Ok(Vec::new()),
         }
+        let mut planned = self.plan_prepared(prepared).await?;
+        if prepared.parameters.contains(&Type::UNKNOWN) {
+            let inferred = planned.parameters();
+            for (at, kind) in (1..).zip(&mut prepared.parameters) {
+                if *kind == Type::UNKNOWN {
+                    *kind = inferred.get(&format!("${at}")).map_or(Type::TEXT, types::of);
+                }
+            }
+            // The types of the columns can depend on those of the parameters.
+            planned = self.plan_prepared(prepared).await?;
+        }
+        let found = fields(planned.coerced().schema().as_arrow(), &[], &[]);
+        prepared.columns = found.iter().map(|field| field.datatype().clone()).collect();
         Ok(found)
     }
 
@@ -266,35 +260,56 @@ impl<'a> Connection<'a> {
 
     async fn bind(&mut self, bind: Bind) -> Result<Out, Failure> {
         let mut prepared = self.prepared.get(&bind.statement_name).ok_or_else(unknown)?.clone();
-        // JDBC does not state the type of a date, and the same value must stay intact as text.
-        if bind.parameters.iter().flatten().any(|value| types::is_zoned_date(value)) {
+        // A binary value cannot be read without its type. Text takes the type of its context.
+        let is_binary = |at| types::format(&bind.parameter_format_codes, at) == FieldFormat::Binary;
+        let mut kinds = prepared.parameters.iter().zip(&bind.parameters).enumerate();
+        if kinds
+            .any(|(at, (kind, value))| *kind == Type::UNKNOWN && value.is_some() && is_binary(at))
+        {
             self.infer(&mut prepared).await?;
         }
         if bind.parameters.len() != prepared.parameters.len() {
             return Err(Failure::new(code::PROTOCOL, "wrong number of parameters"));
         }
         self.portals.retain(|name, portal| *name != bind.portal_name && !portal.is_finished());
-        if self.portals.len() >= PORTALS_MAX {
+        // A session at its limit must still be able to read and close its cursors.
+        let room = if matches!(prepared.statement, Statement::Query(..)) { 0 } else { 1 };
+        if self.portals.len() >= PORTALS_MAX + room {
             return Err(Failure::new(code::LIMIT, "this session has too many open results"));
         }
-        let mut values = Vec::new();
-        for (at, (kind, value)) in prepared.parameters.iter().zip(&bind.parameters).enumerate() {
-            values.push(types::literal(
-                kind,
-                types::format(&bind.parameter_format_codes, at),
-                value.as_deref(),
-            )?);
+        let mut portal = self.open_prepared(&prepared, &bind).await;
+        // Not every context converts text, as with an argument of `left`.
+        if matches!(portal, Err(Failure(code::INVALID, _)))
+            && prepared.parameters.contains(&Type::UNKNOWN)
+            && self.infer(&mut prepared).await.is_ok()
+        {
+            portal = self.open_prepared(&prepared, &bind).await;
         }
-        let statement = prepared.statement.bind(&values)?;
-        let portal =
-            self.open(statement, &prepared.columns, &bind.result_column_format_codes).await?;
-        self.portals.insert(bind.portal_name, portal);
+        self.portals.insert(bind.portal_name, portal?);
         Ok(Out::BindComplete(BindComplete::new()))
     }
 
-    async fn plan(&mut self, statement: &Statement) -> Result<(Session, LogicalPlan), Failure> {
+    async fn open_prepared(&mut self, prepared: &Prepared, bind: &Bind) -> Result<Portal, Failure> {
+        let mut values = Vec::new();
+        for (at, (kind, value)) in prepared.parameters.iter().zip(&bind.parameters).enumerate() {
+            let format = types::format(&bind.parameter_format_codes, at);
+            values.push(types::literal(kind, format, value.as_deref())?);
+        }
+        let statement = prepared.statement.bind(&values)?;
+        self.open(statement, &prepared.columns, &bind.result_column_format_codes).await
+    }
+
+    async fn notify(&mut self, warnings: Vec<String>) -> Result<(), Failure> {
+        for warning in warnings {
+            let notice = Failure(code::WARNING, warning).info("WARNING");
+            self.socket.feed(Out::NoticeResponse(notice.into())).await?;
+        }
+        Ok(())
+    }
+
+    async fn plan(&mut self, statement: &Statement) -> Result<(Session, Planned), Failure> {
         self.credentials.check(self.server).await?;
-        let parsed = Parsed::Statement(Box::new(statement::parse(statement.tokens())?));
+        let parsed = statement::parse(statement.tokens())?;
         let names = statement.tokens().iter().filter(|token| matches!(token, Token::Word(_)));
         // The session needs only the names. Any time gives `listings_at` the same columns.
         let query = Query {
@@ -303,13 +318,34 @@ impl<'a> Connection<'a> {
         };
         let session = self.server.engine.session(&query).await?;
         catalog::register(&session.context, &query).await?;
-        let plan = session.context.state().statement_to_plan(parsed).await.map_err(|error| {
-            let Failure(code, message) = error.into();
-            let hint = "; pg_catalog is incomplete here, so use SHOW TABLES or DESCRIBE";
-            Failure(code, message + if query.mentions("pg_") { hint } else { "" })
+        let planned = match statement {
+            Statement::Query(_, Form::Predefined) => {
+                dialect::plan_verbatim(session.context.state(), parsed).await
+            }
+            _ => dialect::plan(session.context.state(), parsed).await,
+        };
+        let planned = planned.map_err(|Failure(code, mut message)| {
+            if query.mentions("pg_") {
+                message += "; pg_catalog is incomplete here, so use SHOW TABLES or DESCRIBE";
+            }
+            // A warning can explain why a table is missing.
+            for warning in &session.warnings {
+                message += &format!("; {warning}");
+            }
+            Failure(code, message)
         })?;
-        read_only().with_allow_statements(false).verify_plan(&plan)?;
-        Ok((session, plan))
+        read_only().with_allow_statements(false).verify_plan(&planned.plan)?;
+        Ok((session, planned))
+    }
+
+    fn cursor_fields(&self, fetch: &Fetch, formats: &[i16]) -> Result<Vec<FieldInfo>, Failure> {
+        let cursor = self.portals.get(&Some(fetch.name.clone()));
+        let fields = cursor.ok_or_else(|| no_cursor(&fetch.name))?.fields.iter().enumerate();
+        let fields = fields.map(|(at, field)| {
+            let format = types::format(formats, at);
+            FieldInfo::new(field.name().to_string(), None, None, field.datatype().clone(), format)
+        });
+        Ok(fields.collect())
     }
 
     async fn open(
@@ -318,74 +354,148 @@ impl<'a> Connection<'a> {
         columns: &[Type],
         formats: &[i16],
     ) -> Result<Portal, Failure> {
-        if !matches!(statement, Statement::Query(_)) {
-            return Ok(Portal {
-                statement,
-                fields: Vec::new(),
-                stream: None,
-                rows: VecDeque::new(),
-            });
-        }
+        let formats = match &statement {
+            Statement::Query(_, Form::Copy(options)) => {
+                vec![(options.format == copy::Format::Binary).into()]
+            }
+            Statement::Query(..) => formats.to_vec(),
+            other => {
+                let fields = match other {
+                    Statement::Fetch(fetch) => self.cursor_fields(fetch, formats)?,
+                    _ => Vec::new(),
+                };
+                return Ok(Portal { statement, fields, rows: Rows::default(), is_cursor: false });
+            }
+        };
         if statement.parameters() > 0 {
             return Err(Failure::new(code::INVALID, "a parameter has no value"));
         }
-        let (mut session, plan) = self.plan(&statement).await?;
-        let mut notices = std::mem::take(&mut session.warnings);
-        notices.extend(warnings::about(&plan));
-        let stream = DataFrame::new(session.context.state(), plan).execute_stream().await?;
+        let (mut session, planned) = self.plan(&statement).await?;
+        let mut warnings = std::mem::take(&mut session.warnings);
+        warnings.extend(planned.warnings().iter().cloned());
+        let stream = DataFrame::new(planned.state, planned.plan).execute_stream().await?;
         // A client that does not read must not keep the tables pinned.
         drop(session);
-        for notice in notices {
-            self.socket
-                .feed(Out::NoticeResponse(Failure(code::WARNING, notice).info("WARNING").into()))
-                .await?;
-        }
-        let fields = fields(&stream.schema(), columns, formats);
-        Ok(Portal { statement, fields, stream: Some(stream), rows: VecDeque::new() })
+        self.notify(warnings).await?;
+        let fields = fields(&stream.schema(), columns, &formats);
+        Ok(Portal { statement, fields, rows: Rows::new(stream), is_cursor: false })
     }
 
     /// Sends up to `rows_max` rows, and returns the message that follows them.
-    async fn execute(
-        &mut self,
-        portal: &mut Portal,
-        rows_max: Option<usize>,
-    ) -> Result<Out, Failure> {
-        let done = |tag: Tag| Ok(Out::CommandComplete(tag.into()));
-        match &portal.statement {
+    async fn execute(&mut self, portal: &mut Portal, rows_max: usize) -> Result<Out, Failure> {
+        let suspended = Ok(Out::PortalSuspended(PortalSuspended::new()));
+        let Portal { statement, fields, rows, is_cursor } = portal;
+        let tag = match statement {
             Statement::Empty => return Ok(Out::EmptyQueryResponse(EmptyQueryResponse::new())),
+            Statement::Query(_, Form::Copy(options)) => {
+                Tag::new("COPY").with_rows(rows.copy(self.socket, fields, options).await?)
+            }
+            Statement::Query(_, Form::Cursor(declaration)) if !*is_cursor => {
+                self.declare(declaration.clone(), fields.clone(), std::mem::take(rows))?;
+                Tag::new("DECLARE CURSOR")
+            }
+            Statement::Query(..) => match rows.send(self.socket, Some(fields), rows_max).await? {
+                sent if sent == rows_max => return suspended,
+                sent => Tag::new("SELECT").with_rows(sent),
+            },
+            Statement::Fetch(fetch) => {
+                self.credentials.check(self.server).await?;
+                // A cursor that fails has lost rows, and so is not put back.
+                let name = Some(fetch.name.clone());
+                let mut cursor =
+                    self.portals.remove(&name).ok_or_else(|| no_cursor(&fetch.name))?;
+                let fields = (!fetch.is_move).then_some(&fields[..]);
+                let sent =
+                    cursor.rows.send(self.socket, fields, rows_max.min(fetch.rows_max)).await?;
+                self.portals.insert(name, cursor);
+                fetch.rows_max -= sent;
+                if sent == rows_max {
+                    return suspended;
+                }
+                Tag::new(if fetch.is_move { "MOVE" } else { "FETCH" }).with_rows(sent)
+            }
+            command => Tag::new(self.command(command)?),
+        };
+        Ok(Out::CommandComplete(tag.into()))
+    }
+
+    fn declare(
+        &mut self,
+        declaration: Declaration,
+        fields: Vec<FieldInfo>,
+        rows: Rows,
+    ) -> Result<(), Failure> {
+        let name = Some(declaration.name.clone());
+        if !self.is_in_transaction && !declaration.is_held {
+            return Err(Failure::new(
+                code::NO_TRANSACTION,
+                "a cursor needs a transaction or WITH HOLD",
+            ));
+        }
+        if self.portals.contains_key(&name) {
+            let message = format!("cursor {:?} already exists", declaration.name);
+            return Err(Failure::new(code::DUPLICATE_CURSOR, message));
+        }
+        self.portals.retain(|_, portal| !portal.is_finished());
+        if self.portals.len() >= PORTALS_MAX {
+            return Err(Failure::new(code::LIMIT, "this session has too many open results"));
+        }
+        let statement = Statement::Query(Vec::new(), Form::Cursor(declaration));
+        self.portals.insert(name, Portal { statement, fields, rows, is_cursor: true });
+        Ok(())
+    }
+
+    /// Runs a statement that changes only the session, and returns its tag.
+    fn command(&mut self, statement: &Statement) -> Result<&'static str, Failure> {
+        Ok(match statement {
             Statement::Command(tag, is_open) => {
                 self.is_in_transaction = is_open.unwrap_or(self.is_in_transaction);
-                return done(Tag::new(tag));
+                if *is_open == Some(false) {
+                    self.end_transaction();
+                }
+                tag
             }
             Statement::Deallocate(name) => {
                 self.prepared.retain(|other, _| name.is_some() && other != name);
-                return done(Tag::new(if name.is_some() {
-                    "DEALLOCATE"
-                } else {
-                    "DEALLOCATE ALL"
-                }));
+                if name.is_some() { "DEALLOCATE" } else { "DEALLOCATE ALL" }
             }
-            Statement::Query(_) => {}
-        }
-        let mut sent = 0;
-        while let Some(stream) = &mut portal.stream {
-            if Some(sent) == rows_max {
-                return Ok(Out::PortalSuspended(PortalSuspended::new()));
-            } else if let Some(row) = portal.rows.pop_front() {
-                self.socket.feed(Out::DataRow(row)).await?;
-                sent += 1;
-            } else if let Some(batch) = stream.try_next().await? {
-                portal.rows = types::encode(&batch, &portal.fields)?.into();
-            } else {
-                portal.stream = None;
+            Statement::Discard => {
+                self.prepared.clear();
+                self.portals.clear();
+                self.timeout = Duration::ZERO;
+                "DISCARD ALL"
             }
-        }
-        done(Tag::new("SELECT").with_rows(sent))
+            Statement::Timeout(change) => {
+                self.local_timeout = change.is_local.then_some(change.limit);
+                if !change.is_local {
+                    self.timeout = change.limit;
+                }
+                change.tag
+            }
+            Statement::Close(None) => {
+                self.portals.clear();
+                "CLOSE CURSOR ALL"
+            }
+            Statement::Close(Some(name)) => {
+                self.portals.remove(&Some(name.clone())).ok_or_else(|| no_cursor(name))?;
+                "CLOSE CURSOR"
+            }
+            Statement::Empty | Statement::Query(..) | Statement::Fetch(_) => {
+                return Err(Failure::new(code::PROTOCOL, "this statement is not a command"));
+            }
+        })
     }
 }
 
 impl Portal {
     fn is_finished(&self) -> bool {
-        matches!(self.statement, Statement::Query(_)) && self.stream.is_none()
+        matches!(self.statement, Statement::Query(..)) && !self.is_cursor && !self.rows.is_open()
+    }
+
+    fn description(&self) -> Out {
+        if self.is_cursor {
+            return description(&Statement::Query(Vec::new(), Form::Rows), &self.fields);
+        }
+        description(&self.statement, &self.fields)
     }
 }

@@ -2,14 +2,20 @@
 //!
 //! `pgwire` encodes the messages. Its connection loop would buffer whole results and accept
 //! messages of a gigabyte, so [`startup`] and [`connection`] drive it with Platbook's limits and
-//! access rules.
+//! access rules. The [`dialect`] gives queries PostgreSQL's semantics.
 
 mod absent;
 mod catalog;
 mod connection;
+mod copy;
+mod cursor;
+mod dialect;
+mod portal;
 mod startup;
 mod statement;
+mod system;
 mod types;
+mod values;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -138,10 +144,13 @@ mod code {
     pub(super) const PROTOCOL: &str = "08P01";
     pub(super) const UNSUPPORTED: &str = "0A000";
     pub(super) const DATA: &str = "22000";
+    pub(super) const NO_TRANSACTION: &str = "25P01";
     pub(super) const READ_ONLY: &str = "25006";
     pub(super) const CREDENTIALS: &str = "28000";
+    pub(super) const NO_CURSOR: &str = "34000";
     pub(super) const INVALID: &str = "42000";
     pub(super) const SYNTAX: &str = "42601";
+    pub(super) const DUPLICATE_CURSOR: &str = "42P03";
     pub(super) const MEMORY: &str = "53200";
     pub(super) const CONNECTIONS: &str = "53300";
     pub(super) const LIMIT: &str = "54000";
@@ -152,7 +161,7 @@ mod code {
 
 /// An error with its SQLSTATE code.
 #[derive(Debug)]
-struct Failure(&'static str, String);
+pub(crate) struct Failure(&'static str, String);
 
 impl Failure {
     fn new(code: &'static str, message: impl ToString) -> Failure {

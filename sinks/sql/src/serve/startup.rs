@@ -22,8 +22,8 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_util::codec::Framed;
 
-use super::catalog::VERSION;
 use super::connection::Connection;
+use super::system::VERSION;
 use super::{Failure, Server, code};
 
 const MESSAGE_BYTES_MAX: u64 = 1 << 20;

@@ -1,12 +1,15 @@
 //! Splits a client's text into statements, and separates queries from the commands with which
 //! drivers set up a session. This module performs no I/O.
 
+use std::time::Duration;
+
 use datafusion::sql::sqlparser::ast;
-use datafusion::sql::sqlparser::dialect::GenericDialect;
+use datafusion::sql::sqlparser::dialect::{Dialect, GenericDialect, PostgreSqlDialect};
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
 
-use super::{Failure, absent, catalog, code};
+use super::cursor::{self, Declaration, Fetch};
+use super::{Failure, catalog, code, copy, system};
 use crate::query::Query;
 
 /// The number of names and operators in a statement, which bounds the planner's recursion.
@@ -15,7 +18,8 @@ const TERMS_MAX: usize = 2_000;
 const BOUND_BYTES_MAX: usize = 4 << 20;
 /// Settings that cannot change a result, and are therefore accepted without effect.
 const HARMLESS: &str = "application_name extra_float_digits search_path client_min_messages \
-    characteristics transaction default_transaction_read_only default_transaction_isolation jit";
+    characteristics transaction default_transaction_read_only default_transaction_isolation jit \
+    lock_timeout idle_in_transaction_session_timeout";
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Statement {
@@ -24,12 +28,46 @@ pub(super) enum Statement {
     Command(&'static str, Option<bool>),
     /// Drops one prepared statement, or all.
     Deallocate(Option<String>),
-    Query(Vec<Token>),
+    /// Returns the session to its initial state.
+    Discard,
+    Timeout(Timeout),
+    Query(Vec<Token>, Form),
+    Fetch(Fetch),
+    /// Closes one cursor, or all.
+    Close(Option<String>),
+}
+
+/// How a query was stated, which decides where its rows go.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Form {
+    Rows,
+    /// A query such as `@trends`, which has the same result as in `platbook sql`.
+    Predefined,
+    Copy(copy::Options),
+    Cursor(Declaration),
+}
+
+/// A change of `statement_timeout`.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Timeout {
+    pub(super) tag: &'static str,
+    /// Zero selects the server's limit, which no session can exceed.
+    pub(super) limit: Duration,
+    /// Whether the change ends with the transaction.
+    pub(super) is_local: bool,
+}
+
+pub(super) fn is_word(token: &Token, name: &str) -> bool {
+    matches!(token, Token::Word(word) if word.value.eq_ignore_ascii_case(name))
 }
 
 pub(super) fn tokenize(sql: &str) -> Result<Vec<Token>, Failure> {
     let tokens = Tokenizer::new(&GenericDialect, sql).tokenize();
     let mut tokens = tokens.map_err(|error| Failure::new(code::SYNTAX, error))?;
+    // The parser would read `1_000` as the number 1 with an alias.
+    if tokens.windows(2).any(|pair| matches!(pair, [Token::Number(..), Token::Word(_)])) {
+        return Err(Failure::new(code::SYNTAX, "trailing junk after a numeric constant"));
+    }
     tokens.retain(|token| !matches!(token, Token::Whitespace(_)));
     Ok(tokens)
 }
@@ -58,7 +96,7 @@ fn predefined(sql: &str) -> Result<Statement, Failure> {
     let Query { sql, values } = query.map_err(|error| Failure::new(code::INVALID, error))?;
     let values: Vec<_> =
         values.into_iter().map(|text| vec![Token::SingleQuotedString(text)]).collect();
-    Statement::Query(tokenize(&sql)?).bind(&values)
+    Statement::Query(tokenize(&sql)?, Form::Predefined).bind(&values)
 }
 
 fn classify(tokens: &[Token]) -> Result<Statement, Failure> {
@@ -72,42 +110,77 @@ fn classify(tokens: &[Token]) -> Result<Statement, Failure> {
         ["rollback" | "abort", ..] => Statement::Command("ROLLBACK", Some(words.contains(&"to"))),
         ["savepoint", ..] => Statement::Command("SAVEPOINT", None),
         ["release", ..] => Statement::Command("RELEASE", None),
+        ["reset", "all" | "statement_timeout"] => {
+            Statement::Timeout(Timeout { tag: "RESET", limit: Duration::ZERO, is_local: false })
+        }
         ["reset", ..] => Statement::Command("RESET", None),
-        ["close", "all"] => Statement::Command("CLOSE CURSOR ALL", None),
+        ["close", "all"] => Statement::Close(None),
+        ["close", _] => Statement::Close(Some(cursor::name(&tokens[1]).unwrap_or_default())),
+        [verb @ ("fetch" | "move"), ..] => {
+            Statement::Fetch(cursor::fetch(&tokens[1..], verb == "move")?)
+        }
+        ["declare", ..] => {
+            let (rows, declaration) = cursor::declare(&tokens[1..])?;
+            query(rows, Form::Cursor(declaration))?
+        }
+        ["copy", ..] => {
+            let (rows, options) = copy::parse(&tokens[1..])?;
+            query(rows, Form::Copy(options))?
+        }
+        ["discard", "all"] => Statement::Discard,
         ["unlisten", ..] => Statement::Command("UNLISTEN", None),
-        ["deallocate" | "discard", .., "all"] => Statement::Deallocate(None),
+        ["deallocate", .., "all"] => Statement::Deallocate(None),
         ["deallocate", ..] => Statement::Deallocate(tokens.last().map(word)),
-        ["set", "session" | "local", ..] => set(&words[2..])?,
-        ["set", ..] => set(&words[1..])?,
-        ["show", ..] if catalog::setting(&words[1..].join("_")).is_some() => {
+        ["set", scope @ ("session" | "local"), ..] => set(&words[2..], scope == "local")?,
+        ["set", ..] => set(&words[1..], false)?,
+        ["show", ..] if system::setting(&words[1..].join("_")).is_some() => {
             let name = words[1..].join("_");
-            Statement::Query(tokenize(&format!("SELECT current_setting('{name}') AS {name}"))?)
+            query(tokenize(&format!("SELECT current_setting('{name}') AS {name}"))?, Form::Rows)?
         }
-        _ => {
-            let is_term = |token: &&Token| {
-                !matches!(
-                    token,
-                    Token::Comma
-                        | Token::Number(..)
-                        | Token::SingleQuotedString(_)
-                        | Token::Placeholder(_)
-                )
-            };
-            if tokens.iter().filter(is_term).count() > TERMS_MAX {
-                return Err(Failure::new(
-                    code::LIMIT,
-                    format!("a query can have at most {TERMS_MAX} names and operators"),
-                ));
-            }
-            Statement::Query(tokens.to_vec())
-        }
+        _ => query(tokens.to_vec(), Form::Rows)?,
     })
 }
 
-fn set(words: &[&str]) -> Result<Statement, Failure> {
+fn query(tokens: Vec<Token>, form: Form) -> Result<Statement, Failure> {
+    let is_term = |token: &&Token| {
+        !matches!(
+            token,
+            Token::Comma | Token::Number(..) | Token::SingleQuotedString(_) | Token::Placeholder(_)
+        )
+    };
+    if tokens.iter().filter(is_term).count() > TERMS_MAX {
+        let message = format!("a query can have at most {TERMS_MAX} names and operators");
+        return Err(Failure::new(code::LIMIT, message));
+    }
+    Ok(Statement::Query(tokens, form))
+}
+
+/// Reads a duration such as `500` or `30s`.
+fn duration(text: &str) -> Option<Duration> {
+    let text = if text == "default" { "0" } else { text };
+    let (count, unit) =
+        text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
+    let unit_ms = match unit.trim() {
+        "" | "ms" => 1,
+        "s" => 1_000,
+        "min" => 60_000,
+        "h" => 3_600_000,
+        _ => return None,
+    };
+    Some(Duration::from_millis(u64::from(count.parse::<u32>().ok()?) * unit_ms))
+}
+
+fn set(words: &[&str], is_local: bool) -> Result<Statement, Failure> {
     match words {
         [name, ..] if HARMLESS.split(' ').any(|harmless| harmless == *name) => {}
-        ["time" | "timezone", .., "utc" | "etc/utc" | "gmt" | "default"]
+        ["statement_timeout", _, value] => {
+            let invalid =
+                || Failure::new(code::DATA, "statement_timeout takes a value such as '30s'");
+            let limit = duration(value).ok_or_else(invalid)?;
+            return Ok(Statement::Timeout(Timeout { tag: "SET", limit, is_local }));
+        }
+        ["intervalstyle", _, "postgres"]
+        | ["time" | "timezone", .., "utc" | "etc/utc" | "gmt" | "default"]
         | ["client_encoding" | "names", .., "utf8" | "utf-8" | "unicode"]
         | ["standard_conforming_strings", .., "on"] => {}
         ["datestyle", _, style, ..] if style.starts_with("iso") => {}
@@ -128,7 +201,16 @@ fn parameter(token: &Token) -> Option<usize> {
 
 impl Statement {
     pub(super) fn tokens(&self) -> &[Token] {
-        if let Statement::Query(tokens) = self { tokens } else { &[] }
+        if let Statement::Query(tokens, _) = self { tokens } else { &[] }
+    }
+
+    /// Returns whether the statement answers with a description and rows.
+    pub(super) fn returns_rows(&self) -> bool {
+        matches!(
+            self,
+            Statement::Query(_, Form::Rows | Form::Predefined)
+                | Statement::Fetch(Fetch { is_move: false, .. })
+        )
     }
 
     pub(super) fn parameters(&self) -> usize {
@@ -137,7 +219,7 @@ impl Statement {
 
     /// Replaces the parameters with tokens. A value is one token, so it is never read as SQL.
     pub(super) fn bind(&self, values: &[Vec<Token>]) -> Result<Statement, Failure> {
-        let Statement::Query(tokens) = self else { return Ok(self.clone()) };
+        let Statement::Query(tokens, form) = self else { return Ok(self.clone()) };
         let mut bound = Vec::new();
         let mut bytes = 0;
         for token in tokens {
@@ -148,7 +230,7 @@ impl Statement {
             }
             bound.extend_from_slice(value.map_or(std::slice::from_ref(token), Vec::as_slice));
         }
-        Ok(Statement::Query(bound))
+        Ok(Statement::Query(bound, form.clone()))
     }
 }
 
@@ -160,19 +242,22 @@ pub(super) fn size(tokens: &[Token]) -> usize {
 /// Parses a query, and refuses every other kind of statement.
 pub(super) fn parse(tokens: &[Token]) -> Result<ast::Statement, Failure> {
     use ast::Statement::{Explain, ExplainTable, Query, ShowColumns, ShowFunctions, ShowTables};
-    let mut parser = Parser::new(&GenericDialect).with_tokens(tokens.to_vec());
-    let parsed =
-        parser.parse_statement().and_then(|found| parser.expect_token(&Token::EOF).map(|_| found));
+    let parse_as = |dialect: &dyn Dialect| {
+        let mut parser = Parser::new(dialect).with_tokens(tokens.to_vec());
+        parser.parse_statement().and_then(|found| parser.expect_token(&Token::EOF).map(|_| found))
+    };
+    let mut parsed = parse_as(&PostgreSqlDialect {});
+    // DataFusion's extensions, such as `* EXCLUDE`, need its dialect, in which `^` is no power.
+    if parsed.is_err() && !tokens.contains(&Token::Caret) {
+        parsed = parse_as(&GenericDialect).or(parsed);
+    }
     match parsed.map_err(|error| Failure::new(code::SYNTAX, error))? {
         found @ (Query(_)
         | Explain { .. }
         | ExplainTable { .. }
         | ShowTables { .. }
         | ShowColumns { .. }
-        | ShowFunctions { .. }) => match absent::replacement(&found) {
-            Some(sql) => parse(&tokenize(&sql)?),
-            None => Ok(found),
-        },
+        | ShowFunctions { .. }) => Ok(found),
         _ => Err(Failure::new(
             code::READ_ONLY,
             "this server is read-only, and runs only SELECT, EXPLAIN, DESCRIBE and SHOW",

@@ -1,47 +1,14 @@
-"""Checks `platbook sql serve` on the tables in ./warehouse: clients.py PLATBOOK"""
+"""Checks `platbook sql serve` on the tables in ./warehouse: sessions.py PLATBOOK"""
 
-import re
-import subprocess
-import sys
 import threading
-from contextlib import contextmanager
 from datetime import UTC, date, datetime
 from decimal import Decimal
 from pathlib import Path
 
 import psycopg
+from servers import fails, platbook, psql, server
 
-PLATBOOK = sys.argv[1]
 ENDLESS = "SELECT max(value % 7) FROM generate_series(1, 100000000000000)"
-
-
-def platbook(command):
-    return subprocess.check_output([PLATBOOK, *command.split()], text=True).strip()
-
-
-@contextmanager
-def server(flags):
-    command = f"sql serve --at warehouse --listen 127.0.0.1:0 {flags}".split()
-    with subprocess.Popen([PLATBOOK, *command], stderr=subprocess.PIPE, text=True) as process:
-        try:
-            line = next(line for line in process.stderr if "serving" in line)
-            yield "host=127.0.0.1 port=" + re.search(r"127.0.0.1:(\d+)", line)[1]
-        finally:
-            process.terminate()
-    assert process.returncode == 0
-
-
-def fails(text, action, *arguments):
-    try:
-        action(*arguments)
-    except psycopg.Error as error:
-        assert text in str(error), error
-    else:
-        raise AssertionError(f"{arguments} succeeded")
-
-
-def psql(address, command):
-    return subprocess.check_output(["psql", "-XAtw", address, "-c", command], text=True).strip()
 
 
 def values(db):
@@ -63,19 +30,26 @@ def values(db):
 def other_drivers(db):
     """Sends the forms that JDBC, SQLAlchemy and asyncpg use."""
     for number in "100000.5", "-0.00025", "0", "1E+20":
-        assert db.execute("SELECT %b", [Decimal(number)]).fetchone() == (float(number),)
+        assert db.execute("SELECT %b", [Decimal(number)]).fetchone() == (Decimal(number),)
     day = "2020-06-15 +09"
     assert db.execute("SELECT count(*) FROM listing_sales WHERE day = %s", [day]).fetchone() == (2,)
     assert db.execute("SELECT %s", [day]).fetchone() == (day,)
     for query, rows in [
         ("SELECT 123456789::float", [(123456789,)]),
         ("SELECT (pg_catalog.current_schemas(true))[1]", [("pg_catalog",)]),
-        ("SELECT relname FROM pg_class WHERE relkind = ANY (ARRAY['v', 'm'])", [("listing_sales",)]),
+        (
+            "SELECT relname FROM pg_class WHERE relkind = ANY (ARRAY['v', 'm'])",
+            [("listing_sales",)],
+        ),
         ("SELECT c.relname, i.indkey[0] AS k FROM pg_class c JOIN pg_index i ON true", []),
+        (
+            "SELECT relname FROM pg_class LEFT JOIN pg_index ON true ORDER BY 1 DESC LIMIT 1",
+            [("zip_days",)],
+        ),
         ("SELECT pg_advisory_unlock_all(); CLOSE ALL; UNLISTEN *; RESET ALL", [(None,)]),
     ]:
         assert db.execute(query).fetchall() == rows, query
-    fails("incomplete", db.execute, "SELECT relname FROM pg_class LEFT JOIN pg_index ON true")
+    fails("incomplete", db.execute, "SELECT relname FROM pg_class LEFT JOIN pg_locks ON true")
 
 
 def notices(db):
@@ -98,15 +72,22 @@ def limits(db):
         ("read-only", "DELETE FROM zip_days"),
         ("read-only", f"CREATE EXTERNAL TABLE t STORED AS PARQUET LOCATION '{outside}'"),
         ("read-only", f"COPY zip_days TO '{outside}'"),
+        ("read-only", "COPY zip_days FROM STDIN"),
+        ("read-only", "COPY (DELETE FROM zip_days) TO STDOUT"),
+        ("read-only", "DECLARE c CURSOR FOR DELETE FROM zip_days"),
         ("not supported", "SELECT 1 INTO t"),
         ("not supported", "EXPLAIN ANALYZE DELETE FROM zip_days"),
         ("not found", f"SELECT * FROM '{outside}'"),
         ("cannot be changed", "SET datafusion.runtime.memory_limit = '99G'"),
         ("cannot be changed", "SET TIME ZONE 'America/Chicago'"),
+        ("at most 64", "SELECT 1" + "::int" * 900),
         ("at most 2000", "SELECT 1" + "+1" * 50_000),
     ]:
         fails(text, db.execute, query)
     assert db.execute("SELECT 1" + "+1" * 400 + " AS n").fetchone() == (401,)
+    db.execute("SET statement_timeout = '100ms'")
+    fails("timed out", db.execute, ENDLESS)
+    db.execute("RESET statement_timeout")
     done = threading.Event()
 
     def cancel():
@@ -143,7 +124,7 @@ def credentials(address):
             assert db.pgconn.ssl_in_use and db.execute("SELECT 1").fetchone() == (1,)
 
 
-with server("") as address:
+with server() as address:
     assert psql(address, "@sale_to_list 98103;") == "2020-01|0.89|2\n2020-06|1.05|2"
     assert "public|zip_days|table" in psql(address, r"\dt")
     assert "home|Utf8" in psql(address, "DESCRIBE listing_sales")
@@ -153,11 +134,14 @@ with server("") as address:
 
 with server("--seconds 1 --connections-max 1") as address, psycopg.connect(address) as db:
     fails("too many sessions", psycopg.connect, address)
+    db.execute("SET statement_timeout = '1h'")
     fails("timed out", db.execute, ENDLESS)
 
 platbook("certs init ca")
 platbook("certs issue client sql --host 127.0.0.1 --ca ca --out server")
 platbook("certs issue client analyst --ca ca --out client")
-Path("access.toml").write_text('[issuers.platbook.subjects.local]\nallow = ["follow"]\nzips = ["98"]\n')
+Path("access.toml").write_text(
+    '[issuers.platbook.subjects.local]\nallow = ["follow"]\nzips = ["98"]\n'
+)
 with server("--tls server --auth --access access.toml") as address:
     credentials(address)
