@@ -1,11 +1,12 @@
 //! Parses the headers, paths and queries of requests.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::FromRequestParts;
 use http::request::Parts;
-use http::{HeaderMap, Uri};
+use http::{HeaderMap, HeaderName, Uri};
 pub(crate) use platbook_api::params::{
     Document, Segment, Segments, decode, listing_id, number, object as object_with, text, zip,
 };
@@ -17,6 +18,31 @@ use tokio::time::Instant;
 use super::problem::ApiError;
 use crate::app::App;
 use crate::config::Limits;
+
+/// Returns the lines of a header whose value is a list, joined by commas (RFC 9110, section 5.3).
+pub(crate) fn list<'a>(
+    headers: &'a HeaderMap,
+    name: &HeaderName,
+) -> Result<Option<Cow<'a, str>>, ApiError> {
+    let mut joined: Option<Cow<'a, str>> = None;
+    for line in headers.get_all(name) {
+        let not_text = |_| ApiError::new(Code::BadHeader, format!("{name} is not ASCII text"));
+        let line = line.to_str().map_err(not_text)?.trim();
+        joined = Some(match joined {
+            None => line.into(),
+            Some(earlier) => (earlier.into_owned() + "," + line).into(),
+        });
+    }
+    Ok(joined)
+}
+
+/// Returns the weight among the parameters of an item of `Accept` or `Accept-Encoding`, from 0 to
+/// 1. An invalid weight counts as 0.
+pub(crate) fn quality<'a>(mut parameters: impl Iterator<Item = &'a str>) -> f32 {
+    let weight = parameters.find_map(|p| p.strip_prefix("q=").or_else(|| p.strip_prefix("Q=")));
+    let weight = weight.map_or(Ok(1.0), str::parse::<f32>);
+    weight.ok().filter(|weight| weight.is_finite()).map_or(0.0, |weight| weight.clamp(0.0, 1.0))
+}
 
 /// The header that carries the client's timeout in milliseconds.
 pub(crate) const DEADLINE: &str = "x-deadline-ms";

@@ -83,7 +83,7 @@ impl ChangesQuery {
             return Err(bad(detail));
         }
         let mut query = ChangesQuery {
-            format: format(params::text(headers, header::ACCEPT.as_str())?)?,
+            format: format(params::list(headers, &header::ACCEPT)?.as_deref())?,
             from: Start::Now,
             is_history: false,
             live: Live::Yes,

@@ -107,8 +107,8 @@ pub(crate) async fn get(
         return Err(ApiError::new(Code::ListingNotFound, format!("no listing has the id `{id}`")));
     };
     let tag = etag(revision);
-    let known = params::text(&headers, header::IF_NONE_MATCH.as_str())?;
-    let is_known = known.is_some_and(|known| tag.to_str().is_ok_and(|tag| matches(known, tag)));
+    let known = params::list(&headers, &header::IF_NONE_MATCH)?;
+    let is_known = known.is_some_and(|known| tag.to_str().is_ok_and(|tag| matches(&known, tag)));
     let mut response = match is_known {
         true => StatusCode::NOT_MODIFIED.into_response(),
         false => json(query.body(&app, id.as_str(), frame).await?),

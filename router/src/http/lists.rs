@@ -67,7 +67,7 @@ async fn page(
     headers: &HeaderMap,
 ) -> Result<Response, ApiError> {
     let deadline = params::deadline(headers, &app.limits)?;
-    let format = format(params::text(headers, header::ACCEPT.as_str())?)?;
+    let format = format(params::list(headers, &header::ACCEPT)?.as_deref())?;
     let (mut limit, mut from) = (LIMIT, ListPosition::start());
     for (name, value) in params::query(uri)? {
         match name.as_str() {

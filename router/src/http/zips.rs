@@ -68,10 +68,10 @@ pub(crate) async fn get(
     let zip = params::zip(&zip)?;
     reader.check(&[zip])?;
     let query = ZipQuery::parse(&uri, &headers)?;
-    let if_none_match = params::text(&headers, header::IF_NONE_MATCH.as_str())?;
+    let if_none_match = params::list(&headers, &header::IF_NONE_MATCH)?;
     let map = app.shard_map(deadline).await?;
     let read = ZipRead::new(app, map, zip, query, deadline)?;
-    read.respond(if_none_match, method == Method::HEAD).await
+    read.respond(if_none_match.as_deref(), method == Method::HEAD).await
 }
 
 fn shard_of(map: &ShardMap, zip: &Zip) -> Result<ShardId, ApiError> {

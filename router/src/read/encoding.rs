@@ -5,6 +5,8 @@ use std::io::Write;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
+use crate::params;
+
 /// The gzip level. Higher levels cost more time than they save on a 1 Gbit/s link.
 pub(super) const GZIP_LEVEL: u32 = 4;
 /// zstd level.
@@ -39,14 +41,18 @@ impl Encoding {
         for part in accept.unwrap_or_default().split(',') {
             let mut parameters = part.split(';').map(str::trim);
             let name = parameters.next().unwrap_or_default();
-            let quality = parameters.find_map(|p| p.strip_prefix("q=")).map_or(1_000, thousandths);
+            let thousandths = (params::quality(parameters) * 1_000.0) as u32;
             let encoding = match name.to_ascii_lowercase().as_str() {
                 "zstd" => Encoding::Zstd,
                 "gzip" | "x-gzip" => Encoding::Gzip,
+                "identity" => Encoding::Identity,
                 _ => continue,
             };
-            let offer = (quality * 2 + u32::from(encoding == at_equal_quality), encoding);
-            if quality > 0 && offer.0 > best.0 {
+            // At equal quality, any compression is better than none.
+            let rank =
+                u32::from(encoding != Encoding::Identity) + u32::from(encoding == at_equal_quality);
+            let offer = (thousandths * 3 + rank, encoding);
+            if thousandths > 0 && offer.0 > best.0 {
                 best = offer;
             }
         }
@@ -61,12 +67,6 @@ impl Encoding {
             Encoding::Zstd => Some("zstd"),
         }
     }
-}
-
-/// Parses a quality value into thousandths. An invalid value is treated as zero.
-fn thousandths(text: &str) -> u32 {
-    let quality: f32 = text.parse().unwrap_or(0.0);
-    (quality.clamp(0.0, 1.0) * 1_000.0) as u32
 }
 
 /// Compresses a stream of chunks.
@@ -137,10 +137,23 @@ mod tests {
             (Some("gzip;q=0, br"), Encoding::Identity),
             (Some("GZIP ; q=0.1"), Encoding::Gzip),
             (Some("zstd;q=x"), Encoding::Identity),
+            (Some("gzip;Q=0"), Encoding::Identity),
+            (Some("gzip;q=0.5, identity"), Encoding::Identity),
+            (Some("identity, gzip"), Encoding::Gzip),
         ];
         for (accept, expected) in cases {
             assert_eq!(Encoding::negotiate(accept), expected, "{accept:?}");
         }
+    }
+
+    #[test]
+    fn every_line_of_a_repeated_header_counts() {
+        let name = http::header::ACCEPT_ENCODING;
+        let mut headers = http::HeaderMap::new();
+        headers.append(&name, "br".parse().unwrap());
+        headers.append(&name, "gzip".parse().unwrap());
+        let accept = params::list(&headers, &name).unwrap();
+        assert_eq!(Encoding::negotiate(accept.as_deref()), Encoding::Gzip);
     }
 
     #[test]

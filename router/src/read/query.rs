@@ -42,8 +42,10 @@ pub(crate) struct ZipQuery {
 impl ZipQuery {
     /// Reads the query of `uri` and the headers that choose the format.
     pub(crate) fn parse(uri: &Uri, headers: &HeaderMap) -> Result<ZipQuery, ApiError> {
-        let accept = params::text(headers, header::ACCEPT.as_str())?;
-        let accepted_codings = params::text(headers, header::ACCEPT_ENCODING.as_str())?;
+        let accept = params::list(headers, &header::ACCEPT)?;
+        let accept = accept.as_deref();
+        let accepted_codings = params::list(headers, &header::ACCEPT_ENCODING)?;
+        let accepted_codings = accepted_codings.as_deref();
         let is_binary = prefers_binary(accept);
         let mut query = ZipQuery {
             format: if is_binary { Format::Json } else { format(accept)? },
@@ -144,10 +146,9 @@ fn prefers_binary(accept: Option<&str>) -> bool {
     for part in accept.unwrap_or_default().split(',') {
         let mut parameters = part.split(';').map(str::trim);
         let name = parameters.next().unwrap_or_default();
-        let quality = parameters.find_map(|p| p.strip_prefix("q="));
         let best =
             if name.eq_ignore_ascii_case(records::MEDIA_TYPE) { &mut binary } else { &mut other };
-        *best = best.max(quality.map_or(1.0, |q| q.parse().unwrap_or(0.0)));
+        *best = best.max(params::quality(parameters));
     }
     binary > 0.0 && binary >= other
 }
@@ -165,8 +166,7 @@ pub(crate) fn format(accept: Option<&str>) -> Result<Format, ApiError> {
             "application/x-ndjson" | "application/ndjson" => Format::Ndjson,
             _ => continue,
         };
-        let quality = parameters.find_map(|p| p.strip_prefix("q="));
-        let quality: f32 = quality.map_or(1.0, |q| q.parse().unwrap_or(0.0));
+        let quality = params::quality(parameters);
         if quality > 0.0 && best.is_none_or(|(known, _)| quality > known) {
             best = Some((quality, format));
         }

@@ -61,7 +61,10 @@ impl File {
     }
 
     pub(crate) fn respond(&self, request: &HeaderMap) -> Response {
-        let text = |name| request.get(name).and_then(|value| value.to_str().ok()).unwrap_or("");
+        let items = |name| {
+            let lines = request.get_all(name).into_iter().filter_map(|line| line.to_str().ok());
+            lines.flat_map(|line| line.split(',')).map(str::trim)
+        };
         let headers = [
             (header::CONTENT_TYPE, self.media_type),
             (header::ETAG, self.tag.as_str()),
@@ -70,15 +73,24 @@ impl File {
             (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
             (header::REFERRER_POLICY, "same-origin"),
         ];
-        if text(header::IF_NONE_MATCH) == self.tag {
+        // A proxy that compresses a response makes its tag weak.
+        let is_own = |tag: &str| tag.trim_start_matches("W/") == self.tag.trim_start_matches("W/");
+        if items(header::IF_NONE_MATCH).any(is_own) {
             (StatusCode::NOT_MODIFIED, headers).into_response()
-        } else if text(header::ACCEPT_ENCODING).contains("gzip") {
+        } else if items(header::ACCEPT_ENCODING).any(allows_gzip) {
             let body = Body::from(self.compress().clone());
             (headers, [(header::CONTENT_ENCODING, "gzip")], body).into_response()
         } else {
             (headers, Body::from(self.plain.clone())).into_response()
         }
     }
+}
+
+/// Returns whether an item of `Accept-Encoding` names gzip without giving it a weight of zero.
+fn allows_gzip(item: &str) -> bool {
+    let (name, weight) = item.split_once(';').unwrap_or((item, "q=1"));
+    let weight = weight.split_once('=').and_then(|(_, value)| value.trim().parse::<f32>().ok());
+    name.trim().eq_ignore_ascii_case("gzip") && weight.is_some_and(|weight| weight > 0.0)
 }
 
 fn media_type(name: &str) -> &'static str {
