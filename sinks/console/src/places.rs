@@ -49,7 +49,8 @@ pub(crate) async fn get(State(app): State<Arc<App>>, reader: Reader, uri: Uri) -
     }
     let mut labels: Vec<Value> =
         stream::iter(labels).buffered(CONCURRENT_QUERIES).try_collect().await?;
-    labels.retain(|label| !label["at"].is_null());
+    // The listings without a ZIP code are not a place.
+    labels.retain(|label| !label["at"].is_null() && label["name"] != "unknown");
     let homes: Vec<_> = take_array(&mut cells, "clusters").chunks(1).filter_map(centre).collect();
     Ok(Json(json!({"labels": labels, "homes": homes})))
 }

@@ -59,6 +59,7 @@ fn statements_are_quoted_unless_they_are_denied() {
         ("Maximum household income is $80,000", "Maximum household income"),
         ("Do not disturb / conveyed in the current condition", "conveyed in the current condition"),
         ("A project for a handy man; the garage suits a contractor.", "project for a handy"),
+        ("Posted as unfit for occupancy.", "unfit for occupancy"),
         ("Update it or build anew", "Update it or build"),
         ("Split level home with knock-down texture, bright, as is the den.", ""),
     ] {

@@ -70,7 +70,11 @@ pub(crate) fn run(args: &BacktestArgs) -> Result<()> {
     let read = rows.len();
     let sales = rows.iter().filter(|row| row.zip == platbook_protocol::Zip::Unknown).count();
     if sales > 0 {
-        tracing::warn!(sales, "sales without a ZIP share one baseline; map `zip` under [fields]");
+        tracing::warn!(
+            sales,
+            "sales without a US ZIP code share one baseline, which flatters the model; if the file \
+             has such codes, map `zip` under [fields]"
+        );
     }
     let sales: Vec<Sale> = rows.iter().map(|row| row.sale).collect();
     let parts = multi_parcel_sales(&sales);

@@ -23,7 +23,7 @@ const CUTS: [f64; 2] = [0.15, 0.25];
 const LEGEND: &str = "\
 ERROR: median absolute error. BIAS: median error; above 0, the estimates are too high.
 PPE10: estimates within 10%. COD: dispersion (IAAO range 5-15). PRD: bias by price (0.98-1.03).
-COVERED: prices within the 80% interval. LOW CONF: never flagged.
+VALUED: sales with an estimate. COVERED: prices within the 80% interval. LOW CONF: never flagged.
 BASELINE: median error of the ZIP's median price per sq ft over the previous 180 days.
 Current model: what the service would now estimate for the last 60 days, each from all the others.";
 

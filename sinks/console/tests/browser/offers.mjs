@@ -36,7 +36,7 @@ export async function checkOffers(page) {
     "Monthly rent": 3000,
     "Property tax": 1350,
     Vacancy: 5,
-    Upkeep: 15,
+    "Upkeep and management": 15,
     Insurance: 1000,
   });
   await see(result(page), "5.0%");

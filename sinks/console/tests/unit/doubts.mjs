@@ -18,6 +18,8 @@ describe("the leading figure", () => {
     );
     assert.equal(mark({ level: "suspect" }, "price"), "Lowest, but may be an error");
     assert.equal(mark(undefined, "price"), "Lowest");
+    const card = { listing: { StandardStatus: "Pending" } };
+    assert.equal(mark({ card }, "price"), "Lowest, but not on offer");
   });
 
   it("is doubted for low confidence only in the rows that concern money", () => {

@@ -5,6 +5,7 @@ import {
   maximumOffer,
   monthlyPayment,
   netYield,
+  offerWarnings,
   ownFigures,
   termsOf,
   withDefaults,
@@ -103,10 +104,32 @@ describe("saved terms", () => {
     assert.deepEqual(ownFigures(sound, saved), { offer: most, netYield: null, payment: null });
   });
 
+  it("give only the result of their own plan", () => {
+    const saved = params(`plan=rental&vacancy=5&upkeep=15&insurance=1200&${DEFAULTS}`);
+    assert.deepEqual(ownFigures(sound, saved), { offer: null, netYield: 0.042, payment: null });
+  });
+
   it("stay as they are without defaults or without a plan", () => {
     assert.equal(`${withDefaults(params("max_km=1"), params(""))}`, "max_km=1");
     assert.equal(`${withDefaults(params("repairs=5"), params(DEFAULTS))}`, "repairs=5");
     assert.equal(terms("plan=constructor").get("plan"), "resale");
+  });
+});
+
+describe("a home with a catch", () => {
+  it("has no figures for a share until the user states its value or rent", () => {
+    const share = { ...sound, caveats: ["fractional"] };
+    assert.deepEqual(maximumOffer(share, terms("", DEFAULTS)).missing, ["resale"]);
+    const { figures } = maximumOffer(share, terms("plan=resale&resale=90000", DEFAULTS));
+    assert.deepEqual([figures.value, figures.cautious], [90_000, 0]);
+    assert.ok(netYield(share, terms("")).missing.includes("rent"));
+  });
+
+  it("warns of the status and the caveats that the figures ignore", () => {
+    assert.deepEqual(offerWarnings({ ...sound, caveats: ["as_is"] }), []);
+    const card = { listing: { StandardStatus: "Pending" } };
+    const warnings = offerWarnings({ ...sound, card, caveats: ["land_lease"] });
+    assert.match(warnings.join(" "), /status is Pending.*land is leased/);
   });
 });
 

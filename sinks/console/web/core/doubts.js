@@ -1,14 +1,20 @@
 // Decides whether the leading figure of a comparison can be called the best.
 
 /**
- * @typedef {Partial<Pick<Estimate, "caveats" | "reasons" | "confidence" | "level" | "rent">>}
- *   Evidence
+ * @typedef {Partial<Pick<Estimate, "caveats" | "reasons" | "confidence" | "level" | "rent">>
+ *   & {card?: Card}} Evidence
  * @typedef {"fact" | "price" | "yield"} Figure What a row compares, which determines its doubts.
  */
 
 /** @param {Evidence} evidence The reason is present even if the words themselves are withheld. */
 export const hasSuspectWords = ({ reasons = [] }) =>
   reasons.some(({ kind }) => kind === "suspect_words");
+
+/** @type {(card: Maybe<Card>) => string | null} The status of a home that cannot be bought. */
+export const unavailableStatus = (card) => {
+  const status = card?.listing.StandardStatus;
+  return status && !["Active", "Coming Soon"].includes(status) ? status : null;
+};
 
 /**
  * Returns the reason not to take a home's figure at face value, if there is one.
@@ -20,6 +26,7 @@ export const doubtOf = (evidence, figure) => {
   if (hasSuspectWords(evidence)) return "check the remarks";
   // The number of bedrooms is as certain with a poor estimate as with a good one.
   if (figure === "fact") return null;
+  if (unavailableStatus(evidence.card)) return "not on offer";
   if (level === "suspect") return "may be an error";
   const isRough = confidence === "low" || (figure === "yield" && rent?.confidence === "low");
   return isRough ? "low confidence" : null;

@@ -3,6 +3,7 @@
 //
 // The inputs are called terms, and are the parameters of a URL or a saved valuation. Assumptions
 // are the terms that rarely differ between homes, and come from the user's defaults unless stated.
+import { unavailableStatus } from "./doubts.js";
 
 /** @type {Record<string, string>} */
 export const PLANS = { resale: "Resell", rental: "Rent out", home: "Live in" };
@@ -18,8 +19,8 @@ const PLANLESS_TERMS = ["repairs", "closing", "margin", "resale"];
 export const LOAN_YEARS = 30;
 
 /**
- * @typedef {Pick<Estimate, "estimate" | "p10" | "after_repair" | "rent" | "asking_price" | "card">}
- *   Subject
+ * @typedef {Pick<Estimate, "estimate" | "p10" | "after_repair" | "rent" | "asking_price" | "card">
+ *   & Partial<Pick<Estimate, "caveats">>} Subject
  */
 /**
  * There are figures only if no term is missing or invalid.
@@ -95,8 +96,15 @@ function evaluate(terms, fallbacks, compute) {
 /** @type {(subject: Subject) => number | null} A renovation has no figures without its cost. */
 const repairsFallback = (subject) => (subject.after_repair ? null : 0);
 
-/** @type {(subject: Subject) => number} */
-export const purchasePrice = (subject) => subject.asking_price ?? subject.estimate;
+/** @type {(subject: Subject) => boolean} The estimates are for a whole home, not for a share. */
+export const isShare = (subject) => subject.caveats?.includes("fractional") ?? false;
+
+/** @type {(subject: Subject, value: Maybe<number>) => Maybe<number>} */
+export const unlessShare = (subject, value) => (isShare(subject) ? null : value);
+
+/** @type {(subject: Subject) => Maybe<number>} */
+export const purchasePrice = (subject) =>
+  subject.asking_price ?? unlessShare(subject, subject.estimate);
 
 /**
  * Returns the estimate from which a resale starts. A home on which nothing is spent stays as it is.
@@ -129,10 +137,12 @@ const deductions = (value, { repairs, closing, months, holding, interest, sellin
 export const maximumOffer = (subject, terms) => {
   const basis = resaleBasis(subject, terms);
   const required = Object.fromEntries(RESALE_ASSUMPTIONS.map((name) => [name, null]));
-  const own = { repairs: repairsFallback(subject), resale: basis.estimate, closing: 0 };
+  const resale = unlessShare(subject, basis.estimate);
+  const own = { repairs: repairsFallback(subject), resale, closing: 0 };
   return evaluate(terms, { ...own, ...required }, (values) => {
     const value = Math.round(values.resale);
-    return { value, ...deductions(value, values), cautious: deductions(basis.p10, values).most };
+    const cautious = isShare(subject) ? 0 : deductions(basis.p10, values).most;
+    return { value, ...deductions(value, values), cautious };
   });
 };
 
@@ -145,7 +155,7 @@ export const netYield = (subject, terms) => {
   const fallbacks = {
     price: purchasePrice(subject),
     repairs: repairsFallback(subject),
-    rent: subject.rent?.estimate,
+    rent: unlessShare(subject, subject.rent?.estimate),
     tax: subject.card.listing.TaxAnnualAmount,
     closing: 0,
     vacancy: null,
@@ -199,14 +209,36 @@ export const monthlyPayment = (subject, terms) => {
 };
 
 /**
- * Returns the result of each plan whose terms the edits state completely.
+ * Returns the result of the edits' plan, if they state its terms completely. Saved edits also have
+ * the defaults of the other plans, whose results their owner has never looked at.
  * @type {(subject: Subject, edits: URLSearchParams) => OwnFigures}
  */
 export const ownFigures = (subject, edits) => {
   const terms = termsOf(edits);
+  /** @type {(plan: string, compute: typeof maximumOffer) => Maybe<Record<string, number>>} */
+  const result = (plan, compute) =>
+    terms.get("plan") === plan ? compute(subject, terms).figures : null;
   return {
-    offer: maximumOffer(subject, terms).figures?.most || null,
-    netYield: netYield(subject, terms).figures?.net ?? null,
-    payment: monthlyPayment(subject, terms).figures?.total ?? null,
+    offer: result("resale", maximumOffer)?.most || null,
+    netYield: result("rental", netYield)?.net ?? null,
+    payment: result("home", monthlyPayment)?.total ?? null,
   };
+};
+
+/** @type {Record<string, string>} What each caveat means for the estimate in an offer. */
+const WARNINGS = {
+  fractional: "Only a share of this home is for sale. Enter the value or rent of that share.",
+  restricted: "Its resale or its residents are restricted, so it may be worth less than estimated.",
+  land_lease: "Its land is leased. The estimate and these costs do not allow for that.",
+  teardown: "It is offered for its land, but the estimate is that of a house.",
+};
+
+/**
+ * Returns the reasons why the figures of an offer may not apply to the home.
+ * @type {(subject: Subject) => string[]}
+ */
+export const offerWarnings = (subject) => {
+  const status = unavailableStatus(subject.card);
+  const caveats = (subject.caveats ?? []).flatMap((name) => WARNINGS[name] ?? []);
+  return status ? [`This home is not on offer: its status is ${status}.`, ...caveats] : caveats;
 };

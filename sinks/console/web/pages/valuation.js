@@ -2,6 +2,7 @@
 import { about } from "../core/account.js";
 import { readCards } from "../core/api.js";
 import { offerDefaults } from "../core/defaults.js";
+import { unavailableStatus } from "../core/doubts.js";
 import { entries, hasEntries, loadEntries, setEntry } from "../core/entries.js";
 import {
   changeEdits,
@@ -16,7 +17,7 @@ import { html, nothing } from "../core/html.js";
 import { listingPath } from "../core/navigation.js";
 import { TERMS, withDefaults } from "../core/offer.js";
 import { sharedLinks } from "../core/shares.js";
-import { facts, locality, price, title } from "../ui/card.js";
+import { facts, locality, price, status, title } from "../ui/card.js";
 import { comparables } from "../ui/comparables.js";
 import { chip, select } from "../ui/controls.js";
 import { panel } from "../ui/layout.js";
@@ -41,7 +42,7 @@ function header(home) {
       <p class="row muted"><span>${joined([locality(home), facts(home), home.listing.ListOfficeName])}</span>
         <a class="screen" href=${withEdits(listingPath(home.id), edits)}>View the listing</a></p>
       <p class="note paper">Prepared with Platbook on ${time(Date.now())}</p></div>
-    <div class="stack"><p>${price(home)} <small>${home.listing.Price?.label === "Asking price" ? "Asking price" : ""}</small></p>
+    <div class="stack"><p>${unavailableStatus(home) ? status(home) : nothing} ${price(home)} <small>${home.listing.Price?.label === "Asking price" ? "Asking price" : ""}</small></p>
       <div class="row screen"><button @click=${() => print()}>Print</button><button @click=${() => shareValuation(home.id, edits).catch(toast)}>Share</button>
         ${about.alerts ? html`<button class="primary" ?disabled=${isSaved || !hasEntries("valuations")} @click=${save}>${isSaved ? "Saved" : "Save valuation"}</button>` : nothing}
       </div></div></div>`;
@@ -139,7 +140,10 @@ export function show(page, id) {
       );
     const chips = [...edits()].filter(([name]) => !TERMS.includes(name)).map(editChip);
     const links = sharedLinks().filter(({ listing }) => listing === id);
-    return html`${header(home)}${ownDataNotice(own)}<div class="chips">${chips}</div>
+    const { PublicRemarks: remarks } = home.listing;
+    // No list of phrases finds every problem that the agent has disclosed.
+    const description = remarks ? html`<p class="remarks muted">${remarks}</p>` : nothing;
+    return html`${header(home)}${description}${ownDataNotice(own)}<div class="chips">${chips}</div>
       ${loaded(valuation, view)}${linksPanel(links, () => title(home))}`;
   }
 

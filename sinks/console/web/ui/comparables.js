@@ -73,7 +73,7 @@ function adjustments(sale) {
     .sort(([, a], [, b]) => Math.abs(b) - Math.abs(a))
     .map(([name, fraction]) => [capitalize(name.replaceAll("_", " ")), change(fraction)]);
   if (!items.length) return "None";
-  const net = html`${change(sale.net_adjustment)} net ${sale.weak ? badge("Large adjustments", "warn") : nothing}`;
+  const net = html`${change(sale.net_adjustment)} net ${sale.weak ? badge(`Large adjustments: ${percent(sale.gross_adjustment)} in all`, "warn") : nothing}`;
   // A closed <details> stays closed on paper, so the report has its own copy.
   return html`<details class="adjustments screen"><summary>${net}</summary>
       <dl>${items.map(([name, amount]) => html`<div><dt>${name}</dt><dd>${amount}</dd></div>`)}</dl></details>
@@ -85,7 +85,7 @@ function remainder({ others: { count, weight, adjusted_price: price } }) {
   if (!count) return "";
   const homes = plural(count, "other home");
   if (weight < 0.005)
-    return `The weights above total 100% or more, and ${homes} only offset what these sales have in common.`;
+    return `These sales carry the whole weight. Together, ${homes} add none to it.`;
   return `The remaining ${percent(weight)} of the weight is on ${homes}${price ? `, adjusted to ${money(price)} on average` : ""}.`;
 }
 

@@ -36,6 +36,7 @@ import { caveatReasons, confidence, difference, reasonList } from "./valuation.j
  */
 
 export const LETTERS = "ABCDE";
+const EXCERPT_CHARS = 120;
 const { min, max } = Math;
 
 /** @param {Home} home */
@@ -54,6 +55,13 @@ const caveats = ({ evidence }) =>
   caveatReasons(evidence)
     .map(({ text }) => text)
     .join(" | ");
+
+/** @param {string} text */
+const description = (text) => {
+  const end = text.indexOf(" ", EXCERPT_CHARS);
+  if (end < 0) return html`<span class="own-note">${text}</span>`;
+  return html`<details class="own-note"><summary>${text.slice(0, end)}…</summary>${text.slice(end)}</details>`;
+};
 
 /** @type {(label: string, value: Row["value"], format?: Row["format"]) => Row} */
 const appended = (label, value, format) => ({ label, value, format, isAppended: true });
@@ -152,6 +160,11 @@ const ROWS = [
   },
   { label: "Days on market", value: (home) => home.days_on_market },
   { label: "Type", value: ({ listing }) => listing.PropertySubType ?? listing.PropertyType },
+  {
+    ...appended("Description", (home) => home.listing.PublicRemarks),
+    view: ({ listing }) => description(listing.PublicRemarks ?? ""),
+    isProse: true,
+  },
   { label: "Features", value: (home) => capitalize(home.listing.Features.join(", ")) || null },
 ];
 

@@ -1,4 +1,5 @@
 // The result of an offer's terms, as a sum that a reader can check line by line.
+import { unavailableStatus } from "../core/doubts.js";
 import { money, number, plural, share } from "../core/format.js";
 import { html, nothing } from "../core/html.js";
 import { maximumOffer, monthlyPayment, netYield, resaleBasis } from "../core/offer.js";
@@ -37,6 +38,7 @@ const againstAsking = (most, asking) => {
 const resale = (figures, terms, valuation) => {
   const { value, most, cautious } = figures;
   const basis = resaleBasis(valuation, terms);
+  const asking = unavailableStatus(valuation.card) ? null : valuation.asking_price;
   const isOwn = terms.has("resale");
   const estimated = basis === valuation ? "Estimated value" : "Estimated value after repair";
   const months = plural(Number(terms.get("months")), "month");
@@ -50,13 +52,17 @@ const resale = (figures, terms, valuation) => {
     deduction("Selling", figures.selling, `${rate(terms, "selling")} of the value`),
     deduction("Profit", figures.profit, `${rate(terms, "margin")} of the value`),
     ["Maximum offer", most ? money(most) : "None"],
-  ])}<p class="note">${againstAsking(most, valuation.asking_price)} ${cautious && cautious < most ? risk : ""}</p>`;
+  ])}<p class="note">${againstAsking(most, asking)} ${cautious && cautious < most ? risk : ""}</p>`;
 };
 
+/** @param {Estimate} valuation */
+const rentBasis = ({ after_repair: repaired }) =>
+  repaired ? "estimated before repairs" : "estimated";
+
 /** @type {View} */
-const rental = (figures, terms) =>
+const rental = (figures, terms, valuation) =>
   html`${sum([
-    ["A year's rent", money(figures.rent), terms.has("rent") ? "" : "estimated"],
+    ["A year's rent", money(figures.rent), terms.has("rent") ? "" : rentBasis(valuation)],
     deduction("Vacancy", figures.vacancy, rate(terms, "vacancy")),
     deduction("Upkeep and management", figures.upkeep, rate(terms, "upkeep")),
     deduction("Property tax", figures.tax),

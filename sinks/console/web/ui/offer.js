@@ -7,12 +7,15 @@ import {
   impliedTerms,
   isValidTerm,
   LOAN_YEARS,
+  offerWarnings,
   PLANS,
   purchasePrice,
   resaleBasis,
   termsOf,
+  unlessShare,
 } from "../core/offer.js";
 import { segments } from "./controls.js";
+import { icon } from "./icons.js";
 import { panel } from "./layout.js";
 import { likelyClose, RESULTS } from "./offer-result.js";
 import { toast } from "./states.js";
@@ -31,7 +34,7 @@ const FIELDS = {
   selling: ["Selling costs", "%"],
   margin: ["Profit margin", "%"],
   vacancy: ["Vacancy", "% of rent"],
-  upkeep: ["Upkeep", "% of rent"],
+  upkeep: ["Upkeep and management", "% of rent"],
   insurance: ["Insurance", "$/yr"],
   down: ["Down payment", "%"],
   mortgage: ["Mortgage rate", "%/yr"],
@@ -52,8 +55,8 @@ const listed = (names) =>
 const placeholders = (valuation, terms) => ({
   price: purchasePrice(valuation),
   repairs: valuation.after_repair ? null : 0,
-  resale: resaleBasis(valuation, terms).estimate,
-  rent: valuation.rent?.estimate,
+  resale: unlessShare(valuation, resaleBasis(valuation, terms).estimate),
+  rent: unlessShare(valuation, valuation.rent?.estimate),
   tax: valuation.card.listing.TaxAnnualAmount,
   closing: 0,
   years: LOAN_YEARS,
@@ -151,8 +154,11 @@ export class OfferForm {
       ${this.#fields(own, valuation, invalid)}
       <fieldset class="stack"><legend>Your assumptions</legend>
         ${this.#fields(assumed, valuation, invalid)}${this.#defaultButtons(assumed)}</fieldset></form>`;
+    const warnings = offerWarnings(valuation).map(
+      (text) => html`<p class="notice warn">${icon("alert")}<span>${text}</span></p>`,
+    );
     const body = html`<div class="halves offer">${form}
-      <div class="stack">${figures ? view(figures, terms, valuation) : problem}${likelyClose(valuation)}</div></div>`;
+      <div class="stack">${warnings}${figures ? view(figures, terms, valuation) : problem}${likelyClose(valuation)}</div></div>`;
     const plans = segments("Plan", Object.entries(PLANS), plan, choose);
     return panel("Offer", body, html`<div class="screen">${plans}</div>`);
   }

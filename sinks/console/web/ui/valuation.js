@@ -71,8 +71,10 @@ export const ownEstimate = ({ edited }) =>
   edited ? badge(`Your edited estimate: ${money(edited.estimate)}`) : nothing;
 
 /** @param {number} discount */
-export const difference = (discount) =>
-  `${percent(Math.abs(discount))} ${discount < 0 ? "above" : "below"}`;
+export const difference = (discount) => {
+  const size = Math.abs(discount) < 0.005 ? "under 1%" : percent(Math.abs(discount));
+  return `${size} ${discount < 0 ? "above" : "below"}`;
+};
 
 /**
  * Draws the asking price against the estimate's 80% range.
@@ -140,11 +142,13 @@ function priceGap({ card: { listing }, estimate, discount }) {
 }
 
 /** @param {Valuation} valuation */
-function rentLine({ rent }) {
+function rentLine(valuation) {
+  const { rent } = valuation;
   if (!rent) return nothing;
   const gain = rent.gross_yield ? `, a gross yield of ${share(rent.gross_yield)}` : "";
-  return html`<p>Estimated rent: <b>${money(rent.estimate)}/mo</b>${gain}
-    <small>(80% range ${money(rent.p10)}–${money(rent.p90)}${rent.confidence === "low" ? "; only a rough guide" : ""})</small></p>`;
+  const state = valuation.estimate != null && valuation.after_repair ? " before repairs" : "";
+  return html`<p>Estimated rent${state}: <b>${money(rent.estimate)}/mo</b>
+    <small>(80% range ${money(rent.p10)}–${money(rent.p90)}${rent.confidence === "low" ? "; only a rough guide" : ""})</small>${gain}</p>`;
 }
 
 /** @param {Valuation} valuation */
