@@ -8,6 +8,9 @@ set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 place=$("$here/../../ops/setup/kubernetes.sh")
+LIBRDKAFKA=$("$here/../../ops/setup/librdkafka.sh")
+POSTGRESQL_BIN=$("$here/../../ops/setup/postgresql.sh")
+export LIBRDKAFKA POSTGRESQL_BIN
 work=$(mktemp --directory)
 logs=$(mktemp --directory -t platbook-cluster-XXXXXX)
 clean() {
@@ -20,7 +23,9 @@ chmod 755 "$work"
 mkdir -m 755 "$work/image"
 [ "${2:-}" = --api-only ] || "$here/../../ops/image/root.sh" "$1" "$work/image"
 echo "logs: $logs"
-export PYTHONPATH=$here/rehearsal PYTHONDONTWRITEBYTECODE=1
+export PYTHONPATH=$here/rehearsal:$here/../../ingest/pull/tests/python PYTHONDONTWRITEBYTECODE=1
+# The address of the control plane and the external systems, in the private network namespace.
+export OUTSIDE_ADDRESS=172.30.0.1
 # Pods can be nested under this shell's cgroup with cgroup v1, but not with v2.
 below=(--cgroup)
 [ ! -e /sys/fs/cgroup/cgroup.controllers ] || below=()

@@ -9,9 +9,7 @@ set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 if [[ " $* " == *" --failover "* || " $* " == *" --identities "* ]]; then
     POSTGRESQL_BIN=$("$here/../../ops/setup/postgresql.sh")
-    # The wheel's copy of librdkafka provides the mock broker.
-    pip=$("$here/../../ops/setup/from-pypi.sh" librdkafka confluent-kafka 2.16.1 '*/bin/pip')
-    LIBRDKAFKA=$(find "${pip%/bin/pip}" -name 'librdkafka*.so*' -print -quit)
+    LIBRDKAFKA=$("$here/../../ops/setup/librdkafka.sh")
     export POSTGRESQL_BIN LIBRDKAFKA
 fi
 export PYTHONDONTWRITEBYTECODE=1

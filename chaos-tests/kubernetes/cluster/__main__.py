@@ -1,6 +1,6 @@
 """Tests the chart on a local Kubernetes cluster. After checking that the API server accepts the
 manifests, it upgrades and scales a release and kills pods and a machine, all under read and write
-load. No request may fail.
+load. No request may fail. It then starts every service, each with its own identity.
 
     chaos-tests/kubernetes/cluster.sh PROGRAMS [--api-only]
 
@@ -14,6 +14,7 @@ import accepted
 import faults
 import network
 import release
+import services
 import upgrades
 from api import restricted
 from authority import Authority
@@ -61,6 +62,7 @@ def main():
     load.stage("rebalanced", lambda: until("new nodes have replicas", lambda: release.is_rebalanced(load)))
     load.stage("shrunk to 3", lambda: release.deploy("upgrade", changed))
     load.end()
+    services.check(plane, authority, load, changed)
     release.open_console()
     release.verify()
     print("all replicas are identical")

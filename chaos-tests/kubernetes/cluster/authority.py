@@ -1,20 +1,22 @@
 """Creates the certificates for tls.source=secret by following the manual."""
 
+import json
 import shutil
 import ssl
 import subprocess
 
-from api import kubectl
+from api import CHART, kubectl
 from release import NAMESPACE, pods
 from workloads import until
 
-# The DNS name in each role's certificate.
-HOSTS = {"node": "platbook", "router": f"platbook-router.{NAMESPACE}.svc", "client": f"platbook-search.{NAMESPACE}.svc",
-         "operator": "platbook"}
+SERVICES = json.loads((CHART / "files/permissions.json").read_text())
+# The Services that each certificate names, by the suffix of its Secret.
+HOSTS = {"node": ["*.platbook-node"], "router": ["platbook-router", "platbook-router-all"], "client": [], "operator": [],
+         **{f"{service}-identity": [f"platbook-{service}"] for service in SERVICES}}
 
 
 class Authority:
-    """`platbook certs`, with one certificate for each role."""
+    """`platbook certs`, with one certificate for each role and each service."""
 
     def __init__(self, program, directory):
         self.program, self.directory = program, directory
@@ -28,7 +30,10 @@ class Authority:
         subprocess.run([self.program, "certs", *words], cwd=self.directory, check=True, stdout=subprocess.DEVNULL)
 
     def issue(self, role):
-        self.run("issue", role, "platbook", "--ca", "ca", "--out", role, "--host", HOSTS[role])
+        service = role.removesuffix("-identity")
+        subject = ("client", f"platbook-{service}") if service in SERVICES else (role, "platbook")
+        hosts = [f"{name}.{NAMESPACE}.svc" for name in HOSTS[role]]
+        self.run("issue", *subject, "--ca", "ca", "--out", role, "--host", "platbook", *hosts)
 
     def secret(self, role):
         return f"platbook-{role}", f"--from-file={self.directory / role}", "--namespace", NAMESPACE

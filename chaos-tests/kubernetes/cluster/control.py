@@ -7,7 +7,7 @@ import subprocess
 from pods import run
 from workloads import until
 
-ADDRESS = "172.30.0.1"
+ADDRESS = os.environ["OUTSIDE_ADDRESS"]
 SERVICES = "10.96.0.0/16"
 URL = f"https://{ADDRESS}:6443"
 # API server users and their RBAC groups.

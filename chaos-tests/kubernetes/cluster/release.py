@@ -10,7 +10,7 @@ NAMESPACE = "listings"
 # Small requests, because all machines may share two CPU cores.
 VALUES = [
     "image.repository=docker.io/library/platbook", "image.tag=here", "tls.source=secret", "nodes.stopWait=60",
-    "nodes.storage=1Gi", "search.storage=1Gi",
+    "tls.identities=perService", "nodes.storage=1Gi", "search.storage=1Gi",
     *[f"{part}.resources.requests.cpu=50m" for part in ("nodes", "routers", "search", "console")]]
 
 
@@ -50,9 +50,10 @@ def install(machines):
             raise SystemExit(f"{pod['metadata']['name']} restarted during installation")
 
 
-def address():
-    """Returns the address of the router Service."""
-    service = next(each for each in items("services", NAMESPACE) if each["metadata"]["name"] == "platbook-router")
+def address(component="router"):
+    """Returns the address of a component's Service."""
+    name = f"platbook-{component}"
+    service = next(each for each in items("services", NAMESPACE) if each["metadata"]["name"] == name)
     return service["spec"]["clusterIP"], service["spec"]["ports"][0]["port"]
 
 

@@ -22,7 +22,7 @@ from aiosmtpd.controller import Controller
 from pods import SUBNET, Host, run
 from workloads import until
 
-ADDRESS = f"{SUBNET}.0.1"
+ADDRESS = os.environ.get("OUTSIDE_ADDRESS", f"{SUBNET}.0.1")
 S3_PORT, SQS_PORT, SMTP_PORT, KAFKA_PORT, POSTGRES_PORT = 9000, 9324, 2525, 9092, 5432
 QUEUE_URL = f"http://{ADDRESS}:{SQS_PORT}/000000000000/listings"
 AWS = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test", "AWS_REGION": "us-east-1",

@@ -26,6 +26,10 @@ tls:
   # Certificate lifetime. Certificates are renewed after two thirds of it, without a restart.
   duration: 720h
 
+# Seconds after which a finished restore or warehouse Job is deleted, with its logs and its temporary
+# volumes. 0 keeps it, which tools that recreate missing resources, such as Argo CD, need.
+finishedJobSeconds: 86400
+
 # The configuration file shared by all commands, as TOML.
 settings: ""
 # The access file, as TOML: permissions, trusted token issuers and revocations.
@@ -81,7 +85,9 @@ routers:
   # Additional DNS names for the router's certificate.
   hosts: []
   # An Ingress, if `host` is set. Its controller must connect with HTTPS, and its clients need tokens.
-  ingress: {host: "", className: "", tlsSecret: "", annotations: {}}
+  # Here and for the other services, `gateway: {name, namespace, sectionName, caConfigMap}` creates an
+  # HTTPRoute instead.
+  ingress: {host: "", className: "", tlsSecret: "", annotations: {}, gateway: {}}
   nodeSelector: {}
   tolerations: []
   affinity: {}
@@ -278,7 +284,7 @@ alerts:
   # A notice below the listings of every alert, such as the one that the feed's licence requires.
   disclaimer: ""
   # An Ingress for the links in emails, if `host` is set. Its controller must connect with HTTPS.
-  ingress: {host: "", className: "", tlsSecret: "", annotations: {}}
+  ingress: {host: "", className: "", tlsSecret: "", annotations: {}, gateway: {}}
   resources:
     requests: {cpu: 500m, memory: 2Gi}
     limits: {memory: 2Gi}
@@ -295,7 +301,7 @@ console:
   # Serve HTTP through a Service, for a proxy that adds TLS. Without `signIn`, it must authenticate too.
   exposed: false
   # An Ingress, if `host` is set. It requires `exposed`, and either `signIn` or `proxyAuthenticates`.
-  ingress: {host: "", className: "", tlsSecret: "", annotations: {}}
+  ingress: {host: "", className: "", tlsSecret: "", annotations: {}, gateway: {}}
   # Confirms that the Ingress has its own login.
   proxyAuthenticates: false
   # Allow cluster administration from the web application.

@@ -201,6 +201,7 @@ fn unsafe_and_unknown_values_are_rejected() {
         ("console.exposed=true,console.ingress.host=a.example", "requires console.signIn"),
         ("console.ingress.host=a.example", "console.exposed"),
         ("alerts.ingress.host=a.example", "requires alerts.enabled"),
+        ("routers.ingress.host=a.example,routers.ingress.gateway.name=a", "requires caConfigMap"),
         ("sql.enabled=true", "requires warehouse.to"),
         ("comps.group=a/b", "/comps/group"),
         ("restore.from=s3://bucket/a,restore.parts=2", "requires restore.exchange"),

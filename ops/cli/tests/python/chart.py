@@ -280,6 +280,25 @@ def customisation(values: str) -> None:
         "/": "console", "/v1": "router", "/u": "alerts", "/c": "alerts", "/b": "alerts"}
     for backend in routes.values():
         assert named(documents, "Service", backend["name"])["spec"]["ports"][0]["name"] == backend["port"]["name"]
+    assert named(documents, "Job", "platbook-job-1")["spec"]["ttlSecondsAfterFinished"] == 86400
+    check_gateway_routes(values)
+
+
+def check_gateway_routes(values: str) -> None:
+    gateways = [f"{part}.ingress.gateway.{key}" for part in ("console", "routers", "alerts")
+                for key in ("name=public", "caConfigMap=ca")]
+    documents = render("--set", ",".join([values, *gateways]))
+    assert not of_kind(documents, "Ingress")
+    encrypted = {each["spec"]["targetRefs"][0]["name"] for each in of_kind(documents, "BackendTLSPolicy")}
+    paths = []
+    for route in of_kind(documents, "HTTPRoute"):
+        assert route["spec"]["parentRefs"] == [{"name": "public"}]
+        [rule] = route["spec"]["rules"]
+        [backend] = rule["backendRefs"]
+        port = named(documents, "Service", backend["name"])["spec"]["ports"][0]
+        assert (port["port"], port["appProtocol"] == "https") == (backend["port"], backend["name"] in encrypted)
+        paths += [match["path"]["value"] for match in rule["matches"]]
+    assert sorted(paths) == ["/", "/b", "/c", "/u", "/v1"]
 
 
 def render_release(commit: str, chart: pathlib.Path, defaults: pathlib.Path | None = None) -> list[Manifest]:

@@ -23,6 +23,9 @@ metadata:
   {{- include "platbook.metadata" $part | nindent 2 }}
 spec:
   completionMode: Indexed
+  {{- with .Values.finishedJobSeconds }}
+  ttlSecondsAfterFinished: {{ int . }}
+  {{- end }}
   completions: {{ $parts }}
   # The parts wait for each other, so all must run at once, and none can finish if one gives up.
   parallelism: {{ $parts }}

@@ -12,6 +12,9 @@ metadata:
   {{- include "platbook.metadata" $labels | nindent 2 }}
 spec:
   completionMode: Indexed
+  {{- with $.Values.finishedJobSeconds }}
+  ttlSecondsAfterFinished: {{ int . }}
+  {{- end }}
   completions: {{ $parts }}
   parallelism: {{ $job.parallelism | default 4 }}
   backoffLimitPerIndex: 2
