@@ -146,7 +146,7 @@ impl From<&SdkConfig> for Access {
             endpoint: shared.endpoint_url().map(|url| url.trim_end_matches('/').to_string()),
             region: shared.region().map_or(DEFAULT_REGION, |region| region.as_ref()).to_string(),
             identity: shared.credentials_provider().map(Identity::with_provider),
-            http: Box::new(Client::new()),
+            http: Box::new(Client::with_system_proxy()),
         }
     }
 }

@@ -5,13 +5,11 @@ use std::time::Duration;
 use aws_config::environment::EnvironmentVariableCredentialsProvider;
 use aws_config::stalled_stream_protection::StalledStreamProtectionConfig;
 use aws_config::timeout::TimeoutConfig;
-use aws_config::{BehaviorVersion, ConfigLoader, Region, SdkConfig};
+use aws_config::{ConfigLoader, Region, SdkConfig};
 use aws_credential_types::Credentials;
 use aws_credential_types::provider::ProvideCredentials;
 use aws_sdk_sqs::config::retry::RetryConfig;
 use aws_sdk_sqs::config::{Builder, Config};
-use aws_smithy_http_client::tls::Provider;
-use aws_smithy_http_client::tls::rustls_provider::CryptoMode;
 use aws_types::service_config::ServiceConfigKey;
 
 use super::POLL_WAIT_SECONDS;
@@ -101,10 +99,7 @@ impl Settings {
 }
 
 fn loader(endpoint: Option<String>) -> ConfigLoader {
-    let tls = Provider::Rustls(CryptoMode::Ring);
-    let http = aws_smithy_http_client::Builder::new().tls_provider(tls).build_https();
-    let loader = aws_config::defaults(BehaviorVersion::latest())
-        .http_client(http)
+    let loader = platbook_aws::internal::config_loader()
         // Retries are left to the caller.
         .retry_config(RetryConfig::disabled())
         // An idle long poll looks like a stalled stream.

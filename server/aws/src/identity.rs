@@ -2,18 +2,23 @@
 
 use std::time::{Duration, SystemTime};
 
+use aws_config::SdkConfig;
 use aws_config::environment::EnvironmentVariableCredentialsProvider;
-use aws_config::{BehaviorVersion, SdkConfig};
 pub use aws_credential_types::Credentials;
 use aws_credential_types::provider::{ProvideCredentials, SharedCredentialsProvider};
-use aws_smithy_http_client::tls::Provider;
-use aws_smithy_http_client::tls::rustls_provider::CryptoMode;
 use tokio::sync::{Mutex, OnceCell};
+use tokio::time::Instant;
+
+use crate::connector::config_loader;
 
 /// Credentials are refreshed this long before they expire.
 const EXPIRY_MARGIN: Duration = Duration::from_secs(300);
 /// Timeout for one pass through the provider chain.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout for a refresh while the cached credentials are valid, since it delays one request.
+const EARLY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time from the start of one such refresh to the next.
+const EARLY_INTERVAL: Duration = Duration::from_secs(20);
 
 /// A failure to obtain credentials or to sign a request.
 #[derive(Debug, thiserror::Error)]
@@ -36,7 +41,25 @@ pub struct Identity {
     config: OnceCell<SdkConfig>,
     /// Replaces the default provider chain.
     provider: Option<SharedCredentialsProvider>,
-    cached: Mutex<Option<Credentials>>,
+    /// Never locked during a refresh.
+    cached: Mutex<Option<Cached>>,
+    /// Held by the caller that replaces missing or expired credentials.
+    renewal: Mutex<()>,
+}
+
+#[derive(Debug)]
+struct Cached {
+    credentials: Credentials,
+    /// When a caller last began to refresh credentials that were about to expire.
+    attempted: Option<Instant>,
+}
+
+/// What the cache can do for a caller.
+enum Lookup {
+    Usable(Credentials),
+    /// The credentials are valid, and it is this caller's turn to refresh them.
+    Expiring(Credentials),
+    Missing,
 }
 
 impl Identity {
@@ -49,7 +72,8 @@ impl Identity {
     pub fn with_key(key_id: &str, secret: &str) -> Identity {
         let credentials = Credentials::new(key_id, secret, None, None, "fixed");
         let provider = SharedCredentialsProvider::new(credentials.clone());
-        Identity { cached: Mutex::new(Some(credentials)), ..Identity::with_provider(provider) }
+        let cached = Mutex::new(Some(Cached { credentials, attempted: None }));
+        Identity { cached, ..Identity::with_provider(provider) }
     }
 
     /// Returns an identity whose credentials come only from `provider`.
@@ -67,24 +91,53 @@ impl Identity {
         self.config().await.region().map(ToString::to_string)
     }
 
-    /// Returns valid credentials. Concurrent callers share one refresh, and a failed refresh falls
-    /// back to the cached credentials until they expire.
+    /// Returns valid credentials. Shortly before they expire, one caller at a time tries to refresh
+    /// them while the others keep using them. Once they have expired, all wait for one refresh.
     ///
     /// # Errors
     ///
     /// Returns [`Error::Credentials`] if no provider supplies credentials within 30 seconds.
     pub async fn credentials(&self) -> Result<Credentials, Error> {
-        let mut cached = self.cached.lock().await;
-        if let Some(fresh) = cached.as_ref().filter(|c| valid_at(c, now() + EXPIRY_MARGIN)) {
-            return Ok(fresh.clone());
-        }
-        match self.resolve().await {
-            Ok(credentials) => Ok(cached.insert(credentials).clone()),
-            Err(error) => cached.clone().filter(|c| valid_at(c, now())).ok_or(error),
+        match self.lookup().await {
+            Lookup::Usable(credentials) => Ok(credentials),
+            Lookup::Expiring(old) => match self.refresh(EARLY_TIMEOUT).await {
+                Err(_) if valid_at(&old, now()) => Ok(old),
+                refreshed => refreshed,
+            },
+            Lookup::Missing => {
+                let _renewal = self.renewal.lock().await;
+                // The previous holder of the lock has usually filled the cache.
+                match self.lookup().await {
+                    Lookup::Usable(credentials) | Lookup::Expiring(credentials) => Ok(credentials),
+                    Lookup::Missing => self.refresh(RESOLVE_TIMEOUT).await,
+                }
+            }
         }
     }
 
-    async fn resolve(&self) -> Result<Credentials, Error> {
+    async fn lookup(&self) -> Lookup {
+        let mut cached = self.cached.lock().await;
+        let Some(cached) = cached.as_mut().filter(|c| valid_at(&c.credentials, now())) else {
+            return Lookup::Missing;
+        };
+        let credentials = cached.credentials.clone();
+        let is_recent = cached.attempted.is_some_and(|time| time.elapsed() < EARLY_INTERVAL);
+        if is_recent || valid_at(&credentials, now() + EXPIRY_MARGIN) {
+            return Lookup::Usable(credentials);
+        }
+        cached.attempted = Some(Instant::now());
+        Lookup::Expiring(credentials)
+    }
+
+    async fn refresh(&self, timeout: Duration) -> Result<Credentials, Error> {
+        let credentials = self.resolve(timeout).await?;
+        // A provider may return the same credentials until they have almost expired.
+        let attempted = Some(Instant::now());
+        *self.cached.lock().await = Some(Cached { credentials: credentials.clone(), attempted });
+        Ok(credentials)
+    }
+
+    async fn resolve(&self, timeout: Duration) -> Result<Credentials, Error> {
         // Loading the configuration may query instance metadata for the region, which an access key
         // in the environment makes unnecessary.
         if self.provider.is_none()
@@ -101,17 +154,12 @@ impl Identity {
             let provider = provider.ok_or_else(|| Error::Credentials("no provider".into()))?;
             provider.provide_credentials().await.map_err(|error| Error::Credentials(error.into()))
         };
-        let resolved = tokio::time::timeout(RESOLVE_TIMEOUT, resolve).await;
+        let resolved = tokio::time::timeout(timeout, resolve).await;
         resolved.map_err(|elapsed| Error::Credentials(elapsed.into()))?
     }
 
     async fn config(&self) -> &SdkConfig {
-        let load = || {
-            let tls = Provider::Rustls(CryptoMode::Ring);
-            let http = aws_smithy_http_client::Builder::new().tls_provider(tls).build_https();
-            aws_config::defaults(BehaviorVersion::latest()).http_client(http).load()
-        };
-        self.config.get_or_init(load).await
+        self.config.get_or_init(|| config_loader().load()).await
     }
 }
 
@@ -151,4 +199,47 @@ fn valid_at(credentials: &Credentials, time: SystemTime) -> bool {
 #[expect(clippy::disallowed_methods, reason = "AWS checks signatures against the wall clock")]
 pub(crate) fn now() -> SystemTime {
     SystemTime::now()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use aws_credential_types::credential_fn::provide_credentials_fn;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_provider_that_hangs_delays_one_request_per_interval() {
+        let calls = Arc::new(AtomicUsize::new(0));
+        let counted = calls.clone();
+        let provider = provide_credentials_fn(move || {
+            let call = counted.fetch_add(1, Ordering::Relaxed);
+            async move {
+                if call == 1 {
+                    std::future::pending::<()>().await;
+                }
+                let expiry = Some(now() + EXPIRY_MARGIN / 2);
+                Ok(Credentials::new(format!("key-{call}"), "secret", None, expiry, "test"))
+            }
+        });
+        let identity = Identity::with_provider(SharedCredentialsProvider::new(provider));
+        let timed = async || {
+            let start = Instant::now();
+            let key = identity.credentials().await.unwrap().access_key_id().to_string();
+            (key, start.elapsed())
+        };
+        let at_once = |key: &str| (key.to_string(), Duration::ZERO);
+        assert_eq!([timed().await, timed().await], [at_once("key-0"), at_once("key-0")]);
+
+        tokio::time::advance(EARLY_INTERVAL).await;
+        let (refreshing, other) = tokio::join!(timed(), timed());
+        assert_eq!(refreshing, ("key-0".to_string(), EARLY_TIMEOUT));
+        assert_eq!([other, timed().await], [at_once("key-0"), at_once("key-0")]);
+        assert_eq!(calls.load(Ordering::Relaxed), 2);
+
+        tokio::time::advance(EARLY_INTERVAL).await;
+        assert_eq!(timed().await, at_once("key-2"));
+    }
 }

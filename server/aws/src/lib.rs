@@ -5,8 +5,15 @@
 //! variables, profiles (including SSO and `credential_process`), web identity tokens, container
 //! credentials and instance metadata. `AWS_EC2_METADATA_DISABLED=true` disables the last.
 
+mod connector;
 mod identity;
 mod signing;
+
+/// Items that other Platbook crates need. They are not part of the public API.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::connector::config_loader;
+}
 
 pub use identity::{Credentials, Error, Identity, Settings};
 pub use signing::Scope;

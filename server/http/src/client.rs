@@ -69,7 +69,13 @@ impl Client {
     /// Like [`Client::new`], but sends HTTPS requests through the proxy in `HTTPS_PROXY`, except to
     /// the hosts in `NO_PROXY`.
     pub fn with_system_proxy() -> Client {
-        Client::build(platbook_tls::system_client_config(None), Some(Matcher::from_env()))
+        Client::with_tls_and_system_proxy(platbook_tls::system_client_config(None))
+    }
+
+    /// Combines [`Client::with_tls`] and [`Client::with_system_proxy`].
+    #[doc(hidden)]
+    pub fn with_tls_and_system_proxy(config: ClientConfig) -> Client {
+        Client::build(config, Some(Matcher::from_env()))
     }
 
     fn build(mut config: ClientConfig, proxies: Option<Matcher>) -> Client {

@@ -21,7 +21,7 @@ pub(crate) async fn fetch(url: &str, identity: Option<&Identity>) -> Result<Byte
         return Err("keys are only fetched over https".into());
     }
     // Downloads are rare, and a new client picks up renewed CA certificates.
-    let client = Client::with_tls(platbook_tls::system_client_config(identity));
+    let client = Client::with_tls_and_system_proxy(platbook_tls::system_client_config(identity));
     let request = Request::get(url).header(header::ACCEPT, "application/json");
     let response = client.send(request, Bytes::new(), LIMITS).await?;
     match response.status() {

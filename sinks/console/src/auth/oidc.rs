@@ -69,7 +69,9 @@ fn sha256(text: &str) -> String {
 fn is_email_verified(claims: &Value) -> Option<bool> {
     let candidates = [&claims["email_verified"], &claims["xms_edov"]];
     let claim = candidates.into_iter().find(|claim| !claim.is_null())?;
-    Some(claim.as_bool() == Some(true) || claim.as_str() == Some("true"))
+    // Entra ID sends its claim as a boolean or as the text "1".
+    let is_true = |text: &str| text == "1" || text.eq_ignore_ascii_case("true");
+    Some(claim.as_bool() == Some(true) || claim.as_str().is_some_and(is_true))
 }
 
 impl Provider {
@@ -85,7 +87,7 @@ impl Provider {
             client,
             secret,
             redirect,
-            http: Client::new(),
+            http: Client::with_system_proxy(),
             metadata: Expiring::expiring(0, |_| 0),
         }
     }
@@ -203,6 +205,8 @@ mod tests {
             (json!({"email_verified": true}), Some(true)),
             (json!({"email_verified": "true"}), Some(true)),
             (json!({"xms_edov": true}), Some(true)),
+            (json!({"xms_edov": "1"}), Some(true)),
+            (json!({"xms_edov": "0"}), Some(false)),
             (json!({"xms_edov": false}), Some(false)),
             (json!({"xms_edov": "false"}), Some(false)),
             (json!({"email_verified": false, "xms_edov": true}), Some(false)),
