@@ -1,5 +1,5 @@
-# Prometheus alert rules. A test keeps them identical to the table in docs/operating.md, and `runbook`
-# names the section of that page with the remedy.
+# Prometheus alert rules, generated from server/health/src/rules.toml by `make reference`. `runbook`
+# names the section of docs/operating.md with the remedy.
 groups:
   - name: platbook
     rules:
@@ -40,7 +40,7 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "A shard has lost its quorum", runbook: a-shard-has-no-leader}
       - alert: PlatbookDiskSlow
-        expr: platbook_node_disk_slow == 1
+        expr: platbook_node_disk_slow > 0
         for: 60s
         labels: {severity: warning}
         annotations: {summary: "Syncs take 250 ms or more: the node has given up its leaderships"}
@@ -54,10 +54,15 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "The node restarts too often to check its whole disk"}
       - alert: PlatbookCompactionsPaused
-        expr: platbook_node_compactions_paused == 1
+        expr: platbook_node_compactions_paused > 0
         for: 1800s
         labels: {severity: warning}
         annotations: {summary: "The node has too little free disk space to compact its tables", runbook: compactions-are-paused}
+      - alert: PlatbookDiskFilling
+        expr: platbook_node_disk_free_bytes / platbook_node_disk_size_bytes < 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "Less than a tenth of the disk is free", runbook: a-disk-is-nearly-full}
       - alert: PlatbookDiskNearlyFull
         expr: platbook_node_read_only == 1
         labels: {severity: critical}
@@ -78,7 +83,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "The disk is slow"}
       - alert: PlatbookLogTooLong
-        expr: platbook_log_disk_bytes > platbook_log_disk_bytes_max
+        expr: platbook_log_disk_bytes / platbook_log_disk_bytes_max > 1
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "Flushes do not keep up, or fail"}
@@ -96,6 +101,11 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "A node rejects requests from another version or cluster"}
+      - alert: PlatbookReleasesDiffer
+        expr: count(count by (version, build) (platbook_build_info)) > 1
+        for: 1d
+        labels: {severity: warning}
+        annotations: {summary: "The processes run different releases: complete the upgrade"}
       - alert: PlatbookCertificateEnds
         expr: platbook_tls_certificate_ends_seconds < 864000
         for: 1h
@@ -116,9 +126,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "A token issuer is unreachable"}
       - alert: PlatbookCallersWithoutAccess
-        expr: >-
-          sum by (instance, reason) (rate(platbook_access_refused_total[15m]))
-          > 0.1 + 5 * sum by (instance, reason) (rate(platbook_access_refused_total[1d]))
+        expr: sum by (instance, reason) (rate(platbook_access_refused_total[15m])) > 0.1 + 5 * sum by (instance, reason) (rate(platbook_access_refused_total[1d]))
         for: 15m
         labels: {severity: warning}
         annotations: {summary: "Many requests have invalid credentials"}
@@ -127,12 +135,22 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "The feed is behind", runbook: the-feed-is-behind}
+      - alert: PlatbookQueueUnavailable
+        expr: platbook_ingest_queue_unavailable > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "An ingester cannot read the queue", runbook: the-feed-is-behind}
+      - alert: PlatbookFeedSilent
+        expr: sum(increase(platbook_ingest_messages_total[6h])) == 0 and sum(platbook_ingest_messages_total) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "No message has arrived for six hours: ask the provider", runbook: the-feed-is-behind}
       - alert: PlatbookQueueNearlyFull
-        expr: platbook_ingest_queue_in_flight_alarm == 1
+        expr: platbook_ingest_queue_in_flight_alarm > 0
         labels: {severity: critical}
         annotations: {summary: "The queue is close to the SQS limit on in-flight messages"}
       - alert: PlatbookDeadLetterQueueTooEager
-        expr: platbook_ingest_queue_receives_max >= 1 and platbook_ingest_queue_receives_max <= 95
+        expr: platbook_ingest_queue_receives_max > 0 and platbook_ingest_queue_receives_max < 96
         labels: {severity: warning}
         annotations: {summary: "The dead-letter queue may receive valid messages", runbook: dead-letter-queues}
       - alert: PlatbookIngestFull
@@ -162,12 +180,14 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "A sweep has exceeded its limit on deletes", runbook: the-feed-is-behind}
       - alert: PlatbookListingsWithoutZip
-        expr: >-
-          sum(rate(platbook_router_listings_doubtful_total{doubt="unknown_zip"}[15m]))
-          > 0.1 + 5 * sum(rate(platbook_router_listings_doubtful_total{doubt="unknown_zip"}[1d]))
+        expr: sum(rate(platbook_router_listings_doubtful_total{doubt="unknown_zip"}[15m])) > 0.1 + 5 * sum(rate(platbook_router_listings_doubtful_total{doubt="unknown_zip"}[1d]))
         for: 15m
         labels: {severity: warning}
         annotations: {summary: "Many listings arrive without a usable ZIP"}
+      - alert: PlatbookListingsWithheld
+        expr: time() - platbook_router_last_withheld_timestamp_seconds < 86400
+        labels: {severity: warning}
+        annotations: {summary: "Listings are withheld from the public because of an unclear display flag"}
       - alert: PlatbookErrors
         expr: sum by (instance) (increase(platbook_router_responses_total{status="5xx"}[5m])) > 0
         for: 5m
@@ -208,6 +228,12 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "Too many sales fall outside their estimated range: check closing prices"}
       - alert: PlatbookEmailStalled
-        expr: platbook_alerts_delivery_stalled_seconds > 600
+        expr: platbook_alerts_delivery_stalled_seconds > 120
+        for: 8m
         labels: {severity: critical}
         annotations: {summary: "Email delivery is failing: check the SMTP relay"}
+      - alert: PlatbookSearchBackupFailing
+        expr: platbook_alerts_backup_failing > 0
+        for: 15m
+        labels: {severity: critical}
+        annotations: {summary: "Saved searches are not being backed up: check --backup-dir"}

@@ -1,5 +1,6 @@
 //! Items that other Platbook crates need. They are not part of the public API.
 
+pub use crate::last_error::LastError;
 pub use crate::panics::{catch_panic, contained, is_contained};
 
 /// Names this build. Packages set it to their commit.

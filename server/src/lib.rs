@@ -39,6 +39,7 @@ mod error;
 pub mod fuzz;
 #[doc(hidden)]
 pub mod internal;
+mod last_error;
 mod limits;
 pub mod local_calls;
 pub mod metrics;

@@ -10,6 +10,7 @@ use crate::access::credentials::Access;
 use crate::access::refusal::Refusals;
 use crate::clock::Clock;
 use crate::error::{AccessError, ListenError};
+use crate::last_error::LastError;
 use crate::metrics::Page;
 
 /// The security-related flags of a server.
@@ -79,6 +80,11 @@ impl Security {
             page.put("platbook_tls_certificate_ends_seconds", ends);
             page.put("platbook_tls_renewals_total", identity.renewals());
             page.put("platbook_tls_renewal_failures_total", identity.failures());
+            let rejection = LastError::default();
+            if let Some(error) = identity.rejection() {
+                rejection.set(&error);
+            }
+            rejection.write(page, "platbook_tls_files_rejected");
             for authority in identity.authorities() {
                 page.put_labelled("platbook_tls_authority", &[("id", &authority.fingerprint)], 1);
             }

@@ -85,7 +85,9 @@ impl Identity {
     fn look(&self) {
         let known = self.keys.load();
         let renewed = match self.source.read(self.wanted) {
-            Ok(pem) if pem == known.pem => return,
+            Ok(pem) if pem == known.pem => {
+                return self.said.lock().expect("never poisoned").clear();
+            }
             Ok(pem) => Keys::try_new(pem, &self.source, self.wanted, &self.roles),
             Err(error) => Err(error),
         };
@@ -124,6 +126,13 @@ impl Identity {
     pub fn failures(&self) -> u64 {
         self.keys();
         self.failures.load(Ordering::Relaxed)
+    }
+
+    /// Returns why the files on disk are not in use, if they are not.
+    #[doc(hidden)]
+    pub fn rejection(&self) -> Option<String> {
+        self.keys();
+        Some(self.said.lock().expect("never poisoned").clone()).filter(|error| !error.is_empty())
     }
 
     /// Returns the trusted CA certificates.

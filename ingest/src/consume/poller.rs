@@ -107,7 +107,7 @@ impl Poller {
                 }
                 Err(error) => {
                     wait_seconds = 0;
-                    ingest.stats.on_poll_failed();
+                    ingest.stats.on_poll_failed(&error);
                     warn!(%error, "poll failed");
                     let delay = backoff.next_delay(rand::random());
                     ingest.stopping.run_until_cancelled(sleep(delay)).await;

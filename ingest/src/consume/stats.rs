@@ -1,9 +1,11 @@
 //! The metrics of the ingester.
 
+use std::fmt::Display;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use platbook_client::answer::BulkAnswer;
 use platbook_protocol::TimeMs;
+use platbook_server::internal::LastError;
 use platbook_server::metrics::{Counter, Gauge, Page};
 
 use super::in_flight::InFlight;
@@ -39,8 +41,7 @@ pub(super) struct Stats {
     /// The receive count at which the queue moves a message to its dead-letter queue, or 0 if it
     /// has none.
     receives_max: Gauge,
-    /// 1 if the latest poll failed.
-    queue_unavailable: Gauge,
+    poll_error: LastError,
     has_polled: AtomicBool,
     is_router_unavailable: AtomicBool,
 }
@@ -49,13 +50,13 @@ impl Stats {
     /// Records a successful poll.
     pub(super) fn on_polled(&self) {
         self.has_polled.store(true, Ordering::Relaxed);
-        self.queue_unavailable.set(0);
+        self.poll_error.clear();
     }
 
     /// Records a failed poll.
-    pub(super) fn on_poll_failed(&self) {
+    pub(super) fn on_poll_failed(&self, error: &dyn Display) {
         self.poll_errors.add(1);
-        self.queue_unavailable.set(1);
+        self.poll_error.set(error);
     }
 
     /// Records the router's response to a batch.
@@ -134,7 +135,7 @@ impl Stats {
         page.put("platbook_ingest_queue_messages_waiting", &self.queue_waiting);
         page.put("platbook_ingest_queue_messages_in_flight", in_flight);
         page.put("platbook_ingest_queue_receives_max", &self.receives_max);
-        page.put("platbook_ingest_queue_unavailable", &self.queue_unavailable);
+        self.poll_error.write(&mut page, "platbook_ingest_queue_unavailable");
         let alarm = u8::from(in_flight >= IN_FLIGHT_ALARM);
         page.put("platbook_ingest_queue_in_flight_alarm", alarm);
         page

@@ -7,6 +7,7 @@ use crate::Severity::{Outage, Problem, Warning};
 use crate::{Check, Finding};
 
 pub(crate) const CORRECT_CLOCK: &str = "Correct the clock and check NTP. No restart is needed.";
+pub(crate) const REPLICAS_MISSING: &str = "Replicas missing";
 const START_NODES: &str = "Start the stopped nodes or repair the network. If a majority is lost \
                            permanently, follow the disaster recovery guide.";
 const RESTORE_REPLICAS: &str =
@@ -86,7 +87,7 @@ pub fn check_cluster(status: &Result<ClusterStatus, String>) -> Vec<Finding> {
     for (state, severity, problem, remedy) in [
         (ShardState::NoQuorum, Outage, "Quorum lost", START_NODES),
         (ShardState::NoLeader, Outage, "No leader", START_NODES),
-        (ShardState::UnderReplicated, Problem, "Replicas missing", RESTORE_REPLICAS),
+        (ShardState::UnderReplicated, Problem, REPLICAS_MISSING, RESTORE_REPLICAS),
     ] {
         let count = status.shards.iter().filter(|shard| Quorum::of(shard).state == state).count();
         if count > 0 {

@@ -1,9 +1,9 @@
 //! Findings, and the verdict that follows from them.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// The part of an installation that a finding concerns.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Check {
     /// Nodes, shards and replicas.
@@ -25,7 +25,7 @@ pub enum Check {
 }
 
 /// How serious a finding is, worst first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
     /// Some listings cannot be read or written.

@@ -4,14 +4,16 @@
 //! [`Process`]. The `check_*` functions turn them into [`Finding`]s, and a [`Diagnosis`] reduces
 //! those to one [`Verdict`]. A [`CopyQuery`] judges one service's copy of one listing.
 
+mod alarms;
+mod causes;
 mod cluster;
 mod copies;
 mod finding;
 mod groups;
 mod identities;
 mod process;
+mod rules;
 mod scrape;
-mod withheld;
 
 pub use cluster::{Quorum, ShardState, check_cluster};
 pub use copies::{CopyQuery, Explained, ServiceCopy};
@@ -22,6 +24,8 @@ pub use scrape::{READS, Scrape, WRITES};
 
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::alarms::{alarms_file, alarms_table};
+    pub use crate::causes::merge_by_cause;
     pub use crate::identities::check_identities;
 }
 

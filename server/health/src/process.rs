@@ -3,95 +3,20 @@
 use platbook_protocol::TimeMs;
 
 use crate::Check::{Backups, Certificates, Clocks, Disks, Feed, Lag, Processes};
-use crate::Severity::{Problem, Unchecked, Warning};
+use crate::Severity::{Problem, Unchecked};
 use crate::cluster::CORRECT_CLOCK;
 use crate::finding::duration;
+use crate::rules::RULES;
 use crate::{Check, Finding, Scrape};
 
-const CERTIFICATE_SECONDS_MIN: f64 = 10.0 * 86_400.0;
-const INGEST_LAG_SECONDS_MAX: f64 = 60.0;
-const DISK_FREE_SHARE_MIN: f64 = 0.1;
-const COMPARISON_STALLED_SECONDS_MAX: f64 = 6.0 * 3_600.0;
-const GAP_REPORTED_SECONDS: f64 = 3_600.0;
+/// Separates the URL in a finding's detail from the error that the process reports.
+pub(crate) const LAST_ERROR: &str = "; last error: ";
+/// The metric to which a service attaches the error of its consumer loop.
+const SINK_ERRORS: &str = "sink_errors_total";
 /// A `Date` header has whole seconds, and its response may take several more to arrive.
 const CLOCK_OFFSET_SECONDS_MAX: u64 = 10;
 const REPAIR_SINK: &str =
     "Read its log, and repair its destination or credentials. It resumes without a restart.";
-
-/// A metric that indicates a problem when it exceeds a limit.
-struct Rule {
-    metric: &'static str,
-    limit: f64,
-    check: Check,
-    problem: &'static str,
-    remedy: &'static str,
-}
-
-const RULES: [Rule; 9] = [
-    Rule {
-        metric: "pull_failing_seconds",
-        limit: 300.0,
-        check: Feed,
-        problem: "cannot replicate its source",
-        remedy: "Check the provider and the credentials. The log has the error.",
-    },
-    Rule {
-        metric: "pull_overdue_seconds",
-        limit: 1_800.0,
-        check: Feed,
-        problem: "is more than 30 minutes late with a poll",
-        remedy: "Read its log. If it is waiting for the budget, ask the provider for a larger one.",
-    },
-    Rule {
-        metric: "pull_deletes_withheld",
-        limit: 0.0,
-        check: Feed,
-        problem: "has found more deleted listings than a sweep may delete",
-        remedy: "If the provider has really removed them, restart it once with --max-deletes.",
-    },
-    Rule {
-        metric: "ingest_queue_unavailable",
-        limit: 0.0,
-        check: Feed,
-        problem: "cannot read the queue",
-        remedy: "Check the queue, --queue-url and the AWS credentials. The log has the error.",
-    },
-    Rule {
-        metric: "ingest_queue_in_flight_alarm",
-        limit: 0.0,
-        check: Feed,
-        problem: "is near the queue's limit of messages in flight",
-        remedy: "Repair the cluster if writes fail; otherwise lower --held-messages-max.",
-    },
-    Rule {
-        metric: "alerts_delivery_stalled_seconds",
-        limit: 600.0,
-        check: Processes,
-        problem: "cannot deliver email",
-        remedy: "Check the SMTP relay and --smtp. The log has the relay's response.",
-    },
-    Rule {
-        metric: "access_keys_age_seconds",
-        limit: 3_600.0,
-        check: Certificates,
-        problem: "cannot refresh the keys of a token issuer",
-        remedy: "Restore the connection to the issuer. Cached keys last one day.",
-    },
-    Rule {
-        metric: "node_disk_slow",
-        limit: 0.0,
-        check: Disks,
-        problem: "has a slow disk",
-        remedy: "Move other work off the disk, or replace it.",
-    },
-    Rule {
-        metric: "node_compactions_paused",
-        limit: 0.0,
-        check: Disks,
-        problem: "has too little free space for compactions",
-        remedy: "Enlarge the disk, or restart the node with --compaction leveled.",
-    },
-];
 
 /// Why the metrics of a process are unknown.
 #[derive(Clone, Debug)]
@@ -152,6 +77,10 @@ impl Process {
         self.metrics.as_ref().ok()?.max(name)
     }
 
+    pub(crate) fn last_error(&self, metric: &str) -> Option<String> {
+        self.metrics.as_ref().ok()?.last_error(metric).map(str::to_string)
+    }
+
     /// Files the findings of ingesters and backups under their own checks.
     fn check_or(&self, other: Check) -> Check {
         match self.command() {
@@ -200,63 +129,16 @@ impl Process {
 
     fn lag(&self, seconds_max: u64) -> Option<Finding> {
         let behind = |lag: f64| format!("is {} behind", duration(lag as u64));
-        if let Some(lag) = self.metric("ingest_lag_seconds") {
-            let remedy = "Repair the cluster if writes fail. Add ingesters if routers are idle.";
-            return (lag > INGEST_LAG_SECONDS_MAX).then(|| Problem.of(Feed, behind(lag), remedy));
-        }
-        let check = self.check_or(Lag);
         let lag = self.metric("sink_lag_seconds")?;
         if self.metric("sink_stalled") > Some(0.0) {
-            return Some(Problem.of(check, format!("is stalled and {}", behind(lag)), REPAIR_SINK));
+            return Some(Problem.of(Lag, format!("is stalled and {}", behind(lag)), REPAIR_SINK));
         }
-        let remedy = if self.metric("sink_errors_total") > Some(0.0) {
+        let remedy = if self.metric(SINK_ERRORS) > Some(0.0) {
             REPAIR_SINK
         } else {
             "Wait if this is its first snapshot; otherwise add CPU or speed up its destination."
         };
-        (lag > seconds_max as f64).then(|| Problem.of(check, behind(lag), remedy))
-    }
-
-    fn gap(&self, now: TimeMs) -> Option<Finding> {
-        let at = self.metric("sink_last_gap_timestamp_seconds").filter(|at| *at > 0.0)?;
-        (now.0 as f64 / 1e3 - at < GAP_REPORTED_SECONDS).then(|| {
-            let remedy = "If disks were restored from snapshots, run \
-                          `platbook cluster declare-rewind`. Once it has caught up, run its verify \
-                          command.";
-            Warning.of(self.check_or(Lag), "missed changes within the last hour", remedy)
-        })
-    }
-
-    fn certificate(&self) -> Option<Finding> {
-        let left = self.metric("tls_certificate_ends_seconds")?;
-        let problem = if left > 0.0 {
-            format!("has a certificate that expires in {}", duration(left as u64))
-        } else {
-            "has an expired certificate".to_string()
-        };
-        let remedy = "Issue a new certificate into its --tls directory. No restart is needed.";
-        (left < CERTIFICATE_SECONDS_MIN).then(|| Problem.of(Certificates, problem, remedy))
-    }
-
-    fn disk(&self) -> Option<Finding> {
-        let share = self.metric("node_disk_free_bytes")? / self.metric("node_disk_size_bytes")?;
-        (share < DISK_FREE_SHARE_MIN).then(|| {
-            let problem = format!("has {:.1}% of its disk free", share * 100.0);
-            Warning.of(Disks, problem, "Add space or nodes before the node becomes read-only.")
-        })
-    }
-
-    fn comparison(&self) -> Option<Finding> {
-        if self.metric("node_replicas_diverged_total")? > 0.0 {
-            let remedy = "It is rebuilt automatically. Check the machine's memory and disk.";
-            return Some(Warning.of(Disks, "had a replica that differed from the others", remedy));
-        }
-        (self.metric("node_comparison_stalled_seconds")? > COMPARISON_STALLED_SECONDS_MAX).then(
-            || {
-                let remedy = "Run every node with the same release and --compare-seconds.";
-                Warning.of(Disks, "has not compared a shard's replicas for hours", remedy)
-            },
-        )
+        (lag > seconds_max as f64).then(|| Problem.of(Lag, behind(lag), remedy))
     }
 
     fn clock(&self) -> Option<Finding> {
@@ -270,25 +152,25 @@ impl Process {
 
 /// Checks a process. Every cause starts with its [subject](Process::subject).
 pub fn check_process(process: &Process, now: TimeMs, lag_seconds_max: u64) -> Vec<Finding> {
-    let broken = RULES.iter().filter(|rule| process.metric(rule.metric) > Some(rule.limit));
-    let mut found: Vec<_> =
-        broken.map(|rule| Problem.of(rule.check, rule.problem, rule.remedy)).collect();
+    let mut found: Vec<_> = RULES.iter().filter_map(|rule| rule.check(process, now)).collect();
     found.extend(process.lag(lag_seconds_max));
-    // These findings already explain why a process is not ready.
-    if found.is_empty() {
+    // Most failures already explain why a process is not ready.
+    if !found.iter().any(|finding| finding.is_failure() && finding.check != Certificates) {
         found.extend(process.liveness());
     }
-    let others = [process.certificate(), process.clock(), process.disk(), process.gap(now)];
-    found.extend(others.into_iter().flatten());
-    found.extend(crate::withheld::check(process, now));
-    found.extend(process.comparison());
-    let detail = match &process.metrics {
-        Err(ScrapeError::Unreachable(error)) => error,
-        _ => &process.url,
-    };
+    found.extend(process.clock());
     for finding in &mut found {
+        if finding.check == Lag {
+            finding.check = process.check_or(Lag);
+        }
+        let is_about_work = matches!(finding.check, Backups | Feed | Lag | Processes);
+        let sink_error = process.last_error(SINK_ERRORS).filter(|_| is_about_work);
         finding.cause = format!("{} {}", process.subject(), finding.cause);
-        finding.detail = Some(detail.clone());
+        finding.detail = Some(match (&process.metrics, finding.detail.take().or(sink_error)) {
+            (Err(ScrapeError::Unreachable(error)), _) => error.clone(),
+            (_, Some(error)) => format!("{}{LAST_ERROR}{error}", process.url),
+            (_, None) => process.url.clone(),
+        });
     }
     found
 }
@@ -310,6 +192,9 @@ mod tests {
             ("node_disk_free_bytes 1,node_disk_size_bytes 20", Some("has 5.0% of its disk free")),
             ("node_replicas_diverged_total 1", Some("had a replica that differed from the others")),
             ("node_disk_free_bytes 0,node_disk_size_bytes 0", None),
+            ("ingest_queue_receives_max 0", None),
+            ("ingest_queue_receives_max 96", None),
+            ("alerts_backup_failing 1", Some("cannot back up the saved searches")),
             ("", Some("exports no Platbook metrics")),
         ] {
             let page = format!("platbook_{}", samples.replace(',', "\nplatbook_"));

@@ -9,7 +9,11 @@ pub const WRITES: [&str; 2] = ["write", "bulk"];
 
 /// Values by series, such as `name{label="value"}`.
 #[derive(Debug, Default)]
-pub struct Scrape(BTreeMap<String, f64>);
+pub struct Scrape {
+    values: BTreeMap<String, f64>,
+    /// The errors that the process has attached to its metrics, as their help texts.
+    errors: BTreeMap<String, String>,
+}
 
 fn label<'a>(labels: &'a str, name: &str) -> Option<&'a str> {
     let mut pairs = labels.split(['{', ',', '}']);
@@ -23,18 +27,32 @@ impl Scrape {
             let (series, value) = line.strip_prefix("platbook_")?.rsplit_once(' ')?;
             Some((series.to_string(), value.parse().ok().filter(|value: &f64| value.is_finite())?))
         };
-        Scrape(text.lines().filter_map(sample).collect())
+        let error = |line: &str| {
+            let help = line.strip_prefix("# HELP platbook_")?;
+            let (metric, error) = help.split_once(" Last error: ")?;
+            Some((metric.to_string(), error.replace(r"\\", r"\")))
+        };
+        Scrape {
+            values: text.lines().filter_map(sample).collect(),
+            errors: text.lines().filter_map(error).collect(),
+        }
+    }
+
+    pub(crate) fn last_error(&self, metric: &str) -> Option<&str> {
+        self.errors.get(metric).map(String::as_str)
     }
 
     /// Returns the labels and values of a metric, whose name omits the `platbook_` prefix.
     fn series<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a str, f64)> {
-        let all =
-            self.0.iter().filter_map(move |(key, value)| Some((key.strip_prefix(name)?, *value)));
+        let all = self
+            .values
+            .iter()
+            .filter_map(move |(key, value)| Some((key.strip_prefix(name)?, *value)));
         all.filter(|(labels, _)| labels.is_empty() || labels.starts_with('{'))
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.values.is_empty()
     }
 
     /// Returns a label of the first series of a metric.
@@ -54,11 +72,13 @@ impl Scrape {
 
     /// Adds the per-second rates of a router's request counters, unless they were reset.
     pub fn add_rates(&mut self, before: &Scrape, after: &Scrape, seconds: f64) {
-        let counters = after.0.iter().filter(|(key, _)| key.starts_with("router_request_duration"));
-        let increases = counters.map(|(key, now)| (key, now - before.0.get(key).unwrap_or(&0.0)));
+        let counters =
+            after.values.iter().filter(|(key, _)| key.starts_with("router_request_duration"));
+        let increases =
+            counters.map(|(key, now)| (key, now - before.values.get(key).unwrap_or(&0.0)));
         if increases.clone().all(|(_, increase)| increase >= 0.0) {
             for (key, increase) in increases {
-                *self.0.entry(key.clone()).or_default() += increase / seconds;
+                *self.values.entry(key.clone()).or_default() += increase / seconds;
             }
         }
     }

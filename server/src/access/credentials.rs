@@ -24,6 +24,7 @@ use super::token::{self, Verified};
 use super::token_cache::{self, TokenCache};
 use crate::clock::Clock;
 use crate::error::AccessError;
+use crate::last_error::LastError;
 use crate::metrics::{Counter, Page};
 
 /// The interval between reloads of the access file.
@@ -43,6 +44,8 @@ pub(crate) struct Access {
     /// Limits the CPU time spent on signature verification.
     new_tokens: Rate,
     failures: Counter,
+    /// Why the file on disk is not in use.
+    rejection: LastError,
 }
 
 /// The state of the most recent reload of the access file.
@@ -83,6 +86,7 @@ impl Access {
             tokens: Mutex::default(),
             new_tokens: Rate::of_one_core(),
             failures: Counter::default(),
+            rejection: LastError::default(),
         }))
     }
 
@@ -106,6 +110,7 @@ impl Access {
     fn reload(&self, file: &Path, last_reload: &mut LastReload) {
         let text = read(file).map_err(|error| error.to_string());
         if text.as_ref().is_ok_and(|text| *text == last_reload.text) {
+            self.rejection.clear();
             return last_reload.error.clear();
         }
         let parsed = text.and_then(|text| {
@@ -122,10 +127,13 @@ impl Access {
                 *self.tokens.lock().expect("never poisoned") = TokenCache::default();
                 last_reload.text = text;
                 last_reload.error.clear();
+                self.rejection.clear();
                 info!(file = %file.display(), "reloaded the access file");
             }
             Err(error) => {
                 self.failures.add(1);
+                // The rest of a syntax error quotes the file.
+                self.rejection.set(&error.lines().next().unwrap_or_default());
                 if last_reload.error != error {
                     warn!(file = %file.display(), error, "reload failed; keeping old access rules");
                     last_reload.error = error;
@@ -221,6 +229,7 @@ impl Access {
     pub(crate) fn write_metrics(&self, page: &mut Page) {
         let rules = self.rules();
         page.put("platbook_access_file_failures_total", &self.failures);
+        self.rejection.write(page, "platbook_access_file_rejected");
         let ages = rules.issuers.values().filter_map(|issuer| issuer.keys.as_ref()?.age());
         let oldest = ages.max().unwrap_or_default();
         page.put("platbook_access_keys_age_seconds", oldest.as_secs());

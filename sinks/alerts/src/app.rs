@@ -6,6 +6,7 @@ use std::time::Duration;
 use platbook_client::Client;
 use platbook_runtime::{Assignment, Monitor};
 use platbook_server::Clock;
+use platbook_server::internal::LastError;
 use platbook_server::metrics::{Counter, Gauge};
 use tokio::sync::{Semaphore, watch};
 
@@ -67,6 +68,7 @@ pub(crate) struct App {
     /// The time of the newest scheduled backup in Unix seconds.
     pub(crate) last_backup: Gauge,
     pub(crate) backup_failures: Counter,
+    pub(crate) backup_error: LastError,
 }
 
 impl App {

@@ -132,7 +132,13 @@ impl GroupSink for KafkaSink {
         let acknowledged = Position::acknowledged(cluster, shards)
             .context("cannot read the group's offsets: a shard is unavailable")
             .map_err(SinkError::Transient)?;
-        let connection = Connection::open(&self.topic, self.partitions).await?;
+        let connection = match Connection::open(&self.topic, self.partitions).await {
+            Err(SinkError::Transient(error)) => {
+                let brokers = self.topic.args.brokers.as_deref().unwrap_or_default();
+                return Err(SinkError::Transient(error.context(format!("brokers {brokers}"))));
+            }
+            opened => opened?,
+        };
         self.policy_check = Some(tokio::spawn(check_cleanup_policy(self.topic.args.clone())));
         let (mut publisher, last) =
             Publisher::open(self.topic.clone(), connection, part, self.fencing).await?;

@@ -115,13 +115,16 @@ impl Prober {
     }
 }
 
-/// Keeps only Platbook's samples, so that a wrong URL cannot put a foreign page into a bundle.
+/// Keeps only Platbook's samples and errors, so that a wrong URL cannot put a foreign page into a
+/// bundle.
 fn samples(page: &Response<Bytes>) -> Result<String, ScrapeError> {
     if !page.status().is_success() {
         return Err(ScrapeError::Status(page.status().as_u16()));
     }
     let text = String::from_utf8_lossy(page.body());
-    Ok(text.split_inclusive('\n').filter(|line| line.starts_with("platbook_")).collect())
+    let is_error = |line: &str| line.starts_with("# HELP platbook_") && line.contains("Last error");
+    let lines = text.split_inclusive('\n');
+    Ok(lines.filter(|line| line.starts_with("platbook_") || is_error(line)).collect())
 }
 
 /// Returns the reason in a response of `/readyz`. Routers send JSON, and the others plain text.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use platbook_client::TimeMs;
 use platbook_health::Severity::{Unchecked, Warning};
-use platbook_health::internal::check_identities;
+use platbook_health::internal::{check_identities, merge_by_cause};
 use platbook_health::{Check, Diagnosis, Finding, Process};
 use platbook_health::{check_cluster, check_groups, check_process};
 use serde::Serialize;
@@ -69,12 +69,16 @@ impl<'a> Report<'a> {
                 findings.push(unchecked(check));
             }
         }
-        let diagnosis = Diagnosis::new(findings);
+        // A check keeps its result even if its findings are merged into those of another.
         let checks = CHECKS.map(|check| {
-            let worst = diagnosis.findings.iter().find(|finding| finding.check == check);
-            let result = worst.map_or_else(|| "ok".to_string(), |worst| label(worst.severity));
+            let own = findings.iter().filter(|finding| finding.check == check);
+            let worst = own.map(|finding| finding.severity).min();
+            let result = worst.map_or_else(|| "ok".to_string(), label);
             Outcome { check, result, measured: measured(survey, check) }
         });
+        let all: Vec<&Process> = survey.processes().collect();
+        let diagnosis =
+            Diagnosis::new(merge_by_cause(findings, survey.cluster.as_ref().ok(), &all));
         let processes = survey.processes().map(|process| Examined {
             name: &process.name,
             url: &process.url,

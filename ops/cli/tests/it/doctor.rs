@@ -314,3 +314,31 @@ async fn the_nodes_count_each_live_listing_once_and_name_their_release() {
     let versions = processes.iter().filter_map(|process| process["version"].as_str());
     assert_eq!(versions.filter(|text| text.starts_with(env!("CARGO_PKG_VERSION"))).count(), 5);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn files_that_a_server_rejects_are_named_until_they_are_restored() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = encrypted_cluster(dir.path()).await;
+    certs(dir.path(), "issue operator admin --ca ca --out admin");
+    certs(dir.path(), "issue router extra --ca ca --out extra");
+    let path = |name: &str| dir.path().join(name).display().to_string();
+    fs::write(path("access.toml"), "").unwrap();
+    let nodes = cluster.node_addresses.join(",");
+    let args =
+        ["router", "--nodes", &nodes, "--tls", &path("extra"), "--access", &path("access.toml")];
+    let (_router, url) = start(dir.path(), &args);
+    let router = format!("--router={}", url.replace("http:", "https:"));
+    let doctor = Doctor { flags: vec![router, format!("--tls={}", path("admin"))] };
+    doctor.passes().await;
+    let certificate = fs::read(path("extra/tls.crt")).unwrap();
+    fs::write(path("access.toml"), "[revoked").unwrap();
+    fs::write(path("extra/tls.crt"), "garbage").unwrap();
+    for cause in ["has rejected its access file", "has rejected its certificate files"] {
+        doctor.names("certificates", cause).await;
+        let detail = finding(&doctor.run().1, cause).unwrap()["detail"].to_string();
+        assert!(detail.contains("; last error: "), "{detail}");
+    }
+    fs::write(path("access.toml"), "").unwrap();
+    fs::write(path("extra/tls.crt"), certificate).unwrap();
+    doctor.passes().await;
+}

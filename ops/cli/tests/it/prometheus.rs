@@ -131,44 +131,8 @@ async fn prometheus_scrapes_every_server_and_promtool_reads_its_metrics() {
     scraped.await.expect("all are up");
 }
 
-/// Parses a duration from the operating guide into seconds.
-fn seconds(text: &str) -> f64 {
-    const UNITS: [(&str, f64); 3] = [(" s", 1.0), (" min", 60.0), (" h", 3_600.0)];
-    match text {
-        // A period is one week.
-        "two periods" => 14.0 * 24.0 * 3_600.0,
-        _ => {
-            let unit = UNITS.iter().find_map(|(unit, seconds)| {
-                Some(text.strip_suffix(unit)?.parse::<f64>().ok()? * seconds)
-            });
-            unit.unwrap_or_else(|| panic!("invalid duration `{text}`"))
-        }
-    }
-}
-
-/// Checks that the guide's table matches the alert rules in order, metrics, duration and runbook.
-async fn check_alarms(prometheus: &str) {
-    let rules = api_get(prometheus, "/api/v1/rules").await.expect("its rules");
-    let rules = rules["groups"][0]["rules"].as_array().expect("a list").clone();
-    let guide = std::fs::read_to_string(monitoring("../../docs/operating.md")).expect("the guide");
-    let table = guide.split("## Alarms").nth(1).and_then(|part| part.split("## Repairs").next());
-    let rows = table.expect("its table").lines().filter(|line| line.starts_with("| `platbook"));
-    let rows: Vec<Vec<&str>> =
-        rows.map(|row| row.trim_matches('|').split(" | ").collect()).collect();
-    assert_eq!(rows.len(), rules.len());
-    for (row, rule) in rows.iter().zip(&rules) {
-        let [alarm, time, meaning] = row[..] else { panic!("three cells: {row:?}") };
-        let query = rule["query"].as_str().expect("an expression");
-        let mut metrics = alarm.split('`').filter(|word| word.starts_with("platbook_"));
-        assert!(metrics.all(|metric| query.contains(metric)), "{alarm}: {query}");
-        assert_eq!(rule["duration"].as_f64(), Some(seconds(time.trim())), "{alarm}");
-        let repair = meaning.split_once("](#").and_then(|(_, link)| link.split(')').next());
-        assert_eq!(rule["annotations"]["runbook"].as_str(), repair, "{alarm}");
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
-async fn alert_rules_match_the_guide_and_every_dashboard_panel_has_data() {
+async fn alert_rules_load_and_every_dashboard_panel_has_data() {
     let dir = tempfile::tempdir().expect("a directory");
     let cluster = cluster(dir.path()).await;
     let sinks = sinks(&cluster, dir.path()).await;
@@ -176,8 +140,9 @@ async fn alert_rules_match_the_guide_and_every_dashboard_panel_has_data() {
     let responses = wait::until("Prometheus", SCRAPED_WITHIN, async || {
         api_get(&address, "/api/v1/rules").await
     });
-    responses.await.expect("the server responds");
-    check_alarms(&address).await;
+    let rules = responses.await.expect("the server responds");
+    let loaded = rules["groups"][0]["rules"].as_array().expect("a list").len();
+    assert_eq!(loaded, platbook_health::internal::alarms_file().matches("- alert: ").count());
     let dashboard = std::fs::read(monitoring("dashboard.json")).expect("a dashboard");
     let dashboard: Value = serde_json::from_slice(&dashboard).expect("JSON");
     let panels = dashboard["panels"].as_array().expect("a list").iter();

@@ -54,10 +54,12 @@ impl ScheduleArgs {
         let Some(dir) = &self.backup_dir else { return Ok(()) };
         let interval = Duration::from_secs(self.backup_interval.into());
         loop {
-            let delay = self.back_up_if_due(&app, dir, interval).await.unwrap_or_else(|error| {
+            let attempt = self.back_up_if_due(&app, dir, interval).await;
+            let delay = attempt.inspect(|_| app.backup_error.clear()).unwrap_or_else(|error| {
                 let error = format!("{error:#}");
                 tracing::error!(error, dir = %dir.display(), "scheduled backup failed; retrying");
                 app.backup_failures.add(1);
+                app.backup_error.set(&error);
                 RETRY_DELAY.min(interval)
             });
             tokio::time::sleep(delay).await;

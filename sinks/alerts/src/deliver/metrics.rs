@@ -6,6 +6,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use platbook_server::internal::LastError;
 use platbook_server::metrics::{Counter, Gauge, Page};
 
 use crate::database::outbox::Outcome;
@@ -20,6 +21,7 @@ pub(crate) struct DeliveryMetrics {
     last_sent: Gauge,
     /// The start of the stall timer, or 0 while it is stopped.
     stalled_since: AtomicU64,
+    relay_error: LastError,
     sent: Counter,
     refused: Counter,
     delayed: Counter,
@@ -91,7 +93,10 @@ impl DeliveryMetrics {
         }
         match failure.cause {
             Cause::UnknownRecipient | Cause::Mailbox => self.stop_timer(),
-            Cause::Other => self.start_timer(now),
+            Cause::Other => {
+                self.relay_error.set(&failure.reason);
+                self.start_timer(now);
+            }
         }
     }
 
@@ -102,6 +107,7 @@ impl DeliveryMetrics {
 
     fn stop_timer(&self) {
         self.stalled_since.store(0, Ordering::Relaxed);
+        self.relay_error.clear();
     }
 
     fn stalled_seconds(&self, now: u64) -> u64 {
@@ -115,6 +121,7 @@ impl DeliveryMetrics {
         page.put("platbook_alerts_outbox", &self.outbox);
         page.put("platbook_alerts_in_flight", &self.in_flight);
         page.put("platbook_alerts_delivery_stalled_seconds", self.stalled_seconds(now));
+        self.relay_error.explain(page, "platbook_alerts_delivery_stalled_seconds");
         page.put("platbook_alerts_last_sent_timestamp_seconds", self.last_sent.get() / 1_000);
         page.put("platbook_alerts_sent_total", &self.sent);
         page.put("platbook_alerts_refused_total", &self.refused);

@@ -3,16 +3,20 @@
 use std::error::Error;
 use std::ffi::CString;
 use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use rdkafka::bindings::rd_kafka_oauthbearer_set_token;
 use rdkafka::client::{ClientContext, NativeClient, OAuthToken};
-use rdkafka::config::FromClientConfigAndContext;
+use rdkafka::config::{FromClientConfigAndContext, RDKafkaLogLevel};
 use rdkafka::consumer::ConsumerContext;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 
 use super::oauth::Issuer;
 use super::{BrokerError, Properties, TopicArgs};
+
+/// The time after which an error of the same kind is logged again.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The callbacks of a client.
 pub(super) struct Context {
@@ -25,8 +29,19 @@ impl ClientContext for Context {
     const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
 
     fn error(&self, error: KafkaError, reason: &str) {
-        if error.rdkafka_error_code() != Some(RDKafkaErrorCode::PartitionEOF) {
+        let code = error.rdkafka_error_code();
+        if code != Some(RDKafkaErrorCode::PartitionEOF) && is_news(code, Instant::now()) {
             tracing::warn!(reason, "the Kafka client reported an error");
+        }
+    }
+
+    fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
+        use RDKafkaLogLevel::{Debug, Info, Notice};
+        // A failed connection also reaches `error`.
+        if facility == "FAIL" || matches!(level, Debug | Info | Notice) {
+            tracing::debug!(target: "librdkafka", facility, "{message}");
+        } else {
+            tracing::warn!(target: "librdkafka", facility, "{message}");
         }
     }
 
@@ -37,6 +52,19 @@ impl ClientContext for Context {
 }
 
 impl ConsumerContext for Context {}
+
+/// Returns whether an error of this kind should be logged. While the brokers are down, each client
+/// reports several errors per second.
+fn is_news(code: Option<RDKafkaErrorCode>, now: Instant) -> bool {
+    static LOGGED: Mutex<Vec<(Option<RDKafkaErrorCode>, Instant)>> = Mutex::new(Vec::new());
+    let mut logged = LOGGED.lock().unwrap_or_else(PoisonError::into_inner);
+    logged.retain(|(_, time)| now.duration_since(*time) < REPEAT_INTERVAL);
+    let is_news = logged.iter().all(|(known, _)| *known != code);
+    if is_news {
+        logged.push((code, now));
+    }
+    is_news
+}
 
 impl Context {
     /// Reads the properties again, so that a rotated secret needs no restart.
@@ -107,6 +135,15 @@ fn without_value(error: KafkaError) -> KafkaError {
 mod tests {
     use super::super::{Isolation, Reader};
     use super::*;
+
+    #[test]
+    fn each_kind_of_error_is_logged_once_per_interval() {
+        let start = Instant::now();
+        let logs = |code, seconds| is_news(Some(code), start + Duration::from_secs(seconds));
+        let down = RDKafkaErrorCode::AllBrokersDown;
+        assert!(logs(down, 0) && !logs(down, 9) && logs(RDKafkaErrorCode::SSL, 9));
+        assert!(logs(down, 10));
+    }
 
     #[test]
     fn a_rejected_property_does_not_reveal_its_value() {

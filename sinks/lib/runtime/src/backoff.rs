@@ -62,6 +62,30 @@ pub async fn retry<T, F: Future<Output = Result<T, SinkError>>>(
     }
 }
 
+/// Runs a service, and starts it again whenever it fails with an error that `is_outage` accepts.
+/// This equals a restart of the process, except that the probes stay up and show the error.
+///
+/// # Errors
+///
+/// Returns any other error of the service.
+pub async fn outlast<F: Future<Output = anyhow::Result<()>>>(
+    monitor: &Monitor,
+    stop: &CancellationToken,
+    is_outage: impl Fn(&anyhow::Error) -> bool,
+    mut service: impl FnMut() -> F,
+) -> anyhow::Result<()> {
+    let mut backoff = Backoff::default();
+    loop {
+        match Box::pin(service()).await {
+            Err(error) if is_outage(&error) => monitor.record_error(&error),
+            ended => return ended,
+        }
+        if !backoff.wait(stop).await {
+            return Ok(());
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

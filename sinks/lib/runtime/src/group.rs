@@ -232,9 +232,10 @@ impl<H: Handler> Member<H> {
     /// Counts an error and formats it with its causes. The client library logs it.
     fn counted<T>(&self, result: Result<T, H::Error>) -> Result<T, String> {
         result.map_err(|error| {
-            self.monitor.count_error();
             let error: Box<dyn std::error::Error + Send + Sync> = error.into();
-            platbook_client::error::chain(&*error)
+            let error = platbook_client::error::chain(&*error);
+            self.monitor.count_error(&error);
+            error
         })
     }
 }

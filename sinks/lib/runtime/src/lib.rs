@@ -33,6 +33,7 @@ pub mod verify;
 /// Items that other Platbook crates need. They are not part of the public API.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::backoff::outlast;
     pub use crate::monitor::record_partitions;
 }
 

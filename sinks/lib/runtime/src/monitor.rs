@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use platbook_protocol::TimeMs;
 use platbook_server::Clock;
+use platbook_server::internal::LastError;
 use platbook_server::metrics::Page;
 
 use crate::Gap;
@@ -22,6 +23,8 @@ pub struct Monitor {
     started: TimeMs,
     stall_after: Duration,
     state: Arc<Mutex<State>>,
+    /// Shared with the partitions, and cleared by a success of the whole sink.
+    last_error: Arc<LastError>,
     /// The monitor that counts the errors and gaps of this partition.
     parent: Option<Arc<Monitor>>,
 }
@@ -57,6 +60,7 @@ impl Monitor {
             clock,
             stall_after,
             state: Arc::default(),
+            last_error: Arc::default(),
             parent: None,
         }
     }
@@ -78,6 +82,9 @@ impl Monitor {
         state.awaits_restore = false;
         state.last_success = Some(self.now());
         state.advance(resolved, self.now());
+        if self.parent.is_none() {
+            self.last_error.clear();
+        }
     }
 
     /// Records how current the destination is without claiming a success, for example at startup.
@@ -89,7 +96,7 @@ impl Monitor {
     pub fn record_error(&self, error: &anyhow::Error) {
         let error = format!("{error:#}");
         tracing::warn!(sink = self.sink, %error, "operation failed; retrying");
-        self.count_error();
+        self.count_error(&error);
     }
 
     /// Logs and counts a gap.
@@ -143,6 +150,7 @@ impl Monitor {
         ] {
             page.put_labelled(name, &[sink], value);
         }
+        self.last_error.explain(page, "platbook_sink_errors_total");
         for gap in Gap::ALL {
             let labels = [sink, ("kind", gap.label())];
             page.put_labelled("platbook_sink_gaps_total", &labels, state.gaps[gap as usize]);
@@ -161,7 +169,8 @@ impl Monitor {
         self.state().awaits_restore = awaits_restore;
     }
 
-    pub(crate) fn count_error(&self) {
+    pub(crate) fn count_error(&self, error: &str) {
+        self.last_error.set(&error);
         self.parent.as_deref().unwrap_or(self).state().errors += 1;
     }
 

@@ -65,3 +65,29 @@ fn the_generated_references_are_current() {
         }
     }
 }
+
+#[test]
+fn the_alarms_are_those_of_the_health_rules() {
+    use platbook_health::internal::{alarms_file, alarms_table};
+    let docs = Path::new(super::DOCS);
+    let guide = fs::read_to_string(docs.join("operating.md")).expect("the guide");
+    let start = guide.find("| Condition | For |").expect("the table of alarms");
+    let end = start + guide[start..].find("\n\n").expect("the end of the table") + 1;
+    let guide = format!("{}{}{}", &guide[..start], alarms_table(), &guide[end..]);
+    let anchors: Vec<String> = (guide.lines().filter_map(|line| line.strip_prefix("### ")))
+        .map(|heading| heading.to_lowercase().replace(' ', "-"))
+        .collect();
+    for link in alarms_table().split("](#").skip(1) {
+        let runbook = link.split(')').next().unwrap_or_default();
+        assert!(anchors.iter().any(|anchor| anchor == runbook), "no section {runbook}");
+    }
+    let files = [("operating.md", guide), ("../ops/monitoring/alarms.yml", alarms_file())];
+    for (name, expected) in files {
+        let path = docs.join(name);
+        if std::env::var_os("PLATBOOK_UPDATE_REFERENCE").is_some() {
+            fs::write(&path, &expected).expect(name);
+        }
+        let current = fs::read_to_string(&path).expect(name);
+        assert!(current == expected, "{name} is outdated; run `make reference`");
+    }
+}
