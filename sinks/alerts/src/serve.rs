@@ -11,6 +11,7 @@ use platbook_http::SecretUrl;
 use platbook_listing::warnings;
 use platbook_runtime::listen::{ListenArgs, ListenDefaults, ServiceStatus};
 use platbook_runtime::{Monitor, Remote};
+use platbook_server::internal::LastError;
 use platbook_server::metrics::{Counter, Gauge, Page};
 use platbook_server::{Clock, Limits, WithStatus};
 use tokio::sync::{Semaphore, watch};
@@ -102,6 +103,9 @@ pub struct ServeArgs {
     #[arg(long, value_name = "ADDRESS", env = "PLATBOOK_ALERTS_FROM")]
     #[arg(default_value = "Platbook <platbook@localhost>")]
     from: Mailbox,
+    /// Sender address of sign-in links and confirmations [default: that of --from]
+    #[arg(long, value_name = "ADDRESS", env = "PLATBOOK_ALERTS_ACCOUNT_FROM")]
+    account_from: Option<Mailbox>,
     /// Base URL of unsubscribe and confirmation links [default: the --listen address]
     #[arg(long, value_name = "URL", env = "PLATBOOK_ALERTS_PUBLIC_URL")]
     public_url: Option<String>,
@@ -272,6 +276,7 @@ async fn open(args: ServeArgs, listen_url: &str) -> anyhow::Result<App> {
         comps: comps.map(|remote| Comps::new(remote, clock.clone())),
         clock,
         composer: Composer {
+            account_from: args.account_from.unwrap_or_else(|| args.from.clone()),
             from: args.from,
             public_url: public_url.trim_end_matches('/').to_string(),
             listing_page: args.listing_page,
@@ -292,6 +297,7 @@ async fn open(args: ServeArgs, listen_url: &str) -> anyhow::Result<App> {
         sign_in_connections: Arc::new(Semaphore::new(SIGN_IN_CONNECTIONS)),
         last_backup: Gauge::default(),
         backup_failures: Counter::default(),
+        backup_error: LastError::default(),
     })
 }
 
@@ -316,6 +322,11 @@ impl ServiceStatus for App {
         page.put("platbook_alerts_baseline_complete", &self.baseline_complete);
         page.put("platbook_alerts_last_backup_timestamp_seconds", &self.last_backup);
         page.put("platbook_alerts_backup_failures_total", &self.backup_failures);
+        // Only the leader makes backups, so the error of a former leader is out of date.
+        if self.is_leader.get() == 0 {
+            self.backup_error.clear();
+        }
+        self.backup_error.write(page, "platbook_alerts_backup_failing");
         let comps_errors = self.comps.as_ref().map_or(0, |comps| comps.errors.get());
         page.put("platbook_alerts_comps_errors_total", comps_errors);
         page.help(warnings::METRIC, warnings::HELP);

@@ -36,6 +36,7 @@ mod recipients;
 mod reported;
 mod schedules;
 mod searches;
+mod sequences;
 mod session;
 mod stream;
 mod suppressions;
@@ -143,10 +144,12 @@ impl Postgres {
         if found < 5 {
             self.upgrade_to_5().await?;
         }
-        Ok(())
+        Ok(self.advance_sequences().await?)
     }
 
     pub(crate) async fn prune(&self, now: u64, before: u64, text_days: u8) -> Result<()> {
+        // A move needs no restart, but it elects a leader, which begins here.
+        self.advance_sequences().await?;
         self.prune_rows(now, before).await?;
         self.prune_histories().await?;
         self.prune_log(text_days).await

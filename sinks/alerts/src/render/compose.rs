@@ -20,7 +20,10 @@ pub(crate) enum ComposeError {
 
 /// The settings and templates for rendering.
 pub(crate) struct Composer {
+    /// The sender of alerts.
     pub(crate) from: Mailbox,
+    /// The sender of sign-in links and confirmations, which are not subscription mail.
+    pub(crate) account_from: Mailbox,
     /// The base URL of confirmation and unsubscribe links.
     pub(crate) public_url: String,
     /// The URL template of a listing's page, containing `{id}`.
@@ -110,6 +113,7 @@ impl Composer {
         let text = self.templates.get_template("alert.txt")?.render(&parts)?;
         let html = self.templates.get_template("alert.html")?.render(&parts)?;
         let headers = [
+            ("List-Id", self.list_id(saved)),
             ("List-Unsubscribe", format!("<{unsubscribe}>")),
             ("List-Unsubscribe-Post", "List-Unsubscribe=One-Click".to_string()),
         ];
@@ -144,6 +148,12 @@ impl Composer {
         format!("<{:032x}@{}>", rand::random::<u128>(), self.from.email.domain())
     }
 
+    /// Names a search as a mailing list (RFC 2919). Its link is hashed, because it is a secret.
+    fn list_id(&self, saved: &SavedSearch) -> String {
+        let hash = blake3::hash(saved.link.as_bytes()).to_hex();
+        format!("<{}.alerts.{}>", &hash[..16], self.from.email.domain())
+    }
+
     fn link(&self, kind: &str, saved: &SavedSearch) -> String {
         format!("{}/{kind}/{}", self.public_url, saved.link)
     }
@@ -163,8 +173,10 @@ impl Composer {
             subject.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
         let id = message_id.map_or_else(|| self.message_id(), str::to_string);
         let address = to.parse().map_err(|error: lettre::address::AddressError| failed(&error))?;
+        // Only subscription mail has list headers.
+        let from = if headers.is_empty() { &self.account_from } else { &self.from };
         let mut message = Message::builder()
-            .from(self.from.clone())
+            .from(from.clone())
             .to(Mailbox::new(None, address))
             .subject(subject.clone())
             .message_id(Some(id.clone()));
@@ -196,16 +208,21 @@ mod tests {
     const HOME: &str = r#"{"ListPrice":5,"ListOfficeName":"A & <B>","AttributionContact":"555-01",
         "Media":[{"MediaURL":"https://img.example/front.jpg"}]}"#;
 
-    /// Renders an alert about [`HOME`] that counts `more` further listings.
-    fn alert(with_pictures: bool, disclaimer: &str, more: usize) -> Email {
-        let composer = Composer {
+    fn composer(with_pictures: bool, disclaimer: &str) -> Composer {
+        Composer {
             from: "a@b.c".parse().unwrap(),
+            account_from: "account@b.c".parse().unwrap(),
             public_url: "https://alerts.example".to_string(),
             listing_page: None,
             with_pictures,
             disclaimer: disclaimer.to_string(),
             templates: templates().unwrap(),
-        };
+        }
+    }
+
+    /// Renders an alert about [`HOME`] that counts `more` further listings.
+    fn alert(with_pictures: bool, disclaimer: &str, more: usize) -> Email {
+        let composer = composer(with_pictures, disclaimer);
         let saved = SavedSearch::parse("ada", "7 homes", br#"{"zip":"98103","email":"a@b.c"}"#);
         let event = Notification::new(EventKind::New, 0);
         let body = HOME.as_bytes();
@@ -227,6 +244,15 @@ mod tests {
             let message = unfolded(&alert(with_pictures, "", 0));
             assert_eq!(message.contains("img.example"), with_pictures, "{message}");
         }
+    }
+
+    #[test]
+    fn an_alert_names_its_list_and_a_sign_in_link_has_another_sender() {
+        let alert = alert(false, "", 0).message;
+        let list = alert.lines().find(|line| line.starts_with("List-Id: <")).unwrap();
+        assert!(list.ends_with(".alerts.b.c>") && alert.contains("From: a@b.c"), "{alert}");
+        let link = composer(false, "").sign_in("x@b.c", "https://a", 15).unwrap().message;
+        assert!(link.contains("From: account@b.c") && !link.contains("List-"), "{link}");
     }
 
     #[test]

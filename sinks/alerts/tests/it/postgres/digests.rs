@@ -211,3 +211,22 @@ async fn an_instant_alert_does_not_wait_behind_10_000_digests() {
     site.put(&alerts, &[("elm", 2_000)]).await;
     alerts.expect_events("ada", "elm:new").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sequences_that_logical_replication_has_reset_are_advanced() {
+    let site = Site::start().await;
+    let alerts = site.alerts(&[]).await;
+    site.postgres.execute("SELECT setval('stamps', 1000)").await;
+    save(&alerts, "ada", json!({})).await;
+    drop(alerts);
+    let reset = "ALTER SEQUENCE stamps RESTART; ALTER TABLE searches ALTER id RESTART;
+        ALTER TABLE outbox ALTER id RESTART";
+    site.postgres.execute(reset).await;
+    let alerts = site.alerts(&[]).await;
+    save(&alerts, "bob", json!({})).await;
+    site.put(&alerts, &[("elm", 2_000)]).await;
+    site.send_digests().await;
+    for user in ["ada", "bob"] {
+        alerts.expect_events(user, "elm:new").await;
+    }
+}
