@@ -9,10 +9,12 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use platbook_client::ClientFlags;
 use platbook_protocol::TimeMs;
+use platbook_runtime::internal::outlast;
 use platbook_runtime::listen::{ListenDefaults, ProbeArgs};
 use platbook_runtime::{ClusterIdentity, Gap, Monitor, retry};
 use platbook_server::Clock;
 use platbook_storage::Location;
+use platbook_storage::internal::is_outage;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -79,20 +81,35 @@ impl ListenDefaults for Defaults {
     const INSECURE_ENV: &'static str = "PLATBOOK_BACKUP_INSECURE";
 }
 
-/// Runs the backup until `stop`, or with `--until-now` until it has caught up.
+/// Runs the backup until `stop`, or with `--until-now` until it has caught up. A continuous backup
+/// waits for storage that is unavailable.
 pub async fn run(args: FollowArgs, stop: CancellationToken) -> anyhow::Result<()> {
-    let location = args.to.context("--to is missing")?;
     let every = Duration::from_secs(if args.until_now { 1 } else { args.every });
     let monitor = Monitor::new("backup", Clock::system(), every);
     let _probes = args.probes.serve(&args.client, &monitor, args.until_now).await?;
+    let waits = |error: &anyhow::Error| !args.until_now && is_outage(error.as_ref());
+    outlast(&monitor, &stop, waits, || back_up(&args, every, &monitor, &stop)).await
+}
+
+async fn back_up(
+    args: &FollowArgs,
+    every: Duration,
+    monitor: &Monitor,
+    stop: &CancellationToken,
+) -> anyhow::Result<()> {
+    let location = args.to.as_ref().context("--to is missing")?;
+    let Some(storage) = stop.run_until_cancelled(location.open_or_create()).await else {
+        ensure!(!args.until_now, INTERRUPTED);
+        return Ok(());
+    };
     let job = Job {
-        root: Archive::new(location.open_or_create().await?),
+        root: Archive::new(storage?),
         partition: Partition::ALL,
         client: args.client.connect()?,
         every,
         base: Duration::from_secs(args.base_days * DAY_SECONDS),
         keep: args.keep_days.map(|days| Duration::from_secs(days * DAY_SECONDS)),
-        monitor,
+        monitor: monitor.clone(),
         stop: stop.clone(),
         durable: watch::Sender::default(),
         clock: Clock::system(),
@@ -103,8 +120,8 @@ pub async fn run(args: FollowArgs, stop: CancellationToken) -> anyhow::Result<()
         return Ok(());
     };
     tracing::info!(backup = %location, "backing up");
-    match args.group {
-        Some(name) => group::run(job, &name, args.member, cluster).await,
+    match &args.group {
+        Some(name) => group::run(job, name, args.member.clone(), cluster).await,
         None if args.until_now => until_now(job, cluster).await,
         None => continuously(job, cluster).await,
     }

@@ -6,15 +6,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, ensure};
 use platbook_client::ClientFlags;
 use platbook_client::group::Group;
 use platbook_delta::scope::Scope;
 use platbook_delta::snapshot::Snapshot;
+use platbook_runtime::internal::outlast;
 use platbook_runtime::listen::{ListenDefaults, ProbeArgs};
 use platbook_runtime::{ClusterIdentity, Gap, GroupSink, Monitor, SinkError, Until, consume_group};
 use platbook_server::Clock;
 use platbook_storage::Location;
+use platbook_storage::internal::is_outage;
 use tokio_util::sync::CancellationToken;
 
 use crate::calendar::ZoneArgs;
@@ -77,32 +79,45 @@ pub struct FollowArgs {
 ///
 /// # Errors
 ///
-/// Fails if the tables cannot be opened or the store refuses the consumer. Later storage errors are
-/// retried.
+/// Fails if the tables cannot be opened or the store refuses the consumer. Without `--until-now`,
+/// storage that is unavailable is waited for.
 pub async fn run(args: FollowArgs, stop: CancellationToken) -> anyhow::Result<()> {
-    let location = args.to.context("--to is required")?;
-    let clock = Clock::system();
-    let every = Duration::from_secs(args.every);
-    let monitor = Monitor::new("warehouse", clock.clone(), every);
+    let monitor = Monitor::new("warehouse", Clock::system(), Duration::from_secs(args.every));
     let metrics = Arc::new(Metrics::default());
     let _probes =
         args.probes.serve_with(&args.client, &monitor, args.until_now, metrics.clone()).await?;
+    let waits = |error: &anyhow::Error| !args.until_now && is_outage(error.as_ref());
+    outlast(&monitor, &stop, waits, || follow(&args, &monitor, metrics.clone(), &stop)).await
+}
+
+async fn open_changes(location: &Location, zone: &ZoneArgs) -> anyhow::Result<Table> {
     let storage = location.open_or_create().await?;
-    let mut table = Table::open_or_create(
-        storage.clone(),
-        changes::TABLE,
-        clock.clone(),
-        columns(),
-        Scope::header(),
-    )
-    .await?;
-    args.zone.save(&mut table).await?;
+    let scope = Scope::header();
+    let opening = Table::open_or_create(storage, changes::TABLE, Clock::system(), columns(), scope);
+    let mut table = opening.await?;
+    zone.save(&mut table).await?;
+    Ok(table)
+}
+
+async fn follow(
+    args: &FollowArgs,
+    monitor: &Monitor,
+    metrics: Arc<Metrics>,
+    stop: &CancellationToken,
+) -> anyhow::Result<()> {
+    let location = args.to.as_ref().context("--to is required")?;
+    let every = Duration::from_secs(args.every);
+    let Some(table) = stop.run_until_cancelled(open_changes(location, &args.zone)).await else {
+        ensure!(!args.until_now, "interrupted before the tables were opened");
+        return Ok(());
+    };
+    let table = table?;
     tracing::info!(tables = %location, version = table.snapshot().version, "following");
     let client = args.client.connect()?;
     let source = Source {
         client: client.clone(),
         group_name: group_name(&table),
-        member: args.member.unwrap_or_else(host_name),
+        member: args.member.clone().unwrap_or_else(host_name),
     };
     let pace = Pace { every, idle: if args.until_now { IDLE } else { every } };
     let opened = CancellationToken::new();
@@ -116,7 +131,7 @@ pub async fn run(args: FollowArgs, stop: CancellationToken) -> anyhow::Result<()
         opened: opened.clone(),
     };
     if args.until_now {
-        consume_group(&mut sink, &client, Until::CaughtUp, &monitor, &stop).await?;
+        consume_group(&mut sink, &client, Until::CaughtUp, monitor, stop).await?;
         log_warnings();
         return housekeeping::once(changes, &source).await;
     }
@@ -126,7 +141,7 @@ pub async fn run(args: FollowArgs, stop: CancellationToken) -> anyhow::Result<()
         Maintenance { changes, source, monitor, metrics, every }.run().await
     };
     tokio::select! {
-        ended = consume_group(&mut sink, &client, Until::Stopped, &monitor, &stop) => ended,
+        ended = consume_group(&mut sink, &client, Until::Stopped, monitor, stop) => ended,
         never = housekeeping => match never {},
     }
 }

@@ -6,6 +6,7 @@ use platbook_program::run::{self, EXIT_FAILURE, EXIT_USAGE};
 use platbook_program::settings::{Invocation, Scope, SettingsArgs};
 use platbook_program::shutdown::{interruptible, serve};
 use platbook_storage::LocationError;
+use platbook_storage::internal::is_outage;
 use platbook_warehouse::follow::{self, FollowArgs};
 use platbook_warehouse::forget::{self, ForgetArgs};
 use platbook_warehouse::housekeeping::{self, CompactArgs};
@@ -60,11 +61,10 @@ fn raise_allocator_thresholds() {
 fn main() {
     raise_allocator_thresholds();
     let scope = Scope { command: "warehouse", ..Scope::default() };
-    run::run(
-        scope,
-        act,
-        |error| if error.is::<LocationError>() { EXIT_USAGE } else { EXIT_FAILURE },
-    )
+    run::run(scope, act, |error| {
+        let is_usage = error.is::<LocationError>() && !is_outage(error.as_ref());
+        if is_usage { EXIT_USAGE } else { EXIT_FAILURE }
+    })
 }
 
 fn act(invocation: Invocation<Cli>) -> anyhow::Result<()> {

@@ -30,6 +30,7 @@ mod load;
 mod new_service;
 mod openapi;
 mod operating;
+mod outages;
 mod owners;
 mod package;
 mod plan;

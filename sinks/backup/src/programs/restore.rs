@@ -2,10 +2,9 @@
 
 use clap::Parser;
 use platbook_program::logging::{self, LoggingArgs};
-use platbook_program::run::{self, EXIT_FAILURE, EXIT_USAGE};
+use platbook_program::run;
 use platbook_program::settings::{Invocation, Scope, SettingsArgs};
 use platbook_program::shutdown::interruptible;
-use platbook_storage::LocationError;
 
 use crate::restore::{self, RestoreArgs};
 
@@ -24,10 +23,7 @@ struct Cli {
 /// Runs the program and exits the process.
 pub fn main() -> ! {
     let scope = Scope { command: "restore", ..Scope::default() };
-    run::run(scope, act, |error| match error.is::<LocationError>() {
-        true => EXIT_USAGE,
-        false => EXIT_FAILURE,
-    })
+    run::run(scope, act, super::exit_code)
 }
 
 fn act(invocation: Invocation<Cli>) -> anyhow::Result<()> {

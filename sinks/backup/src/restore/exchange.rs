@@ -6,15 +6,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
-use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode};
+use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode, PutPayload};
 use platbook_protocol::Slot;
 use platbook_storage::Location;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use tokio::sync::mpsc;
 
 use super::merge::Merger;
@@ -25,6 +25,7 @@ const BUFFER_BYTES: usize = 256 << 20;
 const FILE_BYTES_MAX: usize = 16 << 20;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const POLLS_PER_MESSAGE: u64 = 60;
+const CONFLICTS_MAX: usize = 20;
 const CANNOT_READ: &str = "cannot read --exchange";
 const CANNOT_WRITE: &str = "cannot write to --exchange";
 
@@ -51,11 +52,20 @@ impl Exchange {
 
     /// Creates a note unless it exists.
     pub(super) async fn propose(&self, name: &str, note: &impl Serialize) -> Result<()> {
-        let payload = serde_json::to_vec(note)?.into();
-        match self.0.put_opts(&name.into(), payload, PutMode::Create.into()).await {
-            Ok(_) | Err(Error::AlreadyExists { .. }) => Ok(()),
-            Err(error) => Err(error).context(CANNOT_WRITE),
+        let payload = PutPayload::from(serde_json::to_vec(note)?);
+        for _ in 0..CONFLICTS_MAX {
+            match self.0.put_opts(&name.into(), payload.clone(), PutMode::Create.into()).await {
+                Ok(_) => return Ok(()),
+                Err(Error::AlreadyExists { .. }) => {}
+                Err(error) => return Err(error).context(CANNOT_WRITE),
+            }
+            // S3 gives the same error for a conflict with a write that may yet fail.
+            if self.note::<IgnoredAny>(name).await?.is_some() {
+                return Ok(());
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
+        bail!("{CANNOT_WRITE}: every attempt to create {name} conflicted with another write")
     }
 
     /// Waits until every part has left the note `STEP-PART`.

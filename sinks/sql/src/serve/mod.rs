@@ -41,6 +41,7 @@ const STACK_BYTES: usize = 256 << 20;
 /// Connections beyond the limit that can log in or cancel a query.
 const STARTING_MAX: usize = 256;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+const STORAGE_PAUSE: Duration = Duration::from_secs(5);
 
 /// Arguments of `platbook sql serve`.
 #[derive(Debug, clap::Args)]
@@ -99,6 +100,19 @@ pub(crate) fn run(args: ServeArgs) -> anyhow::Result<()> {
     ended
 }
 
+/// Checks that the warehouse exists, and waits while its storage is unavailable.
+async fn await_tables(engine: &Engine) -> anyhow::Result<()> {
+    loop {
+        match engine.header().await {
+            Err(error) if platbook_storage::internal::is_outage(&error) => {
+                tracing::warn!(%error, "waiting for the warehouse's storage");
+                tokio::time::sleep(STORAGE_PAUSE).await;
+            }
+            opened => return Ok(opened.map(drop)?),
+        }
+    }
+}
+
 async fn accept(args: ServeArgs, queries: &Handle, stop: CancellationToken) -> anyhow::Result<()> {
     let ServeArgs { listen, tls, access, auth, insecure, .. } = args;
     let tls = tls.filter(|source| source.has_certificate());
@@ -111,7 +125,10 @@ async fn accept(args: ServeArgs, queries: &Handle, stop: CancellationToken) -> a
         timeout: Duration::from_secs(args.seconds),
         stop,
     });
-    server.engine.header().await?;
+    let Some(found) = server.stop.run_until_cancelled(await_tables(&server.engine)).await else {
+        return Ok(());
+    };
+    found?;
     let listener =
         TcpListener::bind(listen).await.with_context(|| format!("cannot listen on {listen}"))?;
     tracing::info!(address = %listener.local_addr()?, "serving the PostgreSQL protocol");
