@@ -76,7 +76,8 @@ def check_identities() -> None:
 
 
 def call(load: Load, service: str, method: str, path: str, body: object = None) -> tuple[int, str]:
-    connection = http.client.HTTPSConnection(*release.address(service), timeout=30, context=load.context)
+    host, port = release.address(service)
+    connection = http.client.HTTPSConnection(host, port, timeout=30, context=load.context)
     connection.request(method, path, None if body is None else json.dumps(body))
     response = connection.getresponse()
     return response.status, response.read().decode()

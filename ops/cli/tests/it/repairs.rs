@@ -11,7 +11,7 @@ use crate::installation::listing;
 
 const TABLE: &str = "tests/repairs.txt";
 
-/// Collects the path and text of every Rust file below `dir`.
+/// Collects the path and text of every Rust file below `dir`, and of the table of health rules.
 fn sources(root: &Path, dir: &Path, found: &mut Vec<(String, String)>) {
     for entry in std::fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
@@ -19,7 +19,7 @@ fn sources(root: &Path, dir: &Path, found: &mut Vec<(String, String)>) {
         if path.is_dir() && !name.starts_with('.') && !["target", "node_modules"].contains(&&*name)
         {
             sources(root, &path, found);
-        } else if name.ends_with(".rs") {
+        } else if name.ends_with(".rs") || name == "rules.toml" {
             let relative = path.strip_prefix(root).unwrap().display().to_string();
             found.push((relative, std::fs::read_to_string(&path).unwrap()));
         }
@@ -29,8 +29,9 @@ fn sources(root: &Path, dir: &Path, found: &mut Vec<(String, String)>) {
 /// Returns the commands that the strings of a source file name, without the word `platbook`.
 fn commands(source: &str) -> Vec<String> {
     let code = source.split("#[cfg(test)]\nmod tests {").next().unwrap();
+    let is_comment = |line: &str| line.starts_with("//") || line.starts_with("# ");
     let mut text = String::new();
-    for line in code.lines().map(str::trim_start).filter(|line| !line.starts_with("//")) {
+    for line in code.lines().map(str::trim_start).filter(|line| !is_comment(line)) {
         match line.strip_suffix('\\') {
             Some(continued) => text.push_str(continued),
             None => text.extend([line, "\n"]),
