@@ -71,8 +71,7 @@ def check_identities() -> None:
                  and pod["metadata"]["labels"]["app.kubernetes.io/component"] == service]
         [volume] = [each for each in pod["spec"]["volumes"] if each["name"] == "tls"]
         assert volume["secret"]["secretName"] == f"platbook-{service}-identity", volume
-        # The SQL server exits until the warehouse has created its tables.
-        assert service == "sql" or pod["status"]["containerStatuses"][0]["restartCount"] == 0, pod["status"]
+        assert pod["status"]["containerStatuses"][0]["restartCount"] == 0, pod["status"]
 
 
 def call(load: Load, service: str, method: str, path: str, body: object = None) -> tuple[int, str]:

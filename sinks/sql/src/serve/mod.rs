@@ -28,6 +28,8 @@ use pgwire::api::ConnectionManager;
 use pgwire::error::ErrorInfo;
 use platbook_server::{Admission, Clock, SecurityFlags};
 use platbook_storage::Location;
+use platbook_storage::internal::is_outage;
+use platbook_warehouse::error::WarehouseError;
 use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::Semaphore;
@@ -100,12 +102,12 @@ pub(crate) fn run(args: ServeArgs) -> anyhow::Result<()> {
     ended
 }
 
-/// Checks that the warehouse exists, and waits while its storage is unavailable.
+/// Waits while the storage is unavailable, and until a new warehouse has created its tables.
 async fn await_tables(engine: &Engine) -> anyhow::Result<()> {
     loop {
         match engine.header().await {
-            Err(error) if platbook_storage::internal::is_outage(&error) => {
-                tracing::warn!(%error, "waiting for the warehouse's storage");
+            Err(error) if is_outage(&error) || matches!(error, WarehouseError::Missing { .. }) => {
+                tracing::warn!(%error, "waiting for the warehouse");
                 tokio::time::sleep(STORAGE_PAUSE).await;
             }
             opened => return Ok(opened.map(drop)?),

@@ -14,6 +14,8 @@ use crate::serve::values::{INTERVAL, input};
 use crate::serve::{Failure, system};
 
 const JSONB: &str = "jsonb is text here, and keeps the order of its keys and its spacing";
+pub(crate) const JSON_VALUE: &str =
+    "the result of -> is text here, and is compared and sorted as text; use ->> and cast it";
 const JSON_KEY: &str =
     "a JSON key that starts with $ is a path here, and a number is also an index";
 const PADDING: &str = "character values are not padded with spaces here";
@@ -31,6 +33,23 @@ pub(crate) fn bind_minus(expression: &mut Expr) {
         **left = Expr::UnaryOp { op: UnaryOperator::Minus, expr: Box::new(nodes::take(left)) };
         *expression = nodes::take(expr);
     }
+}
+
+/// Returns the JSON values that an expression extracts with `->`, less those that it consumes.
+pub(crate) fn json_balance(expression: &Expr) -> isize {
+    fn is_extraction(expression: &Expr) -> bool {
+        matches!(expression, Expr::BinaryOp { op: BinaryOperator::Arrow, .. })
+    }
+    let mut operand = match expression {
+        Expr::BinaryOp { left, op: BinaryOperator::Arrow | BinaryOperator::LongArrow, .. } => left,
+        Expr::Cast { expr, data_type, .. } if !data_type.to_string().starts_with("JSON") => expr,
+        Expr::IsNull(operand) | Expr::IsNotNull(operand) => operand,
+        _ => return 0,
+    };
+    while let Expr::Nested(inner) = &**operand {
+        operand = inner;
+    }
+    isize::from(is_extraction(expression)) - isize::from(is_extraction(operand))
 }
 
 impl Translator {
@@ -272,5 +291,29 @@ impl Translator {
             _ => return None,
         };
         Some(self.call(arrays::element(), vec![array, index.clone()]))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use datafusion::sql::sqlparser::ast::VisitMut;
+    use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
+    use datafusion::sql::sqlparser::parser::Parser;
+
+    use super::super::names::Suffixed;
+    use super::*;
+
+    #[test]
+    fn only_a_json_value_that_is_used_as_it_is_counts() {
+        for (query, count) in [
+            ("SELECT 1 FROM t WHERE body->'a' > '999' ORDER BY body->'a'->'b'", 2),
+            ("SELECT (body->'a')::jsonb FROM t", 1),
+            ("SELECT (body->'a')::int, body->'a'->>'b' FROM t WHERE (body->'a') IS NULL", 0),
+        ] {
+            let mut statements = Parser::parse_sql(&PostgreSqlDialect {}, query).unwrap();
+            let mut translator = Translator::new(Suffixed::None);
+            assert!(statements.visit(&mut translator).is_continue());
+            assert_eq!(translator.json_values, count, "{query}");
+        }
     }
 }

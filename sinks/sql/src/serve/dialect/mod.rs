@@ -81,6 +81,9 @@ async fn translate(
     if let ControlFlow::Break(failure) = query.visit(&mut translator) {
         return Err(failure);
     }
+    if translator.json_values > 0 {
+        translator.warn(expressions::JSON_VALUE);
+    }
     for (_, function) in translator.functions.drain() {
         state.register_udf(Arc::new(function))?;
     }

@@ -26,6 +26,8 @@ pub(crate) struct Translator {
     suffixed: Suffixed,
     /// The depth of each expression that is being visited.
     depths: Vec<usize>,
+    /// The results of `->` that are neither cast nor looked into, and so are used as JSON.
+    pub(crate) json_values: isize,
     pub(crate) functions: HashMap<String, ScalarUDF>,
     pub(crate) warnings: BTreeSet<String>,
     /// The types to which parameters are cast.
@@ -51,6 +53,7 @@ impl Translator {
         Translator {
             suffixed,
             depths: Vec::new(),
+            json_values: 0,
             functions: HashMap::new(),
             warnings: BTreeSet::new(),
             parameters: HashMap::new(),
@@ -206,6 +209,7 @@ impl VisitorMut for Translator {
         self.depths.push(depth);
         absent::prune_subquery(expression);
         expressions::bind_minus(expression);
+        self.json_values += expressions::json_balance(expression);
         self.expand_array(expression).map_or_else(ControlFlow::Break, ControlFlow::Continue)
     }
 
