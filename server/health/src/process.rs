@@ -97,7 +97,10 @@ impl Process {
                 Problem.of(check, "exports no Platbook metrics", "Correct its URL in --monitor.")
             }
             Ok(_) => {
-                let remedy = "Wait if it has just started; otherwise read its log.";
+                let remedy = match self.last_error(SINK_ERRORS) {
+                    Some(_) => REPAIR_SINK,
+                    None => "Wait if it has just started; otherwise read its log.",
+                };
                 Problem.of(check, format!("is not ready: {}", self.unready.as_ref()?), remedy)
             }
             // A firewall may hide the nodes from everyone except the routers.
@@ -113,7 +116,8 @@ impl Process {
                 Problem.of(Certificates, "fails the TLS handshake", remedy)
             }
             Err(ScrapeError::Unreachable(_)) => {
-                let remedy = "Start it. If it is running, check its URL and the network.";
+                let remedy = "Start it, and read its log if it exits. If it is running, check its \
+                              URL and the network.";
                 Problem.of(check, "is unreachable", remedy)
             }
             Err(ScrapeError::Timeout) => {

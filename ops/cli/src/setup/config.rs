@@ -251,5 +251,5 @@ pub(super) fn prometheus(site: &Site) -> String {
         "tls_config": {"ca_file": "ca.crt", "cert_file": "tls.crt", "key_file": "tls.key"},
         "static_configs": [{"targets": targets}],
     });
-    format!("{:#}\n", json!({"scrape_configs": [job]}))
+    format!("{:#}\n", json!({"rule_files": ["alarms.yml"], "scrape_configs": [job]}))
 }
