@@ -44,7 +44,6 @@ def prepare(brokers: str) -> None:
 def check_processes() -> None:
     """Waits until Prometheus could scrape every process."""
     (job,) = json.loads((DIR / "site/prometheus/prometheus.yml").read_text())["scrape_configs"]
-    assert "PlatbookQueueUnavailable" in (DIR / "site/prometheus/alarms.yml").read_text()
     targets = job["static_configs"][0]["targets"]
     assert len(targets) == len([service for _, service in systemd.running if service not in ("feed", "sql")]), targets
     assert len({target.split(":")[1] for target in targets}) == 10, "every service runs"
@@ -166,6 +165,7 @@ def main() -> None:
             install_released()
         else:
             install()
+            assert "PlatbookQueueUnavailable" in (DIR / "site/prometheus/alarms.yml").read_text()
             check_permissions()
             check_sql()
             check_bundle()
