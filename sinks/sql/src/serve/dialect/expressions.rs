@@ -17,7 +17,7 @@ const JSONB: &str = "jsonb is text here, and keeps the order of its keys and its
 pub(crate) const JSON_VALUE: &str =
     "the result of -> is text here, and is compared and sorted as text; use ->> and cast it";
 const JSON_KEY: &str =
-    "a JSON key that starts with $ is a path here, and a number is also an index";
+    "a JSON key that starts with $ is a path here, and a number is both a key and an index";
 const PADDING: &str = "character values are not padded with spaces here";
 const REAL: &str = "REAL keeps only seven digits; cast to DOUBLE PRECISION";
 const ROWS: &str = "a comparison of rows treats nulls as equal to each other here";
@@ -257,7 +257,8 @@ impl Translator {
             }
             Arrow | LongArrow => {
                 let is_special = |key: &str| key.starts_with('$') || key.parse::<i64>().is_ok();
-                if nodes::as_string(right).is_some_and(is_special) {
+                let is_index = nodes::as_number(right).is_some();
+                if is_index || nodes::as_string(right).is_some_and(is_special) {
                     self.warn(JSON_KEY);
                 }
             }

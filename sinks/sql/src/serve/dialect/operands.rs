@@ -27,6 +27,8 @@ const DEFAULT: &str = "the default of lag or lead is converted to an integer her
 const MIXED: &str =
     "a floating-point number is converted to a decimal here; cast the decimal instead";
 const TEXT_UNION: &str = "a union of text with another type is text here; cast the text";
+const HEX: &str = "to_hex of a negative integer always has 16 digits here";
+const FIT: &str = "regr_r2 is null here, instead of 1, if the dependent value is constant";
 const RECORD: &str = "a row is sent as text with the names of its fields here";
 
 fn kind(expression: &Expr, schema: &DFSchema) -> DataType {
@@ -211,6 +213,8 @@ impl Aligner<'_> {
             ("min" | "max" | "least" | "greatest" | "count", [first, ..]) => {
                 (kind(first, schema) == INTERVAL).then(|| INTERVAL_ORDER.to_string())
             }
+            ("to_hex", _) => Some(HEX.to_string()),
+            ("regr_r2", _) => Some(FIT.to_string()),
             ("lag" | "lead", [value, _, default]) => {
                 let is_cut =
                     kind(value, schema).is_integer() && kind(default, schema).is_floating();
