@@ -177,7 +177,8 @@ async fn replicas_share_limits_and_survive_a_crash_of_the_database() {
     let search = json!({"email": "ada@example.com", "zip": "10001"});
     let paths: Vec<_> = (0..104).map(|n| format!("ada/searches/{n}")).collect();
     let saves = join_all((0..104).map(|n| replicas[n % 2].save(&paths[n], &search))).await;
-    assert_eq!(saves.iter().filter(|(status, _)| *status == 200).count(), 100);
+    let refused: Vec<_> = saves.iter().filter(|(status, _)| *status != 200).collect();
+    assert!(refused.len() == 4 && refused.iter().all(|(status, _)| *status < 500), "{refused:?}");
 
     deployment.subscribe("98103").await;
     deployment.subscribe("98115").await;
