@@ -116,6 +116,7 @@ impl<'a> SegmentReader<'a> {
 
     /// Examines the rest of the segment after round `expected` was not found at `offset`.
     pub(crate) fn trace(&self, offset: u64, expected: u64) -> Result<Trace, LogError> {
+        static ZEROS: [u8; BLOCK] = [0; BLOCK];
         let mut trace = Trace::default();
         let mut at = offset;
         while at < self.bytes {
@@ -123,10 +124,13 @@ impl<'a> SegmentReader<'a> {
             if bytes.is_empty() {
                 break;
             }
-            if let Some(last) = bytes.iter().rposition(|byte| *byte != 0) {
-                trace.dirty_end = Some(at + last as u64 + 1);
-            }
-            for block in bytes.chunks(BLOCK) {
+            for (number, block) in bytes.chunks(BLOCK).enumerate() {
+                // Most of a segment is still zero, and comparing whole blocks is much faster.
+                if *block == ZEROS[..block.len()] {
+                    continue;
+                }
+                let length = block.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+                trace.dirty_end = Some(at + (number * BLOCK + length) as u64);
                 if let HeaderRead::Header(header) = RoundHeader::decode(block) {
                     // A header with a lower number can only be part of a record's payload.
                     trace.later_round |= self.is_ours(&header) && header.round > expected;
