@@ -10,12 +10,14 @@ use anyhow::ensure;
 use http::Method;
 use platbook_http::encode;
 use rand::RngExt;
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use super::checkpoint::{Checkpoint, Fault, Received};
 use super::definition::{Origin, definition};
 use super::http::{Engine, RemoteError};
 use super::reader::Index;
+use super::response::{Hit, Search};
 use crate::inventory::{Candidate, Generation, Inventory};
 use crate::progress::later;
 
@@ -244,15 +246,14 @@ impl Indexes {
         &self,
     ) -> Result<Vec<(String, Checkpoint)>, RemoteError> {
         let metadata = self.reader(&format!("{}-about", self.name));
-        let response = match metadata.refresh().await {
-            Err(error) if error.is_index_missing() => Value::Null,
+        let response: Search<IgnoredAny, Value> = match metadata.refresh().await {
+            Err(error) if error.is_index_missing() => return Ok(Vec::new()),
             _ => metadata.search(&json!({"size": CHECKPOINTS_MAX})).await?,
         };
         let mut orphans = Vec::new();
-        for hit in response["hits"]["hits"].as_array().map(Vec::as_slice).unwrap_or_default() {
-            let name = hit["_id"].as_str().unwrap_or_default();
-            if Generation::parse(&self.name, name).is_some() && !self.exists(name).await? {
-                orphans.push((name.to_string(), Checkpoint::decode(&hit["_source"])));
+        for Hit { id, source, .. } in response.hits.hits {
+            if Generation::parse(&self.name, &id).is_some() && !self.exists(&id).await? {
+                orphans.push((id, Checkpoint::decode(&source.unwrap_or_default())));
             }
         }
         Ok(orphans)

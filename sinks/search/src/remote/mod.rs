@@ -28,6 +28,7 @@ mod offsets;
 mod patterns;
 mod query;
 mod reader;
+mod response;
 mod suggest;
 mod supervisor;
 mod writer;

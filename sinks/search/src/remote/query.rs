@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use platbook_criteria::Range;
 use platbook_criteria::place::{Area, Bounds};
-use serde_json::{Value, json};
+use serde_json::{Number, Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::http::RemoteError;
 use super::reader::Index;
+use super::response::{Cell, Corners, Search, Term};
 use crate::clusters::{Cluster, level};
 use crate::condition::{Condition, TermField};
 use crate::find::{EXACT_BOOST, Found};
@@ -54,32 +55,24 @@ impl Index {
         // The copies of a shard score slightly differently, so all pages must use the same ones.
         let preference = xxh3_64(body["query"].to_string().as_bytes());
         let path = self.path(&format!("/_search?preference={preference:x}"));
-        let response = self.read(&path, &body).await?;
-        let hits = response["hits"]["hits"].as_array().map(Vec::as_slice).unwrap_or_default();
-        let shown = &hits[..hits.len().min(plan.limit)];
-        let last = shown.last().filter(|_| hits.len() > shown.len()).map(|hit| {
-            let rank = match sort {
-                Sort::Relevance => {
-                    u64::from((hit["sort"][0].as_f64().unwrap_or_default() as f32).to_bits())
-                }
-                Sort::By { .. } => hit["sort"][0].as_i64().unwrap_or_default() as u64,
-            };
-            SortKey { rank, tie: hit["sort"][1].as_i64().unwrap_or_default() as u64 }
-        });
-        let ids = shown.iter().filter_map(|hit| hit["_id"].as_str().map(str::to_string));
+        let Search::<Term> { hits, mut aggregations, .. } = self.read(&path, &body).await?;
+        let shown = &hits.hits[..hits.hits.len().min(plan.limit)];
+        let last = shown.last().filter(|_| hits.hits.len() > shown.len());
+        let next = last.map(|hit| sort_key(sort, &hit.sort).ok_or(RemoteError::Incomplete(path)));
         let mut facets = BTreeMap::new();
         if plan.with_facets {
             for name in FacetField::ALL.map(FacetField::parameter) {
-                facets.insert(name, buckets(&response["aggregations"][name]));
+                let terms = aggregations.remove(name).into_iter().flat_map(|found| found.buckets);
+                facets.insert(name, terms.map(|term| (term.key, term.doc_count)).collect());
             }
         }
-        let total = response["hits"]["total"]["value"].as_u64().unwrap_or_default();
-        Ok(Found { total, ids: ids.collect(), next: last, facets })
+        let ids = shown.iter().map(|hit| hit.id.clone()).collect();
+        Ok(Found { total: hits.total.value, ids, next: next.transpose()?, facets })
     }
 
     pub(crate) async fn count_matches(&self, condition: &Condition) -> Result<u64, RemoteError> {
         let body = json!({"size": 0, "track_total_hits": true, "query": query(condition)});
-        Ok(self.search(&body).await?["hits"]["total"]["value"].as_u64().unwrap_or_default())
+        Ok(self.search::<Search>(&body).await?.hits.total.value)
     }
 
     /// Returns for each condition whether a listing within `scope` matches it, in one request.
@@ -111,30 +104,31 @@ impl Index {
         });
         let cells = json!({"cells": {"geotile_grid": grid, "aggs": of_cell}});
         let body = json!({"size": 0, "query": query(condition), "aggs": cells});
-        let response = self.search(&body).await?;
-        let cells = response["aggregations"]["cells"]["buckets"].as_array();
-        let number = |value: &Value| value.as_f64().unwrap_or_default();
-        let cluster = |cell: &Value| {
-            let low = &cell["box"]["bounds"]["bottom_right"];
-            let high = &cell["box"]["bounds"]["top_left"];
-            Cluster {
-                lat: number(&cell["centroid"]["location"]["lat"]),
-                lon: number(&cell["centroid"]["location"]["lon"]),
-                bounds: [&low["lat"], &high["lon"], &high["lat"], &low["lon"]].map(number),
-                listings: cell["doc_count"].as_u64().unwrap_or_default(),
-                min_price: cell["min_price"]["value"].as_f64().map(|price| price as u64),
-                max_price: cell["max_price"]["value"].as_f64().map(|price| price as u64),
-            }
-        };
-        Ok(cells.into_iter().flatten().map(cluster).collect())
+        let response: Search<Cell> = self.search(&body).await?;
+        Ok(response.aggregations.into_values().flat_map(|grid| grid.buckets).map(cluster).collect())
     }
 }
 
-/// Returns the keys and counts of a terms aggregation.
-pub(super) fn buckets(found: &Value) -> Vec<(String, u64)> {
-    let buckets = found["buckets"].as_array().into_iter().flatten();
-    let pair = |one: &Value| Some((one["key"].as_str()?.to_string(), one["doc_count"].as_u64()?));
-    buckets.filter_map(pair).collect()
+/// Converts the sort values of a hit into the cursor that continues after it.
+fn sort_key(sort: Sort, values: &[Number]) -> Option<SortKey> {
+    let [rank, tie] = values else { return None };
+    let rank = match sort {
+        Sort::Relevance => u64::from((rank.as_f64()? as f32).to_bits()),
+        Sort::By { .. } => rank.as_i64()? as u64,
+    };
+    Some(SortKey { rank, tie: tie.as_i64()? as u64 })
+}
+
+fn cluster(cell: Cell) -> Cluster {
+    let Corners { top_left, bottom_right } = cell.extent.bounds;
+    Cluster {
+        lat: cell.centroid.location.lat,
+        lon: cell.centroid.location.lon,
+        bounds: [bottom_right.lat, top_left.lon, top_left.lat, bottom_right.lon],
+        listings: cell.doc_count,
+        min_price: cell.min_price.value.map(|price| price as u64),
+        max_price: cell.max_price.value.map(|price| price as u64),
+    }
 }
 
 /// Matches the public listings that meet a condition.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use http::{Method, StatusCode};
 use platbook_protocol::Zip;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
 use tracing::debug;
 
@@ -12,6 +13,7 @@ use super::checkpoint::Checkpoint;
 use super::definition::Origin;
 use super::http::{Engine, RemoteError, has_failures};
 use super::offsets::GroupTracker;
+use super::response::{Count, Documents, Hit, Search, Versioned};
 use crate::progress::{IndexProgress, Position};
 
 const SCAN_PAGE: usize = 5_000;
@@ -64,7 +66,7 @@ impl Index {
         format!("/{}{suffix}", platbook_http::encode(&self.progress.name))
     }
 
-    pub(super) async fn search(&self, body: &Value) -> Result<Value, RemoteError> {
+    pub(super) async fn search<T: DeserializeOwned>(&self, body: &Value) -> Result<T, RemoteError> {
         self.read(&self.path("/_search"), body).await
     }
 
@@ -121,9 +123,8 @@ impl Index {
 
     /// Returns the number of documents as of the last refresh.
     pub(super) async fn count(&self) -> Result<u64, RemoteError> {
-        let path = self.path("/_count");
-        let response = self.read(&path, &Value::Null).await?;
-        response["count"].as_u64().ok_or(RemoteError::Incomplete(path))
+        let Count { count } = self.read(&self.path("/_count"), &Value::Null).await?;
+        Ok(count)
     }
 
     /// Visits the ID and version of every document, or of those in `zip`.
@@ -138,13 +139,14 @@ impl Index {
         };
         let first =
             json!({"size": SCAN_PAGE, "query": query, "sort": ["_doc"], "_source": ["version"]});
-        let mut page = self.read(&self.path("/_search?scroll=2m"), &first).await?;
-        while !page["hits"]["hits"][0].is_null() {
-            versions(&page["hits"]["hits"]).try_for_each(|(id, version)| visit(id, version))?;
-            let next = json!({"scroll": "2m", "scroll_id": page["_scroll_id"]});
+        let mut page: Search<IgnoredAny, Versioned> =
+            self.read(&self.path("/_search?scroll=2m"), &first).await?;
+        while !page.hits.hits.is_empty() {
+            versions(&page.hits.hits).try_for_each(|(id, version)| visit(id, version))?;
+            let next = json!({"scroll": "2m", "scroll_id": page.scroll_id});
             page = self.read("/_search/scroll", &next).await?;
         }
-        let scroll = json!({"scroll_id": page["_scroll_id"]});
+        let scroll = json!({"scroll_id": page.scroll_id});
         if let Err(error) = self.engine.call(Method::DELETE, "/_search/scroll", &scroll).await {
             debug!(%error, "cannot release the scroll context; it will expire");
         }
@@ -157,23 +159,28 @@ impl Index {
         ids: &[String],
     ) -> Result<HashMap<String, u64>, RemoteError> {
         let path = self.path("/_mget?_source_includes=version");
-        let response = self.read(&path, &json!({"ids": ids})).await?;
-        let documents = &response["docs"];
-        // A document on a failed shard has `error` in place of `found`.
-        if (0..ids.len()).any(|position| !documents[position]["found"].is_boolean()) {
+        let Documents { docs } = self.read(&path, &json!({"ids": ids})).await?;
+        if docs.len() < ids.len() || docs.iter().any(|document| document.found.is_none()) {
             return Err(RemoteError::Incomplete(path));
         }
-        Ok(versions(documents).map(|(id, version)| (id.to_string(), version)).collect())
+        Ok(versions(&docs).map(|(id, version)| (id.to_string(), version)).collect())
     }
 
     /// Sends a request that needs every shard.
-    pub(super) async fn read(&self, path: &str, body: &Value) -> Result<Value, RemoteError> {
+    pub(super) async fn read<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &Value,
+    ) -> Result<T, RemoteError> {
         let method = if body.is_null() { Method::GET } else { Method::POST };
         let response = self.engine.call(method, path, body).await?;
         if is_partial(&response) {
             return Err(RemoteError::Incomplete(path.to_string()));
         }
-        Ok(response)
+        serde_json::from_value(response).map_err(|error| {
+            debug!(%error, path, "the engine's response has an unexpected form");
+            RemoteError::Incomplete(path.to_string())
+        })
     }
 }
 
@@ -184,8 +191,6 @@ fn is_partial(result: &Value) -> bool {
     has_failures(result) || shards["successful"].as_u64() < shards["total"].as_u64()
 }
 
-fn versions(documents: &Value) -> impl Iterator<Item = (&str, u64)> {
-    documents.as_array().into_iter().flatten().filter_map(|document| {
-        Some((document["_id"].as_str()?, document["_source"]["version"].as_u64()?))
-    })
+fn versions(documents: &[Hit<Versioned>]) -> impl Iterator<Item = (&str, u64)> {
+    documents.iter().filter_map(|hit| Some((hit.id.as_str(), hit.source.as_ref()?.version?)))
 }

@@ -16,8 +16,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::http::RemoteError;
 use super::patterns;
-use super::query::buckets;
 use super::reader::Index;
+use super::response::{Search, Term};
 use crate::suggestion::{Suggestion, read};
 use crate::text::words::{self, typos};
 
@@ -86,14 +86,15 @@ impl Index {
         let fields: Vec<_> = samples.chain([(FIELD, 1)]).collect();
         let mut places = Places::new();
         for (field, rate) in fields {
-            let response = self.search(&aggregation(field, patterns, &places, limit)).await?;
-            if rate > 1 && response["hits"]["total"]["value"].as_u64() < Some(MATCHES_MIN) {
+            let response: Search<Term> =
+                self.search(&aggregation(field, patterns, &places, limit)).await?;
+            if rate > 1 && response.hits.total.value < MATCHES_MIN {
                 continue;
             }
-            let aggregations = response["aggregations"].as_object().into_iter().flatten();
-            for (term, count) in aggregations.flat_map(|(_, terms)| buckets(terms)) {
-                let Some((_, kind, text)) = read(&term) else { continue };
-                places.entry((kind, text.to_string())).or_insert((count * rate, term));
+            let terms = response.aggregations.into_values().flat_map(|found| found.buckets);
+            for Term { key, doc_count } in terms {
+                let Some((_, kind, text)) = read(&key) else { continue };
+                places.entry((kind, text.to_string())).or_insert((doc_count * rate, key));
             }
             if places.len() >= limit {
                 break;

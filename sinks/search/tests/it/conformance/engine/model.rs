@@ -37,7 +37,11 @@ impl Model {
         let path: Vec<&str> = path.split('/').skip(1).collect();
         let body: Value = raw.parse().unwrap_or_default();
         match (method, path.as_slice()) {
-            (_, ["_search", "scroll"] | ["_snapshot", _] | [_, "_close"]) => {}
+            (_, ["_search", "scroll"]) => {
+                // The first page has had every document.
+                return (200, json!({"hits": {"total": {"value": 0}, "hits": []}}));
+            }
+            (_, ["_snapshot", _] | [_, "_close"]) => {}
             (_, ["_snapshot", _, _]) => {
                 self.snapshot = self.indexes[text(&body["indices"])].clone()
             }
