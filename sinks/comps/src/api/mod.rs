@@ -9,6 +9,7 @@ mod explain;
 mod forward;
 mod grid;
 mod opportunities;
+mod order;
 mod overrides;
 mod params;
 mod ranking;

@@ -11,6 +11,7 @@ use platbook_valuation::MarketId;
 use serde::{Deserialize, Serialize};
 
 use super::forward::Task;
+use super::order::{Order, Standing};
 use super::params::Params;
 use super::selection::Selection;
 use super::{App, Result, not_ready, unreadable};
@@ -30,14 +31,6 @@ pub(super) enum Format {
     Json,
     Csv,
     Brief,
-}
-
-#[derive(Clone, Copy)]
-enum Order {
-    /// By the absence of a drawback, of suspect words and of a stale price, and then by score.
-    Best,
-    Score,
-    Newest,
 }
 
 pub(super) struct Ranking {
@@ -188,23 +181,15 @@ impl Ranking {
             let flag = selection.select(&one.flags);
             let flag = flag.filter(|_| is_allowed && matches(one.zip, &one.profile))?;
             let flagged_at = *board.flagged_at.get(key).filter(|at| **at >= self.flagged_since)?;
-            // The inverted bits of a positive float sort in descending order.
-            let by_score = !flag.score.to_bits();
-            let position = match self.order {
-                Order::Best => {
-                    let has_drawback = selection.has_drawback(&one.flags);
-                    let is_stale = one.price_age.is_none_or(|age| is_stale(age.days(today)));
-                    let is_suspect = one.has_suspect_words;
-                    let marks = [has_drawback, is_suspect, is_stale];
-                    marks
-                        .into_iter()
-                        .rev()
-                        .fold(by_score, |rest, is| u64::from(is) << 63 | rest >> 1)
-                }
-                Order::Score => by_score,
-                Order::Newest => !flagged_at,
+            let standing = Standing {
+                has_drawback: selection.has_drawback(&one.flags),
+                has_suspect_words: one.has_suspect_words,
+                is_stale: one.price_age.is_none_or(|age| is_stale(age.days(today))),
+                score: flag.score,
+                flagged_at,
+                id_hash: *key as u64,
             };
-            let rank = Rank::from(position) << 64 | Rank::from(*key as u64);
+            let rank = standing.rank(self.order);
             Some(Ranked { rank, opportunity: one.clone(), discount: flag.discount, flagged_at })
         });
         let mut selected: Vec<_> = selected.collect();
