@@ -21,6 +21,7 @@ mod card;
 mod contact;
 mod entries;
 mod events;
+mod facets;
 mod files;
 mod freshness;
 mod history;

@@ -10,22 +10,55 @@ use http::Uri;
 use platbook_api::{Reader, params};
 use platbook_criteria::{bad, value};
 use platbook_http::encode;
+use platbook_protocol::Zip;
 use ring::digest::{SHA256, digest};
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
-use crate::api::{ApiResult, configured, take_array};
+use crate::api::{ApiResult, configured};
 use crate::app::App;
+use crate::facets::{Faceted, Facets};
 
 const LABELS_PER_KIND: usize = 25;
 const CONCURRENT_QUERIES: usize = 4;
 const CENTRE_AGE_MAX: Duration = Duration::from_secs(600);
-/// Each kind of label, with the zoom level at which it appears.
-const KINDS: [(&str, u8); 2] = [("city", 0), ("zip", 12)];
+/// The zoom level at which ZIP codes appear beside the cities.
+const ZIP_ZOOM_MIN: u8 = 12;
 /// A label is the centre of the listings within this many degrees, since city names are not unique.
 const REGION_DEGREES: f64 = 2.0;
 
+#[derive(Default, Serialize)]
+pub(crate) struct Places {
+    labels: Vec<Label>,
+    /// The centres of small groups of listings.
+    homes: Vec<[f64; 2]>,
+}
+
+#[derive(Serialize)]
+struct Label {
+    /// The search parameter that selects the place: `city` or `zip`.
+    kind: &'static str,
+    name: String,
+    at: Option<[f64; 2]>,
+}
+
+#[derive(Deserialize)]
+struct Clustered {
+    clusters: Vec<Cluster>,
+}
+
+#[derive(Deserialize)]
+struct Cluster {
+    lat: f64,
+    lon: f64,
+    listings: f64,
+}
+
 /// Handles `GET /api/places?bounds=S,W,N,E&zoom=Z`.
-pub(crate) async fn get(State(app): State<Arc<App>>, reader: Reader, uri: Uri) -> ApiResult {
+pub(crate) async fn get(
+    State(app): State<Arc<App>>,
+    reader: Reader,
+    uri: Uri,
+) -> ApiResult<Json<Places>> {
     let search = configured(app.search.as_ref(), "search")?;
     let parameter = |name| params::decode(params::raw_value(&uri, name).unwrap_or_default());
     let zoom: u8 = value("zoom", &parameter("zoom")?)?;
@@ -35,24 +68,32 @@ pub(crate) async fn get(State(app): State<Arc<App>>, reader: Reader, uri: Uri) -
         return Err(bad("bounds: expected south,west,north,east"));
     };
     if reader.is_limited() {
-        return Ok(Json(json!({"labels": [], "homes": []})));
+        return Ok(Json(Places::default()));
     }
     let area = format!("bounds={south},{west},{north},{east}");
     let names = format!("/v1/search?{area}&facets=true&body=false&limit=1");
     let cells = format!("/v1/clusters?{area}&zoom={}", zoom.min(18) + 2);
-    let (mut names, mut cells) = tokio::try_join!(search.json(&names), search.json(&cells))?;
+    let (Faceted { facets }, Clustered { clusters }) =
+        tokio::try_join!(search.get(&names), search.get(&cells))?;
     let region = region(south.midpoint(north).round(), west.midpoint(east).round());
-    let mut labels = Vec::new();
-    for (kind, _) in KINDS.into_iter().filter(|(_, from)| zoom >= *from) {
-        let facets = take_array(&mut names["facets"], kind).into_iter().take(LABELS_PER_KIND);
-        labels.extend(facets.map(|facet| label(&app, kind, facet, &region)));
-    }
-    let mut labels: Vec<Value> =
+    let labels: Vec<_> =
+        labels(facets, zoom).into_iter().map(|label| locate(&app, label, &region)).collect();
+    let mut labels: Vec<Label> =
         stream::iter(labels).buffered(CONCURRENT_QUERIES).try_collect().await?;
+    labels.retain(|label| label.at.is_some());
+    Ok(Json(Places { labels, homes: clusters.chunks(1).filter_map(centre).collect() }))
+}
+
+/// Chooses the places to name, without their positions.
+fn labels(Facets { city, mut zip }: Facets, zoom: u8) -> Vec<Label> {
     // The listings without a ZIP code are not a place.
-    labels.retain(|label| !label["at"].is_null() && label["name"] != "unknown");
-    let homes: Vec<_> = take_array(&mut cells, "clusters").chunks(1).filter_map(centre).collect();
-    Ok(Json(json!({"labels": labels, "homes": homes})))
+    zip.retain(|facet| zoom >= ZIP_ZOOM_MIN && facet.name != Zip::Unknown.as_str());
+    let mut labels = Vec::new();
+    for (kind, facets) in [("city", city), ("zip", zip)] {
+        let largest = facets.into_iter().take(LABELS_PER_KIND);
+        labels.extend(largest.map(|facet| Label { kind, name: facet.name, at: None }));
+    }
+    labels
 }
 
 fn region(lat: f64, lon: f64) -> String {
@@ -61,27 +102,42 @@ fn region(lat: f64, lon: f64) -> String {
     format!("{},{}", corner(-REGION_DEGREES), corner(REGION_DEGREES))
 }
 
-async fn label(app: &App, kind: &str, facet: Value, region: &str) -> ApiResult<Value> {
-    let name = facet["name"].as_str().unwrap_or_default();
-    let path = format!("/v1/clusters?bounds={region}&zoom=1&{kind}={}", encode(name));
+async fn locate(app: &App, label: Label, region: &str) -> ApiResult<Label> {
+    let path =
+        format!("/v1/clusters?bounds={region}&zoom=1&{}={}", label.kind, encode(&label.name));
     let load = async {
-        let mut page = configured(app.search.as_ref(), "search")?.json(&path).await?;
-        ApiResult::Ok(centre(&take_array(&mut page, "clusters")))
+        let Clustered { clusters } = configured(app.search.as_ref(), "search")?.get(&path).await?;
+        ApiResult::Ok(centre(&clusters))
     };
     // The name comes from a listing, so the path can be long.
     let key = digest(&SHA256, path.as_bytes()).as_ref().to_vec();
-    let at = app.centres.get_or_load(key, CENTRE_AGE_MAX, load).await?;
-    Ok(json!({"kind": kind, "name": name, "at": at}))
+    Ok(Label { at: app.centres.get_or_load(key, CENTRE_AGE_MAX, load).await?, ..label })
 }
 
 /// Returns the mean position of the listings in `clusters`, to about ten metres.
-fn centre(clusters: &[Value]) -> Option<[f64; 2]> {
-    let weight = |cluster: &Value| cluster["listings"].as_f64();
-    let total: f64 = clusters.iter().filter_map(weight).sum();
-    let mean = |axis: &str| {
-        let sum: f64 =
-            clusters.iter().filter_map(|one| Some(one[axis].as_f64()? * weight(one)?)).sum();
+fn centre(clusters: &[Cluster]) -> Option<[f64; 2]> {
+    let total: f64 = clusters.iter().map(|one| one.listings).sum();
+    let mean = |axis: fn(&Cluster) -> f64| {
+        let sum: f64 = clusters.iter().map(|one| axis(one) * one.listings).sum();
         (sum / total * 1e4).round() / 1e4
     };
-    (total > 0.0).then(|| ["lat", "lon"].map(mean))
+    (total > 0.0).then(|| [mean(|one| one.lat), mean(|one| one.lon)])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::facets::Facet;
+
+    #[test]
+    fn zip_codes_are_named_only_close_up_and_unknown_is_not_one() {
+        let names = |zoom| {
+            let facet = |name: &str| Facet { name: name.to_string() };
+            let zip = vec![facet("unknown"), facet("98032")];
+            let labels = labels(Facets { city: vec![facet("Kent")], zip }, zoom);
+            Vec::from_iter(labels.into_iter().map(|label| label.name))
+        };
+        assert_eq!(names(ZIP_ZOOM_MIN - 1), ["Kent"]);
+        assert_eq!(names(ZIP_ZOOM_MIN), ["Kent", "98032"]);
+    }
 }

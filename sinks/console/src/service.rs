@@ -109,7 +109,7 @@ impl Service {
         body: Bytes,
     ) -> ApiResult<Response> {
         let mut request = self.endpoint.request(method, path);
-        if let Some(condition) = headers.get(header::IF_NONE_MATCH) {
+        for condition in headers.get_all(header::IF_NONE_MATCH) {
             request = request.header(header::IF_NONE_MATCH, condition);
         }
         let (status, body) = self.call(request, body).await?;

@@ -23,9 +23,10 @@ use tokio::time::Instant;
 
 use super::statistics::{self, Row, Stage, median, median_f64};
 use super::with_rows;
-use crate::api::{ApiResult, configured, take_array};
+use crate::api::{ApiResult, configured};
 use crate::app::App;
 use crate::cache::Expiring;
+use crate::facets::{Facet, Faceted, Facets};
 use crate::search::restricted_query;
 
 const ZIPS_MAX: usize = 150;
@@ -47,10 +48,34 @@ const QUARTER_DAYS: i32 = 91;
 /// The sales that each of two periods needs for a change between them.
 const CHANGE_SALES_MIN: usize = 10;
 
-/// The active listings of a ZIP with their IDs, and its recent sales.
-type Recent = Arc<Vec<(Option<String>, Row)>>;
+/// The active listings of a ZIP, and its recent sales.
+type Recent = Arc<Vec<Home>>;
 /// The ZIPs of a region's largest cities, and whether there are more.
 type Region = (BTreeSet<Zip>, bool);
+
+enum Home {
+    Active { id: String, row: Row },
+    Sold(Row),
+}
+
+impl Home {
+    fn row(&self) -> &Row {
+        let (Home::Active { row, .. } | Home::Sold(row)) = self;
+        row
+    }
+
+    fn active(&self) -> Option<(&String, &Row)> {
+        if let Home::Active { id, row } = self { Some((id, row)) } else { None }
+    }
+
+    fn sale(&self) -> Option<&Row> {
+        if let Home::Sold(row) = self { Some(row) } else { None }
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.active().map_or(0, |(id, _)| id.len()) + self.row().heap_bytes()
+    }
+}
 
 pub(crate) struct RankingCache {
     rows: Expiring<Zip, Recent>,
@@ -61,9 +86,7 @@ pub(crate) struct RankingCache {
 impl RankingCache {
     pub(crate) fn new() -> RankingCache {
         let rows = Expiring::expiring(ROWS_CACHE_BYTES, |rows: &Recent| {
-            let own =
-                rows.iter().map(|(id, row)| id.as_ref().map_or(0, String::len) + row.heap_bytes());
-            size_of_val(&rows[..]) + own.sum::<usize>()
+            size_of_val(&rows[..]) + rows.iter().map(Home::heap_bytes).sum::<usize>()
         });
         let regions = Expiring::expiring(REGIONS_CACHE_BYTES, |(zips, _): &Region| {
             2 * zips.len() * size_of::<Zip>()
@@ -73,20 +96,14 @@ impl RankingCache {
 }
 
 #[derive(Deserialize)]
-struct Faceted {
-    facets: Facets,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Facets {
-    city: Vec<Facet>,
-    zip: Vec<Facet>,
+struct BriefPage {
+    briefs: Vec<Brief>,
+    cursor: Option<String>,
 }
 
 #[derive(Deserialize)]
-struct Facet {
-    name: String,
+struct Brief {
+    id: String,
 }
 
 #[derive(Default, Serialize)]
@@ -162,8 +179,9 @@ fn recent(rows: &BTreeMap<String, Row>, today: Date) -> Recent {
     sales.retain(|row| row.price.is_some() && row.day <= Some(today));
     let last = sales.iter().filter_map(|row| row.day).max();
     sales.retain(|row| row.day > last.map(|day| Date(day.0 - YEAR_DAYS - QUARTER_DAYS)));
-    let active = at(Stage::Active).map(|(id, row)| (Some(id.clone()), row.clone()));
-    Arc::new(active.chain(sales.into_iter().map(|row| (None, row))).collect())
+    let active =
+        at(Stage::Active).map(|(id, row)| Home::Active { id: id.clone(), row: row.clone() });
+    Arc::new(active.chain(sales.into_iter().map(Home::Sold)).collect())
 }
 
 /// Returns the recent rows of a ZIP, or `None` if it is too late to start reading them.
@@ -195,23 +213,16 @@ async fn flagged(app: &App, zips: &BTreeSet<Zip>) -> Option<BTreeSet<String>> {
     let zips: Vec<&str> = zips.iter().map(Zip::as_str).collect();
     let request = json!({"format": "brief", "limit": 10_000, "zip": zips});
     let comps = app.comps.as_ref().filter(|_| !zips.is_empty())?;
-    let mut page = comps.submit(Method::POST, "/v1/opportunities", &request).await.ok()?;
-    let briefs = take_array(&mut page, "briefs");
-    let ids = briefs.iter().filter_map(|brief| brief["id"].as_str().map(String::from));
-    page.get("cursor").is_none().then(|| ids.collect())
+    let page = comps.submit(Method::POST, "/v1/opportunities", &request).await.ok()?;
+    let BriefPage { briefs, cursor } = serde_json::from_value(page).ok()?;
+    cursor.is_none().then(|| briefs.into_iter().map(|brief| brief.id).collect())
 }
 
-fn place(
-    rows: &[&(Option<String>, Row)],
-    [until, today]: [Date; 2],
-    flagged: Option<&BTreeSet<String>>,
-) -> Place {
-    let active = || rows.iter().filter_map(|(id, row)| Some((id.as_ref()?, row)));
+fn place(rows: &[&Home], [until, today]: [Date; 2], flagged: Option<&BTreeSet<String>>) -> Place {
+    let active = || rows.iter().filter_map(|home| home.active());
     let sold = |end: i32, days: i32| {
         let period = Some(Date(end - days + 1))..=Some(Date(end));
-        rows.iter()
-            .filter(move |(id, row)| id.is_none() && period.contains(&row.day))
-            .map(|it| &it.1)
+        rows.iter().filter_map(|home| home.sale()).filter(move |row| period.contains(&row.day))
     };
     let year = || sold(until.0, YEAR_DAYS);
     let [now, before] = [until.0, until.0 - YEAR_DAYS].map(|end| {
@@ -220,7 +231,7 @@ fn place(
     });
     Place {
         zip: None,
-        city: statistics::city(rows.iter().map(|(_, row)| row)).map(String::from),
+        city: statistics::city(rows.iter().map(|home| home.row())).map(String::from),
         sales: year().count(),
         price: median(year().filter_map(|row| row.price)),
         annual_change: now.zip(before).map(|(now, before)| now / before - 1.0),
@@ -254,11 +265,11 @@ pub(crate) async fn rankings(
         return Ok(Json(Ranking { pending: zips.len() - loaded.len(), ..Ranking::default() }));
     }
     let all = || loaded.iter().flat_map(|rows| rows.iter());
-    let until = all().filter(|(id, _)| id.is_none()).filter_map(|(_, row)| row.day).max();
+    let until = all().filter_map(|home| home.sale()?.day).max();
     let place = |rows: Vec<_>| place(&rows, [until.unwrap_or(today), today], flagged.as_ref());
     let mut cities: BTreeMap<String, Vec<_>> = BTreeMap::new();
-    for (city, row) in all().filter_map(|row| Some((row.1.city.as_deref()?, row))) {
-        cities.entry(city_key(city)).or_default().push(row);
+    for (city, home) in all().filter_map(|home| Some((home.row().city.as_deref()?, home))) {
+        cities.entry(city_key(city)).or_default().push(home);
     }
     // A neighbour that shares one ZIP with a named city is not covered.
     cities.retain(|city, _| named.is_empty() || named.contains(city));
