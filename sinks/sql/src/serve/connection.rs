@@ -21,7 +21,7 @@ use super::cursor::{Declaration, Fetch};
 use super::dialect::{self, Planned};
 use super::portal::{Portal, Rows, fields};
 use super::startup::{Credentials, STEP_TIMEOUT, Socket, receive};
-use super::statement::{self, Form, Statement};
+use super::statement::{self, Form, Statement, Transaction};
 use super::{Failure, Server, catalog, code, copy, types};
 use crate::engine::{Session, read_only};
 use crate::query::{NOW, Query};
@@ -448,10 +448,14 @@ impl<'a> Connection<'a> {
     /// Runs a statement that changes only the session, and returns its tag.
     fn command(&mut self, statement: &Statement) -> Result<&'static str, Failure> {
         Ok(match statement {
-            Statement::Command(tag, is_open) => {
-                self.is_in_transaction = is_open.unwrap_or(self.is_in_transaction);
-                if *is_open == Some(false) {
-                    self.end_transaction();
+            Statement::Command(tag, transaction) => {
+                match transaction {
+                    Transaction::Open => self.is_in_transaction = true,
+                    Transaction::Ended => {
+                        self.is_in_transaction = false;
+                        self.end_transaction();
+                    }
+                    Transaction::Unchanged => {}
                 }
                 tag
             }

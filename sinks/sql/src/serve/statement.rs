@@ -24,8 +24,8 @@ const HARMLESS: &str = "application_name extra_float_digits search_path client_m
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Statement {
     Empty,
-    /// A command without effect on the data: its tag, and whether a transaction is then open.
-    Command(&'static str, Option<bool>),
+    /// A command without effect on the data: its tag, and its effect on the transaction.
+    Command(&'static str, Transaction),
     /// Drops one prepared statement, or all.
     Deallocate(Option<String>),
     /// Returns the session to its initial state.
@@ -35,6 +35,14 @@ pub(super) enum Statement {
     Fetch(Fetch),
     /// Closes one cursor, or all.
     Close(Option<String>),
+}
+
+/// The state of the session's transaction after a command.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Transaction {
+    Open,
+    Ended,
+    Unchanged,
 }
 
 /// How a query was stated, which decides where its rows go.
@@ -105,15 +113,18 @@ fn classify(tokens: &[Token]) -> Result<Statement, Failure> {
         tokens.iter().take(8).map(|token| word(token).to_lowercase()).collect();
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     Ok(match words[..] {
-        ["begin" | "start", ..] => Statement::Command("BEGIN", Some(true)),
-        ["commit" | "end", ..] => Statement::Command("COMMIT", Some(false)),
-        ["rollback" | "abort", ..] => Statement::Command("ROLLBACK", Some(words.contains(&"to"))),
-        ["savepoint", ..] => Statement::Command("SAVEPOINT", None),
-        ["release", ..] => Statement::Command("RELEASE", None),
+        ["begin" | "start", ..] => Statement::Command("BEGIN", Transaction::Open),
+        ["commit" | "end", ..] => Statement::Command("COMMIT", Transaction::Ended),
+        ["rollback" | "abort", ..] if words.contains(&"to") => {
+            Statement::Command("ROLLBACK", Transaction::Open)
+        }
+        ["rollback" | "abort", ..] => Statement::Command("ROLLBACK", Transaction::Ended),
+        ["savepoint", ..] => Statement::Command("SAVEPOINT", Transaction::Unchanged),
+        ["release", ..] => Statement::Command("RELEASE", Transaction::Unchanged),
         ["reset", "all" | "statement_timeout"] => {
             Statement::Timeout(Timeout { tag: "RESET", limit: Duration::ZERO, is_local: false })
         }
-        ["reset", ..] => Statement::Command("RESET", None),
+        ["reset", ..] => Statement::Command("RESET", Transaction::Unchanged),
         ["close", "all"] => Statement::Close(None),
         ["close", _] => Statement::Close(Some(cursor::name(&tokens[1]).unwrap_or_default())),
         [verb @ ("fetch" | "move"), ..] => {
@@ -128,7 +139,7 @@ fn classify(tokens: &[Token]) -> Result<Statement, Failure> {
             query(rows, Form::Copy(options))?
         }
         ["discard", "all"] => Statement::Discard,
-        ["unlisten", ..] => Statement::Command("UNLISTEN", None),
+        ["unlisten", ..] => Statement::Command("UNLISTEN", Transaction::Unchanged),
         ["deallocate", .., "all"] => Statement::Deallocate(None),
         ["deallocate", ..] => Statement::Deallocate(tokens.last().map(word)),
         ["set", scope @ ("session" | "local"), ..] => set(&words[2..], scope == "local")?,
@@ -190,7 +201,7 @@ fn set(words: &[&str], is_local: bool) -> Result<Statement, Failure> {
             return Err(Failure::new(code::UNSUPPORTED, message));
         }
     }
-    Ok(Statement::Command("SET", None))
+    Ok(Statement::Command("SET", Transaction::Unchanged))
 }
 
 /// Returns the index of a parameter such as `$1`.
