@@ -47,6 +47,10 @@ impl WriteKey {
 }
 
 /// What a conditional admission carries in place of its queue time.
+///
+/// An [`Admission`] is stored in the Raft log with bincode, where another field would make the
+/// entries of earlier releases unreadable. A conditional write does not come from the queue, so its
+/// queue time is free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Tag {
     Key(WriteKey),

@@ -50,7 +50,7 @@ pub(crate) async fn get(
         return Err(ApiError::new(Code::EarlierRelease, detail));
     }
     // Client generators do not support NDJSON, so the same lines are also offered as text.
-    let media_type = match headers.get(header::ACCEPT) {
+    let media_type = match params::list(&headers, &header::ACCEPT).ok().flatten() {
         Some(accept) if accept == "text/plain" => "text/plain; charset=utf-8",
         Some(_) | None => Format::Ndjson.media_type(),
     };

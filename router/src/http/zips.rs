@@ -4,6 +4,10 @@
 //! scan of a single snapshot, in which cached segments replace the unchanged rows. A page (`limit`)
 //! is buffered, because its headers contain the cursor of the next page, and ends early if it grows
 //! too large. Pages and zstd responses are cached whole.
+//!
+//! A client that accepts both codings first gets zstd, which is cheaper to compute. Once its ZIP
+//! has changed between two reads it gets gzip, whose segments can be concatenated, so that only the
+//! changed ones are compressed again.
 
 use std::sync::Arc;
 use std::time::Duration;
