@@ -61,7 +61,7 @@ impl Sinks {
         router: &str,
     ) -> Result<Vec<&'static str>, Error> {
         self.processes.iter_mut().try_for_each(Process::check)?;
-        shell.run("platbook warehouse verify --at $TABLES").await?;
+        shell.run("platbook warehouse verify --warehouse $TABLES").await?;
         retry(shell, "platbook search verify --data $INDEX").await?;
         if self.names.contains(&KAFKA.0) {
             retry(shell, "platbook kafka verify --brokers $BROKERS --topic $TOPIC").await?;

@@ -83,7 +83,7 @@ class Verification:
         node.wait_ready()
         started = time.monotonic()
         parts = [site.launch(f"restore-{part}", "restore", "--from", "backup", "--router", f"http://{router}",
-                             "--parts", str(PARTS), "--part", str(part), "--exchange", "exchange",
+                             "--part", f"{part}/{PARTS}", "--exchange", "exchange",
                              "--scratch-dir", ".", "--memory-mib", "512") for part in range(PARTS)]
         # A part waits indefinitely for one that has failed.
         site.wait(lambda: [] if any(one.poll() for one in parts) else ["the restore"] * any(

@@ -67,7 +67,7 @@ enum ClusterAction {
 
 /// Arguments of `cluster status`.
 #[derive(Debug, clap::Args)]
-struct StatusArgs {
+pub(crate) struct StatusArgs {
     /// Exit with 1 unless the cluster is healthy
     #[arg(long)]
     check: bool,
@@ -165,7 +165,8 @@ pub(crate) async fn run(args: ClusterArgs) -> anyhow::Result<()> {
     }
 }
 
-async fn status(args: StatusArgs) -> anyhow::Result<()> {
+/// Runs `platbook status` and `platbook cluster status`.
+pub(crate) async fn status(args: StatusArgs) -> anyhow::Result<()> {
     let admin = args.client.connect()?.admin();
     let from = Instant::now();
     let status = loop {

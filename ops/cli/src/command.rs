@@ -7,13 +7,13 @@ use platbook_program::shutdown::interruptible;
 use crate::help::{self, examples};
 use crate::{
     certs, changes, chaos, cluster, debug, demo, dev, doctor, explain, export, groups, listings,
-    lists, load, logging, plan, program, reconcile, servers, setup, shutdown, traces, version,
+    lists, load, logging, plan, program, reconcile, servers, setup, shutdown, traces, version, zip,
 };
 
 /// A replicated store for real-estate listings.
 #[derive(Debug, Parser)]
 #[command(name = "platbook", version, about, max_term_width = 100)]
-#[command(disable_help_subcommand = true, arg_required_else_help = true)]
+#[command(disable_help_subcommand = true)]
 #[command(help_template = help::template(&Command::augment_subcommands(clap::Command::default())))]
 #[command(after_help = examples(&["demo", "load listings.csv", "zip 98103 --max-price 900000"]))]
 pub(crate) struct Cli {
@@ -24,7 +24,7 @@ pub(crate) struct Cli {
     #[command(flatten)]
     traces: traces::TraceArgs,
     #[command(subcommand)]
-    pub(crate) command: Command,
+    pub(crate) command: Option<Command>,
 }
 
 /// The subcommands. Each must also be assigned to a group in [`help`].
@@ -72,8 +72,11 @@ pub(crate) enum Command {
     ]))]
     Reconcile(reconcile::ReconcileArgs),
     /// List the listings in a ZIP code
-    #[command(after_help = examples(&["zip 98103 --min-beds 3 --max-price 900000"]))]
-    Zip(listings::ZipArgs),
+    #[command(after_help = examples(&[
+        "zip 98103 --min-beds 3 --max-price 900000",
+        "zip 98103 -o csv",
+    ]))]
+    Zip(zip::ZipArgs),
     /// Print a listing
     #[command(after_help = examples(&["get A1"]))]
     Get(listings::GetArgs),
@@ -98,6 +101,9 @@ pub(crate) enum Command {
     /// Inspect and manage nodes, shards and replicas
     #[command(after_help = examples(&["cluster status", "cluster drain 3"]))]
     Cluster(cluster::ClusterArgs),
+    /// Show the health of the cluster, like `cluster status`
+    #[command(after_help = examples(&["status", "status --check"]))]
+    Status(cluster::StatusArgs),
     /// Size the store and its services for a workload
     #[command(after_help = examples(&["plan --listings 200M --rate 16667/s --users 100M"]))]
     Plan(plan::PlanArgs),
@@ -110,7 +116,7 @@ pub(crate) enum Command {
     ]))]
     Quarantine(lists::QuarantineArgs),
     /// List or clear listings whose provider and queue timestamps conflict
-    #[command(after_help = examples(&["suspects -o table", "suspects clear --all --yes"]))]
+    #[command(after_help = examples(&["suspects list", "suspects clear --all --yes"]))]
     Suspects(lists::SuspectsArgs),
     /// Inject faults into a cluster and check its guarantees
     #[command(after_help = examples(&["chaos failover --kills 5", "chaos run --for 2m"]))]
@@ -141,11 +147,17 @@ pub(crate) enum Command {
     Debug(debug::DebugArgs),
     /// Print the program, protocol and storage format versions
     Version(version::VersionArgs),
+    /// List all commands, or describe one
+    #[command(after_help = examples(&["help", "help cluster drain"]))]
+    Help(help::HelpArgs),
+    /// Print a shell's completion script
+    #[command(after_help = examples(&["completions bash"]))]
+    Completions(help::CompletionsArgs),
     /// Write the history of all listings to Delta Lake tables
     Warehouse(program::ProgramArgs),
     /// Query the warehouse with SQL
     Sql(program::ProgramArgs),
-    /// Serve full-text, numeric and geographic search
+    /// Search listings by text, or run the search service
     Search(program::ProgramArgs),
     /// Value listings from comparable sales and find underpriced homes
     Comps(program::ProgramArgs),
@@ -167,9 +179,10 @@ pub(crate) enum Command {
 /// Runs the selected subcommand.
 pub(crate) fn run(invocation: Invocation<Cli>) -> anyhow::Result<()> {
     let Invocation { cli, file } = invocation;
+    let Some(command) = cli.command else { help::introduce() };
     logging::start(&cli.logging)?;
     platbook_listing::configure(|name| file.table(name))?;
-    let server = match &cli.command {
+    let server = match &command {
         Command::Dev(_) => Some("dev"),
         Command::Node(_) => Some("node"),
         Command::Router(_) => Some("router"),
@@ -177,7 +190,7 @@ pub(crate) fn run(invocation: Invocation<Cli>) -> anyhow::Result<()> {
         _ => None,
     };
     let _tracing = server.map(|server| traces::start(cli.traces, server)).transpose()?;
-    match cli.command {
+    match command {
         Command::Dev(args) => shutdown::serve(|stop| dev::run(args, cli.settings.config, stop)),
         Command::Node(args) => servers::run_node(*args, &file),
         Command::Router(config) => servers::run_router(*config, &file),
@@ -188,7 +201,7 @@ pub(crate) fn run(invocation: Invocation<Cli>) -> anyhow::Result<()> {
         Command::Backup(args) => program::run(program::BACKUP, args),
         Command::Restore(args) => program::run(program::RESTORE, args),
         Command::Reconcile(args) => once(reconcile::run(args)),
-        Command::Zip(args) => once(listings::run_zip(args)),
+        Command::Zip(args) => once(zip::run(args)),
         Command::Get(args) => once(listings::run_get(args)),
         Command::Compare(args) => once(listings::run_compare(args)),
         Command::Put(args) => once(listings::run_put(args)),
@@ -196,6 +209,7 @@ pub(crate) fn run(invocation: Invocation<Cli>) -> anyhow::Result<()> {
         Command::Changes(args) => shutdown::serve(|stop| changes::run(args, stop)),
         Command::Group(args) => shutdown::serve(|stop| groups::run(args, stop)),
         Command::Cluster(args) => once(cluster::run(args)),
+        Command::Status(args) => once(cluster::status(args)),
         Command::Plan(args) => plan::run(&args),
         Command::Quarantine(args) => once(lists::run_quarantine(args)),
         Command::Suspects(args) => once(lists::run_suspects(args)),
@@ -205,6 +219,8 @@ pub(crate) fn run(invocation: Invocation<Cli>) -> anyhow::Result<()> {
         Command::Doctor(args) => once(doctor::run(args)),
         Command::Explain(args) => once(explain::run(args)),
         Command::Version(args) => version::run(&args),
+        Command::Help(args) => help::run(&args),
+        Command::Completions(args) => help::print_completions(&args),
         Command::Warehouse(args) => program::run(program::WAREHOUSE, args),
         Command::Sql(args) => program::run(program::SQL, args),
         Command::Search(args) => program::run(program::SEARCH, args),

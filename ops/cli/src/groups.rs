@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::changes::{FilterArgs, Printer};
 use crate::output::{self, Format, OutputArgs};
+use crate::screen::Screen;
 use crate::table::{self, Column};
 
 /// Arguments of `platbook group`.
@@ -174,9 +175,22 @@ async fn run_once(action: GroupAction) -> anyhow::Result<()> {
         GroupAction::Resume(args) => {
             print_group(&args.output, &args.group()?.set_paused(false).await?)
         }
-        GroupAction::Delete(args) => Ok(args.group()?.delete().await?),
+        GroupAction::Delete(args) => delete(&args).await,
         GroupAction::Follow(_) => anyhow::bail!("`group follow` is not a one-shot command"),
     }
+}
+
+/// Succeeds if the group is absent, so that a script can repeat it, but points out a likely typo.
+async fn delete(args: &NameArgs) -> anyhow::Result<()> {
+    let group = args.group()?;
+    let was_absent = matches!(group.status().await, Ok(None));
+    group.delete().await?;
+    if was_absent {
+        let name = &args.name;
+        Screen::new()
+            .say(&format!("consumer group {name} did not exist; see `platbook group list`"));
+    }
+    Ok(())
 }
 
 async fn create(args: &CreateArgs) -> anyhow::Result<()> {

@@ -1,4 +1,4 @@
-//! Commands that read and write listings: `zip`, `get`, `compare`, `put` and `delete`.
+//! Commands that read and write listings: `get`, `compare`, `put` and `delete`.
 
 use std::io::Read;
 use std::path::PathBuf;
@@ -6,10 +6,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
-use platbook_client::zip::{SummaryRow, SummaryRows};
-use platbook_client::{
-    ClientFlags, Listing, ListingId, Revision, Write, Written, Zip, ZipListings, ZipQuery,
-};
+use platbook_client::{ClientFlags, Listing, ListingId, Revision, Write, Written};
 use platbook_protocol::listing::{Parsed, Parser, WarningKind};
 use platbook_source::Keys;
 use serde_json::{Value, json};
@@ -17,51 +14,7 @@ use serde_json::{Value, json};
 use crate::input::InputArgs;
 use crate::output::{self, Format, OutputArgs};
 use crate::screen::Screen;
-use crate::table::{self, Column};
-
-/// Arguments of `platbook zip`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct ZipArgs {
-    /// ZIP code: five digits, ZIP+4 or `unknown`
-    #[arg(value_parser = zip)]
-    zip: Zip,
-    /// Maximum number of listings
-    #[arg(long, value_name = "N")]
-    limit: Option<u64>,
-    /// Minimum price
-    #[arg(long, value_name = "PRICE")]
-    min_price: Option<u64>,
-    /// Maximum price
-    #[arg(long, value_name = "PRICE")]
-    max_price: Option<u64>,
-    /// Minimum number of bedrooms
-    #[arg(long, value_name = "N")]
-    min_beds: Option<u16>,
-    /// Filter by listing status
-    #[arg(long)]
-    status: Option<String>,
-    /// Filter by property type
-    #[arg(long = "type", value_name = "TYPE")]
-    property_type: Option<String>,
-    /// Print only these fields of each listing
-    #[arg(long, value_delimiter = ',', value_name = "FIELD,...")]
-    fields: Vec<String>,
-    /// What to print of each listing
-    #[arg(long, value_enum, default_value_t = View::Full)]
-    view: View,
-    #[command(flatten)]
-    client: ClientFlags,
-    #[command(flatten)]
-    output: OutputArgs,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-enum View {
-    /// The listing as the provider sent it
-    Full,
-    /// Only its ID, asking price, status, type, size and coordinates, which is much faster
-    Summary,
-}
+use crate::table::{self, Column, optional as cell};
 
 /// Arguments of `platbook get`.
 #[derive(Debug, clap::Args)]
@@ -122,12 +75,8 @@ pub(crate) struct DeleteArgs {
     output: OutputArgs,
 }
 
-fn zip(text: &str) -> Result<Zip, String> {
-    Zip::try_parse(text).ok_or_else(|| "expected five digits, ZIP+4 or `unknown`".to_string())
-}
-
 /// The columns of a listing table, in the order of [`cells`].
-const COLUMNS: [Column; 7] = [
+pub(crate) const COLUMNS: [Column; 7] = [
     table::text("ID", 14),
     table::number("PRICE", 11),
     table::text("STATUS", 10),
@@ -137,106 +86,8 @@ const COLUMNS: [Column; 7] = [
     table::text("ADDRESS", 34),
 ];
 
-/// Runs `platbook zip`.
-pub(crate) async fn run_zip(args: ZipArgs) -> anyhow::Result<()> {
-    ensure!(
-        args.view == View::Full || args.fields.is_empty(),
-        "--fields cannot be combined with --view summary"
-    );
-    let query = ZipQuery {
-        limit: args.limit,
-        cursor: None,
-        min_price: args.min_price,
-        max_price: args.max_price,
-        min_beds: args.min_beds,
-        status: args.status,
-        property_type: args.property_type,
-        fields: args.fields.clone(),
-    };
-    let read = args.client.connect()?.zip(args.zip).query(query);
-    let format = args.output.format();
-    let mut listings = match (args.view, format) {
-        (View::Full, Format::Table) if !args.fields.is_empty() => {
-            return print_fields(read.stream().await?, &args.fields).await;
-        }
-        (View::Full, _) => read.stream().await?,
-        (View::Summary, Format::Table) => {
-            return print_summaries(read.stream_summaries().await?).await;
-        }
-        (View::Summary, _) => read.stream_summaries().await?.into_json(),
-    };
-    let parser = platbook_listing::parser();
-    match format {
-        Format::Table => output::line(&table::head(&COLUMNS))?,
-        Format::Json => output::text("[")?,
-        Format::Ndjson => {}
-    }
-    let mut count = 0_u64;
-    while let Some(listing) = listings.try_next().await? {
-        match format {
-            Format::Table => output::line(&table::row(&COLUMNS, cells(&parser, listing.body())))?,
-            Format::Json if count > 0 => output::text(",")?,
-            Format::Json | Format::Ndjson => {}
-        }
-        match format {
-            Format::Table => {}
-            Format::Json => output::bytes(listing.body())?,
-            Format::Ndjson => output::bytes(&[listing.as_ref(), b"\n"].concat())?,
-        }
-        count += 1;
-    }
-    match format {
-        Format::Table => output::line(&format!("{count} listings")),
-        Format::Json => output::line("]"),
-        Format::Ndjson => Ok(()),
-    }
-}
-
-/// Prints a table with a column for each selected field.
-async fn print_fields(mut listings: ZipListings, fields: &[String]) -> anyhow::Result<()> {
-    const WIDTH_MIN: usize = 20;
-    let names: Vec<&str> = fields.iter().map(|name| name.trim()).collect();
-    // A title must be static, and the command prints only this table.
-    let column = |name: &&str| table::text(name.to_string().leak(), name.len().max(WIDTH_MIN));
-    let columns: Vec<Column> = names.iter().map(column).collect();
-    output::line(&table::head(&columns))?;
-    let mut count = 0_u64;
-    while let Some(listing) = listings.try_next().await? {
-        let listing: Value = listing.json()?;
-        let cells =
-            names.iter().map(|name| listing.get(name).map(table::shown).unwrap_or_default());
-        output::line(&table::row(&columns, cells))?;
-        count += 1;
-    }
-    output::line(&format!("{count} listings"))
-}
-
-async fn print_summaries(mut rows: SummaryRows) -> anyhow::Result<()> {
-    let [_, price, status, beds, baths, area, _] = COLUMNS;
-    let [id, kind] = [table::text("ID", 20), table::text("TYPE", 17)];
-    let [lat, lon] = [table::number("LAT", 11), table::number("LON", 12)];
-    let columns = [id, price, status, beds, baths, area, kind, lat, lon];
-    output::line(&table::head(&columns))?;
-    let mut count = 0_u64;
-    while let Some(SummaryRow { id, summary, .. }) = rows.try_next().await? {
-        let cells = [
-            id.to_string(),
-            cell(summary.price),
-            cell(summary.status),
-            cell(summary.beds),
-            cell(summary.baths),
-            cell(summary.area),
-            cell(summary.property_type),
-            cell(summary.lat),
-            cell(summary.lon),
-        ];
-        output::line(&table::row(&columns, cells))?;
-        count += 1;
-    }
-    output::line(&format!("{count} listings"))
-}
-
-fn cells(parser: &Parser, body: &[u8]) -> [String; COLUMNS.len()] {
+/// Returns the row of a listing in a table with [`COLUMNS`].
+pub(crate) fn cells(parser: &Parser, body: &[u8]) -> [String; COLUMNS.len()] {
     let id = match parser.message(body) {
         Ok(Parsed::Upsert(listing)) => Some(listing.id),
         _ => parser.key_only(body),
@@ -251,10 +102,6 @@ fn cells(parser: &Parser, body: &[u8]) -> [String; COLUMNS.len()] {
         cell(listing.living_area()),
         cell(listing.address().street_line()),
     ]
-}
-
-fn cell(value: Option<impl ToString>) -> String {
-    value.map(|value| value.to_string()).unwrap_or_default()
 }
 
 /// Formats a listing's price as plain digits, followed by the period if it is a rent.
@@ -353,6 +200,10 @@ pub(crate) async fn run_put(args: PutArgs) -> anyhow::Result<()> {
 pub(crate) async fn run_delete(args: DeleteArgs) -> anyhow::Result<()> {
     let write = only_if(Write::delete(&args.id)?, args.if_match);
     let response = args.client.connect()?.send(&write).await?;
+    // The delete is applied all the same, so that it prevails over a delayed upsert.
+    if response.revision == Some(Revision(0)) && args.output.format() == Format::Table {
+        Screen::new().say(&format!("listing {} did not exist", args.id));
+    }
     print(&args.id, response, &args.output)
 }
 

@@ -37,6 +37,7 @@ mod services;
 mod setup;
 mod traces;
 mod version;
+mod zip;
 
 use platbook_program::run::{self, EXIT_FAILURE, EXIT_NOT_FOUND, EXIT_USAGE};
 use platbook_program::settings::Scope;

@@ -197,6 +197,7 @@ fn replicas_of(status: &ClusterStatus, node: u64) -> anyhow::Result<usize> {
 /// Removes a node.
 pub(crate) async fn remove(args: RemoveArgs) -> anyhow::Result<()> {
     let response = args.client.connect()?.admin().remove_node(NodeId(args.node)).await?;
+    Screen::new().say(&format!("node {} was removed; its process can be stopped", args.node));
     output::line(&response.to_string())
 }
 

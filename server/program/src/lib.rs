@@ -7,6 +7,8 @@
 
 pub mod ending;
 pub mod flags;
+#[doc(hidden)]
+pub mod internal;
 pub mod logging;
 pub mod max_deletes;
 pub mod output;

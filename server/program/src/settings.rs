@@ -16,7 +16,7 @@ use clap::{Arg, ArgAction, Command, Parser};
 use serde::de::DeserializeOwned;
 use toml::{Table, Value};
 
-use crate::sibling;
+use crate::{flags, sibling};
 
 /// Pairs of command and key that are not inherited from enclosing tables, because the key has a
 /// different meaning for other commands.
@@ -307,7 +307,11 @@ fn inherits(command: &Command, key: &str, value: &Value) -> bool {
 /// Returns the entries of a table, excluding nested tables.
 fn values(table: &Table) -> Vec<(&str, &Value)> {
     let values = table.iter().filter(|(_, value)| !value.is_table());
-    values.map(|(key, value)| (key.as_str(), value)).collect()
+    let mut values: Vec<_> = values.map(|(key, value)| (key.as_str(), value)).collect();
+    // The last entry for a flag wins. If a file has both of its names, the newer one was meant for
+    // a command that has always had that name.
+    values.sort_by_key(|(key, _)| flags::is_former_name(key));
+    values
 }
 
 /// Returns the top-level entries. TOML forbids a key `router` beside the table `[router]`, so URLs
@@ -345,7 +349,7 @@ fn knows(command: &Command, key: &str) -> bool {
 /// Finds the flag for a key. Both `queue_url` and `queue-url` map to `--queue-url`.
 fn flag<'a>(command: &'a Command, key: &str) -> Option<&'a Arg> {
     let key = key.replace('_', "-");
-    command.get_arguments().find(|arg| arg.get_long() == Some(&key) && key != "config")
+    command.get_arguments().find(|arg| flags::names(arg).contains(&&*key) && key != "config")
 }
 
 #[cfg(test)]

@@ -11,7 +11,6 @@ mod backtest;
 mod board;
 mod cli;
 mod closings;
-mod csv;
 mod database;
 mod engine;
 mod files;

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use platbook_listing::{Price, PriceKind};
+use platbook_program::internal::csv;
 use platbook_valuation::{Basis, Caveat, Confidence, Facts, Level, Relation};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::csv;
 use crate::flag::Kind;
 
 pub(crate) const NOTICE: &str =

@@ -193,7 +193,7 @@ async fn compare(location: String, env: Vec<(&'static str, OsString)>) -> anyhow
     let mut command = subprocess("platbook-warehouse", "sinks/warehouse")?;
     command.args(["verify", "--at", &location]).envs(env);
     let output = timeout(VERIFY_TIMEOUT, command.output()).await.with_context(|| {
-        format!("verification timed out: run `platbook warehouse verify --at {location}` instead")
+        format!("verification timed out: run `platbook warehouse verify --warehouse {location}`")
     })??;
     // If there are differences, the command fails but still prints its report.
     let report: Value = serde_json::from_slice(&output.stdout)

@@ -1,9 +1,11 @@
 //! The `platbook-search` executable, which `platbook search` runs.
 
+use std::ffi::OsString;
+
 use clap::{Parser, Subcommand};
 use platbook_program::logging::{self, LoggingArgs};
 use platbook_program::run::{self, EXIT_FAILURE};
-use platbook_program::settings::{Invocation, Scope, SettingsArgs};
+use platbook_program::settings::{self, Invocation, Scope, SettingsArgs};
 use platbook_program::shutdown::{interruptible, serve};
 use platbook_search::internal::{FindArgs, find};
 use platbook_search::rebuild::{self, RebuildArgs};
@@ -14,6 +16,7 @@ use platbook_search::verify::{self, VerifyArgs};
 #[derive(Debug, Parser)]
 #[command(name = "platbook-search", max_term_width = 100)]
 #[command(disable_help_subcommand = true)]
+#[command(after_help = "`platbook search TEXT` is short for `platbook search find TEXT`.")]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 struct Cli {
     #[command(flatten)]
@@ -35,15 +38,28 @@ enum Action {
     Verify(VerifyArgs),
     /// Rebuild the index without interrupting searches
     Rebuild(RebuildArgs),
+    /// The arguments of `find`, without that word.
+    #[command(external_subcommand)]
+    Text(#[allow(dead_code, reason = "clap requires the field")] Vec<OsString>),
 }
 
+const SCOPE: Scope = Scope { command: "search", tables_without_flags: &[], keys_of_others: &[] };
+
 fn main() {
-    let scope = Scope { command: "search", ..Scope::default() };
-    run::run(scope, dispatch, |_| EXIT_FAILURE);
+    run::run(SCOPE, dispatch, |_| EXIT_FAILURE);
 }
 
 fn dispatch(invocation: Invocation<Cli>) -> anyhow::Result<()> {
     let Cli { logging, serve: args, action, .. } = invocation.cli;
+    if let Some(Action::Text(_)) = action {
+        // Parsing again applies the flags and the configuration of `find`.
+        let mut words: Vec<OsString> = std::env::args_os().collect();
+        words.insert(1, "find".into());
+        return match settings::read(words, SCOPE) {
+            Err(settings::Error::Usage(error)) => error.exit(),
+            invocation => dispatch(invocation?),
+        };
+    }
     logging::start(&logging)?;
     platbook_listing::configure(|name| invocation.file.table(name))?;
     match action {
@@ -51,6 +67,7 @@ fn dispatch(invocation: Invocation<Cli>) -> anyhow::Result<()> {
         Some(Action::Find(args)) => interruptible(find(args), true),
         Some(Action::Verify(args)) => interruptible(verify::run(args), true),
         Some(Action::Rebuild(args)) => interruptible(rebuild::run(args), true),
+        Some(Action::Text(_)) => unreachable!("the text was parsed as `find`"),
     }
 }
 

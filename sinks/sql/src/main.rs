@@ -66,7 +66,8 @@ struct Cli {
     #[arg(value_name = "VALUE")]
     values: Vec<String>,
     /// Location of the tables; required except with --trino
-    #[arg(long, value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_WAREHOUSE")]
+    #[arg(long = "warehouse", alias = "at")]
+    #[arg(value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_WAREHOUSE")]
     at: Option<Location>,
     /// Output format; default: a table on a terminal, NDJSON in a pipe
     #[arg(short, long, value_name = "FORMAT")]
@@ -115,7 +116,10 @@ fn act(invocation: Invocation<Cli>) -> anyhow::Result<()> {
             false,
         );
     }
-    ensure!(text != "serve", "put the options after the command: platbook sql serve --at LOCATION");
+    ensure!(
+        text != "serve",
+        "put the options after the command: platbook sql serve --warehouse DIR"
+    );
     if text == "-" {
         text.clear();
         std::io::stdin().read_to_string(&mut text).context("reading the query")?;
@@ -127,7 +131,8 @@ fn act(invocation: Invocation<Cli>) -> anyhow::Result<()> {
     }
     // clap's `required_unless_present` would ignore a value from the configuration file.
     let Some(at) = &cli.at else {
-        let message = "the location of the tables is missing; pass --at or set PLATBOOK_WAREHOUSE";
+        let message =
+            "the location of the tables is missing; pass --warehouse or set PLATBOOK_WAREHOUSE";
         Cli::command().bin_name("platbook sql").error(MissingRequiredArgument, message).exit();
     };
     if cli.duckdb {

@@ -22,7 +22,7 @@ pub(crate) fn staleness(freshness: Freshness, at: &Location) -> Option<String> {
     };
     Some(format!(
         "the derived tables {state}; wait for the next round, or run \
-         `platbook warehouse compact --at {at}`"
+         `platbook warehouse compact --warehouse {at}`"
     ))
 }
 

@@ -25,7 +25,9 @@ pub enum WarehouseError {
     #[error("{0}")]
     Arrow(#[from] arrow_schema::ArrowError),
     /// The table does not exist.
-    #[error("table {table} does not exist; create it with `platbook warehouse --to LOCATION`")]
+    #[error(
+        "table {table} does not exist; create it with `platbook warehouse --warehouse LOCATION`"
+    )]
     Missing {
         /// The table name.
         table: String,

@@ -1,4 +1,4 @@
-//! `platbook warehouse --to`: consumes the change stream into the tables.
+//! `platbook warehouse`: consumes the change stream into the tables.
 //!
 //! The sink runtime runs one session per cluster. Each session starts by matching the tables with
 //! that cluster and with the offsets of their consumer group.
@@ -49,12 +49,8 @@ impl ListenDefaults for Defaults {
 #[derive(Debug, clap::Args)]
 pub struct FollowArgs {
     /// Location of the tables: a directory, which is created if necessary, or a bucket
-    #[arg(
-        long,
-        value_name = "DIR|s3://BUCKET/PREFIX",
-        required = true,
-        env = "PLATBOOK_WAREHOUSE"
-    )]
+    #[arg(long = "warehouse", alias = "to", required = true)]
+    #[arg(value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_WAREHOUSE")]
     to: Option<Location>,
     /// Exit once the tables contain every change that was acknowledged before the start
     #[arg(long)]

@@ -31,7 +31,8 @@ pub(crate) const CHECKPOINT_COMMITS: u64 = 100;
 #[derive(Debug, clap::Args)]
 pub struct CompactArgs {
     /// Location of the tables
-    #[arg(long, value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_WAREHOUSE")]
+    #[arg(long = "warehouse", alias = "at")]
+    #[arg(value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_WAREHOUSE")]
     at: Location,
     #[command(flatten)]
     output: OutputArgs,

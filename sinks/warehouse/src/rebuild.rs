@@ -40,10 +40,11 @@ use crate::{metrics, scan};
 #[derive(Debug, clap::Args)]
 pub struct RebuildArgs {
     /// Location of the tables
-    #[arg(long, value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_WAREHOUSE")]
+    #[arg(long = "warehouse", alias = "at")]
+    #[arg(value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_WAREHOUSE")]
     at: Location,
-    /// Rebuild only one of COUNT shares of the slot ranges; INDEX starts at 0
-    #[arg(long, value_name = "INDEX/COUNT", default_value = "0/1")]
+    /// Rebuild only part I of N of the slot ranges, counted from 0
+    #[arg(long, value_name = "I/N", default_value = "0/1")]
     part: Part,
     #[command(flatten)]
     zone: ZoneArgs,
@@ -130,7 +131,7 @@ pub(crate) async fn reinterpret(table: &mut Table, scope: Scope) -> Result<usize
 pub(crate) fn warn_of_other_mapping() {
     tracing::warn!(
         "some rows were interpreted with a different field mapping; check --config, or run \
-         `platbook warehouse rebuild --at LOCATION` to apply the current one"
+         `platbook warehouse rebuild --warehouse LOCATION` to apply the current one"
     );
 }
 

@@ -3,12 +3,13 @@
 use platbook_program::output::{self, Format, OutputArgs};
 use platbook_program::table::{self as screen, number, text};
 use platbook_server::Clock;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::json;
 
 use crate::compact::rows_of;
 use crate::derive::STATE_TABLE;
 use crate::lookup::Freshness;
-use crate::progress;
+use crate::progress::{self, Replacement};
 use crate::ranges::{self, Layout};
 use crate::table::{Table, optional};
 use crate::{audit, changes, history, market};
@@ -19,67 +20,106 @@ use platbook_storage::Location;
 #[derive(Debug, clap::Args)]
 pub struct StatusArgs {
     /// Location of the tables
-    #[arg(long, value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_WAREHOUSE")]
+    #[arg(long = "warehouse", alias = "at")]
+    #[arg(value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_WAREHOUSE")]
     at: Location,
     #[command(flatten)]
     output: OutputArgs,
 }
 
+#[derive(Serialize)]
+struct Status {
+    #[serde(flatten)]
+    changes: TableStatus,
+    shards: Vec<ShardStatus>,
+    cluster_replacements: Vec<Replacement>,
+    ranges: usize,
+    overwritten_before: Option<u64>,
+    derived: Vec<TableStatus>,
+    derived_is_current: bool,
+}
+
+#[derive(Serialize)]
+struct TableStatus {
+    table: &'static str,
+    /// `None` until the table is created.
+    #[serde(flatten)]
+    size: Option<Size>,
+    committed_seconds_ago: Option<u64>,
+}
+
+#[derive(Serialize)]
+struct Size {
+    version: u64,
+    files: usize,
+    bytes: i64,
+    rows: usize,
+}
+
+#[derive(Serialize)]
+struct ShardStatus {
+    shard: u32,
+    /// A string, because JSON numbers lose the precision of 64 bits.
+    seq: Option<String>,
+    gaps: Vec<(u64, u64)>,
+}
+
 /// Prints the status.
 pub async fn run(args: StatusArgs) -> anyhow::Result<()> {
-    let clock = Clock::system();
-    let files = || Scope::files(|_| true);
-    let table = Table::open_scope(args.at.open()?, changes::TABLE, clock.clone(), files()).await?;
-    let mut status = status(&table, clock.wall().0);
-    let state = optional(table.sibling(STATE_TABLE, Scope::header()).await)?;
-    let Freshness { as_of, is_current } = Freshness::of(&table, state.as_ref());
-    let mut derived = Vec::new();
-    for name in [history::TABLE, market::EVENTS_TABLE, market::ALL_MARKETS_TABLE, market::TABLE] {
-        let found = optional(table.sibling(name, files()).await)?;
-        let mut row = found.as_ref().map_or(json!({"table": name}), size);
-        row["committed_seconds_ago"] =
-            json!(as_of.map(|at| clock.wall().0.saturating_sub(at.0) / 1_000));
-        derived.push(row);
-    }
-    status["derived"] = derived.into();
-    status["derived_is_current"] = is_current.into();
+    let status = read(&args.at).await?;
     match args.output.format() {
-        Format::Ndjson => output::line(&status.to_string()),
-        Format::Json => output::line(&format!("{status:#}")),
+        Format::Ndjson => output::line(&json!(status).to_string()),
+        Format::Json => output::line(&format!("{:#}", json!(status))),
         Format::Table => print(&status),
     }
 }
 
-fn size(table: &Table) -> Value {
-    let files = || table.snapshot().files.values();
-    json!({
-        "table": table.name(),
-        "version": table.snapshot().version,
-        "files": files().len(),
-        "bytes": files().map(|file| file.size).sum::<i64>(),
-        "rows": files().filter_map(rows_of).sum::<usize>(),
+async fn read(location: &Location) -> anyhow::Result<Status> {
+    let clock = Clock::system();
+    let age = |at_ms: u64| clock.wall().0.saturating_sub(at_ms) / 1_000;
+    let files = || Scope::files(|_| true);
+    let table = Table::open_scope(location.open()?, changes::TABLE, clock.clone(), files()).await?;
+    let state = optional(table.sibling(STATE_TABLE, Scope::header()).await)?;
+    let Freshness { as_of, is_current } = Freshness::of(&table, state.as_ref());
+    let mut derived = Vec::new();
+    for name in [history::TABLE, market::EVENTS_TABLE, market::ALL_MARKETS_TABLE, market::TABLE] {
+        let size = optional(table.sibling(name, files()).await)?.as_ref().map(size);
+        let committed_seconds_ago = as_of.map(|at| age(at.0));
+        derived.push(TableStatus { table: name, size, committed_seconds_ago });
+    }
+    let snapshot = table.snapshot();
+    let newest = snapshot.transactions.values().filter_map(|txn| txn.last_updated).max();
+    let shards = progress::of_shards(snapshot).into_iter().map(|(shard, progress)| ShardStatus {
+        shard,
+        seq: progress.seq.map(|seq| seq.to_string()),
+        gaps: progress.gaps,
+    });
+    Ok(Status {
+        changes: TableStatus {
+            table: changes::TABLE,
+            size: Some(size(&table)),
+            committed_seconds_ago: newest.map(|newest| age(newest as u64)),
+        },
+        shards: shards.collect(),
+        cluster_replacements: progress::replacements(snapshot),
+        ranges: Layout::of(&table).divide(ranges::ALL).len(),
+        overwritten_before: audit::last_loss(snapshot),
+        derived,
+        derived_is_current: is_current,
     })
 }
 
-fn status(table: &Table, now_ms: u64) -> Value {
-    let snapshot = table.snapshot();
-    let newest = snapshot.transactions.values().filter_map(|txn| txn.last_updated).max();
-    let age = newest.map(|newest| now_ms.saturating_sub(newest as u64) / 1_000);
-    let shards = progress::of_shards(snapshot);
-    let shards = shards.iter().map(|(shard, progress)| {
-        let seq = progress.seq.map(|seq| seq.to_string());
-        json!({"shard": shard, "seq": seq, "gaps": progress.gaps})
-    });
-    let mut status = size(table);
-    status["committed_seconds_ago"] = json!(age);
-    status["shards"] = shards.collect();
-    status["cluster_replacements"] = json!(progress::replacements(snapshot));
-    status["ranges"] = Layout::of(table).divide(ranges::ALL).len().into();
-    status["overwritten_before"] = json!(audit::last_loss(snapshot));
-    status
+fn size(table: &Table) -> Size {
+    let files = || table.snapshot().files.values();
+    Size {
+        version: table.snapshot().version,
+        files: files().len(),
+        bytes: files().map(|file| file.size).sum(),
+        rows: files().filter_map(rows_of).sum(),
+    }
 }
 
-fn print(status: &Value) -> anyhow::Result<()> {
+fn print(status: &Status) -> anyhow::Result<()> {
     let columns = [
         text("TABLE", 16),
         number("ROWS", 14),
@@ -89,24 +129,30 @@ fn print(status: &Value) -> anyhow::Result<()> {
         number("SECONDS OLD", 11),
     ];
     output::line(&screen::head(&columns))?;
-    let names = ["table", "rows", "files", "bytes", "version", "committed_seconds_ago"];
-    for table in [status].into_iter().chain(status["derived"].as_array().into_iter().flatten()) {
-        output::line(&screen::row(&columns, names.map(|name| screen::shown(&table[name]))))?;
+    for table in [&status.changes].into_iter().chain(&status.derived) {
+        let size = table.size.as_ref();
+        let cells = [
+            table.table.to_string(),
+            screen::optional(size.map(|size| size.rows)),
+            screen::optional(size.map(|size| size.files)),
+            screen::optional(size.map(|size| size.bytes)),
+            screen::optional(size.map(|size| size.version)),
+            screen::optional(table.committed_seconds_ago),
+        ];
+        output::line(&screen::row(&columns, cells))?;
     }
-    if status["derived_is_current"] == false {
+    if !status.derived_is_current {
         output::line("the derived tables lack the latest changes")?;
     }
-    if let Some(version) = status["overwritten_before"].as_u64() {
+    if let Some(version) = status.overwritten_before {
         output::line(&audit::describe(version))?;
     }
-    for replacement in status["cluster_replacements"].as_array().into_iter().flatten() {
-        let at = jiff::Timestamp::from_millisecond(replacement["at"].as_i64().unwrap_or(0))?;
-        let cluster = screen::shown(&replacement["cluster"]);
+    for Replacement { cluster, at } in &status.cluster_replacements {
+        let at = jiff::Timestamp::from_millisecond(at.cast_signed())?;
         output::line(&format!("{at}: switched to cluster {cluster}"))?;
     }
-    let gaps = status["shards"].as_array().into_iter().flatten().filter(|s| s["gaps"] != json!([]));
-    for shard in gaps {
-        output::line(&format!("shard {}: missed changes {}", shard["shard"], shard["gaps"]))?;
+    for ShardStatus { shard, gaps, .. } in status.shards.iter().filter(|it| !it.gaps.is_empty()) {
+        output::line(&format!("shard {shard}: missed changes {}", json!(gaps)))?;
     }
     Ok(())
 }

@@ -34,13 +34,14 @@ const PROGRESS: Duration = Duration::from_secs(10);
 #[derive(Debug, clap::Args)]
 pub struct VerifyArgs {
     /// Location of the tables
-    #[arg(long, value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_WAREHOUSE")]
+    #[arg(long = "warehouse", alias = "at")]
+    #[arg(value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_WAREHOUSE")]
     at: Location,
     /// Seconds to wait for the tables to catch up
     #[arg(long, value_name = "SECONDS", default_value_t = 90)]
     within: u64,
-    /// Verify only one of COUNT shares of the store's shards; INDEX starts at 0
-    #[arg(long, value_name = "INDEX/COUNT", default_value = "0/1")]
+    /// Verify only part I of N of the store's shards, counted from 0
+    #[arg(long, value_name = "I/N", default_value = "0/1")]
     part: Part,
     #[command(flatten)]
     client: ClientFlags,

@@ -175,7 +175,10 @@ fn print_addresses(services: &Services, dir: &Path) -> anyhow::Result<()> {
         let query = "SELECT zip, count(*) FROM listings_at(now()) GROUP BY zip";
         // After `make demo`, the command is not on the user's PATH.
         let program = std::env::current_exe().context("locating the current executable")?;
-        output::line(&format!("\ntry:  '{}' sql --at '{tables}' '{query}'", program.display()))?;
+        output::line(&format!(
+            "\ntry:  '{}' sql --warehouse '{tables}' '{query}'",
+            program.display()
+        ))?;
     }
     if let Some(console) = services.place(Service::Console) {
         output::line(&format!("\nopen the web application at {console}/opportunities\n"))?;

@@ -108,6 +108,8 @@ pub(crate) struct SuspectsArgs {
 /// Subcommands of `platbook suspects`.
 #[derive(Debug, clap::Subcommand)]
 enum SuspectsAction {
+    /// List the suspects, which is the default
+    List(ListArgs),
     /// Take listings off the list without changing them
     Clear(ClearArgs),
 }
@@ -189,13 +191,18 @@ fn missing(message_id: &str) -> String {
 
 /// Runs `platbook suspects`.
 pub(crate) async fn run_suspects(args: SuspectsArgs) -> anyhow::Result<()> {
-    if let Some(SuspectsAction::Clear(args)) = args.action {
-        let ids = args.id.into_iter().collect();
-        let codes = if args.all { Vec::new() } else { args.reason };
-        let bulk = Bulk { action: Action::Clear, ids, codes, is_confirmed: args.yes };
-        return bulk.run(&args.client.connect()?.admin(), args.output.format()).await;
+    match args.action.unwrap_or(SuspectsAction::List(args.list)) {
+        SuspectsAction::List(args) => list_suspects(args).await,
+        SuspectsAction::Clear(args) => {
+            let ids = args.id.into_iter().collect();
+            let codes = if args.all { Vec::new() } else { args.reason };
+            let bulk = Bulk { action: Action::Clear, ids, codes, is_confirmed: args.yes };
+            bulk.run(&args.client.connect()?.admin(), args.output.format()).await
+        }
     }
-    let args = args.list;
+}
+
+async fn list_suspects(args: ListArgs) -> anyhow::Result<()> {
     let admin = args.client.connect()?.admin();
     let page = async |cursor: Option<String>| admin.suspects(PAGE_SIZE, cursor.as_deref()).await;
     let columns = [("id", table::text("ID", 40)), ("reason", table::text("REASON", 40))];

@@ -219,3 +219,43 @@ fn global_flags_may_precede_the_subcommand_of_a_service() {
     let help = String::from_utf8_lossy(&output.stdout);
     assert!(help.contains("Usage: platbook search verify"), "{output:?}");
 }
+
+#[test]
+fn help_describes_commands_and_separate_programs() {
+    for words in [&[][..], &["cluster", "drain"], &["warehouse", "verify"]] {
+        let output = platbook(&[&["help"], words].concat());
+        assert!(output.status.success(), "{}", stderr(&output));
+        assert_eq!(output.stdout, platbook(&[words, &["--help"]].concat()).stdout, "{words:?}");
+    }
+    assert_eq!(platbook(&["help", "fly"]).status.code(), Some(2));
+    let bare = platbook(&[]);
+    assert!(bare.status.code() == Some(2) && stderr(&bare).contains("platbook demo"), "{bare:?}");
+}
+
+#[test]
+fn bash_completes_a_command() {
+    let script = r#"source <("$0" completions bash); COMP_WORDS=(platbook reco); COMP_CWORD=1
+        _platbook platbook reco platbook; echo "${COMPREPLY[@]}""#;
+    let output = Command::new("bash").args(["-c", script, BINARY]).output().expect("bash runs");
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "reconcile\n", "{}", stderr(&output));
+}
+
+#[test]
+fn a_renamed_flag_keeps_its_configuration_key() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("platbook.toml");
+    for (command, text) in [
+        ("warehouse", "[warehouse]\nto = 'tables'\nat = 'other'"),
+        ("warehouse", "[warehouse]\nwarehouse = 'tables'"),
+        ("warehouse", "to = 'other'\n[warehouse]\nwarehouse = 'tables'"),
+        ("warehouse status", "to = 'other'\nat = 'tables'"),
+        ("sql", "at = 'tables'\nwarehouse = 'other'"),
+        ("sql serve", "warehouse = 'tables'"),
+    ] {
+        std::fs::write(&file, text).expect("the file is written");
+        let flags = ["--config", file.to_str().expect("a path"), "--help"];
+        let output = platbook(&Vec::from_iter(command.split(' ').chain(flags)));
+        let help = String::from_utf8_lossy(&output.stdout);
+        assert!(help.contains("[default: tables]"), "{text}: {help}{}", stderr(&output));
+    }
+}

@@ -5,6 +5,8 @@
 //! and then *loads* the records that it received. As in a single process, nothing is written before
 //! every file has been validated. A restarted part skips the steps that it has finished.
 
+use std::str::FromStr;
+
 use anyhow::{Context, Result, ensure};
 use platbook_client::Client;
 use platbook_program::output;
@@ -20,18 +22,39 @@ use super::{Contents, RestoreArgs};
 use crate::archive::Archive;
 use crate::partition::{self, Selection};
 
+const PARTS_MAX: u16 = 400;
+
 #[derive(Debug, clap::Args)]
 pub(super) struct PartArgs {
-    /// Number of processes that restore together; all of them must run at the same time
-    #[arg(long, value_name = "N", requires_all = ["part", "exchange"])]
-    #[arg(value_parser = clap::value_parser!(u16).range(1..=400))]
+    /// Restore part I of N, counted from 0; all N processes must run at the same time. Implies
+    /// --resume
+    #[arg(long, value_name = "I/N", requires = "exchange")]
+    part: Option<PartFlag>,
+    /// The N of --part, as earlier releases required it
+    #[arg(long, value_name = "N", requires = "part", hide = true)]
     parts: Option<u16>,
-    /// Number of this process among --parts, counted from 0; implies --resume
-    #[arg(long, value_name = "I", requires = "parts")]
-    part: Option<u16>,
-    /// Location that all --parts share for temporary files, about as large as one snapshot
-    #[arg(long, value_name = "DIR|s3://BUCKET/PREFIX", requires = "parts")]
+    /// Location that all parts share for temporary files, about as large as one snapshot
+    #[arg(long, value_name = "DIR|s3://BUCKET/PREFIX", requires = "part")]
     exchange: Option<Location>,
+}
+
+/// The value of `--part`: `I/N`, or `I` together with `--parts N`.
+#[derive(Clone, Copy, Debug)]
+struct PartFlag {
+    number: u16,
+    of: Option<u16>,
+}
+
+impl FromStr for PartFlag {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<PartFlag, Self::Err> {
+        let parse = |text: &str| text.parse().map_err(|_| "expected I/N, such as 0/4");
+        Ok(match text.split_once('/') {
+            Some((number, of)) => PartFlag { number: parse(number)?, of: Some(parse(of)?) },
+            None => PartFlag { number: parse(text)?, of: None },
+        })
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -43,12 +66,15 @@ pub(super) struct Part<'a> {
 
 impl PartArgs {
     pub(super) fn part(&self) -> Result<Option<Part<'_>>> {
-        let PartArgs { parts: Some(of), part: Some(number), exchange: Some(exchange) } = self
-        else {
-            return Ok(None);
-        };
-        ensure!(number < of, "--part counts from 0, so it must be less than --parts ({of})");
-        Ok(Some(Part { number: (*number).into(), of: (*of).into(), exchange }))
+        // A configuration file may set some of these for other commands.
+        let (Some(flag), Some(exchange)) = (self.part, &self.exchange) else { return Ok(None) };
+        let number = flag.number;
+        let of = flag.of.or(self.parts);
+        let of = of.with_context(|| format!("--part needs the number of parts: {number}/N"))?;
+        ensure!(self.parts.is_none_or(|parts| parts == of), "--parts contradicts --part");
+        ensure!(of <= PARTS_MAX, "a restore has at most {PARTS_MAX} parts");
+        ensure!(number < of, "--part counts from 0, so {number} must be less than {of}");
+        Ok(Some(Part { number: number.into(), of: of.into(), exchange }))
     }
 }
 
@@ -96,7 +122,7 @@ pub(super) async fn run(args: &RestoreArgs, root: &Archive, part: Part<'_>) -> R
         exchange.note("plan").await?.context("the plan is missing")?;
     ensure!(
         parts == part.of,
-        "this restore began with --parts {parts}; use the same number, or stop all parts and \
+        "this restore began with {parts} parts; use the same number, or stop all parts and \
          choose an empty --exchange"
     );
     let catalog = partition::catalog(root).await?;
@@ -156,4 +182,30 @@ fn share<'a>(all: &Selection<'a>, part: Part<'_>) -> Selection<'a> {
         lightest == part.number
     });
     Selection { until: all.until, partitions }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args, Command, FromArgMatches};
+
+    use super::*;
+
+    fn parse(words: &str) -> Result<Option<[usize; 2]>> {
+        let command = PartArgs::augment_args(Command::new("restore").no_binary_name(true));
+        let matches = command.try_get_matches_from(words.split_whitespace())?;
+        Ok(PartArgs::from_arg_matches(&matches)?.part()?.map(|part| [part.number, part.of]))
+    }
+
+    #[test]
+    fn a_part_has_two_spellings_and_is_never_taken_for_the_whole() {
+        assert_eq!(parse("").unwrap(), None);
+        for words in ["--part 1/4", "--part 1 --parts 4", "--part 1/4 --parts 4"] {
+            assert_eq!(parse(&format!("{words} --exchange x")).unwrap(), Some([1, 4]), "{words}");
+            assert!(parse(words).is_err(), "{words}");
+        }
+        for words in ["", "--parts 4", "--part 1", "--part 4/4", "--part 0/0", "--part 0/401"] {
+            assert!(parse(&format!("{words} --exchange x")).is_err(), "{words}");
+        }
+        assert!(parse("--part 1/4 --parts 5 --exchange x").is_err());
+    }
 }

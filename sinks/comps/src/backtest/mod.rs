@@ -11,12 +11,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use platbook_listing::sales::Defect;
+use platbook_program::internal::csv;
 use platbook_program::output::{self, Format};
 use platbook_valuation::internal::test_served_models;
 use platbook_valuation::{Abstention, Interval, Sale, multi_parcel_sales, zip_baseline};
 
 use self::report::Report;
-use crate::csv;
 use crate::engine::Tenure;
 use crate::files::{self, InputArgs};
 use crate::row::Row;

@@ -55,13 +55,14 @@ pub struct ImportArgs {
     #[arg(long, value_name = "TIME")]
     as_of: String,
     /// Treat the snapshot as partial: listings that it lacks are not recorded as deleted
-    #[arg(long)]
-    part: bool,
+    #[arg(long, alias = "part")]
+    partial: bool,
     /// Maximum number or percentage of known listings that the snapshot may lack; default: 5%
     #[arg(long, value_name = "N|N%")]
     max_deletes: Option<MaxDeletes>,
     /// Location of the tables
-    #[arg(long, value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_WAREHOUSE")]
+    #[arg(long = "warehouse", alias = "at")]
+    #[arg(value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_WAREHOUSE")]
     at: Location,
     #[command(flatten)]
     source: SourceArgs,
@@ -227,7 +228,7 @@ impl Import {
             differences.changed.into_iter().for_each(|ordinal| changed.insert(ordinal));
             for row in differences.departures {
                 let is_gone = matches!(row.change, Difference::Delete);
-                if !(is_gone && args.part) {
+                if !(is_gone && args.partial) {
                     self.counts.gone += usize::from(is_gone);
                     self.push(row).await?;
                 }
@@ -238,21 +239,21 @@ impl Import {
         ensure!(
             count == 0 || unreadable == 0,
             "nothing was imported: {unreadable} records are invalid and may be among the \
-             {count} listings that the snapshot lacks; fix them or pass --part"
+             {count} listings that the snapshot lacks; fix them or pass --partial"
         );
         let gap = self.completeness.findings(self.counts.listings as u64, self.oldest).gap;
         // Some signs can mislead, so a limit of exactly this number confirms the deletions.
         let is_confirmed = args.max_deletes == Some(MaxDeletes::Count(count));
         if let Some(gap) = gap.filter(|_| count > 0 && !is_confirmed) {
             anyhow::bail!(
-                "nothing was imported: {gap}; pass --part, or --max-deletes {count} if the \
+                "nothing was imported: {gap}; pass --partial, or --max-deletes {count} if the \
                  snapshot is complete"
             );
         }
         ensure!(
-            args.part || is_allowed(count, known, args.max_deletes),
+            args.partial || is_allowed(count, known, args.max_deletes),
             "nothing was imported: the snapshot lacks {count} of {known} listings; pass \
-             --max-deletes {count} if it is complete, or --part if it is not"
+             --max-deletes {count} if it is complete, or --partial if it is not"
         );
         Ok(changed)
     }
@@ -336,7 +337,7 @@ impl Import {
         if listings > unchanged && !self.has_price {
             tracing::warn!(
                 "no imported listing has a price; map its column under [fields] in the \
-                 configuration file, then run `platbook warehouse rebuild --at LOCATION`"
+                 configuration file, then run `platbook warehouse rebuild --warehouse LOCATION`"
             );
         }
         let report = json!({

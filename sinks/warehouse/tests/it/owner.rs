@@ -36,7 +36,7 @@ async fn another_consumer_cannot_join_and_the_warehouse_rewinds_its_own_group() 
     let store = AuthenticatedStore::start(dir).await.unwrap();
     std::fs::create_dir(dir.join("tables")).unwrap();
     let error = store.run("service", "warehouse status --at tables").unwrap_err();
-    let create = suggested(&error, "warehouse --to").replace("LOCATION", "tables");
+    let create = suggested(&error, "warehouse --warehouse").replace("LOCATION", "tables");
     load(&store, dir, "A");
     store.run("service", &format!("{create} --until-now")).unwrap();
     let (name, owner) = group(&store);

@@ -18,7 +18,7 @@ fn the_web_application_works_in_chromium() {
 }
 
 #[test]
-#[ignore = "opens 10,000 connections; run `make streams`"]
+#[ignore = "opens 10,000 connections; run `make bench-streams`"]
 fn ten_thousand_streams_fit_in_512_mib() {
     run("streams.mjs");
 }

@@ -73,6 +73,12 @@ async fn listings_are_filtered_by_source_and_office() {
     assert_eq!((hits.len(), &hits[0]["id"]), (1, &json!("1")));
     assert!(!find("ndjson").contains("ListOfficeKey"), "the default view is public");
     assert!(find("table").contains("$100,000"));
+    let mut short = Command::new(program("platbook-search"));
+    short
+        .args(["over 150k", "--source=county-"])
+        .arg(format!("--search=http://{}", service.address));
+    let output = short.output().expect("the program runs");
+    assert!(output.stdout.starts_with(br#"{"id":"county-1""#), "{output:?}");
 }
 
 /// `tests/stored/a201da72` is the index that this release built from `listings.ndjson`.

@@ -155,7 +155,7 @@ fn derived_tables_continue_after_another_engine_has_optimized_them() {
     let import = |number: usize, price: usize, minutes_ago: u64| {
         let file = snapshot(dir.path(), "part", &[(0, 1_000), (number, price)]);
         let at = Clock::system().wall().0 - minutes_ago * 60_000;
-        warehouse.act(&["import", &file, "--part", "--as-of", &timestamp(at)]);
+        warehouse.act(&["import", &file, "--partial", "--as-of", &timestamp(at)]);
         warehouse.run("compact");
     };
     import(1, 10, 30);
@@ -207,5 +207,5 @@ fn import_part(warehouse: &Warehouse, numbers: std::ops::Range<usize>) {
     let listings: Vec<(usize, usize)> = numbers.map(|number| (number, 1_000)).collect();
     let file = snapshot(warehouse.dir.parent().expect("a parent"), "part", &listings);
     let month = Month::of(Clock::system().wall());
-    warehouse.act(&["import", &file, "--part", "--as-of", &format!("{month}-01")]);
+    warehouse.act(&["import", &file, "--partial", "--as-of", &format!("{month}-01")]);
 }

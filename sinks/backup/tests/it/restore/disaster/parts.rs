@@ -13,7 +13,7 @@ use crate::store::{quiet_moment, succeeded};
 
 fn start(site: &Site, part: usize, parts: usize, at: &str) -> Process {
     let args = format!(
-        "--parts={parts} --part={part} --at={at} --router=http://{} --exchange={} --from",
+        "--part={part}/{parts} --at={at} --router=http://{} --exchange={} --from",
         site.address,
         site.dir.path().join("exchange").display()
     );
@@ -57,7 +57,7 @@ async fn parts_share_the_bytes_and_keep_the_ordering_through_kills_and_a_split()
         site.replace(&format!("restored-{count}"), "--shards=3").await;
         let mut parts = vec![start(&site, 0, count, &cut)];
         logged(&parts[0], "waiting for --part 1").await;
-        logged(&start(&site, 1, count + 1, &cut), &format!("began with --parts {count}")).await;
+        logged(&start(&site, 1, count + 1, &cut), &format!("began with {count} parts")).await;
         assert!(!site.client.admin().restore_status().await.unwrap().has_listings);
         parts[0].kill().unwrap();
         parts.extend((1..count).map(|part| start(&site, part, count, &cut)));

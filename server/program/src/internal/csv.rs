@@ -1,7 +1,7 @@
 //! CSV cells that spreadsheets do not evaluate.
 
 /// Quotes text where necessary, and prefixes `'` if it could be taken for a formula.
-pub(crate) fn text(text: &str) -> String {
+pub fn text(text: &str) -> String {
     let clean = text.replace(char::is_control, " ");
     let is_formula = clean.trim_start().starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
     let cell = if is_formula { format!("'{clean}") } else { clean };
