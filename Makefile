@@ -193,6 +193,9 @@ reference: setup ## Regenerate the CLI and configuration references in docs/refe
 	@$(BUILD) $(PACKED)
 	@PLATBOOK_UPDATE_REFERENCE=1 $(TEST) --test cli operating::reference
 
+docs: ## Build the manual as a searchable site in DIST/docs, and check its links (needs micromamba)
+	@ops/docs/build.sh "$(DIST)/docs"
+
 report: setup ## Build the architecture report as a PDF (DIST=...)
 	@ops/report/report.sh "$(DIST)/platbook.pdf"
 
@@ -204,9 +207,9 @@ screenshots: setup ## Capture every console page in DIST, and update the manual'
 
 ##@ Deployment tests
 
-rehearsal: setup ## Test the Helm chart's pods as local containers (needs root and runc)
+rehearsal: setup ## Test the Helm chart's pods as local containers (ARGS=--restore or --identities; needs root and runc)
 	@$(BUILD) $(PACKED)
-	@chaos-tests/kubernetes/rehearse.sh "$(CARGO_TARGET_DIR)/debug"
+	@chaos-tests/kubernetes/rehearse.sh "$(CARGO_TARGET_DIR)/debug" $(ARGS)
 
 rehearsal-failover: setup ## Kill each pod of a chart with two replicas of every service (needs root and runc)
 	@$(BUILD) $(PACKED)
@@ -271,7 +274,7 @@ engines: setup ## Run the search tests against OpenSearch (SEARCHES=500)
 	@$(BUILD) $(PACKED)
 	@export SEARCHES="$${SEARCHES:-500}"; ops/setup/opensearch.sh sh -ec '\
 	    $(TEST) --test search -- --nocapture interface:: same_ids:: kills::; \
-	    $(TEST) --test search -- conformance:: --include-ignored --skip replicas --skip costs; \
+	    $(TEST) --test search -- conformance:: --include-ignored --skip replicas; \
 	    RECOVERY_SECONDS=20 $(TEST) --test search -- engine::replicas --nocapture'
 
 trino: setup ## Check that Trino returns the same rows as `platbook sql` (needs micromamba)
@@ -282,7 +285,7 @@ minio: setup ## Run the bucket tests of the warehouse and the backup against Min
 	@prefix=$$(ops/setup/from-conda.sh minio 2025.01.20 minio-server=2025.01.20.14.49.07); \
 	    MINIO=$$prefix/bin/minio $(NEXTEST) -E 'test(/^bucket::/) & !test(another_region)'
 
-flink: build ## Read the Kafka bridge's Debezium events with Flink (needs a JDK, version 17 or newer)
+flink: setup build ## Read the Kafka bridge's Debezium events with Flink (needs a JDK, version 17 or newer)
 	@FLINK_LIB=$$(ops/setup/flink.sh) $(TEST) --test kafka -- --ignored flink
 
 ##@ Benchmarks
@@ -313,21 +316,9 @@ bench-comps: build ## Measure the CPU time, memory and latency of comps
 bench-warehouse: build ## Measure the warehouse's cost per round and its compaction backlog
 	@$(TEST) --lib --test warehouse -- --ignored --nocapture warehouse_benchmark
 
-bench-warehouse-costs: setup-build ## Measure the warehouse's inputs of `platbook plan` in an optimised build
-	@cargo build --locked --profile dist --package platbook-warehouse
-	@python3 ops/bench/warehouse_costs.py "$(CARGO_TARGET_DIR)/dist/platbook-warehouse"
-
-bench-search: setup ## Measure the CPU time and index size of search on OpenSearch
-	@ops/setup/opensearch.sh $(TEST) --test search -- engine::scale::costs --ignored --nocapture
-
-bench-kafka: build ## Measure the Kafka bridge's CPU time per change
-	@$(TEST) --test kafka -- --ignored --nocapture cpu_time
-
 bench-streams: setup ## Measure the console's memory with 10,000 live streams
 	@$(BUILD) $(PACKED)
 	@$(TEST) --test console -- --ignored --nocapture browser::
-
-streams: bench-streams ## The same as bench-streams
 
 scale: setup setup-package ## Run the whole system at a twentieth of the national size (LISTINGS=10M, ARGS=--help)
 	@cargo build --locked --profile dist --workspace $(PACKED)
@@ -339,6 +330,7 @@ bench-plan: setup setup-package ## Measure the inputs of `platbook plan` that `m
 	@PYTHONPATH=chaos-tests/availability ops/setup/opensearch.sh "$(PLATBOOK_PYTHON)" -B ops/bench/capacity/inputs.py \
 	    --platbook "$(CARGO_TARGET_DIR)/dist/platbook" --postgres "$$(ops/setup/postgresql.sh)" \
 	    --costs ops/cli/src/plan/costs.json $(ARGS)
+	@python3 ops/bench/warehouse_costs.py "$(CARGO_TARGET_DIR)/dist/platbook-warehouse"
 
 bench-growth: setup setup-package ## Measure scaling by listings, shards and nodes; update docs/benchmarks (ARGS=...)
 	@cargo build --locked --release --workspace $(BENCH_PROGRAMS)
@@ -351,3 +343,8 @@ flames: setup setup-package ## Record flame graphs of the write path in docs/ben
 smoke: setup ## Run a short benchmark; fail on a 25% regression relative to etcd
 	@$(BUILD) $(BENCH_PROGRAMS)
 	@$(SMOKE)
+
+# Former names.
+.PHONY: bench-kafka bench-search bench-warehouse-costs streams
+bench-kafka bench-search bench-warehouse-costs: bench-plan
+streams: bench-streams

@@ -27,6 +27,19 @@ jobs:
           - make chaos
           - make compat
           - make check
+          - make kills
+          - make availability
+          - make terraform
+          - make docs
+          - make report
+          - make wheel
+          - make fuzz FUZZ_SECONDS=120
+          # These create containers and network namespaces.
+          - sudo --preserve-env env "PATH=$PATH" make cluster
+          - sudo --preserve-env env "PATH=$PATH" make rehearsal
+          - sudo --preserve-env env "PATH=$PATH" make rehearsal ARGS=--identities
+          - sudo --preserve-env env "PATH=$PATH" make rehearsal ARGS=--restore
+          - sudo --preserve-env env "PATH=$PATH" make rehearsal-failover
           # The fallback for machines without micromamba, and the RocksDB that packages link.
           - PLATBOOK_ROCKSDB=source make test
     runs-on: ubuntu-24.04

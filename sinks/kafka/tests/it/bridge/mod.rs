@@ -1,6 +1,5 @@
 //! End-to-end tests of the bridge, whose messages are read with an independent Kafka client.
 
-mod cost;
 mod fencing;
 mod parts;
 mod proxy;
