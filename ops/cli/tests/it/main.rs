@@ -37,6 +37,7 @@ mod plan;
 mod production;
 mod prometheus;
 mod python;
+mod quick_start;
 mod reconcile;
 mod released;
 mod renewal;

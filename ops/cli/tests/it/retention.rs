@@ -71,10 +71,11 @@ async fn follow(
 /// Overflows the log and restarts each node so that it can trim old segments.
 async fn fill(cluster: &mut Cluster, client: &Client, rng: &mut StdRng) {
     let bulk = client.bulk().batch_lines(20).start();
+    // Unoptimised random numbers are slow. Listings are compressed separately, so they may overlap.
+    let pool = (0..20 * BALLAST_BYTES).map(|_| char::from(rng.random_range(b'0'..=b'z')));
+    let pool = pool.collect::<String>().replace('\\', "/");
     for number in 0..BALLAST {
-        let noise: String =
-            (0..BALLAST_BYTES).map(|_| char::from(rng.random_range(b'0'..=b'z'))).collect();
-        let noise = noise.replace('\\', "/");
+        let noise = &pool[rng.random_range(0..pool.len() - BALLAST_BYTES)..][..BALLAST_BYTES];
         let listing = json!({
             "ListingKey": format!("B{number:05}"), "PostalCode": ZIPS[number % ZIPS.len()],
             "ListPrice": number, "PublicRemarks": noise,
