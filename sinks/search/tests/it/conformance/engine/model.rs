@@ -143,6 +143,9 @@ impl Index {
                 if body["query"]["bool"]["filter"]["term"]["found"] == true {
                     hits.retain(|hit| hit["_source"]["found"] == true);
                 }
+                for (position, hit) in hits.iter_mut().enumerate() {
+                    hit["sort"] = json!([0, position]);
+                }
                 json!({"hits": {"total": {"value": hits.len()}, "hits": hits}})
             }
             (_, ["_mget"]) => {
