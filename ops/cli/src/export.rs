@@ -206,6 +206,9 @@ pub(crate) async fn run(args: ExportArgs) -> anyhow::Result<()> {
     let mut screen = Screen::new();
     let client = args.client.connect()?;
     let to = args.to.as_deref();
+    if to.and_then(|path| path.extension()).is_some_and(|ending| ending == "csv") {
+        screen.say("warning: an export is NDJSON; for CSV, use the zip or sql command with -o csv");
+    }
     let saved = to.filter(|_| args.resume).map(Checkpoint::load).transpose()?.flatten();
     let start = saved.as_ref().map(|saved| saved.cursors.clone()).unwrap_or_default();
     let mut listings = Listings::open_at(&client, to.map(|_| &start)).await?;

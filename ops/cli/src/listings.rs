@@ -77,7 +77,8 @@ pub(crate) struct DeleteArgs {
 
 /// The columns of a listing table, in the order of [`cells`].
 pub(crate) const COLUMNS: [Column; 7] = [
-    table::text("ID", 14),
+    // This fits the IDs that a mapping generates.
+    table::text("ID", 24),
     table::number("PRICE", 11),
     table::text("STATUS", 10),
     table::number("BEDS", 4),

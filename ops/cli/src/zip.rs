@@ -1,12 +1,13 @@
 //! `platbook zip`: streams the listings of a ZIP code as a table, CSV or JSON.
 
+use std::collections::HashMap;
 use std::io::IsTerminal;
 
 use anyhow::ensure;
 use platbook_client::zip::{SummaryRow, SummaryRows};
 use platbook_client::{ClientFlags, Zip, ZipListings, ZipQuery};
 use platbook_program::internal::csv;
-use serde_json::Value;
+use serde_json::value::RawValue;
 
 use crate::listings::{COLUMNS, cells};
 use crate::output;
@@ -61,7 +62,8 @@ enum View {
 enum Format {
     /// A human-readable table
     Table,
-    /// The table's columns for a spreadsheet; choose others with --fields
+    /// The table's columns, or those of --fields, for a spreadsheet. Line breaks become spaces, and
+    /// text that resembles a formula gets a leading apostrophe
     Csv,
     /// One JSON object per line
     Ndjson,
@@ -141,16 +143,22 @@ async fn print_fields(
     let column = |name: &&str| table::text(name.to_string().leak(), name.len().max(WIDTH_MIN));
     let mut sheet = Sheet::start(names.iter().map(column).collect(), format)?;
     while let Some(listing) = listings.try_next().await? {
-        let listing: Value = listing.json()?;
-        let cell = |name: &&str| listing.get(name).map(table::shown).unwrap_or_default();
+        let listing: HashMap<String, &RawValue> = serde_json::from_slice(listing.body())?;
+        let cell = |name: &&str| listing.get(*name).map(|value| shown(value)).unwrap_or_default();
         sheet.row(names.iter().map(cell))?;
     }
     sheet.finish()
 }
 
+/// Unquotes text. Other values keep their spelling, because parsing would round a long number.
+fn shown(value: &RawValue) -> String {
+    let text = serde_json::from_str::<Option<String>>(value.get());
+    text.map_or_else(|_| value.get().to_string(), Option::unwrap_or_default)
+}
+
 async fn print_summaries(mut rows: SummaryRows, format: Format) -> anyhow::Result<()> {
-    let [_, price, status, beds, baths, area, _] = COLUMNS;
-    let [id, kind] = [table::text("ID", 20), table::text("TYPE", 17)];
+    let [id, price, status, beds, baths, area, _] = COLUMNS;
+    let kind = table::text("TYPE", 17);
     let [lat, lon] = [table::number("LAT", 11), table::number("LON", 12)];
     let columns = vec![id, price, status, beds, baths, area, kind, lat, lon];
     let mut sheet = Sheet::start(columns, format)?;
@@ -207,6 +215,13 @@ impl Sheet {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_selected_number_keeps_its_digits() {
+        let values: [&RawValue; 4] =
+            serde_json::from_str(r#"[12345678901234567890123, "a\"b", null, [1]]"#).unwrap();
+        assert_eq!(values.map(shown), ["12345678901234567890123", "a\"b", "", "[1]"]);
+    }
 
     #[test]
     fn csv_keeps_numbers_and_long_text_and_escapes_formulas() {

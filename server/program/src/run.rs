@@ -1,5 +1,6 @@
 //! The common entry point, which parses arguments and maps errors to exit codes.
 
+use std::ffi::OsString;
 use std::io::Write;
 
 use clap::Parser;
@@ -21,7 +22,17 @@ pub fn run<C: Parser>(
     work: impl FnOnce(Invocation<C>) -> anyhow::Result<()>,
     exit_code: impl FnOnce(&anyhow::Error) -> u8,
 ) -> ! {
-    if std::env::args_os().skip(1).eq([sibling::PRINT_KEYS]) {
+    run_with(std::env::args_os().collect(), scope, work, exit_code)
+}
+
+/// Like [`run`], with `words` as the command line.
+pub(crate) fn run_with<C: Parser>(
+    words: Vec<OsString>,
+    scope: Scope,
+    work: impl FnOnce(Invocation<C>) -> anyhow::Result<()>,
+    exit_code: impl FnOnce(&anyhow::Error) -> u8,
+) -> ! {
+    if words.iter().skip(1).eq([sibling::PRINT_KEYS]) {
         let printed = flags::keys(&C::command()).iter().try_for_each(|key| output::line(key));
         ending::end(printed.map_or_else(|error| fail(&error, EXIT_FAILURE), |()| 0));
     }
@@ -29,7 +40,7 @@ pub fn run<C: Parser>(
         let written = pages::write(C::command(), &dir);
         ending::end(written.map_or_else(|error| fail(&error.into(), EXIT_FAILURE), |()| 0));
     }
-    let invocation = match settings::read(std::env::args_os().collect(), scope) {
+    let invocation = match settings::read(words, scope) {
         Ok(invocation) => invocation,
         Err(settings::Error::Usage(error)) => error.exit(),
         Err(error) => ending::end(fail(&error.into(), EXIT_USAGE)),

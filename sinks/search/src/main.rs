@@ -2,17 +2,17 @@
 
 use std::ffi::OsString;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 use platbook_program::logging::{self, LoggingArgs};
-use platbook_program::run::{self, EXIT_FAILURE};
-use platbook_program::settings::{self, Invocation, Scope, SettingsArgs};
+use platbook_program::run::EXIT_FAILURE;
+use platbook_program::settings::{Invocation, Scope, SettingsArgs};
 use platbook_program::shutdown::{interruptible, serve};
 use platbook_search::internal::{FindArgs, find};
 use platbook_search::rebuild::{self, RebuildArgs};
 use platbook_search::serve::ServeArgs;
 use platbook_search::verify::{self, VerifyArgs};
 
-/// Serve full-text, numeric and geographic search over HTTP
+/// Search listings by text, or serve full-text, numeric and geographic search over HTTP
 #[derive(Debug, Parser)]
 #[command(name = "platbook-search", max_term_width = 100)]
 #[command(disable_help_subcommand = true)]
@@ -38,28 +38,29 @@ enum Action {
     Verify(VerifyArgs),
     /// Rebuild the index without interrupting searches
     Rebuild(RebuildArgs),
-    /// The arguments of `find`, without that word.
-    #[command(external_subcommand)]
-    Text(#[allow(dead_code, reason = "clap requires the field")] Vec<OsString>),
 }
 
-const SCOPE: Scope = Scope { command: "search", tables_without_flags: &[], keys_of_others: &[] };
-
 fn main() {
-    run::run(SCOPE, dispatch, |_| EXIT_FAILURE);
+    let words: Vec<OsString> = std::env::args_os().collect();
+    let scope = Scope { command: "search", ..Scope::default() };
+    platbook_program::internal::run_with(with_find(words), scope, dispatch, |_| EXIT_FAILURE);
+}
+
+/// Inserts `find` before a search text, which may follow the options of `find`.
+fn with_find(words: Vec<OsString>) -> Vec<OsString> {
+    let Some(first) = words.get(1) else { return words };
+    if Cli::command().find_subcommand(first).is_some() {
+        return words;
+    }
+    let mut longer = words.clone();
+    longer.insert(1, "find".into());
+    let parses = |words: &[OsString]| Cli::try_parse_from(words).is_ok();
+    let is_text = !first.as_encoded_bytes().starts_with(b"-");
+    if is_text || (!parses(&words) && parses(&longer)) { longer } else { words }
 }
 
 fn dispatch(invocation: Invocation<Cli>) -> anyhow::Result<()> {
     let Cli { logging, serve: args, action, .. } = invocation.cli;
-    if let Some(Action::Text(_)) = action {
-        // Parsing again applies the flags and the configuration of `find`.
-        let mut words: Vec<OsString> = std::env::args_os().collect();
-        words.insert(1, "find".into());
-        return match settings::read(words, SCOPE) {
-            Err(settings::Error::Usage(error)) => error.exit(),
-            invocation => dispatch(invocation?),
-        };
-    }
     logging::start(&logging)?;
     platbook_listing::configure(|name| invocation.file.table(name))?;
     match action {
@@ -67,17 +68,29 @@ fn dispatch(invocation: Invocation<Cli>) -> anyhow::Result<()> {
         Some(Action::Find(args)) => interruptible(find(args), true),
         Some(Action::Verify(args)) => interruptible(verify::run(args), true),
         Some(Action::Rebuild(args)) => interruptible(rebuild::run(args), true),
-        Some(Action::Text(_)) => unreachable!("the text was parsed as `find`"),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
     use platbook_program::flags;
     use platbook_program::sibling::SEARCH_KEYS;
 
-    use super::Cli;
+    use super::*;
+
+    #[test]
+    fn only_a_search_text_implies_find() {
+        let is_find = |line: &str| {
+            let words = with_find(line.split(' ').map(Into::into).collect());
+            words.get(1).is_some_and(|word| word == "find")
+        };
+        for line in ["search elm", "search elm --wrong", "search --limit 2 -o table elm"] {
+            assert!(is_find(line), "{line}");
+        }
+        for line in ["search", "search --tls a", "search -h", "search verify", "search --role x"] {
+            assert!(!is_find(line), "{line}");
+        }
+    }
 
     #[test]
     fn the_service_can_be_spawned_on_a_multithreaded_runtime() {

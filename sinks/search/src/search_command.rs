@@ -165,7 +165,7 @@ fn render(hit: &Hit, format: Format, is_first: bool) -> anyhow::Result<String> {
 }
 
 fn table_line([id, price, status, office, address]: [&str; 5]) -> String {
-    let line = format!("{id:<20} {price:>12}  {status:<21} {office:<24} {address}");
+    let line = format!("{id:<24} {price:>12}  {status:<21} {office:<24} {address}");
     // A provider's text must not control the terminal.
     format!("{}\n", line.replace(char::is_control, " ").trim_end())
 }

@@ -131,8 +131,8 @@ fn act(invocation: Invocation<Cli>) -> anyhow::Result<()> {
     }
     // clap's `required_unless_present` would ignore a value from the configuration file.
     let Some(at) = &cli.at else {
-        let message =
-            "the location of the tables is missing; pass --warehouse or set PLATBOOK_WAREHOUSE";
+        let message = "the location of the tables is missing; pass --warehouse or set \
+            PLATBOOK_WAREHOUSE (a development cluster has them in platbook-data/warehouse)";
         Cli::command().bin_name("platbook sql").error(MissingRequiredArgument, message).exit();
     };
     if cli.duckdb {
