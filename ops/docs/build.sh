@@ -22,7 +22,7 @@ trap 'rm -rf "$work"' EXIT
 touch "$work/book.toml"
 RUST_LOG=warn mdbook-mermaid install "$work"
 cp "$here"/{book.toml,diagrams.js,manual.css} "$work"
-python3 -B "$here/stage.py" "$work/src"
+python3 -B "$here/sources.py" "$work/src"
 mdbook build "$work" --dest-dir "$out"
 python3 -B "$here/check.py" "$out"
 echo "built $out/index.html" >&2

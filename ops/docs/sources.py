@@ -1,4 +1,4 @@
-"""Copies the manual to a directory from which mdBook can build it: stage.py DIRECTORY
+"""Copies the manual to a directory from which mdBook can build it: sources.py DIRECTORY
 
 The pages are written to be read in the repository, so their links are adapted. A page outside docs/
 that SUMMARY.md lists is copied to repository/, and a link to source code becomes text with its path.
