@@ -189,7 +189,7 @@ const COLUMNS: [Column; 8] = [
     table::number("SEQ", 10),
     table::text("OP", 8),
     table::text("ZIP", 8),
-    table::text("ID", 20),
+    table::text("ID", 24),
     table::number("PRICE", 11),
     table::number("BEFORE", 11),
     table::text("CHANGED", 24),
