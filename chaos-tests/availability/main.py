@@ -32,7 +32,7 @@ from processes import (
     Server,
     free_port,
     session,
-    wait_until,
+    until,
 )
 
 INTERRUPTION_S_MAX = 20
@@ -170,8 +170,8 @@ class Load:
         url = f"{self.site.alerts.url}/v1/users/u{canary.number}/searches/s"
         search = {"email": f"u{canary.number}@example.com", "zip": [canary.zip],
                   "min_price": canary.price, "max_price": canary.price}
-        wait_until("a search is saved", lambda: session.put(url, json=search, timeout=5).ok,
-                   START_TIMEOUT_S)
+        until("a search is saved", lambda: session.put(url, json=search, timeout=5).ok,
+              START_TIMEOUT_S)
 
     def send_updates(self) -> None:
         chance = random.Random(1)
@@ -187,7 +187,7 @@ class Load:
                     if name not in one.seen_at}
 
         try:
-            wait_until("", lambda: len(self.canaries) >= count and not missing(), START_TIMEOUT_S)
+            until("", lambda: len(self.canaries) >= count and not missing(), START_TIMEOUT_S)
         except TimeoutError:
             raise TimeoutError(f"listings did not arrive at: {sorted(missing())}") from None
 

@@ -5,13 +5,16 @@ import os
 import shutil
 import socket
 import subprocess
+import sys
 import threading
 import time
-from collections.abc import Callable
 from pathlib import Path
 
 import confluent_kafka
 import requests
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "chaos-tests"))
+from launcher import Process, until
 
 START_TIMEOUT_S = 180
 session = requests.Session()
@@ -30,19 +33,6 @@ def free_port() -> int:
     raise OSError("no free port")
 
 
-def wait_until(condition: str, holds: Callable[[], object], timeout_s: float) -> None:
-    deadline = time.monotonic() + timeout_s
-    while True:
-        try:
-            if holds():
-                return
-        except requests.RequestException:
-            pass
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"not within {timeout_s} s: {condition}")
-        time.sleep(0.2)
-
-
 class Server:
     """A Platbook process that can be killed and restarted with the same arguments."""
 
@@ -55,22 +45,17 @@ class Server:
         self.start()
 
     def start(self) -> None:
-        with (self.directory / f"{self.name}.log").open("a") as log:
-            self.process = subprocess.Popen(
-                self.command, cwd=self.directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log
-            )
+        self.process = Process(self.name, self.command, self.directory / f"{self.name}.log", cwd=self.directory)
 
     def kill(self) -> None:
-        self.process.kill()
-        self.process.wait()
+        self.process.crash()
 
     def is_ready(self) -> bool:
-        if (code := self.process.poll()) is not None:
-            raise RuntimeError(f"{self.name} exited with {code}; see {self.name}.log")
+        self.process.check()
         return session.get(f"{self.url}/readyz", timeout=5).ok
 
     def wait_ready(self) -> None:
-        wait_until(f"{self.name} is ready", self.is_ready, START_TIMEOUT_S)
+        self.process.await_ready(self.is_ready, START_TIMEOUT_S)
 
 
 class Balancer:
@@ -84,7 +69,7 @@ class Balancer:
         self.url = f"http://127.0.0.1:{self.port}"
         threading.Thread(target=asyncio.run, args=[self.serve()], daemon=True).start()
         threading.Thread(target=self.probe, daemon=True).start()
-        wait_until("a server is ready", lambda: self.ready, START_TIMEOUT_S)
+        until("a server is ready", lambda: self.ready, START_TIMEOUT_S)
 
     def probe(self) -> None:
         def is_ready(server: Server) -> bool:

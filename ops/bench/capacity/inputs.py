@@ -20,7 +20,7 @@ import accounting
 import fitting
 import workload
 from deployment import TIMEOUT_S, Relay, Site, client, isolate_environment
-from processes import MockKafka, Server, free_port, session, wait_until
+from processes import MockKafka, Server, free_port, session, until
 from workload import (
     FIRST_ZIP,
     LISTINGS_PER_MARKET,
@@ -68,7 +68,7 @@ class Bench(Site):
         for server in self.running():
             server.wait_ready()
             if not server.name.startswith("api"):
-                wait_until(f"{server.name} has caught up", lambda: has_settled(server), TIMEOUT_S)
+                until(f"{server.name} has caught up", lambda: has_settled(server), TIMEOUT_S)
 
     def cost(self, count: float, work: Callable[[], object], settle: bool = True) -> Costs:
         """Returns each component's microseconds of CPU time per unit of work."""
@@ -161,7 +161,7 @@ def database_costs(site: Bench, postgres: Path) -> Costs:
     logs = ["log_entries_.*", "log_texts_.*"]
     before = [site.table_bytes(tables) for tables in logs]
     site.write(workload.matching_homes(FIRST_ZIP))
-    wait_until("every search has sent", lambda: len(recipients) == SEARCHES_PER_ZIP, TIMEOUT_S)
+    until("every search has sent", lambda: len(recipients) == SEARCHES_PER_ZIP, TIMEOUT_S)
     site.settle()
     sent = client.metrics(alerts)["alerts_sent_total"]
     entry, text = ((site.table_bytes(tables) - empty) / sent for tables, empty in zip(logs, before, strict=True))

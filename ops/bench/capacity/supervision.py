@@ -14,7 +14,7 @@ from pathlib import Path
 import accounting
 import yaml
 from deployment import CALL_ERRORS, Client, Site
-from processes import MockKafka, Server, free_port, session
+from processes import MockKafka, Process, Server, free_port, session
 from results import Component, LagSample, Results
 from settings import MISSION_LISTINGS, MISSION_PLAN
 
@@ -85,7 +85,7 @@ class Installation(Site):
         self.stopped = threading.Event()
         self.index = ["--data", "NAME"]
         self.topic: list[str] = []
-        self.commands: list[subprocess.Popen[bytes]] = []
+        self.commands: list[Process] = []
         self.background(self.watch)
 
     def now(self) -> float:
@@ -201,14 +201,14 @@ class Installation(Site):
             if self.topic:
                 self.serve("kafka", "kafka", *self.topic, "--part", f"{member}/2")
 
-    def launch(self, name: str, *arguments: str) -> subprocess.Popen[bytes]:
+    def launch(self, name: str, *arguments: str) -> Process:
         """Starts a command with its output in a log."""
-        with (self.directory / f"{name}.log").open("w") as log:
-            self.commands.append(subprocess.Popen([*self.program("command"), *arguments], cwd=self.directory,
-                                                  stdin=subprocess.DEVNULL, stdout=log, stderr=log))
+        log = self.directory / f"{name}.log"
+        log.unlink(missing_ok=True)
+        self.commands.append(Process(name, [*self.program("command"), *arguments], log, cwd=self.directory))
         return self.commands[-1]
 
-    def finish(self, name: str, process: subprocess.Popen[bytes]) -> str | None:
+    def finish(self, name: str, process: Process) -> str | None:
         """Waits for a command, and describes its failure."""
         if self.wait(lambda: [name] if process.poll() is None else [], self.settings.load_seconds_max):
             process.kill()
@@ -221,8 +221,7 @@ class Installation(Site):
         self.stopped.set()
         self.failure = self.failure or "the run has ended"
         for process in self.commands:
-            process.kill()
-            process.wait()
+            process.crash()
         self.stop()
 
     def is_ready(self, server: Server) -> bool:

@@ -18,6 +18,9 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[4] / "chaos-tests"))
+from launcher import Process
+
 BINARY, DIR = Path(sys.argv[1]), Path(sys.argv[2])
 DOCS = Path(__file__).resolve().parents[4] / "docs"
 # A network of its own lets the test use the documented ports beside other tests.
@@ -57,7 +60,7 @@ class Systemd:
     """Runs the units of all hosts. A process that exits by itself fails the test, with two exceptions."""
 
     def __init__(self) -> None:
-        self.running: dict[tuple[str, str], subprocess.Popen[bytes]] = {}
+        self.running: dict[tuple[str, str], Process] = {}
         self.lock = threading.RLock()
 
     def log(self, host: str, service: str) -> str:
@@ -67,8 +70,9 @@ class Systemd:
         # As under systemd, each server has its own session. Linux divides a busy machine between sessions, and
         # the heartbeats of twenty servers would use up the share of one. The variable ends them with this script.
         env = ENV | env | {"PLATBOOK_PARENT": str(os.getpid())}
-        with self.lock, open(DIR / f"{service}-{host}.log", "a") as log:
-            self.running[host, service] = subprocess.Popen(words, cwd=DIR, env=env, stdout=log, stderr=log, start_new_session=True)
+        with self.lock:
+            self.running[host, service] = Process(
+                f"{service} on {host}", words, DIR / f"{service}-{host}.log", cwd=DIR, env=env, start_new_session=True)
 
     def start(self, host: str, service: str) -> None:
         root = DIR / "roots" / host
@@ -80,14 +84,12 @@ class Systemd:
     def stop(self, host: str, service: str) -> None:
         with self.lock:
             if process := self.running.pop((host, service), None):
-                process.terminate()
-                process.wait(TIMEOUT_S)
+                process.stop(TIMEOUT_S)
 
     def kill(self, is_chosen: Callable[[str], bool]) -> None:
         with self.lock:
             for key in [key for key in self.running if is_chosen(key[0])]:
-                self.running[key].kill()
-                self.running.pop(key).wait()
+                self.running.pop(key).crash()
 
     def create_directories(self, host: str) -> None:
         for unit in DIR.glob(f"roots/{host}/etc/systemd/system/*.service"):

@@ -4,11 +4,15 @@ import json
 import os
 import re
 import subprocess
+import sys
 import time
 from collections.abc import Callable
 from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any, NamedTuple
+
+sys.path.append(str(Path(__file__).resolve().parents[4] / "chaos-tests"))
+from launcher import Process, until
 
 # The node's address is part of a sample, because the cluster map stores it. Each sample has its own
 # host, so that their tests can run concurrently; `Installation` selects it.
@@ -60,15 +64,7 @@ def call(server: str, method: str, path: str, body: Any = None, status: int = 20
 
 
 def wait(description: str, condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + TIMEOUT
-    while time.monotonic() < deadline:
-        try:
-            if condition():
-                return
-        except ConnectionError:
-            pass
-        time.sleep(0.1)
-    raise TimeoutError(f"timed out waiting until {description}")
+    until(description, condition, TIMEOUT)
 
 
 def metric(server: str, name: str) -> float:
@@ -133,7 +129,7 @@ class Installation:
         host = sample_host
         self.binary = programs.resolve() / "platbook"
         self.data = data
-        self.processes: dict[str, subprocess.Popen[bytes]] = {}
+        self.processes: dict[str, Process] = {}
         self.env = {
             "PLATBOOK_ROUTER": f"http://{address('router')}",
             "PLATBOOK_LOG": "warn,openraft=off",
@@ -173,23 +169,14 @@ class Installation:
         # The console of 2d7497f passes this variable on, which makes its children exit.
         parent = {} if server == "console" else {"PLATBOOK_PARENT": str(os.getpid())}
         args = [str(self.binary), *command.split(), "--listen", address(server)]
-        process = subprocess.Popen(args, cwd=self.data, env=self.env | parent)
-        self.processes[server] = process
-
-        def is_ready() -> bool:
-            assert process.poll() is None, f"{server} exited with {process.returncode}"
-            return request(server, "GET", probe).status == 200
-
-        wait(f"{server} is ready", is_ready)
+        process = self.processes[server] = Process(server, args, cwd=self.data, env=self.env | parent)
+        process.await_ready(lambda: request(server, "GET", probe).status == 200, TIMEOUT)
 
     def kill(self, server: str) -> None:
-        process = self.processes.pop(server)
-        process.kill()
-        process.wait()
+        self.processes.pop(server).crash()
 
     def stop(self, server: str) -> None:
-        self.processes[server].terminate()
-        assert self.processes[server].wait(TIMEOUT) == 0, server
+        assert self.processes[server].stop(TIMEOUT) == 0, server
         del self.processes[server]
 
     def start_store(self, prefix: str = "") -> None:

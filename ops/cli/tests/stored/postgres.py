@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from installation import TIMEOUT, Installation, endpoint, wait
+from installation import TIMEOUT, Installation, Process, endpoint
 
 SETUP = Path(__file__).resolve().parents[3] / "setup/postgresql.sh"
 
@@ -38,26 +38,25 @@ def postgres(site: Installation) -> Iterator[Database]:
     programs = Path(subprocess.check_output([SETUP], text=True).strip())
     host, port = endpoint("postgres")
     with tempfile.TemporaryDirectory() as data:
-        options: dict[str, Any] = {"cwd": "/", "stdout": subprocess.DEVNULL}
+        options: dict[str, Any] = {"cwd": "/"}
         # The server refuses to run as root.
         if os.getuid() == 0:
             shutil.chown(data, "postgres", "postgres")
             options |= {"user": "postgres", "group": "postgres", "extra_groups": []}
         flags = "--no-sync --encoding=UTF8 --locale=C --username=postgres --auth=trust".split()
-        subprocess.run([programs / "initdb", "-D", data, *flags], check=True, **options)
+        subprocess.run([programs / "initdb", "-D", data, *flags], check=True, stdout=subprocess.DEVNULL, **options)
         Path(data, "pg_hba.conf").write_text("host all postgres 127.0.0.0/8 trust\n")
         flags = f"""--listen_addresses={host} --port={port} --unix_socket_directories= --fsync=off
             --shared_buffers=16MB --log_min_messages=fatal""".split()
         line = [str(programs / "postgres"), "-D", str(data), *flags]
-        server = subprocess.Popen(line, env=site.env, **options)
+        server = Process("PostgreSQL", line, env=site.env, **options)
         url = f"postgres://postgres@{host}:{port}/postgres"
 
         def is_ready() -> bool:
-            assert server.poll() is None, f"PostgreSQL exited with {server.returncode}"
             return subprocess.call([programs / "pg_isready", "--quiet", f"--dbname={url}"]) == 0
 
         try:
-            wait("PostgreSQL is ready", is_ready)
+            server.await_ready(is_ready, TIMEOUT)
             yield Database(programs, url)
         finally:
             # Unlike SIGKILL, this lets the server remove its shared memory.
