@@ -207,20 +207,12 @@ screenshots: setup ## Capture every console page in DIST, and update the manual'
 
 ##@ Deployment tests
 
-rehearsal: setup ## Test the Helm chart's pods as local containers (ARGS=--restore or --identities; needs root and runc)
-	@$(BUILD) $(PACKED)
-	@chaos-tests/kubernetes/rehearse.sh "$(CARGO_TARGET_DIR)/debug" $(ARGS)
-
-rehearsal-failover: setup ## Kill each pod of a chart with two replicas of every service (needs root and runc)
-	@$(BUILD) $(PACKED)
-	@chaos-tests/kubernetes/rehearse.sh "$(CARGO_TARGET_DIR)/debug" --failover
-
 terraform: ## Validate the AWS example and the workflows offline (needs micromamba)
 	@ops/terraform/check.sh
 
-cluster: setup ## Test the Helm chart on a local Kubernetes cluster (needs root and micromamba)
+cluster: setup ## Test the Helm chart on a local Kubernetes cluster (ARGS=--failover, --identities or --restore; needs root and micromamba)
 	@$(BUILD) $(PACKED)
-	@chaos-tests/kubernetes/cluster.sh "$(CARGO_TARGET_DIR)/debug"
+	@chaos-tests/kubernetes/cluster.sh "$(CARGO_TARGET_DIR)/debug" $(ARGS)
 
 ##@ Fault tests
 
@@ -345,6 +337,8 @@ smoke: setup ## Run a short benchmark; fail on a 25% regression relative to etcd
 	@$(SMOKE)
 
 # Former names.
-.PHONY: bench-kafka bench-search bench-warehouse-costs streams
+.PHONY: bench-kafka bench-search bench-warehouse-costs rehearsal rehearsal-failover streams
 bench-kafka bench-search bench-warehouse-costs: bench-plan
+rehearsal-failover: override ARGS := --failover
+rehearsal rehearsal-failover: cluster
 streams: bench-streams

@@ -1,10 +1,16 @@
 #!/usr/bin/env bash
 # Tests the chart on a local Kubernetes cluster, using compiled programs. See cluster/__main__.py.
 #
-#   chaos-tests/kubernetes/cluster.sh PROGRAMS [--api-only]
+#   chaos-tests/kubernetes/cluster.sh PROGRAMS [--api-only | --failover | --identities | --restore]
 #
 # Requires root and 5 GB in /tmp. A failed run leaves its logs there.
 set -euo pipefail
+
+# `--short` is accepted for callers of `make rehearsal`.
+case ${2:-} in
+"" | --short | --api-only | --failover | --identities | --restore) ;;
+*) echo "cluster: unknown scenario $2; use --api-only, --failover, --identities or --restore" >&2 && exit 2 ;;
+esac
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 place=$("$here/../../ops/setup/kubernetes.sh")
@@ -23,9 +29,7 @@ chmod 755 "$work"
 mkdir -m 755 "$work/image"
 [ "${2:-}" = --api-only ] || "$here/../../ops/image/root.sh" "$1" "$work/image"
 echo "logs: $logs"
-export PYTHONPATH=$here/rehearsal:$here/../../ingest/pull/tests/python PYTHONDONTWRITEBYTECODE=1
-# The address of the control plane and the external systems, in the private network namespace.
-export OUTSIDE_ADDRESS=172.30.0.1
+export PYTHONPATH=$here/..:$here/../../ingest/pull/tests/python PYTHONDONTWRITEBYTECODE=1
 # Pods can be nested under this shell's cgroup with cgroup v1, but not with v2.
 below=(--cgroup)
 [ ! -e /sys/fs/cgroup/cgroup.controllers ] || below=()

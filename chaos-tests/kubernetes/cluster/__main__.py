@@ -2,49 +2,58 @@
 manifests, it upgrades and scales a release and kills pods and a machine, all under read and write
 load. No request may fail. It then starts every service, each with its own identity.
 
-    chaos-tests/kubernetes/cluster.sh PROGRAMS [--api-only]
+    chaos-tests/kubernetes/cluster.sh PROGRAMS [--api-only | --failover | --identities | --restore]
 
-`--api-only` stops before any machine starts.
+`--api-only` stops before any machine starts. The other flags run the module of that name instead.
 """
 
 import pathlib
 import sys
 
 import accepted
+import failover
 import faults
+import identities
 import network
 import release
+import restore
 import services
 import upgrades
 from api import restricted
 from authority import Authority
 from control import Plane
 from image import images
+from launcher import until
 from load import Load
 from machines import Machine
-from workloads import until
 
 ZONES = ["a", "b", "c", "a", "b"]
 
 
-def main():
-    place, work, logs = (pathlib.Path(word) for word in sys.argv[1:4])
-    network.start_switch()
-    plane = Plane(place, work, logs, len(ZONES))
-    plane.start()
-    accepted.check()
-    upgrades.check()
-    if "--api-only" in sys.argv:
-        return
-
-    archives = images(work / "image", work)
-    machines = [Machine(plane, at + 1, zone, archives) for at, zone in enumerate(ZONES)]
+def prepare_machines(plane: Plane, zones: list[str]) -> list[Machine]:
+    archives = images(plane.home / "image", plane.home)
+    machines = [Machine(plane, at + 1, zone, archives) for at, zone in enumerate(zones)]
     for machine in machines:
         machine.connect(machines)
     network.start_services(plane)
     network.offer_volumes(machines)
     restricted(release.NAMESPACE)
-    authority = Authority(work / "image/usr/bin/platbook", work / "certificates")
+    return machines
+
+
+def start_machines(plane: Plane) -> list[Machine]:
+    """Starts one machine in each zone."""
+    machines = prepare_machines(plane, ZONES[:3])
+    for machine in machines:
+        machine.start()
+    for machine in machines:
+        machine.await_ready()
+    return machines
+
+
+def operate(plane: Plane) -> None:
+    machines = prepare_machines(plane, ZONES)
+    authority = Authority(plane.home / "image/usr/bin/platbook", plane.home / "certificates")
     release.install(machines)
 
     service = release.address()
@@ -66,6 +75,28 @@ def main():
     release.open_console()
     release.verify()
     print("all replicas are identical")
+
+
+def main():
+    place, work, logs = (pathlib.Path(word) for word in sys.argv[1:4])
+    network.start_switch()
+    plane = Plane(place, work, logs, len(ZONES))
+    plane.start()
+    accepted.define_foreign()
+    match sys.argv[4:]:
+        case ["--failover"]:
+            start_machines(plane)
+            failover.check(plane)
+        case ["--identities"]:
+            start_machines(plane)
+            identities.check(plane)
+        case ["--restore"]:
+            restore.check(plane, start_machines(plane))
+        case flags:
+            accepted.check()
+            upgrades.check()
+            if flags != ["--api-only"]:
+                operate(plane)
 
 
 main()

@@ -1,7 +1,7 @@
 """Checks that the API server accepts every resource that the chart can render."""
 
 from api import CHART, apply, helm, items, kubectl, restricted
-from workloads import until
+from launcher import until
 
 # cert-manager and the Prometheus Operator are not installed, so their kinds are not validated.
 FOREIGN = {
@@ -48,7 +48,6 @@ def pods_are_made(namespace):
 
 
 def check():
-    define_foreign()
     for name, values in SETS.items():
         restricted(name)
         helm("install", str(CHART), "--namespace", name, values=values)

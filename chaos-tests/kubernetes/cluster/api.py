@@ -4,7 +4,7 @@ import json
 import pathlib
 import subprocess
 
-from pods import run
+from launcher import run
 
 CHART = pathlib.Path(__file__).parents[3] / "ops/helm/platbook"
 
@@ -12,15 +12,16 @@ CHART = pathlib.Path(__file__).parents[3] / "ops/helm/platbook"
 def kubectl(*words, text=None):
     """Runs kubectl with the manifests in `text`, if any, and returns its output."""
     more = ["--filename", "-"] if text else []
-    done = subprocess.run(["kubectl", *words, *more], input=text, capture_output=True, text=True)
-    if done.returncode != 0:
-        raise SystemExit(f"kubectl {' '.join(words)}: {done.stderr}")
-    return done.stdout
+    return run("kubectl", *words, *more, input=text)
 
 
 def apply(*documents):
     text = json.dumps({"apiVersion": "v1", "kind": "List", "items": documents})
     kubectl("apply", "--server-side", "--warnings-as-errors", text=text)
+
+
+def create_secret(namespace: str, name: str, keys: dict[str, str]) -> None:
+    apply({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name, "namespace": namespace}, "stringData": keys})
 
 
 def items(kinds, namespace):

@@ -6,8 +6,8 @@ import ssl
 import subprocess
 
 from api import CHART, kubectl
+from launcher import until
 from release import NAMESPACE, pods
-from workloads import until
 
 SERVICES = json.loads((CHART / "files/permissions.json").read_text())
 # The Services that each certificate names, by the suffix of its Secret.

@@ -7,11 +7,9 @@ SETTINGS is a file that `machines.py` writes.
 
 import json
 import pathlib
-import subprocess
 import sys
 
-from pods import run
-from workloads import until
+from launcher import Process, run, until
 
 # Kernel settings that the kubelet requires. Bind mounts fake them so it leaves the host unchanged.
 SYSCTLS = {"vm/overcommit_memory": 1, "vm/panic_on_oom": 0, "kernel/panic": 10, "kernel/panic_on_oops": 1}
@@ -54,8 +52,7 @@ def mount_groups(name):
 
 def spawn(logs, *words):
     name = pathlib.Path(words[0]).name
-    with open(logs / f"{name}.log", "ab") as log:
-        return subprocess.Popen([str(word) for word in words], stdout=log, stderr=log)
+    return Process(name, words, logs / f"{name}.log")
 
 
 def main():

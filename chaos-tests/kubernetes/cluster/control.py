@@ -4,10 +4,10 @@ import json
 import os
 import subprocess
 
-from pods import run
-from workloads import until
+from launcher import Process, run, until
 
-ADDRESS = os.environ["OUTSIDE_ADDRESS"]
+# The address of the control plane and the external systems, in the private network namespace.
+ADDRESS = "172.30.0.1"
 SERVICES = "10.96.0.0/16"
 URL = f"https://{ADDRESS}:6443"
 # API server users and their RBAC groups.
@@ -51,9 +51,8 @@ class Plane:
             "contexts": [{"name": "it", "context": {"cluster": "it", "user": "it"}}]}))
         return str(path)
 
-    def spawn(self, name, *words):
-        with open(self.logs / f"{name}.log", "ab") as log:
-            return subprocess.Popen([str(word) for word in words], stdout=log, stderr=log)
+    def spawn(self, name, *words, **options):
+        return Process(name, words, self.logs / f"{name}.log", **options)
 
     def start(self):
         programs = self.place / "bin"

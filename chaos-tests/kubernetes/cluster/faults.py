@@ -1,13 +1,9 @@
 """Fault injection for pods and machines."""
 
-import os
-import pathlib
-import signal
-
 from api import items, kubectl
-from pods import run
+from launcher import run, until
+from pod import running
 from release import NAMESPACE, deploy, machines_of, pods
-from workloads import until
 
 
 def await_new(name, was):
@@ -31,12 +27,7 @@ def identity(pod):
 def kill(name):
     """Sends SIGKILL to the pod's process, as the OOM killer would."""
     was = identity(pods("node")[name])
-    for entry in pathlib.Path("/proc").glob("[0-9]*/environ"):
-        try:
-            if f"POD_NAME={name}".encode() in entry.read_bytes().split(b"\0"):
-                os.kill(int(entry.parent.name), signal.SIGKILL)
-        except OSError:
-            continue  # The process has already exited.
+    running()[name].kill()
     await_new(name, was)
 
 

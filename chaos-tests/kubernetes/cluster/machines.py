@@ -1,13 +1,12 @@
 """Worker machines, isolated from each other by namespaces and cgroups."""
 
 import json
-import subprocess
 import sys
 from pathlib import Path
 
 from api import kubectl
 from control import ADDRESS
-from pods import run
+from launcher import Process, run
 
 PODS = "10.90.0.0/16"
 DOMAIN = "cluster.local"
@@ -95,11 +94,10 @@ class Machine:
         run("ip", "netns", "exec", self.name, "sysctl", "--write", "net.ipv4.ip_forward=1")
 
     def start(self):
-        with open(self.logs / "boot.log", "ab") as log:
-            self.process = subprocess.Popen(
-                ["ip", "netns", "exec", self.name, "unshare", "--mount", "--uts", "--ipc", "--pid", "--fork",
-                 "--mount-proc", "--kill-child", sys.executable, Path(__file__).parent / "boot.py",
-                 self.home / "settings.json"], stdout=log, stderr=log)
+        command = ["ip", "netns", "exec", self.name, "unshare", "--mount", "--uts", "--ipc", "--pid", "--fork",
+                   "--mount-proc", "--kill-child", sys.executable, Path(__file__).parent / "boot.py",
+                   self.home / "settings.json"]
+        self.process = Process(self.name, command, self.logs / "boot.log")
 
     def await_ready(self):
         for condition in ("create", "condition=Ready"):
@@ -107,5 +105,4 @@ class Machine:
 
     def stop(self):
         """Kills all of the machine's processes without a graceful shutdown."""
-        self.process.kill()
-        self.process.wait()
+        self.process.crash()

@@ -4,8 +4,8 @@ import os
 
 from api import apply
 from control import ADDRESS, SERVICES
+from launcher import run
 from machines import DOMAIN, proxy
-from pods import run
 
 # A typical CoreDNS configuration, including negative caching.
 NAMES = """
@@ -50,17 +50,18 @@ def start_services(plane):
     plane.spawn("proxy", plane.place / "bin" / "kube-proxy", f"--config={settings}")
 
 
-def offer_volumes(machines, count=4):
+def offer_volumes(machines, count=4, storage_class="local"):
     """Creates local persistent volumes, each of which pins its pod to one machine."""
+    default = {"storageclass.kubernetes.io/is-default-class": str(storage_class == "local").lower()}
     apply({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "provisioner": "kubernetes.io/no-provisioner",
-           "metadata": {"name": "local", "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}},
+           "metadata": {"name": storage_class, "annotations": default},
            "volumeBindingMode": "WaitForFirstConsumer"})
     for machine in machines:
         here = {"key": "kubernetes.io/hostname", "operator": "In", "values": [machine.name]}
         for number in range(count):
-            path = machine.home / f"volume-{number}"
+            path = machine.home / f"{storage_class}-{number}"
             path.mkdir()
-            apply({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": f"{machine.name}-{number}"},
+            apply({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": f"{machine.name}-{path.name}"},
                    "spec": {"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"],
-                            "storageClassName": "local", "local": {"path": str(path)},
+                            "storageClassName": storage_class, "local": {"path": str(path)},
                             "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [here]}]}}}})

@@ -4,14 +4,15 @@ import http.client
 import subprocess
 
 from api import CHART, helm, items, kubectl
-from workloads import until
+from launcher import until
 
 NAMESPACE = "listings"
+PARTS = "nodes routers ingesters pull search comps alerts kafka warehouse backup restore console sql admin".split()
 # Small requests, because all machines may share two CPU cores.
 VALUES = [
     "image.repository=docker.io/library/platbook", "image.tag=here", "tls.source=secret", "nodes.stopWait=60",
-    "tls.identities=perService", "nodes.storage=1Gi", "search.storage=1Gi",
-    *[f"{part}.resources.requests.cpu=50m" for part in ("nodes", "routers", "search", "console")]]
+    "tls.identities=perService", *[f"{part}.storage=1Gi" for part in ("nodes", "search", "comps", "alerts", "restore")],
+    *[f"{part}.resources.requests.{request}" for part in PARTS for request in ("cpu=50m", "memory=256Mi")]]
 
 
 def deploy(verb, *values, wait=True):

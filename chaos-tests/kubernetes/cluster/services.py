@@ -12,10 +12,10 @@ from typing import Any
 import outside
 import provider
 import release
-from api import apply, items
+from api import create_secret, items
+from launcher import until
 from load import Load
 from release import NAMESPACE
-from workloads import until
 
 PROVIDER_PORT = 8443
 ZIP = "97057"
@@ -23,11 +23,10 @@ ZIP = "97057"
 SERVICES = {"ingest": "ingesters", "pull": "pull", "search": "search", "comps": "comps", "alerts": "alerts",
             "kafka": "kafka", "warehouse": "warehouse", "backup": "backup", "console": "console", "sql": "sql"}
 VALUES = [
-    *[f"{key}.{value}" for key in [*SERVICES.values(), "admin"]
-      for value in ("replicas=1", "resources.requests.cpu=50m", "resources.requests.memory=256Mi")],
+    *[f"{key}.replicas=1" for key in SERVICES.values()],
     *[f"{key}.enabled=true" for key in ("comps", "alerts", "sql", "admin")],
     *[f"{key}.envFrom[0].secretRef.name=s3" for key in ("warehouse", "backup", "sql")],
-    "comps.storage=1Gi", "alerts.storage=1Gi", "alerts.envFrom[0].secretRef.name=smtp",
+    "alerts.envFrom[0].secretRef.name=smtp",
     f"ingesters.queueUrl={outside.QUEUE_URL}", "ingesters.envFrom[0].secretRef.name=sqs",
     "warehouse.to=s3://platbook/warehouse", "backup.to=s3://platbook/backup",
     f"kafka.brokers={outside.ADDRESS}:{outside.KAFKA_PORT}",
@@ -45,23 +44,7 @@ def start_provider(authority: Any) -> None:
     server = ThreadingHTTPServer((outside.ADDRESS, PROVIDER_PORT), source.server.RequestHandlerClass)
     server.socket = context.wrap_socket(server.socket, server_side=True)
     threading.Thread(target=server.serve_forever, daemon=True).start()
-
-
-def start_outside(plane: Any, authority: Any) -> outside.Relay:
-    """Starts the external systems and creates the Secrets that refer to them."""
-    outside.start_s3(plane)
-    outside.start_sqs(plane, str(authority.program))
-    outside.start_kafka()
-    start_provider(authority)
-    secrets = {
-        "smtp": {"PLATBOOK_SMTP": f"smtp://{outside.ADDRESS}:{outside.SMTP_PORT}"},
-        "s3": outside.AWS | {"AWS_ENDPOINT_URL": f"http://{outside.ADDRESS}:{outside.S3_PORT}"},
-        "sqs": outside.AWS | {"PLATBOOK_ENDPOINT_URL": f"http://{outside.ADDRESS}:{outside.SQS_PORT}"},
-        "provider": {"PLATBOOK_PULL_TOKEN": provider.SECRET, "SSL_CERT_FILE": "/tls/ca.crt"},
-    }
-    apply(*[{"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name, "namespace": NAMESPACE},
-             "stringData": keys} for name, keys in secrets.items()])
-    return outside.Relay()
+    create_secret(NAMESPACE, "provider", {"PLATBOOK_PULL_TOKEN": provider.SECRET, "SSL_CERT_FILE": "/tls/ca.crt"})
 
 
 def check_identities() -> None:
@@ -107,7 +90,8 @@ def is_healthy() -> bool:
 
 def check(plane: Any, authority: Any, load: Load, settings: str) -> None:
     """Follows a queued and a pulled listing through the services."""
-    relay = start_outside(plane, authority)
+    relay = outside.start(plane)
+    start_provider(authority)
     release.deploy("upgrade", settings + "\nwarehouse.every = 5", *VALUES)
     search = {"email": "buyer@example.com", "zip": [ZIP], "max_price": 400_000}
     saved = call(load, "alerts", "PUT", "/v1/users/buyer/searches/home", search)

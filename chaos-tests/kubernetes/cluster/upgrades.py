@@ -6,7 +6,7 @@ import subprocess
 import tempfile
 
 from api import CHART, helm, items, kubectl, restricted
-from workloads import until
+from launcher import until
 
 RELEASE, NAMESPACE = "2d7497f", "upgrades"
 RELEASED = ["alerts.enabled=true", "ingesters.queueUrl=https://sqs.us-west-2.amazonaws.com/1/listings",

@@ -1,6 +1,6 @@
 """The systems outside the chart: PostgreSQL, S3, SQS, an SMTP relay and Kafka.
 
-They listen on the pods' bridge, inside the rehearsal's private network namespace, and exit with its
+They listen on the machines' bridge, inside the rig's private network namespace, and exit with its
 PID namespace.
 """
 
@@ -10,7 +10,6 @@ import email.policy
 import os
 import shutil
 import socket
-import subprocess
 import sys
 import threading
 from collections import Counter
@@ -19,10 +18,12 @@ from typing import Any
 import boto3
 from aiosmtpd.controller import Controller
 
-from pods import SUBNET, Host, run
-from workloads import until
+from api import create_secret
+from control import ADDRESS, Plane
+from launcher import run
+from machines import PODS
+from release import NAMESPACE
 
-ADDRESS = os.environ.get("OUTSIDE_ADDRESS", f"{SUBNET}.0.1")
 S3_PORT, SQS_PORT, SMTP_PORT, KAFKA_PORT, POSTGRES_PORT = 9000, 9324, 2525, 9092, 5432
 QUEUE_URL = f"http://{ADDRESS}:{SQS_PORT}/000000000000/listings"
 AWS = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test", "AWS_REGION": "us-east-1",
@@ -40,34 +41,22 @@ def listens(port: int) -> bool:
         return probe.connect_ex((ADDRESS, port)) == 0
 
 
-def spawn(host: Host, name: str, port: int, *words: str, user: str | None = None) -> None:
-    (host.work / "logs").mkdir(exist_ok=True)
-    with open(host.work / "logs" / f"{name}.log", "ab") as log:
-        subprocess.Popen(words, stdout=log, stderr=log, user=user, cwd="/", start_new_session=True)
-    until(f"{name} listens", lambda: listens(port), 120)
+def spawn(plane: Plane, name: str, port: int, *words: str, user: str | None = None) -> None:
+    plane.spawn(name, *words, user=user, cwd="/", start_new_session=True).await_ready(lambda: listens(port), 120)
 
 
-def start_postgresql(host: Host) -> str:
+def start_postgresql(plane: Plane) -> str:
     """Starts a new server and returns its URL."""
-    programs, data = os.environ["POSTGRESQL_BIN"], host.work / "postgresql"
-    host.work.chmod(0o711)
+    programs, data = os.environ["POSTGRESQL_BIN"], plane.work / "postgresql"
+    plane.work.chmod(0o711)
     data.mkdir()
     shutil.chown(data, "nobody")
     run(f"{programs}/initdb", "--no-sync", "--auth=trust", "--username=platbook", str(data), user="nobody", cwd="/")
     with open(data / "pg_hba.conf", "a") as file:
-        file.write(f"host all all {SUBNET}.0.0/16 trust\n")
-    spawn(host, "postgresql", POSTGRES_PORT, f"{programs}/postgres", "-D", str(data), "-h", ADDRESS, "-k", "",
+        file.write(f"host all all {PODS} trust\n")
+    spawn(plane, "postgresql", POSTGRES_PORT, f"{programs}/postgres", "-D", str(data), "-h", ADDRESS, "-k", "",
           user="nobody")
     return f"postgres://platbook@{ADDRESS}/postgres?sslmode=disable"
-
-
-def start_s3(host: Host) -> None:
-    spawn(host, "s3", S3_PORT, sys.executable, "-m", "moto.server", "--host", ADDRESS, "--port", str(S3_PORT))
-    aws("s3", S3_PORT).create_bucket(Bucket="platbook")
-
-
-def start_sqs(host: Host, program: str) -> None:
-    spawn(host, "sqs", SQS_PORT, program, "feed", "serve", "--listen", f"{ADDRESS}:{SQS_PORT}", "--insecure")
 
 
 class Relay:
@@ -84,6 +73,25 @@ class Relay:
             self.texts[recipient] = message.get_body(("plain",)).get_content()
             self.received[recipient] += 1
         return "250 OK"
+
+
+def start(plane: Plane) -> Relay:
+    """Starts the external systems and creates the Secrets that refer to them."""
+    spawn(plane, "s3", S3_PORT, sys.executable, "-m", "moto.server", "--host", ADDRESS, "--port", str(S3_PORT))
+    aws("s3", S3_PORT).create_bucket(Bucket="platbook")
+    program = str(plane.home / "image/usr/bin/platbook")
+    spawn(plane, "sqs", SQS_PORT, program, "feed", "serve", "--listen", f"{ADDRESS}:{SQS_PORT}", "--insecure")
+    start_kafka()
+    secrets = {
+        "database": {"url": start_postgresql(plane)},
+        "smtp": {"PLATBOOK_SMTP": f"smtp://{ADDRESS}:{SMTP_PORT}"},
+        "s3": AWS | {"AWS_ENDPOINT_URL": f"http://{ADDRESS}:{S3_PORT}"},
+        "sqs": AWS | {"PLATBOOK_ENDPOINT_URL": f"http://{ADDRESS}:{SQS_PORT}"},
+        "kafka": {"kafka.properties": "client.id=test\n"},
+    }
+    for name, keys in secrets.items():
+        create_secret(NAMESPACE, name, keys)
+    return Relay()
 
 
 def start_kafka() -> None:

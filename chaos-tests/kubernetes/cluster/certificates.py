@@ -1,10 +1,11 @@
-"""Emulates cert-manager, writing certificates in the layout of a mounted Secret."""
+"""Imitates cert-manager: creates the Secret of each Certificate that the chart renders."""
 
 import datetime
-import os
 import pathlib
-import time
 
+import release
+import yaml
+from api import CHART, create_secret, helm
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -17,11 +18,12 @@ def pem(certificate):
     return certificate.public_bytes(serialization.Encoding.PEM)
 
 
-class Authority:
+class Issuer:
     def __init__(self, work):
         self.secrets = pathlib.Path(work) / "secrets"
+        self.issued = []
         self.key = ec.generate_private_key(ec.SECP256R1())
-        self.name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "rehearsal")])
+        self.name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "test")])
         basic = x509.BasicConstraints(ca=True, path_length=None)
         self.certificate = self.begin(self.name, self.key, 3650).add_extension(basic, True).sign(self.key, hashes.SHA256())
 
@@ -43,18 +45,18 @@ class Authority:
         private = key.private_bytes(
             serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
         files = {"tls.crt": pem(certificate), "tls.key": private, "ca.crt": pem(self.certificate)}
-        self.mount(self.secrets / spec["secretName"], files)
-
-    def mount(self, directory, files):
-        """Replaces all files atomically by swapping a directory symlink, as the kubelet does."""
-        data = directory / f"..{time.monotonic_ns()}"
-        data.mkdir(parents=True)
+        directory = self.secrets / spec["secretName"]
+        directory.mkdir(parents=True, exist_ok=True)
         for name, content in files.items():
-            (data / name).write_bytes(content)
-            os.chown(data / name, 0, 65532)
-            (data / name).chmod(0o440)
-            if not (directory / name).is_symlink():
-                (directory / name).symlink_to(f"..data/{name}")
-        new = directory / "..new"
-        new.symlink_to(data.name)
-        new.rename(directory / "..data")
+            (directory / name).write_bytes(content)
+        create_secret(release.NAMESPACE, directory.name, {name: content.decode() for name, content in files.items()})
+        self.issued.append(spec)
+
+    def deploy(self, verb: str, *values: str, wait: bool = True) -> None:
+        """Issues the new and changed certificates of these values, and deploys the release."""
+        values = (*values, "tls.source=certManager")
+        text = helm("template", str(CHART), "--namespace", release.NAMESPACE, values=[*release.VALUES, *values])
+        for spec in [each["spec"] for each in yaml.safe_load_all(text) if each and each["kind"] == "Certificate"]:
+            if not spec.get("isCA") and spec not in self.issued:
+                self.issue(spec)
+        release.deploy(verb, *values, wait=wait)

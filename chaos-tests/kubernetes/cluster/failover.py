@@ -4,15 +4,16 @@ No service may be interrupted for more than 20 seconds. Afterwards, every acknow
 exist, every `verify` command must pass, and every email must have arrived.
 """
 
-import copy
 import json
 import time
 
 import outside
+import release
 from canaries import Canary, Tasks
-from chart import Manifest, render
-from pods import Pod
-from workloads import Cluster, until
+from certificates import Issuer
+from control import Plane
+from launcher import until
+from pod import Pod, ready, running
 
 INTERRUPTION_SECONDS_MAX = 20
 # Batching delays count towards an interruption, so they are shorter than the defaults. So is the
@@ -28,7 +29,7 @@ REPLICATED = ("routers", "ingesters", "search", "comps", "alerts", "console", "w
 VALUES = [
     *[f"{service}.replicas=2" for service in REPLICATED],
     "settings=" + SETTINGS.replace(",", "\\,"),
-    "comps.enabled=true", "comps.group=comps", "console.exposed=true",
+    "comps.enabled=true", "comps.group=comps", "console.exposed=true", "admin.enabled=true",
     f"ingesters.queueUrl={outside.QUEUE_URL}", "ingesters.envFrom[0].secretRef.name=sqs",
     "alerts.enabled=true", "alerts.database.secret=database", "alerts.envFrom[0].secretRef.name=smtp",
     "warehouse.to=s3://platbook/warehouse", "warehouse.envFrom[0].secretRef.name=s3",
@@ -37,24 +38,6 @@ VALUES = [
 ]
 # The consumer groups that have a canary, by the start of their names.
 GROUPS = ("warehouse", "backup", "kafka")
-
-
-def start_outside(cluster: Cluster) -> outside.Relay:
-    """Starts the external systems and creates the Secrets that refer to them."""
-    host = cluster.host
-    outside.start_s3(host)
-    outside.start_sqs(host, str(host.image / "usr/bin/platbook"))
-    outside.start_kafka()
-    secrets = {
-        "database": {"url": outside.start_postgresql(host)},
-        "smtp": {"PLATBOOK_SMTP": f"smtp://{outside.ADDRESS}:{outside.SMTP_PORT}"},
-        "s3": outside.AWS | {"AWS_ENDPOINT_URL": f"http://{outside.ADDRESS}:{outside.S3_PORT}"},
-        "sqs": outside.AWS | {"PLATBOOK_ENDPOINT_URL": f"http://{outside.ADDRESS}:{outside.SQS_PORT}"},
-        "kafka": {"kafka.properties": "client.id=rehearsal\n"},
-    }
-    for name, keys in secrets.items():
-        cluster.authority.mount(host.work / "secrets" / name, {key: text.encode() for key, text in keys.items()})
-    return outside.Relay()
 
 
 def start_canaries(tasks: Tasks) -> list[Canary]:
@@ -79,13 +62,12 @@ def await_recovery(canaries: list[Canary], tasks: Tasks) -> None:
 
 def kill(pod: Pod, canaries: list[Canary], tasks: Tasks) -> dict[str, float]:
     """Kills a pod's process, and returns the longest task of each canary until it has recovered."""
-    starts = pod.starts
     for canary in canaries:
         canary.longest = 0
     pod.kill()
-    until(f"{pod.name} restarts", lambda: pod.starts > starts, 60)
+    until(f"{pod.name} restarts", lambda: running()[pod.name].restarts > pod.restarts, 120)
     await_recovery(canaries, tasks)
-    until(f"{pod.name} is ready", lambda: pod.is_ready, 120)
+    until(f"{pod.name} is ready", lambda: running()[pod.name].is_ready, 120)
     # The pod's return may move work again.
     await_recovery(canaries, tasks)
     longest = {canary.name: canary.longest for canary in canaries}
@@ -94,32 +76,26 @@ def kill(pod: Pod, canaries: list[Canary], tasks: Tasks) -> dict[str, float]:
     return longest
 
 
-def verify_copies(cluster: Cluster, documents: list[Manifest]) -> None:
+def verify_copies() -> None:
     """Runs every `verify` command."""
-    host = cluster.host
-    test = next(each for each in documents if each["kind"] == "Pod")
-    cluster.run("verify", test)
+    release.verify()
     print("cluster verify passed", flush=True)
-    for pod in host.ready("comps"):
-        # Every certificate has the name `platbook`, which addresses one replica here.
-        host.aliases["platbook"] = pod.address
-        command = copy.deepcopy(test)
-        command["spec"]["containers"][0]["args"] = ["comps", "verify", "--comps", "https://platbook:8088"]
-        cluster.run(f"verify-{pod.name}", command)
-        print(f"comps verify passed for {pod.name}", flush=True)
+    [admin] = ready("admin")
     commands = [
-        *[(pod, ["search", "verify", "--data", "/data/search"]) for pod in host.ready("search")],
-        (host.ready("warehouse")[0], ["warehouse", "verify", "--at", "s3://platbook/warehouse"]),
-        (host.ready("backup")[0], ["backup", "verify", "--from", "s3://platbook/backup"]),
-        (host.ready("kafka")[0], ["kafka", "verify", "--brokers", f"{outside.ADDRESS}:{outside.KAFKA_PORT}"]),
+        *[(admin, ["comps", "verify", "--comps", f"https://{pod.name}.{release.NAMESPACE}.svc:8088"])
+          for pod in ready("comps")],
+        *[(pod, ["search", "verify", "--data", "/data/search"]) for pod in ready("search")],
+        (ready("warehouse")[0], ["warehouse", "verify", "--warehouse", "s3://platbook/warehouse"]),
+        (ready("backup")[0], ["backup", "verify", "--from", "s3://platbook/backup"]),
+        (ready("kafka")[0], ["kafka", "verify", "--brokers", f"{outside.ADDRESS}:{outside.KAFKA_PORT}"]),
     ]
     for pod, words in commands:
         report = pod.execute(*words).splitlines()[-1]
         print(f"{words[0]} verify passed in {pod.name}: {report}", flush=True)
 
 
-def verify_results(cluster: Cluster, tasks: Tasks) -> None:
-    exported = cluster.host.ready("search")[0].execute("export").splitlines()
+def verify_results(tasks: Tasks) -> None:
+    exported = ready("search")[0].execute("export").splitlines()
     stored = {json.loads(line)["ListingKey"] for line in exported}
     if missing := tasks.written - stored:
         raise SystemExit(f"{len(missing)} acknowledged listings are missing, such as {min(missing)}")
@@ -131,25 +107,23 @@ def verify_results(cluster: Cluster, tasks: Tasks) -> None:
           f"with {repeated} duplicates", flush=True)
 
 
-def rehearse(cluster: Cluster) -> None:
-    relay = start_outside(cluster)
-    documents = render(*VALUES)
-    cluster.apply(documents)
-    pods = sorted(cluster.host.pods.values(), key=lambda pod: pod.name)
-    print(f"installed: {len(pods)} pods are ready", flush=True)
-    tasks = Tasks(cluster.host, relay)
+def check(plane: Plane) -> None:
+    relay, issuer = outside.start(plane), Issuer(plane.work)
+    issuer.deploy("install", *VALUES)
+    tasks = Tasks(issuer, relay)
     canaries = start_canaries(tasks)
     await_recovery(canaries, tasks)
-    starts = {pod.name: pod.starts for pod in pods}
+    pods = [pod for pod in running().values() if pod.component != "admin"]
+    print(f"installed: {len(pods)} pods are ready", flush=True)
     rounds = [kill(pod, canaries, tasks) for pod in pods]
     for canary in canaries:
         canary.ends = True
     until("the load ends", lambda: not any(canary.thread.is_alive() for canary in canaries), 120)
     longest = {canary.name: max(canary.longest, *(each[canary.name] for each in rounds)) for canary in canaries}
     print("longest tasks:", ", ".join(f"{name} {seconds:.1f} s" for name, seconds in longest.items()), flush=True)
-    verify_results(cluster, tasks)
-    verify_copies(cluster, documents)
-    if crashed := [pod.name for pod in pods if pod.starts != starts[pod.name] + 1]:
+    verify_results(tasks)
+    verify_copies()
+    if crashed := [pod.name for pod in pods if running()[pod.name].restarts != pod.restarts + 1]:
         raise SystemExit(f"these pods also exited without being killed: {crashed}")
     if slow := [name for name, seconds in longest.items() if seconds > INTERRUPTION_SECONDS_MAX]:
         raise SystemExit(f"interrupted for more than {INTERRUPTION_SECONDS_MAX} s: {slow}")

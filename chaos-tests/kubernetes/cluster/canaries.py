@@ -5,10 +5,10 @@ email, and retries failed requests as a client would. The longest task is an upp
 service's longest interruption.
 """
 
+import functools
 import http.client
 import itertools
 import json
-import random
 import ssl
 import threading
 import time
@@ -16,9 +16,9 @@ from collections.abc import Callable
 from typing import Any
 
 import outside
-from pods import Host
+import release
+from certificates import Issuer
 
-PORTS = {"router": 8443, "search": 8081, "alerts": 8082, "console": 8083, "comps": 8088}
 # Enough ZIP codes to reach every shard with each batch.
 ZIPS = [f"981{number:02}" for number in range(40)]
 POLL_SECONDS = 0.4
@@ -59,24 +59,25 @@ def now_ms() -> int:
 class Tasks:
     """The canaries' tasks. Each returns only when it has succeeded."""
 
-    def __init__(self, host: Host, relay: outside.Relay, identity: str = "operator") -> None:
-        self.host, self.relay, self.queue = host, relay, outside.aws("sqs", outside.SQS_PORT)
-        secret = host.work / "secrets" / f"platbook-{identity}"
+    def __init__(self, issuer: Issuer, relay: outside.Relay, identity: str = "operator") -> None:
+        self.issuer, self.relay, self.queue = issuer, relay, outside.aws("sqs", outside.SQS_PORT)
+        secret = issuer.secrets / f"platbook-{identity}"
         self.context = ssl.create_default_context(cafile=secret / "ca.crt")
         self.context.load_cert_chain(secret / "tls.crt", secret / "tls.key")
         self.context.check_hostname = False  # Connections are made by IP address.
         self.connections: dict[tuple[int, str], http.client.HTTPSConnection] = {}
+        self.address = functools.cache(release.address)
         self.written: set[str] = set()
         # The listing that each recipient must be told about.
         self.expected: dict[str, str] = {}
         self.last_error: dict[str, str] = {}
 
     def exchange(self, service: str, method: str, path: str, body: str | None) -> tuple[int, bytes]:
-        """Sends one request to a ready pod. Each thread keeps its connections until they fail."""
-        address = random.choice(self.host.ready(service)).address
+        """Sends one request to a Service. Each thread keeps its connections until they fail."""
+        address, port = self.address(service)
         key = (threading.get_ident(), address)
         connection = self.connections.pop(key, None) or http.client.HTTPSConnection(
-            address, PORTS[service], timeout=REQUEST_SECONDS, context=self.context)
+            address, port, timeout=REQUEST_SECONDS, context=self.context)
         connection.request(method, path, body)
         response = connection.getresponse()
         data = response.read()
@@ -85,7 +86,7 @@ class Tasks:
 
     def call(self, service: str, method: str, path: str, body: object = None,
              accept: Callable[[Any], bool] = lambda _: True) -> Any:
-        """Sends a request to any ready pod until it succeeds and `accept` approves the response."""
+        """Sends a request until it succeeds and `accept` approves the response."""
         text = body if body is None or isinstance(body, str) else json.dumps(body)
         while True:
             try:
@@ -93,7 +94,7 @@ class Tasks:
                 if status in (200, 201) and accept(found := json.loads(data)):
                     return found
                 self.last_error[service] = f"{method} {path}: {status} {data[:400]!r}"
-            except (IndexError, OSError, http.client.HTTPException) as error:
+            except (OSError, http.client.HTTPException) as error:
                 self.last_error[service] = f"{method} {path}: {error!r}"
             time.sleep(POLL_SECONDS)
 
