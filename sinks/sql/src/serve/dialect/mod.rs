@@ -18,6 +18,7 @@ pub(crate) mod names;
 pub(crate) mod nodes;
 mod operands;
 mod queries;
+mod subqueries;
 
 use std::collections::{BTreeSet, HashMap};
 use std::ops::ControlFlow;
@@ -46,6 +47,7 @@ pub(super) async fn plan(mut state: SessionState, query: Statement) -> Result<Pl
         state.register_udf(Arc::new(function))?;
     }
     state.register_expr_planner(Arc::new(arithmetic::Operators))?;
+    state.config_mut().options_mut().sql_parser.enable_subquery_sort_elimination = false;
     if !mixes_wildcards(&query) {
         return translate(state, query, Suffixed::Computed).await;
     }
@@ -78,6 +80,7 @@ async fn translate(
     suffixed: Suffixed,
 ) -> Result<Planned, Failure> {
     let mut translator = Translator::new(suffixed);
+    subqueries::check(&query).for_each(|warning| translator.warn(warning));
     if let ControlFlow::Break(failure) = query.visit(&mut translator) {
         return Err(failure);
     }

@@ -170,6 +170,17 @@ impl VisitorMut for Translator {
     }
 
     fn pre_visit_table_factor(&mut self, table: &mut TableFactor) -> ControlFlow<Failure> {
+        // DataFusion ignores these clauses.
+        match table {
+            TableFactor::Table { sample: Some(_), .. }
+            | TableFactor::Derived { sample: Some(_), .. } => {
+                return unsupported("TABLESAMPLE is not supported; write WHERE random() < 0.1");
+            }
+            TableFactor::Table { with_ordinality: true, .. } => {
+                return unsupported("WITH ORDINALITY is not supported");
+            }
+            _ => {}
+        }
         // While a statement is described, `listings_at` accepts only a bare parameter.
         if let TableFactor::Table { name, args: Some(arguments), .. } = table
             && names::last(name) == listings_at::NAME
