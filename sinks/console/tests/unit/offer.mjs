@@ -131,6 +131,13 @@ describe("a home with a catch", () => {
     const warnings = offerWarnings({ ...sound, card, caveats: ["land_lease"] });
     assert.match(warnings.join(" "), /status is Pending.*land is leased/);
   });
+
+  it("warns of needed work in every plan", () => {
+    const damaged = { ...sound, after_repair: { estimate: 700_000, p10: 600_000 } };
+    assert.match(offerWarnings(damaged, "resale")[0], /cover all of it/);
+    assert.match(offerWarnings(damaged, "rental")[0], /may not be lettable/);
+    assert.match(offerWarnings(damaged, "home")[0], /excludes repairs/);
+  });
 });
 
 describe("the net yield", () => {

@@ -233,12 +233,20 @@ const WARNINGS = {
   teardown: "It is offered for its land, but the estimate is that of a house.",
 };
 
+/** @type {Record<string, string>} What each plan assumes of a home that needs work. */
+const REPAIR_WARNINGS = {
+  resale: "It needs work. The value after repair assumes that your repair costs cover all of it.",
+  rental: "It needs work, and may not be lettable at any rent until it is repaired.",
+  home: "It needs work. The payment excludes repairs, and a lender may require them first.",
+};
+
 /**
  * Returns the reasons why the figures of an offer may not apply to the home.
- * @type {(subject: Subject) => string[]}
+ * @type {(subject: Subject, plan?: string) => string[]}
  */
-export const offerWarnings = (subject) => {
+export const offerWarnings = (subject, plan = "resale") => {
   const status = unavailableStatus(subject.card);
   const caveats = (subject.caveats ?? []).flatMap((name) => WARNINGS[name] ?? []);
+  if (subject.after_repair) caveats.push(REPAIR_WARNINGS[plan]);
   return status ? [`This home is not on offer: its status is ${status}.`, ...caveats] : caveats;
 };

@@ -61,7 +61,7 @@ const figures = ({ market, stages: { active }, recent_sales: sales }) => {
     ["Median days listed", number(active?.median_days)],
     // Many feeds have no original price, so a count of zero means nothing.
     [
-      "Below original price",
+      "Listings with a price cut",
       active?.price_cuts ? percent(active.price_cuts / active.count) : MISSING,
     ],
     [

@@ -66,6 +66,10 @@ const description = (text) => {
 /** @type {(label: string, value: Row["value"], format?: Row["format"]) => Row} */
 const appended = (label, value, format) => ({ label, value, format, isAppended: true });
 
+/** @type {(format: (value: number) => string) => Row["format"]} */
+const ifLettable = (format) => (value, home) =>
+  `${format(value)}${home.valuation?.after_repair ? " if lettable as it is" : ""}`;
+
 /** @type {Row[]} */
 const ROWS = [
   {
@@ -117,9 +121,9 @@ const ROWS = [
   },
   appended("Value after repair", (home) => home.valuation?.after_repair?.estimate, money),
   appended("Likely closing price", (home) => home.valuation?.likely_close?.price, money),
-  appended("Estimated rent per month", (home) => home.evidence?.rent?.estimate, money),
+  appended("Estimated rent per month", (home) => home.evidence?.rent?.estimate, ifLettable(money)),
   {
-    ...appended("Gross yield", (home) => home.evidence?.rent?.gross_yield, share),
+    ...appended("Gross yield", (home) => home.evidence?.rent?.gross_yield, ifLettable(share)),
     best: max,
     figure: "yield",
   },

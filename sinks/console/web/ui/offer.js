@@ -154,7 +154,7 @@ export class OfferForm {
       ${this.#fields(own, valuation, invalid)}
       <fieldset class="stack"><legend>Your assumptions</legend>
         ${this.#fields(assumed, valuation, invalid)}${this.#defaultButtons(assumed)}</fieldset></form>`;
-    const warnings = offerWarnings(valuation).map(
+    const warnings = offerWarnings(valuation, plan).map(
       (text) => html`<p class="notice warn">${icon("alert")}<span>${text}</span></p>`,
     );
     const body = html`<div class="halves offer">${form}

@@ -75,6 +75,13 @@ const news = ({ isNew, home }) => html`${isNew ? badge("New", "new") : nothing}
 const removeButton = (id) => html`<div class="row triage"><button aria-keyshortcuts="s"
   aria-label="Remove listing ${id}" @click=${() => toggleFavourite(id).catch(toast)}>Remove</button></div>`;
 
+/** @param {Item} item */
+const repairNote = ({ row, isAfterRepair }) =>
+  row && isAfterRepair
+    ? html`<p class="note">The discount and the flag exclude the cost of repairs. As it is, the home is
+      estimated at ${money(row.estimate)}, and its comparables are adjusted to that condition.</p>`
+    : nothing;
+
 /** @type {(item: Item, home: Card) => unknown} */
 const figures = (item, home) => {
   const row = listed(item);
@@ -83,7 +90,7 @@ const figures = (item, home) => {
     ${isFlagged ? html`<div><dt>Discount</dt><dd class="discount">${percent(row.discount)}</dd></div>` : nothing}
     <div><dt>${home.listing.Price?.label === "Asking price" ? "Asking" : "Price"}</dt><dd>${price(home)}</dd></div>
     ${row && html`<div><dt>${item.isAfterRepair ? "After repair" : "Estimate"}</dt><dd>${money(row.estimate)}</dd></div>`}
-    </dl>${row && rangeBar(row)}</div>${row && html`<div class="evidence">${reasons(row)}</div>`}`;
+    </dl>${row && rangeBar(row)}</div>${repairNote(item)}${row && html`<div class="evidence">${reasons(row)}</div>`}`;
 };
 
 /** @type {(item: Item, at: number) => unknown} */

@@ -53,9 +53,10 @@ export const confidence = ({ confidence }) =>
   );
 
 /** @param {Estimate} valuation */
-export const kind = ({ kind, level }) => {
+export const kind = ({ kind, level, caveats }) => {
   if (kind === "renovation") return badge("Renovation", "warn");
-  return kind && level !== "suspect" ? badge("Bargain", "good") : nothing;
+  if (!kind || level === "suspect") return nothing;
+  return caveats?.length ? badge("Bargain, but see caveats", "warn") : badge("Bargain", "good");
 };
 
 /** @param {Estimate} valuation */
