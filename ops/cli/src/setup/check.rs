@@ -19,10 +19,13 @@ pub(super) fn files(site: &Site) -> Result<()> {
     let mut processes = site.processes();
     processes.dedup_by_key(|(service, _)| *service);
     for (service, host) in processes {
-        keys(service.name(), &config::process(site, service, host, ""))?;
+        keys(service.name(), &config::process(site, service, host, ""), &[])?;
     }
     if let Some(host) = site.restoring_host() {
-        keys(RESTORE, &config::restore(site, host))?;
+        // A mistyped time would otherwise be found only after every service has been stopped.
+        let at = site.restore.as_ref().and_then(|table| table.get("at")?.as_str());
+        let flag = at.map(|at| format!("--at={at}"));
+        keys(RESTORE, &config::restore(site, host), flag.as_slice())?;
     }
     Ok(())
 }
@@ -42,10 +45,10 @@ fn access(table: &Table) -> Result<()> {
 }
 
 /// Only a service's own program knows its keys, and it checks them before it prints its help.
-fn keys(service: &str, table: &Table) -> Result<()> {
+fn keys(service: &str, table: &Table, flags: &[String]) -> Result<()> {
     let file = temporary(table)?;
     let mut command = Command::new(std::env::current_exe()?);
-    command.args([service, "--help"]).env("PLATBOOK_CONFIG", file.path());
+    command.arg(service).args(flags).arg("--help").env("PLATBOOK_CONFIG", file.path());
     let output = command.output().with_context(|| format!("checking [{service}]"))?;
     if output.status.code() == Some(EXIT_NOT_FOUND.into()) {
         tracing::warn!(%service, "the service is not installed here; its keys are unchecked");

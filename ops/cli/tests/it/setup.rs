@@ -168,6 +168,7 @@ fn an_invalid_description_is_explained_and_nothing_is_written() {
         ("b = { run = ['sql'] }", "needs the warehouse"),
         ("b = { run = ['sql'] }\n[sql]\nat = '/a%h'", "invalid directory"),
         ("[restore]\nfrom = '/b'", "add backup"),
+        ("b = { run = ['backup'] }\n[backup]\nto = '/a'\n[restore]\nfrom = '/b'\nat = 'x'", "--at"),
         ("b = { run = ['backup'] }\n[backup]\nto = '/b/'\n[restore]\nfrom = '/b'", "change `to`"),
     ] {
         let error = setup(dir.path(), more).expect_err(more);

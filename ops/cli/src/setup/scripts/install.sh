@@ -126,7 +126,7 @@ for file in "$etc"/*/platbook.toml; do
     service=$(basename "$(dirname "$file")")
     case " $services restore " in
     *" $service "*) ;;
-    *) echo "  $service was removed; stop it with: systemctl disable --now platbook-$service" ;;
+    *) echo "  $service was removed; retire.sh moves its data and stops it" ;;
     esac
 done
 echo "  installed $services"

@@ -83,7 +83,10 @@ remove_node() {
     esac
 }
 
-./deploy.sh >/dev/null
+deployed=$(./deploy.sh)
+case $deployed in
+*"  node changed;"*) echo "The nodes' settings have changed; afterwards, run restart.sh --changed." >&2 ;;
+esac
 for name in $(retiring); do
     choose "$name"
     if is_exclusive "$service" && ! is_lost "$host"; then
