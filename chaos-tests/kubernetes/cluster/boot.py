@@ -5,8 +5,10 @@
 SETTINGS is a file that `machines.py` writes.
 """
 
+import fcntl
 import json
 import pathlib
+import shutil
 import sys
 
 from launcher import Process, run, until
@@ -55,6 +57,31 @@ def spawn(logs, *words):
     return Process(name, words, logs / f"{name}.log")
 
 
+def start_containerd(home: pathlib.Path, logs: pathlib.Path) -> Process:
+    pathlib.Path(SOCKET).unlink(missing_ok=True)
+    server = spawn(logs, "containerd", "--config", home / "containerd.toml")
+    server.await_ready(pathlib.Path(SOCKET).exists, 30)
+    return server
+
+
+def install_images(home: pathlib.Path, logs: pathlib.Path, images: list[str]) -> None:
+    """An import is slow, so the first machine does it for all."""
+    own, shared = home / "containerd", home.parent / "images"
+    with open(home.parent / "images.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not shared.exists():
+            server = start_containerd(home, logs)
+            for image in images:
+                run("ctr", "--address", SOCKET, "--namespace", "k8s.io", "images", "import", image)
+            server.stop(60)
+            own.rename(shared)
+    run("cp", "--archive", "--link", str(shared), str(own))
+    # Unlike the layers, the databases change.
+    for database in list(own.glob("*/*.db")):
+        database.unlink()
+        shutil.copy(shared / database.relative_to(own), database)
+
+
 def main():
     settings = json.loads(pathlib.Path(sys.argv[1]).read_text())
     name = settings["name"]
@@ -62,10 +89,9 @@ def main():
     run("hostname", name)
     mount_files(home, logs)
     mount_groups(settings["group"])
-    spawn(logs, "containerd", "--config", home / "containerd.toml")
-    until("containerd is listening", pathlib.Path(SOCKET).exists, 30)
-    for image in settings["images"]:
-        run("ctr", "--address", SOCKET, "--namespace", "k8s.io", "images", "import", image)
+    if not (home / "containerd").exists():
+        install_images(home, logs, settings["images"])
+    start_containerd(home, logs)
     spawn(logs, place / "bin" / "kube-proxy", f"--config={home / 'proxy.json'}")
     kubelet = spawn(
         logs, place / "bin" / "kubelet", f"--root-dir={home / 'kubelet'}", f"--config={home / 'kubelet.json'}",
