@@ -85,7 +85,7 @@ class Installation(Site):
         self.stopped = threading.Event()
         self.index = ["--data", "NAME"]
         self.topic: list[str] = []
-        self.commands: list[Process] = []
+        self.commands: list[subprocess.Popen[bytes]] = []
         self.background(self.watch)
 
     def now(self) -> float:
@@ -201,14 +201,14 @@ class Installation(Site):
             if self.topic:
                 self.serve("kafka", "kafka", *self.topic, "--part", f"{member}/2")
 
-    def launch(self, name: str, *arguments: str) -> Process:
+    def launch(self, name: str, *arguments: str) -> subprocess.Popen[bytes]:
         """Starts a command with its output in a log."""
         log = self.directory / f"{name}.log"
         log.unlink(missing_ok=True)
         self.commands.append(Process(name, [*self.program("command"), *arguments], log, cwd=self.directory))
         return self.commands[-1]
 
-    def finish(self, name: str, process: Process) -> str | None:
+    def finish(self, name: str, process: subprocess.Popen[bytes]) -> str | None:
         """Waits for a command, and describes its failure."""
         if self.wait(lambda: [name] if process.poll() is None else [], self.settings.load_seconds_max):
             process.kill()
@@ -221,7 +221,8 @@ class Installation(Site):
         self.stopped.set()
         self.failure = self.failure or "the run has ended"
         for process in self.commands:
-            process.crash()
+            process.kill()
+            process.wait()
         self.stop()
 
     def is_ready(self, server: Server) -> bool:
