@@ -11,7 +11,7 @@ import pathlib
 import shutil
 import sys
 
-from launcher import Process, run, until
+from launcher import Process, run
 
 # Kernel settings that the kubelet requires. Bind mounts fake them so it leaves the host unchanged.
 SYSCTLS = {"vm/overcommit_memory": 1, "vm/panic_on_oom": 0, "kernel/panic": 10, "kernel/panic_on_oops": 1}
