@@ -1,6 +1,7 @@
 """Child processes, a TCP load balancer, PostgreSQL and a Kafka broker, all on loopback."""
 
 import asyncio
+import contextlib
 import os
 import shutil
 import socket
@@ -8,6 +9,7 @@ import subprocess
 import sys
 import threading
 import time
+from collections.abc import Iterator
 from pathlib import Path
 
 import confluent_kafka
@@ -20,16 +22,30 @@ START_TIMEOUT_S = 180
 session = requests.Session()
 session.trust_env = False
 session.headers["connection"] = "close"
-taken_ports: set[int] = set()
+
+
+def claimed_ports() -> Iterator[int]:
+    """Yields ports from ranges of a hundred, claimed as by `free_addresses` in chaos-tests/src/cluster.rs."""
+    with contextlib.ExitStack() as claims:
+        for first in range(18_000 + os.getpid() % 100 * 100, 32_000, 100):
+            try:
+                claims.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind(("127.0.0.1", first))
+            except OSError:
+                continue
+            yield from range(first, first + 100)
+
+
+unused_ports = claimed_ports()
+ports_lock = threading.Lock()
 
 
 def free_port() -> int:
-    """Returns a port below the ephemeral range, which stays free while its process is down."""
-    for port in range(18_000 + os.getpid() % 100 * 100, 32_000):
-        with socket.socket() as probe:
-            if port not in taken_ports and probe.connect_ex(("127.0.0.1", port)) != 0:
-                taken_ports.add(port)
-                return port
+    """Returns a port that neither another test nor an outgoing connection takes while its process is down."""
+    with ports_lock:
+        for port in unused_ports:
+            with socket.socket() as probe:
+                if probe.connect_ex(("127.0.0.1", port)) != 0:
+                    return port
     raise OSError("no free port")
 
 

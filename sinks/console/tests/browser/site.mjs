@@ -1,6 +1,7 @@
 // A Platbook installation on loopback, in a temporary directory.
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
+import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { mkdtempSync, openSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { createServer } from "node:net";
@@ -32,25 +33,39 @@ export const until = async (check, patienceMs = PATIENCE_MS) => {
   for (const deadline = Date.now() + patienceMs; ; await pause(150)) {
     const [result] = await Promise.allSettled([Promise.resolve().then(check)]);
     if (result.value) return result.value;
-    assert(
-      Date.now() < deadline,
-      `timed out waiting for ${check}: ${result.reason ?? result.value}`,
-    );
+    const outcome = result.reason?.cause ?? result.reason ?? result.value;
+    assert(Date.now() < deadline, `timed out waiting for ${check}: ${outcome}`);
   }
 };
 
 /**
- * Assigns a port below the ephemeral range, where no outgoing connection can take it.
+ * Claims a hundred ports as `free_addresses` in chaos-tests/src/cluster.rs does, and returns the
+ * first. The search starts above 10080, to which `fetch` and browsers refuse to connect.
+ */
+async function claimPorts() {
+  for (let first = 10_100; first < 20_000; first += 100) {
+    const claim = createSocket("udp4").bind(first, "127.0.0.1").unref();
+    if (await once(claim, "listening").catch(() => false)) return first;
+    claim.close();
+  }
+  assert.fail("no range of ports is free");
+}
+
+const firstPort = await claimPorts();
+let nextPort = firstPort;
+
+/**
+ * Assigns a port that neither another test nor an outgoing connection can take.
  * @param {string} name
  */
 export async function address(name) {
   while (!urls[name]) {
-    const port = 10_000 + Math.floor(Math.random() * 10_000);
-    const url = `http://127.0.0.1:${port}`;
+    const port = nextPort++;
+    assert(port < firstPort + 100, "the claimed ports are used up");
     const server = createServer().listen(port, "127.0.0.1");
     const isFree = await once(server, "listening").catch(() => false);
     await new Promise((closed) => server.close(closed));
-    if (isFree && !Object.values(urls).includes(url)) urls[name] = url;
+    if (isFree) urls[name] ??= `http://127.0.0.1:${port}`;
   }
   return new URL(urls[name]).host;
 }
@@ -84,14 +99,22 @@ export async function run(command) {
   assert.equal(status, 0, log("command"));
 }
 
+/**
+ * Waits until a process is ready. Fails with its log if it ends first or takes too long.
+ * @type {(name: string, isReady: () => unknown, patienceMs: number) => Promise<void>}
+ */
+const awaitReady = async (name, isReady, patienceMs) => {
+  const ending = () => processes[name].exitCode ?? processes[name].signalCode;
+  await until(() => ending() !== null || isReady(), patienceMs).catch((error) =>
+    assert.fail(`${name} is not ready: ${error.message}\n${log(name)}`),
+  );
+  assert.equal(ending(), null, `${name} ended with ${ending()}\n${log(name)}`);
+};
+
 /** @type {(name: string, command: string) => Promise<void>} */
 export const start = async (name, command) => {
-  const child = launch(name, `${command} --listen ${await address(name)}`);
-  await until(
-    async () => child.exitCode !== null || (await fetch(`${urls[name]}/readyz`)).ok,
-    3 * PATIENCE_MS,
-  );
-  assert.equal(child.exitCode, null, log(name));
+  launch(name, `${command} --listen ${await address(name)}`);
+  await awaitReady(name, async () => (await fetch(`${urls[name]}/readyz`)).ok, 3 * PATIENCE_MS);
 };
 
 /** @param {string} name */
@@ -114,10 +137,9 @@ export async function startStore(ids) {
 
 /** Runs `platbook demo` until it serves, and returns the address of its web application. */
 export async function startDemo() {
-  const demo = launch("demo", `demo --data demo --listen ${await address("router")}`);
+  launch("demo", `demo --data demo --listen ${await address("router")}`);
   const printed = () => log("demo").match(/web application at (http:\/\/[^/]+)/)?.[1];
-  await until(() => demo.exitCode !== null || printed(), 15 * PATIENCE_MS);
-  assert.equal(demo.exitCode, null, log("demo"));
+  await awaitReady("demo", printed, 15 * PATIENCE_MS);
   return printed();
 }
 
