@@ -176,7 +176,8 @@ export function analystTests() {
     const link = await page.getByLabel("Link").inputValue();
 
     const colleague = await signedIn("colleague@example.com", link.replace(urls.web, ""));
-    for (const text of [estimate, offer, "Edited estimate"]) await see(colleague, text);
+    for (const text of [estimate, offer, "Edited estimate", "This shared valuation"])
+      await see(colleague, text);
     await colleague.goto(`${urls.web}/listing/keeper`);
     assert.notEqual(await colleague.locator(".figure").innerText(), estimate);
     assert.equal(await colleague.getByText("Call first").count(), 0);

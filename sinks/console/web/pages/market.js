@@ -98,7 +98,7 @@ function priceCuts(all) {
   const rows = cuts.map((home) => [
     html`<a href=${listingPath(home.id)}>${title(home)}</a><p class="note">${facts(home)}</p>`,
     price(home),
-    badge(`−${shortMoney(home.price_cut)}`, "warn"),
+    html`<span class="nowrap">${badge(`−${shortMoney(home.price_cut)}`, "warn")}</span>`,
   ]);
   return rows.length
     ? table(["Home", "Price", "Cut"], rows)

@@ -11,6 +11,8 @@ import { sorted, sorting } from "../ui/sorting.js";
 import { empty, loaded, toast } from "../ui/states.js";
 
 const POLL_MS = 60_000;
+const ANNUAL_CHANGE = `The annual change compares the price per square foot in the last three months
+  with a year earlier, and needs ten sales in each.`;
 const SORTS = {
   "Median price": "price",
   "Annual change": "-annual_change",
@@ -72,8 +74,8 @@ const rankingView = ({ cities, zips, until, pending, partial }, choose) => {
     ${partial ? html`<p class="notice">Only the largest ${number(zips.length)} ZIPs count, so a city may be incomplete. Enter a city for its own ZIPs.</p>` : nothing}
     ${table(columns, sorted(places, order).map(cells), [], heading)}
     <p class="note">Prices and sale-to-list ratios are medians of the year to ${date(until)}, the latest sale in
-      any of these places; a ZIP's own page counts back from its own latest sale. The annual change compares
-      the price per square foot in the last three months with a year earlier, and needs ten sales in each.
+      any of these places; a ZIP's own page counts back from its own latest sale.
+      ${places.some((place) => place.annual_change != null) ? ANNUAL_CHANGE : nothing}
       Days on market describe the homes for sale. Figures can be five minutes old.</p></section>`;
 };
 

@@ -14,7 +14,7 @@ import {
 } from "../core/estimates.js";
 import { joined, time } from "../core/format.js";
 import { html, nothing } from "../core/html.js";
-import { listingPath } from "../core/navigation.js";
+import { listingPath, query } from "../core/navigation.js";
 import { TERMS, withDefaults } from "../core/offer.js";
 import { sharedLinks } from "../core/shares.js";
 import { facts, locality, price, status, title } from "../ui/card.js";
@@ -143,7 +143,10 @@ export function show(page, id) {
     const { PublicRemarks: remarks } = home.listing;
     // No list of phrases finds every problem that the agent has disclosed.
     const description = remarks ? html`<p class="remarks muted">${remarks}</p>` : nothing;
-    return html`${header(home)}${description}${ownDataNotice(own)}<div class="chips">${chips}</div>
+    const origin = query().has("share")
+      ? html`<p class="notice screen">This shared valuation uses its author's edits and assumptions. Your changes do not alter the link.</p>`
+      : nothing;
+    return html`${header(home)}${origin}${description}${ownDataNotice(own)}<div class="chips">${chips}</div>
       ${loaded(valuation, view)}${linksPanel(links, () => title(home))}`;
   }
 

@@ -64,6 +64,7 @@ const options = ({ series, unit, format, tick = format, fromZero }, width) => {
         values: (_, all) => all.map(tick),
       },
     ],
+    legend: { markers: { dash: (_, index) => (series[index - 1]?.isDashed ? "dotted" : "solid") } },
     series: [
       { label: unit === "second" ? "Time" : "Date", value: (_, seconds) => when(seconds) },
       ...series.map(

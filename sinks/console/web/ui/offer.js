@@ -152,7 +152,7 @@ export class OfferForm {
       : html`<p class="muted paper">No figures were entered.</p><p class="notice screen">To see ${goal}, enter the ${listed(missing)}. Enter 0 for a cost that you do not have.</p>`;
     const form = html`<form class="stack screen" @submit=${(/** @type {Event} */ event) => event.preventDefault()}>
       ${this.#fields(own, valuation, invalid)}
-      <fieldset class="stack"><legend>Your assumptions</legend>
+      <fieldset class="stack"><legend>Assumptions</legend>
         ${this.#fields(assumed, valuation, invalid)}${this.#defaultButtons(assumed)}</fieldset></form>`;
     const warnings = offerWarnings(valuation, plan).map(
       (text) => html`<p class="notice warn">${icon("alert")}<span>${text}</span></p>`,
