@@ -334,6 +334,9 @@ impl Import {
         }
         let Counts { listings, unchanged, gone, unreadable, raw_bytes, .. } = self.counts;
         log_warnings();
+        if listings == 0 {
+            tracing::warn!("the snapshot contains no listings that can be imported");
+        }
         if listings > unchanged && !self.has_price {
             tracing::warn!(
                 "no imported listing has a price; map its column under [fields] in the \

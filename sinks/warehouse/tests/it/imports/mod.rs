@@ -96,6 +96,12 @@ fn invalid_records_are_counted_and_logged_with_their_line() {
         log.lines().any(|entry| entry.contains(line) && entry.contains(reason))
     };
     assert!(names("line=2", "JSON") && names("line=3", "deletes a listing"), "{log}");
+    assert!(!log.contains("contains no listings"), "{log}");
+
+    std::fs::write(&file, "").expect("is written");
+    let output = import.output().expect("the program runs");
+    let log = String::from_utf8_lossy(&output.stderr);
+    assert!(log.contains("contains no listings"), "{log}");
 }
 
 #[test]
