@@ -208,6 +208,27 @@ impl<E: Into<anyhow::Error>> From<E> for Failure {
             DataFusionError::ArrowError(..) | DataFusionError::Execution(_) => code::DATA,
             _ => code::SYSTEM,
         };
-        Failure::new(code, cause.message())
+        let message = cause.message();
+        // For a subquery that it cannot turn into a join, DataFusion prints its own structures.
+        if message.starts_with("Physical plan does not support") && message.contains("ubquery") {
+            return Failure::new(code, "this subquery is not supported; rewrite it as a join");
+        }
+        Failure::new(code, message)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use datafusion::prelude::SessionContext;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_unsupported_subquery_is_reported_with_a_remedy() {
+        let query = "WITH t(n) AS (VALUES (1), (2)) \
+                     SELECT (SELECT max(b.n) FROM t b WHERE b.n < a.n) FROM t a";
+        let frame = SessionContext::new().sql(query).await.unwrap();
+        let Failure(_, message) = frame.collect().await.unwrap_err().into();
+        assert!(message.ends_with("rewrite it as a join"), "{message}");
     }
 }
