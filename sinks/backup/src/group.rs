@@ -17,7 +17,7 @@ use platbook_client::{ShardId, TimeMs, Token, WriteError};
 use platbook_runtime::internal::record_partitions;
 use platbook_runtime::{ClusterIdentity, Gap, SinkError, decode_token, retry};
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -31,6 +31,9 @@ const SESSION: Duration = Duration::from_secs(8);
 
 /// How often a member checks its assignment.
 const POLL: Duration = Duration::from_secs(1);
+
+/// The most batches that wait for their files. The router ends one about every second.
+const HELD_MAX: usize = 4_096;
 
 /// The durable position of each assigned shard.
 struct Coverage {
@@ -65,7 +68,8 @@ pub(crate) async fn run(
     let group = job.client.group(name).member(&id).session(SESSION).without_bodies().owned();
     retry(&job.monitor, &job.stop, || create(&group)).await?;
     let (coverage, covered) = watch::channel(Coverage { as_of: Instant::now(), shards: [].into() });
-    let handler = Acknowledger { covered, connected: None, stop: job.stop.clone() };
+    let handler =
+        Acknowledger { covered, connected: None, held: JoinSet::new(), stop: job.stop.clone() };
     let mut member = Member {
         job: job.clone(),
         cluster,
@@ -232,10 +236,13 @@ impl Member {
 }
 
 /// Holds each batch of the group until the files contain it, or its shard has been reassigned.
+/// It keeps reading meanwhile, because one request per batch could be slower than the stream.
 struct Acknowledger {
     covered: watch::Receiver<Coverage>,
     /// When the connection delivered its first batch. Earlier assignments may lack its shards.
     connected: Option<Instant>,
+    /// A task for each batch, which owns its guard.
+    held: JoinSet<()>,
     stop: CancellationToken,
 }
 
@@ -245,23 +252,38 @@ impl Handler for Acknowledger {
     async fn handle(&mut self, batch: Batch) -> anyhow::Result<()> {
         let connected = *self.connected.get_or_insert_with(Instant::now);
         let token = decode_token(batch.token()).context("the resume token is invalid")?;
-        let mut is_own = true;
-        let covered = self.covered.wait_for(|coverage| {
-            is_own = token.shards.keys().all(|shard| coverage.shards.contains_key(shard));
-            let mut positions = token.shards.iter();
-            coverage.as_of >= connected
-                && (!is_own || positions.all(|(id, at)| coverage.shards[id].covers(*id, at.seq())))
-        });
-        let is_running = self.stop.run_until_cancelled(covered).await.is_some_and(|at| at.is_ok());
-        if !is_running || !is_own {
-            // Dropping the guard ends the connection without acknowledging the batch.
-            drop(batch.hold());
+        while self.held.try_join_next().is_some() {}
+        if self.held.len() >= HELD_MAX {
+            self.held.join_next().await;
         }
+        let guard = batch.hold();
+        let mut coverage = self.covered.clone();
+        let stop = self.stop.clone();
+        self.held.spawn(async move {
+            let mut is_own = true;
+            let covered = coverage.wait_for(|Coverage { as_of, shards }| {
+                is_own = token.shards.keys().all(|shard| shards.contains_key(shard));
+                let mut positions = token.shards.iter();
+                *as_of >= connected
+                    && (!is_own || positions.all(|(id, at)| shards[id].covers(*id, at.seq())))
+            });
+            let is_running = stop.run_until_cancelled(covered).await.is_some_and(|at| at.is_ok());
+            // Otherwise the guard is dropped, which ends the connection without acknowledging.
+            if is_running && is_own {
+                guard.release();
+            }
+        });
         Ok(())
     }
 
     async fn positions(&mut self) -> anyhow::Result<Vec<Token>> {
         self.connected = None;
+        self.held.shutdown().await;
         Ok(Vec::new())
+    }
+
+    async fn finish(&mut self) -> anyhow::Result<()> {
+        while self.held.join_next().await.is_some() {}
+        Ok(())
     }
 }

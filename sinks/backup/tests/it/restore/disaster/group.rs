@@ -1,8 +1,14 @@
 //! A backup that is written by the members of a consumer group.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
 use anyhow::ensure;
 use platbook_chaos_tests::{Process, wait};
 use serde_json::Value;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
 
 use super::{Site, WITHIN};
 use crate::backup::{listings, report, time};
@@ -39,6 +45,55 @@ pub(super) async fn catch_up(site: &Site, members: usize, shards: usize) {
         Ok(())
     };
     wait::until("the group has caught up", WITHIN, check).await.expect("it does");
+}
+
+/// Forwards connections to the router, and counts the acknowledgements in them.
+async fn count_acknowledgements(proxy: TcpListener, router: String, count: Arc<AtomicUsize>) {
+    while let Ok((member, _)) = proxy.accept().await {
+        let (mut requests, mut to_member) = member.into_split();
+        let (mut responses, mut to_router) =
+            TcpStream::connect(&router).await.expect("the router listens").into_split();
+        tokio::spawn(async move { tokio::io::copy(&mut responses, &mut to_member).await });
+        let count = count.clone();
+        tokio::spawn(async move {
+            let mut buffer = vec![0; 64 << 10];
+            while let size @ 1.. = requests.read(&mut buffer).await? {
+                let text = String::from_utf8_lossy(&buffer[..size]);
+                count.fetch_add(text.matches(r#"{"token":"#).count(), Ordering::Relaxed);
+                to_router.write_all(&buffer[..size]).await?;
+            }
+            std::io::Result::Ok(())
+        });
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_batches_of_one_file_are_acknowledged_together() {
+    let mut site = Site::start("clocked").await;
+    site.replace("single", "--shards=1").await;
+    let proxy = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let address = proxy.local_addr().expect("it is bound");
+    let count = Arc::new(AtomicUsize::new(0));
+    tokio::spawn(count_acknowledgements(proxy, site.address.clone(), count.clone()));
+    let args = format!("--group=backup --every=10 --router=http://{address} --to");
+    let _member = site.spawn("member", "platbook-backup", &args, Some(site.backup.clone()));
+    let group = site.client.group("backup");
+    let has_no_lag = async || {
+        let shown = group.show().await?.unwrap_or_default();
+        ensure!(shown["lag"] == "0" && shown["members"][0].is_object(), "{shown}");
+        Ok(())
+    };
+    wait::until("the member has joined", WITHIN, has_no_lag).await.expect("it does");
+
+    // The router ends a batch every second.
+    let started = Instant::now();
+    for price in (1..).take_while(|_| started.elapsed() < Duration::from_secs(18)) {
+        put(&site.client, 0, price).await;
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+    wait::until("the group has caught up", WITHIN, has_no_lag).await.expect("it does");
+    let sent = count.load(Ordering::Relaxed);
+    assert!((1..=10).contains(&sent), "{sent} acknowledgements");
 }
 
 #[tokio::test(flavor = "multi_thread")]
