@@ -37,10 +37,10 @@ pub(crate) struct ZipArgs {
     /// Filter by property type
     #[arg(long = "type", value_name = "TYPE")]
     property_type: Option<String>,
-    /// Print only these fields of each listing
+    /// Print only these fields, named as in the stored listings (see `-o json --limit 1`)
     #[arg(long, value_delimiter = ',', value_name = "FIELD,...")]
     fields: Vec<String>,
-    /// What to print of each listing
+    /// What to read of each listing; a table or CSV shows its main fields, or those of --fields
     #[arg(long, value_enum, default_value_t = View::Full)]
     view: View,
     #[command(flatten)]
@@ -142,10 +142,16 @@ async fn print_fields(
     // A title must be static, and the command prints only this table.
     let column = |name: &&str| table::text(name.to_string().leak(), name.len().max(WIDTH_MIN));
     let mut sheet = Sheet::start(names.iter().map(column).collect(), format)?;
+    let mut absent = names.clone();
     while let Some(listing) = listings.try_next().await? {
         let listing: HashMap<String, &RawValue> = serde_json::from_slice(listing.body())?;
         let cell = |name: &&str| listing.get(*name).map(|value| shown(value)).unwrap_or_default();
         sheet.row(names.iter().map(cell))?;
+        absent.retain(|name| !listing.contains_key(*name));
+    }
+    if sheet.rows > 0 && !absent.is_empty() {
+        let absent = absent.join(", ");
+        tracing::warn!("no listing has {absent}; omit --fields and use `-o json` to see the names");
     }
     sheet.finish()
 }
