@@ -57,8 +57,9 @@ pub(crate) enum Command {
         "load --dry-run listings.xlsx",
         "load listings.csv --rejects rejects.ndjson",
     ]))]
+    #[command(alias = "import")]
     Load(load::LoadArgs),
-    /// Export a snapshot of all listings
+    /// Export a snapshot of all listings as NDJSON
     #[command(after_help = examples(&["export --to listings.ndjson.zst"]))]
     Export(export::ExportArgs),
     /// Back up listings and changes to a directory or an S3 bucket

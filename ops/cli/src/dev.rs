@@ -105,9 +105,9 @@ pub(crate) async fn run(
         for address in addresses.nodes.iter().chain([&listen, &addresses.ingest]) {
             ready(address).await?;
         }
-        output::line(&format!("API    {router_url}\nqueue  {queue_url}"))?;
+        output::line(&format!("API        {router_url}\nqueue      {queue_url}"))?;
         let authority = authority.display();
-        output::line(&format!("TLS    curl --cacert {authority} https://{listen}/v1/version"))?;
+        output::line(&format!("TLS        curl --cacert {authority} https://{listen}/v1/version"))?;
         let dir = &args.data;
         let without = &[&args.without[..], &[Service::Backup]].concat();
         let config = config_file.as_deref();
@@ -125,6 +125,7 @@ pub(crate) async fn run(
         if let Some(missing) = &services.missing {
             tracing::info!("some services were not started: {missing}");
         }
+        output::line("The store is ready: try `platbook load FILE`. Press Ctrl-C to stop.")?;
         std::future::pending::<anyhow::Result<()>>().await
     };
     let ended = tokio::select! {

@@ -7,10 +7,12 @@ use platbook_server::trace::{self, Collector, CollectorError, Tracing};
 pub(crate) struct TraceArgs {
     /// Export server traces to this OTLP/HTTP collector, such as http://127.0.0.1:4318
     #[arg(long, global = true, value_name = "URL", env = "PLATBOOK_OTLP")]
+    #[arg(help_heading = "Global options")]
     #[arg(hide_env_values = true, hide_default_value = true)]
     otlp: Option<String>,
     /// Fraction of requests and messages to trace when the caller makes no sampling decision
     #[arg(long, global = true, value_name = "SHARE", env = "PLATBOOK_TRACE_SHARE")]
+    #[arg(help_heading = "Global options")]
     #[arg(default_value_t = 0.01, value_parser = share)]
     trace_share: f64,
 }

@@ -20,10 +20,12 @@ const AUDIT: &str = "audit";
 pub struct LoggingArgs {
     /// Log format
     #[arg(long, global = true, value_name = "FORMAT", env = "PLATBOOK_LOG_FORMAT")]
+    #[arg(help_heading = "Global options")]
     #[arg(default_value = "text")]
     pub log_format: Format,
     /// Log level, or per-module levels such as `warn,platbook_node=debug`
     #[arg(long, global = true, value_name = "FILTER", env = "PLATBOOK_LOG")]
+    #[arg(help_heading = "Global options")]
     #[arg(default_value = DEFAULT_FILTER)]
     pub log: String,
 }

@@ -40,6 +40,7 @@ pub struct SettingsArgs {
     /// TOML configuration file. Keys are flag names with `_` for `-`; top-level keys apply to all
     /// commands, and a table such as `[node]` applies to that command
     #[arg(long, global = true, value_name = "FILE", env = "PLATBOOK_CONFIG")]
+    #[arg(help_heading = "Global options")]
     pub config: Option<PathBuf>,
 }
 

@@ -16,7 +16,8 @@ use platbook_search::verify::{self, VerifyArgs};
 #[derive(Debug, Parser)]
 #[command(name = "platbook-search", max_term_width = 100)]
 #[command(disable_help_subcommand = true)]
-#[command(after_help = "`platbook search TEXT` is short for `platbook search find TEXT`.")]
+#[command(after_help = "`platbook search TEXT` is short for `platbook search find TEXT`.\n\
+    `platbook help search find` lists its options.")]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 struct Cli {
     #[command(flatten)]

@@ -22,13 +22,16 @@ pub struct FindArgs {
     /// Search text, such as `3 bed house under 600k`
     #[arg(value_name = "TEXT")]
     text: Vec<String>,
+    /// Only listings in this ZIP code (repeatable)
+    #[arg(long, value_name = "ZIP")]
+    zip: Vec<String>,
     /// Only listings of this MLS, vendor or `id_prefix` (repeatable)
     #[arg(long, value_name = "NAME")]
     source: Vec<String>,
     /// Only listings of the office with this name (repeatable)
     #[arg(long, value_name = "NAME")]
     office: Vec<String>,
-    /// Another parameter of the search API, such as `zip=98103` or `sort=price` (repeatable)
+    /// Another parameter of the search API, such as `min_beds=3` or `sort=price` (repeatable)
     #[arg(long, value_name = "NAME=VALUE", value_parser = parameter)]
     param: Vec<(String, String)>,
     /// Maximum number of listings
@@ -92,10 +95,11 @@ impl FindArgs {
     fn path(&self, format: Format) -> String {
         let view = if self.full && format != Format::Table { "full" } else { "public" };
         let mut path = format!("/v1/search?view={view}&q={}", encode(&self.text.join(" ")));
+        let zips = self.zip.iter().map(|value| ("zip", value));
         let sources = self.source.iter().map(|value| ("source", value));
         let offices = self.office.iter().map(|value| ("office", value));
         let others = self.param.iter().map(|(name, value)| (name.as_str(), value));
-        for (name, value) in sources.chain(offices).chain(others) {
+        for (name, value) in zips.chain(sources).chain(offices).chain(others) {
             path.push_str(&format!("&{}={}", encode(name), encode(value)));
         }
         path

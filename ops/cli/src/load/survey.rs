@@ -187,7 +187,8 @@ impl Survey {
                 likely_field(column).or_else(ending).filter(|field| is_missing(*field))
             {
                 advice.push(format!(
-                    "column {column:?} is stored but not interpreted; if it means {field}, {}",
+                    "column {column:?} is stored but not interpreted, so search and the other \
+                     services ignore it; if it means {field}, {}",
                     remedy(field)
                 ));
             }

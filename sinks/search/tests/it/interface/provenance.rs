@@ -64,7 +64,8 @@ async fn listings_are_filtered_by_source_and_office() {
     let find = |format: &str| {
         let mut command = Command::new(program("platbook-search"));
         command.args(["find", "--search", &format!("http://{}", service.address), "-o", format]);
-        command.args(["--source", "Metro MLS", "--office", "Peña & Co.", "--param", "zip=98103"]);
+        command.args(["--source", "Metro MLS", "--office", "Peña & Co.", "--zip", "98103"]);
+        command.args(["--param", "zip=98103"]);
         let output = command.output().expect("the program runs");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).expect("UTF-8")
