@@ -249,7 +249,7 @@ replay: setup ## Replay one simulation with logs and an event trace (SEED=1, TRA
 	@$(BUILD) $(SIM_TARGET) --quiet
 	@RUST_LOG="$${RUST_LOG:-info,openraft=warn}" "$(SIM)" run --seed $(SEED) --trace "$${TRACE:-sim.trace}"
 
-fuzz: setup ## Fuzz the parsers (FUZZ_SECONDS=300 each, TARGETS=...; needs nightly Rust)
+fuzz: setup ## Fuzz the parsers (FUZZ_SECONDS=300 each, TARGETS=...)
 	@ops/setup/fuzz.sh $(FUZZ_SECONDS) $(TARGETS)
 
 bite: setup ## Inject known bugs and show which check detects each
@@ -283,8 +283,8 @@ flink: setup build ## Read the Kafka bridge's Debezium events with Flink (needs 
 ##@ Benchmarks
 
 bench: setup setup-package ## Compare with etcd, NATS and PostgreSQL; update docs/benchmarks (QUICK=1, ARGS=...)
-	@cargo build --locked --release --workspace $(BENCH_PROGRAMS)
-	@platbook="$(CARGO_TARGET_DIR)/release/platbook"; \
+	@cargo build --locked --profile dist --workspace $(BENCH_PROGRAMS)
+	@platbook="$(CARGO_TARGET_DIR)/dist/platbook"; \
 	    etcd=$$(ops/setup/etcd.sh); nats=$$(ops/setup/nats.sh); postgres=$$(ops/setup/postgresql.sh); \
 	    "$$platbook" bench compare --etcd "$$etcd" --nats "$$nats" --postgres "$$postgres" -o table \
 	        $(if $(QUICK),--quick,--docs docs) $(ARGS); \
@@ -299,8 +299,8 @@ bench-compaction: setup ## Measure write amplification in a scale model of a 59 
 	@$(TEST) --lib -- --ignored --nocapture compaction_benchmark
 
 bench-alerts: setup setup-package ## Measure alerts with a million searches on PostgreSQL (SEARCHES=1000000)
-	@cargo build --locked --release --workspace --bin platbook --bin platbook-alerts --test alerts
-	@cargo test --locked --release --workspace --test alerts -- --ignored --nocapture alerts_benchmark
+	@cargo build --locked --profile dist --workspace --bin platbook --bin platbook-alerts --test alerts
+	@cargo test --locked --profile dist --workspace --test alerts -- --ignored --nocapture alerts_benchmark
 
 bench-comps: build ## Measure the CPU time, memory and latency of comps
 	@$(TEST) --bin platbook-comps --test comps -- --ignored --nocapture comps_benchmark
@@ -325,12 +325,12 @@ bench-plan: setup setup-package ## Measure the inputs of `platbook plan` that `m
 	@python3 ops/bench/warehouse_costs.py "$(CARGO_TARGET_DIR)/dist/platbook-warehouse"
 
 bench-growth: setup setup-package ## Measure scaling by listings, shards and nodes; update docs/benchmarks (ARGS=...)
-	@cargo build --locked --release --workspace $(BENCH_PROGRAMS)
-	@"$(CARGO_TARGET_DIR)/release/platbook" bench growth --docs docs -o table $(ARGS)
+	@cargo build --locked --profile dist --workspace $(BENCH_PROGRAMS)
+	@"$(CARGO_TARGET_DIR)/dist/platbook" bench growth --docs docs -o table $(ARGS)
 
 flames: setup setup-package ## Record flame graphs of the write path in docs/benchmarks
-	@cargo build --locked --release --workspace $(BENCH_PROGRAMS)
-	@ops/setup/flames.sh "$(CARGO_TARGET_DIR)/release/platbook" docs/benchmarks
+	@cargo build --locked --profile dist --workspace $(BENCH_PROGRAMS)
+	@ops/setup/flames.sh "$(CARGO_TARGET_DIR)/dist/platbook" docs/benchmarks
 
 smoke: setup ## Run a short benchmark; fail on a 25% regression relative to etcd
 	@$(BUILD) $(BENCH_PROGRAMS)

@@ -33,7 +33,7 @@ jobs:
           - make docs
           - make report
           - make wheel
-          - rustup toolchain install nightly && make fuzz FUZZ_SECONDS=120
+          - make fuzz FUZZ_SECONDS=120
           # These create containers and network namespaces.
           - sudo --preserve-env env "PATH=$PATH" make cluster
           - sudo --preserve-env env "PATH=$PATH" make cluster ARGS=--identities

@@ -3,26 +3,19 @@
 #
 #   ops/setup/fuzz.sh SECONDS [TARGET...]
 #
-# Coverage instrumentation needs a nightly compiler: run `rustup toolchain install nightly`, or set
-# PLATBOOK_NIGHTLY to another toolchain. Each corpus is then minimised and archived for committing.
+# Each corpus is then minimised and archived for committing. PLATBOOK_NIGHTLY selects another toolchain.
 set -euo pipefail
 
 seconds=$1
 shift
 version=0.13.2
 cache=${PLATBOOK_CACHE:-$HOME/.cache/platbook}
-nightly=${PLATBOOK_NIGHTLY:-nightly}
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 export PATH="$cache/bin:$PATH"
 export ROCKSDB_LIB_DIR=${ROCKSDB_LIB_DIR:-$("$root/ops/setup/rocksdb.sh")} ROCKSDB_STATIC=1
 
 say() { echo "fuzz: $*" >&2; }
 
-if ! rustc "+$nightly" --version >/dev/null 2>&1; then
-    say "a nightly compiler is required, but the toolchain \"$nightly\" is not installed"
-    say "install one with \`rustup toolchain install nightly\`, or set PLATBOOK_NIGHTLY to another"
-    exit 2
-fi
 if [ "$(cargo fuzz --version 2>/dev/null)" != "cargo-fuzz $version" ]; then
     say "installing cargo-fuzz $version, which takes about a minute"
     # Unset CARGO_TARGET_DIR to keep this build out of the workspace's target directory.
@@ -37,7 +30,8 @@ if [ ${#targets[@]} -eq 0 ]; then
     mapfile -t targets < <(sed -n 's/^name = "\([a-z]*\)"$/\1/p' "$fuzz/Cargo.toml")
 fi
 # The fuzzed Platbook code is safe Rust, and without a sanitizer the fuzzer tries many more inputs.
-run() { cargo "+$nightly" fuzz "$1" --fuzz-dir "$fuzz" --sanitizer none "${@:2}"; }
+# It then needs no nightly compiler either.
+run() { cargo ${PLATBOOK_NIGHTLY:+"+$PLATBOOK_NIGHTLY"} fuzz "$1" --fuzz-dir "$fuzz" --sanitizer none "${@:2}"; }
 
 failed=()
 for target in "${targets[@]}"; do
