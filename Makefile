@@ -262,10 +262,12 @@ test-postgres: setup ## Run all alerts tests on PostgreSQL, and random faults wi
 	@ALERTS_BACKEND=postgres $(NEXTEST) -E 'package(platbook-alerts)'
 	@KILLS=$(KILLS) $(TEST) --test alerts -- --ignored random_faults pgbouncer
 
+# The kills and the replicas restart the engine, so no other test may use it meanwhile.
 engines: setup ## Run the search tests against OpenSearch (SEARCHES=500)
 	@$(BUILD) $(PACKED)
 	@export SEARCHES="$${SEARCHES:-500}"; ops/setup/opensearch.sh sh -ec '\
-	    $(TEST) --test search -- --nocapture interface:: same_ids:: kills::; \
+	    $(TEST) --test search -- --nocapture interface:: same_ids::; \
+	    $(TEST) --test search -- --nocapture kills::; \
 	    $(TEST) --test search -- conformance:: --include-ignored --skip replicas; \
 	    RECOVERY_SECONDS=20 $(TEST) --test search -- engine::replicas --nocapture'
 
