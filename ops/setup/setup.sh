@@ -144,7 +144,10 @@ python)
 build | programs | package)
     system_packages
     rust
-    if [ "$what" = package ]; then "$here/rocksdb/compile.sh"; else "$here/rocksdb.sh"; fi >/dev/null
+    # An archive outside the cache is the caller's own, which the Makefile links instead.
+    if [[ -z ${ROCKSDB_LIB_DIR:-} || $ROCKSDB_LIB_DIR == "$cache"/rocksdb/* ]]; then
+        if [ "$what" = package ]; then "$here/rocksdb/compile.sh"; else "$here/rocksdb.sh"; fi >/dev/null
+    fi
     # Cargo tracks clippy's configuration by absolute path, so all checkouts use one copy.
     cmp -s "$here/../../clippy.toml" "$cache/clippy/clippy.toml" ||
         install -D --mode=644 "$here/../../clippy.toml" "$cache/clippy/clippy.toml"
