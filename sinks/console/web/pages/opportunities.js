@@ -303,6 +303,14 @@ export function show(page) {
     update({ ...(kinds.length ? NO_PLACE : {}), ...asChanges(filters) });
   });
   const map = new HomeMap(page.signal, update);
+  // The map takes longer to draw than the list, so it waits until the list is on the screen.
+  let isListed = false;
+  details.loaded.then(() =>
+    requestAnimationFrame(() => {
+      isListed = true;
+      page.draw();
+    }),
+  );
 
   /** @param {{total: number, briefs: Lead[]}} found */
   function results({ total, briefs }) {
@@ -338,7 +346,7 @@ export function show(page) {
       requested = "";
       queueMicrotask(() => details.reload());
     }
-    if (!isLoading && !shortlist.isLoading)
+    if (isListed && !isLoading && !shortlist.isLoading)
       map.show(
         selected().flatMap((lead) => pins(lead, page.signal)),
         pile() === "shortlist" ? "shortlist" : `${filtersOf(query())}`,
