@@ -318,12 +318,12 @@ async fn an_index_is_kept_while_a_replacement_cluster_is_empty() {
 #[ignore = "waits for several timeouts: make engines"]
 async fn a_new_field_mapping_takes_effect_when_the_old_indexers_have_stopped() {
     let site = Site::start().await;
-    let listing = json!({"PostalCode": "98103", "Web": false});
+    let listing = json!({"PostalCode": "98103", "Flag7": false});
     client(&site.cluster).put("a", listing.to_string()).await.unwrap();
     let old = site.spawn("");
     expect_ids(&old, "a").await;
     let config = site.dir.path().join("platbook.toml");
-    std::fs::write(&config, "[fields]\nInternetEntireListingDisplayYN = '/Web'\n").unwrap();
+    std::fs::write(&config, "[fields]\nInternetEntireListingDisplayYN = '/Flag7'\n").unwrap();
     let flags = ["--config", config.to_str().unwrap()];
     let new =
         Service::with_engine(&site.cluster, site.dir.path(), site.engine.direct_flags(), &flags);
