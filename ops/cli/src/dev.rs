@@ -92,14 +92,7 @@ pub(crate) async fn run(
     components.start("router".to_string(), |stop| servers::serve_router(config, stop));
     let queue_url = format!("http://{}/000000000000/listings", args.feed);
     let router_url = format!("http://{listen}");
-    let argv = ["ingest", "--no-sign-request", "--router", &router_url, "--queue-url", &queue_url];
-    let mut config: IngestConfig = parsed(&argv, |argv| {
-        argv.extend(["--listen".into(), addresses.ingest.clone().into()]);
-    })?;
-    config.fields = platbook_listing::mapping().keys().clone();
-    components.start("ingest".to_string(), |stop| async {
-        Ok(platbook_ingest::run(config, stop).await?)
-    });
+    start_ingester(&router_url, &queue_url, &addresses.ingest, &mut components)?;
 
     let all_ready = async {
         for address in addresses.nodes.iter().chain([&listen, &addresses.ingest]) {
@@ -136,6 +129,22 @@ pub(crate) async fn run(
     };
     components.stop().await?;
     ended
+}
+
+fn start_ingester(
+    router_url: &str,
+    queue_url: &str,
+    listen: &str,
+    components: &mut Components,
+) -> anyhow::Result<()> {
+    let argv = ["ingest", "--no-sign-request", "--router", router_url, "--queue-url", queue_url];
+    let mut config: IngestConfig =
+        parsed(&argv, |argv| argv.extend(["--listen".into(), listen.into()]))?;
+    config.fields = platbook_listing::mapping().keys().clone();
+    components.start("ingest".to_string(), |stop| async {
+        Ok(platbook_ingest::run(config, stop).await?)
+    });
+    Ok(())
 }
 
 fn start_nodes(

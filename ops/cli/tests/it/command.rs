@@ -222,7 +222,7 @@ fn global_flags_may_precede_the_subcommand_of_a_service() {
 
 #[test]
 fn help_describes_commands_and_separate_programs() {
-    for words in [&[][..], &["cluster", "drain"], &["warehouse", "verify"]] {
+    for words in [&[][..], &["cluster", "drain"], &["warehouse", "verify"], &["search", "find"]] {
         let output = platbook(&[&["help"], words].concat());
         assert!(output.status.success(), "{}", stderr(&output));
         assert_eq!(output.stdout, platbook(&[words, &["--help"]].concat()).stdout, "{words:?}");
