@@ -89,7 +89,6 @@ async fn the_batches_of_one_file_are_acknowledged_together() {
     let started = Instant::now();
     for price in (1..).take_while(|_| started.elapsed() < Duration::from_secs(18)) {
         put(&site.client, 0, price).await;
-        tokio::time::sleep(Duration::from_millis(200)).await;
     }
     wait::until("the group has caught up", WITHIN, has_no_lag).await.expect("it does");
     let sent = count.load(Ordering::Relaxed);
