@@ -51,6 +51,11 @@ until curl --silent --fail --output /dev/null "$SEARCH_ENGINE/_cluster/health?wa
 done
 END
 chmod +x "$data/again"
-trap 'kill "$(cat "$data/pid")" 2>/dev/null || true; rm -rf "$data"' EXIT
+clean() {
+    # A server that is still shutting down would write files while they are being removed.
+    while kill -9 "$(cat "$data/pid")" 2>/dev/null; do sleep 0.1; done
+    rm -rf "$data"
+}
+trap clean EXIT
 "$data/again"
 "$@"
