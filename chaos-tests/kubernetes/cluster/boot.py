@@ -23,6 +23,8 @@ def mount_files(home, logs):
     run("mount", "-t", "tmpfs", "tmpfs", "/run")
     run("mount", "--bind", str(logs), "/var/log")
     (home / "kubelet").mkdir(exist_ok=True)
+    # The socket for device plugins is here whatever --root-dir says, so the kubelets would compete for it.
+    run("mount", "--mkdir", "-t", "tmpfs", "tmpfs", "/var/lib/kubelet")
     for name, value in SYSCTLS.items():
         override = home / name.replace("/", "-")
         override.write_text(f"{value}\n")
