@@ -20,7 +20,7 @@ export CLIPPY_ARGS := --cap-lints=warn
 export CLIPPY_CONF_DIR := $(PLATBOOK_CACHE)/clippy
 
 # These targets build optimised programs. They omit clippy, which disables some optimisations.
-OPTIMISED := package image bench bench-feed bench-alerts bench-plan bench-growth scale flames sim fuzz
+OPTIMISED := build-dist build-bench sim fuzz
 $(OPTIMISED): export RUSTC_WORKSPACE_WRAPPER :=
 $(OPTIMISED): export PLATBOOK_BUILD ?= $(or $(PLATBOOK_COMMIT),release)
 # Unless the caller supplies its own RocksDB, packages and benchmarks link the one built from source.
@@ -33,6 +33,7 @@ endif
 # Cargo selects features by the packages and kinds of target in a command. Naming the workspace and
 # one small test gives every build the features of `make test`, so that nothing is compiled twice.
 BUILD := cargo build --locked --workspace --test tls
+BUILD_DIST := cargo build --locked --profile dist --workspace
 TEST := cargo test --locked --workspace
 NEXTEST := cargo nextest run --locked --workspace
 # The simulator shares its dependencies with that build. Only openraft, whose checks it enables, and
@@ -96,7 +97,8 @@ TIER = status=0; $(NEXTEST) --profile quick $(2) || status=$$?; \
     python3 ops/ci/slowest.py target/nextest/$(1).xml; exit $$status
 
 # Every documented target is phony.
-.PHONY: setup-build setup-programs setup-package $(shell sed -n 's/^\([a-z-]*\):.*\#\# .*/\1/p' Makefile)
+.PHONY: setup-build setup-programs setup-package build-dist build-bench \
+    $(shell sed -n 's/^\([a-z-]*\):.*\#\# .*/\1/p' Makefile)
 
 ##@ Getting started
 
@@ -111,6 +113,12 @@ setup: ## Install missing system packages, RocksDB and test tools
 # RocksDB's source build depends on the compiler that `setup-package` installs.
 setup-build setup-programs setup-package:
 	@ops/setup/setup.sh $(@:setup-%=%)
+
+build-dist: setup-package
+	@$(BUILD_DIST) $(PACKED)
+
+build-bench: setup-package
+	@$(BUILD_DIST) $(BENCH_PROGRAMS)
 
 env: ## Print the variables for running Cargo and platbook directly: eval "$(make env)"
 	@PATH="$(CARGO_TARGET_DIR)/debug:$$PATH"; \
@@ -178,8 +186,7 @@ compat: setup ## Check compatibility with each release, including a live upgrade
 
 ##@ Packages and documentation
 
-package: setup-package ## Build all programs, optimised, as a .deb and a .tar.gz (DIST=...)
-	@cargo build --locked --profile dist --workspace $(PACKED)
+package: build-dist ## Build all programs, optimised, as a .deb and a .tar.gz (DIST=...)
 	@ops/package/package.sh "$(CARGO_TARGET_DIR)/dist" "$(DIST)"
 
 wheel: ## Build the Python client as a wheel (DIST=...)
@@ -284,25 +291,24 @@ flink: setup build ## Read the Kafka bridge's Debezium events with Flink (needs 
 
 ##@ Benchmarks
 
-bench: setup setup-package ## Compare with etcd, NATS and PostgreSQL; update docs/benchmarks (QUICK=1, ARGS=...)
-	@cargo build --locked --profile dist --workspace $(BENCH_PROGRAMS)
+bench: setup build-bench ## Compare with etcd, NATS and PostgreSQL; update docs/benchmarks (QUICK=1, ARGS=...)
 	@platbook="$(CARGO_TARGET_DIR)/dist/platbook"; \
 	    etcd=$$(ops/setup/etcd.sh); nats=$$(ops/setup/nats.sh); postgres=$$(ops/setup/postgresql.sh); \
 	    "$$platbook" bench compare --etcd "$$etcd" --nats "$$nats" --postgres "$$postgres" -o table \
 	        $(if $(QUICK),--quick,--docs docs) $(ARGS); \
 	    $(if $(QUICK),:,"$$platbook" bench readers --check -o table)
 
-bench-feed: setup setup-package ## Measure updates from a queue against PostgreSQL; update docs/benchmarks (ARGS=...)
-	@cargo build --locked --profile dist --workspace $(BENCH_PROGRAMS)
+bench-feed: setup build-bench ## Measure updates from a queue against PostgreSQL; update docs/benchmarks (ARGS=...)
 	@report=$$("$(CARGO_TARGET_DIR)/dist/platbook" bench feed --postgres "$$(ops/setup/postgresql.sh)" -o json $(ARGS)); \
 	    tee docs/benchmarks/feed.json <<<"$$report"
 
 bench-compaction: setup ## Measure write amplification in a scale model of a 59 GB node
 	@$(TEST) --lib -- --ignored --nocapture compaction_benchmark
 
-bench-alerts: setup setup-package ## Measure alerts with a million searches on PostgreSQL (SEARCHES=1000000)
-	@cargo build --locked --profile dist --workspace --bin platbook --bin platbook-alerts --test alerts
-	@cargo test --locked --profile dist --workspace --test alerts -- --ignored --nocapture alerts_benchmark
+# Only the programs are optimised: with the features of tests, Cargo would compile them all again.
+bench-alerts: setup build-dist ## Measure alerts with a million searches on PostgreSQL (SEARCHES=1000000)
+	@$(TEST) --config "target.'cfg(unix)'.runner='$(CURDIR)/ops/bench/optimised.sh'" \
+	    --test alerts -- --ignored --nocapture alerts_benchmark
 
 bench-comps: build ## Measure the CPU time, memory and latency of comps
 	@$(TEST) --bin platbook-comps --test comps -- --ignored --nocapture comps_benchmark
@@ -314,24 +320,20 @@ bench-streams: setup ## Measure the console's memory with 10,000 live streams
 	@$(BUILD) $(PACKED)
 	@$(TEST) --test console -- --ignored --nocapture browser::
 
-scale: setup setup-package ## Run the whole system at a twentieth of the national size (LISTINGS=10M, ARGS=--help)
-	@cargo build --locked --profile dist --workspace $(PACKED)
+scale: setup build-dist ## Run the whole system at a twentieth of the national size (LISTINGS=10M, ARGS=--help)
 	@"$(PLATBOOK_PYTHON)" -B ops/bench/capacity/scale.py run --programs "$(CARGO_TARGET_DIR)/dist" \
 	    --listings $(LISTINGS) --to "$(RESULTS)" $(ARGS)
 
-bench-plan: setup setup-package ## Measure the inputs of `platbook plan` that `make scale` does not (ARGS=...)
-	@cargo build --locked --profile dist --workspace $(PACKED)
+bench-plan: setup build-dist ## Measure the inputs of `platbook plan` that `make scale` does not (ARGS=...)
 	@PYTHONPATH=chaos-tests/availability ops/setup/opensearch.sh "$(PLATBOOK_PYTHON)" -B ops/bench/capacity/inputs.py \
 	    --platbook "$(CARGO_TARGET_DIR)/dist/platbook" --postgres "$$(ops/setup/postgresql.sh)" \
 	    --costs ops/cli/src/plan/costs.json $(ARGS)
 	@python3 ops/bench/warehouse_costs.py "$(CARGO_TARGET_DIR)/dist/platbook-warehouse"
 
-bench-growth: setup setup-package ## Measure scaling by listings, shards and nodes; update docs/benchmarks (ARGS=...)
-	@cargo build --locked --profile dist --workspace $(BENCH_PROGRAMS)
+bench-growth: setup build-bench ## Measure scaling by listings, shards and nodes; update docs/benchmarks (ARGS=...)
 	@"$(CARGO_TARGET_DIR)/dist/platbook" bench growth --docs docs -o table $(ARGS)
 
-flames: setup setup-package ## Record flame graphs of the write path in docs/benchmarks
-	@cargo build --locked --profile dist --workspace $(BENCH_PROGRAMS)
+flames: setup build-bench ## Record flame graphs of the write path in docs/benchmarks
 	@ops/setup/flames.sh "$(CARGO_TARGET_DIR)/dist/platbook" docs/benchmarks
 
 smoke: setup ## Run a short benchmark; fail on a 25% regression relative to etcd
