@@ -1,5 +1,6 @@
 //! `platbook search find`: runs a search on a running service and prints the hits.
 
+use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -7,13 +8,15 @@ use anyhow::Context;
 use http::Method;
 use platbook_client::ClientFlags;
 use platbook_http::{Limits, SecretUrl, encode};
-use platbook_program::output::{self, Format, OutputArgs};
+use platbook_program::internal::csv;
+use platbook_program::output;
 use platbook_runtime::Remote;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::request::LIMIT_MAX;
 
+const CSV_HEADER: &str = "ID,PRICE,UNIT,STATUS,OFFICE,ADDRESS\n";
 const LIMITS: Limits = Limits { timeout: Duration::from_secs(60), response_bytes: 128 << 20 };
 
 /// Arguments of `platbook search find`.
@@ -38,11 +41,12 @@ pub struct FindArgs {
     #[arg(long, value_name = "N", default_value_t = 20)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     limit: u64,
-    /// Print whole listings, with private remarks and withheld addresses
+    /// Print whole listings as JSON, with private remarks and withheld addresses
     #[arg(long)]
     full: bool,
-    #[command(flatten)]
-    output: OutputArgs,
+    /// Output format; defaults to a table on a terminal and NDJSON otherwise
+    #[arg(short, long, value_name = "FORMAT")]
+    output: Option<Format>,
     /// URL of the search service
     #[arg(long, value_name = "URL", env = "PLATBOOK_SEARCH", hide_env_values = true)]
     #[arg(default_value = "http://127.0.0.1:8081")]
@@ -54,6 +58,18 @@ pub struct FindArgs {
     /// File containing the bearer token
     #[arg(long, value_name = "FILE", env = "PLATBOOK_BEARER_FILE")]
     bearer_file: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Format {
+    /// A human-readable table
+    Table,
+    /// The table's columns for a spreadsheet, with the period of a rent in its own column
+    Csv,
+    /// One JSON object per line
+    Ndjson,
+    /// One JSON document
+    Json,
 }
 
 #[derive(Deserialize)]
@@ -83,7 +99,15 @@ struct Row {
 
 #[derive(Default, Deserialize)]
 struct Price {
+    amount: Option<u64>,
+    unit: Option<String>,
     text: String,
+}
+
+impl Hit {
+    fn row(&self) -> serde_json::Result<Row> {
+        serde_json::from_str(self.listing.as_deref().map_or("{}", RawValue::get))
+    }
 }
 
 fn parameter(text: &str) -> Result<(String, String), &'static str> {
@@ -93,7 +117,8 @@ fn parameter(text: &str) -> Result<(String, String), &'static str> {
 
 impl FindArgs {
     fn path(&self, format: Format) -> String {
-        let view = if self.full && format != Format::Table { "full" } else { "public" };
+        let is_json = matches!(format, Format::Json | Format::Ndjson);
+        let view = if self.full && is_json { "full" } else { "public" };
         let mut path = format!("/v1/search?view={view}&q={}", encode(&self.text.join(" ")));
         let zips = self.zip.iter().map(|value| ("zip", value));
         let sources = self.source.iter().map(|value| ("source", value));
@@ -115,7 +140,8 @@ pub async fn run(args: FindArgs) -> anyhow::Result<()> {
     let tls = args.tls.clone().map(Into::into);
     let flags = ClientFlags { tls, bearer_file: args.bearer_file.clone(), ..Default::default() };
     let service = Remote::new(&args.search, &flags)?;
-    let format = args.output.format();
+    let default = if std::io::stdout().is_terminal() { Format::Table } else { Format::Ndjson };
+    let format = args.output.unwrap_or(default);
     let path = args.path(format);
     let mut printed = 0;
     let mut cursor = String::new();
@@ -136,7 +162,8 @@ pub async fn run(args: FindArgs) -> anyhow::Result<()> {
         (Format::Json, 0) => output::line("[]"),
         (Format::Json, _) => output::line("]"),
         (Format::Table, 0) => output::line("No listings match."),
-        (Format::Table | Format::Ndjson, _) => Ok(()),
+        (Format::Csv, 0) => output::text(CSV_HEADER),
+        (Format::Table | Format::Csv | Format::Ndjson, _) => Ok(()),
     }
 }
 
@@ -156,10 +183,16 @@ fn render(hit: &Hit, format: Format, is_first: bool) -> anyhow::Result<String> {
         Format::Json => {
             format!("{}{}", if is_first { '[' } else { ',' }, serde_json::to_string(hit)?)
         }
+        Format::Csv => {
+            let Row { price, standard_status, list_office_name, address } = hit.row()?;
+            let amount = price.amount.map(|amount| amount.to_string()).unwrap_or_default();
+            let unit = price.unit.unwrap_or_default();
+            let cells = [&hit.id, &amount, &unit, &standard_status, &list_office_name, &address];
+            let header = if is_first { CSV_HEADER } else { "" };
+            format!("{header}{}\n", cells.map(|cell| csv::text(cell)).join(","))
+        }
         Format::Table => {
-            let row = hit.listing.as_ref().map(|listing| serde_json::from_str(listing.get()));
-            let Row { price, standard_status, list_office_name, address } =
-                row.transpose()?.unwrap_or_default();
+            let Row { price, standard_status, list_office_name, address } = hit.row()?;
             let header = table_line(["ID", "PRICE", "STATUS", "OFFICE", "ADDRESS"]);
             let line =
                 table_line([&hit.id, &price.text, &standard_status, &list_office_name, &address]);
@@ -172,4 +205,17 @@ fn table_line([id, price, status, office, address]: [&str; 5]) -> String {
     let line = format!("{id:<24} {price:>12}  {status:<21} {office:<24} {address}");
     // A provider's text must not control the terminal.
     format!("{}\n", line.replace(char::is_control, " ").trim_end())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn csv_has_a_numeric_price_and_no_formulas() {
+        let hit = r#"{"id": "=1", "listing": {"Address": "1 Elm St, Kent", "ListOfficeName": "@A",
+            "Price": {"amount": 2400, "unit": "/mo", "text": "$2,400/mo"}}}"#;
+        let line = render(&serde_json::from_str(hit).unwrap(), Format::Csv, false).unwrap();
+        assert_eq!(line, "'=1,2400,/mo,,'@A,\"1 Elm St, Kent\"\n");
+    }
 }

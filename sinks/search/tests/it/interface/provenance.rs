@@ -74,6 +74,7 @@ async fn listings_are_filtered_by_source_and_office() {
     assert_eq!((hits.len(), &hits[0]["id"]), (1, &json!("1")));
     assert!(!find("ndjson").contains("ListOfficeKey"), "the default view is public");
     assert!(find("table").contains("$100,000"));
+    assert!(find("csv").starts_with("ID,PRICE,UNIT,STATUS,OFFICE,ADDRESS\n1,100000,,"));
     let mut short = Command::new(program("platbook-search"));
     short
         .args(["over 150k", "--source=county-"])
