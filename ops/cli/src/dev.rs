@@ -118,6 +118,9 @@ pub(crate) async fn run(
         if let Some(missing) = &services.missing {
             tracing::info!("some services were not started: {missing}");
         }
+        output::line("For `doctor` and `explain` to check these services:")?;
+        let monitor = services.monitor(&addresses.ingest);
+        output::line(&format!("    export PLATBOOK_MONITOR={monitor}"))?;
         output::line("The store is ready: try `platbook load FILE`. Press Ctrl-C to stop.")?;
         std::future::pending::<anyhow::Result<()>>().await
     };

@@ -254,6 +254,14 @@ impl Services {
         self.running.iter().map(|running| running.address.as_str())
     }
 
+    /// Returns the value of `--monitor` that names the services and the ingester at `ingest`.
+    pub(crate) fn monitor(&self, ingest: &str) -> String {
+        let services =
+            self.running.iter().map(|running| (running.service.name(), running.address.as_str()));
+        let all = services.chain([("ingest", ingest)]);
+        all.map(|(name, address)| format!("{name}=http://{address}")).collect::<Vec<_>>().join(",")
+    }
+
     /// Returns one line per service with its name and its URL or directory.
     pub(crate) fn lines(&self) -> impl Iterator<Item = String> {
         self.running

@@ -1,10 +1,11 @@
 //! Loads of real-world inputs: portal exports, mapped fields and copies with repeated listings.
 
 use std::process::{Command, Output};
+use std::time::Duration;
 
 use platbook_chaos_tests::beside::package_path;
 use platbook_chaos_tests::cluster::free_addresses;
-use platbook_chaos_tests::{Process, Program, beside, http};
+use platbook_chaos_tests::{Process, Program, beside, http, wait};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -235,4 +236,20 @@ fn a_dry_run_shows_where_a_mapping_puts_a_column() {
     for row in ["ref -> ListingKey 1", "cost -> ListPrice 1", "colour (stored only) 1"] {
         assert!(table.contains(row), "{table}");
     }
+}
+
+#[tokio::test]
+async fn dev_prints_the_services_for_explain_to_check() {
+    let site = Site::new("");
+    let dev = site.start().await;
+    site.run("load redfin.csv");
+    let printed = async || {
+        let log = std::fs::read_to_string(dev.log()).unwrap();
+        let value = log.lines().find_map(|line| line.split_once("export PLATBOOK_MONITOR="));
+        value.map(|(_, value)| value.to_string()).ok_or(log.clone())
+    };
+    let monitor = wait::until("dev has started", Duration::from_secs(60), printed).await.unwrap();
+    let explained = site.run(&format!("explain R1 --monitor {monitor}"));
+    assert!(String::from_utf8_lossy(&explained.stdout).contains("comps"), "{explained:?}");
+    beside::ready(monitor.rsplit_once("ingest=http://").unwrap().1).await.unwrap();
 }
