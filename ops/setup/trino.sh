@@ -36,7 +36,7 @@ ulimit -n "$(ulimit -Hn)"
     -Duser.timezone=UTC -Dconfig=etc/config.properties -cp "$home/lib/*" io.trino.server.TrinoServer \
     </dev/null >out 2>&1) &
 server=$!
-trap 'kill -9 "$server" 2>/dev/null || true; rm -rf "$data"' EXIT
+trap '{ kill -9 "$server" && wait "$server"; } 2>/dev/null || true; rm -rf "$data"' EXIT
 SECONDS=0
 until [[ $(curl --silent --max-time 5 "$TRINO/v1/info") == *'"starting":false'* ]]; do
     if ! kill -0 "$server" 2>/dev/null || [ "$SECONDS" -gt 600 ]; then
