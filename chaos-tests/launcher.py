@@ -1,11 +1,39 @@
 """Starts, awaits and stops the processes of the Python rigs. It needs only the standard library."""
 
 import contextlib
+import os
+import socket
 import subprocess
+import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
+
+
+def claimed_ports() -> Iterator[int]:
+    """Yields ports from ranges of a hundred, claimed as by `free_addresses` in chaos-tests/src/cluster.rs."""
+    with contextlib.ExitStack() as claims:
+        for first in range(18_000 + os.getpid() % 100 * 100, 32_000, 100):
+            try:
+                claims.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind(("127.0.0.1", first))
+            except OSError:
+                continue
+            yield from range(first, first + 100)
+
+
+unused_ports = claimed_ports()
+ports_lock = threading.Lock()
+
+
+def free_port() -> int:
+    """Returns a port that neither another test nor an outgoing connection takes while its process is down."""
+    with ports_lock:
+        for port in unused_ports:
+            with socket.socket() as probe:
+                if probe.connect_ex(("127.0.0.1", port)) != 0:
+                    return port
+    raise OSError("no free port")
 
 
 class Process(subprocess.Popen[bytes]):

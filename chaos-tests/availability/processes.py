@@ -1,52 +1,24 @@
 """Child processes, a TCP load balancer, PostgreSQL and a Kafka broker, all on loopback."""
 
 import asyncio
-import contextlib
 import os
 import shutil
-import socket
 import subprocess
 import sys
 import threading
 import time
-from collections.abc import Iterator
 from pathlib import Path
 
 import confluent_kafka
 import requests
 
 sys.path.append(str(Path(__file__).resolve().parents[2] / "chaos-tests"))
-from launcher import Process, until
+from launcher import Process, free_port, until
 
 START_TIMEOUT_S = 180
 session = requests.Session()
 session.trust_env = False
 session.headers["connection"] = "close"
-
-
-def claimed_ports() -> Iterator[int]:
-    """Yields ports from ranges of a hundred, claimed as by `free_addresses` in chaos-tests/src/cluster.rs."""
-    with contextlib.ExitStack() as claims:
-        for first in range(18_000 + os.getpid() % 100 * 100, 32_000, 100):
-            try:
-                claims.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind(("127.0.0.1", first))
-            except OSError:
-                continue
-            yield from range(first, first + 100)
-
-
-unused_ports = claimed_ports()
-ports_lock = threading.Lock()
-
-
-def free_port() -> int:
-    """Returns a port that neither another test nor an outgoing connection takes while its process is down."""
-    with ports_lock:
-        for port in unused_ports:
-            with socket.socket() as probe:
-                if probe.connect_ex(("127.0.0.1", port)) != 0:
-                    return port
-    raise OSError("no free port")
 
 
 class Server:

@@ -2,7 +2,6 @@
 
 import os
 import shutil
-import socket
 import subprocess
 import sys
 import tempfile
@@ -14,6 +13,9 @@ from pathlib import Path
 import httpx
 
 import platbook
+
+sys.path.append(str(Path(__file__).resolve().parents[3] / "chaos-tests"))
+from launcher import free_port
 
 PACKAGE = Path(__file__).resolve().parents[1]
 ROOT = PACKAGE.parents[1]
@@ -52,12 +54,8 @@ class Cluster:
         case.addCleanup(lambda: self.kill(*reversed(self.processes)))
 
     def address(self, name: str) -> str:
-        while name not in self._addresses:
-            with socket.socket() as probe:
-                probe.bind(("127.0.0.1", 0))
-                address = f"127.0.0.1:{probe.getsockname()[1]}"
-            if address not in self._addresses.values():
-                self._addresses[name] = address
+        if name not in self._addresses:
+            self._addresses[name] = f"127.0.0.1:{free_port()}"
         return self._addresses[name]
 
     def url(self, name: str) -> str:

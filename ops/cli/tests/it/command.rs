@@ -121,8 +121,7 @@ fn feed(dir: &std::path::Path, address: &str) -> Program {
 }
 
 fn free_address() -> String {
-    let held = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
-    held.local_addr().expect("it is bound").to_string()
+    platbook_chaos_tests::cluster::free_addresses(1).expect("a free port").remove(0)
 }
 
 async fn ready(address: &str) {
