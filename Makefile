@@ -217,9 +217,13 @@ screenshots: setup ## Capture every console page in DIST, and update the manual'
 terraform: ## Validate the AWS example and the workflows offline (needs micromamba)
 	@ops/terraform/check.sh
 
-cluster: setup ## Test the Helm chart on a local Kubernetes cluster (ARGS=--failover, --identities or --restore; needs root and micromamba)
+cluster: setup ## Test the Helm chart on a local Kubernetes cluster (ARGS=--identities or --restore; needs root and micromamba)
 	@$(BUILD) $(PACKED)
 	@chaos-tests/kubernetes/cluster.sh "$(CARGO_TARGET_DIR)/debug" $(ARGS)
+
+# On two cores, development builds are too slow for the limits on delays.
+cluster-failover: setup build-dist ## Kill each pod of that cluster under load, with optimised programs
+	@chaos-tests/kubernetes/cluster.sh "$(CARGO_TARGET_DIR)/dist" --failover
 
 ##@ Fault tests
 
@@ -343,6 +347,6 @@ smoke: setup ## Run a short benchmark; fail on a 25% regression relative to etcd
 # Former names.
 .PHONY: bench-kafka bench-search bench-warehouse-costs rehearsal rehearsal-failover streams
 bench-kafka bench-search bench-warehouse-costs: bench-plan
-rehearsal-failover: override ARGS := --failover
-rehearsal rehearsal-failover: cluster
+rehearsal: cluster
+rehearsal-failover: cluster-failover
 streams: bench-streams
