@@ -150,7 +150,8 @@ class Load:
     def __init__(self, site: Installation) -> None:
         self.site = site
         self.canaries: list[Canary] = []
-        self.stopped = threading.Event()
+        self.canaries_stopped = threading.Event()
+        self.updates_stopped = threading.Event()
         self.services = site.observers()
         for name, observer in self.services.items():
             observers.watch(name, observer, self.canaries)
@@ -160,7 +161,7 @@ class Load:
             thread.start()
 
     def send_canaries(self) -> None:
-        while not self.stopped.wait(CANARY_INTERVAL_S):
+        while not self.canaries_stopped.wait(CANARY_INTERVAL_S):
             canary = Canary(len(self.canaries), time.time())
             self.canaries.append(canary)
             self.save_search(canary)
@@ -175,7 +176,7 @@ class Load:
 
     def send_updates(self) -> None:
         chance = random.Random(1)
-        while not self.stopped.wait(UPDATES_PER_BATCH / self.site.options.rate):
+        while not self.updates_stopped.wait(UPDATES_PER_BATCH / self.site.options.rate):
             numbers = chance.sample(range(LISTINGS), UPDATES_PER_BATCH)
             self.site.enqueue([listing(f"L{n}", str(10_000 + n % 100), chance.randrange(10**5, 10**6))
                                for n in numbers])
@@ -204,14 +205,18 @@ class Load:
             for canary in self.canaries for service, seen_at in canary.seen_at.copy().items()
             if seen_at > started_at
         )
-        print(f"{name:12} {delay:5.1f} s ({service})", flush=True)
+        verdict = f": over the limit of {INTERRUPTION_S_MAX} s" if delay > INTERRUPTION_S_MAX else ""
+        print(f"{name:12} {delay:5.1f} s ({service}){verdict}", flush=True)
         return delay
 
     def stop(self) -> None:
-        self.stopped.set()
-        for thread in self.threads:
-            thread.join()
+        canaries, updates = self.threads
+        self.canaries_stopped.set()
+        canaries.join()
+        # The backup's observer needs a file from after the last canary, and an idle backup rarely writes one.
         self.wait_for(len(self.canaries))
+        self.updates_stopped.set()
+        updates.join()
 
 
 def run(site: Installation) -> bool:

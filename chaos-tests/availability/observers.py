@@ -129,7 +129,8 @@ def warehouse(directory: Path) -> Observer:
 
 
 def kafka(brokers: str, topic: str) -> Observer:
-    consumer = Consumer({"bootstrap.servers": brokers, "group.id": "observer"})
+    # The consumer outlives the broker, and its connection errors would bury the result.
+    consumer = Consumer({"bootstrap.servers": brokers, "group.id": "observer", "log_level": 2})
     partitions = consumer.list_topics(topic, timeout=60).topics[topic].partitions
     consumer.assign([TopicPartition(topic, number, OFFSET_BEGINNING) for number in partitions])
     ids: set[str] = set()
