@@ -31,7 +31,7 @@ use against::Regression;
 use platbook_program::output::{self, Format, OutputArgs};
 use platbook_program::scratch::Scratch;
 use report::Report;
-use ways::{Round, WriteMethod};
+use ways::{Round, WriteApi, WriteMethod};
 
 /// Size of the warm-up, which is enough to train a compression dictionary.
 const WARM_UP_BYTES: usize = 8 << 20;
@@ -141,6 +141,10 @@ enum Part {
     Live,
     /// Recovery of a killed node
     Restart,
+    /// Writes through the queue, which are part of `ingest`
+    Queue,
+    /// All of `reads` except whole, uncached ZIPs for one client
+    OtherReads,
 }
 
 /// The size and duration of each phase.
@@ -221,7 +225,10 @@ async fn measured(args: &CompareArgs) -> anyhow::Result<Value> {
     };
     let mut report = Report::new(args, &scale, ratio, &disk);
     if !args.without.contains(&Part::Ingest) {
-        let ways = ways::all(&args.peers, args.platbook());
+        let mut ways = ways::all(&args.peers, args.platbook());
+        if args.without.contains(&Part::Queue) {
+            ways.retain(|way| !matches!(way.how, WriteApi::Queue));
+        }
         let (rounds, ceilings) = ingest(args, &scale, &ways, &listings).await?;
         report.add_ingest(&ways, &rounds);
         report.add_bare(&ceilings);

@@ -8,7 +8,7 @@ use http::StatusCode;
 use platbook_program::scratch::Scratch;
 
 use super::systems::{Running, System};
-use super::{CompareArgs, Scale};
+use super::{CompareArgs, Part, Scale};
 use crate::bodies::{self, Bodies};
 use crate::drive::{Listing, Sink, drive};
 use crate::etcd::EtcdSink;
@@ -94,6 +94,11 @@ pub(super) async fn measure(args: &CompareArgs, scale: &Scale) -> anyhow::Result
         running.push((system, started, source));
     }
     let mut measured = plan(&running, &listings);
+    if args.without.contains(&Part::OtherReads) {
+        measured.retain(|(one, _)| {
+            one.readers == 1 && matches!(one.case, Case::Uncached | Case::Whole)
+        });
+    }
     for round in 0..scale.rounds {
         for (case, source) in &mut measured {
             let job = Job { case: case.case, at: zip_at(case.zip_listings), listings: &listings };
