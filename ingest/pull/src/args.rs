@@ -17,7 +17,7 @@ pub(crate) struct PullArgs {
     /// Provider, which sets the defaults for the URL, paging, limits and deletions
     #[arg(long, value_enum, env = "PLATBOOK_PULL_PRESET", default_value_t = PresetName::Reso)]
     pub(crate) preset: PresetName,
-    /// Root of the OData service, such as https://api.example.com/odata [default: the preset's]
+    /// Root of the OData service, such as `https://api.example.com/odata` [default: the preset's]
     #[arg(long, value_name = "URL", env = "PLATBOOK_PULL_URL")]
     #[arg(hide_env_values = true, hide_default_value = true)]
     pub(crate) url: Option<SecretUrl>,

@@ -106,7 +106,7 @@ impl Criteria {
             && self.areas.iter().all(|area| place.is_some_and(|place| area.contains(place)))
     }
 
-    /// Matches the [public](crate::public) fields of a listing, ignoring its ZIP.
+    /// Matches the [public] fields of a listing, ignoring its ZIP.
     pub fn fits_public(&self, shown: &Map<String, Value>) -> bool {
         let anywhere = Criteria { zips: Vec::new(), ..self.clone() };
         public::interpret(shown, |listing| anywhere.matches(Zip::Unknown, listing))

@@ -9,7 +9,7 @@
 //! 3. [`measures`]: statistics about nodes and shards.
 //! 4. [`plan`]: the changes to start now, and a forecast of later ones.
 //! 5. [`order`]: administrative commands that add, drain and remove nodes.
-//! 6. [`split`]: shard splits.
+//! 6. [`mod@split`]: shard splits.
 
 mod balance;
 mod change;

@@ -5,7 +5,7 @@ use platbook_server::trace::{self, Collector, CollectorError, Tracing};
 /// Options for request tracing.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct TraceArgs {
-    /// Export server traces to this OTLP/HTTP collector, such as http://127.0.0.1:4318
+    /// Export server traces to this OTLP/HTTP collector, such as `http://127.0.0.1:4318`
     #[arg(long, global = true, value_name = "URL", env = "PLATBOOK_OTLP")]
     #[arg(help_heading = "Global options")]
     #[arg(hide_env_values = true, hide_default_value = true)]
