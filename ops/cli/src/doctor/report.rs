@@ -213,9 +213,7 @@ fn measured(survey: &Survey, check: Check) -> Option<String> {
             format!("{groups}, {services}{}", lag.unwrap_or_default())
         }
         Check::Backups => {
-            let backups = survey.processes().filter(|one| one.command() == "backup");
-            let lag = backups.filter_map(|one| one.metric("sink_lag_seconds")).reduce(f64::max)?;
-            format!("{lag:.0} s behind")
+            backup_progress(survey.processes().filter(|one| one.command() == "backup"))?
         }
         Check::Certificates => {
             let days = least("tls_certificate_ends_seconds")?.max(0.0) / 86_400.0;
@@ -232,4 +230,41 @@ fn measured(survey: &Survey, check: Check) -> Option<String> {
             format!("at least {:.1} GB free on each node", least("node_disk_free_bytes")? / 1e9)
         }
     })
+}
+
+/// Describes the backup process that is furthest behind.
+fn backup_progress<'a>(backups: impl Iterator<Item = &'a Process>) -> Option<String> {
+    let (mut lag, mut has_positions) = (None, true);
+    for backup in backups {
+        lag = lag.into_iter().chain(backup.metric("sink_lag_seconds")).reduce(f64::max);
+        has_positions &= backup.metric("sink_position_timestamp_seconds") != Some(0.0);
+    }
+    let lag = lag?;
+    // Without a position, the lag is only the age of the process, and nothing may be restorable.
+    Some(if has_positions {
+        format!("{lag:.0} s behind")
+    } else {
+        format!("no complete copy reported yet, at least {lag:.0} s behind")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use platbook_health::Scrape;
+
+    use super::*;
+
+    #[test]
+    fn a_backup_without_a_position_is_not_described_as_nearly_current() {
+        let backup = |lag: u32, position: u32| {
+            let page = format!(
+                "platbook_sink_lag_seconds {lag}\nplatbook_sink_position_timestamp_seconds {position}"
+            );
+            Process::new("backup".into(), String::new(), Ok(Scrape::parse(&page)))
+        };
+        let progress = |backups: &[Process]| backup_progress(backups.iter());
+        assert_eq!(progress(&[]), None);
+        assert_eq!(progress(&[backup(3, 100), backup(7, 96)]).unwrap(), "7 s behind");
+        assert!(progress(&[backup(3, 0), backup(7, 96)]).unwrap().starts_with("no complete"));
+    }
 }
