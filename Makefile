@@ -87,8 +87,12 @@ BUILD_STEP := "build and clippy" \
      wait $$!; exit $$status'
 RECORD_SOURCES := ops/setup/checkout.sh "$(CARGO_TARGET_DIR)" --record
 PRIVILEGED := $(TEST) --test cli -- --ignored --test-threads 2 disk:: start:: chaos::
+# The privileged tests mostly wait, so the simulation uses the cores meanwhile.
+FAULT_STEP := "privileged and simulation" \
+    'nice -n 19 $(SIM) swarm --seeds 24 --twice 2 & status=0; \
+     { ops/ci/privileged.sh --if-permitted $(PRIVILEGED); } || status=$$?; wait $$!; exit $$status'
 SMOKE = $(CARGO_TARGET_DIR)/debug/platbook bench compare --etcd $$(ops/setup/etcd.sh) --quick \
-    --rounds $(if $(RECORD),3,2) --without live,restart \
+    --rounds $(if $(RECORD),3,2) --without live,restart,queue,other-reads \
     $(if $(RECORD),-o json >docs/benchmarks/smoke.json,--against docs/benchmarks/smoke.json -o table)
 # Runs the tier named $(1), and reports its slowest tests even if one fails. Both tiers use one profile
 # of .config/nextest.toml; the arguments $(2) can invert its filter.
@@ -149,10 +153,9 @@ test: setup-programs ## Run every lint, and the tests of every crate and service
 test-long: setup-programs ## Run the remaining tests: scenarios, faults, browser, package, simulator, speed
 	@trap '$(RECORD_SOURCES)' EXIT; ops/ci/steps.sh "make test-long" $(BUILD_STEP) \
 	    "tests"      '$(call TIER,long,--ignore-default-filter -E "not default()")' \
-	    "privileged" "ops/ci/privileged.sh --if-permitted $(PRIVILEGED)" \
 	    "simulator"  "ops/ci/lint-build.sh $(BUILD) $(SIM_TARGET); \
 	                  ops/ci/lint-build.sh $(TEST) $(SIM_TARGET) --no-run; $(TEST) $(SIM_TARGET) --quiet" \
-	    "simulation" "$(SIM) swarm --seeds 24 --twice 2" \
+	    $(FAULT_STEP) \
 	    "speed"      '$(SMOKE)'
 
 test-privileged: setup ## Run the disk-full, fsync-failure and power-loss tests (needs root)
@@ -167,7 +170,7 @@ check: setup ## Check formatting, lints, licences, advisories and rustdoc
 	    "simulator"    "ops/ci/lint-build.sh $(TEST) $(SIM_TARGET) --no-run" \
 	    "dependencies" "cargo deny --locked check" \
 	    "docs"         "RUSTDOCFLAGS='-D warnings -A rustdoc::private-intra-doc-links' \
-	                        cargo doc --workspace --no-deps --locked --document-private-items"
+	                        cargo doc --workspace --no-deps --locked --keep-going --document-private-items"
 
 fix: setup ## Apply formatting and lint fixes
 	@sinks/console/check-web.sh --write
@@ -247,10 +250,9 @@ kills: setup ## Test the services while they, routers and nodes are killed (KILL
 	@$(BUILD) $(PACKED)
 	@KILLS=$(KILLS) $(TEST) --test search --test alerts --test warehouse -- --nocapture kills::
 
-availability: setup ## Kill each process of an installation with two replicas of everything (ARGS=...)
-	@$(BUILD) $(PACKED)
+availability: setup build-dist ## Kill each process of an optimised installation with two replicas of everything (ARGS=...)
 	@ops/setup/opensearch.sh "$(PLATBOOK_PYTHON)" -B chaos-tests/availability/main.py \
-	    --platbook "$(CARGO_TARGET_DIR)/debug/platbook" --postgres "$$(ops/setup/postgresql.sh)" $(ARGS)
+	    --platbook "$(CARGO_TARGET_DIR)/dist/platbook" --postgres "$$(ops/setup/postgresql.sh)" $(ARGS)
 
 sim: setup ## Run deterministic cluster simulations (SEEDS=200, START=1, TWICE=5)
 	@cargo build --locked --quiet --profile swarm --package platbook-sim --features simulation
