@@ -258,7 +258,8 @@ mod tests {
     fn a_backup_without_a_position_is_not_described_as_nearly_current() {
         let backup = |lag: u32, position: u32| {
             let page = format!(
-                "platbook_sink_lag_seconds {lag}\nplatbook_sink_position_timestamp_seconds {position}"
+                "platbook_sink_lag_seconds {lag}\n\
+                 platbook_sink_position_timestamp_seconds {position}"
             );
             Process::new("backup".into(), String::new(), Ok(Scrape::parse(&page)))
         };
