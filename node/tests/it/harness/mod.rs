@@ -238,7 +238,25 @@ impl Cluster {
     pub(crate) async fn ended(&mut self, id: NodeId) -> Result<(), String> {
         let running = self.running.remove(&id).expect("it was started");
         let ended = tokio::time::timeout(TIMEOUT, running.task).await.expect("ends in time");
-        ended.expect("no panic")
+        let ended = ended.expect("no panic");
+        self.files_closed(id).await;
+        ended
+    }
+
+    /// Waits for what the exit of a process guarantees. A detached task can hold the store briefly
+    /// after the node returns, and RocksDB recreates its manifest if it is missing at close.
+    async fn files_closed(&self, id: NodeId) {
+        let Ok(dir) = self.path(id).canonicalize() else { return };
+        let open_file = || {
+            let descriptors = std::fs::read_dir("/proc/self/fd").expect("procfs").flatten();
+            let mut files = descriptors.filter_map(|entry| entry.path().read_link().ok());
+            files.find(|file| file.starts_with(&dir))
+        };
+        let deadline = tokio::time::Instant::now() + TIMEOUT;
+        let mut poll = tokio::time::interval(POLL);
+        while let Some(file) = open_file() {
+            assert!(poll.tick().await < deadline, "node {id} keeps {} open", file.display());
+        }
     }
 
     /// Waits until every node reports ready.
