@@ -62,7 +62,8 @@ class Balancer:
     def probe(self) -> None:
         def is_ready(server: Server) -> bool:
             try:
-                return server.is_ready()
+                # The log of a process that has exited may already be deleted.
+                return server.process.poll() is None and server.is_ready()
             except (requests.RequestException, RuntimeError):
                 return False
 
