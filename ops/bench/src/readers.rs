@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use platbook_chaos_tests::Process;
+use platbook_chaos_tests::{Process, Scrape};
 use platbook_client::Client;
 use platbook_program::output::{self, Format, OutputArgs};
 use platbook_program::scratch::Scratch;
@@ -126,7 +126,7 @@ async fn read(router: &str, number: usize, pause_per_mib: Duration) -> anyhow::R
     client.admin().cluster_status().await?;
     let zip = Zip::try_parse(ZIP).context("invalid ZIP code")?;
     let began = Instant::now();
-    // A unique filter that matches every listing bypasses the response cache.
+    // A unique filter that matches every listing misses the response cache.
     let most = NO_PRICE + number as u64;
     let mut stream = client.zip(zip).max_price(most).stream().await?;
     let (mut listings, mut bytes, mut paused) = (0, 0, 0);
@@ -153,14 +153,17 @@ struct Many {
 async fn many(args: &ReadersArgs, store: &Store, router: &str) -> anyhow::Result<Many> {
     let nodes: Vec<u32> = store.cluster.nodes.iter().map(Process::pid).collect();
     let router_pid = store.cluster.router.pid();
-    let resident = || -> anyhow::Result<(u64, u64)> {
+    let resident = async || -> anyhow::Result<(u64, u64)> {
         let mut of_nodes = 0;
         for pid in &nodes {
             of_nodes += usage::of(*pid)?.resident_bytes;
         }
-        Ok((of_nodes, usage::of(router_pid)?.resident_bytes))
+        // The reads also fill the response cache, whose limit does not depend on their number.
+        let metrics = Scrape::of(&store.router_address).await?;
+        let cached = metrics.sum("platbook_router_cache_bytes", "") as u64;
+        Ok((of_nodes, usage::of(router_pid)?.resident_bytes.saturating_sub(cached)))
     };
-    let before = resident()?;
+    let before = resident().await?;
     let began = Instant::now();
     let mut readers = JoinSet::new();
     for number in 0..args.readers {
@@ -169,6 +172,7 @@ async fn many(args: &ReadersArgs, store: &Store, router: &str) -> anyhow::Result
         readers.spawn(async move { read(&router, number, PAUSE_PER_MIB).await });
     }
     let mut looks = tokio::time::interval(SAMPLE_INTERVAL);
+    looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut peak = before;
     while !readers.is_empty() {
         tokio::select! {
@@ -177,7 +181,7 @@ async fn many(args: &ReadersArgs, store: &Store, router: &str) -> anyhow::Result
                 ensure!(read.listings == args.listings, "wrong listing count: {}", read.listings);
             },
             _ = looks.tick() => {
-                let now = resident()?;
+                let now = resident().await?;
                 peak = (peak.0.max(now.0), peak.1.max(now.1));
             }
         }
