@@ -22,7 +22,7 @@ use tokio::sync::mpsc;
 
 use self::checkpoint::{Checkpoint, Cursors};
 pub(crate) use self::target::Target;
-use crate::screen::Screen;
+use crate::screen::{Screen, counted};
 
 /// The number of bytes that a shard reader buffers before passing them to the writer.
 const BATCH_BYTES: usize = 256 << 10;
@@ -259,6 +259,6 @@ pub(crate) async fn run(args: ExportArgs) -> anyhow::Result<()> {
             .with_context(|| format!("cannot write {}", path.display()))?;
     }
     screen.end();
-    screen.say(&format!("{count} listings; resume token: {token}"));
+    screen.say(&format!("{}; resume token: {token}", counted(count, "listing", "listings")));
     Ok(())
 }

@@ -75,6 +75,12 @@ fn bar(done: u64, total: u64) -> String {
     format!("[{full}{empty}] {:3.0}%", share * 100.0)
 }
 
+/// Formats a count with the singular or the plural of a phrase.
+pub(crate) fn counted(count: impl ToString + Copy, one: &str, many: &str) -> String {
+    let count = count.to_string();
+    format!("{count} {}", if count == "1" { one } else { many })
+}
+
 #[cfg(test)]
 mod tests {
     use super::bar;

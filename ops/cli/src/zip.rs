@@ -11,6 +11,7 @@ use serde_json::value::RawValue;
 
 use crate::listings::{COLUMNS, cells};
 use crate::output;
+use crate::screen::counted;
 use crate::table::{self, Column, optional};
 
 /// Arguments of `platbook zip`.
@@ -214,7 +215,7 @@ impl Sheet {
     }
 
     fn finish(self) -> anyhow::Result<()> {
-        if self.is_csv { Ok(()) } else { output::line(&format!("{} listings", self.rows)) }
+        if self.is_csv { Ok(()) } else { output::line(&counted(self.rows, "listing", "listings")) }
     }
 }
 

@@ -18,6 +18,7 @@ use platbook_http::SecretUrl;
 use self::report::Report;
 use self::survey::Survey;
 use crate::output::{self, Format, OutputArgs};
+use crate::screen::counted;
 
 /// Arguments of `platbook doctor`.
 #[derive(Debug, clap::Args)]
@@ -53,6 +54,6 @@ pub(crate) async fn run(args: DoctorArgs) -> anyhow::Result<()> {
     };
     // A closed pipe must not turn a failed check into a success.
     let failures = report.failures();
-    ensure!(failures == 0, "found {}", report::counted(failures, "problem", "problems"));
+    ensure!(failures == 0, "found {}", counted(failures, "problem", "problems"));
     printed
 }

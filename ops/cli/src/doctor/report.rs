@@ -11,6 +11,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::survey::Survey;
+use crate::screen::counted;
 use crate::table::{self, Column};
 
 const CHECKS: [Check; 8] = [
@@ -115,10 +116,6 @@ impl<'a> Report<'a> {
 /// Returns the name that a variant has in JSON.
 fn label(variant: impl Serialize) -> String {
     table::shown(&json!(variant))
-}
-
-pub(super) fn counted(count: usize, one: &str, many: &str) -> String {
-    format!("{count} {}", if count == 1 { one } else { many })
 }
 
 fn version(process: &Process) -> Option<String> {

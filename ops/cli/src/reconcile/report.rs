@@ -11,6 +11,7 @@ use super::run::ReconcileArgs;
 use super::sides::CopyCounts;
 use crate::load::Loaded;
 use crate::output::{self, Format};
+use crate::screen::counted;
 
 /// The result of `--apply`.
 pub(super) struct Repaired {
@@ -136,7 +137,7 @@ pub(super) fn verdict(
     ensure!(unreadable == 0, "{unreadable} lines could not be read{untouched}");
     let Some(Repaired { loaded, .. }) = repaired else {
         let differences = comparison.missing + comparison.deletes(args) + comparison.different;
-        ensure!(differences == 0, "{differences} listings differ");
+        ensure!(differences == 0, counted(differences, "listing differs", "listings differ"));
         return Ok(());
     };
     ensure!(lost == 0, "cannot restore {lost} missing listings: the copy contains only their keys");
