@@ -99,7 +99,7 @@ async fn check_reuse(cluster: &Cluster, client: &Client) {
     let printed = |format| run(cluster, &[&args[..], &[format]].concat());
     assert_eq!(report(&printed("json"))[0]["price"], price);
     let table = String::from_utf8(printed("table").stdout).expect("text");
-    assert!(table.contains("\nL500 ") && table.ends_with("\n1 listings\n"), "{table}");
+    assert!(table.contains("\nL500 ") && table.ends_with("\n1 listing\n"), "{table}");
     let misnamed = run(cluster, &["zip", ZIP, "--fields", "ListPrice,PRICE", "-o", "csv"]);
     let log = String::from_utf8_lossy(&misnamed.stderr);
     assert!(log.contains("no listing has PRICE;"), "{log}");
