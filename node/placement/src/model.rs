@@ -80,7 +80,8 @@ impl<'a> Model<'a> {
     fn carry(&mut self, shard: ShardId, replica: &Replica) {
         let weight = self.weight(shard);
         let bytes = self.bytes(shard);
-        let is_coming = self.map.transitions.coming.contains(&replica.id);
+        // A lost replica receives nothing, and must not keep its node from receiving others.
+        let is_coming = self.map.transitions.coming.contains(&replica.id) && !self.is_lost(replica);
         let is_leaving = self.map.transitions.leaving.contains(&replica.id);
         let Some(node) = self.nodes.get_mut(&replica.node) else { return };
         if !is_leaving {

@@ -33,9 +33,7 @@ fn stuck(model: &Model<'_>, shard: &Shard) -> Option<PlannedChange> {
     let lost = model.staying(shard).find(|replica| {
         coming.contains(&replica.id) && (model.is_lost(replica) || !model.is_usable(replica.node))
     })?;
-    let to = model.target(shard, Some(lost.id))?;
-    let reason = loss(model, lost);
-    Some(PlannedChange { change: change(shard, Some(lost), Some(to)), reason })
+    replace(model, shard, lost)
 }
 
 fn loss(model: &Model<'_>, lost: &Replica) -> Reason {
@@ -47,11 +45,16 @@ fn loss(model: &Model<'_>, lost: &Replica) -> Reason {
     }
 }
 
-/// Replaces a lost replica, on the same node if only the disk was lost.
 fn lost(model: &Model<'_>, shard: &Shard) -> Option<PlannedChange> {
     let lost = model.staying(shard).find(|replica| model.is_lost(replica))?;
+    replace(model, shard, lost)
+}
+
+/// Replaces a replica, on the same node if only the disk was lost. A cluster of three nodes has no
+/// other place for it.
+fn replace(model: &Model<'_>, shard: &Shard, lost: &Replica) -> Option<PlannedChange> {
     let own = Some(lost.node)
-        .filter(|node| shard.replicas.len() > 1 && model.can_receive(*node, shard.id));
+        .filter(|node| model.staying(shard).count() > 1 && model.can_receive(*node, shard.id));
     let to = own.or_else(|| model.target(shard, Some(lost.id)))?;
     let reason = loss(model, lost);
     Some(PlannedChange { change: change(shard, Some(lost), Some(to)), reason })

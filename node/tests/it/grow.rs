@@ -3,6 +3,7 @@
 use crate::harness::Cluster;
 use crate::harness::nodes::with_replicas;
 use platbook_protocol::placement::Order;
+use platbook_protocol::rpc::ReplaceReplica;
 use platbook_protocol::{NodeId, ShardId, Zip};
 
 const ZIP: Zip = Zip::Code(*b"98103");
@@ -119,6 +120,12 @@ async fn a_node_that_lost_its_disk_gets_its_replicas_again_by_itself() {
     let before = cluster.learn_map().await;
     cluster.stop(NodeId(3)).await;
     cluster.wipe(NodeId(3));
+    // A replacement that is ordered before the node is back is lost as well: the node cannot know
+    // that it never ran on the previous disk.
+    let (shard, on) = (ShardId(1), NodeId(3));
+    let replica = before.replica_on(shard, on).expect("every node has a replica").id;
+    let request = ReplaceReplica { shard, replica, on };
+    let before = cluster.order_replacement(request).await;
     cluster.rejoin(NodeId(3));
     cluster
         .map_becomes(|map| {

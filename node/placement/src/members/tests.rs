@@ -142,8 +142,8 @@ impl World {
         found
     }
 
-    /// Returns the possible plan changes: moving a replica to a free node, replacing it in place,
-    /// or abandoning an incoming replica for another.
+    /// Returns the possible plan changes: moving a replica to a free node, or replacing it in
+    /// place. During a move, only the incoming replica can be abandoned in either way.
     fn plans(&self) -> Vec<Change> {
         if self.changes >= CHANGES_MAX {
             return Vec::new();
@@ -159,9 +159,9 @@ impl World {
             let from = Some(replica.id);
             if is_coming || transitions.coming.is_empty() {
                 plans.extend(free.map(|node| Change::Move { shard: id, from, to: Some(node) }));
-            }
-            if !is_coming && transitions.coming.is_empty() && shard.replicas.len() > 1 {
-                plans.push(Change::Move { shard: id, from, to: Some(replica.node) });
+                if shard.replicas.iter().filter(is_staying).count() > 1 {
+                    plans.push(Change::Move { shard: id, from, to: Some(replica.node) });
+                }
             }
         }
         plans

@@ -194,6 +194,29 @@ fn a_node_that_lost_its_disk_gets_its_replicas_again() {
 }
 
 #[test]
+fn a_rebuild_starts_again_when_the_disk_is_lost_again() {
+    // A large incoming replica also uses up its node's limit on incoming bytes.
+    for bytes in [0, GIB] {
+        let mut paper = SimulatedCluster::new(3, 0, 4, bytes);
+        for _ in 0..3 {
+            let node = NodeMeasures { fresh_from: paper.map.next_replica, ..sound(Presence::Here) };
+            paper.measures.nodes.insert(NodeId(3), node);
+            let round = due(&paper.map, &paper.measures);
+            assert_eq!(round.len(), if bytes == 0 { 5 } else { 1 });
+            for planned in round {
+                assert_eq!(planned.reason, Reason::DiskLost(NodeId(3)));
+                planned.change.apply(&mut paper.map);
+            }
+            let more = due(&paper.map, &paper.measures);
+            assert!(!more.iter().any(|planned| planned.change.copies()), "{more:?}");
+        }
+        finish(&mut paper.map, &mut paper.measures);
+        paper.settle();
+        paper.check_settled();
+    }
+}
+
+#[test]
 fn a_small_cluster_with_many_shards_can_replace_a_disk_and_a_node() {
     let mut paper = SimulatedCluster::new(3, 0, 64, GIB);
     let fresh_from = paper.map.next_replica;

@@ -1,8 +1,10 @@
 //! Helpers for a node that restarts without its disk or its replicas.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use platbook_engine::log::{LogConfig, OsFiles, SharedLog};
+use platbook_protocol::map::ShardMap;
 use platbook_protocol::rpc::{GetMap, MapAnswer, ReplaceReplica};
 use platbook_protocol::{NodeId, ReplicaId, ShardId};
 
@@ -37,6 +39,26 @@ impl Cluster {
             let request = ReplaceReplica { shard, replica, on: lost };
             let _: ReplicaId = self.call_leader(shard, "/rpc/replace-replica", &request).await;
         }
+    }
+
+    /// Orders a replacement without waiting for it to complete, and returns a map that records it.
+    pub(crate) async fn order_replacement(&mut self, request: ReplaceReplica) -> ShardMap {
+        let ordered = async {
+            loop {
+                let map = self.learn_map().await;
+                if !map.transitions.coming.is_empty() {
+                    return map;
+                }
+                let call = self.call_leader::<_, ReplicaId>(
+                    request.shard,
+                    "/rpc/replace-replica",
+                    &request,
+                );
+                // The request is idempotent, and is answered only once the replica has caught up.
+                let _ = tokio::time::timeout(Duration::from_secs(1), call).await;
+            }
+        };
+        tokio::time::timeout(TIMEOUT, ordered).await.expect("the map records the replacement")
     }
 
     /// Waits until another node leads the shard.
