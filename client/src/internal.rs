@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+pub use crate::changes::event::Late;
 use crate::client::Client;
 use crate::post::PostRequest;
 

@@ -210,7 +210,7 @@ pub fn push_start(start: &Result<FollowStart, crate::rpc::RpcError>, out: &mut V
     push(out, |out| out.extend_from_slice(&codec::encode(start)));
 }
 
-fn push(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
+pub(crate) fn push(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     let start = out.len();
     out.extend_from_slice(&[0; 4]);
     write(out);

@@ -8,6 +8,13 @@ pub use crate::forward::*;
 pub use crate::history::calls::*;
 pub use crate::history::marks::{Marks, marks_of, with_marks};
 pub use crate::history::{ERAS_LEVEL, Era, Eras, Point};
+pub use crate::late::op::{Dating, Purpose, dated_ops, has_dated_ops, push_dated};
+pub use crate::late::stream::{
+    LateEvent, Note, decode_message, push_noted_message, push_noted_record, split_record,
+};
+pub use crate::late::trail::{Finding, Trail};
+pub use crate::late::write::{BODY_NEEDED, DatedWrite};
+pub use crate::late::{LATE_LEVEL, LATE_PREFERENCE, LateReport, Origin, Received, Replay, Rule};
 pub use crate::listing::bookkeeping::is_bookkeeping;
 pub use crate::listing::model::display::{DisplayFlag, IGNORE_FLAGS, Subject, Verdict};
 use crate::listing::{Listing, Parser, model};

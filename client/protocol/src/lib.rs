@@ -8,6 +8,7 @@
 //! 4. [`coordination`], [`read_by_id`], [`conditional`]: the write and read protocols.
 //!    [`time`], [`repair`]: the limits on wrong clocks, and the commands that repair a shard.
 //!    `correction`: the recovery from clocks that were wrong together.
+//!    `late`: the reports from which a consumer replays the history of a listing.
 //! 5. [`map`], [`placement`], [`level`], [`lineage`]: the shard map, placement RPCs, format levels
 //!    and split history.
 //! 6. [`listing`], [`frame`]: JSON parsing and compression. `forward`: the ingester's batches.
@@ -34,6 +35,7 @@ mod history;
 pub mod id;
 #[doc(hidden)]
 pub mod internal;
+mod late;
 pub mod level;
 pub mod lineage;
 pub mod listing;

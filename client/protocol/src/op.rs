@@ -12,7 +12,7 @@ use crate::group::OffsetOutcome;
 use crate::listing::LISTING_BYTES_MAX;
 use crate::register::{Admission, Admitted, Label, Recreate, Settled};
 use crate::row::WriteOutcome;
-use crate::{Digest, Revision, TimeMs, Zip, conditional_op};
+use crate::{Digest, Revision, TimeMs, Zip, late};
 
 /// Maximum operations per batch.
 pub const BATCH_OPS_MAX: usize = 512;
@@ -259,9 +259,6 @@ impl<'a> Iterator for OpIter<'a> {
     type Item = Result<Op<'a>, CodecError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        Some(self.next_encoded()?.and_then(|op| match op.first() {
-            Some(&conditional_op::MARKER) => conditional_op::decode(op),
-            Some(_) | None => codec::decode_borrowed(op),
-        }))
+        Some(self.next_encoded()?.and_then(late::op::decode).map(|(op, _)| op))
     }
 }

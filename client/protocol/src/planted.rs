@@ -119,6 +119,9 @@ pub enum OrderingBug {
     /// A resolved timestamp stays in the future after the clocks have been corrected.
     #[doc(hidden)]
     ResolvedNeverFalls,
+    /// A late message is acknowledged without a report.
+    #[doc(hidden)]
+    DropLateVersions,
 }
 
 impl OrderingBug {
@@ -133,6 +136,7 @@ impl OrderingBug {
         OrderingBug::UnnoticedRewind,
         OrderingBug::FutureKept,
         OrderingBug::ResolvedNeverFalls,
+        OrderingBug::DropLateVersions,
     ];
 
     /// Returns the value of `PLATBOOK_BUG` that selects this bug.
@@ -147,6 +151,7 @@ impl OrderingBug {
             OrderingBug::UnnoticedRewind => "unnoticed-rewind",
             OrderingBug::FutureKept => "future-kept",
             OrderingBug::ResolvedNeverFalls => "resolved-never-falls",
+            OrderingBug::DropLateVersions => "drop-late-versions",
         }
     }
 

@@ -521,7 +521,7 @@ pub fn is_alive(upsert: Option<Upsert>, delete: Option<TimeMs>, context: &Contex
     u.version.sent > d && (by_operator || context.recreate == Recreate::QueueTime)
 }
 
-fn clamp(message: Message, skew_ms: u64) -> (Message, bool) {
+pub(crate) fn clamp(message: Message, skew_ms: u64) -> (Message, bool) {
     let Message::Upsert(mut m) = message else { return (message, false) };
     let limit = m.version.modified_credible(skew_ms);
     let clamped = m.version.modified > limit;

@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use platbook_protocol::frame::{Decompressor, Dictionary, FrameHead};
+use platbook_protocol::internal::{LateEvent, Note, split_record};
 use platbook_protocol::listing::Summary;
 use platbook_protocol::records::{Record, RecordChange, RecordOp, RecordPassage, RecordReason};
 use platbook_protocol::{ListingId, Zip};
 
-use super::event::{Change, ChangeOp, FilterTransition, ListingSummary};
+use super::event::{Change, ChangeOp, FilterTransition, Late, ListingSummary};
 use super::wire::{self, Line};
 use crate::error::{Source, source};
 use crate::listing::LazyListing;
@@ -31,7 +32,11 @@ impl Records {
     /// Stores a header or dictionary record and returns `None`. For other records, returns the
     /// decoded size in bytes, which can be much larger than the record.
     pub(crate) fn learn(this: &mut Arc<Records>, record: &[u8]) -> Result<Option<usize>, Source> {
-        match Record::read(record).map_err(source)? {
+        let (inner, note) = split_record(record).map_err(source)?;
+        if let Some(Note::Late(late)) = note.filter(|_| this.has_begun) {
+            return Ok(Some(record.len() + FrameHead::raw_bytes_of(late.frame)));
+        }
+        match Record::read(inner).map_err(source)? {
             Some(Record::Head) => Arc::make_mut(this).has_begun = true,
             _ if !this.has_begun => {
                 return Err(source("the stream does not begin with its version"));
@@ -50,10 +55,15 @@ impl Records {
 
     /// Decodes a record. Returns `None` if it carries neither a listing nor a position.
     pub(super) fn read(&self, record: &Bytes) -> Result<Option<Line>, Source> {
-        match Record::read(record).map_err(source)? {
+        let (inner, origin) = match split_record(record).map_err(source)? {
+            (_, Some(Note::Late(late))) => return self.late(late, record).map(Some),
+            (inner, Some(Note::Origin(origin))) => (inner, Some(origin)),
+            (inner, None) => (inner, None),
+        };
+        match Record::read(inner).map_err(source)? {
             Some(Record::Control(json)) => wire::read(json),
             Some(Record::Change(change)) => {
-                Ok(Some(Line::Change(Box::new(self.change(&change, record)?))))
+                Ok(Some(Line::Change(Box::new(Change { origin, ..self.change(&change, record)? }))))
             }
             Some(Record::Head | Record::Dictionary { .. }) | None => Ok(None),
         }
@@ -62,6 +72,14 @@ impl Records {
     /// Returns the listing whose `frame` is part of `buffer`.
     pub(crate) fn lazy(&self, frame: &[u8], buffer: &Bytes) -> LazyListing {
         LazyListing::new(buffer.slice_ref(frame), self.decompressor.clone())
+    }
+
+    fn late(&self, event: LateEvent<'_>, buffer: &Bytes) -> Result<Line, Source> {
+        let LateEvent { shard, seq, id, at, rule, report, frame } = event;
+        let id = ListingId::try_new(id).map_err(source)?;
+        let listing = (!frame.is_empty()).then(|| self.lazy(frame, buffer).try_decode());
+        let listing = listing.transpose()?;
+        Ok(Line::Late(Box::new(Late { shard, seq, id, at, rule, report, listing })))
     }
 
     fn change(&self, record: &RecordChange<'_>, buffer: &Bytes) -> Result<Change, Source> {
@@ -96,6 +114,7 @@ impl Records {
                 RecordPassage::Leave => FilterTransition::Leave,
             }),
             is_state: record.reason == RecordReason::State,
+            origin: None,
         })
     }
 }

@@ -69,6 +69,7 @@ pub struct ChangesBuilder {
     is_history: bool,
     is_lazy: bool,
     is_live: bool,
+    wants_late: bool,
     heartbeat: Option<Duration>,
     timeout: Option<Duration>,
 }
@@ -91,6 +92,7 @@ impl ChangesBuilder {
             is_history: false,
             is_lazy: false,
             is_live: true,
+            wants_late: false,
             heartbeat: None,
             timeout: None,
         }
@@ -127,6 +129,13 @@ impl ChangesBuilder {
     /// retained, the stream fails with `token_too_old` instead of resyncing from the current state.
     pub fn history(self) -> ChangesBuilder {
         ChangesBuilder { is_history: true, ..self }
+    }
+
+    /// Also delivers late messages, and the origins of changes. The stream may be filtered only by
+    /// shard. This has no effect together with [`ChangesBuilder::fields`].
+    #[doc(hidden)]
+    pub fn with_late(self) -> ChangesBuilder {
+        ChangesBuilder { wants_late: true, ..self }
     }
 
     /// Ends the stream once all existing changes are delivered, instead of waiting for more.
@@ -177,6 +186,7 @@ impl ChangesBuilder {
             false => LINES,
         };
         let call = Call::get(path, HeaderValue::from_static(accept));
+        let call = call.with_late(self.wants_late && self.fields.is_empty());
         let proof = match self.filter.takes_whole_zips() {
             true => GapDetection::Chained,
             false => GapDetection::Numbered,

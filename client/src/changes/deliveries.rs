@@ -27,6 +27,7 @@ pub(crate) struct Deliveries {
     body: Body,
     follower: Follower,
     events: Vec<Event>,
+    has_skipped: bool,
 }
 
 impl Deliveries {
@@ -38,7 +39,7 @@ impl Deliveries {
         let body = Body::new(response, false);
         // Filtered changes are reported as ranges, so sequence numbers suffice to detect gaps.
         let follower = Follower::at(None, GapDetection::Numbered);
-        Ok(Deliveries { body, follower, events: Vec::new() })
+        Ok(Deliveries { body, follower, events: Vec::new(), has_skipped: false })
     }
 
     /// Returns the events up to the next resume token. An error ends the connection, and the events
@@ -49,10 +50,16 @@ impl Deliveries {
             let line = line.map_err(DisconnectReason::into_source)?;
             let (token, is_last) = match &line {
                 Line::Control(control) => (control.token().cloned(), control.is_last()),
-                Line::Change(_) => (None, false),
+                Line::Change(_) | Line::Late(_) => (None, false),
             };
+            self.has_skipped |= matches!(line, Line::Control(Control::Skip { .. }));
             self.events.extend(self.follower.on_line(line).map_err(source)?);
             if let Some(token) = token {
+                // A handler that stores its position must see every one that is acknowledged, or it
+                // would conclude after a restart that it had lost changes.
+                if std::mem::take(&mut self.has_skipped) && self.events.is_empty() {
+                    self.events.push(Event::Skipped);
+                }
                 let events = std::mem::take(&mut self.events);
                 return Ok(Delivery { events, token, is_last });
             }

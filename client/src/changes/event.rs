@@ -1,5 +1,6 @@
 //! The events of a change stream.
 
+use platbook_protocol::internal::{LateReport, Origin, Rule};
 use platbook_protocol::listing::Summary;
 use platbook_protocol::{ListingId, Revision, Seq, ShardId, TimeMs, Zip};
 use serde::{Deserialize, Serialize};
@@ -64,6 +65,33 @@ pub enum Event {
         /// The last change that is not delivered.
         last: Seq,
     },
+    /// Messages that belong to a listing's history, but not to its present. Only consumers that
+    /// ask for them receive this event.
+    #[doc(hidden)]
+    Late(Box<Late>),
+    /// The position has advanced past events that the consumer did not ask for. Only group members
+    /// receive this event.
+    #[doc(hidden)]
+    Skipped,
+}
+
+/// A report of late messages.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Late {
+    /// The shard of the listing's ID.
+    pub shard: ShardId,
+    /// The sequence number within that shard.
+    pub seq: Seq,
+    /// The listing's ID.
+    pub id: ListingId,
+    /// The time at which the store made the report.
+    pub at: TimeMs,
+    /// The store's settings at that time.
+    pub rule: Rule,
+    /// The messages.
+    pub report: LateReport,
+    /// The body of the late message, unless it is a delete or a change has the same body.
+    pub listing: Option<Listing>,
 }
 
 /// A change to a listing within a ZIP.
@@ -72,7 +100,7 @@ pub enum Event {
 pub struct Change {
     /// The shard of the ZIP.
     pub shard: ShardId,
-    /// The sequence number within the shard. An unfiltered stream has consecutive numbers.
+    /// The sequence number within the shard. Filtered changes and late messages take numbers too.
     pub seq: Seq,
     /// The operation.
     pub what: ChangeOp,
@@ -98,6 +126,9 @@ pub struct Change {
     /// Whether this is a row of current state rather than a logged change. Such rows, including
     /// deletes, also replace changes that are no longer retained.
     pub is_state: bool,
+    /// The message that caused the change, if it is known and the consumer asked for late messages.
+    #[doc(hidden)]
+    pub origin: Option<Origin>,
 }
 
 /// The operation applied to a listing in a ZIP.

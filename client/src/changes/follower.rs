@@ -121,6 +121,11 @@ impl Follower {
         match line {
             Line::Change(change) if change.is_state => Ok(self.on_row(*change)),
             Line::Change(change) => self.on_change(*change),
+            Line::Late(late) => {
+                let is_new = self.last_delivered(late.shard) < Some(late.seq);
+                self.on_skip(late.shard, late.seq, late.seq)?;
+                Ok(is_new.then_some(Event::Late(late)))
+            }
             Line::Control(control) => self.on_control(control),
         }
     }

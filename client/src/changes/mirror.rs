@@ -68,6 +68,8 @@ impl<T> Mirror<T> {
             // Only for groups, whose members share one copy.
             | Event::ShardBegin { .. }
             | Event::ShardEnd { .. }
+            | Event::Late(_)
+            | Event::Skipped
             | Event::CatchUp { .. }
             | Event::TrimmingSoon { .. } => BTreeSet::new(),
         }
@@ -179,6 +181,7 @@ mod tests {
 
     fn change(zip: &str, revision: u64, what: ChangeOp) -> Event {
         Event::Change(Box::new(Change {
+            origin: None,
             shard: ShardId(1),
             seq: Seq(1),
             what,

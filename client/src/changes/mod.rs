@@ -24,7 +24,7 @@ mod binary;
 mod body;
 mod builder;
 mod deliveries;
-mod event;
+pub(crate) mod event;
 mod filter;
 mod follower;
 mod mirror;

@@ -4,7 +4,7 @@ use platbook_protocol::{ListingId, Revision, Seq, ShardId, TimeMs, Zip};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::event::{Change, ChangeOp, FilterTransition, ListingSummary};
+use super::event::{Change, ChangeOp, FilterTransition, Late, ListingSummary};
 use crate::error::{Source, source};
 use crate::listing::Listing;
 use crate::token::Token;
@@ -13,6 +13,7 @@ use crate::token::Token;
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Line {
     Change(Box<Change>),
+    Late(Box<Late>),
     Control(Control),
 }
 
@@ -116,6 +117,7 @@ fn read_event(line: &[u8]) -> Result<Line, Source> {
         prev: Seq(event.prev),
         passage: event.filter,
         is_state: event.reason == "state",
+        origin: None,
     })))
 }
 

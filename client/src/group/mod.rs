@@ -68,6 +68,7 @@ pub struct Group {
     session: Duration,
     has_bodies: bool,
     wants_ownership: bool,
+    wants_late: bool,
 }
 
 impl Client {
@@ -80,7 +81,15 @@ impl Client {
 impl Group {
     fn new(client: Client, name: String) -> Group {
         let member = format!("member-{:016x}", rand::rng().random::<u64>());
-        Group { client, name, member, session: SESSION, has_bodies: true, wants_ownership: false }
+        Group {
+            client,
+            name,
+            member,
+            session: SESSION,
+            has_bodies: true,
+            wants_ownership: false,
+            wants_late: false,
+        }
     }
 
     /// Sets the member name, which must be unique within the group and is random by default. A
@@ -101,6 +110,13 @@ impl Group {
     #[must_use]
     pub fn without_bodies(self) -> Group {
         Group { has_bodies: false, ..self }
+    }
+
+    /// Also delivers late messages, and the origins of changes. The group must have no filter.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_late(self) -> Group {
+        Group { wants_late: true, ..self }
     }
 
     /// Asks to own the group whenever this handle creates, joins or seeks it. Other identities

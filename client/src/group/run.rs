@@ -25,7 +25,7 @@ use crate::token::Token;
 use crate::transport::Call;
 
 const BINARY_OR_LINES: &str = "application/vnd.platbook.changes, application/x-ndjson;q=0.5";
-/// How often to acknowledge a position that advances only because a filter skips changes.
+/// How often to acknowledge a position that advances only because a filter skips snapshot rows.
 const SKIPPED_EVERY: Duration = Duration::from_secs(5);
 
 /// How a connection ended.
@@ -124,7 +124,7 @@ impl Group {
         }
         let mut call = self.post_call("/changes", &document);
         call.headers.insert(ACCEPT, HeaderValue::from_static(BINARY_OR_LINES));
-        call
+        call.with_late(self.wants_late)
     }
 
     /// Processes the deliveries of one connection, and keeps the token of the `last` one.

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use http::header::ACCEPT;
 use http::{HeaderMap, HeaderValue, Method};
+use platbook_protocol::internal::LATE_PREFERENCE;
 
 /// One request.
 #[derive(Clone, Debug)]
@@ -19,6 +20,14 @@ impl Call {
     pub(crate) fn get(path: String, accept: HeaderValue) -> Call {
         let headers = [(ACCEPT, accept)].into_iter().collect();
         Call { method: Method::GET, path, headers, body: Bytes::new() }
+    }
+
+    /// Asks a change stream for late messages, if they are wanted.
+    pub(crate) fn with_late(mut self, is_wanted: bool) -> Call {
+        if is_wanted {
+            self.headers.append("prefer", HeaderValue::from_static(LATE_PREFERENCE));
+        }
+        self
     }
 }
 

@@ -5,7 +5,8 @@
 //! run production code ([`Coordination`], [`ReadById`], `Register`, `row`); the model only
 //! schedules them. The invariants are in `check.rs`. Each mutation disables one rule and must
 //! produce a violation. `conditions.rs` does the same for conditional writes, and
-//! `corrections.rs` adds the repair of future times.
+//! `corrections.rs` adds the repair of future times. `history.rs` checks the reports of late
+//! messages.
 //!
 //! `make test-model` explores larger configurations as well (a quarter of an hour, gigabytes).
 //!
@@ -18,6 +19,7 @@ mod conditions;
 mod config;
 mod corrections;
 mod explorer;
+mod history;
 mod scenarios;
 mod steps;
 mod world;

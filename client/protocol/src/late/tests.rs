@@ -1,0 +1,130 @@
+//! Tests of the encodings and of the trail's limits. The model checks what is reported.
+
+use super::op::{Dating, Purpose, dated_ops, has_dated_ops, push_dated};
+use super::trail::{Finding, Trail, WITHHELD_MAX, ZIPS_MAX};
+use super::*;
+use crate::op::{Body, Op, OpIter, OpList};
+use crate::register::Version;
+use crate::{Digest, codec};
+
+const RULE: Rule = Rule { skew_ms: 5, recreate: Recreate::BothClocks };
+const ZIP: Zip = Zip::Code(*b"98103");
+const DAY: u64 = 86_400_000;
+
+fn upsert(modified: u64, sent: u64, body: u8) -> Received {
+    let (modified, sent, digest) = (TimeMs(modified), TimeMs(sent), Digest([body; 16]));
+    let version = Version { modified, sent, digest, zoneless: false };
+    Received { sent, message: Message::Upsert(Upsert { version, zip: ZIP }) }
+}
+
+fn delete(sent: u64) -> Received {
+    Received { sent: TimeMs(sent), message: Message::Delete { sent: TimeMs(sent) } }
+}
+
+#[derive(Default)]
+struct Listing {
+    replay: Replay,
+    trail: Trail,
+}
+
+impl Listing {
+    fn receive(&mut self, received: Received) -> Option<Finding> {
+        let before = self.replay.0.clone();
+        self.replay.apply(Origin { received, rule: RULE });
+        let dating = Dating { received, purpose: Purpose::Ordinary };
+        self.trail.observe(dating, &before, &self.replay.0, RULE)
+    }
+}
+
+#[test]
+fn an_ordered_feed_and_an_old_export_are_not_reported() {
+    let mut listing = Listing::default();
+    for message in [upsert(10, 10, 1), upsert(20, 20, 2), upsert(20, 20, 2), upsert(10, 30, 1)] {
+        assert_eq!(listing.receive(message), None);
+    }
+    assert!(listing.trail.is_empty());
+    for message in [delete(40), delete(40), delete(50), upsert(20, 60, 2), upsert(70, 70, 3)] {
+        assert_eq!(listing.receive(message), None);
+    }
+}
+
+#[test]
+fn daily_reloads_are_never_reported_and_take_bounded_space() {
+    let mut listing = Listing::default();
+    assert!((1..400).all(|day| listing.receive(upsert(DAY, day * DAY, 1)).is_none()));
+    assert!(codec::encode(&listing.trail).len() < 230);
+    // No dropped repeat could have replaced a version that was modified later.
+    let found = listing.receive(upsert(2 * DAY, 2 * DAY, 2)).unwrap();
+    assert_eq!((found.report.withheld.len(), found.report.is_uncertain), (WITHHELD_MAX, false));
+    assert!(listing.receive(upsert(DAY, DAY + 1, 3)).unwrap().report.is_uncertain);
+}
+
+#[test]
+fn recent_repeats_are_reported_rather_than_dropped() {
+    let mut listing = Listing::default();
+    let copies: Vec<Received> = (0..=WITHHELD_MAX as u64).map(|at| upsert(at, at, 1)).collect();
+    let found: Vec<Finding> = copies.iter().filter_map(|copy| listing.receive(*copy)).collect();
+    assert_eq!((found.len(), found[0].report.late, &found[0].report.withheld), (1, None, &copies));
+}
+
+#[test]
+fn a_report_is_uncertain_after_too_many_deletes_or_zips() {
+    let mut deleted = Listing::default();
+    assert!((0..=WITHHELD_MAX as u64).all(|at| deleted.receive(delete(10 + at)).is_none()));
+    let mut moved = Listing::default();
+    for at in 0..=ZIPS_MAX as u8 {
+        let version = upsert(10, 10 + u64::from(at), at).upsert().unwrap().version;
+        let zip = Zip::try_parse(&format!("100{at:02}")).unwrap();
+        let message = Message::Upsert(Upsert { version, zip });
+        assert_eq!(moved.receive(Received { sent: version.sent, message }), None);
+    }
+    for mut listing in [deleted, moved] {
+        let report = listing.receive(upsert(1, 1, 200)).unwrap().report;
+        assert!(report.is_uncertain && report.zips.contains(&ZIP) && report.zips.len() <= ZIPS_MAX);
+    }
+}
+
+#[test]
+fn a_trail_and_a_report_match_their_golden_bytes() {
+    let mut listing = Listing::default();
+    for message in [upsert(3, 4, 9), upsert(3, 6, 9), delete(7)] {
+        listing.receive(message);
+    }
+    let copy = |sent| [&[sent, 0, 3, sent][..], &[9; 16], b"\x0098103"].concat();
+    let trail = [&[1, 3, 0][..], &copy(4), &[1, 2, 0, 7, 1, 7], &[0; 5]].concat();
+    assert_eq!(codec::encode(&listing.trail), trail);
+    let report = listing.receive(delete(5)).unwrap().report;
+    let withheld = [&[3][..], &copy(4), &copy(6), &[7, 1, 7]].concat();
+    let golden = [&[1, 1, 5, 1, 5][..], &withheld, b"\x01\x0098103\x02\x00"].concat();
+    assert_eq!(codec::encode(&report), golden);
+}
+
+#[test]
+fn dated_operations_match_their_golden_bytes() {
+    let (id, zip, revision) = ("a", ZIP, Revision::at(TimeMs(9)));
+    let Received { sent: queued_at, message } = delete(7);
+    let admission =
+        Admission { message, queued_at, floor: Revision(0), if_match: None, keep_body: false };
+    let admit = Op::Admit { id, admission, body: None };
+    let body = Body { summary: b"s", frame: b"f" };
+    let write = Op::Write { id, zip, revision, digest: Digest([1; 16]), body };
+    let erase = Op::Erase { id, zip, revision, moved_to: None };
+    let sequenced = Received { sent: TimeMs(8), message };
+    for (op, received, purpose, prefix) in [
+        (admit, delete(7), Purpose::Ordinary, &[201][..]),
+        (write, upsert(4, 7, 1), Purpose::Ordinary, &[202, 4, 12]),
+        (write, upsert(11, 10, 1), Purpose::Ordinary, &[202, 1, 3]),
+        (erase, delete(7), Purpose::Ordinary, &[203, 4]),
+        (erase, sequenced, Purpose::Ordinary, &[204, 8, 1, 7, 0]),
+        (admit, delete(7), Purpose::Report, &[204, 7, 1, 7, 2]),
+    ] {
+        let (mut plain, mut dated) = (OpList::default(), OpList::default());
+        let dating = Dating { received, purpose };
+        plain.push(&op);
+        push_dated(&mut dated, op, dating);
+        assert_eq!(dated.bytes()[4..], [prefix, &plain.bytes()[4..]].concat());
+        assert!(dated_ops(OpIter::new(dated.bytes())).eq([Ok((op, Some(dating)))]));
+        assert!(has_dated_ops(dated.bytes()) && !has_dated_ops(plain.bytes()));
+    }
+    assert!(op::decode(&[201, 4, 9]).is_err());
+}

@@ -1,0 +1,267 @@
+//! Checks that the change stream reports enough to replay a listing's history.
+//!
+//! Two routers deliver the messages, in every order and interleaving. A router may also crash, or
+//! receive an acknowledged message. Whenever all admitted messages are acknowledged, a consumer
+//! must get the history that one register gives for those messages in the order of sending.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+
+use platbook_protocol::coordination::{Answer, Coordination, Step, Verdict};
+use platbook_protocol::internal::{
+    BODY_NEEDED, DatedWrite, Dating, Origin, Purpose, Received, Replay, Rule, Trail,
+};
+use platbook_protocol::register::{
+    Admission, Message, Recreate, Register, Settled, Upsert, Version,
+};
+use platbook_protocol::row::{self, Effect, Row};
+use platbook_protocol::{Digest, Revision, TimeMs, Zip};
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use super::explorer::fingerprint;
+
+const RULE: Rule = Rule { skew_ms: 5, recreate: Recreate::BothClocks };
+
+/// A part of the protocol that is left out, to show that it is needed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Without {
+    LateMessages,
+    WithheldMessages,
+    ReportStep,
+}
+
+#[derive(Clone, Debug, Default, Hash)]
+struct World {
+    register: Register,
+    trail: Trail,
+    rows: BTreeMap<Zip, Row>,
+    routers: [Option<(Received, DatedWrite)>; 2],
+    /// Whether each message that has been received is acknowledged.
+    received: BTreeMap<Received, bool>,
+    /// The number of crashes and redeliveries that may still happen.
+    faults: u8,
+    without: Option<Without>,
+    /// What the consumer has learned.
+    reported: BTreeSet<Received>,
+    bodies: BTreeSet<Digest>,
+}
+
+impl World {
+    fn successors(&self, messages: &[Received]) -> Vec<World> {
+        let mut all = Vec::new();
+        for router in (0..2).filter(|router| self.routers[*router].is_some()) {
+            let mut next = self.clone();
+            next.step(router);
+            all.push(next);
+            if let Some(faults) = self.faults.checked_sub(1) {
+                let mut crashed = World { faults, ..self.clone() };
+                crashed.routers[router] = None;
+                all.push(crashed);
+            }
+        }
+        let Some(idle) = self.routers.iter().position(Option::is_none) else { return all };
+        for &received in messages {
+            let is_copy = self.received.get(&received) == Some(&true)
+                || self.routers.iter().flatten().any(|(other, _)| *other == received);
+            let Some(faults) = self.faults.checked_sub(is_copy.into()) else { continue };
+            let (Received { sent: queued_at, message }, floor) = (received, Revision(0));
+            let admission =
+                Admission { message, queued_at, floor, if_match: None, keep_body: false };
+            let dating = Dating { received, purpose: Purpose::Ordinary };
+            let write = DatedWrite::new(Coordination::new(admission), Some(dating));
+            let mut next = World { faults, ..self.clone() };
+            next.received.entry(received).or_default();
+            next.routers[idle] = Some((received, write));
+            next.step(idle);
+            all.push(next);
+        }
+        all
+    }
+
+    fn step(&mut self, router: usize) {
+        let (received, mut write) = self.routers[router].take().unwrap();
+        let row = |zip| self.rows.get(&zip).copied();
+        let answer = match write.next() {
+            Step::Admit(admission) => self.admit(admission, &write),
+            Step::CheckRow { zip } => Answer::Row(row(zip)),
+            Step::Write { zip, revision, digest } => {
+                let (outcome, effect) = row::write_fenced(row(zip), revision, digest, Revision(0));
+                self.bodies.extend(effect.is_change.then_some(digest));
+                self.put(zip, effect, &write);
+                Answer::Written(outcome)
+            }
+            Step::Erase { zip, revision, .. } => {
+                self.put(zip, row::erase(row(zip), revision, TimeMs(0)), &write);
+                Answer::Erased
+            }
+            Step::Settle { revision } => Answer::Settled(self.register.settle(revision)),
+            Step::Finished(_) | Step::Release { .. } => unreachable!("the write has ended"),
+        };
+        write.on(answer).unwrap();
+        match write.next() {
+            // One router retries a busy message, and the other leaves it to the queue.
+            Step::Finished(Verdict::Busy) if router == 0 => write.start_over(),
+            Step::Finished(verdict) => {
+                *self.received.entry(received).or_default() |= verdict != Verdict::Busy;
+                return;
+            }
+            _ => {}
+        }
+        self.routers[router] = Some((received, write));
+    }
+
+    fn put(&mut self, zip: Zip, effect: Effect, write: &DatedWrite) {
+        self.rows.extend(effect.put.map(|row| (zip, row)));
+        self.reported.extend(write.dating().filter(|_| effect.is_change).map(|one| one.received));
+    }
+
+    fn admit(&mut self, admission: Admission, write: &DatedWrite) -> Answer {
+        let dating = write.dating().unwrap();
+        let (mut register, mut trail) = (self.register.clone(), self.trail.clone());
+        let answer = match dating.purpose {
+            Purpose::Report if self.without == Some(Without::ReportStep) => {
+                return Answer::Settled(Settled::Done);
+            }
+            Purpose::Report => Answer::Settled(Settled::Done),
+            _ => Answer::Admitted(register.admit(admission, &RULE.context())),
+        };
+        if let Some(found) = trail.observe(dating, &self.register, &register, RULE) {
+            if found.needs_body && !write.needs_body() {
+                return Answer::Settled(BODY_NEEDED);
+            }
+            let body = dating.received.upsert().filter(|_| found.needs_body);
+            self.bodies.extend(body.map(|upsert| upsert.version.digest));
+            if self.without != Some(Without::LateMessages) {
+                self.reported.extend(found.report.late);
+            }
+            if self.without != Some(Without::WithheldMessages) {
+                self.reported.extend(found.report.withheld);
+            }
+            let mut versions = self.reported.iter().filter_map(Received::upsert);
+            assert!(versions.all(|version| found.report.zips.contains(&version.zip)));
+        }
+        (self.register, self.trail) = (register, trail);
+        answer
+    }
+
+    fn is_quiet(&self) -> bool {
+        self.received.values().all(|is_acknowledged| *is_acknowledged)
+    }
+
+    fn is_wrong(&self) -> bool {
+        self.is_quiet() && {
+            let expected = history(self.received.keys());
+            let mut bodies = expected.iter().filter_map(|(_, body)| *body);
+            history(&self.reported) != expected || bodies.any(|body| !self.bodies.contains(&body))
+        }
+    }
+}
+
+/// Returns each time at which the listing changed, and its body from then on.
+fn history<'a>(messages: impl IntoIterator<Item = &'a Received>) -> Vec<(TimeMs, Option<Digest>)> {
+    let mut replay = Replay::default();
+    let change = |received: &Received| {
+        let is_change = replay.apply(Origin::new(*received, RULE));
+        is_change.then(|| (received.sent, replay.current().map(|one| one.version.digest)))
+    };
+    let clamped = messages.into_iter().map(|received| Origin::new(*received, RULE).received);
+    BTreeSet::from_iter(clamped).iter().filter_map(change).collect()
+}
+
+/// Returns a reachable state in which the consumer has a wrong history.
+fn explore(messages: &[Received], faults: u8, without: Option<Without>) -> Option<World> {
+    let mut pending = vec![World { faults, without, ..World::default() }];
+    let (mut visited, mut has_finished) = (HashSet::new(), false);
+    while let Some(world) = pending.pop() {
+        if world.is_wrong() {
+            return Some(world);
+        }
+        has_finished |= world.is_quiet() && world.received.len() == messages.len();
+        let successors = world.successors(messages).into_iter();
+        pending.extend(successors.filter(|next| visited.insert(fingerprint(next))));
+    }
+    assert!(has_finished);
+    None
+}
+
+/// Bodies from 10 on are in a second ZIP.
+fn upsert(modified: u64, sent: u64, body: u8) -> Received {
+    let (modified, sent, digest) = (TimeMs(modified), TimeMs(sent), Digest([body; 16]));
+    let version = Version { modified, sent, digest, zoneless: false };
+    let zip = Zip::Code(if body < 10 { *b"98103" } else { *b"98107" });
+    Received { sent, message: Message::Upsert(Upsert { version, zip }) }
+}
+
+fn delete(sent: u64) -> Received {
+    Received { sent: TimeMs(sent), message: Message::Delete { sent: TimeMs(sent) } }
+}
+
+fn returning_price() -> [Received; 3] {
+    [upsert(10, 10, 1), upsert(20, 20, 2), upsert(30, 30, 1)]
+}
+
+fn check_scenarios(faults: u8) {
+    for (name, messages) in [
+        ("a repeat", [upsert(10, 10, 1), upsert(10, 20, 1), upsert(30, 30, 2)]),
+        ("a returning price", returning_price()),
+        ("another ZIP", [upsert(10, 10, 1), upsert(20, 20, 12), upsert(30, 30, 3)]),
+        ("a relisting", [upsert(10, 10, 1), delete(20), upsert(30, 30, 1)]),
+        ("two deletes", [upsert(10, 10, 1), delete(20), delete(30)]),
+        ("an old export", [upsert(10, 10, 1), upsert(20, 20, 2), upsert(10, 30, 1)]),
+    ] {
+        let wrong = explore(&messages, faults, None);
+        assert!(wrong.is_none(), "{name}: {wrong:#?}");
+    }
+}
+
+/// Takes one random path through more messages than can be explored.
+fn check_random_delivery(seed: u64) {
+    let mut random = StdRng::seed_from_u64(seed);
+    let message = |_| {
+        let (at, body) = (random.random_range(1..9) * 10, [1, 2, 3, 14][random.random_range(0..4)]);
+        let mut received = match seed % 3 {
+            _ if random.random_bool(0.3) => delete(at),
+            0 => upsert(u64::from(body / 2) * 20 + 10, at, body),
+            _ => upsert(at, at, body),
+        };
+        if seed % 3 == 2 {
+            // Sequence numbers need not agree with the send times.
+            received.sent = TimeMs(1_000 + at + random.random_range(0..30));
+        }
+        received
+    };
+    let messages: Vec<Received> = (0..6).map(message).collect();
+    let mut world = World { faults: (seed % 4) as u8, ..World::default() };
+    for _ in 0..200 {
+        let mut successors = world.successors(&messages);
+        // Otherwise all faults would happen in the first steps.
+        if random.random_bool(0.8) && successors.iter().any(|next| next.faults == world.faults) {
+            successors.retain(|next| next.faults == world.faults);
+        }
+        if successors.is_empty() {
+            break;
+        }
+        world = successors.swap_remove(random.random_range(0..successors.len()));
+        assert!(!world.is_wrong(), "seed {seed}: {world:?}");
+    }
+}
+
+#[test]
+fn any_delivery_gives_the_history_of_ordered_delivery() {
+    check_scenarios(1);
+    (0..2_000).for_each(check_random_delivery);
+}
+
+#[test]
+#[ignore = "slow; `make test-model` runs it"]
+fn any_delivery_with_more_faults_gives_the_history_of_ordered_delivery() {
+    check_scenarios(3);
+    (0..200_000).for_each(check_random_delivery);
+}
+
+#[test]
+fn history_needs_every_part_of_the_protocol() {
+    for without in [Without::LateMessages, Without::WithheldMessages, Without::ReportStep] {
+        assert!(explore(&returning_price(), 0, Some(without)).is_some(), "{without:?}");
+    }
+}
