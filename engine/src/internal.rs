@@ -1,5 +1,6 @@
 //! Items that other Platbook crates need. They are not a stable API.
 
+pub use crate::follow::events::{Event, Events, FollowedReport, read_events};
 pub use crate::history::{ops_in_era, rewind};
 pub use crate::store::capture::{Capture, RangeHash};
 pub use crate::store::eras::eras_of;

@@ -36,6 +36,13 @@ pub(crate) fn list<'a>(
     Ok(joined)
 }
 
+/// Returns whether the `Prefer` header lists `preference`.
+pub(crate) fn prefers(headers: &HeaderMap, preference: &str) -> bool {
+    let values = headers.get_all("prefer").iter();
+    let mut listed = values.flat_map(|value| value.to_str().unwrap_or_default().split(','));
+    listed.any(|one| one.trim().eq_ignore_ascii_case(preference))
+}
+
 /// Returns the weight among the parameters of an item of `Accept` or `Accept-Encoding`, from 0 to
 /// 1. An invalid weight counts as 0.
 pub(crate) fn quality<'a>(mut parameters: impl Iterator<Item = &'a str>) -> f32 {

@@ -46,6 +46,7 @@ struct Line<'a> {
     control: Option<&'a str>,
     shard: Option<u32>,
     seq: Option<&'a str>,
+    first: Option<&'a str>,
     last: Option<&'a str>,
     prev: Option<&'a str>,
     op: Option<&'a str>,
@@ -104,6 +105,9 @@ impl StreamCheck {
 
     fn take(&mut self, entry: &Entry<'_>) -> Result<Option<u64>, String> {
         let line: Line<'_> = serde_json::from_str(entry.event).map_err(|e| e.to_string())?;
+        if line.control == Some("skip") || line.reason == Some("late") {
+            return self.pass_reports(&line).map(|()| None);
+        }
         match line.control {
             Some("resync-begin") => {
                 self.resyncs += 1;
@@ -163,6 +167,20 @@ impl StreamCheck {
             other => return Err(format!("unknown op {other:?}")),
         }
         Ok(line.at)
+    }
+
+    /// Accounts for late reports. If a skipped range hid a change, `prev` or the listings show it.
+    fn pass_reports(&mut self, line: &Line<'_>) -> Result<(), String> {
+        let shard = line.shard.ok_or("missing field `shard`")?;
+        let first = number(line.seq.or(line.first)).ok_or("missing field `first`")?;
+        let last = number(line.seq.or(line.last)).ok_or("missing field `last`")?;
+        let known = self.last.insert(shard, last).unwrap_or(first.saturating_sub(1));
+        // A skipped range has no token, so it is repeated if the connection breaks right after it.
+        let is_repeat = line.control.is_some() && first <= known;
+        if first != known + 1 && !is_repeat {
+            return Err(format!("report {first} of shard {shard} after {known}"));
+        }
+        Ok(())
     }
 
     fn check_order(
@@ -287,6 +305,16 @@ mod tests {
         let left: Vec<(&str, &str)> =
             check.listings.iter().map(|((_, id), text)| (&**id, text.get())).collect();
         assert_eq!(left, [("b", r#"{"n":2}"#), ("c", r#"{"n":2}"#)]);
+    }
+
+    #[test]
+    fn a_skipped_range_must_adjoin_the_changes_around_it() {
+        for (first, last, violations) in [("9", "10", 0), ("10", "10", 1), ("9", "9", 1)] {
+            let skip = json!({"control": "skip", "shard": 1, "first": first, "last": last});
+            let skip = (String::new(), skip.to_string());
+            let lines = [change(8, 5, "upsert", "c"), skip, change(11, 8, "upsert", "c")];
+            assert_eq!(check_lines(&lines).violations.len(), violations);
+        }
     }
 
     #[test]

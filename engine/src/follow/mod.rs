@@ -5,7 +5,7 @@
 //! The stream is not stored separately. When the store applies a log entry, it writes a small
 //! *effects* record in the same atomic batch, which lists the rows that changed. The listing bodies
 //! stay in the Raft log. [`RetainedChanges::plan`] decides whether a position can be served, and
-//! [`read`] joins the effects with their log entries.
+//! `events` joins the effects with their log entries.
 //!
 //! The engine keeps no state for individual consumers, and they do not delay log purging. Only a
 //! consumer group extends retention, within the limits of its lease (see [`held_from`]).
@@ -19,6 +19,7 @@
 //!   consumer receives `Gone`.
 
 mod backlog;
+pub(crate) mod events;
 mod plan;
 #[cfg(test)]
 mod tests;
@@ -26,19 +27,14 @@ mod tests;
 use std::ops::Range;
 
 use bytes::Bytes;
-use platbook_protocol::follow::ChangeKind;
-use platbook_protocol::op::{Body, Op};
 use platbook_protocol::{Seq, ShardId, TimeMs};
 
 pub use self::backlog::{Backlog, backlog, held_from};
+use self::events::{Event, read_events};
 pub use self::plan::{CatchUpPlan, RetainedChanges};
-use crate::command::{self, Command, CommandError};
 use crate::error::StoreError;
 use crate::log::{GroupLog, LogError, Record};
-use crate::store::{Change, Effects, ShardStore};
-
-/// Maximum number of entries with changes per read.
-const ENTRIES_MAX: usize = 32;
+use crate::store::{Change, ShardStore};
 
 /// The view of a shard's log that the change stream needs.
 pub trait Entries {
@@ -83,7 +79,7 @@ pub struct FollowedBody {
 /// The result of reading the change stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reading {
-    /// The next changes: at least one, without a gap.
+    /// The next changes: at least one. Only the numbers of late reports are missing.
     Changes(Vec<Followed>),
     /// No changes can be returned, for the given reason. This is never [`CatchUpPlan::Log`].
     Not(CatchUpPlan),
@@ -127,95 +123,21 @@ pub fn read(
     after: Seq,
     bytes_max: usize,
 ) -> Result<Reading, FollowError> {
-    let plan = retained_changes(store, entries)?.plan(after);
-    if plan != CatchUpPlan::Log {
-        return Ok(Reading::Not(plan));
-    }
-    let changes = read_log(store, entries, after, bytes_max)?;
-    let is_next = changes.first().is_some_and(|followed| followed.change.seq.0 == after.0 + 1);
-    if is_next {
-        return Ok(Reading::Changes(changes));
-    }
-    // Purged or replaced by a snapshot since the plan was made.
-    let earliest = retained_changes(store, entries)?.earliest();
-    Ok(Reading::Not(CatchUpPlan::Gone { earliest }))
-}
-
-/// Reads the changes after `after` for which both the effects and the entries are retained.
-fn read_log(
-    store: &ShardStore,
-    entries: &impl Entries,
-    after: Seq,
-    bytes_max: usize,
-) -> Result<Vec<Followed>, FollowError> {
-    let mut changes: Vec<Followed> = Vec::new();
-    let Some(first) = store.index_of_change(Seq(after.0 + 1))? else { return Ok(changes) };
-    let Some(last) = store.changing_entries(first, ENTRIES_MAX)?.pop() else { return Ok(changes) };
-    let records = entries.read(first..last + 1, bytes_max)?;
-    // Load effects only for the entries actually read, which may be few if batches are large.
-    let Some(last) = records.last().map(|record| record.index) else { return Ok(changes) };
-    let effects = store.effects(first..last + 1, ENTRIES_MAX)?;
-    let mut records = records.into_iter();
-    for (index, effects) in effects {
-        let Some(record) = records.find(|record| record.index >= index) else { break };
-        if record.index != index {
-            break;
+    let mut after = after;
+    loop {
+        let mut changes = Vec::new();
+        match read_events(store, entries, after, bytes_max)? {
+            Err(plan) => return Ok(Reading::Not(plan)),
+            Ok(events) => events.into_iter().for_each(|event| {
+                after = event.seq();
+                if let Event::Change(followed, _) = event {
+                    changes.push(followed);
+                }
+            }),
         }
-        let joined = join(store.id(), &record, effects)?;
-        changes.extend(joined.into_iter().filter(|followed| followed.change.seq > after));
-    }
-    Ok(changes)
-}
-
-/// Joins an entry's changes with the bodies in its operations.
-fn join(shard: ShardId, record: &Record, effects: Effects) -> Result<Vec<Followed>, FollowError> {
-    let index = record.index;
-    let unreadable = |source| StoreError::Entry { shard, index, source };
-    let mismatch = || FollowError::Mismatch { shard, index };
-    let Command::Ops { ops, .. } = command::decode(&record.payload).map_err(unreadable)? else {
-        return Err(mismatch());
-    };
-    let mut ops = ops.zip(0u32..);
-    // One operation may have changed several rows.
-    let mut current: Option<(u32, Op<'_>)> = None;
-    let mut followed = Vec::with_capacity(effects.changes.len());
-    for change in effects.changes {
-        let op = match current {
-            Some((ordinal, op)) if ordinal == change.ordinal => op,
-            _ => {
-                let found = ops.find(|(_, ordinal)| *ordinal == change.ordinal);
-                let (op, ordinal) = found.ok_or_else(mismatch)?;
-                op.map_err(|source| unreadable(CommandError::Codec { ordinal, source }))?
-            }
-        };
-        current = Some((change.ordinal, op));
-        let body = body_of(&op, &change).ok_or_else(mismatch)?.map(|body| FollowedBody {
-            summary: record.payload.slice_ref(body.summary),
-            frame: record.payload.slice_ref(body.frame),
-        });
-        followed.push(Followed { clock: effects.clock, change, body });
-    }
-    Ok(followed)
-}
-
-/// Returns the body that `op` wrote for `change`, `Some(None)` for a removal, or `None` if `op`
-/// cannot have caused the change.
-fn body_of<'a>(op: &Op<'a>, change: &Change) -> Option<Option<Body<'a>>> {
-    let is_put = match change.kind {
-        ChangeKind::Created | ChangeKind::Updated => true,
-        ChangeKind::Deleted | ChangeKind::Moved { .. } => false,
-    };
-    match *op {
-        Op::Write { id, zip, body, .. } if is_put && id == change.id && zip == change.zip => {
-            Some(Some(body))
+        if !changes.is_empty() {
+            return Ok(Reading::Changes(changes));
         }
-        Op::Erase { id, zip, .. } if !is_put && id == change.id && zip == change.zip => Some(None),
-        Op::Deliver { id, body, .. } if id == change.id => match (is_put, body) {
-            (true, Some(body)) => Some(Some(body)),
-            (true, None) => None,
-            (false, _) => Some(None),
-        },
-        _ => None,
     }
 }
 

@@ -5,7 +5,7 @@ use platbook_protocol::{Seq, TimeMs};
 use super::db::{Access, Batch, KeyValue};
 use super::key::{self, Key};
 use super::shard::{ShardStore, read};
-use super::value::effects::Effects;
+use super::value::effects::{Effects, EffectsRecord};
 use crate::error::StoreError;
 
 impl ShardStore {
@@ -16,6 +16,16 @@ impl ShardStore {
         range: std::ops::Range<u64>,
         limit: usize,
     ) -> Result<Vec<(u64, Effects)>, StoreError> {
+        let records = self.effects_records(range, limit)?.into_iter();
+        Ok(records.map(|(index, record)| (index, record.without_reports())).collect())
+    }
+
+    /// Like [`ShardStore::effects`], but includes late reports.
+    pub(crate) fn effects_records(
+        &self,
+        range: std::ops::Range<u64>,
+        limit: usize,
+    ) -> Result<Vec<(u64, EffectsRecord)>, StoreError> {
         let mut found = Vec::new();
         if range.is_empty() {
             return Ok(found);
@@ -27,7 +37,8 @@ impl ShardStore {
         {
             let stored = key::decode_stored(bytes)?;
             if let Key::Effects(_, index) = stored {
-                let effects = Effects::decode(value).map_err(|source| stored.corrupt(source))?;
+                let effects =
+                    EffectsRecord::decode(value).map_err(|source| stored.corrupt(source))?;
                 found.push((index, effects));
             }
             cursor.advance()?;
@@ -86,7 +97,7 @@ impl ShardStore {
     /// Returns the leader's timestamp for an entry, if the entry changed any rows.
     pub fn clock_of(&self, index: u64) -> Result<Option<TimeMs>, StoreError> {
         let key = Key::Effects(self.inner.shard, index);
-        Ok(read(self.inner.db(), &key, Effects::decode_head)?.map(|(clock, _)| clock))
+        Ok(read(self.inner.db(), &key, EffectsRecord::decode_head)?.map(|(clock, _)| clock))
     }
 
     /// Binary-searches for the last entry whose timestamp and first change satisfy `is_early`.
@@ -140,6 +151,7 @@ fn head_here(entry: Option<KeyValue<'_>>) -> Result<Option<(u64, TimeMs, Seq)>, 
     let Some((bytes, value)) = entry else { return Ok(None) };
     let stored = key::decode_stored(bytes)?;
     let Key::Effects(_, index) = stored else { return Ok(None) };
-    let (clock, first) = Effects::decode_head(value).map_err(|source| stored.corrupt(source))?;
+    let (clock, first) =
+        EffectsRecord::decode_head(value).map_err(|source| stored.corrupt(source))?;
     Ok(Some((index, clock, first)))
 }

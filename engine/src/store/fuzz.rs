@@ -3,7 +3,7 @@
 use super::key::Key;
 use super::layout::LayoutError;
 use super::stream::{self, Frame};
-use super::value::effects::Effects;
+use super::value::effects::EffectsRecord;
 use super::value::state::{self, Membership, State};
 use super::value::{group, list, map, register, row};
 
@@ -46,7 +46,7 @@ fn walk(bytes: &[u8], value: &[u8]) {
         Key::State(_) if value.first() == Some(&1) => State::decode(value).map(|_| ()),
         Key::State(_) => same(value, State::decode(value), State::encode),
         Key::Membership(_) => same(value, Membership::decode(value), Membership::encode),
-        Key::Effects(..) => Effects::decode(value).map(|_| ()),
+        Key::Effects(..) => EffectsRecord::decode(value).map(|_| ()),
         Key::Journal(..) => super::value::journal::decode(value).map(|_| ()),
         Key::JournalStart(_) => super::value::journal::decode_start(value).map(|_| ()),
         Key::Unconfirmed(..) => super::value::unconfirmed::decode(value).map(|_| ()),

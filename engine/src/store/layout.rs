@@ -1,8 +1,9 @@
 //! Encoding primitives for stored values: a version byte, little-endian integers and
 //! length-prefixed strings.
 
-use platbook_protocol::Zip;
+use bincode::Decode;
 use platbook_protocol::level::{Level, Levels};
+use platbook_protocol::{Zip, codec};
 
 /// An error from decoding stored bytes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -123,6 +124,11 @@ impl<'a> Reader<'a> {
     pub(super) fn bytes32(&mut self) -> Result<&'a [u8], LayoutError> {
         let len = self.u32()?;
         self.bytes(len as usize)
+    }
+
+    /// Reads a value that `protocol::codec` has encoded, with a four-byte length prefix.
+    pub(super) fn encoded<T: Decode<()>>(&mut self) -> Result<T, LayoutError> {
+        codec::decode(self.bytes32()?).map_err(|_| LayoutError::Text)
     }
 
     /// Reads a string with a four-byte length prefix.

@@ -68,6 +68,7 @@ pub use scrub::Scrubbed;
 pub use shard::{Lookup, ShardStore};
 pub use snapshot::ShardSnapshot;
 pub use stream::StreamError;
+pub(crate) use value::effects::{Effect, EffectsRecord};
 pub use value::unconfirmed::Unconfirmed;
 pub use value::{Change, Effects};
 

@@ -5,6 +5,8 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, TryLockError};
 
+use platbook_protocol::coordination::Coordination;
+use platbook_protocol::internal::Received;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::register::Register;
 use platbook_protocol::rpc::{RowView, ZipState};
@@ -311,6 +313,15 @@ impl ShardStore {
     /// Returns a listing's register, or `None` if it never existed or has been collected.
     pub fn register(&self, id: &str) -> Result<Option<Register>, StoreError> {
         self.with(MayWait::Yes).register(id)
+    }
+
+    /// Returns the message that has decided an unsettled register, with its send time.
+    #[doc(hidden)]
+    pub fn deciding_message(&self, id: &str) -> Result<Option<Received>, StoreError> {
+        let record = read(self.inner.db(), &Key::Register(id), RegisterRecord::decode)?;
+        Ok(record.and_then(|RegisterRecord { register, trail, .. }| {
+            Some(trail.date(Coordination::finishing(&register)?.message()))
+        }))
     }
 
     /// Returns a row. The summary and frame are included only if `with_body` is set.

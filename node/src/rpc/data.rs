@@ -6,7 +6,9 @@ use bytes::Bytes;
 use platbook_engine::error::StoreError;
 use platbook_engine::store::{Lookup, MayWait};
 use platbook_protocol::codec::{self, ExpectedSlots};
-use platbook_protocol::internal::{ERAS_LEVEL, ProposeNamed, ZipEras, has_conditional_ops};
+use platbook_protocol::internal::{
+    ERAS_LEVEL, LATE_LEVEL, ProposeNamed, ZipEras, has_conditional_ops, has_dated_ops,
+};
 use platbook_protocol::op::{BATCH_OPS_MAX, Op, OpIter, PROPOSAL_BYTES_MAX};
 use platbook_protocol::register::Register;
 use platbook_protocol::rpc::{
@@ -187,9 +189,13 @@ fn check_proposal(node: &Node, request: &Propose<'_>) -> Result<Shard, RpcError>
             false => RpcError::Unavailable { shard: request.shard, reason: HANDING_OVER.into() },
         });
     }
-    let is_upgraded = node.cluster_view().map().is_some_and(|map| map.level >= ERAS_LEVEL);
-    if !is_upgraded && has_conditional_ops(request.ops) {
-        let reason = format!("this node has not learned of format level {ERAS_LEVEL} yet");
+    let known = node.cluster_view().map().map(|map| map.level);
+    let lacks = |level, uses: fn(&[u8]) -> bool| {
+        (known < Some(level) && uses(request.ops)).then_some(level)
+    };
+    if let Some(level) = lacks(ERAS_LEVEL, has_conditional_ops).or(lacks(LATE_LEVEL, has_dated_ops))
+    {
+        let reason = format!("this node has not learned of format level {level} yet");
         return Err(RpcError::Unavailable { shard: request.shard, reason });
     }
     Ok(shard)

@@ -17,13 +17,16 @@ use http::{Response, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use platbook_engine::error::StoreError;
-use platbook_engine::follow::{self, CatchUpPlan, Followed, Reading, RetainedChanges};
+use platbook_engine::follow::{self, CatchUpPlan, Followed, RetainedChanges};
+use platbook_engine::internal::{Event, Events, FollowedReport, read_events};
 use platbook_engine::log::SharedLog;
 use platbook_engine::store::{PhaseContent, PhasePosition, PhaseRow, PhaseRows};
 use platbook_protocol::follow::{
     FOLLOW_ZIPS_MAX, Follow, FollowMessage, FollowStart, NewestChange, push_start,
 };
-use platbook_protocol::internal::{Era, EraStart, FollowEras, Point, push_era};
+use platbook_protocol::internal::{
+    Era, EraStart, FollowEras, LateEvent, Note, Origin, Point, push_era, push_noted_message,
+};
 use platbook_protocol::op::Body;
 use platbook_protocol::rpc::{Consistency, RpcError};
 use platbook_protocol::token::Position;
@@ -199,14 +202,14 @@ async fn open(node: &Arc<Node>, request: Follow) -> Result<Result<Reader, Follow
 }
 
 /// Reads the changes after `at`, together with any other consumers at that position.
-async fn read_after(shard: &Shard, at: Seq) -> Result<Arc<Reading>, RpcError> {
+async fn read_after(shard: &Shard, at: Seq) -> Result<Arc<Events>, RpcError> {
     if shard.store().applied().seq == at {
-        return Ok(Arc::new(Reading::Not(CatchUpPlan::UpToDate)));
+        return Ok(Arc::new(Err(CatchUpPlan::UpToDate)));
     }
     let start = || {
         let (shard, store, log) =
             (shard.clone(), shard.store().clone(), shard.group().log().clone());
-        let read = move || follow::read(&store, &log, at, CHUNK_BYTES).map(Arc::new);
+        let read = move || read_events(&store, &log, at, CHUNK_BYTES).map(Arc::new);
         async move { blocking(&shard, read).await }
     };
     shard.change_reads().join_or_start(at, start).await
@@ -375,63 +378,83 @@ impl Reader {
         // below.
         self.newest.borrow_and_update();
         match *read_after(&self.shard, self.at).await? {
-            Reading::Changes(ref changes) => {
+            Ok(ref changes) => {
                 self.warn_in_time(changes, out).await?;
                 self.emit_all(changes, out);
                 let at = self.resolved(self.shard.last_resolved());
                 FollowMessage::Resolved { seq: self.at, at }.push(out);
                 Ok(true)
             }
-            Reading::Not(CatchUpPlan::Gone { earliest }) => {
+            Err(CatchUpPlan::Gone { earliest }) => {
                 let newest = self.shard.store().applied().seq;
                 FollowMessage::Gone { earliest, newest }.push(out);
                 Ok(false)
             }
-            Reading::Not(CatchUpPlan::UpToDate | CatchUpPlan::Log) if self.is_live => {
+            Err(CatchUpPlan::UpToDate | CatchUpPlan::Log) if self.is_live => {
                 self.await_news(out).await?;
                 Ok(true)
             }
-            Reading::Not(CatchUpPlan::UpToDate | CatchUpPlan::Log) => {
+            Err(CatchUpPlan::UpToDate | CatchUpPlan::Log) => {
                 FollowMessage::Resolved { seq: self.at, at: None }.push(out);
                 FollowMessage::End.push(out);
                 Ok(false)
             }
             // The state was replaced by an older one, which must not be served.
-            Reading::Not(CatchUpPlan::Ahead { .. }) => Err(behind(&self.shard)),
+            Err(CatchUpPlan::Ahead { .. }) => Err(behind(&self.shard)),
         }
     }
 
     /// Sends a rate-limited warning if the consumer's next changes will soon be purged.
-    async fn warn_in_time(&mut self, next: &[Followed], out: &mut Vec<u8>) -> Result<(), RpcError> {
+    async fn warn_in_time(&mut self, next: &[Event], out: &mut Vec<u8>) -> Result<(), RpcError> {
         let Some(first) = next.first() else { return Ok(()) };
         let is_due = self.warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
-        let age = self.shard.clock().estimate().0.saturating_sub(first.clock.0);
+        let age = self.shard.clock().estimate().0.saturating_sub(first.clock().0);
         let (log_bytes_max, retention) = self.log.limits();
         let (warning, log_bytes) = (Warning { retention, log_bytes_max }, self.log.disk_bytes());
         if !is_due || !warning.may_be_due(age, log_bytes) {
             return Ok(());
         }
         let retained = retained_changes(&self.shard).await?;
-        if warning.is_due(retained, first.change.seq, age, log_bytes) {
+        if warning.is_due(retained, first.seq(), age, log_bytes) {
             self.warned = Some(Instant::now());
             FollowMessage::TrimmingSoon { oldest: retained.oldest }.push(out);
         }
         Ok(())
     }
 
-    fn emit_all(&mut self, changes: &[Followed], out: &mut Vec<u8>) {
+    fn emit_all(&mut self, events: &[Event], out: &mut Vec<u8>) {
         let mut skipped: Option<(Seq, Seq)> = None;
-        for followed in changes {
-            let seq = followed.change.seq;
+        for event in events {
+            let seq = event.seq();
             self.at = seq;
-            if !self.wants(&followed.change.zip) {
-                skipped = Some((skipped.map_or(seq, |(first, _)| first), seq));
-                continue;
+            match event {
+                Event::Change(followed, origin) if self.wants(&followed.change.zip) => {
+                    emit_skip(skipped.take(), out);
+                    emit_change(followed, *origin, self.with_bodies, out);
+                }
+                Event::Late(late) if self.zips.is_empty() => {
+                    emit_skip(skipped.take(), out);
+                    self.emit_report(late, out);
+                }
+                Event::Change(..) | Event::Late(_) => {
+                    skipped = Some((skipped.map_or(seq, |(first, _)| first), seq));
+                }
             }
-            emit_skip(skipped.take(), out);
-            emit_change(followed, self.with_bodies, out);
         }
         emit_skip(skipped, out);
+    }
+
+    fn emit_report(&self, late: &FollowedReport, out: &mut Vec<u8>) {
+        let note = Note::Late(LateEvent {
+            shard: self.shard.id(),
+            seq: late.seq,
+            id: &late.id,
+            at: late.clock,
+            rule: late.rule,
+            report: late.report.clone(),
+            frame: if self.with_bodies { &late.frame } else { &[] },
+        });
+        push_noted_message(&FollowMessage::Skip { first: late.seq, last: late.seq }, &note, out);
     }
 
     /// Waits for a change, or sends a heartbeat if none arrives in time.
@@ -463,13 +486,13 @@ fn emit_skip(skipped: Option<(Seq, Seq)>, out: &mut Vec<u8>) {
     }
 }
 
-fn emit_change(followed: &Followed, with_bodies: bool, out: &mut Vec<u8>) {
+fn emit_change(followed: &Followed, origin: Option<Origin>, with_bodies: bool, out: &mut Vec<u8>) {
     let change = &followed.change;
     let after = followed.body.as_ref().map(|body| Body {
         summary: &body.summary,
         frame: if with_bodies { &body.frame } else { &[] },
     });
-    FollowMessage::Change {
+    let message = FollowMessage::Change {
         seq: change.seq,
         prev: change.prev,
         kind: change.kind,
@@ -479,6 +502,9 @@ fn emit_change(followed: &Followed, with_bodies: bool, out: &mut Vec<u8>) {
         at: followed.clock,
         before: change.before.as_deref(),
         after,
+    };
+    match origin {
+        Some(origin) => push_noted_message(&message, &Note::Origin(origin), out),
+        None => message.push(out),
     }
-    .push(out);
 }

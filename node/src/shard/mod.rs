@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use platbook_engine::command;
-use platbook_engine::follow::Reading;
+use platbook_engine::internal::Events;
 use platbook_engine::store::{Applied, ShardStore};
 use platbook_engine::system::{SystemAnswer, SystemCommand};
 use platbook_protocol::op::{OpOutcome, Stamp};
@@ -67,7 +67,7 @@ const RESOLVED_AGE_MAX: Duration = Duration::from_secs(5);
 const TASKS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The running read of a shard's changes, by the position that it starts after.
-type ChangeReads = shared_read::SharedRead<Seq, Result<Arc<Reading>, RpcError>>;
+type ChangeReads = shared_read::SharedRead<Seq, Result<Arc<Events>, RpcError>>;
 
 /// A handle to a locally hosted shard. Clones refer to the same shard.
 #[derive(Clone)]

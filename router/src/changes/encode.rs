@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use platbook_protocol::follow::{ChangeKind, FollowMessage};
 use platbook_protocol::frame::{Decompressor, Dictionary, FrameError, FrameHead};
+use platbook_protocol::internal::{Note, push_noted_record};
 use platbook_protocol::listing::Summary;
-use platbook_protocol::op::Body;
 use platbook_protocol::records::{self, Record};
 use platbook_protocol::{Seq, ShardId, TimeMs};
 use serde::Serialize;
 
 use super::binary;
+use super::late::{LateHead, MessageHead};
 use super::select::FilterTransition;
 use crate::read::fields::Fields;
 use crate::read::summary::ListingSummary;
@@ -147,9 +148,8 @@ impl Encoder {
         }
     }
 
-    /// The dictionary that must be [added](Encoder::add) before this message is written.
-    pub(crate) fn missing(&self, message: &FollowMessage<'_>) -> Option<u32> {
-        let frame = body_of(message)?.frame;
+    /// The dictionary that must be [added](Encoder::add) before this frame is written.
+    pub(crate) fn missing(&self, frame: &[u8]) -> Option<u32> {
         let (head, _) = FrameHead::parse(frame).ok()?;
         (!self.decompressor.knows(head.dictionary)).then_some(head.dictionary)
     }
@@ -162,29 +162,53 @@ impl Encoder {
         self.decompressor.add(dictionary);
     }
 
-    /// Appends a row or a change; `token` is the position after it, for formats that carry one.
+    /// Appends a row, a change or a late report. `token` is the position after it, for formats
+    /// that carry one.
     pub(crate) fn event(
         &mut self,
         out: &mut Vec<u8>,
         shard: ShardId,
         message: &FollowMessage<'_>,
+        note: Option<&Note<'_>>,
         transition: Option<FilterTransition>,
         token: Option<&str>,
     ) -> Result<(), FrameError> {
         if self.format == Format::Binary {
-            binary::with_record(shard, message, transition, |change| {
-                Record::Change(*change).push(out)
+            if let Some(report @ Note::Late(_)) = note {
+                push_noted_record(None, report, out);
+            }
+            binary::with_record(shard, message, transition, |change| match note {
+                Some(origin) => push_noted_record(Some(change), origin, out),
+                None => Record::Change(*change).push(out),
             });
             return Ok(());
         }
+        let frame = frame_of(message, note);
+        let origin = match note {
+            Some(Note::Late(late)) => {
+                return self.json(out, "late", &LateHead::of(late), frame, token);
+            }
+            Some(Note::Origin(origin)) => Some(MessageHead::of(&origin.received)),
+            None => None,
+        };
         let Some(head) = head_of(shard, message, transition) else { return Ok(()) };
-        let listing = body_of(message).map(|body| body.frame).filter(|frame| !frame.is_empty());
-        if let Some(frame) = listing {
+        self.json(out, "change", &Head { message: origin, ..head }, frame, token)
+    }
+
+    fn json(
+        &mut self,
+        out: &mut Vec<u8>,
+        name: &str,
+        head: &impl Serialize,
+        frame: &[u8],
+        token: Option<&str>,
+    ) -> Result<(), FrameError> {
+        if !frame.is_empty() {
             self.open(frame)?;
         }
-        self.begin(out, "change", token);
-        write_json(&head, out);
-        if listing.is_some() {
+        self.begin(out, name, token);
+        write_json(head, out);
+        if !frame.is_empty() {
             // Appends the listing without parsing it again.
             out.pop();
             out.extend_from_slice(b",\"listing\":");
@@ -241,11 +265,14 @@ impl Encoder {
     }
 }
 
-pub(super) fn body_of<'a>(message: &FollowMessage<'a>) -> Option<Body<'a>> {
-    match message {
-        FollowMessage::Row { body, .. } => Some(*body),
-        FollowMessage::Change { after, .. } => *after,
-        _ => None,
+/// Returns the compressed listing of an event, or nothing.
+pub(super) fn frame_of<'a>(message: &FollowMessage<'a>, note: Option<&Note<'a>>) -> &'a [u8] {
+    match (message, note) {
+        (FollowMessage::Row { body, .. } | FollowMessage::Change { after: Some(body), .. }, _) => {
+            body.frame
+        }
+        (_, Some(Note::Late(late))) => late.frame,
+        _ => &[],
     }
 }
 
@@ -270,6 +297,8 @@ struct Head<'a> {
     moved_to: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     filter: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    message: Option<MessageHead>,
 }
 
 /// Returns the event fields of a row or change, or `None` for other messages.
@@ -294,6 +323,7 @@ fn head_of<'a>(
             changed: None,
             moved_to: None,
             filter,
+            message: None,
         }),
         FollowMessage::Erased { zip, id, revision, seq, moved_to, .. } => Some(Head {
             shard: shard.0,
@@ -309,6 +339,7 @@ fn head_of<'a>(
             changed: None,
             moved_to: moved_to.map(|zip| zip.to_string()),
             filter,
+            message: None,
         }),
         FollowMessage::Change { seq, prev, kind, zip, id, revision, at, before, after } => {
             let (op, reason, moved_to) = match kind {
@@ -333,6 +364,7 @@ fn head_of<'a>(
                 changed,
                 moved_to,
                 filter,
+                message: None,
             })
         }
         _ => None,
@@ -352,6 +384,7 @@ fn write_json(value: &impl Serialize, out: &mut Vec<u8>) {
 #[cfg(test)]
 mod tests {
     use platbook_protocol::frame::Compressor;
+    use platbook_protocol::op::Body;
     use platbook_protocol::{Revision, Zip};
     use serde_json::{Value, json};
 
@@ -384,6 +417,7 @@ mod tests {
             &mut out,
             ShardId(2),
             &message,
+            None,
             Some(FilterTransition::Update),
             Some("T"),
         );

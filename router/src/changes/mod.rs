@@ -9,7 +9,7 @@
 //! [`query`] parses the request, and [`resume`] turns it into starting positions, using [`newest`]
 //! to look up sequence numbers. A [`session`] then opens a [`shard_source`] per shard, filters the
 //! messages ([`select`]) and writes them as NDJSON, server-sent events or binary records
-//! ([`encode`], [`binary`]), with a token after each [`interval`].
+//! ([`encode`], [`binary`], [`late`]), with a token after each [`interval`].
 //!
 //! A source can read from any replica. It fails over when its connection breaks or the
 //! [`replica_monitor`] detects a stall. Consumers that have caught up wait on a [`shared_tail`], so
@@ -29,6 +29,7 @@ mod binary;
 pub(crate) mod encode;
 mod gates;
 mod interval;
+mod late;
 pub(crate) mod newest;
 pub(crate) mod query;
 pub(crate) mod reader_position;

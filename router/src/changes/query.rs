@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use http::{HeaderMap, header};
 use platbook_protocol::follow::FOLLOW_ZIPS_MAX;
-use platbook_protocol::listing::parse_time;
+use platbook_protocol::internal::LATE_PREFERENCE;
+use platbook_protocol::listing::{Matcher, parse_time};
 use platbook_protocol::problem::Code;
 use platbook_protocol::records;
 use platbook_protocol::rpc::Filter;
@@ -66,6 +67,8 @@ pub(crate) struct ChangesQuery {
     pub(crate) filter: Filter,
     pub(crate) fields: Option<Fields>,
     pub(crate) with_bodies: bool,
+    /// Whether to deliver late reports, and the message behind each change.
+    pub(crate) with_late: bool,
     pub(crate) heartbeat: Duration,
     /// Maximum number of events in the response.
     pub(crate) limit: Option<usize>,
@@ -94,6 +97,7 @@ impl ChangesQuery {
             filter: Filter::default(),
             fields: None,
             with_bodies: true,
+            with_late: params::prefers(headers, LATE_PREFERENCE),
             heartbeat: Duration::from_secs(HEARTBEAT_S),
             limit: None,
         };
@@ -137,7 +141,17 @@ impl ChangesQuery {
             );
             return Err(bad(detail));
         }
-        Ok(query)
+        query.check_late().map(|()| query)
+    }
+
+    /// A report is in the shard of its ID, and can concern several ZIPs and versions. Refusing
+    /// filters also keeps reports from readers whose credentials are limited to some ZIPs.
+    fn check_late(&self) -> Result<(), ApiError> {
+        let takes_all = self.zips.is_empty() && self.upserts && self.deletes;
+        if self.with_late && !(takes_all && Matcher::new(&self.filter).passes_all()) {
+            return Err(bad("`late` cannot be combined with any filter except `shard`".into()));
+        }
+        Ok(())
     }
 
     fn set(&mut self, name: &str, value: &str) -> Result<(), ApiError> {
@@ -179,6 +193,7 @@ impl ChangesQuery {
             "status" => self.filter.status = Some(params::status(value)?),
             "fields" => self.fields = Some(Fields::parse(value)),
             "body" => self.with_bodies = choice(name, value, &[("true", true), ("false", false)])?,
+            "late" => self.with_late = choice(name, value, &[("true", true), ("false", false)])?,
             "heartbeat" => self.heartbeat = seconds(name, value, HEARTBEAT_S_MAX)?,
             "limit" => {
                 let limit: usize = number(name, value)?;
@@ -273,6 +288,9 @@ mod tests {
             ("limit", "0", Code::BadQuery),
         ] {
             assert_eq!(parse(&[(name, value)]).unwrap_err(), code, "{name}={value}");
+        }
+        for filter in [("zip", "98103"), ("op", "delete"), ("max_price", "1")] {
+            assert_eq!(parse(&[("late", "true"), filter]).unwrap_err(), Code::BadQuery);
         }
         let prices = |min, max| parse(&[("min_price", min), ("max_price", max)]).map(|_| ());
         assert_eq!(prices("2", "1"), Err(Code::ImpossibleFilter));

@@ -12,22 +12,22 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream::{BoxStream, SelectAll};
 use futures_util::{FutureExt, StreamExt};
-use platbook_protocol::codec::{self, CodecError};
+use platbook_protocol::codec::CodecError;
 use platbook_protocol::follow::FollowMessage;
 use platbook_protocol::frame::FrameError;
 use platbook_protocol::group::seal::seal;
-use platbook_protocol::internal::{Marks, era_of_message};
+use platbook_protocol::internal::{Marks, Note, decode_message, era_of_message};
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::token::{Position, TokenError};
 use platbook_protocol::{Seq, ShardId, Slot, Zip};
 use tokio::time::{Instant, MissedTickBehavior};
 
-use super::encode::{Control, Encoder, Format, body_of};
+use super::encode::{Control, Encoder, Format, frame_of};
 use super::gates::{self, Gates, Wait};
 use super::interval::Interval;
 use super::query::{ChangesQuery, Live, Start};
 use super::reader_position::ReaderPosition;
-use super::select::{Choice, Selection};
+use super::select::{Choice, FilterTransition, Selection};
 use super::shard_source::{ShardSource, SourceError, SourceRequest};
 use crate::app::App;
 use crate::error::Failure;
@@ -282,7 +282,9 @@ impl Session {
             let is_new = self.position.on_era(shard, era);
             return if is_new { self.control(Control::Heartbeat) } else { Ok(()) };
         }
-        let message = self.selection.adapt(codec::decode_borrowed::<FollowMessage<'_>>(bytes)?);
+        let (message, note) = decode_message(bytes)?;
+        let (message, note) =
+            (self.selection.adapt(message), note.filter(|_| self.query.with_late));
         let is_catch_up = self.position.is_catching_up(shard);
         match (&message, self.selection.choose(&message, is_catch_up)) {
             (
@@ -290,19 +292,9 @@ impl Session {
                 | FollowMessage::Erased { .. }
                 | FollowMessage::Change { .. },
                 Choice::Deliver(transition),
-            ) => {
-                self.write_skipped(shard);
-                self.add_dictionary(&message).await?;
-                self.position.on_message(shard, &message);
-                let token = match self.query.format {
-                    Format::Sse => Some(self.token()?),
-                    Format::Ndjson | Format::Binary => None,
-                };
-                let token = token.as_deref();
-                self.encoder.event(&mut self.out, shard, &message, transition, token)?;
-                self.since_token.add(body_of(&message).map_or(&[], |body| body.frame));
-                self.events += 1;
-                self.is_over |= self.query.limit.is_some_and(|limit| self.events >= limit);
+            ) => self.deliver(shard, &message, note.as_ref(), transition).await?,
+            (FollowMessage::Skip { .. }, _) if note.is_some() => {
+                self.deliver(shard, &message, note.as_ref(), None).await?;
             }
             (FollowMessage::Change { seq, .. }, Choice::Skip) => {
                 self.position.on_skipped(shard, *seq, *seq);
@@ -324,6 +316,28 @@ impl Session {
         if self.since_token.is_full() {
             self.control(Control::Heartbeat)?;
         }
+        Ok(())
+    }
+
+    async fn deliver(
+        &mut self,
+        shard: ShardId,
+        message: &FollowMessage<'_>,
+        note: Option<&Note<'_>>,
+        transition: Option<FilterTransition>,
+    ) -> Result<(), SessionError> {
+        let frame = frame_of(message, note);
+        self.write_skipped(shard);
+        self.add_dictionary(frame).await?;
+        self.position.on_message(shard, message);
+        let token = match self.query.format {
+            Format::Sse => Some(self.token()?),
+            Format::Ndjson | Format::Binary => None,
+        };
+        self.encoder.event(&mut self.out, shard, message, note, transition, token.as_deref())?;
+        self.since_token.add(frame);
+        self.events += 1;
+        self.is_over |= self.query.limit.is_some_and(|limit| self.events >= limit);
         Ok(())
     }
 
@@ -350,8 +364,8 @@ impl Session {
         }
     }
 
-    async fn add_dictionary(&mut self, message: &FollowMessage<'_>) -> Result<(), SessionError> {
-        if let Some(id) = self.encoder.missing(message) {
+    async fn add_dictionary(&mut self, frame: &[u8]) -> Result<(), SessionError> {
+        if let Some(id) = self.encoder.missing(frame) {
             let deadline = Instant::now() + DICTIONARY_TIMEOUT;
             if let Some(dictionary) = self.app.dictionaries.get(id, deadline).await? {
                 self.encoder.add(&mut self.out, dictionary);

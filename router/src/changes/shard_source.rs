@@ -13,7 +13,9 @@ use hyper::body::Incoming;
 use platbook_protocol::backoff::Backoff;
 use platbook_protocol::codec::{self, ExpectedSlots};
 use platbook_protocol::follow::{FOLLOW_MESSAGE_BYTES_MAX, Follow, FollowMessage, FollowStart};
-use platbook_protocol::internal::{ERAS_LEVEL, Era, EraStart, FollowEras, era_of_message};
+use platbook_protocol::internal::{
+    ERAS_LEVEL, Era, EraStart, FollowEras, decode_message, era_of_message,
+};
 use platbook_protocol::map::ClusterId;
 use platbook_protocol::rpc::RpcError;
 use platbook_protocol::token::Position;
@@ -221,7 +223,7 @@ impl ShardSource {
                 self.era = Some(era);
                 return Ok(Some(message));
             }
-            match codec::decode_borrowed::<FollowMessage<'_>>(&message) {
+            match decode_message(&message).map(|(decoded, _)| decoded) {
                 // This replica lags behind: the shard has later changes.
                 Ok(FollowMessage::End)
                     if self.request.end.is_some_and(|end| self.last_change() < end) =>

@@ -10,6 +10,7 @@ use platbook_protocol::group::owner::{Access, PREFERENCE, Rank, Requester, is_id
 use platbook_protocol::problem::Code;
 use platbook_server::{Caller, Permission};
 
+use crate::params;
 use crate::problem::ApiError;
 
 /// The requester of the changes that the router makes on its own authority.
@@ -33,10 +34,7 @@ impl<S: Sync> FromRequestParts<S> for GroupCaller {
         // Another token of the owner's subject does not control the group without `follow`.
         let follower = caller.filter(|caller| caller.has(Permission::Follow));
         let identity = follower.and_then(Caller::identity).filter(|identity| is_identity(identity));
-        let values = parts.headers.get_all(PREFERENCE.0).iter();
-        let wants_ownership = values
-            .flat_map(|value| value.to_str().unwrap_or_default().split(','))
-            .any(|preference| preference.trim().eq_ignore_ascii_case(PREFERENCE.1));
+        let wants_ownership = params::prefers(&parts.headers, PREFERENCE.1);
         Ok(GroupCaller(Requester { identity, rank, wants_ownership }))
     }
 }

@@ -43,7 +43,7 @@ const CLAIMS_MAX: usize = 8;
 /// Maximum number of times that one request may reposition the group across split shards.
 const RESTARTS_MAX: usize = 4;
 /// Parameters that each member chooses; the others are those of the group.
-const OF_READER: [&str; 6] = ["live", "wait", "heartbeat", "fields", "body", "limit"];
+const OF_READER: [&str; 7] = ["late", "live", "wait", "heartbeat", "fields", "body", "limit"];
 
 /// The parameters of a member.
 pub(crate) struct MemberRequest {

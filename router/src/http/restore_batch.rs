@@ -132,7 +132,7 @@ impl Plan {
         // The current time as `queued_at` exempts old messages from the tombstone retention.
         let deliver = |message, body| {
             let prepared = Prepared { id: id.clone(), message, queued_at: now, body };
-            Delivery::new(prepared, false)
+            Delivery { is_dated: false, ..Delivery::new(prepared, false) }
         };
         let delete = |sent: TimeMs| deliver(Message::Delete { sent }, None);
         let index = self.upserts.len();

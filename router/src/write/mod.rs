@@ -19,6 +19,7 @@
 //! # Invariants
 //!
 //! - A message is acknowledged only after its row is written and any old rows are erased.
+//! - A late message is acknowledged only after the shard of its ID has logged it for history.
 //! - Every step is idempotent, so a router may crash at any point. A later delivery or the shard's
 //!   sweeper completes the write. The register holds the body for that purpose unless the client
 //!   has promised to resend it.

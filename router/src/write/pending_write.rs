@@ -8,7 +8,9 @@
 use bytes::Bytes;
 use platbook_protocol::conditional::WriteKey;
 use platbook_protocol::coordination::{Answer, Coordination, Step, Verdict};
-use platbook_protocol::internal::IF_UNCHANGED;
+use platbook_protocol::internal::{
+    DatedWrite, Dating, IF_UNCHANGED, LATE_LEVEL, Purpose, Received,
+};
 use platbook_protocol::level::Level;
 use platbook_protocol::listing::{Prepared, PreparedBody};
 use platbook_protocol::op::{Op, OpOutcome};
@@ -37,6 +39,8 @@ pub(crate) struct Delivery {
     pub(crate) keep_body: bool,
     /// Any special treatment, which requires format level 5.
     pub(crate) mode: Mode,
+    /// Whether history may date the message by its send time, which requires format level 7.
+    pub(crate) is_dated: bool,
 }
 
 /// How a message is admitted.
@@ -58,7 +62,14 @@ pub(crate) enum Mode {
 impl Delivery {
     /// Creates an unconditional delivery of a compressed message.
     pub(crate) fn new(prepared: Prepared, keep_body: bool) -> Delivery {
-        Delivery { prepared, uncompressed: None, if_match: None, keep_body, mode: Mode::Plain }
+        Delivery {
+            prepared,
+            uncompressed: None,
+            if_match: None,
+            keep_body,
+            mode: Mode::Plain,
+            is_dated: true,
+        }
     }
 
     /// Creates the delivery of an upsert that has no body.
@@ -70,6 +81,7 @@ impl Delivery {
     /// Adapts the message to the cluster's format level. Nodes of the first release do not support
     /// the `zoneless` flag, so it is cleared and they interpret `modified` as UTC.
     pub(crate) fn at_level(mut self, level: Level) -> Delivery {
+        self.is_dated &= level >= LATE_LEVEL;
         if level < Level::WRITE_KEYS {
             self.mode = Mode::Plain;
         }
@@ -118,7 +130,7 @@ pub(crate) struct PendingWrite {
     id: ListingId,
     body: Option<PreparedBody>,
     uncompressed: Option<Bytes>,
-    coordination: Coordination,
+    coordination: DatedWrite,
     /// The admission of a [`Mode::Immediate`] message that has not been reordered yet.
     reorderable: Option<Admission>,
     /// The verdict from before a reordering, which stands unless the reordering has an effect.
@@ -144,9 +156,18 @@ pub(crate) struct PendingWrite {
 impl PendingWrite {
     /// A message before its first call.
     pub(crate) fn new(delivery: Delivery) -> PendingWrite {
-        let Delivery { prepared, uncompressed, if_match, keep_body, mode } = delivery;
+        let Delivery { prepared, uncompressed, if_match, keep_body, mode, is_dated } = delivery;
         let Prepared { id, message, queued_at, body } = prepared;
         let admission = Admission { message, queued_at, floor: Revision(0), if_match, keep_body };
+        let purpose = match (mode, if_match) {
+            (Mode::Plain, None) | (Mode::Digest, _) => Some(Purpose::Ordinary),
+            // If it loses, it is reordered rather than late.
+            (Mode::Immediate, None) => Some(Purpose::Unreported),
+            // The send times of conditional writes and republished listings do not order them.
+            _ => None,
+        };
+        let received = Received::of(&admission);
+        let dating = purpose.filter(|_| is_dated).map(|purpose| Dating { received, purpose });
         let admission = match mode {
             Mode::Plain | Mode::Immediate | Mode::Digest => admission,
             Mode::Keyed(key) => admission.with_key(key),
@@ -158,7 +179,7 @@ impl PendingWrite {
             id,
             body,
             uncompressed,
-            coordination: Coordination::new(admission),
+            coordination: DatedWrite::new(Coordination::new(admission), dating),
             reorderable: is_reorderable.then_some(admission),
             first_verdict: None,
             maybe_applied: false,
@@ -184,12 +205,22 @@ impl PendingWrite {
             return NextCall::Nothing;
         }
         match self.coordination.next() {
+            _ if self.needs_body() && self.uncompressed.is_some() => NextCall::Compress,
             Step::Admit(_) | Step::Settle { .. } => NextCall::Op(Slot::of_id(self.id.as_str())),
-            Step::Write { .. } if self.uncompressed.is_some() => NextCall::Compress,
             Step::Write { zip, .. } | Step::Erase { zip, .. } => NextCall::Op(Slot::of_zip(&zip)),
             Step::CheckRow { zip } => NextCall::Row(zip),
             Step::Release { .. } | Step::Finished(_) => NextCall::Nothing,
         }
+    }
+
+    /// Returns whether the next step writes the row or reports a late version.
+    fn needs_body(&self) -> bool {
+        self.coordination.needs_body() || matches!(self.coordination.next(), Step::Write { .. })
+    }
+
+    /// Returns the message that the next operation must name.
+    pub(crate) fn dating(&self) -> Option<Dating> {
+        self.coordination.dating()
     }
 
     /// The ZIP of the listing, if this message has written it.
@@ -226,7 +257,8 @@ impl PendingWrite {
                 Some(match may_deliver(row_slot) {
                     true => Op::Deliver { id, admission, body },
                     false => {
-                        Op::Admit { id, admission, body: body.filter(|_| admission.keep_body) }
+                        let body = body.filter(|_| admission.keep_body || self.needs_body());
+                        Op::Admit { id, admission, body }
                     }
                 })
             }
@@ -341,6 +373,10 @@ impl PendingWrite {
             Step::Write { revision, .. } if self.is_digest => {
                 Verdict::PreconditionFailed { revision }
             }
+            // The digest has been overtaken, and history needs its listing.
+            Step::Admit(_) if self.is_digest && self.needs_body() => {
+                Verdict::PreconditionFailed { revision: IF_UNCHANGED }
+            }
             Step::Admit(_)
             | Step::CheckRow { .. }
             | Step::Write { .. }
@@ -360,7 +396,8 @@ impl PendingWrite {
             if self.is_lost {
                 return self.fail(Failure::Unknown { shard, reason: LOST.into() });
             }
-            self.coordination = Coordination::new(admission.reordered_after(revision));
+            let reordered = Coordination::new(admission.reordered_after(revision));
+            self.coordination = DatedWrite::new(reordered, None);
             (self.reorderable, self.first_verdict, self.maybe_applied) =
                 (None, Some(verdict), true);
             return Progress::Continue;

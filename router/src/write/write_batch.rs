@@ -16,7 +16,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use platbook_protocol::backoff::Backoff;
-use platbook_protocol::internal::{ERAS_LEVEL, push_conditional};
+use platbook_protocol::internal::{ERAS_LEVEL, push_conditional, push_dated};
 use platbook_protocol::level::Level;
 use platbook_protocol::op::OpList;
 use platbook_protocol::rpc::RowView;
@@ -191,7 +191,9 @@ impl WriteBatch {
             let write = &mut self.writes[index];
             match write.op(may_deliver) {
                 Some(op) => {
-                    if has_key_field {
+                    if let Some(dating) = write.dating() {
+                        push_dated(&mut list, op, dating);
+                    } else if has_key_field {
                         push_conditional(&mut list, op);
                     } else {
                         list.push(&op);

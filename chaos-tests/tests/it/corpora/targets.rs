@@ -4,8 +4,9 @@
 use base64::Engine;
 use platbook_input::{Input, Layout, Options, ShapeError};
 use platbook_protocol::codec;
-use platbook_protocol::follow::{Follow, FollowMessage, FollowStart, NewestChange};
+use platbook_protocol::follow::{Follow, FollowStart, NewestChange};
 use platbook_protocol::frame::{Decompressor, FrameHead};
+use platbook_protocol::internal::{decode_message, split_record};
 use platbook_protocol::listing::{Parsed, Parser, Summary, minify};
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::op::{OpIter, OpOutcome};
@@ -53,7 +54,7 @@ fn rpc(input: &[u8]) {
         4 => drop(codec::decode::<rpc::PutMap>(bytes)),
         5 => drop(codec::decode::<Follow>(bytes)),
         6 => drop(codec::decode::<Result<FollowStart, rpc::RpcError>>(bytes)),
-        7 => drop(codec::decode_borrowed::<FollowMessage<'_>>(bytes)),
+        7 => drop((decode_message(bytes), split_record(bytes))),
         8 => drop(codec::decode::<rpc::Listed>(bytes)),
         9 => {
             if let Ok(map) = codec::decode::<ShardMap>(bytes) {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use platbook_protocol::follow::ChangeKind;
-use platbook_protocol::op::{Body, OpList, Stamp};
+use platbook_protocol::op::{Body, Op, OpList, Stamp};
 use platbook_protocol::register::Recreate;
 use platbook_protocol::{Digest, ReplicaId, Revision, Slot, SlotRange, Zip};
 use rand::rngs::StdRng;
@@ -13,6 +13,7 @@ use tempfile::TempDir;
 use tokio::sync::oneshot;
 
 use super::*;
+use crate::command;
 use crate::log::faults::FaultyFiles;
 use crate::log::{LogConfig, SharedLog, WriterKind};
 use crate::store::{
@@ -23,6 +24,7 @@ use crate::store::{
 mod catch_up;
 mod delivered;
 mod groups;
+mod late;
 
 const SHARD: ShardId = ShardId(3);
 const ALL: SlotRange = SlotRange { first: Slot(0), last: Slot(u16::MAX) };
@@ -94,7 +96,7 @@ impl Fixture {
     }
 
     /// Applies operations as one entry.
-    fn ops(&mut self, list: &OpList) {
+    fn ops(&mut self, list: &OpList) -> Vec<crate::store::Applied> {
         let stamp = Stamp {
             clock: TimeMs(self.clock),
             skew_ms: 1000,
@@ -105,7 +107,7 @@ impl Fixture {
         let index = self.log.records.len() as u64;
         let position = Position { term: 1, index };
         self.log.records.push(Record { term: 1, index, kind: 2, payload: payload.clone() });
-        self.store.apply(vec![Entry { position, body: EntryBody::Command(payload) }]).unwrap();
+        self.store.apply(vec![Entry { position, body: EntryBody::Command(payload) }]).unwrap()
     }
 
     fn blank(&mut self) {

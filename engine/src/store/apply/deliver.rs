@@ -3,6 +3,7 @@
 
 use platbook_protocol::Slot;
 use platbook_protocol::coordination::{Answer, Coordination, Step, Verdict, is_within_shard};
+use platbook_protocol::internal::{DatedWrite, Purpose};
 use platbook_protocol::op::{Body, OpOutcome};
 use platbook_protocol::register::{Admission, Message};
 
@@ -20,25 +21,29 @@ impl<'a> ApplyBatch<'a> {
         admission: Admission,
         body: Option<Body<'a>>,
     ) -> Result<OpOutcome, StoreError> {
+        let has_body = body.is_some() || matches!(admission.message, Message::Delete { .. });
+        if !has_body || scope.dating.is_some_and(|dating| dating.purpose == Purpose::Report) {
+            return self.admit(scope, id, admission, body);
+        }
         // The row is written in the same batch, so the register need not hold the body.
         let at_once = Admission { keep_body: false, ..admission };
         let before = self.register(id)?.unwrap_or_default();
-        let decided = self.decide(&scope.stamp, before, at_once);
+        let decided = self.decide(scope, before, at_once);
         let (owns, horizon) = (|zip: &_| self.owns(Slot::of_zip(zip)), self.state.horizon);
-        let has_body = body.is_some() || matches!(admission.message, Message::Delete { .. });
-        if !has_body || !is_within_shard(&decided.admitted.decision, owns, horizon) {
+        if !is_within_shard(&decided.admitted.decision, owns, horizon) {
             return match admission.keep_body {
-                true => self.admit(&scope.stamp, id, admission, body),
-                false => self.take(&scope.stamp, id, decided, None).map(OpOutcome::Admitted),
+                true => self.admit(scope, id, admission, body),
+                false => self.take(scope, id, decided, None).map(OpOutcome::Admitted),
             };
         }
         let unconfirmed = self.unconfirmed.len();
-        let admitted = self.take(&scope.stamp, id, decided, None)?;
+        let admitted = self.take(scope, id, decided, None)?;
         let label = admitted.label;
-        let mut coordination = Coordination::new(at_once);
+        let mut coordination = DatedWrite::new(Coordination::new(at_once), scope.dating);
         let mut response = Answer::Admitted(admitted);
         loop {
             coordination.on(response).expect("the result matches the current step");
+            scope.dating = coordination.dating();
             let outcome = match coordination.next() {
                 Step::Finished(verdict) => {
                     // Any other verdict has seen the winner's row.
@@ -61,7 +66,9 @@ impl<'a> ApplyBatch<'a> {
                 Step::Settle { revision } | Step::Release { revision, .. } => {
                     self.settle(&scope.stamp, id, revision)?
                 }
-                Step::Admit(admission) => self.admit(&scope.stamp, id, admission, None)?,
+                Step::Admit(admission) => {
+                    self.admit(scope, id, admission, body.filter(|_| coordination.needs_body()))?
+                }
             };
             response = Answer::from_outcome(outcome).expect("the outcome matches the current step");
         }

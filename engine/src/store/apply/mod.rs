@@ -19,6 +19,7 @@ mod system;
 mod totals;
 
 pub use list::{QUARANTINE_BYTES_MAX, QUARANTINE_COUNT_MAX};
+use platbook_protocol::internal::{Dating, dated_ops};
 use platbook_protocol::op::{Op, OpIter, OpOutcome, Stamp};
 use platbook_protocol::planted::Bug;
 use platbook_protocol::time::credible_stamp;
@@ -29,7 +30,7 @@ use self::totals::Totals;
 use super::db::{Batch, Db, MayWait};
 use super::key::Key;
 use super::prefetch::Prefetched;
-use super::value::effects::{Change, Effects};
+use super::value::effects::{Effect, EffectsRecord};
 use super::value::row::TotalsByZip;
 use super::value::state::{Membership, State};
 use super::value::unconfirmed::Unconfirmed;
@@ -69,7 +70,9 @@ struct Scope {
     marker_retention_ms: u64,
     is_level_4: bool,
     ordinal: u32,
-    changes: Vec<Change>,
+    /// The message that the current operation or step names.
+    dating: Option<Dating>,
+    effects: Vec<Effect>,
 }
 
 impl<'a> ApplyBatch<'a> {
@@ -149,7 +152,14 @@ impl<'a> ApplyBatch<'a> {
             stamp.clock = credible_stamp(stamp.clock, retention);
         }
         let is_level_4 = command::is_level_4(payload);
-        Scope { stamp, marker_retention_ms, is_level_4, ordinal: 0, changes: Vec::new() }
+        Scope {
+            stamp,
+            marker_retention_ms,
+            is_level_4,
+            ordinal: 0,
+            dating: None,
+            effects: Vec::new(),
+        }
     }
 
     /// Applies the operations or the repair commands of an entry.
@@ -161,20 +171,21 @@ impl<'a> ApplyBatch<'a> {
         ops: OpIter<'a>,
     ) -> Result<Vec<OpOutcome>, StoreError> {
         let mut outcomes = Vec::new();
-        for op in ops {
+        for op in dated_ops(ops) {
             let ordinal = scope.ordinal;
-            let op = op
+            let (op, dating) = op
                 .map_err(|source| CommandError::Codec { ordinal, source })
-                .and_then(|op| command::check_op(ordinal, &op).map(|()| op))
+                .and_then(|dated| command::check_op(ordinal, &dated.0).map(|()| dated))
                 .map_err(|e| self.bad_entry(index, e))?;
+            scope.dating = dating;
             outcomes.push(self.op(&mut scope, op)?);
             scope.ordinal += 1;
         }
         for repair in command::decode_repairs(payload).map_err(|e| self.bad_entry(index, e))? {
             outcomes.push(self.repair(&scope.stamp, repair)?);
         }
-        if let (Some(era), Some(first)) = (crate::history::era_of(payload), scope.changes.first()) {
-            self.enter_era(era, first.seq)?;
+        if let (Some(era), Some(first)) = (crate::history::era_of(payload), scope.effects.first()) {
+            self.enter_era(era, first.seq())?;
         }
         let clock = scope.stamp.clock;
         self.record(index, scope);
@@ -207,7 +218,7 @@ impl<'a> ApplyBatch<'a> {
             return Ok(OpOutcome::WrongShard);
         }
         match op {
-            Op::Admit { id, admission, body } => self.admit(&scope.stamp, id, admission, body),
+            Op::Admit { id, admission, body } => self.admit(scope, id, admission, body),
             Op::Deliver { id, admission, body } => self.deliver(scope, id, admission, body),
             Op::Write { id, zip, revision, digest, body } => {
                 self.write(scope, row::RowKey { zip, id }, revision, digest, body)
@@ -238,8 +249,8 @@ impl<'a> ApplyBatch<'a> {
 
     /// Stores an entry's effects under its log index. Consumers read the bodies from the log.
     fn record(&mut self, index: u64, scope: Scope) {
-        if !scope.changes.is_empty() {
-            let effects = Effects { clock: scope.stamp.clock, changes: scope.changes };
+        if !scope.effects.is_empty() {
+            let effects = EffectsRecord { clock: scope.stamp.clock, effects: scope.effects };
             self.overlay.put(&Key::Effects(self.shard, index), effects.encode());
         }
     }

@@ -1,17 +1,18 @@
 //! Applies `Admit` and `Settle`, which update a listing's register, held body and time index entry.
 
 use platbook_protocol::backup::SavedRegister;
-use platbook_protocol::internal::Lowering;
+use platbook_protocol::internal::{BODY_NEEDED, Dating, Finding, Lowering, Purpose, Rule, Trail};
 use platbook_protocol::op::{Body, OpOutcome, Stamp};
 use platbook_protocol::planted::OrderingBug;
 use platbook_protocol::register::{
     Admission, Admitted, Context, Decision, Label, Message, Register, Settled, Suspicion,
 };
-use platbook_protocol::{Revision, TimeMs};
+use platbook_protocol::{Revision, Seq, TimeMs};
 
-use super::ApplyBatch;
+use super::{ApplyBatch, Scope};
 use crate::error::StoreError;
 use crate::store::key::Key;
+use crate::store::value::effects::Effect;
 use crate::store::value::list::{DUE, SuspectRecord};
 use crate::store::value::register::{RegisterRecord, encode_held};
 use crate::store::value::unconfirmed::Unconfirmed;
@@ -22,30 +23,71 @@ pub(super) struct Decided {
     pub(super) admitted: Admitted,
     register: Register,
     message: Message,
+    trail: Trail,
+    finding: Option<Finding>,
+}
+
+/// Returns whether a report needs a body that the operation does not have.
+fn lacks_body(finding: Option<&Finding>, body: Option<Body<'_>>) -> bool {
+    body.is_none() && finding.is_some_and(|finding| finding.needs_body)
 }
 
 impl<'a> ApplyBatch<'a> {
     pub(super) fn admit(
         &mut self,
-        stamp: &Stamp,
+        scope: &mut Scope,
         id: &str,
         admission: Admission,
         body: Option<Body<'a>>,
     ) -> Result<OpOutcome, StoreError> {
         let before = self.register(id)?.unwrap_or_default();
+        if let Some(dating) = scope.dating.filter(|dating| dating.purpose == Purpose::Report) {
+            return Ok(OpOutcome::Settled(self.report(scope, id, before, dating, body)));
+        }
         // Ignore `keep_body` if there is no body.
         let admission = Admission { keep_body: admission.keep_body && body.is_some(), ..admission };
-        let taken = self.decide(stamp, before, admission);
-        Ok(OpOutcome::Admitted(self.take(stamp, id, taken, body)?))
+        let decided = self.decide(scope, before, admission);
+        if lacks_body(decided.finding.as_ref(), body) {
+            return Ok(OpOutcome::Settled(BODY_NEEDED));
+        }
+        Ok(OpOutcome::Admitted(self.take(scope, id, decided, body)?))
+    }
+
+    /// Reports a message that was admitted earlier, without a new decision.
+    fn report(
+        &mut self,
+        scope: &mut Scope,
+        id: &str,
+        before: RegisterRecord,
+        dating: Dating,
+        body: Option<Body<'a>>,
+    ) -> Settled {
+        let mut after = before.clone();
+        let register = &before.register;
+        let finding = after.trail.observe(dating, register, register, Rule::of(&scope.stamp));
+        if lacks_body(finding.as_ref(), body) {
+            return BODY_NEEDED;
+        }
+        self.publish(scope, finding);
+        self.put_record(id, &before, after, scope.stamp.clock);
+        Settled::Done
+    }
+
+    /// Adds a report to the change stream.
+    fn publish(&mut self, scope: &mut Scope, finding: Option<Finding>) {
+        let Some(finding) = finding else { return };
+        self.state.seq = Seq(self.state.seq.0 + 1);
+        scope.effects.push(Effect::Late { ordinal: scope.ordinal, seq: self.state.seq, finding });
     }
 
     /// Evaluates a message against the register without storing anything.
     pub(super) fn decide(
         &self,
-        stamp: &Stamp,
+        scope: &Scope,
         before: RegisterRecord,
         admission: Admission,
     ) -> Decided {
+        let stamp = &scope.stamp;
         let mut register = before.register.clone();
         let context = Context {
             clock: stamp.clock,
@@ -55,18 +97,24 @@ impl<'a> ApplyBatch<'a> {
             register_horizon: self.state.register_horizon,
         };
         let admitted = register.admit(admission, &context);
-        Decided { before, register, admitted, message: admission.message }
+        let is_refused =
+            matches!(admitted.decision, Decision::TooOld | Decision::PreconditionFailed { .. });
+        let mut trail = before.trail.clone();
+        let observe = |dating| trail.observe(dating, &before.register, &register, Rule::of(stamp));
+        let finding = scope.dating.filter(|_| !is_refused).and_then(observe);
+        Decided { before, register, admitted, message: admission.message, trail, finding }
     }
 
     /// Stores a decision.
     pub(super) fn take(
         &mut self,
-        stamp: &Stamp,
+        scope: &mut Scope,
         id: &str,
         decided: Decided,
         body: Option<Body<'a>>,
     ) -> Result<Admitted, StoreError> {
-        let Decided { before, register, admitted, message } = decided;
+        let Decided { before, register, admitted, message, trail, finding } = decided;
+        self.publish(scope, finding);
         self.hold(id, &before.register, &register, &message, body);
         let is_new = register.revision != before.register.revision;
         // A superseded message also draws attention to the winner, which may predate level 5.
@@ -78,8 +126,9 @@ impl<'a> ApplyBatch<'a> {
             self.clear_half_written(id)?;
         }
         let is_half_written = before.is_half_written && !is_new;
-        self.put_register(id, &before, (register, is_half_written), stamp.clock);
-        self.note_suspect(id, &admitted, stamp.clock)?;
+        let after = RegisterRecord { register, touched: before.touched, is_half_written, trail };
+        self.put_record(id, &before, after, scope.stamp.clock);
+        self.note_suspect(id, &admitted, scope.stamp.clock)?;
         Ok(admitted)
     }
 
@@ -183,13 +232,30 @@ impl<'a> ApplyBatch<'a> {
         (register, is_half_written): (Register, bool),
         clock: TimeMs,
     ) {
-        let is_same = register == before.register && is_half_written == before.is_half_written;
+        let (touched, trail) = (before.touched, before.trail.clone());
+        self.put_record(
+            id,
+            before,
+            RegisterRecord { register, touched, is_half_written, trail },
+            clock,
+        );
+    }
+
+    fn put_record(
+        &mut self,
+        id: &str,
+        before: &RegisterRecord,
+        mut after: RegisterRecord,
+        clock: TimeMs,
+    ) {
         // A rejected message must not create a register.
-        if is_same || register.is_unknown() {
+        if after == *before || after.register.is_unknown() {
             return;
         }
-        let touched = before.touched.max(clock);
-        let after = RegisterRecord { register, touched, is_half_written };
+        // The trail alone postpones neither the sweeper nor the expiry of a tombstone.
+        if after.register != before.register || after.is_half_written != before.is_half_written {
+            after.touched = before.touched.max(clock);
+        }
         let (old_due, new_due) = (before.due(id), after.due(id));
         if old_due != new_due {
             if let Some(due) = old_due {
@@ -201,7 +267,10 @@ impl<'a> ApplyBatch<'a> {
         }
         let value = after.encode();
         if SavedRegister::from(&after.register) != SavedRegister::from(&before.register) {
-            self.journal(&Key::Register(id), &value);
+            // Backups do not include the trail.
+            let has_trail = !std::mem::take(&mut after.trail).is_empty();
+            let saved = has_trail.then(|| after.encode());
+            self.journal(&Key::Register(id), saved.as_ref().unwrap_or(&value));
         }
         self.overlay.put(&Key::Register(id), value);
     }

@@ -10,7 +10,7 @@ use super::overlay::KnownRow;
 use super::{ApplyBatch, Scope};
 use crate::error::StoreError;
 use crate::store::key::{Due, Key};
-use crate::store::value::effects::Change;
+use crate::store::value::effects::{self, Change};
 use crate::store::value::list::DUE;
 use crate::store::value::row::RowRecord;
 
@@ -119,7 +119,7 @@ impl<'a> ApplyBatch<'a> {
             (Row::Marker { .. }, _, None) => ChangeKind::Deleted,
             (Row::Marker { .. }, _, Some(to)) => ChangeKind::Moved { to },
         };
-        scope.changes.push(Change {
+        scope.effects.push(effects::Effect::Change(Change {
             ordinal: scope.ordinal,
             seq,
             prev,
@@ -128,7 +128,7 @@ impl<'a> ApplyBatch<'a> {
             id: place.id.to_string(),
             revision: row.revision(),
             before,
-        });
+        }));
         seq
     }
 

@@ -217,7 +217,12 @@ impl Repair<'_> {
         }
         let shard = self.map.shards[self.shard_at(Slot::of_id(id))].id;
         let touched = before.touched.max(self.now);
-        let after = RegisterRecord { register, touched, is_half_written: false };
+        let after = RegisterRecord {
+            register,
+            touched,
+            is_half_written: false,
+            trail: before.trail.clone(),
+        };
         let mut batch = Batch::default();
         batch.delete(&Key::Held(id).encode());
         if let Some(due) = before.due(id) {

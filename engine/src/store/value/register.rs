@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use platbook_protocol::internal::Trail;
 use platbook_protocol::op::Body;
 use platbook_protocol::register::{Register, Upsert, Version};
-use platbook_protocol::{Digest, Revision, TimeMs};
+use platbook_protocol::{Digest, Revision, TimeMs, codec};
 
 use crate::store::key::Due;
 use crate::store::layout::{LayoutError, Reader, Writer};
@@ -17,7 +18,8 @@ const ALIVE: u8 = 4;
 const HELD: u8 = 8;
 const ZONELESS: u8 = 16;
 const HALF_WRITTEN: u8 = 32;
-const FLAGS: u8 = HAS_UPSERT | HAS_DELETE | ALIVE | HELD | ZONELESS | HALF_WRITTEN;
+const HAS_TRAIL: u8 = 64;
+const FLAGS: u8 = HAS_UPSERT | HAS_DELETE | ALIVE | HELD | ZONELESS | HALF_WRITTEN | HAS_TRAIL;
 
 /// A register and the time of its last update.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,12 +30,14 @@ pub(in crate::store) struct RegisterRecord {
     pub(in crate::store) touched: TimeMs,
     /// Whether the row of the current decision was found to be missing.
     pub(in crate::store) is_half_written: bool,
+    /// What late messages may need.
+    pub(in crate::store) trail: Trail,
 }
 
 impl RegisterRecord {
     /// `[version][flags][touched][revision][died][matched][home ZIP or none]
     /// [modified][sent][digest 16][ZIP] if it has an upsert, [delete] if it has one,
-    /// [count u32][ZIPs to erase]`.
+    /// [count u32][ZIPs to erase], [length u32][trail] if it has one`.
     pub(in crate::store) fn encode(&self) -> Vec<u8> {
         let register = &self.register;
         let flag = |set: bool, bit: u8| if set { bit } else { 0 };
@@ -44,6 +48,7 @@ impl RegisterRecord {
                 | flag(register.alive, ALIVE)
                 | flag(register.held, HELD)
                 | flag(zoneless, ZONELESS)
+                | flag(!self.trail.is_empty(), HAS_TRAIL)
                 | flag(self.is_half_written, HALF_WRITTEN))
             .u64(self.touched.0)
             .u64(register.revision.0)
@@ -63,6 +68,9 @@ impl RegisterRecord {
         writer = writer.u32(register.old.len() as u32);
         for zip in &register.old {
             writer = writer.maybe_zip(Some(zip));
+        }
+        if !self.trail.is_empty() {
+            writer = writer.bytes32(&codec::encode(&self.trail));
         }
         writer.done()
     }
@@ -97,8 +105,9 @@ impl RegisterRecord {
         }
         let count = reader.u32()?;
         register.old = (0..count).map(|_| reader.zip()).collect::<Result<BTreeSet<_>, _>>()?;
+        let trail = if flags & HAS_TRAIL != 0 { reader.encoded()? } else { Trail::default() };
         reader.end()?;
-        Ok(RegisterRecord { register, touched, is_half_written: flags & HALF_WRITTEN != 0 })
+        Ok(RegisterRecord { register, touched, is_half_written: flags & HALF_WRITTEN != 0, trail })
     }
 
     /// Returns the register's single time index entry, if it has one.
@@ -139,6 +148,7 @@ mod tests {
             zoneless: false,
         };
         let mut record = RegisterRecord {
+            trail: Trail::default(),
             register: Register {
                 upsert: Some(Upsert { version, zip: Zip::Unknown }),
                 delete: Some(TimeMs(7)),

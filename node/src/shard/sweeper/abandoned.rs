@@ -15,6 +15,7 @@ use futures_util::future::join_all;
 use platbook_engine::error::StoreError;
 use platbook_engine::store::{ShardStore, Unsettled};
 use platbook_protocol::coordination::{Answer, Coordination, Step};
+use platbook_protocol::internal::{DatedWrite, Dating, LATE_LEVEL, Purpose, Received, push_dated};
 use platbook_protocol::op::{BATCH_BYTES_MAX, BATCH_OPS_MAX, Body, Op, OpList};
 use platbook_protocol::rpc::RpcError;
 use platbook_protocol::{ShardId, TimeMs, Zip};
@@ -110,7 +111,7 @@ struct Write<'a> {
     unsettled: &'a Unsettled,
     /// The remaining steps, or `None` if the listing was only reported as half-written. It then
     /// needs just a `Settle`, once its row exists.
-    coordination: Option<Coordination>,
+    coordination: Option<DatedWrite>,
     /// The ZIP whose row must be confirmed before the coordination starts. Without a held body or a
     /// written row, only the sender can continue, and admitting would just grow the log.
     unconfirmed: Option<Zip>,
@@ -150,10 +151,12 @@ impl Sweep {
         while due > 0 && self.shard.group().is_leader() {
             let _turn = self.client.turns.take(due).await;
             let page = self.read(move |store, after| {
-                store.unsettled_page(before, after, BATCH_OPS_MAX, PAGE_BYTES)
+                let page = store.unsettled_page(before, after, BATCH_OPS_MAX, PAGE_BYTES)?;
+                let dated = |one: Unsettled| Ok((store.deciding_message(&one.id)?, one));
+                page.into_iter().map(dated).collect::<Result<Vec<_>, StoreError>>()
             });
             let page = page.await?;
-            let Some(last) = page.last() else { break };
+            let Some((_, last)) = page.last() else { break };
             self.after = Some((last.since, last.id.clone()));
             left = left.saturating_sub(self.finish(&page).await);
             backlog.store(left, Ordering::Relaxed);
@@ -176,8 +179,9 @@ impl Sweep {
     }
 
     /// Drives a page of registers as far as possible, and returns the number completed.
-    async fn finish(&mut self, page: &[Unsettled]) -> u64 {
-        let mut writes: Vec<Write<'_>> = page.iter().filter_map(|one| self.start(one)).collect();
+    async fn finish(&mut self, page: &[(Option<Received>, Unsettled)]) -> u64 {
+        let mut writes: Vec<Write<'_>> =
+            page.iter().filter_map(|(received, one)| self.start(*received, one)).collect();
         let mut finished = 0;
         for _ in 0..STEPS_MAX {
             let mut batches = BTreeMap::new();
@@ -209,7 +213,7 @@ impl Sweep {
     }
 
     /// Starts a write, unless it involves an unavailable shard.
-    fn start<'a>(&self, unsettled: &'a Unsettled) -> Option<Write<'a>> {
+    fn start<'a>(&self, received: Option<Received>, unsettled: &'a Unsettled) -> Option<Write<'a>> {
         let register = &unsettled.register;
         let zips = register.zip.iter().chain(&register.old);
         let mut shards = zips.filter_map(|zip| self.client.shard_of(*zip)).chain([self.shard.id()]);
@@ -217,16 +221,28 @@ impl Sweep {
             return None;
         }
         let unconfirmed = register.zip.filter(|_| register.alive && unsettled.held.is_none());
-        Some(Write { unsettled, coordination: Coordination::finishing(register), unconfirmed })
+        let coordination = Coordination::finishing(register);
+        // Another write has come between the two reads, and has made the register due again.
+        if coordination.as_ref().map(Coordination::message) != received.map(|one| one.message) {
+            return None;
+        }
+        let received = received.filter(|_| self.client.level() >= LATE_LEVEL);
+        let dating = received.map(|received| Dating { received, purpose: Purpose::Unreported });
+        let coordination = coordination.map(|coordination| DatedWrite::new(coordination, dating));
+        Some(Write { unsettled, coordination, unconfirmed })
     }
 
     /// Adds the next step of a write to its shard's batch, or drops a write that cannot continue.
     fn enqueue<'a>(&self, write: Write<'a>, batches: &mut BTreeMap<ShardId, Batch<'a>>) {
         let Unsettled { id, held, .. } = write.unsettled;
         let own = Some(self.shard.id());
+        let body = held.as_ref().map(|held| Body { summary: &held.summary, frame: &held.frame });
+        let needs_body = write.coordination.as_ref().is_some_and(DatedWrite::needs_body);
         let (target, op) = match write.next() {
             Step::Finished(_) => return,
-            Step::Admit(admission) => (own, Op::Admit { id, admission, body: None }),
+            Step::Admit(admission) => {
+                (own, Op::Admit { id, admission, body: body.filter(|_| needs_body) })
+            }
             Step::Settle { revision } | Step::Release { revision, .. } => {
                 (own, Op::Settle { id, revision })
             }
@@ -234,8 +250,7 @@ impl Sweep {
                 (self.client.shard_of(zip), Op::Erase { id, zip, revision, moved_to })
             }
             Step::Write { zip, revision, digest } => {
-                let Some(held) = held else { return };
-                let body = Body { summary: &held.summary, frame: &held.frame };
+                let Some(body) = body else { return };
                 (self.client.shard_of(zip), Op::Write { id, zip, revision, digest, body })
             }
             Step::CheckRow { zip } => {
@@ -248,7 +263,10 @@ impl Sweep {
         };
         let Some(target) = target else { return };
         let batch = batches.entry(target).or_default();
-        batch.ops.push(&op);
+        match write.coordination.as_ref().and_then(DatedWrite::dating) {
+            Some(dating) => push_dated(&mut batch.ops, op, dating),
+            None => batch.ops.push(&op),
+        }
         batch.proposing.push(write);
     }
 

@@ -1,0 +1,58 @@
+//! Tests of origins and late reports.
+
+use platbook_protocol::internal::{BODY_NEEDED, Dating, Purpose, Received, push_dated};
+use platbook_protocol::op::OpOutcome;
+use platbook_protocol::register::{Admission, Message, Upsert, Version};
+
+use super::*;
+use crate::store::Applied;
+
+fn upsert(sent: u64, body: u8) -> Received {
+    let sent = TimeMs(sent);
+    let version = Version { modified: sent, sent, digest: Digest([body; 16]), zoneless: false };
+    Received { sent, message: Message::Upsert(Upsert { version, zip: ZIPS[0] }) }
+}
+
+fn deliveries(messages: &[(Received, Option<&[u8]>)]) -> OpList {
+    let mut list = OpList::default();
+    for &(received, frame) in messages {
+        let (Received { sent: queued_at, message }, floor) = (received, Revision(0));
+        let admission = Admission { message, queued_at, floor, if_match: None, keep_body: false };
+        let body = frame.map(|frame| Body { summary: b"summary", frame });
+        let op = Op::Deliver { id: "a", admission, body };
+        push_dated(&mut list, op, Dating { received, purpose: Purpose::Ordinary });
+    }
+    list
+}
+
+#[test]
+fn a_late_version_is_reported_with_its_body_and_leaves_the_row_alone() {
+    let mut f = Fixture::new();
+    let (first, cut, back) = (upsert(10, 1), upsert(20, 2), upsert(30, 1));
+    f.ops(&deliveries(&[(first, Some(b"500")), (back, None)]));
+    let (rows, register) = (f.rows(), f.store.register("a").unwrap());
+    let refused = f.ops(&deliveries(&[(cut, None)]));
+    assert!(
+        matches!(&refused[..], [Applied::Ops(all)] if all == &[OpOutcome::Settled(BODY_NEEDED)])
+    );
+    assert_eq!(f.store.applied().seq, Seq(1));
+    f.ops(&deliveries(&[(cut, Some(b"480"))]));
+    assert_eq!((f.rows(), f.store.register("a").unwrap()), (rows, register));
+
+    let events = read_events(&f.store, &f.log, Seq(0), usize::MAX).unwrap().unwrap();
+    let [Event::Change(_, Some(origin)), Event::Late(late)] = &events[..] else {
+        panic!("{events:?}")
+    };
+    assert_eq!((origin.received, late.seq, &late.frame[..]), (first, Seq(2), &b"480"[..]));
+    assert_eq!((late.report.late, &late.report.withheld[..]), (Some(cut), &[first, back][..]));
+}
+
+#[test]
+fn a_reader_of_changes_passes_over_reports() {
+    let mut f = Fixture::new();
+    f.ops(&deliveries(&[(upsert(20, 2), Some(b"2"))]));
+    f.ops(&deliveries(&[(upsert(10, 1), Some(b"1"))]));
+    assert_eq!(f.read(1, 1), Reading::Not(CatchUpPlan::UpToDate));
+    f.ops(&deliveries(&[(upsert(11, 3), Some(b"3")), (upsert(30, 4), Some(b"4"))]));
+    assert_eq!(seqs(&f.changes(1, 1)), [4]);
+}
