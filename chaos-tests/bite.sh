@@ -38,17 +38,18 @@ never-confirmed         --lib           store::tests::repairs::a_decision_withou
 unnoticed-rewind        --lib           history::tests::a_point_of_a_lost_history_is_refused_after_its_position_has_been_overtaken
 future-kept             --lib           store::tests::repairs::a_future_delete_outranks_the_feed_only_until_it_is_lowered
 resolved-never-falls    --lib           changes::reader_position::tests::the_resolved_timestamp_follows_a_corrected_clock
+drop-late-versions      --test=protocol model::history::any_delivery_gives_the_history_of_ordered_delivery
 END
 )
 
 # The bugs that the simulator must find within `seeds_max` seeds.
 simulated="ack-before-sync volatile-vote stale-read endless-lease sync-error-dropped applied-apart
     apply-ahead-of-sync quorum-off-by-one seq-off-by-one silent-revision own-clock never-reordered
-    early-refusal any-repeat never-confirmed unnoticed-rewind future-kept"
+    early-refusal any-repeat never-confirmed unnoticed-rewind future-kept drop-late-versions"
 seeds_max=${BITE_SEEDS_MAX:-40}
 
 # Test builds contain the bugs, so this compiles nothing after `make test`.
-cargo test --locked --workspace --lib --test node --test router --test cli --no-run --quiet
+cargo test --locked --workspace --lib --test node --test router --test cli --test protocol --no-run --quiet
 now() { date +%s.%N; }
 # Runs exactly one test with the given bug enabled.
 check() {

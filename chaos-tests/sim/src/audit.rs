@@ -150,6 +150,9 @@ impl Audit {
             }
             let check = self.journal.verify(&self.recorder);
             differences = compare(http, &check, &found).await?;
+            if let Some(reported) = &*self.journal.reported.borrow() {
+                differences.extend(reported.first_difference(&self.feed));
+            }
             if differences.is_empty() {
                 self.recorder.reached("change stream matches the store");
                 return Ok(());

@@ -77,11 +77,22 @@ impl Feed {
 
     /// The expected content of the store.
     pub(crate) fn expected(&self) -> Expected {
-        let line = |(number, (body, sent)): (usize, &(String, u64))| {
+        self.expected_of(&Vec::from_iter(0..self.messages.borrow().len()))
+    }
+
+    /// Returns each message and its send time, in the order of sending.
+    pub(crate) fn sent(&self) -> Vec<(String, u64)> {
+        self.messages.borrow().iter().map(|(body, sent)| (format!("{body}}}"), *sent)).collect()
+    }
+
+    /// The content of a store that has received only these messages.
+    pub(crate) fn expected_of(&self, numbers: &[usize]) -> Expected {
+        let line = |number: &usize| {
+            let (body, sent) = &self.messages.borrow()[*number];
             let body = format!("{body}}}");
             json!({"message_id": number.to_string(), "sent": sent, "body": body}).to_string()
         };
-        let lines: Vec<String> = self.messages.borrow().iter().enumerate().map(line).collect();
+        let lines: Vec<String> = numbers.iter().map(line).collect();
         oracle::expected(&lines.join("\n")).expect("the feed has no two bodies at one time")
     }
 

@@ -13,6 +13,7 @@ use platbook_chaos_tests::internal::resolved_time;
 use tokio::time::{sleep, timeout};
 
 use super::Phase;
+use super::history::Reported;
 use crate::faults::Fault;
 use crate::http::Http;
 use crate::machines::router_address;
@@ -35,6 +36,8 @@ pub(crate) struct Journal {
     token: RefCell<Option<String>>,
     /// The last resolved time of all shards.
     pub(crate) resolved: Cell<u64>,
+    /// `None` if the consumer does not ask for late reports.
+    pub(crate) reported: RefCell<Option<Reported>>,
 }
 
 impl Journal {
@@ -60,6 +63,7 @@ impl Journal {
 /// Consumes changes until the run ends.
 pub(crate) async fn run(journal: Rc<Journal>, phase: Phase, plan: Plan, recorder: Recorder) {
     let mut turn = plan.seed;
+    journal.reported.replace((!plan.seed.is_multiple_of(4)).then(Reported::default));
     while !phase.is_over() {
         turn += 1;
         let router = router_address(&format!("router{}", 1 + turn % plan.routers));
@@ -88,8 +92,11 @@ async fn follow(
         headers.push(("last-event-id", token));
     }
     let mut http = Http::to(router.to_string());
-    let path = "/v1/changes?from=beginning&heartbeat=1";
-    let opened = http.open(Method::GET, path, &headers, bytes::Bytes::new());
+    let path = format!(
+        "/v1/changes?from=beginning&heartbeat=1&late={}",
+        journal.reported.borrow().is_some()
+    );
+    let opened = http.open(Method::GET, &path, &headers, bytes::Bytes::new());
     let response = timeout(SILENCE_MAX, opened).await.map_err(|_| 0_u16)?.map_err(|_| 0_u16)?;
     let status = response.status().as_u16();
     if status != 200 {
@@ -106,6 +113,12 @@ async fn follow(
             // A single node has no other clock to go by, and a majority is believed.
             if plan.nodes > 1 && !plan.faults.contains(&Fault::ClocksTogether) {
                 check_time(&event.data, recorder);
+            }
+            if let Some(reported) = journal.reported.borrow_mut().as_mut() {
+                reported.on_event(&event.data);
+            }
+            if event.name == "late" {
+                recorder.reached("late message reported");
             }
             match event.name.as_str() {
                 "heartbeat" => {}

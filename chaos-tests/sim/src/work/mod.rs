@@ -5,6 +5,7 @@
 pub(crate) mod clocks;
 pub(crate) mod feed;
 pub(crate) mod follower;
+pub(crate) mod history;
 pub(crate) mod mover;
 pub(crate) mod ordering;
 pub(crate) mod registers;
