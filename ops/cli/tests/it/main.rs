@@ -25,6 +25,7 @@ mod holds;
 mod image;
 mod installation;
 mod interrupted;
+mod late;
 mod list_and_follow;
 mod load;
 mod new_service;

@@ -367,6 +367,12 @@ async fn a_stored_format_6_node_replays_its_eras_keys_and_rewind() {
     assert_eq!(replay_sample(6).await, [3, 3], "two listings and a marker");
 }
 
+/// `stored/format-7.sh` describes and creates the sample.
+#[tokio::test]
+async fn a_stored_format_7_node_replays_its_origins_and_late_reports() {
+    assert_eq!(replay_sample(7).await, [8, 8], "four markers in each of two ZIPs");
+}
+
 /// Checks the history of a sample, and returns its numbers of rows and of metadata keys.
 async fn replay_sample(format: u32) -> [usize; 2] {
     let (address, router) =
@@ -397,12 +403,14 @@ async fn replay_sample(format: u32) -> [usize; 2] {
     let _router = start(&["router", "--listen", router, "--nodes", address]);
 
     let replayed = wait::until("the history is served", TIMEOUT, async || {
-        let path = "/v1/changes?live=false&mode=history&from=beginning";
+        let path = "/v1/changes?live=false&mode=history&from=beginning&late=true";
         let response = http::get(router, path, &[]).await.map_err(|e| e.to_string())?;
         if response.status == 200 { Ok(response.text()) } else { Err(response.text()) }
     });
     let replayed = replayed.await.expect("the sample opens");
-    let changes: Vec<&str> = replayed.lines().filter(|line| line.contains("\"op\":")).collect();
+    let mut changes: Vec<&str> = replayed.lines().filter(|line| line.contains("\"op\":")).collect();
+    // Each line begins with its shard, and shards have no order among them.
+    changes.sort_by_key(|line| line.split(',').next());
     let expected = std::fs::read_to_string(history).expect("a file");
     assert_eq!(changes, expected.lines().collect::<Vec<_>>());
 

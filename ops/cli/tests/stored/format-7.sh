@@ -1,0 +1,50 @@
+#!/usr/bin/env bash
+# Creates the format 7 sample that `ops/cli/tests/it/retention.rs` opens.
+#
+#   ops/cli/tests/stored/format-7.sh PLATBOOK ops/cli/tests/stored/format-7.tar.gz
+#
+# The node flushes a late report, and a register that withholds a repeat. After a restart it logs the
+# late version that releases the repeat, a move and a delete, and is killed. With two shards, the
+# log has the dated form of every operation.
+set -euo pipefail
+
+platbook=$(realpath "$1")
+archive=$(realpath "$2")
+node=127.0.0.97:6101
+router=127.0.0.97:6110
+work=$(mktemp -d)
+trap 'kill -9 $(jobs -p) 2>/dev/null || true; rm -rf "$work"' EXIT
+cd "$work"
+
+request() { curl -fs --max-time 30 --retry 60 --retry-delay 1 --retry-all-errors "$@"; }
+start() {
+    "$platbook" node --id 1 --listen $node --data node --peers 1=$node --shards 2 --router $router \
+        --memory-max 134217728 --log-segment-bytes 8388608 &
+    request "http://$router/readyz"
+}
+begin=$(($(date +%s) - 3600))
+send() { # METHOD SECOND [ZIP PRICE]
+    for id in A B C D; do
+        request -X "$1" -H "Platbook-Sent: $((begin + $2))000" "http://$router/v1/listings/$id" \
+            ${3:+-d "{\"ListingKey\":\"$id\",\"PostalCode\":\"$3\",\"ListPrice\":$4}"}
+    done
+}
+
+start
+send PUT 2 98103 500000
+send PUT 1 98103 510000
+send PUT 4 98103 500000
+kill $!
+wait
+start
+send PUT 3 98103 480000
+send PUT 5 98115 500000
+send DELETE 6
+for shard in 1 2; do
+    request "http://$router/v1/changes?live=false&mode=history&from=beginning&late=true&shard=$shard"
+done | grep '"op":' >history.ndjson
+kill -9 $!
+wait || true
+grep -qx 'format 7' node/identity
+tar --sparse --sort=name --owner=0 --group=0 --exclude='LOG*' -cf - node history.ndjson |
+    gzip -9n >"$archive"
