@@ -11,7 +11,7 @@ use super::handle::Handle;
 use super::journal::uuid;
 use super::queue::{Delivery, Received};
 use super::record::{Message, Record};
-use super::send_message::BATCH_ENTRIES_MAX;
+use super::send_message::{BATCH_ENTRIES_MAX, retained_from};
 use super::service::{OpenQueue, Service, ServiceResult};
 use super::service_error::{Code, ServiceError};
 
@@ -105,7 +105,7 @@ impl Service {
         for (delivery, message) in deliveries.into_iter().zip(messages) {
             // The queue was purged meanwhile.
             let Some(message) = message else { continue };
-            if message.sent.0 + retention_ms <= now.0 {
+            if retained_from(&message).0 + retention_ms <= now.0 {
                 expired.push(delivery.key);
                 continue;
             }

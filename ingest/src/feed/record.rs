@@ -71,7 +71,7 @@ pub(super) struct Message {
     /// One, or two if the queue delivers it twice.
     pub(super) copies: u8,
     pub(super) sent: TimeMs,
-    /// Earliest time of delivery; equal to `sent` without a delay.
+    /// Earliest time of delivery; equal to `sent` unless the message is delayed or backdated.
     pub(super) visible: TimeMs,
     pub(super) id: u128,
     pub(super) body_md5: [u8; 16],

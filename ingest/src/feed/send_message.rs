@@ -149,7 +149,8 @@ impl Service {
         if delay > DELAY_MAX {
             return Err(ServiceError::invalid(format!("DelaySeconds must be at most {DELAY_MAX}")));
         }
-        let sent = self.clock.steady();
+        let now = self.clock.steady();
+        let sent = send_time(&entry.message_system_attributes, now)?;
         let body_md5 = attributes::md5(text.as_bytes());
         let id = new_id();
         let mut response =
@@ -169,7 +170,7 @@ impl Service {
                 self.faults.duplicates(self.accepted.fetch_add(1, Ordering::Relaxed)),
             ),
             sent,
-            visible: TimeMs(sent.0 + delay * 1_000),
+            visible: TimeMs(now.0 + delay * 1_000),
             id,
             body_md5,
             trace: Bytes::from(trace),
@@ -178,6 +179,22 @@ impl Service {
         };
         Ok(Prepared { message, response, bytes })
     }
+}
+
+/// Returns a message's `SentTimestamp`. Unlike with SQS, a sender can choose an earlier one, to
+/// imitate a delay of days without waiting for it.
+fn send_time(system_attributes: &Attributes, now: TimeMs) -> Result<TimeMs, ServiceError> {
+    let Some(attribute) = system_attributes.get("SentTimestamp") else { return Ok(now) };
+    let chosen = attribute.string_value.as_deref().and_then(|text| text.parse().ok());
+    let reason = "SentTimestamp must be a number of milliseconds since 1970";
+    chosen.map(|ms| TimeMs(ms).min(now)).ok_or_else(|| ServiceError::invalid(reason.to_string()))
+}
+
+/// Returns the time from which a message's retention counts.
+pub(super) fn retained_from(message: &Message) -> TimeMs {
+    // No delay is this long, so the sender chose the send time, and the message was not here then.
+    let is_backdated = message.visible.0.saturating_sub(message.sent.0) > DELAY_MAX * 1_000;
+    if is_backdated { message.visible } else { message.sent }
 }
 
 /// Checks number and ids of a batch's entries.

@@ -9,7 +9,7 @@ use aws_sdk_sqs::Client;
 use aws_sdk_sqs::error::ProvideErrorMetadata;
 use aws_sdk_sqs::types::{
     DeleteMessageBatchRequestEntry, Message, MessageAttributeValue, MessageSystemAttributeName,
-    QueueAttributeName, SendMessageBatchRequestEntry,
+    MessageSystemAttributeValue, QueueAttributeName, SendMessageBatchRequestEntry,
 };
 use platbook_ingest::ServeConfig;
 use platbook_ingest::error::ServeError;
@@ -93,6 +93,22 @@ impl Feed {
 
 fn system(message: &Message, name: MessageSystemAttributeName) -> String {
     message.attributes().expect("were asked for")[&name].clone()
+}
+
+#[tokio::test]
+async fn a_sender_can_backdate_a_message_beyond_the_retention() {
+    let feed = Feed::start(config()).await;
+    let send = |time: &str| {
+        let value = MessageSystemAttributeValue::builder().data_type("Number").string_value(time);
+        let call = feed.client.send_message().queue_url(&feed.url).message_body("old");
+        call.message_system_attributes("SentTimestamp".into(), value.build().expect("valid")).send()
+    };
+    let refused = send("-1").await.expect_err("the time is invalid");
+    assert_eq!(refused.code(), Some("InvalidParameterValue"));
+    send("1714979289123").await.expect("the send succeeds");
+    let received = feed.receive(5).await;
+    assert_eq!(system(&received[0], MessageSystemAttributeName::SentTimestamp), "1714979289123");
+    feed.stop().await;
 }
 
 #[tokio::test]
