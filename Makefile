@@ -47,8 +47,9 @@ ROUNDS ?= 20
 KILLS ?= 20
 SEED ?= 1
 CHAOS_FOR ?= 2m
-# `make sim`: the number of seeds, the first seed, and how many run twice to check determinism.
-SEEDS ?= 200
+# `make sim` and `make truth`: the number of seeds, and the first seed. TWICE simulations are repeated
+# to check determinism.
+SEEDS ?= $(if $(filter truth,$@),20,200)
 START ?= 1
 TWICE ?= 5
 # `make fuzz`: seconds per target, and the targets (default: all).
@@ -246,9 +247,15 @@ chaos: setup build ## Run the fault-injection scenarios (ROUNDS=20, KILLS=20, CH
 	    "$$platbook" chaos certs --seed $(SEED); \
 	    "$$platbook" chaos encrypt --seed $(SEED)
 
+truth: setup ## Compare every answer with a simulated market (SEEDS=20, START=1, ARGS=--help)
+	@$(BUILD) $(PACKED)
+	@PYTHONPATH=chaos-tests "$(PLATBOOK_PYTHON)" -B -m truth --platbook "$(CARGO_TARGET_DIR)/debug/platbook" \
+	    --seeds $(SEEDS) --start $(START) $(ARGS)
+
 kills: setup ## Test the services while they, routers and nodes are killed (KILLS=20)
 	@$(BUILD) $(PACKED)
-	@KILLS=$(KILLS) $(TEST) --test search --test alerts --test warehouse -- --nocapture kills::
+	@KILLS=$(KILLS) $(TEST) --test search --test alerts --test warehouse -- --nocapture kills:: \
+	    --include-ignored --skip benchmark
 
 availability: setup build-dist ## Kill each process of an optimised installation with two replicas of everything (ARGS=...)
 	@ops/setup/opensearch.sh "$(PLATBOOK_PYTHON)" -B chaos-tests/availability/main.py \
@@ -280,7 +287,7 @@ engines: setup ## Run the search tests against OpenSearch (SEARCHES=500)
 	@$(BUILD) $(PACKED)
 	@export SEARCHES="$${SEARCHES:-500}"; ops/setup/opensearch.sh sh -ec '\
 	    $(TEST) --test search -- --nocapture interface:: same_ids::; \
-	    $(TEST) --test search -- --nocapture kills::; \
+	    $(TEST) --test search -- --nocapture kills:: --include-ignored; \
 	    $(TEST) --test search -- conformance:: --include-ignored --skip replicas; \
 	    RECOVERY_SECONDS=20 $(TEST) --test search -- engine::replicas --nocapture'
 

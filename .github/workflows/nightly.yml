@@ -23,6 +23,7 @@ jobs:
           - make minio
           - make flink
           - make sim
+          - make truth
           - make bite
           - make chaos
           - make compat

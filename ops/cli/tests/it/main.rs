@@ -55,4 +55,5 @@ mod stored;
 mod tokens;
 mod traces;
 mod transcripts;
+mod truth;
 mod zip_cache;

@@ -47,6 +47,7 @@ async fn write(client: &Client, writes: watch::Sender<usize>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "`make test-long` kills the service in a seed of `make truth`; run `make kills`"]
 async fn the_index_converges_after_kills() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut cluster = store(dir.path(), 3).await.expect("an installation starts");

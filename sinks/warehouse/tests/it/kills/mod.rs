@@ -48,6 +48,7 @@ async fn write(client: &Client, writes: watch::Sender<usize>) -> Vec<(u64, Listi
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "`make test-long` kills the service in a seed of `make truth`; run `make kills`"]
 async fn each_change_is_in_the_tables_once_whatever_is_killed() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut cluster = cluster(dir.path()).await;

@@ -1,0 +1,216 @@
+"""The deliveries, faults and checks of one seed."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from random import Random
+
+from launcher import until
+
+from . import feed, history, oracle, present
+from .delivery import OLD_EXPORT_AGE, Message, Schedule, export
+from .emails import Subscriber
+from .listing import DAY, MINUTE, now
+from .market import Change, Market
+from .news import News
+from .report import Report
+from .site import BACKUP, TIMEOUT_S, WAREHOUSE, WRITER, Site
+
+HTTP_SHARE = 0.05
+# After this many unchanged listings, the ingester forwards digests instead of bodies. The late
+# versions that follow the reload must survive that.
+RELOAD_MESSAGES = 1_600
+
+
+class Scenario:
+    def __init__(self, seed: int, site: Site, report: Report) -> None:
+        self.seed = seed
+        # Each of these adds about half to the cost of a seed, so they take turns. The seed of
+        # `make test-long`, 1, has none.
+        self.nodes = 3 if seed % 5 == 2 else 1
+        self.has_long_reload = seed % 5 == 3
+        self.awaits_round = seed % 5 == 4
+        self.site = site
+        self.report = report
+        self.random = Random(f"scenario {seed}")
+        self.market = Market(seed, end=(now() - MINUTE) // DAY * DAY)
+        self.schedule = Schedule(self.market, seed)
+        self.queue = feed.Queue(site, seed)
+        self.select = history.platbook_sql(site)
+        self.received: list[Message] = []
+        self.news = News([])
+
+    def run(self) -> None:
+        faults = ["--seed", str(self.seed), "--shuffle", "40", "--duplicate", "0.03", "--resurrect", "0.03"]
+        self.site.start(self.nodes, shards=3 - self.seed % 2, queue_faults=faults)
+        batches = len(self.schedule.batches)
+        working = [number for number in range(batches) if number != self.schedule.outage]
+        victims = {name: self.random.choice(working) for name in self.site.servers if name != "queue"}
+        self.trade("first half", range(batches // 2), victims)
+        self.trade("second half", range(batches // 2, batches), victims)
+        self.deliver_stragglers()
+        self.reload_and_forget()
+        self.restore()
+
+    def trade(self, stage: str, batches: range, victims: dict[str, int]) -> None:
+        """Delivers some batches. `victims` has the batch during which each process is killed."""
+        with self.stage(stage):
+            for number in batches:
+                messages = self.schedule.batches[number]
+                if number == self.schedule.outage:
+                    self.deliver_backlog(messages)
+                else:
+                    self.deliver(messages, [name for name, due in victims.items() if due == number])
+        self.catch_up()
+        # Until its original arrives, only a repeat says when a change happened.
+        originals = {message.change for message in self.received if message.is_original}
+        unsettled = {change.id for change in self.known() if change not in originals}
+        history.Tables(self.report, self.select, self.known()).check_intervals(unsettled)
+
+    def deliver_stragglers(self) -> None:
+        """Delivers versions that are up to five weeks late, after which the history is complete."""
+        with self.stage("late versions"), self.unchanged_present():
+            copy = export(self.market.changes, self.market.end, self.market.end)
+            self.deliver(copy * (RELOAD_MESSAGES // len(copy) if self.has_long_reload else 1))
+            self.deliver(self.schedule.stragglers[::2])
+            victims = ["node-1", "warehouse", self.random.choice(["router", "ingest"])]
+            self.deliver(self.schedule.stragglers[1::2], victims)
+        assert set(self.known()) == set(self.market.changes)
+        if self.awaits_round:
+            self.await_round()
+        else:
+            self.catch_up()
+        self.check_history(self.select)
+        self.report.stage = "late versions, DuckDB"
+        self.check_history(history.duck_db(self.site))
+
+    def reload_and_forget(self) -> None:
+        """Checks that copies of known versions add no row, nor do late ones of a forgotten listing."""
+        self.report.stage = "reloads"
+        changes = self.market.changes
+        listed, cut, deleted = (Message(change, change.sent) for change in self.market.story_to_forget())
+        columns = ["id", "zip", "op", "reason", "revision"]
+        rows = self.select(columns, "listing_changes")
+        with self.unchanged_present():
+            sent = now()
+            current = export(changes, sent, sent)
+            old = export(changes, self.market.end - OLD_EXPORT_AGE, sent)
+            feed.load(self.site, "current.ndjson", current)
+            feed.load(self.site, "old.ndjson", old)
+            self.deliver(current + old + self.random.sample(self.received, 50))
+        self.deliver([listed])
+        self.deliver([deleted])
+        self.catch_up()
+        self.site.run("warehouse", "forget", listed.change.id, *WAREHOUSE, "--backup", "backup")
+        self.deliver([cut, listed])
+        self.catch_up()
+        self.report.compare("listing_changes", rows, self.select(columns, "listing_changes"))
+        self.report.compare("warehouse_gaps", [], self.select(["shard", "first", "last"], "warehouse_gaps"))
+        self.site.run("warehouse", "verify", *WAREHOUSE, "--within", "0", *self.site.store)
+        # Forgetting rebuilds the derived tables, which must give what the corrections gave.
+        self.report.stage = "rebuilt, DuckDB"
+        self.check_history(history.duck_db(self.site))
+
+    def restore(self) -> None:
+        self.report.stage = "restored backup"
+        self.site.kill("backup")
+        self.site.run(*BACKUP, "--until-now", *self.site.store)
+        for name in self.site.servers.keys() - {"backup"}:
+            self.site.kill(name)
+        router = self.site.start_store("restored-", nodes=1, shards=1)
+        self.site.run("restore", "--from", "backup", "--router", router)
+        listings = oracle.listings(self.market.changes)
+        present.check_store(self.report, router, self.market.zips, listings)
+        # Only the restored ordering state keeps these from replacing or reviving listings.
+        self.report.stage = "restored backup, old messages"
+        last = oracle.latest(self.known())
+        feed.post(router, [one for one in dict.fromkeys(self.received) if one.change is not last[one.change.id]])
+        present.check_store(self.report, router, self.market.zips, listings)
+
+    def known(self) -> list[Change]:
+        return [message.change for message in self.received]
+
+    def deliver(self, messages: list[Message], victims: Sequence[str] = ()) -> None:
+        """Sends messages, kills and restarts `victims` meanwhile, and waits until the store has them."""
+        posted: list[Message] = []
+        queued: list[Message] = []
+        for message in messages:
+            (posted if self.random.random() < HTTP_SHARE else queued).append(message)
+        self.queue.send(queued)
+        for name in victims:
+            self.site.kill(name)
+        for name in victims:
+            self.site.restart(name)
+        feed.post(self.site.router, posted)
+        self.settle(messages)
+
+    def deliver_backlog(self, messages: list[Message]) -> None:
+        """Lets messages collect, in any order, while a process on their way is down."""
+        name = self.random.choice(["ingest", "router"])
+        self.site.kill(name)
+        self.queue.send(self.random.sample(messages, len(messages)))
+        self.site.restart(name)
+        self.settle(messages)
+
+    def settle(self, messages: list[Message]) -> None:
+        self.queue.drain()
+        self.received += messages
+        self.news.add([message.change for message in messages])
+
+    @contextmanager
+    def stage(self, name: str) -> Iterator[None]:
+        """Checks the store, search and emails after the deliveries in the block."""
+        self.report.stage = name
+        self.news = News(self.known())
+        subscriber = Subscriber(self.site, name.replace(" ", "-"), self.market.zips)
+        for home in {change.listing.home for change in self.market.changes if change.listing}:
+            subscriber.watch(home)
+        yield
+        self.site.wait_ready()
+        # The queue lowers a send time that is ahead of its own clock.
+        marker = self.market.list_today(now() - 1_000)
+        assert marker.listing
+        subscriber.watch(marker.listing.home)
+        self.deliver([Message(marker, marker.sent)])
+        written = now()
+        listings = oracle.listings(self.known())
+        present.check_store(self.report, self.site.router, self.market.zips, listings)
+        present.check_search(self.report, self.site.url("search"), self.market.zips, listings, written)
+        subscriber.check(self.report, self.news)
+
+    @contextmanager
+    def unchanged_present(self) -> Iterator[None]:
+        """Checks that the deliveries in the block reach no consumer that does not ask for them."""
+        _, token = present.stream(self.site.router, "now")
+        yield
+        self.report.compare("change stream", [], present.stream(self.site.router, token)[0])
+
+    def catch_up(self) -> None:
+        self.site.kill("warehouse")
+        self.site.run(*WRITER, "--until-now", *self.site.store)
+        self.site.restart("warehouse")
+
+    def await_round(self) -> None:
+        """Waits until the running warehouse has committed every change, and then completed a round."""
+
+        def advance(name: str) -> None:
+            since = now() / 1_000
+            until(f"{name} advances", lambda: self.site.metric("warehouse", name) > since, TIMEOUT_S)
+
+        advance("platbook_sink_position_timestamp_seconds")
+        advance("platbook_warehouse_derived_timestamp_seconds")
+        # That round may have begun before the last commit, but the next one cannot have.
+        trial = Report()
+        history.Tables(trial, self.select, self.market.changes).check_intervals()
+        if trial.differences:
+            advance("platbook_warehouse_derived_timestamp_seconds")
+
+    def check_history(self, select: history.Engine) -> None:
+        market = self.market
+        tables = history.Tables(self.report, select, market.changes)
+        # An interval includes the millisecond of its change, and not the one before.
+        edge = self.random.choice(market.changes).sent
+        tables.check_intervals()
+        tables.check_moments([edge - 1, edge, market.start + 7 * DAY, market.end - 1, now()])
+        tables.check_bodies(self.random.randrange(market.start + 7 * DAY, market.end))
+        tables.check_events()
+        tables.check_statistics(market.end)
