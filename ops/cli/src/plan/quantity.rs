@@ -25,15 +25,26 @@ fn parse(text: &str, suffix: &str) -> Option<f64> {
         None => (text, 1.0),
     };
     let is_plain = |sign: char| sign.is_ascii_digit() || sign == '.';
-    let number: f64 = without_separators(number.trim_end())?.parse().ok()?;
+    let number: f64 = without_separators(number.trim_end(), unit.is_some())?.parse().ok()?;
     let is_usual = text.chars().next().is_some_and(is_plain) && (0.0..=VALUE_MAX).contains(&number);
     Some(number * factor).filter(|value| is_usual && (0.0..=VALUE_MAX).contains(value))
 }
 
-/// Removes thousands separators. Any other comma is probably a decimal one, as in `2,5M`.
-fn without_separators(number: &str) -> Option<String> {
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let is_grouped = whole.split(',').skip(1).all(|group| group.len() == 3);
+/// Removes the separators between groups of digits. Returns `None` if a comma may be a decimal one,
+/// as in `2,5M`.
+fn without_separators(number: &str, has_unit: bool) -> Option<String> {
+    let mantissa = number.split(['e', 'E']).next()?;
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let groups = whole.split(',').skip(1).flat_map(|group| group.split('_'));
+    let sizes: Vec<usize> = groups.map(str::len).collect();
+    let is_scaled = has_unit || mantissa != number;
+    let is_grouped = match sizes[..] {
+        [] => true,
+        // `125,0000` counts in ten thousands, but `1,2500M` probably has four decimal places.
+        [only] => only == 3 || (only == 4 && !is_scaled),
+        // Groups can differ in size, as in the Indian `12,50,000`, but the last is never short.
+        [.., last] => last >= 3,
+    };
     let is_usual = is_grouped && !whole.starts_with("0,") && !fraction.contains(',');
     is_usual.then(|| number.replace([',', '_'], ""))
 }
@@ -86,6 +97,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn digits_can_be_grouped_by_any_convention() {
+        for text in ["12,50,000", "12,50,000.0", "125,0000", "1250,000", "1,250_000", "1,250e3"] {
+            assert_eq!(count(text), Ok(1_250_000.0), "{text}");
+        }
+        assert_eq!(count("2,0000,0000"), Ok(2e8));
+        assert_eq!(rate("1,66,667/s"), Ok(166_667.0));
+        assert_eq!(bytes("1,00,000GB"), Ok(1e14));
+    }
+
+    #[test]
     fn quantities_accept_units_and_separators() {
         assert_eq!(count("200M"), Ok(2e8));
         assert_eq!(count("200,000,000"), Ok(2e8));
@@ -98,7 +119,9 @@ mod tests {
         assert_eq!(["500M", "500M/s", "500 MB/s"].map(throughput), [const { Ok(5e8) }; 3]);
         assert_eq!(["2", "2%"].map(percent), [Ok(2), Ok(2)]);
         assert!(throughput("10Gbps").is_err() && percent("101").is_err());
-        for text in ["2,5M", "0,125", "1.000,5", "1,"] {
+        for text in
+            ["2,5M", "0,125", "1.000,5", "1,", "12,50", "3,14159", "1,250,00", "1,2500M", "2,5e6"]
+        {
             assert!(count(text).is_err_and(|error| error.contains("comma")), "{text}");
         }
         for text in ["", "M", "-1", "inf", "NaN", "1e99", "12 apples", "9999999P"] {
