@@ -2,7 +2,7 @@
 # Records the public Rust API of released commits in api/. List the newest first: an older release's
 # file contains only the lines that no newer one has.
 #
-#   ops/compat/record.sh a201da72 eae539f 2d7497f 21cce93
+#   ops/compat/record.sh 61b3f478 a201da72 eae539f 2d7497f 21cce93
 set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."

@@ -3,7 +3,7 @@ use std::path::Path;
 use crate::Api;
 use crate::index::Index;
 
-const RELEASES: [&str; 4] = ["21cce93", "2d7497f", "eae539f", "a201da72"];
+const RELEASES: [&str; 5] = ["21cce93", "2d7497f", "eae539f", "a201da72", "61b3f478"];
 
 fn read(name: &str) -> String {
     std::fs::read_to_string(format!("api/{name}.txt")).unwrap()

@@ -18,7 +18,7 @@ import subprocess
 import sys
 import tempfile
 import tomllib
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from typing import Any
 
 import yaml
@@ -33,13 +33,16 @@ IMMUTABLE = {
 }
 EMBEDDED = "search.engine.url=,alerts.database.secret=,alerts.replicas=1,kafka.parts=1,routers.autoscaling.enabled=false"
 NO_SIGN_IN = "console.signIn.email=false,console.signIn.oidcIssuer="
+RESTORING = "restore.from=s3://bucket/pin-restore-from,warehouse.job.command="
+GATEWAYS = ",".join(f"{part}.ingress.gateway.name=pin-{part}-gateway-name" for part in ("routers", "alerts", "console"))
 # The installations of each release: a Helm release name, and overrides of the recorded values.
 # `None` selects the chart's own defaults instead, which include the immutable volume sizes.
 INSTALLATIONS: dict[str, dict[str, str | None]] = {
     "2d7497f": {"platbook": ""},
     "eae539f": {"platbook": "", "embedded": EMBEDDED, "defaults": None},
-    "a201da72": {"platbook": "", "embedded": EMBEDDED, "defaults": None, "proxied": NO_SIGN_IN,
-                 "restoring": "restore.from=s3://bucket/pin-restore-from,warehouse.job.command="},
+    "a201da72": {"platbook": "", "embedded": EMBEDDED, "defaults": None, "proxied": NO_SIGN_IN, "restoring": RESTORING},
+    "61b3f478": {"platbook": "", "embedded": EMBEDDED, "defaults": None, "proxied": NO_SIGN_IN, "restoring": RESTORING,
+                 "routed": GATEWAYS},
 }
 MARKER = re.compile(r"pin-[a-z-]+|\b11\d\d(?=\b|Gi|h)")
 # Alternatives for the values that are neither markers nor booleans.
@@ -345,7 +348,7 @@ def leaves(values: dict[str, Any], prefix: str = "") -> Iterator[tuple[str, Any]
             yield f"{prefix}{key}", value
 
 
-def observe_effects(commit: str, chart: pathlib.Path) -> dict[str, list[str]]:
+def observe_effects(commit: str, chart: pathlib.Path, omitted: Container[str] = ()) -> dict[str, list[str]]:
     """Returns the markers in each resource, and the resources that each other value changes."""
     def by_name(documents: list[Manifest]) -> dict[str, Manifest]:
         return {f"{each['kind']}/{each['metadata']['name']}": each for each in documents}
@@ -358,6 +361,8 @@ def observe_effects(commit: str, chart: pathlib.Path) -> dict[str, list[str]]:
     words = ["--is-upgrade", "--values", file]
     before = by_name(render(*words, chart=chart))
     for change in switches + CHOICES:
+        if change in omitted:
+            continue
         after = by_name(render(*words, "--set", change, "--set", REQUIRED.get(change, ""), chart=chart))
         found[change] = sorted(name for name in before | after if before.get(name) != after.get(name))
         assert found[change], f"{change} has no effect"
@@ -365,9 +370,17 @@ def observe_effects(commit: str, chart: pathlib.Path) -> dict[str, list[str]]:
 
 
 def effects(_values: str) -> None:
+    latest_file = RELEASED / f"effects-{list(INSTALLATIONS)[-1]}.json"
+    latest = json.loads(latest_file.read_text())
     for file in RELEASED.glob("effects-*.json"):
-        current = observe_effects(file.stem.removeprefix("effects-"), CHART)
-        for name, released in json.loads(file.read_text()).items():
+        recorded = json.loads(file.read_text())
+        # Each change of a value costs a rendering, so one whose effects the latest release repeats is checked only there.
+        repeated = {name for name, released in recorded.items()
+                    if "=" in name and file != latest_file and set(released) <= set(latest.get(name, []))}
+        current = observe_effects(file.stem.removeprefix("effects-"), CHART, repeated)
+        for name, released in recorded.items():
+            if name in repeated:
+                continue
             assert name in current, f"{file.name}: {name} is no longer rendered"
             missing = set(released) - set(current[name])
             assert not missing, f"{file.name}: {name} lacks {sorted(missing)}"

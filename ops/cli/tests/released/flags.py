@@ -10,13 +10,22 @@ name, the long name and the aliases of an argument.
 import re
 import subprocess
 import sys
+from pathlib import Path
 
-HIDDEN = {"": ["demo"]}
+HIDDEN = {"": ["demo", "import"]}
 # Aliases do not appear in the help. Each is recorded if the binary accepts it.
-ALIASES = {"backup verify": {"--from": "--to"}, "comps": {"--comps": "--url"}}
+ALIASES = [
+    ("backup", "--from", "--to"),
+    ("comps", "--comps", "--url"),
+    ("sql", "--warehouse", "--at"),
+    ("warehouse", "--warehouse", "--at"),
+    ("warehouse", "--warehouse", "--to"),
+    ("warehouse", "--partial", "--part"),
+]
 SAMPLES = """1 3 98103 127.0.0.1:1 http://127.0.0.1:1 1=127.0.0.1:1 a=1 /dev/null
 2026-01-01T00:00:00Z UTC client read a@example.com
-smtp://127.0.0.1:1 http://127.0.0.1:1/{id} 1x1 . utf-8 point""".split()
+smtp://127.0.0.1:1 http://127.0.0.1:1/{id} 1x1 . utf-8 point 2/s""".split()
+EARLIER = "".join(file.read_text() for file in sorted(Path(__file__).parent.glob("flags-*.txt")))
 
 
 def run(words):
@@ -28,21 +37,28 @@ def section(text, title):
     return "".join(re.findall(rf"^{title}:\n(.*?)(?=^\S|\Z)", text, re.M | re.S))
 
 
-def sample(command, name, block):
+def sample(command, before, name, block):
     """The argument's choices, or one value."""
     short = re.search(r"\[possible\s+values:\s+([^\]]+)\]", block)
     choices = re.findall(r"^ +- ([\w-]+)", block, re.M)
     if choices or short:
         return choices or re.split(r",\s+", short.group(1))
+    # The tests show that an earlier release's values still parse, which saves most attempts.
+    if earlier := re.search(rf"^{' '.join(['platbook', *command])}: (?:\S+,)?{re.escape(name)}(?:,\S+)? ([^(\n]+)", EARLIER, re.M):
+        return earlier[1].split()
     default = re.findall(r"\[default:\s+([^\]\s]+)\]", block)
     for value in ["text", "0.5", "10s", *default, *SAMPLES]:
-        if run([*command, value if name.startswith("<") else f"{name}={value}"]).returncode == 0:
+        done = run([*command, *before, value if name.startswith("<") else f"{name}={value}"])
+        if done.returncode == 0:
             return [value]
+        # Choices that the help hides appear in the error.
+        if hidden := re.search(r"\[possible values: ([^\]]+)\]", done.stderr):
+            return hidden[1].split(", ")
     sys.exit(f"{command} {name}: SAMPLES has no value that it takes")
 
 
 def aliases(command: list[str], name: str, values: list[str]) -> list[str]:
-    found = [each[name] for key, each in ALIASES.items() if " ".join(command).startswith(key) and name in each]
+    found = [alias for program, flag, alias in ALIASES if command[:1] == [program] and flag == name]
     return [alias for alias in found if run([*command, alias, *values[:1]]).returncode == 0]
 
 
@@ -59,7 +75,7 @@ def show(command, known):
             if "--help" in names or known.issuperset(names):
                 continue
             shown += names
-            values = sample(command + before, names[-1], block) if placeholder else []
+            values = sample(command, before, names[-1], block) if placeholder else []
             before += values[:1] if title == "Arguments" else []
             variables = [f"({name})" for name in re.findall(r"\[env:\s+(\w+)", block)]
             name = ",".join(names + aliases(command, names[-1], values))
@@ -68,7 +84,7 @@ def show(command, known):
         print(" ".join(["platbook", *command]) + ":", "--help")
     names = re.findall(r"^  ([a-z][\w-]*)", section(text, r"[\w ]*[Cc]ommands"), re.M)
     for name in dict.fromkeys(names + HIDDEN.get(" ".join(command), [])):
-        if name == "help":
+        if name == "help" or (name not in names and run([*command, name]).returncode != 0):
             continue
         # Top-level arguments are accepted by every command.
         show([*command, name], known | set(shown if not command else []))

@@ -6,11 +6,12 @@ use std::net::TcpListener;
 use std::process::{Command, Output, Stdio};
 
 /// The arguments of each release, in the format that `flags.py` describes.
-const RELEASES: [&str; 4] = [
+const RELEASES: [&str; 5] = [
     include_str!("../../released/flags-21cce93.txt"),
     include_str!("../../released/flags-2d7497f.txt"),
     include_str!("../../released/flags-eae539f.txt"),
     include_str!("../../released/flags-a201da72.txt"),
+    include_str!("../../released/flags-61b3f478.txt"),
 ];
 /// The flags that every program accepts.
 const GLOBAL: [&str; 3] = ["--config", "--log-format", "--log"];
@@ -68,12 +69,12 @@ pub(crate) fn platbook(
     command.output().expect("the binary runs")
 }
 
-/// Returns whether the latest release repeats every line that an earlier one has for `command`.
+/// Returns whether a later release repeats every line that an earlier one has for `command`.
 fn is_repeated(release: &str, command: &str) -> bool {
-    let [.., latest] = RELEASES;
     let prefix = format!("{command}: ");
-    let mut lines = release.lines().filter(|line| line.starts_with(&prefix));
-    release != latest && lines.all(|line| latest.lines().any(|later| later == line))
+    let lines = release.lines().filter(|line| line.starts_with(&prefix));
+    let mut later = RELEASES.iter().skip_while(|other| **other != release).skip(1);
+    later.any(|later| lines.clone().all(|line| later.lines().any(|other| other == line)))
 }
 
 /// Checks the commands that `is_wanted` chooses.
