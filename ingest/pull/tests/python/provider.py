@@ -47,7 +47,9 @@ def document(value: Any, status: int = 200) -> Response:
 class Provider:
     """`dialect` is the name of a preset, or `plain` for a server without $orderby and $expand."""
 
-    def __init__(self, dialect: str = "reso", clock_offset: float = 0) -> None:
+    def __init__(
+        self, dialect: str = "reso", clock_offset: float = 0, address: tuple[str, int] = ("127.0.0.1", 0)
+    ) -> None:
         self.dialect = dialect
         self.clock_offset = clock_offset
         self.listings: dict[str, Record] = {}
@@ -69,9 +71,9 @@ class Provider:
         # The most records that a page has, whatever $top says. Such a page has no next link.
         self.silent_cap: int | None = None
         self.lock = threading.RLock()
-        self.server = ThreadingHTTPServer(("127.0.0.1", 0), type("Bound", (Handler,), {"provider": self}))
+        self.server = ThreadingHTTPServer(address, type("Bound", (Handler,), {"provider": self}))
         self.server.handle_error = lambda *_: None  # type: ignore[method-assign]
-        self.origin = f"http://127.0.0.1:{self.server.server_port}"
+        self.origin = f"http://{address[0]}:{self.server.server_port}"
         self.url = f"{self.origin}/odata"
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
 

@@ -15,6 +15,13 @@ pub(crate) fn environment() -> Vec<(String, String)> {
     vec![("PYTHONPATH".into(), package), ("PYTHONDONTWRITEBYTECODE".into(), "1".into())]
 }
 
+/// Runs a script of this package, which can import the client, and requires it to succeed.
+pub(crate) fn run_script(script: &str, args: &[&str]) {
+    let mut command = Command::new(interpreter());
+    let status = command.arg(package_file(script)).args(args).envs(environment()).status();
+    assert!(status.expect("PLATBOOK_PYTHON is a Python").success(), "{script} failed");
+}
+
 fn run(module: &str) {
     let mut command = Command::new(interpreter());
     command.args(["-m", "unittest", module]).envs(environment());

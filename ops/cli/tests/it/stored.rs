@@ -6,12 +6,14 @@ use std::path::Path;
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use platbook_chaos_tests::beside::{package_file, package_path, suggested};
+use platbook_chaos_tests::beside::{package_path, suggested};
 use platbook_chaos_tests::http::{self, Connection};
 use platbook_chaos_tests::run::Clocks;
 use platbook_chaos_tests::{Process, Program, wait};
 use serde_json::{Value, json};
 use tempfile::TempDir;
+
+use crate::python::run_script;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_platbook");
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -120,26 +122,37 @@ fn platbook(args: &[&str]) -> Output {
 }
 
 /// Runs the script of a sample against the programs of this build.
-fn check_sample(script: &str) {
-    let script = &package_file(script);
+fn run_sample(script: &str, action: &str) {
     let programs = Path::new(BINARY).parent().expect("a directory");
-    let status = Command::new("python3").args(["-B", script, "check"]).arg(programs).status();
-    assert!(status.expect("Python is installed").success());
+    run_script(script, &[action, &programs.display().to_string()]);
 }
 
 #[test]
 fn the_data_and_interfaces_of_the_second_release_keep_working() {
-    check_sample("tests/stored/format_2.py");
+    run_sample("tests/stored/format_2.py", "check");
 }
 
 #[test]
-fn the_data_and_interfaces_of_the_third_release_keep_working() {
-    check_sample("tests/stored/release_eae539f.py");
+fn the_data_of_the_third_release_keeps_working() {
+    run_sample("tests/stored/release_eae539f.py", "check-data");
 }
 
 #[test]
-fn the_data_and_interfaces_of_the_fourth_release_keep_working() {
-    check_sample("tests/stored/release_a201da72.py");
+fn the_data_of_the_fourth_release_keeps_working() {
+    run_sample("tests/stored/release_a201da72.py", "check-data");
+}
+
+/// This also checks the interfaces of the third and the fourth release.
+#[test]
+fn the_data_and_interfaces_of_the_fifth_release_keep_working() {
+    run_sample("tests/stored/release_61b3f478.py", "check");
+}
+
+#[test]
+#[ignore = "repeats the contracts on older data; `make compat` runs it"]
+fn the_interfaces_of_earlier_releases_work_on_their_own_data() {
+    run_sample("tests/stored/release_eae539f.py", "check");
+    run_sample("tests/stored/release_a201da72.py", "check");
 }
 
 #[tokio::test]
@@ -253,9 +266,12 @@ async fn the_upgrade_is_finished_and_survives_a_restart(stored: &mut Stored) {
     }
     let finish: Vec<&str> = finish.split(' ').collect();
     let router = format!("http://{ROUTER}");
+    let version: Value = serde_json::from_slice(&platbook(&["version"]).stdout).expect("JSON");
+    let newest = version["format"].as_u64().expect("a format level");
+    let expected = format!("{{\"format\":{newest}}}\n");
     for _ in 0..2 {
         let finished = platbook(&[&finish[..], &["--router", &router]].concat());
-        assert_eq!(String::from_utf8_lossy(&finished.stdout), "{\"format\":6}\n", "{finished:?}");
+        assert_eq!(String::from_utf8_lossy(&finished.stdout), expected, "{finished:?}");
         // The router's map may still be the old one, which must not make it refuse a repair.
         let repaired = platbook(&["cluster", "repair-clock", "--router", &router]);
         assert!(repaired.status.success(), "{repaired:?}");
@@ -279,7 +295,7 @@ async fn the_upgrade_is_finished_and_survives_a_restart(stored: &mut Stored) {
     for id in 1..=3 {
         let identity = stored.dir.path().join(format!("node{id}/identity"));
         let identity = std::fs::read_to_string(identity).expect("a file");
-        assert!(identity.starts_with("format 6\n"), "{identity}");
+        assert!(identity.starts_with(&format!("format {newest}\n")), "{identity}");
     }
 }
 

@@ -101,9 +101,9 @@ def start_public_console(site: Installation) -> None:
     site.start("public-console", f"console --alerts http://{address('alerts')} {flags}", "/healthz")
 
 
-def sign_in() -> str:
+def sign_in(email: str = ADMINISTRATOR) -> str:
     """Returns the cookie of a new session."""
-    token = link_token("alerts", ADMINISTRATOR)
+    token = link_token("alerts", email)
     response = request("public-console", "POST", "/auth/session", {"token": token})
     assert response.status == 200, response
     return response.cookie

@@ -18,7 +18,8 @@ from launcher import Process, until
 # host, so that their tests can run concurrently; `Installation` selects it.
 host = ""
 SERVERS = """node router search alerts console ingest feed tls-router empty-node empty-router
-comps warehouse backup public-console postgres postgres-alerts restored-alerts relay""".split()
+comps warehouse backup public-console postgres postgres-alerts restored-alerts relay
+provider pull""".split()
 TABLES = ["listing_changes", "listing_history", "zip_days"]
 # The tables store the member's name, which would otherwise be the host name.
 WAREHOUSE = "warehouse --to warehouse --member one"
@@ -130,6 +131,8 @@ class Installation:
         self.binary = programs.resolve() / "platbook"
         self.data = data
         self.processes: dict[str, Process] = {}
+        # The seconds by which the programs' clock is ahead of the real one.
+        self.clock_offset = 0.0
         self.env = {
             "PLATBOOK_ROUTER": f"http://{address('router')}",
             "PLATBOOK_LOG": "warn,openraft=off",
@@ -151,9 +154,10 @@ class Installation:
         """Sets the time, in Unix seconds, for the programs that start after this call."""
         libraries = list(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
         assert libraries, "libfaketime is missing; run `make setup`"
+        self.clock_offset = now - time.time()
         self.env |= {
             "LD_PRELOAD": str(libraries[0]),
-            "FAKETIME": f"{now - time.time():+.0f}",
+            "FAKETIME": f"{self.clock_offset:+.0f}",
             "FAKETIME_DONT_FAKE_MONOTONIC": "1",
             "NO_FAKE_STAT": "1",
         }

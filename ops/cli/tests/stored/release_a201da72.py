@@ -2,6 +2,7 @@
 
     release_a201da72.py create PROGRAMS    writes release-a201da72.tar.gz and its contract
     release_a201da72.py check PROGRAMS
+    release_a201da72.py check-data PROGRAMS    omits the contract, which a later sample covers
 
 PROGRAMS is a directory; `ops/setup/released.sh --all a201da72` builds the release's programs.
 
@@ -78,4 +79,4 @@ class FourthRelease(Release):
 
 
 if __name__ == "__main__":
-    FourthRelease().sample("release-a201da72", "127.0.0.96").main(__doc__)
+    FourthRelease().main("release-a201da72", "127.0.0.96", __doc__)

@@ -2,6 +2,7 @@
 
     release_eae539f.py create PROGRAMS    writes release-eae539f.tar.gz and its contract
     release_eae539f.py check PROGRAMS
+    release_eae539f.py check-data PROGRAMS    omits the contract, which a later sample covers
 
 PROGRAMS is a directory; `ops/setup/released.sh --all eae539f` builds the release's programs.
 
@@ -17,8 +18,9 @@ import json
 import random
 import re
 import socket
+import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -67,9 +69,12 @@ class Release:
     """What differs between this release and later ones whose samples have the same parts."""
 
     level = 4
+    covers: tuple[str, ...] = ()
     # Further paths of the alerts service and of the router whose responses must not change.
     alerts_paths: tuple[str, ...] = ()
     store_paths: tuple[str, ...] = ()
+    # Further environment variables of every program.
+    env: dict[str, str] = {}
 
     def fill_store(self) -> None:
         """Writes the release's own kinds of data, before the services start."""
@@ -77,11 +82,24 @@ class Release:
     def fill_alerts(self, server: str) -> None:
         """Saves the release's own kinds of user data."""
 
+    def create_additions(self, site: Installation) -> dict[str, Any]:
+        """Creates further parts while the services run, and returns what their check needs."""
+        return {}
+
+    def check_additions(self, site: Installation, released: Any) -> Iterable[str]:
+        """Continues from those parts, and returns their contract."""
+        return ()
+
     def observe(self, site: Installation) -> set[str]:
         return contract_eae539f.observe(site)
 
-    def sample(self, name: str, host: str) -> Sample:
-        return Sample(name, host, partial(create, self), partial(check, self))
+    def main(self, name: str, host: str, usage: str | None) -> None:
+        sample = Sample(name, host, partial(create, self), partial(check, self), self.covers)
+        match sys.argv[1:]:
+            case ["check-data", programs]:
+                sample._replace(check=partial(check, self, observes=False)).observe(Path(programs))
+            case _:
+                sample.main(usage)
 
 
 def load(documents: list[Any]) -> None:
@@ -167,7 +185,7 @@ def create_alerts(release: Release, site: Installation, database: Database) -> d
         put(number, 350_000 if number == 1 else 480_000)
     call("router", "DELETE", "/v1/listings/S20")
     start_public_console(site)
-    expected: dict[str, Any] = {"cookie": sign_in()}
+    expected: dict[str, Any] = {"cookie": sign_in(), "additions": release.create_additions(site)}
     site.stop("public-console")
     paths = [*ALERTS_PATHS, *release.alerts_paths]
     for server in ALERTS:
@@ -192,6 +210,7 @@ def comps_state() -> dict[str, Any]:
 
 
 def create(release: Release, site: Installation) -> dict[str, Any]:
+    site.env |= release.env
     site.start_store()
     train_dictionary(1)
     train_dictionary(2)
@@ -381,7 +400,8 @@ def check_digests(site: Installation, database: Database, expected: Any) -> None
         wait(f"{server} sends the digest", lambda: has_email(server, "weekly", "S3"))
 
 
-def check(release: Release, site: Installation, expected: Any) -> set[str]:
+def check(release: Release, site: Installation, expected: Any, observes: bool = True) -> set[str]:
+    site.env |= release.env
     links = {name: list(unsubscribe_links(site.data / f"{name}-mailbox")) for name in ALERTS}
     assert all(links.values()), links
     with postgres(site) as database:
@@ -401,7 +421,10 @@ def check(release: Release, site: Installation, expected: Any) -> set[str]:
         [series] = site.run("backup", "verify", "--from", "backup")
         assert series["series"] == 1, "the backup started again instead of continuing"
         check_restore(site, listings())
-        facts = release.observe(site)
+        site.run("cluster", "verify")
+        site.run("comps", "verify", "--comps", f"http://{address('comps')}")
+        facts = release.observe(site) if observes else set()
+        facts.update(release.check_additions(site, expected.get("additions")))
         check_upgrade(site)
         check_digests(site, database, expected)
         stop_alerts(site)
@@ -409,4 +432,4 @@ def check(release: Release, site: Installation, expected: Any) -> set[str]:
 
 
 if __name__ == "__main__":
-    Release().sample("release-eae539f", "127.0.0.95").main(__doc__)
+    Release().main("release-eae539f", "127.0.0.95", __doc__)

@@ -26,11 +26,11 @@ def has(rows: list[Any], released: Any) -> bool:
     return any(includes(row, released) for row in rows)
 
 
-def check_restore(site: Installation, expected: dict[str, Any]) -> None:
+def check_restore(site: Installation, expected: dict[str, Any], *flags: str) -> None:
     reports = site.run("backup", "verify", "--from", "backup")
     assert [report["faults"] for report in reports] == [[]], reports
     site.start_store("empty-")
-    site.run("restore", "--from", "backup", "--router", f"http://{address('empty-router')}")
+    site.run("restore", "--from", "backup", "--router", f"http://{address('empty-router')}", *flags)
     assert listings("empty-router") == expected
     site.kill_store("empty-")
     shutil.rmtree(site.data / "empty-node")
@@ -55,6 +55,8 @@ class Sample(NamedTuple):
     create: Callable[[Installation], dict[str, Any]]
     # Continues from the data and those responses, and returns the observed contract.
     check: Callable[[Installation, Any], set[str]]
+    # The earlier samples whose contracts this one also fulfils.
+    covers: tuple[str, ...] = ()
 
     def file(self, suffix: str) -> Path:
         return Path(__file__).with_name(self.name + suffix)
@@ -65,7 +67,7 @@ class Sample(NamedTuple):
                 expected = self.create(site) | {"time": time.time()}
             Path(data, "expected.json").write_text(json.dumps(expected))
             # RocksDB's diagnostic logs describe the machine.
-            options = ["--sparse", "--sort=name", "--owner=0", "--group=0", "--exclude=db/LOG*"]
+            options = ["--sparse", "--sort=name", "--owner=0", "--group=0", "--exclude=*db/LOG*"]
             archive = self.file(".tar.gz")
             subprocess.run(["tar", "-czf", archive, *options, "-C", data, "."], check=True)
 
@@ -91,5 +93,6 @@ class Sample(NamedTuple):
             contract.write_text("".join(f"{line}\n" for line in sorted(facts)))
             return
         observed = self.observe(programs)
-        missing = [line for line in contract.read_text().splitlines() if line not in observed]
+        files = [contract, *(contract.with_name(f"{name}-contract.txt") for name in self.covers)]
+        missing = sorted({line for file in files for line in file.read_text().splitlines()} - observed)
         assert not missing, "released interfaces are missing or changed:\n" + "\n".join(missing)
