@@ -71,7 +71,7 @@ SERVICES := $(addprefix --bin platbook-,search comps alerts console warehouse sq
 # The programs in the package and the image.
 PACKED := $(addprefix --bin ,$(shell cat ops/package/programs.txt))
 # The released commits that `make compat` upgrades from.
-RELEASES ?= 21cce93 2d7497f eae539f a201da72
+RELEASES ?= 21cce93 2d7497f eae539f a201da72 61b3f478
 IMAGE ?= platbook
 # Most tests wait for timers and other processes, so one test per core would leave the cores idle.
 export NEXTEST_TEST_THREADS ?= $(shell echo $$(($$(nproc) * 4)))
@@ -182,6 +182,7 @@ fix: setup ## Apply formatting and lint fixes
 compat: setup ## Check compatibility with each release, including a live upgrade (RELEASES=...)
 	@$(BUILD) $(PACKED)
 	@$(NEXTEST) -E 'package(platbook-compat) | binary_id(platbook::cli) & test(/^(released|stored|chart)::/)'
+	@PLATBOOK_RELEASES="$(RELEASES)" $(TEST) --test cli -- --ignored --test-threads 1 released:: stored::
 	@for commit in $(RELEASES); do \
 	    old=$$(ops/setup/released.sh $$commit); \
 	    "$(CARGO_TARGET_DIR)/debug/platbook" chaos upgrade --from "$$old" --seed $(SEED); \

@@ -76,6 +76,11 @@ fn run(step: &Step<'_>, dir: &Path, router: &str) -> Result<(), String> {
 
 #[tokio::test]
 async fn the_quick_start_leads_to_an_opportunity_and_its_email() {
+    follow(&package_text("../../docs/quickstart.md")).await;
+}
+
+/// Starts the demo and follows one version of the page.
+pub(crate) async fn follow(page: &str) {
     let dir = tempfile::tempdir().expect("a directory");
     // The page shows the output in a terminal.
     std::fs::write(dir.path().join("terminal.toml"), "output = 'table'").expect("it is written");
@@ -90,8 +95,7 @@ async fn the_quick_start_leads_to_an_opportunity_and_its_email() {
     let mut demo = Process::start(program).expect("the demo starts");
     let address = printed(&mut demo, "open the web application at http://").await;
     let console = address.strip_suffix("/opportunities").expect("the page of opportunities");
-    let page = package_text("../../docs/quickstart.md");
-    let steps = steps(&page);
+    let steps = steps(page);
     assert!(steps.len() >= 6, "where are the commands?");
     for step in &steps {
         // The services learn of a write a little later.

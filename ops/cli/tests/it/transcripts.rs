@@ -21,13 +21,13 @@ const FEED: &str = "127.0.0.1:9324";
 
 /// A command and its expected output.
 #[derive(Debug, PartialEq, Eq)]
-struct Step {
+pub(crate) struct Step {
     line: usize,
-    command: String,
-    expected: Vec<String>,
+    pub(crate) command: String,
+    pub(crate) expected: Vec<String>,
 }
 
-fn steps(text: &str) -> Vec<Step> {
+pub(crate) fn steps(text: &str) -> Vec<Step> {
     let mut steps: Vec<Step> = Vec::new();
     let mut is_inside = false;
     for (at, line) in text.lines().enumerate() {
@@ -63,7 +63,7 @@ fn is_line(expected: &str, found: &str) -> bool {
 }
 
 /// Whether the printed lines are the expected ones.
-fn is_output(expected: &[String], found: &[&str]) -> bool {
+pub(crate) fn is_output(expected: &[String], found: &[&str]) -> bool {
     match (expected.split_first(), found.split_first()) {
         (None, _) => found.is_empty(),
         (Some((first, rest)), _) if first == "..." => {
@@ -79,9 +79,9 @@ fn root() -> PathBuf {
 }
 
 /// Returns the README and the pages under `docs`.
-fn documents() -> Vec<PathBuf> {
-    let mut found = vec![root().join("README.md")];
-    let mut dirs = vec![root().join("docs")];
+pub(crate) fn documents(root: &Path) -> Vec<PathBuf> {
+    let mut found = vec![root.join("README.md")];
+    let mut dirs = vec![root.join("docs")];
     while let Some(dir) = dirs.pop() {
         for entry in std::fs::read_dir(&dir).expect("a directory").flatten() {
             let path = entry.path();
@@ -96,7 +96,8 @@ fn documents() -> Vec<PathBuf> {
     found
 }
 
-async fn installation(dir: &Path) -> (Process, String, String) {
+/// Starts `platbook dev`, and returns it with the addresses of its router and its queue.
+pub(crate) async fn installation(dir: &Path) -> (Process, String, String) {
     let addresses = free_addresses(2).expect("two ports");
     let (router, feed) = (&addresses[0], &addresses[1]);
     let mut args: Vec<std::ffi::OsString> =
@@ -147,12 +148,15 @@ fn run(step: &Step, dir: &Path, router: &str, feed: &str) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn every_transcript_of_the_documentation_runs_as_written() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let (mut dev, router, feed) = installation(dir.path()).await;
+/// Runs the transcripts of the manual in `root`, and describes each step whose output is wrong.
+pub(crate) fn mismatches(
+    root: &Path,
+    router: &str,
+    feed: &str,
+    is_right: impl Fn(&Step, &[&str]) -> bool,
+) -> Vec<String> {
     let (mut commands, mut wrong) = (0, Vec::new());
-    for document in documents() {
+    for document in documents(root) {
         let text = std::fs::read_to_string(&document).expect("a document");
         let place = tempfile::tempdir().expect("a directory");
         for step in steps(&text) {
@@ -160,9 +164,9 @@ async fn every_transcript_of_the_documentation_runs_as_written() {
             if is_make(&step.command) {
                 continue;
             }
-            let printed = run(&step, place.path(), &router, &feed);
+            let printed = run(&step, place.path(), router, feed);
             let found: Vec<&str> = printed.lines().collect();
-            if !is_output(&step.expected, &found) {
+            if !is_right(&step, &found) {
                 let Step { line, command, expected } = &step;
                 let (document, expected) = (document.display(), expected.join("\n"));
                 wrong.push(format!(
@@ -171,9 +175,17 @@ async fn every_transcript_of_the_documentation_runs_as_written() {
             }
         }
     }
+    assert!(commands > 20, "{commands} commands: where are the transcripts?");
+    wrong
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_transcript_of_the_documentation_runs_as_written() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut dev, router, feed) = installation(dir.path()).await;
+    let wrong = mismatches(&root(), &router, &feed, |step, found| is_output(&step.expected, found));
     dev.terminate(Duration::from_secs(20)).await.expect("it drains");
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    assert!(commands > 20, "{commands} commands: where are the transcripts?");
 }
 
 #[test]

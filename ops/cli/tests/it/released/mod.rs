@@ -7,12 +7,15 @@
 //! 1. [`client`]: every call of the library; offline checks are in `client/tests/it/released.rs`.
 //! 2. [`flags`]: the command line; [`commands`]: output and exit codes.
 //! 3. [`http`]: every route; [`problems`]: every error code; [`metrics`]: every metric.
-//! 4. [`contract`]: an HTTP client with assertions about responses.
+//! 4. [`recordings`]: defaults and the Python API; [`manuals`]: the examples of each release.
+//! 5. [`contract`]: an HTTP client with assertions about responses.
 
 mod client;
 mod commands;
 mod contract;
 mod flags;
 mod http;
+mod manuals;
 mod metrics;
 mod problems;
+mod recordings;
