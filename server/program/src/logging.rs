@@ -54,9 +54,13 @@ pub fn start(args: &LoggingArgs) -> anyhow::Result<()> {
         Format::Json => logs.json().flatten_event(true).boxed(),
     };
     let audit = fmt::layer().with_writer(std::io::stderr).json().flatten_event(true);
+    // Unless every filter states its highest level, libraries that use the `log` crate see tracing
+    // as enabled. They then do extra work, and DataFusion prints to standard output.
+    let is_shown = filter_fn(is_shown).with_max_level_hint(Level::TRACE);
+    let is_audit = filter_fn(is_audit).with_max_level_hint(Level::INFO);
     tracing_subscriber::registry()
-        .with(logs.with_filter(filter.and(filter_fn(is_shown))))
-        .with(audit.with_filter(filter_fn(is_audit)))
+        .with(logs.with_filter(filter.and(is_shown)))
+        .with(audit.with_filter(is_audit))
         .init();
     Ok(())
 }
