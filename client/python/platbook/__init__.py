@@ -23,7 +23,7 @@ from ._reads import Versioned
 from ._services import Estimate, Hit, SearchPage
 from ._write import Write, Written
 
-__version__ = "0.3.0"
+__version__ = "0.4.0"
 
 __all__ = [
     "AccessDenied",
