@@ -54,7 +54,7 @@ def main() -> int:
     parser.add_argument("--programs", type=Path, metavar="DIR", help="test these programs, such as an earlier release")
     parser.add_argument("--seeds", type=int, default=1, help="the number of seeds")
     parser.add_argument("--start", type=int, default=1, help="the first seed")
-    parser.add_argument("--jobs", type=int, default=min(3 * len(os.sched_getaffinity(0)), 10),
+    parser.add_argument("--jobs", type=int, default=min(2 * len(os.sched_getaffinity(0)), 10),
                         help="the number of seeds that run at a time")
     options = parser.parse_args()
     if min(options.seeds, options.jobs) < 1:

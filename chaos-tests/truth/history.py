@@ -8,13 +8,14 @@ from typing import Any
 
 import duckdb
 import duckdb_extension_delta
+from launcher import until
 
 from . import oracle
 from .listing import EPOCH, Listing, day_of, timestamp
 from .market import Change
 from .present import summary
 from .report import Report, Row
-from .site import WAREHOUSE, Site
+from .site import TIMEOUT_S, WAREHOUSE, Site
 
 # Runs `SELECT columns FROM source`.
 Engine = Callable[[Iterable[str], str], list[tuple[Any, ...]]]
@@ -73,6 +74,25 @@ def with_text_days(columns: Iterable[str]) -> list[str]:
     return ["CAST(day AS VARCHAR)" if name == "day" else f'"{name}"' for name in columns]
 
 
+def await_complete(site: Site, at: int) -> None:
+    """Waits until the running warehouse says that its history has every message from before `at`."""
+
+    def is_complete() -> bool:
+        # The metric is cheaper to poll than the command.
+        if site.metric("warehouse", "platbook_warehouse_derived_timestamp_seconds") < at // 1_000:
+            return False
+        return (json.loads(site.run("warehouse", "status", *WAREHOUSE, "-o", "json"))["complete_until"] or 0) >= at
+
+    until("a round completes the history", is_complete, TIMEOUT_S)
+
+
+def check_function(report: Report, select: Engine, name: str, listings: dict[int, list[Listing]]) -> None:
+    """Checks a table function, which must return `listings` for each of their times."""
+    expected = [(*facts(one), timestamp(at)) for at in listings for one in listings[at]]
+    parts = [f"SELECT {', '.join(FACTS)}, '{at}' AS moment FROM {name}('{at}')" for at in map(timestamp, listings)]
+    report.compare(name, expected, select([*FACTS, "moment"], f"({' UNION ALL '.join(parts)}) AS moments"))
+
+
 class Tables:
     """Compares the tables with `changes`."""
 
@@ -89,10 +109,7 @@ class Tables:
                             [row for row in found if row[0] not in unsettled])
 
     def check_moments(self, moments: list[int]) -> None:
-        expected = [(*facts(one), timestamp(at)) for at in moments for one in oracle.listings(self.changes, at)]
-        parts = [f"SELECT {', '.join(FACTS)}, '{at}' AS moment FROM listings_at('{at}')" for at in map(timestamp, moments)]
-        found = self.select([*FACTS, "moment"], f"({' UNION ALL '.join(parts)}) AS moments")
-        self.report.compare("listings_at", expected, found)
+        check_function(self.report, self.select, "listings_at", {at: oracle.listings(self.changes, at) for at in moments})
 
     def check_bodies(self, at: int) -> None:
         """Checks the join that docs/sql.md describes, and that the highest revision is the present."""

@@ -4,12 +4,10 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from random import Random
 
-from launcher import until
-
 from . import feed, history, oracle, present
 from .delivery import OLD_EXPORT_AGE, Message, Schedule, export
 from .emails import Subscriber
-from .listing import DAY, MINUTE, now
+from .listing import DAY, MINUTE, Listing, now
 from .market import Change, Market
 from .news import News
 from .report import Report
@@ -24,11 +22,11 @@ RELOAD_MESSAGES = 1_600
 class Scenario:
     def __init__(self, seed: int, site: Site, report: Report) -> None:
         self.seed = seed
-        # Each of these adds about half to the cost of a seed, so they take turns. The seed of
-        # `make test-long`, 1, has none.
+        # These are costly, so they take turns. Seed 1, which `make test-long` runs, has none.
         self.nodes = 3 if seed % 5 == 2 else 1
         self.has_long_reload = seed % 5 == 3
         self.awaits_round = seed % 5 == 4
+        self.has_two_members = seed % 5 == 0
         self.site = site
         self.report = report
         self.random = Random(f"scenario {seed}")
@@ -38,10 +36,17 @@ class Scenario:
         self.select = history.platbook_sql(site)
         self.received: list[Message] = []
         self.news = News([])
+        # What the store had at the end of each stage, by the time of that end.
+        self.stored: dict[int, list[Listing]] = {}
 
     def run(self) -> None:
         faults = ["--seed", str(self.seed), "--shuffle", "40", "--duplicate", "0.03", "--resurrect", "0.03"]
-        self.site.start(self.nodes, shards=3 - self.seed % 2, queue_faults=faults)
+        # The warehouse has a round every 60 commits.
+        self.site.start(self.nodes, shards=3 - self.seed % 2, commit_seconds=1 if self.awaits_round else 5,
+                        queue_faults=faults)
+        if self.has_two_members:
+            self.site.serve("warehouse-2", "warehouse", *WAREHOUSE, "--member", "second", "--every", "2", *self.site.store)
+        self.writers = [name for name in self.site.servers if name.startswith("warehouse")]
         batches = len(self.schedule.batches)
         working = [number for number in range(batches) if number != self.schedule.outage]
         victims = {name: self.random.choice(working) for name in self.site.servers if name != "queue"}
@@ -50,6 +55,8 @@ class Scenario:
         self.deliver_stragglers()
         self.reload_and_forget()
         self.restore()
+        self.report.stage = "backtest"
+        history.check_function(self.report, self.select, "listings_known_at", self.stored)
 
     def trade(self, stage: str, batches: range, victims: dict[str, int]) -> None:
         """Delivers some batches. `victims` has the batch during which each process is killed."""
@@ -60,7 +67,9 @@ class Scenario:
                     self.deliver_backlog(messages)
                 else:
                     self.deliver(messages, [name for name, due in victims.items() if due == number])
+        self.stop_writers()
         self.catch_up()
+        self.site.restart(*self.writers)
         # Until its original arrives, only a repeat says when a change happened.
         originals = {message.change for message in self.received if message.is_original}
         unsettled = {change.id for change in self.known() if change not in originals}
@@ -75,9 +84,11 @@ class Scenario:
             victims = ["node-1", "warehouse", self.random.choice(["router", "ingest"])]
             self.deliver(self.schedule.stragglers[1::2], victims)
         assert set(self.known()) == set(self.market.changes)
+        self.site.kill("search", "alerts")
         if self.awaits_round:
-            self.await_round()
-        else:
+            history.await_complete(self.site, now())
+        self.stop_writers()
+        if not self.awaits_round:
             self.catch_up()
         self.check_history(self.select)
         self.report.stage = "late versions, DuckDB"
@@ -114,8 +125,7 @@ class Scenario:
         self.report.stage = "restored backup"
         self.site.kill("backup")
         self.site.run(*BACKUP, "--until-now", *self.site.store)
-        for name in self.site.servers.keys() - {"backup"}:
-            self.site.kill(name)
+        self.site.kill(*self.site.servers.keys() - {"backup", "search", "alerts", *self.writers})
         router = self.site.start_store("restored-", nodes=1, shards=1)
         self.site.run("restore", "--from", "backup", "--router", router)
         listings = oracle.listings(self.market.changes)
@@ -136,10 +146,8 @@ class Scenario:
         for message in messages:
             (posted if self.random.random() < HTTP_SHARE else queued).append(message)
         self.queue.send(queued)
-        for name in victims:
-            self.site.kill(name)
-        for name in victims:
-            self.site.restart(name)
+        self.site.kill(*victims)
+        self.site.restart(*victims)
         feed.post(self.site.router, posted)
         self.settle(messages)
 
@@ -175,6 +183,7 @@ class Scenario:
         listings = oracle.listings(self.known())
         present.check_store(self.report, self.site.router, self.market.zips, listings)
         present.check_search(self.report, self.site.url("search"), self.market.zips, listings, written)
+        self.stored[now()] = listings
         subscriber.check(self.report, self.news)
 
     @contextmanager
@@ -184,25 +193,14 @@ class Scenario:
         yield
         self.report.compare("change stream", [], present.stream(self.site.router, token)[0])
 
-    def catch_up(self) -> None:
+    def stop_writers(self) -> None:
         self.site.kill("warehouse")
+        # If this member were killed too, `catch_up` would wait for its session to expire.
+        if self.has_two_members and (status := self.site.servers["warehouse-2"].process.stop(TIMEOUT_S)):
+            raise RuntimeError(f"the second member of the warehouse exited with {status}")
+
+    def catch_up(self) -> None:
         self.site.run(*WRITER, "--until-now", *self.site.store)
-        self.site.restart("warehouse")
-
-    def await_round(self) -> None:
-        """Waits until the running warehouse has committed every change, and then completed a round."""
-
-        def advance(name: str) -> None:
-            since = now() / 1_000
-            until(f"{name} advances", lambda: self.site.metric("warehouse", name) > since, TIMEOUT_S)
-
-        advance("platbook_sink_position_timestamp_seconds")
-        advance("platbook_warehouse_derived_timestamp_seconds")
-        # That round may have begun before the last commit, but the next one cannot have.
-        trial = Report()
-        history.Tables(trial, self.select, self.market.changes).check_intervals()
-        if trial.differences:
-            advance("platbook_warehouse_derived_timestamp_seconds")
 
     def check_history(self, select: history.Engine) -> None:
         market = self.market

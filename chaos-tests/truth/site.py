@@ -56,7 +56,7 @@ class Site:
         self.servers[f"{prefix}router"].wait_ready()
         return router
 
-    def start(self, nodes: int, shards: int, queue_faults: list[str]) -> None:
+    def start(self, nodes: int, shards: int, commit_seconds: int, queue_faults: list[str]) -> None:
         self.queue_url = self.serve("queue", "feed", "serve", *queue_faults) + "/000000000000/listings"
         self.router = self.start_store("", nodes, shards)
         self.store = ("--router", self.router, "--deadline-ms", "60000")
@@ -68,7 +68,7 @@ class Site:
                    "--visibility-seconds", "4", "--router", self.router)
         # History starts with the tables' first snapshot, so that must precede the first message.
         self.run(*WRITER, "--until-now", *self.store)
-        self.serve("warehouse", *WRITER, "--every", "1", *self.store)
+        self.serve("warehouse", *WRITER, "--every", str(commit_seconds), *self.store)
         self.wait_ready()
 
     def url(self, name: str) -> str:
@@ -78,13 +78,15 @@ class Site:
         for server in self.servers.values():
             server.wait_ready()
 
-    def kill(self, name: str) -> None:
-        # The kill and the restart must not hide that the process had failed by itself.
-        self.servers[name].process.check()
-        self.servers[name].kill()
+    def kill(self, *names: str) -> None:
+        for name in names:
+            # The kill and a restart must not hide that the process had failed by itself.
+            self.servers[name].process.check()
+            self.servers[name].kill()
 
-    def restart(self, name: str) -> None:
-        self.servers[name].start()
+    def restart(self, *names: str) -> None:
+        for name in names:
+            self.servers[name].start()
 
     def run(self, *arguments: str) -> str:
         done = subprocess.run([self.programs.product, *arguments], cwd=self.directory, stdin=subprocess.DEVNULL,
