@@ -13,6 +13,7 @@ use datafusion::execution::memory_pool::FairSpillPool;
 use datafusion::execution::object_store::ObjectStoreUrl;
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::prelude::{DataFrame, SessionConfig, SessionContext};
+use datafusion::sql::parser::Statement;
 use object_store::ObjectStore;
 use platbook_delta::scope::Scope;
 use platbook_server::Clock;
@@ -28,7 +29,7 @@ use tokio::time::Instant;
 use crate::files::Files;
 use crate::listings_at::{self, ListingsAt};
 use crate::query::{Query, SALES, SALES_SQL};
-use crate::{gaps, json, warnings};
+use crate::{gaps, json, planner, warnings};
 
 /// The minimum memory that sorting needs.
 const MEMORY_MIB_MIN: usize = 64;
@@ -135,7 +136,7 @@ impl Engine {
         if query.mentions(changes::TABLE) {
             config = config.with_batch_size(BODY_ROWS);
         }
-        let mut context = SessionContext::new_with_config_rt(config, self.runtime.clone());
+        let mut context = planner::context(config, self.runtime.clone());
         json::register(&mut context)?;
         let header = self.header().await?;
         context.register_table(gaps::TABLE, Arc::new(gaps::table(&header)?))?;
@@ -214,7 +215,15 @@ impl Session {
 
     /// Plans a query and binds its parameters.
     pub(crate) async fn plan(&mut self, query: &Query) -> anyhow::Result<DataFrame> {
-        let rows = self.context.sql_with_options(&query.sql, read_only()).await?;
+        let state = self.context.state();
+        let dialect = &state.config_options().sql_parser.dialect;
+        let mut statement = state.sql_to_statement(&query.sql, dialect)?;
+        if let Statement::Statement(statement) = &mut statement {
+            planner::syntax::correct(statement)?;
+        }
+        let plan = state.statement_to_plan(statement).await?;
+        read_only().verify_plan(&plan)?;
+        let rows = self.context.execute_logical_plan(plan).await?;
         let rows = rows.with_param_values(query.scalars())?;
         self.warnings.extend(warnings::about(rows.logical_plan()));
         Ok(rows)

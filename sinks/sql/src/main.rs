@@ -10,10 +10,12 @@ mod gaps;
 mod json;
 mod listings_at;
 mod pipe;
+mod planner;
 mod plot;
 mod print;
 mod prune;
 mod query;
+mod remedies;
 mod serve;
 mod trino;
 mod warnings;
@@ -105,6 +107,11 @@ fn main() {
 fn act(invocation: Invocation<Cli>) -> anyhow::Result<()> {
     let mut cli = invocation.cli;
     logging::start(&cli.logging)?;
+    // If the trace level passes this limit, DataFusion prints batches among the results, whatever
+    // the filter.
+    let is_verbose =
+        ["debug", "trace"].iter().any(|it| cli.logging.log.to_lowercase().contains(it));
+    log::set_max_level(if is_verbose { log::LevelFilter::Debug } else { log::LevelFilter::Info });
     if let Some(Action::Serve(args)) = cli.action.take() {
         return serve::run(args);
     }
@@ -141,12 +148,16 @@ fn act(invocation: Invocation<Cli>) -> anyhow::Result<()> {
     interruptible(
         async {
             match tokio::time::timeout(longest, execute(&cli, at, &query)).await {
-                Ok(result) => result,
+                Ok(result) => result.map_err(with_remedy),
                 Err(_) => bail!("query timed out after {} s; increase --seconds", cli.seconds),
             }
         },
         true,
     )
+}
+
+fn with_remedy(error: anyhow::Error) -> anyhow::Error {
+    error.downcast_ref().and_then(remedies::explain).map_or(error, anyhow::Error::msg)
 }
 
 async fn execute(cli: &Cli, at: &Location, query: &Query) -> anyhow::Result<()> {

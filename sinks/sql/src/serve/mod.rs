@@ -37,6 +37,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::engine::Engine;
+use crate::remedies;
 
 /// The planner recurses once per operator. Only the pages that it uses take memory.
 const STACK_BYTES: usize = 256 << 20;
@@ -208,12 +209,7 @@ impl<E: Into<anyhow::Error>> From<E> for Failure {
             DataFusionError::ArrowError(..) | DataFusionError::Execution(_) => code::DATA,
             _ => code::SYSTEM,
         };
-        let message = cause.message();
-        // For a subquery that it cannot turn into a join, DataFusion prints its own structures.
-        if message.starts_with("Physical plan does not support") && message.contains("ubquery") {
-            return Failure::new(code, "this subquery is not supported; rewrite it as a join");
-        }
-        Failure::new(code, message)
+        Failure::new(code, remedies::explain(cause).unwrap_or_else(|| cause.message().into()))
     }
 }
 

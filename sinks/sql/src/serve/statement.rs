@@ -11,6 +11,7 @@ use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
 use super::cursor::{self, Declaration, Fetch};
 use super::{Failure, catalog, code, copy, system};
 use crate::query::Query;
+use crate::remedies::with_remedy;
 
 /// The number of names and operators in a statement, which bounds the planner's recursion.
 const TERMS_MAX: usize = 2_000;
@@ -262,7 +263,8 @@ pub(super) fn parse(tokens: &[Token]) -> Result<ast::Statement, Failure> {
     if parsed.is_err() && !tokens.contains(&Token::Caret) {
         parsed = parse_as(&GenericDialect).or(parsed);
     }
-    match parsed.map_err(|error| Failure::new(code::SYNTAX, error))? {
+    let invalid = |text: String| Failure::new(code::SYNTAX, with_remedy(&text).unwrap_or(text));
+    match parsed.map_err(|error| invalid(error.to_string()))? {
         found @ (Query(_)
         | Explain { .. }
         | ExplainTable { .. }

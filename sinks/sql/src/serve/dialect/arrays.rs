@@ -64,6 +64,13 @@ pub(crate) fn constructor() -> ScalarUDF {
     Builtin::new("array", returns, kernel).into()
 }
 
+/// Returns a function that replaces an array of nothing but nulls by null.
+pub(crate) fn unless_all_null() -> ScalarUDF {
+    let row =
+        |row: &[Value]| Ok(row[0].to_array()?.iter().any(Option::is_some).then(|| row[0].clone()));
+    Builtin::strict("unless all null", Box::new(|kinds| kinds.first().cloned()), Box::new(row))
+}
+
 fn item_type(kinds: &[DataType]) -> Option<DataType> {
     if let DataType::List(item) = kinds.first()? { Some(item.data_type().clone()) } else { None }
 }

@@ -14,8 +14,11 @@ use crate::serve::values::decimal::{self, Decimal};
 use crate::serve::values::interval::{Interval, civil};
 use crate::serve::values::{DAY_MICROS, INTERVAL, Value, out_of_range};
 
+/// Names that are padded to nine characters, for which `strftime` has no pattern.
+const PADDED_MONTH: &str = "\0B";
+const PADDED_DAY: &str = "\0A";
 /// PostgreSQL's template patterns and their equivalents for `strftime`. A prefix comes last.
-const PATTERNS: [(&str, &str); 29] = [
+const PATTERNS: [(&str, &str); 31] = [
     ("YYYY", "%Y"),
     ("IYYY", "%G"),
     ("YY", "%y"),
@@ -35,6 +38,8 @@ const PATTERNS: [(&str, &str); 29] = [
     ("FMDay", "%A"),
     ("FMMM", "%-m"),
     ("FMDD", "%-d"),
+    ("Month", PADDED_MONTH),
+    ("Day", PADDED_DAY),
     ("Mon", "%b"),
     ("Dy", "%a"),
     ("AM", "%p"),
@@ -140,7 +145,7 @@ fn strftime(template: &str) -> Result<String> {
         while let Some(first) = rest.chars().next() {
             let is_quoted = at % 2 == 1;
             // These begin like a supported pattern, and have another meaning.
-            let is_other = ["SSSS", "ssss", "Month"].iter().any(|other| rest.starts_with(other));
+            let is_other = ["SSSS", "ssss"].iter().any(|other| rest.starts_with(other));
             let found = PATTERNS.iter().find(|(pattern, _)| rest.starts_with(pattern));
             if let Some((pattern, field)) = found.filter(|_| !is_quoted && !is_other) {
                 format.push_str(field);
@@ -159,9 +164,15 @@ fn strftime(template: &str) -> Result<String> {
 /// Returns `to_char` for dates and timestamps.
 pub(crate) fn formatter() -> ScalarUDF {
     let row = |row: &[Value]| {
-        let format = strftime(&row[1].to_text()?)?;
+        let time = civil(row[0].to_timestamp()?)?;
+        let mut format = strftime(&row[1].to_text()?)?;
+        for (padded, name) in [(PADDED_MONTH, "%B"), (PADDED_DAY, "%A")] {
+            if format.contains(padded) {
+                format = format.replace(padded, &format!("{:9}", time.format(name).to_string()));
+            }
+        }
         let mut text = String::new();
-        write!(text, "{}", civil(row[0].to_timestamp()?)?.format(&format))?;
+        write!(text, "{}", time.format(&format))?;
         Ok(Some(Value::Text(text)))
     };
     let returns: Returns = Box::new(|kinds| {

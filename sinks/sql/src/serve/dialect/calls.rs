@@ -3,7 +3,7 @@
 use datafusion::arrow::datatypes::DataType;
 use datafusion::sql::sqlparser::ast::{Expr, Function, OrderBySort};
 
-use super::arrays::Statistic;
+use super::arrays::{self, Statistic};
 use super::queries::Translator;
 use super::{calendar, casts, math, names, nodes};
 use crate::serve::values::decimal::Rounding;
@@ -157,6 +157,16 @@ impl Translator {
         };
         let mut arguments = vec![Expr::Function(values)];
         for fraction in nodes::arguments(call) {
+            if let Expr::Function(array) = fraction
+                && names::last(&array.name) == "array"
+            {
+                for element in nodes::arguments(array) {
+                    let each = vec![arguments[0].clone(), nodes::take(element)];
+                    *element = self.call(function.clone(), each);
+                }
+                // Without values, the result is null rather than an array of nulls.
+                return Some(self.call(arrays::unless_all_null(), vec![nodes::take(fraction)]));
+            }
             self.note_cast(fraction, "float8");
             arguments.push(nodes::take(fraction));
         }

@@ -4,10 +4,9 @@ use datafusion::sql::sqlparser::ast::{
     Expr, JoinConstraint, JoinOperator, OrderByKind, Query, Select, SelectItem,
 };
 
-use super::{names, nodes};
+use super::names;
+use crate::warnings::MERGED_VALUE;
 
-const MERGED_VALUE: &str = "after RIGHT or FULL JOIN, a column of USING has the left table's value \
-    here, also if that is null; write coalesce(a.x, b.x)";
 const MERGED_ORDER: &str = "* does not list the columns of USING first here";
 const ALIAS: &str = "an expression in ORDER BY reads a name as the alias of a result here, and as \
     a column of a table in PostgreSQL";
@@ -31,22 +30,13 @@ pub(crate) fn check_joins(select: &Select) -> Option<&'static str> {
     warning
 }
 
-/// Replaces each sort key that repeats a result by its position, and checks the other keys.
-pub(crate) fn resolve_order(query: &mut Query) -> Option<&'static str> {
+/// Returns the warning about the sort keys that compute with an alias.
+pub(crate) fn check_order(query: &Query) -> Option<&'static str> {
     let items = &query.body.as_select()?.projection;
-    let OrderByKind::Expressions(keys) = &mut query.order_by.as_mut()?.kind else { return None };
+    let OrderByKind::Expressions(keys) = &query.order_by.as_ref()?.kind else { return None };
     let mut warning = None;
-    for key in keys.iter_mut().map(|key| &mut key.expr) {
+    for key in keys.iter().map(|key| &key.expr) {
         if matches!(key, Expr::Identifier(_) | Expr::CompoundIdentifier(_) | Expr::Value(_)) {
-            continue;
-        }
-        // The positions after a wildcard are unknown.
-        let mut results = items.iter().map_while(|item| match item {
-            SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => Some(expr),
-            _ => None,
-        });
-        if let Some(at) = results.position(|result| result == key) {
-            *key = nodes::number(&(at + 1).to_string());
             continue;
         }
         // Qualified names and the names of functions keep their punctuation, and so never match.

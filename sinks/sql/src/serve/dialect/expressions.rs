@@ -12,6 +12,7 @@ use super::{arrays, calendar, math, nodes};
 use crate::serve::values::decimal::{self, Decimal, SCALE_MAX};
 use crate::serve::values::{INTERVAL, input};
 use crate::serve::{Failure, system};
+use crate::warnings::ROWS;
 
 const JSONB: &str = "jsonb is text here, and keeps the order of its keys and its spacing";
 pub(crate) const JSON_VALUE: &str =
@@ -20,7 +21,6 @@ const JSON_KEY: &str =
     "a JSON key that starts with $ is a path here, and a number is both a key and an index";
 const PADDING: &str = "character values are not padded with spaces here";
 const REAL: &str = "REAL keeps only seven digits; cast to DOUBLE PRECISION";
-const ROWS: &str = "a comparison of rows treats nulls as equal to each other here";
 
 const TRUNCATED: &str = "an interval keeps the fraction of its last field here";
 const SUMMER: &str = "this zone has summer time here, and none in PostgreSQL; name a city instead";
@@ -226,7 +226,7 @@ impl Translator {
     /// DataFusion reads the usual constants itself, and accepts nothing else in a window's frame.
     fn interval(&mut self, interval: &mut Interval) -> Option<Expr> {
         let text = nodes::as_string(&interval.value)?;
-        if interval.leading_field.is_none() && text.contains([':', '+']) {
+        if interval.leading_field.is_none() && (text.contains([':', '+']) || text.contains("- ")) {
             return Some(self.call(casts::to(&INTERVAL), vec![nodes::take(&mut interval.value)]));
         }
         if interval.leading_field.is_some() && text.contains('.') {
@@ -240,6 +240,10 @@ impl Translator {
         match nodes::as_string(zone).and_then(|zone| zone.split_at_checked(1)) {
             Some(("+", offset)) => *zone = nodes::string(&format!("-{offset}")),
             Some(("-", offset)) => *zone = nodes::string(&format!("+{offset}")),
+            Some((region @ ("E" | "C" | "M" | "P"), season @ ("ST" | "DT"))) => {
+                let hours = 5 + "ECMP".find(region).unwrap_or(0) - usize::from(season == "DT");
+                *zone = nodes::string(&format!("-0{hours}:00"));
+            }
             Some(("C" | "E" | "M" | "W", "ET")) => self.warn(SUMMER),
             _ => {}
         }

@@ -34,6 +34,7 @@ use datafusion::sql::sqlparser::ast::{SelectItem, Statement, VisitMut};
 use self::names::Suffixed;
 use self::queries::Translator;
 use super::Failure;
+use crate::planner::syntax;
 
 /// A query that is ready to run.
 pub(super) struct Planned {
@@ -42,7 +43,11 @@ pub(super) struct Planned {
     translator: Translator,
 }
 
-pub(super) async fn plan(mut state: SessionState, query: Statement) -> Result<Planned, Failure> {
+pub(super) async fn plan(
+    mut state: SessionState,
+    mut query: Statement,
+) -> Result<Planned, Failure> {
+    syntax::correct(&mut query)?;
     for function in [math::functions(), arrays::functions(), vec![calendar::age()]].concat() {
         state.register_udf(Arc::new(function))?;
     }

@@ -23,7 +23,6 @@ const INTERVAL_ORDER: &str =
     "this function compares intervals field by field here, so that 24 hours are less than a day";
 const DEVIATION: &str =
     "a variance or deviation is double precision here, and numeric in PostgreSQL";
-const DEFAULT: &str = "the default of lag or lead is converted to an integer here";
 const MIXED: &str =
     "a floating-point number is converted to a decimal here; cast the decimal instead";
 const TEXT_UNION: &str = "a union of text with another type is text here; cast the text";
@@ -51,6 +50,7 @@ pub(crate) fn align(plan: LogicalPlan, warnings: &mut BTreeSet<String>) -> Resul
 impl Aligner<'_> {
     fn node(&mut self, node: LogicalPlan) -> Result<LogicalPlan> {
         let schema = merge_schema(&node.inputs());
+        self.warnings.extend(warnings::wildcard(&node).map(String::from));
         let names = NamePreserver::new(&node);
         let mut rewrite = |root: Expr| -> Result<Transformed<Expr>> {
             let name = names.save(&root);
@@ -126,7 +126,7 @@ impl Aligner<'_> {
         for (operand, kind) in operands.iter_mut().zip(&kinds) {
             let target = match time {
                 Some(time) if is_untyped(operand) => time.clone(),
-                // DataFusion would use nanoseconds, which cannot hold the year 9999 of `valid_to`.
+                // DataFusion would drop the time zone from the type.
                 Some(time) if *kind == DataType::Date32 && timestamp.is_some() => time.clone(),
                 _ if has_floats && kind.is_decimal() => DataType::Float64,
                 _ => continue,
@@ -215,11 +215,7 @@ impl Aligner<'_> {
             }
             ("to_hex", _) => Some(HEX.to_string()),
             ("regr_r2", _) => Some(FIT.to_string()),
-            ("lag" | "lead", [value, _, default]) => {
-                let is_cut =
-                    kind(value, schema).is_integer() && kind(default, schema).is_floating();
-                is_cut.then(|| DEFAULT.to_string())
-            }
+            ("lag" | "lead", _) => warnings::default_value(arguments, schema),
             ("stddev" | "stddev_pop" | "var" | "var_pop", [only]) => {
                 (!kind(only, schema).is_floating()).then(|| DEVIATION.to_string())
             }

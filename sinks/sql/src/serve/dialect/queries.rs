@@ -6,14 +6,13 @@ use std::ops::ControlFlow;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::ScalarUDF;
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Expr, Ident, LimitClause, Query, SelectItem, SetExpr, SetOperator,
-    SetQuantifier, TableAlias, TableAliasColumnDef, TableFactor, VisitorMut,
+    BinaryOperator, Expr, Ident, LimitClause, Query, SelectItem, SetExpr, TableAlias,
+    TableAliasColumnDef, TableFactor, VisitorMut,
 };
 
 use super::names::{self, Suffixed};
 use super::{casts, clauses, expressions, nodes};
 use crate::listings_at;
-use crate::serve::values::INTERVAL;
 use crate::serve::{Failure, absent, code};
 
 /// The depth of nested casts, divisions and calls, in which planning takes cubic time.
@@ -38,14 +37,6 @@ pub(crate) struct Translator {
 
 fn unsupported(message: &str) -> ControlFlow<Failure> {
     ControlFlow::Break(Failure::new(code::UNSUPPORTED, message))
-}
-
-/// Finds the set operations in which DataFusion miscounts equal rows.
-fn counts_duplicates(body: &SetExpr) -> bool {
-    let SetExpr::SetOperation { left, op, set_quantifier, right } = body else { return false };
-    (*op != SetOperator::Union && *set_quantifier == SetQuantifier::All)
-        || counts_duplicates(left)
-        || counts_duplicates(right)
 }
 
 impl Translator {
@@ -95,10 +86,7 @@ impl Translator {
             if arguments.iter().all(is_small) {
                 self.wrap(casts::to(&DataType::Int32), &mut column);
             }
-            for (at, argument) in arguments.iter_mut().enumerate() {
-                if at == 2 && nodes::as_string(argument).is_some() {
-                    self.wrap(casts::to(&INTERVAL), argument);
-                }
+            for argument in &mut arguments {
                 self.wrap(casts::for_series(), argument);
             }
             query = nodes::template("SELECT 1 FROM series");
@@ -130,17 +118,16 @@ impl VisitorMut for Translator {
     type Break = Failure;
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Failure> {
-        if counts_duplicates(&query.body) {
-            return unsupported("EXCEPT ALL and INTERSECT ALL are not supported");
-        }
-        let mut warnings = vec![clauses::resolve_order(query)];
+        let mut warnings = vec![clauses::check_order(query)];
         warnings.extend(names::selects(&mut query.body).iter().map(|it| clauses::check_joins(it)));
         warnings.into_iter().flatten().for_each(|warning| self.warn(warning));
         names::assign(query, std::mem::replace(&mut self.suffixed, Suffixed::None));
         absent::prune(query);
         if let Some(fetch) = query.fetch.take() {
             if fetch.with_ties || fetch.percent {
-                return unsupported("FETCH supports neither WITH TIES nor PERCENT");
+                return unsupported(
+                    "FETCH supports neither WITH TIES nor PERCENT; filter on rank() OVER (...)",
+                );
             }
             let offset = match query.limit_clause.take() {
                 None => None,
@@ -170,17 +157,6 @@ impl VisitorMut for Translator {
     }
 
     fn pre_visit_table_factor(&mut self, table: &mut TableFactor) -> ControlFlow<Failure> {
-        // DataFusion ignores these clauses.
-        match table {
-            TableFactor::Table { sample: Some(_), .. }
-            | TableFactor::Derived { sample: Some(_), .. } => {
-                return unsupported("TABLESAMPLE is not supported; write WHERE random() < 0.1");
-            }
-            TableFactor::Table { with_ordinality: true, .. } => {
-                return unsupported("WITH ORDINALITY is not supported");
-            }
-            _ => {}
-        }
         // While a statement is described, `listings_at` accepts only a bare parameter.
         if let TableFactor::Table { name, args: Some(arguments), .. } = table
             && names::last(name) == listings_at::NAME

@@ -7,8 +7,8 @@ use std::convert::Infallible;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    Distinct, Expr, Function, FunctionArgumentClause, FunctionArguments, ObjectName, Query,
-    Statement, Visit, Visitor, WindowType,
+    Distinct, Expr, Function, FunctionArgumentClause, FunctionArguments, GroupByExpr, ObjectName,
+    Query, SetExpr, SetOperator, SetQuantifier, Statement, Visit, Visitor, WindowType,
 };
 
 use super::names;
@@ -60,6 +60,20 @@ fn is_positional(name: &str, call: &Function) -> bool {
     }
 }
 
+/// Returns false if PostgreSQL may hash the rows, so that a query cannot rely on their order.
+fn keeps_order(body: &SetExpr) -> bool {
+    match body {
+        SetExpr::Select(select) => {
+            select.distinct != Some(Distinct::Distinct)
+                && matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty())
+        }
+        SetExpr::SetOperation { op, set_quantifier, .. } => {
+            (*op, *set_quantifier) == (SetOperator::Union, SetQuantifier::All)
+        }
+        _ => true,
+    }
+}
+
 impl Visitor for Survey {
     type Break = Infallible;
 
@@ -80,10 +94,11 @@ impl Visitor for Survey {
             || query.limit_clause.is_some()
             || query.fetch.is_some()
             || matches!(distinct, Some(Distinct::On(_)));
-        self.passes_on_order |= reads_sorted && shows_order && !is_sorted;
+        self.passes_on_order |=
+            reads_sorted && shows_order && !is_sorted && keeps_order(&query.body);
         self.has_sorted_subquery |= has_sorted_input;
         if let Some(parent) = self.has_sorted_input.last_mut() {
-            *parent |= is_sorted || has_sorted_input;
+            *parent |= is_sorted || (has_sorted_input && keeps_order(&query.body));
         }
         ControlFlow::Continue(())
     }
@@ -137,6 +152,7 @@ mod tests {
         }
         for text in [
             "SELECT x FROM t ORDER BY x LIMIT 1",
+            "SELECT x, count(*) FROM t GROUP BY x",
             "SELECT string_agg(x, ',' ORDER BY x) FROM t ORDER BY 1",
             "SELECT lag(x) OVER (ORDER BY x), sum(x) OVER () FROM t ORDER BY 1",
         ] {

@@ -65,7 +65,8 @@ pub(super) fn interval(text: &str) -> Result<Interval> {
             _ => word.trim_start_matches('+').to_string(),
         }
     };
-    let spelled = text.split_whitespace().map(spell).collect::<Vec<_>>().join(" ");
+    let signed = text.replace("- ", "-");
+    let spelled = signed.split_whitespace().map(spell).collect::<Vec<_>>().join(" ");
     let config = IntervalParseConfig::new(IntervalUnit::Second);
     let parsed = parse_interval_month_day_nano_config(&spelled, config);
     Ok(parsed.map_err(|_| invalid("interval", text))?.into())
