@@ -292,6 +292,11 @@ engines: setup ## Run the search tests against OpenSearch (SEARCHES=500)
 	    $(TEST) --test search -- conformance:: --include-ignored --skip replicas; \
 	    RECOVERY_SECONDS=20 $(TEST) --test search -- engine::replicas --nocapture'
 
+test-sql: setup ## Compare generated SQL queries with PostgreSQL (QUERIES=5000, START=1)
+	@$(BUILD) --bin platbook --bin platbook-warehouse --bin platbook-sql
+	@"$(PLATBOOK_PYTHON)" -B sinks/sql/tests/serve/differential.py "$(CARGO_TARGET_DIR)/debug/platbook" \
+	    --queries $(or $(QUERIES),5000) --start $(START)
+
 trino: setup ## Check that Trino returns the same rows as `platbook sql` (needs micromamba)
 	@$(BUILD) --bin platbook --bin platbook-warehouse
 	@ops/setup/trino.sh $(TEST) --test sql -- --ignored trino::

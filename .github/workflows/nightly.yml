@@ -19,6 +19,7 @@ jobs:
           - make test-model
           - sudo apt-get update && sudo apt-get install --yes pgbouncer && make test-postgres
           - make engines
+          - make test-sql
           - make trino
           - make minio
           - make flink

@@ -21,6 +21,12 @@ fn postgresql_clients_query_the_tables_within_their_permissions_and_limits() {
 }
 
 #[test]
+fn joins_groupings_windows_and_set_operations_have_the_results_of_postgresql() {
+    let dir = tempfile::tempdir().expect("a directory");
+    run("tests/serve/differential.py", dir.path());
+}
+
+#[test]
 fn queries_and_drivers_get_the_answers_of_postgresql_or_an_error_or_a_warning() {
     let dir = tempfile::tempdir().expect("a directory");
     run("tests/serve/compatibility.py", dir.path());

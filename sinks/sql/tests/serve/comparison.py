@@ -53,9 +53,9 @@ def import_listings():
     platbook("warehouse import listings.ndjson --as-of 2026-05-01 --at warehouse")
 
 
-def copy_tables(ours, theirs):
+def copy_tables(ours, theirs, tables):
     """Copies the rows through `platbook sql`, so that a fault of the server cannot affect them."""
-    for table in "listing_changes", "listing_sales":
+    for table in tables:
         described = ours.execute(f"DESCRIBE {table}").fetchall()
         columns = ", ".join(f'"{row[0]}" {TYPES.get(row[1], "timestamptz")}' for row in described)
         theirs.execute(f"CREATE TABLE {table} ({columns})")
@@ -134,7 +134,7 @@ def compare(address, reference):
     ours = psycopg.connect(address, autocommit=True)
     theirs = psycopg.connect(reference, autocommit=True)
     with ours, theirs:
-        copy_tables(ours, theirs)
+        copy_tables(ours, theirs, ["listing_changes", "listing_sales"])
         ours.add_notice_handler(lambda notice: warnings.append(notice.message_primary))
         for query, expected in queries():
             warnings.clear()
