@@ -36,8 +36,6 @@ const RESULTS_CACHE_BYTES: usize = 16 << 20;
 /// The charge for one field of a report: its name, a number or short text, and its share of a map.
 const FIELD_BYTES: usize = 160;
 const RESULT_AGE_MAX: Duration = Duration::from_secs(30);
-const VERSIONS: &str = "SELECT changed_at, zip, body FROM listing_changes \
-                        WHERE id = $1 AND op = 'upsert' ORDER BY changed_at, revision";
 
 /// A handle to the warehouse's tables.
 pub(crate) struct Warehouse {
@@ -58,7 +56,7 @@ pub(crate) struct Version {
     pub(crate) zip: Zip,
     /// `None` if this version is hidden.
     pub(crate) snapshot: Option<Snapshot>,
-    /// The time of the write, the asking price and the status.
+    /// The time at which it took effect, the asking price and the status.
     columns: Value,
 }
 
@@ -118,7 +116,7 @@ impl Warehouse {
 
     /// Returns all versions of a listing, oldest first. This reads a part of every file.
     pub(crate) async fn versions(&self, id: &ListingId) -> ApiResult<Vec<Version>> {
-        with_deadline(self.query(&[VERSIONS, id.as_str()], Version::parse)).await
+        with_deadline(self.query(&["@timeline", id.as_str()], Version::parse)).await
     }
 
     /// Returns the public versions that make up the price history of a listing that is now in

@@ -1,13 +1,17 @@
 //! Statements that give a query the same result in DuckDB.
 
+use std::path::Path;
+
 use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
 use platbook_protocol::listing::parse_time;
 use platbook_storage::Location;
+use platbook_warehouse::changes;
+use platbook_warehouse::internal::CORRECTIONS_TABLE;
 
 use crate::engine::TABLES;
-use crate::listings_at;
 use crate::query::{NOW, Query, SALES, SALES_SQL};
+use crate::{gaps, listings_at};
 
 const SETUP: &str = "INSTALL delta; LOAD delta;
 SET TimeZone = 'UTC';
@@ -22,10 +26,18 @@ fn with_integer_division(sql: &str) -> anyhow::Result<String> {
 }
 
 pub(crate) fn translate(at: &Location, query: &Query) -> anyhow::Result<String> {
-    anyhow::ensure!(!query.mentions(crate::gaps::TABLE), "DuckDB has no warehouse_gaps");
+    for name in [gaps::TABLE, gaps::PROGRESS_TABLE] {
+        anyhow::ensure!(!query.mentions(name), "DuckDB has no {name}");
+    }
     let mut lines = vec![SETUP.to_string()];
-    // A warehouse that has not been upgraded yet lacks the last two tables.
-    for name in TABLES[..3].iter().chain(TABLES[3..].iter().filter(|name| query.reads(name))) {
+    // A warehouse that has not been upgraded yet lacks the last three tables.
+    let exists = |name: &str| Path::new(&format!("{at}/{name}")).exists();
+    let has_corrections = exists(CORRECTIONS_TABLE) || !exists(changes::TABLE);
+    let is_read = |name: &str| {
+        query.reads(name)
+            || (name == CORRECTIONS_TABLE && has_corrections && query.mentions(listings_at::NAME))
+    };
+    for name in TABLES[..3].iter().chain(TABLES[3..].iter().filter(|name| is_read(name))) {
         let path = format!("{at}/{name}").replace('\'', "''");
         lines.push(format!("CREATE VIEW {name} AS FROM delta_scan('{path}');"));
     }
@@ -33,18 +45,22 @@ pub(crate) fn translate(at: &Location, query: &Query) -> anyhow::Result<String> 
         lines.push(format!("CREATE VIEW {SALES} AS {};", SALES_SQL.trim()));
     }
     let mut query = Query { sql: with_integer_division(&query.sql)?, ..query.clone() };
-    if query.mentions(listings_at::NAME) {
+    for name in [listings_at::NAME, listings_at::KNOWN_NAME] {
+        if !query.mentions(name) {
+            continue;
+        }
+        let is_corrected = has_corrections && name == listings_at::NAME;
+        let select = if is_corrected { listings_at::select } else { listings_at::select_known };
         let time = format!(
             "CASE WHEN t::VARCHAR = '{NOW}' THEN now() ELSE coalesce(to_timestamp(\
              TRY_CAST(t::VARCHAR AS BIGINT) / 1e3), t::VARCHAR::TIMESTAMPTZ) END"
         );
-        let [now, then] = ["now()", &time].map(|time| {
-            listings_at::select(time, &format!("month <= strftime({time}, '%Y-%m') AND"), "")
-        });
-        lines.push(format!("CREATE MACRO listings_at() AS TABLE ({now}), (t) AS TABLE ({then});"));
+        let [now, then] =
+            ["now()", &time].map(|time| select(time, &format!("strftime({time}, '%Y-%m')")));
+        lines.push(format!("CREATE MACRO {name}() AS TABLE ({now}), (t) AS TABLE ({then});"));
         // Platbook reads more forms of a time than DuckDB does.
         for (at, value) in query.values.iter_mut().enumerate() {
-            if query.sql.contains(&format!("listings_at(${})", at + 1))
+            if query.sql.contains(&format!("{name}(${})", at + 1))
                 && let Some(time) = parse_time(value)
             {
                 *value = time.0.to_string();

@@ -20,6 +20,7 @@ use platbook_server::Clock;
 use platbook_storage::Location;
 use platbook_warehouse::column::Column;
 use platbook_warehouse::error::WarehouseError;
+use platbook_warehouse::internal::{CORRECTIONS_TABLE, correction_columns};
 use platbook_warehouse::lookup::{Freshness, STATE_TABLE, index_scope};
 use platbook_warehouse::table::{Table, optional};
 use platbook_warehouse::{changes, history, market};
@@ -35,12 +36,13 @@ use crate::{gaps, json, planner, warnings};
 const MEMORY_MIB_MIN: usize = 64;
 /// Rows per batch in a query of listing bodies. The memory limit does not count batches in flight.
 const BODY_ROWS: usize = 1_024;
-pub(crate) const TABLES: [&str; 5] = [
+pub(crate) const TABLES: [&str; 6] = [
     changes::TABLE,
     history::TABLE,
     market::TABLE,
     market::ALL_MARKETS_TABLE,
     market::EVENTS_TABLE,
+    CORRECTIONS_TABLE,
 ];
 
 /// A version of a table that does not change while it is held.
@@ -93,7 +95,7 @@ pub(crate) struct Engine {
     at: Location,
     url: ObjectStoreUrl,
     runtime: Arc<RuntimeEnv>,
-    tables: [Handle; 5],
+    tables: [Handle; 6],
     /// `listing_changes` and the derivation state, both without files.
     header: Handle,
     state: Handle,
@@ -140,19 +142,27 @@ impl Engine {
         json::register(&mut context)?;
         let header = self.header().await?;
         context.register_table(gaps::TABLE, Arc::new(gaps::table(&header)?))?;
+        let state =
+            if query.mentions(gaps::PROGRESS_TABLE) { self.state.pin().await? } else { None };
+        let progress = gaps::progress_table(state.as_deref())?;
+        drop(state);
+        context.register_table(gaps::PROGRESS_TABLE, Arc::new(progress))?;
         let mut session = Session { context, pins: BTreeMap::new(), warnings: Vec::new() };
         if TABLES[1..].iter().any(|name| query.reads(name)) {
             let freshness = Freshness::of(&header, self.state.pin().await?.as_deref());
             session.warnings.extend(warnings::staleness(freshness, &self.at));
         }
-        // Every session pins in this order, so no two can wait for each other.
-        for (at, handle @ Handle { name, .. }) in self.tables.iter().enumerate() {
-            if query.reads(name) || (at < 2 && query.mentions(listings_at::NAME)) {
+        // Every session pins in this order, so no two can wait for each other. It is the reverse
+        // of a round's commits, so the history has every correction that is listed.
+        for handle @ Handle { name, .. } in self.tables.iter().rev() {
+            if query.reads(name) || listings_at::reads(query, name) {
                 match handle.pin().await? {
                     Some(pinned) => drop(session.pins.insert(name, Arc::new(pinned))),
                     // The derived tables are created by the first round of maintenance. Until
                     // then, the view of the sales is empty, and the warning above says why.
-                    None if query.mentions(SALES) && SALES_SQL.contains(name) => {
+                    None if *name == CORRECTIONS_TABLE
+                        || (query.mentions(SALES) && SALES_SQL.contains(name)) =>
+                    {
                         let files = Files::new(&self.url, Weak::new(), columns(name).into_iter());
                         let empty = EmptyTable::new(files.schema());
                         session.context.register_table(*name, Arc::new(empty))?;
@@ -174,12 +184,15 @@ impl Engine {
             session.context.register_table(SALES, view)?;
         }
         let function = ListingsAt {
+            name: listings_at::NAME,
             state: session.context.state(),
             changes: session.table(changes::TABLE),
             history: session.table(history::TABLE),
             now: Clock::system().wall(),
             values: query.values.clone(),
         };
+        let known = ListingsAt { name: listings_at::KNOWN_NAME, ..function.clone() };
+        session.context.register_udtf(known.name, Arc::new(known));
         session.context.register_udtf(listings_at::NAME, Arc::new(function));
         Ok(session)
     }
@@ -191,6 +204,7 @@ fn columns(table: &str) -> Vec<Column> {
         history::TABLE => history::columns().collect(),
         market::ALL_MARKETS_TABLE => market::all_markets_columns().collect(),
         market::EVENTS_TABLE => market::event_columns().collect(),
+        CORRECTIONS_TABLE => correction_columns().collect(),
         _ => market::columns().collect(),
     }
 }

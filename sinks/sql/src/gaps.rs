@@ -1,15 +1,27 @@
 //! The table `warehouse_gaps`: ranges of changes that the warehouse never received. The other
-//! tables contain only their net effect.
+//! tables contain only their net effect. `warehouse_progress` tells up to when they are complete.
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{ArrayRef, Int64Array, RecordBatch};
+use datafusion::arrow::array::{ArrayRef, Int64Array, RecordBatch, TimestampMicrosecondArray};
 use datafusion::datasource::MemTable;
 use datafusion::error::Result;
+use platbook_warehouse::column::Kind;
+use platbook_warehouse::internal::complete_until;
 use platbook_warehouse::progress;
 use platbook_warehouse::table::Table;
 
 pub(crate) const TABLE: &str = "warehouse_gaps";
+pub(crate) const PROGRESS_TABLE: &str = "warehouse_progress";
+
+/// Builds the one row of [`PROGRESS_TABLE`] from the state of the derived tables.
+pub(crate) fn progress_table(state: Option<&Table>) -> Result<MemTable> {
+    let micros = state.and_then(complete_until).map(|time| time.0 as i64 * 1_000);
+    let times = TimestampMicrosecondArray::from(vec![micros]).with_data_type(Kind::Time.arrow());
+    let column = ("complete_until", Arc::new(times) as ArrayRef, true);
+    let rows = RecordBatch::try_from_iter_with_nullable([column])?;
+    MemTable::try_new(rows.schema(), vec![vec![rows]])
+}
 
 /// Builds the table from the log of `listing_changes`.
 pub(crate) fn table(changes: &Table) -> Result<MemTable> {

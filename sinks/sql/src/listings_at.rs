@@ -1,7 +1,8 @@
-//! The table function `listings_at(TIME)`, which returns the listings as of a point in time.
+//! The table functions that return the listings as of a point in time.
 //!
-//! It starts from the last complete month of `listing_history` and applies the later changes,
-//! ordering them by the same rules as `listing_history`.
+//! `listings_at(TIME)` returns the market as it was, by the send times of the messages. It starts
+//! from `listing_history` and applies the changes after its last complete month, except those that
+//! a late message has corrected. `listings_known_at(TIME)` returns what the store had at that time.
 
 use std::fmt;
 use std::sync::{Arc, Weak};
@@ -19,16 +20,34 @@ use platbook_protocol::TimeMs;
 use platbook_protocol::listing::parse_time;
 use platbook_warehouse::column::Kind;
 use platbook_warehouse::fold::last_whole_month;
-use platbook_warehouse::history;
+use platbook_warehouse::internal::CORRECTIONS_TABLE;
 use platbook_warehouse::month::Month;
+use platbook_warehouse::{changes, history};
 
 use crate::engine::Pinned;
-use crate::query::NOW;
+use crate::query::{NOW, Query};
 
 pub(crate) const NAME: &str = "listings_at";
+pub(crate) const KNOWN_NAME: &str = "listings_known_at";
+/// The rows of `listing_changes` that take effect at their own time, as a `FROM` clause with the
+/// start of a `WHERE` clause.
+pub(crate) const UNCORRECTED: &str = "listing_changes LEFT JOIN \
+    (SELECT zip AS corrected_zip, id AS corrected_id, revision AS corrected \
+    FROM listing_corrections) AS corrections ON zip = corrected_zip AND id = corrected_id \
+    WHERE reason <> 'late' AND (corrected IS NULL OR revision > corrected)";
+/// Ranks the rows from the store above imports, and both above `listing_history`.
+const SOURCE: &str = "op, CASE reason WHEN 'import' THEN 1 ELSE 2 END AS source";
+
+/// Returns whether a query reads a table through one of the functions.
+pub(crate) fn reads(query: &Query, table: &str) -> bool {
+    (query.mentions(NAME) && [changes::TABLE, history::TABLE, CORRECTIONS_TABLE].contains(&table))
+        || (query.mentions(KNOWN_NAME) && table == changes::TABLE)
+}
 
 /// The function, with the tables that it reads.
+#[derive(Clone)]
 pub(crate) struct ListingsAt {
+    pub(crate) name: &'static str,
     pub(crate) state: SessionState,
     pub(crate) changes: Weak<Pinned>,
     pub(crate) history: Weak<Pinned>,
@@ -56,13 +75,13 @@ impl TableFunctionImpl for ListingsAt {
             _ => None,
         };
         let Some(at) = at else {
-            return plan_err!("listings_at takes a time, such as '2026-11-01 12:00:00+00'");
+            return plan_err!("{} takes a time, such as '2026-11-01 12:00:00+00'", self.name);
         };
         let query = self.query(at);
         // All tables are registered, so planning completes without waiting.
         let planned = self.state.create_logical_plan(&query).boxed().now_or_never();
         let Some(plan) = planned else {
-            return plan_err!("cannot plan listings_at: a table is missing");
+            return plan_err!("cannot plan {}: a table is missing", self.name);
         };
         Ok(Arc::new(ViewTable::new(plan?, None)))
     }
@@ -76,23 +95,24 @@ impl ListingsAt {
     }
 
     fn query(&self, at: TimeMs) -> String {
-        let tables = self.changes.upgrade().zip(self.history.upgrade());
-        let whole = tables.and_then(|(changes, history)| last_whole_month(&changes, &history, at));
-        let month = Month::of(at);
-        let time = |time: TimeMs| format!("to_timestamp_millis({})", time.0);
-        let (since, before) = match whole {
-            None => (String::new(), String::new()),
-            Some(whole) => (
-                format!("month > '{whole}' AND"),
-                format!(
-                    "UNION ALL SELECT {}, 'upsert' AS op, 0 AS source FROM listing_history \
-                     WHERE month = '{whole}' AND valid_to >= {}",
-                    names().replace("changed_at", "version_from AS changed_at"),
-                    time(whole.next().start())
-                ),
-            ),
+        let time = format!("to_timestamp_millis({})", at.0);
+        let month = format!("'{}'", Month::of(at));
+        if self.name == KNOWN_NAME {
+            return select_known(&time, &month);
+        }
+        let Some((changes, history)) = self.changes.upgrade().zip(self.history.upgrade()) else {
+            return latest(&changed(&time, &month));
         };
-        select(&time(at), &format!("{since} month <= '{month}' AND"), &before)
+        // A change of any later month can have been sent before `at`.
+        let Some(whole) = last_whole_month(&changes, &history, self.now) else {
+            return select(&time, &month);
+        };
+        latest(&format!(
+            "{} AND month > '{whole}' UNION ALL {} AND month >= '{}'",
+            changed(&time, &month),
+            derived(&time, &month),
+            whole.min(Month::of(at))
+        ))
     }
 }
 
@@ -101,16 +121,44 @@ fn names() -> String {
     names.filter(|name| *name != "op").collect::<Vec<_>>().join(", ")
 }
 
-/// Returns the function as a query that other engines can run too. `months` restricts the changes,
-/// and `before` adds the versions that precede them.
-pub(crate) fn select(time: &str, months: &str, before: &str) -> String {
-    let names = names();
+/// Returns `listings_at` as a query that other engines can run too. The arguments are expressions
+/// for the time and for its partition.
+pub(crate) fn select(time: &str, month: &str) -> String {
+    latest(&format!("{} UNION ALL {}", changed(time, month), derived(time, month)))
+}
+
+/// The same for `listings_known_at`.
+pub(crate) fn select_known(time: &str, month: &str) -> String {
+    latest(&format!(
+        "SELECT {}, {SOURCE} FROM listing_changes \
+         WHERE reason <> 'late' AND month <= {month} AND changed_at <= {time}",
+        names()
+    ))
+}
+
+/// Selects the versions that were current according to the last round.
+pub(crate) fn derived(time: &str, month: &str) -> String {
     format!(
-        "SELECT {names} FROM (SELECT *, row_number() OVER \
-         (PARTITION BY zip, id ORDER BY source DESC, revision DESC) AS place FROM \
-         (SELECT {names}, op, CASE reason WHEN 'import' THEN 1 ELSE 2 END AS source \
-         FROM listing_changes WHERE {months} changed_at <= {time} {before})) \
-         WHERE place = 1 AND op = 'upsert'"
+        "SELECT {}, 'upsert' AS op, 0 AS source FROM listing_history \
+         WHERE month <= {month} AND valid_from <= {time} AND valid_to > {time}",
+        names().replace("changed_at", "version_from AS changed_at")
+    )
+}
+
+fn changed(time: &str, month: &str) -> String {
+    format!(
+        "SELECT {}, {SOURCE} FROM {UNCORRECTED} \
+         AND (effective_at <= {time} OR (month <= {month} AND changed_at <= {time}))",
+        names().replace("changed_at", "coalesce(effective_at, changed_at) AS changed_at")
+    )
+}
+
+fn latest(rows: &str) -> String {
+    format!(
+        "SELECT {} FROM (SELECT *, row_number() OVER \
+         (PARTITION BY zip, id ORDER BY source DESC, revision DESC) AS place FROM ({rows})) \
+         WHERE place = 1 AND op = 'upsert'",
+        names()
     )
 }
 

@@ -17,10 +17,14 @@ use platbook_warehouse::month::Month;
 use tokio::task::{JoinSet, block_in_place, spawn_blocking};
 
 use crate::engine::Engine;
+use crate::listings_at::UNCORRECTED;
 use crate::query::Query;
 
 /// The request `@timeline ID ZIP` returns the versions that make up a listing's price history.
+/// Without the ZIP, it returns all versions.
 const TIMELINE: &str = "@timeline";
+/// The columns of a version that takes effect at its own time.
+const VERSION: &str = "coalesce(effective_at, changed_at) AS began, zip, revision, body";
 
 pub(crate) async fn run(engine: Engine, timeout: Duration) -> anyhow::Result<()> {
     let shared = Arc::new((engine, Locator::default()));
@@ -56,10 +60,14 @@ async fn answer(
     words: &[String],
 ) -> anyhow::Result<()> {
     let query = match words {
-        [name, id, zip] if name == TIMELINE => match engine.index.pin().await? {
-            Some(state) => timeline(id, locator.versions(&state, zip, id).await?),
-            None => timeline(id, None),
-        },
+        [name, id, zip] if name == TIMELINE => {
+            let versions = match engine.index.pin().await? {
+                Some(state) => locator.versions(&state, zip, id).await?,
+                None => None,
+            };
+            timeline(engine, id, versions).await?
+        }
+        [name, id] if name == TIMELINE => timeline(engine, id, None).await?,
         [text, values @ ..] => Query::of(text, values.to_vec())?,
         [] => anyhow::bail!("the query is missing"),
     };
@@ -76,12 +84,21 @@ async fn answer(
 }
 
 /// Builds a query whose filters select few files. Without the index, it reads all.
-fn timeline(id: &str, versions: Option<Versions>) -> Query {
+async fn timeline(engine: &Engine, id: &str, versions: Option<Versions>) -> anyhow::Result<Query> {
     let mut values = vec![id.to_string()];
-    let mut filter = String::new();
-    if let Some(Versions { zips, marks, since }) = versions {
-        values.extend(zips);
+    let mut filter = "id = $1".to_string();
+    if let Some(Versions { zips, .. }) = &versions {
+        values.extend(zips.iter().cloned());
         let places: Vec<String> = (2..=values.len()).map(|at| format!("${at}")).collect();
+        filter += &format!(" AND zip IN ({})", places.join(", "));
+    }
+    let sql = format!("SELECT id FROM listing_corrections WHERE {filter}");
+    let probe = Query { sql, values: values.clone() };
+    let mut session = engine.session(&probe).await?;
+    if session.plan(&probe).await?.count().await? > 0 {
+        return Ok(Query { sql: corrected_timeline(&filter), values });
+    }
+    if let Some(Versions { marks, since, .. }) = versions {
         let term = |sign, month: Month, at: u64| {
             format!(
                 "(month {sign} '{month}' AND changed_at {sign} \
@@ -90,13 +107,28 @@ fn timeline(id: &str, versions: Option<Versions>) -> Query {
         };
         let mut terms = vec![term(">=", Month::of(since), since.0)];
         terms.extend(marks.into_iter().map(|(month, at)| term("=", month, at.0)));
-        filter = format!("AND zip IN ({}) AND {}", places.join(", "), any(&terms));
+        filter += &format!(" AND {}", any(&terms));
     }
     let sql = format!(
-        "SELECT changed_at, zip, body FROM listing_changes \
-         WHERE id = $1 AND op = 'upsert' {filter} ORDER BY changed_at, revision"
+        "SELECT began AS changed_at, zip, body FROM (SELECT {VERSION} FROM listing_changes \
+         WHERE op = 'upsert' AND reason <> 'late' AND {filter}) ORDER BY began, revision"
     );
-    Query { sql, values }
+    Ok(Query { sql, values })
+}
+
+/// Takes the times of a corrected listing from its history. The store's hidden versions are always
+/// included, because the console shows nothing of a deleted listing that ended in one.
+fn corrected_timeline(filter: &str) -> String {
+    format!(
+        "SELECT began AS changed_at, zip, body FROM (\
+         SELECT version_from AS began, zip, revision, body \
+         FROM (SELECT zip, revision, version_from FROM listing_history WHERE {filter}) AS history \
+         JOIN (SELECT zip, revision, body FROM listing_changes WHERE op = 'upsert' AND {filter}) \
+         AS bodies USING (zip, revision) \
+         UNION SELECT {VERSION} FROM {UNCORRECTED} AND op = 'upsert' AND {filter} \
+         UNION SELECT {VERSION} FROM listing_changes \
+         WHERE visibility = 'hidden' AND reason <> 'late' AND {filter}) ORDER BY began, revision"
+    )
 }
 
 /// Joins conditions as a balanced tree, because the planner recurses through it.

@@ -27,10 +27,11 @@ pub(crate) fn translate(query: &Query) -> anyhow::Result<String> {
         sql = sql.replace(from, to);
     }
     if let Some(time) = query.values.get(1).filter(|_| sql.contains(LISTINGS_AT)) {
+        // Neither form needs `listing_corrections`, which a catalog may not have registered.
+        let select = if time == NOW { listings_at::select_known } else { listings_at::derived };
         let time = timestamp(time)?;
-        let months = format!("month <= date_format({time}, '%Y-%m') AND");
-        sql = sql
-            .replace(LISTINGS_AT, &format!("({}) WHERE", listings_at::select(&time, &months, "")));
+        let rows = select(&time, &format!("date_format({time}, '%Y-%m')"));
+        sql = sql.replace(LISTINGS_AT, &format!("({rows}) WHERE"));
     }
     // Parameters come last and in one pass, so no rule ever applies to their text.
     let mut pieces = sql.split('$');

@@ -8,6 +8,7 @@ use arrow_schema::SchemaRef;
 use platbook_client::changes::{Change, ChangeOp, ListingSummary};
 use platbook_listing::Status;
 use platbook_protocol::TimeMs;
+use platbook_protocol::internal::Origin;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::column::{BatchBuilder, Column, Kind, Value, arrow_schema};
@@ -15,6 +16,7 @@ use crate::error::WarehouseError;
 use crate::file::{Effort, Encoded, FileWriter};
 use crate::listing::{self, Interpreter};
 use crate::month::Month;
+use crate::origin;
 
 /// The name of the table and of its directory.
 pub const TABLE: &str = "listing_changes";
@@ -24,6 +26,10 @@ pub(crate) const CHANGED_AT: &str = "changed_at";
 pub(crate) const REASON: &str = "reason";
 /// The column with the listing as JSON.
 pub(crate) const BODY: &str = "body";
+/// The column with the send time of the row's message.
+pub(crate) const EFFECTIVE_AT: &str = "effective_at";
+/// The column with the encoded [`Origin`].
+pub(crate) const ORIGIN: &str = "origin";
 
 /// The column that identifies how the row's body was interpreted.
 pub(crate) const MODEL: Column = Column::new("model", Kind::Text);
@@ -49,11 +55,16 @@ const HEAD: [Column; 12] = [
 
 /// Returns all columns except the partition column.
 pub fn columns() -> impl Iterator<Item = Column> {
-    let tail = [MODEL, Column::new(BODY, Kind::Text)];
+    let tail = [
+        MODEL,
+        Column::new(BODY, Kind::Text),
+        Column::new(EFFECTIVE_AT, Kind::Time),
+        Column::new(ORIGIN, Kind::Text),
+    ];
     HEAD.into_iter().chain(listing::columns()).chain(tail)
 }
 
-/// The origin of a row.
+/// Why a row was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reason {
     /// A change from the change stream.
@@ -64,6 +75,8 @@ pub(crate) enum Reason {
     Resync,
     /// A row of an imported snapshot.
     Import,
+    /// A change that the store never made, because its message arrived after a newer one.
+    Late,
 }
 
 impl Reason {
@@ -74,7 +87,14 @@ impl Reason {
             Reason::State => "state",
             Reason::Resync => "resync",
             Reason::Import => "import",
+            Reason::Late => "late",
         }
+    }
+
+    /// Parses the `reason` column. A row of another engine is treated like that of a snapshot.
+    pub(crate) fn parse(name: &str) -> Reason {
+        let known = [Reason::Feed, Reason::Resync, Reason::Import, Reason::Late];
+        known.into_iter().find(|reason| reason.name() == name).unwrap_or(Reason::State)
     }
 }
 
@@ -103,6 +123,8 @@ pub(crate) struct Row<'a> {
     pub(crate) shard: Option<u32>,
     pub(crate) seq: Option<u64>,
     pub(crate) before: Option<&'a ListingSummary>,
+    pub(crate) effective_at: Option<TimeMs>,
+    pub(crate) origin: Option<Origin>,
 }
 
 impl<'a> Row<'a> {
@@ -131,6 +153,10 @@ impl<'a> Row<'a> {
             shard: Some(change.shard.0),
             seq: Some(change.seq.0),
             before: change.before.as_ref(),
+            effective_at: change
+                .origin
+                .map(|it| origin::effective_at(it.received.sent, changed_at)),
+            origin: change.origin,
         }
     }
 
@@ -138,7 +164,7 @@ impl<'a> Row<'a> {
     /// would scatter them over years.
     pub(crate) fn month(&self, now: Month) -> Month {
         match self.reason {
-            Reason::Feed | Reason::Import => Month::of(self.changed_at),
+            Reason::Feed | Reason::Import | Reason::Late => Month::of(self.changed_at),
             Reason::State | Reason::Resync => now,
         }
     }
@@ -208,11 +234,13 @@ fn batch(
         // The client library has validated the body as UTF-8.
         let body = std::str::from_utf8(row.body()).ok().filter(|body| !body.is_empty());
         builder.extend(row.head());
-        interpreter.append(body, row.changed_at, &mut builder);
+        interpreter.append(body, row.effective_at.unwrap_or(row.changed_at), &mut builder);
         builder.push(Value::Text(interpreter.model()));
+        builder.push(row.effective_at.map_or(Value::Null, |at| Value::Time(at.0)));
+        builder.push(Value::text(row.origin.map(origin::encode).as_deref()));
         bodies.append_option(body);
     }
     let mut arrays = builder.finish()?.columns().to_vec();
-    arrays.push(Arc::new(bodies.finish()));
+    arrays.insert(schema.index_of(BODY)?, Arc::new(bodies.finish()));
     Ok(RecordBatch::try_new(schema.clone(), arrays)?)
 }

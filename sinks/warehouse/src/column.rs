@@ -71,6 +71,17 @@ pub(crate) fn arrow_schema(columns: impl IntoIterator<Item = Column>) -> SchemaR
     Arc::new(Schema::new(fields.collect::<Vec<Field>>()))
 }
 
+/// Replaces the values of one column.
+pub(crate) fn with_column(
+    rows: &RecordBatch,
+    name: &str,
+    values: ArrayRef,
+) -> Result<RecordBatch, ArrowError> {
+    let mut columns = rows.columns().to_vec();
+    columns[rows.schema().index_of(name)?] = values;
+    RecordBatch::try_new(rows.schema(), columns)
+}
+
 /// Returns a column's entry in the Delta schema.
 pub(crate) fn delta_field(column: Column) -> Json {
     json!({"name": column.name, "type": column.kind.delta(), "nullable": true, "metadata": {}})

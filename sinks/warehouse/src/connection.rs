@@ -86,8 +86,18 @@ impl Connection {
         connection
     }
 
-    /// Counts an event and decides whether it becomes a row.
+    /// Counts an event and decides whether it is stored.
     pub(crate) fn judge(&mut self, event: &Event, baseline: &mut Baseline) -> Verdict {
+        if let Event::Late(late) = event {
+            let progress = self.received.entry(late.shard.0).or_default();
+            if !progress.advance(late.seq.0) {
+                return Verdict::Skip;
+            }
+            if late.report.is_uncertain {
+                progress.doubt(late.seq.0);
+            }
+            return Verdict::Write;
+        }
         let Event::Change(change) = event else { return Verdict::Skip };
         let row = Row::of(change);
         if change.is_state {

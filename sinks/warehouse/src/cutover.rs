@@ -99,7 +99,7 @@ async fn spill_rows(table: &Table) -> Result<Spill<10>, WarehouseError> {
         value[0] = u8::from(row.is_imported());
         value[1] = u8::from(row.is_live);
         value[2..].copy_from_slice(&row.revision.to_le_bytes());
-        if result.is_ok() {
+        if result.is_ok() && !row.is_late() {
             result = rows.push(&format!("{}/{}", row.zip, row.id), value);
         }
     })

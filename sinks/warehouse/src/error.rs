@@ -80,6 +80,9 @@ pub enum WarehouseError {
     /// The state from which the derived tables are updated is corrupt.
     #[error("cannot decode the state of the derived tables: {0}")]
     State(String),
+    /// The records of forgotten listings could not be read.
+    #[error(transparent)]
+    Forgotten(#[from] platbook_storage::internal::ErasureError),
     /// A background task panicked or was cancelled.
     #[error("a background task failed: {0}")]
     Stopped(#[from] tokio::task::JoinError),

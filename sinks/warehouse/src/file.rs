@@ -12,7 +12,7 @@ use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::schema::types::ColumnPath;
 use serde_json::json;
 
-use crate::changes::BODY;
+use crate::changes::{BODY, EFFECTIVE_AT, ORIGIN};
 use crate::error::WarehouseError;
 use crate::history::{VALID_FROM, VALID_TO};
 
@@ -80,12 +80,15 @@ impl FileWriter {
             .set_column_dictionary_enabled("longitude".into(), false)
             .set_column_dictionary_enabled("unparsed_address".into(), false)
             .set_column_dictionary_enabled("state".into(), false)
+            .set_column_dictionary_enabled(ORIGIN.into(), false)
+            .set_column_statistics_enabled(ORIGIN.into(), EnabledStatistics::None)
             .set_column_dictionary_enabled(body.clone(), false)
             .set_column_statistics_enabled(body, EnabledStatistics::None);
         if effort == Effort::Fast {
             // The other columns do not correlate with the row order, so their bounds prune little.
             properties = properties.set_statistics_enabled(EnabledStatistics::None);
-            for name in ["zip", "id", "day", "latitude", "longitude", least, greatest] {
+            for name in ["zip", "id", "day", "latitude", "longitude", EFFECTIVE_AT, least, greatest]
+            {
                 properties =
                     properties.set_column_statistics_enabled(name.into(), EnabledStatistics::Page);
             }

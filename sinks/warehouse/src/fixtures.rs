@@ -50,6 +50,8 @@ pub(crate) fn row(id: &str, ms: u64, reason: Reason, shard: Option<u32>) -> Row<
         shard,
         seq: None,
         before: None,
+        effective_at: None,
+        origin: None,
     }
 }
 

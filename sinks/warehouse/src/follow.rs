@@ -4,6 +4,7 @@
 //! that cluster and with the offsets of their consumer group.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
@@ -21,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::calendar::ZoneArgs;
 use crate::changes::{self, columns};
-use crate::housekeeping;
+use crate::late::Ledger;
 use crate::maintenance::Maintenance;
 use crate::member::{Member, Pace};
 use crate::metrics::{Metrics, log_warnings};
@@ -30,6 +31,7 @@ use crate::progress::{self, Replacement, cluster_number};
 use crate::source::Source;
 use crate::table::Table;
 use crate::writer::Writer;
+use crate::{cutover, housekeeping, ranges};
 
 /// With `--until-now`, a pause in the stream of this length triggers a commit.
 const IDLE: Duration = Duration::from_millis(400);
@@ -115,7 +117,9 @@ async fn follow(
         group_name: group_name(&table),
         member: args.member.clone().unwrap_or_else(host_name),
     };
-    let pace = Pace { every, idle: if args.until_now { IDLE } else { every } };
+    let is_loading = Arc::new(AtomicBool::new(cutover::complete_since(table.snapshot()).is_none()));
+    let idle = if args.until_now { IDLE } else { every };
+    let pace = Pace { every, idle, is_loading: is_loading.clone() };
     let opened = CancellationToken::new();
     let changes = table.clone();
     let mut sink = Warehouse {
@@ -127,14 +131,22 @@ async fn follow(
         opened: opened.clone(),
     };
     if args.until_now {
+        let mut started = changes.clock().wall();
         consume_group(&mut sink, &client, Until::CaughtUp, monitor, stop).await?;
+        let mut ledger = Ledger::open(&changes).await?;
+        if !ledger.inbox(ranges::ALL).is_empty() {
+            // A report can be resolved once the changes up to the time of its reading are stored.
+            started = changes.clock().wall();
+            consume_group(&mut sink, &client, Until::CaughtUp, monitor, stop).await?;
+        }
+        ledger.set_caught_up(started).await?;
         log_warnings();
         return housekeeping::once(changes, &source).await;
     }
     let housekeeping = async {
         opened.cancelled().await;
         let monitor = monitor.clone();
-        Maintenance { changes, source, monitor, metrics, every }.run().await
+        Maintenance { changes, source, monitor, metrics, every, is_loading }.run().await
     };
     tokio::select! {
         ended = consume_group(&mut sink, &client, Until::Stopped, monitor, stop) => ended,
@@ -182,7 +194,7 @@ impl GroupSink for Warehouse {
         self.opened.cancel();
         let writer =
             Writer::new(self.table.clone(), self.source.clone(), self.monitor.clone(), restart);
-        Ok((self.source.group(), Member::start(writer, self.pace)))
+        Ok((self.source.group(), Member::start(writer, self.pace.clone())))
     }
 }
 

@@ -16,8 +16,9 @@ use platbook_storage::internal::{Erasure, Forgotten, check_backup};
 use serde::Serialize;
 
 use crate::changes::{self, Op, Reason, Row, columns, digest};
-use crate::derive::{Mode, Watermark, derive, derive_slots, latest, open_state};
+use crate::derive::{Mode, Watermark, derive, derive_slots, inbox, latest, open_state};
 use crate::error::WarehouseError;
+use crate::late::Ledger;
 use crate::rewrite::remove_rows;
 use crate::stored::visit_file;
 use crate::table::{Committed, Table};
@@ -74,14 +75,16 @@ pub(crate) fn is_forgotten(forgotten: &Forgotten, row: &Row<'_>) -> bool {
 pub async fn run(args: ForgetArgs) -> anyhow::Result<()> {
     let storage = args.at.open()?;
     let clock = Clock::system();
-    let header =
+    let mut header =
         Table::open_scope(storage.clone(), changes::TABLE, clock.clone(), Scope::header()).await?;
     header.check_rewrite(columns())?;
-    let zips = zips_of(&header, &args.id).await?;
-    let slots = zips.iter().map(|zip| Slot::of(zip.as_bytes()));
-    let slots: Vec<SlotRange> = slots.map(|slot| SlotRange { first: slot, last: slot }).collect();
-    let mut table = header.sibling(changes::TABLE, ranges::scope(&slots)).await?;
+    let (zips, _, table) = locate(&header, &args.id).await?;
     let record = record(&table, &zips, &args).await?;
+    // A round that has not seen the erasure must not add late rows from now on. It may just have
+    // added some, even in another ZIP.
+    header.commit("SET FORGOTTEN", &[inbox::fence(ranges::ALL)], |_| true).await?;
+    Ledger::open(&header).await?.erase(&args.id).await?;
+    let (zips, slots, mut table) = locate(&header, &args.id).await?;
     let mut rows = 0;
     let mut files = 0;
     let mut done = BTreeSet::new();
@@ -154,13 +157,19 @@ async fn record(table: &Table, zips: &[String], args: &ForgetArgs) -> anyhow::Re
     Ok(erasure.save(&**table.storage()).await?)
 }
 
-/// Returns every ZIP in which the listing has rows.
-async fn zips_of(changes: &Table, id: &str) -> Result<Vec<String>, WarehouseError> {
+/// Returns every ZIP in which the listing has rows, their slots, and the table with their files.
+async fn locate(
+    changes: &Table,
+    id: &str,
+) -> Result<(Vec<String>, Vec<SlotRange>, Table), WarehouseError> {
     let mut zips = BTreeSet::new();
     for source in latest::sources(changes, &[ranges::ALL]).await?.values() {
         source.visit(|row| zips.extend((row.id == id).then(|| row.zip.to_string()))).await?;
     }
-    Ok(zips.into_iter().collect())
+    let slots = zips.iter().map(|zip| Slot::of(zip.as_bytes()));
+    let slots: Vec<SlotRange> = slots.map(|slot| SlotRange { first: slot, last: slot }).collect();
+    let table = changes.sibling(changes::TABLE, ranges::scope(&slots)).await?;
+    Ok((zips.into_iter().collect(), slots, table))
 }
 
 /// Counts the listing's rows in a file.

@@ -31,7 +31,7 @@ pub(crate) const OPEN_END: TimeMs = TimeMs(253_370_764_800_000);
 const DAY_US: i64 = 24 * 60 * 60 * 1_000_000;
 
 /// The columns that precede the listing's fields.
-const HEAD: [Column; 8] = [
+pub(crate) const HEAD: [Column; 8] = [
     Column::new("zip", Kind::Text),
     Column::new("id", Kind::Text),
     Column::new("revision", Kind::Long),
@@ -124,10 +124,18 @@ pub(crate) struct Folded {
     pub(crate) open: RecordBatch,
 }
 
+/// The order in which the changes of a listing are applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Sequence {
+    ByRevision,
+    AsGiven,
+}
+
 /// Applies `changes` of one month to the `open` intervals, which come from this month or the
 /// previous one. The intervals that remain open are given the end `until`.
 pub(crate) fn fold(
     changes: &[RecordBatch],
+    sequence: Sequence,
     open: &[RecordBatch],
     month: Month,
     until: TimeMs,
@@ -138,7 +146,8 @@ pub(crate) fn fold(
     let carried = open.iter().map(|rows| of_history(&schema, rows));
     let rows = changes.chain(carried).collect::<Result<Vec<RecordBatch>, ArrowError>>()?;
     let rows = concat_batches(&schema, &rows)?;
-    let all = all_intervals(&rows, micros(month.start()), micros(month.next().start()) - 1_000);
+    let all =
+        all_intervals(&rows, sequence, micros(month.start()), micros(month.next().start()) - 1_000);
     let (mut open, closed): (Vec<Interval>, Vec<Interval>) =
         all.into_iter().partition(|interval| interval.to == i64::MAX);
     open.iter_mut().for_each(|interval| interval.to = micros(until));
@@ -164,7 +173,7 @@ fn to_batch(rows: &RecordBatch, result: &[Interval]) -> Result<RecordBatch, Arro
     RecordBatch::try_new(arrow_schema(self::columns()), columns)
 }
 
-fn all_intervals(rows: &RecordBatch, start: i64, last: i64) -> Vec<Interval> {
+fn all_intervals(rows: &RecordBatch, sequence: Sequence, start: i64, last: i64) -> Vec<Interval> {
     let column = |name| rows.column_by_name(name).expect("the step schema has the column");
     let zips = column("zip").as_string::<i32>();
     let ids = column("id").as_string::<i32>();
@@ -205,6 +214,9 @@ fn all_intervals(rows: &RecordBatch, start: i64, last: i64) -> Vec<Interval> {
     let mut order: Vec<u32> = (0..rows.num_rows() as u32).collect();
     // Each file is already sorted, and the stable sort merges such runs in linear time.
     order.sort_by_key(|row| {
+        if sequence == Sequence::AsGiven {
+            return (listing(row), version_from(*row as usize).map_or(1, |_| 0), 0, false);
+        }
         let is_repeated = reasons.value(*row as usize) != Reason::Feed.name();
         (listing(row), source(*row), revisions.value(*row as usize), is_repeated)
     });

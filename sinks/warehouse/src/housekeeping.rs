@@ -14,15 +14,17 @@ use crate::error::WarehouseError;
 use crate::source::Source;
 use crate::table::{Table, optional};
 use crate::vacuum::delete_unused;
-use crate::{audit, changes, cutover, history, market, ranges};
+use crate::{audit, changes, cutover, history, internal, late, market, ranges};
 
-const TABLES: [&str; 6] = [
+const TABLES: [&str; 8] = [
     changes::TABLE,
     history::TABLE,
     market::TABLE,
     market::ALL_MARKETS_TABLE,
     market::EVENTS_TABLE,
+    internal::CORRECTIONS_TABLE,
     STATE_TABLE,
+    late::TABLE,
 ];
 /// A checkpoint is due after this many commits.
 pub(crate) const CHECKPOINT_COMMITS: u64 = 100;

@@ -8,7 +8,8 @@
 //! table.
 //!
 //! [`housekeeping`] compacts files, and incrementally updates the [`history`] and [`market`]
-//! tables, which can always be rebuilt from the changes. [`import`], [`forget`], [`repair`],
+//! tables, which can always be rebuilt from the changes and the ledger of late messages, which
+//! the module `late` describes. [`import`], [`forget`], [`repair`],
 //! [`rebuild`], [`verify`] and [`status`] are commands that can run alongside the writers.
 //!
 //! [Delta Lake]: https://github.com/delta-io/delta/blob/master/PROTOCOL.md
@@ -23,6 +24,7 @@ mod cutover;
 mod derive;
 pub mod error;
 mod file;
+mod first_load;
 #[cfg(test)]
 mod fixtures;
 pub mod fold;
@@ -31,6 +33,10 @@ pub mod forget;
 pub mod history;
 pub mod housekeeping;
 pub mod import;
+#[doc(hidden)]
+pub mod internal;
+mod keys;
+mod late;
 mod listing;
 pub mod lookup;
 mod maintenance;
@@ -39,6 +45,7 @@ mod member;
 mod merge;
 mod metrics;
 pub mod month;
+mod origin;
 mod pending;
 mod position;
 pub mod progress;

@@ -13,7 +13,7 @@ use crate::derive::index::Entry;
 use crate::derive::{Role, Watermark};
 pub use crate::derive::{STATE_TABLE, index_scope};
 use crate::error::WarehouseError;
-use crate::market::state::{decode, records};
+use crate::market::state::records;
 use crate::month::Month;
 use crate::scan::{self, ZipRange};
 use crate::table::{Table, month_of};
@@ -117,7 +117,7 @@ impl Locator {
                 let batches = read(state, file, Some(&only(zip))).await?;
                 if let Some((.., value)) = records(&batches).find(|row| row.1 == id && row.0 == zip)
                 {
-                    let found = decode::<Entry>(value)?.marks.into_iter();
+                    let found = Entry::decode(value)?.marks.into_iter();
                     marks.extend(found.map(|(month, at)| (Month::of(TimeMs(month)), TimeMs(at))));
                 }
             }

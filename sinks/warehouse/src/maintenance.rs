@@ -7,6 +7,7 @@
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use platbook_protocol::SlotRange;
@@ -17,7 +18,9 @@ use tokio::time::{Instant, sleep};
 use crate::compact::{Plan, Selection, merge_next};
 use crate::derive::{self, Mode};
 use crate::error::WarehouseError;
+use crate::first_load::FirstLoad;
 use crate::housekeeping::{self, CHECKPOINT_COMMITS};
+use crate::late::Ledger;
 use crate::metrics::Metrics;
 use crate::ranges::{self, Layout};
 use crate::source::{Share, Source};
@@ -45,6 +48,8 @@ pub(crate) struct Maintenance {
     pub(crate) metrics: Arc<Metrics>,
     /// The commit interval.
     pub(crate) every: Duration,
+    /// Tells the writer that a range of this member is in its first load.
+    pub(crate) is_loading: Arc<AtomicBool>,
 }
 
 /// The slots of the shards that this member holds.
@@ -54,10 +59,18 @@ type Slots = watch::Receiver<Vec<SlotRange>>;
 struct Rounds {
     changes: Table,
     state: Option<Table>,
-    /// When the next round of each range is due.
-    due: HashMap<SlotRange, Instant>,
+    ledger: Option<Ledger>,
+    schedules: HashMap<SlotRange, Schedule>,
     logs_due: Instant,
     vacuum_due: Instant,
+}
+
+/// The timing of one range's rounds.
+struct Schedule {
+    due: Instant,
+    load: FirstLoad,
+    /// The versions of `listing_changes` and the ledger before the last round, if it succeeded.
+    seen: Option<(u64, u64)>,
 }
 
 fn vacuum_interval(every: Duration) -> Duration {
@@ -72,6 +85,7 @@ impl Maintenance {
             never = self.keep_sharing(sender) => never,
             never = self.keep_compacting(slots.clone()) => never,
             never = self.keep_deriving(slots.clone()) => never,
+            never = self.keep_confirming(slots.clone()) => never,
             never = self.keep_logs(slots) => never,
         }
     }
@@ -131,6 +145,33 @@ impl Maintenance {
         Ok(merged.is_some_and(|(inputs, _)| inputs > 0))
     }
 
+    /// Records up to when the writers have caught up, which late reports wait for.
+    async fn keep_confirming(&self, mut slots: Slots) -> Infallible {
+        let mut changes = self.changes.clone();
+        let mut ledger = None;
+        let mut confirmed = None;
+        loop {
+            // The sender outlives this loop.
+            let _ = slots.wait_for(|own| ranges::any_contains(own, ranges::ALL.first)).await;
+            let confirm = async {
+                changes.refresh().await?;
+                let version = changes.snapshot().version;
+                // Idle tables need only one commit for each round.
+                if confirmed.is_none_or(|(seen, due)| seen != version || due <= Instant::now()) {
+                    let at = changes.clock().wall();
+                    self.source.group().caught_up().await;
+                    Ledger::cached(&mut ledger, &changes).await?.set_caught_up(at).await?;
+                    confirmed = Some((version, self.after(ROUND_COMMITS)));
+                }
+                Ok::<(), WarehouseError>(())
+            };
+            if let Err(error) = confirm.await {
+                self.report(error, "cannot record the progress of the writers");
+            }
+            sleep(self.every).await;
+        }
+    }
+
     async fn keep_logs(&self, slots: Slots) -> Infallible {
         let mut changes = self.changes.clone();
         loop {
@@ -159,8 +200,14 @@ impl Maintenance {
         self.source.group().caught_up().await;
         let changes = self.changes.clone();
         let now = Instant::now();
-        let mut rounds =
-            Rounds { changes, state: None, due: HashMap::new(), logs_due: now, vacuum_due: now };
+        let mut rounds = Rounds {
+            changes,
+            state: None,
+            ledger: None,
+            schedules: HashMap::new(),
+            logs_due: now,
+            vacuum_due: now,
+        };
         // The watched share can predate this member's first connection.
         let mut own = self.source.share().await.unwrap_or_default().slots;
         loop {
@@ -176,25 +223,45 @@ impl Maintenance {
 
     /// Runs the rounds that are due.
     async fn derive(&self, slots: &[SlotRange], rounds: &mut Rounds) -> Result<(), WarehouseError> {
-        let Rounds { changes, state, due, logs_due, vacuum_due } = rounds;
+        let Rounds { changes, state, ledger, schedules, logs_due, vacuum_due } = rounds;
         changes.refresh().await?;
         let state = match state {
             Some(state) => state,
             None => state.insert(derive::open_state(changes).await?),
         };
         let own = derive::ranges_in(changes, state, slots).await?;
-        due.retain(|range, at| own.contains(range) && *at > Instant::now());
+        let versions =
+            (changes.snapshot().version, Ledger::cached(ledger, changes).await?.version());
+        schedules.retain(|range, _| own.contains(range));
         for range in own {
-            if due.contains_key(&range) {
-                continue;
-            }
-            let mut next = self.after(ROUND_COMMITS);
-            // One failing range must not starve the others.
-            if let Err(error) = self.round(changes, range).await {
-                self.report(error, "housekeeping failed");
-                next = self.after(RETRY_COMMITS);
-            }
-            due.insert(range, next);
+            let now = Instant::now();
+            let mut load = match schedules.get(&range) {
+                Some(Schedule { due, load, seen }) => {
+                    let has_news = seen.is_some_and(|seen| seen != versions);
+                    if *due > now && !(has_news && load.is_running(now)) {
+                        continue;
+                    }
+                    *load
+                }
+                None => FirstLoad::new(derive::listings_in(changes, range).await?),
+            };
+            let due = self.after(ROUND_COMMITS);
+            let schedule = match self.round(changes, range).await {
+                Ok(()) => {
+                    load.observe(derive::listings_in(changes, range).await?, Instant::now());
+                    Schedule { due, load, seen: Some(versions) }
+                }
+                // One failing range must not starve the others.
+                Err(error) => {
+                    self.report(error, "housekeeping failed");
+                    Schedule { due: self.after(RETRY_COMMITS), load, seen: None }
+                }
+            };
+            schedules.insert(range, schedule);
+        }
+        if !schedules.is_empty() {
+            let is_loading = schedules.values().any(|one| one.load.is_running(Instant::now()));
+            self.is_loading.store(is_loading, Ordering::Relaxed);
         }
         if ranges::any_contains(slots, ranges::ALL.first) && *logs_due <= Instant::now() {
             *logs_due = self.after(ROUND_COMMITS);

@@ -1,6 +1,8 @@
 //! The consumer group handler. It passes batches to a task that owns the [`Writer`] and decides
 //! when to commit. Batches stay unacknowledged until their commit.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -13,22 +15,31 @@ use crate::writer::Writer;
 
 /// The number of queued batches. Each has about a thousand changes.
 const INBOX: usize = 8;
+/// A first load is committed this many times as often, but not more often than `LOADING_MIN`.
+const LOADING_FACTOR: u32 = 6;
+const LOADING_MIN: Duration = Duration::from_secs(10);
 const TASK_ENDED: &str = "the writer task has ended unexpectedly";
 
 /// The commit schedule.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Pace {
     /// The time within which a received change becomes visible.
     pub(crate) every: Duration,
     /// A pause in the stream of this length triggers a commit.
     pub(crate) idle: Duration,
+    /// Whether a [first load](crate::first_load) is running or awaited.
+    pub(crate) is_loading: Arc<AtomicBool>,
 }
 
 impl Pace {
     /// Returns when to commit, given the arrival of the first and the last batch. A tenth of the
     /// interval is reserved for writing.
     fn due(&self, first: Instant, last: Instant) -> Instant {
-        (first + self.every * 9 / 10).min(last + self.idle)
+        let mut every = self.every;
+        if self.is_loading.load(Ordering::Relaxed) {
+            every = (every / LOADING_FACTOR).max(LOADING_MIN).min(every);
+        }
+        (first + every * 9 / 10).min(last + self.idle)
     }
 }
 
@@ -161,10 +172,12 @@ mod tests {
     #[test]
     fn a_commit_begins_early_enough_to_be_read_in_time() {
         let every = Duration::from_secs(60);
-        let pace = Pace { every, idle: every };
+        let pace = Pace { every, idle: every, is_loading: Arc::default() };
         let now = Instant::now();
         let due = pace.due(now, now + Duration::from_secs(50));
         assert!(due <= now + Duration::from_secs(55), "{:?}", due - now);
+        pace.is_loading.store(true, Ordering::Relaxed);
+        assert_eq!(pace.due(now, now), now + Duration::from_secs(9));
         let pace = Pace { idle: Duration::from_secs(1), ..pace };
         assert_eq!(pace.due(now, now), now + Duration::from_secs(1));
     }

@@ -9,6 +9,7 @@ use platbook_protocol::{Slot, SlotRange, TimeMs};
 use crate::changes::{Row, encode};
 use crate::error::WarehouseError;
 use crate::file::Encoded;
+use crate::late::Report;
 use crate::listing::Interpreter;
 use crate::month::Month;
 use crate::ranges::Layout;
@@ -40,7 +41,21 @@ impl Pending {
         for change in batch.changes() {
             self.bytes += ROW_BYTES + Row::of(change).body().len();
         }
+        for event in batch.events() {
+            if let Event::Late(late) = event {
+                self.bytes += ROW_BYTES + late.listing.as_ref().map_or(0, |one| one.body().len());
+            }
+        }
         self.batches.push((batch.clone(), verdicts));
+    }
+
+    pub(crate) fn reports(&self, now: TimeMs) -> Vec<Report> {
+        let events = self.batches.iter().flat_map(|(batch, all)| batch.events().iter().zip(all));
+        let reports = events.filter_map(|event| match event {
+            (Event::Late(late), Verdict::Write) => Some(Report::of(late, now)),
+            _ => None,
+        });
+        reports.collect()
     }
 
     pub(crate) fn add_deletion(&mut self, deletion: Deletion) {

@@ -25,6 +25,8 @@ const GAPS: &str = "gaps-";
 const CLUSTER: &str = "platbook.cluster-";
 /// The number of member tokens to keep. The group's offsets cover older members.
 const MEMBERS_MAX: usize = 64;
+/// Every commit repeats the gaps. Beyond this number, an incomplete report widens the last one.
+const GAPS_MAX: usize = 256;
 
 /// The table's progress in one shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -156,6 +158,15 @@ impl Progress {
         self.seq = self.seq.max(Some(seq));
     }
 
+    /// Records a report that may lack a message as a gap.
+    pub(crate) fn doubt(&mut self, seq: u64) {
+        let is_full = self.gaps.len() >= GAPS_MAX;
+        match self.gaps.last_mut() {
+            Some((_, last)) if is_full || *last + 1 == seq => *last = seq,
+            _ => self.gaps.push((seq, seq)),
+        }
+    }
+
     /// Counts a change. Returns `false` if the table already contains it.
     pub(crate) fn advance(&mut self, seq: u64) -> bool {
         if self.seq >= Some(seq) {
@@ -200,6 +211,14 @@ mod tests {
         let taken = [5, 5, 6, 4, 9, 9, 10].map(|seq| progress.advance(seq));
         assert_eq!(taken, [true, false, true, false, true, false, true]);
         assert_eq!(progress, Progress { seq: Some(10), state_events: 0, gaps: vec![(7, 8)] });
+    }
+
+    #[test]
+    fn incomplete_reports_are_covered_by_a_bounded_number_of_gaps() {
+        let mut progress = Progress::default();
+        [1].into_iter().chain((2..=2_000).step_by(2)).for_each(|seq| progress.doubt(seq));
+        assert_eq!(progress.gaps[..2], [(1, 2), (4, 4)]);
+        assert_eq!(progress.gaps[GAPS_MAX - 1..], [(512, 2_000)]);
     }
 
     #[test]

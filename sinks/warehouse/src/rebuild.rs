@@ -71,6 +71,10 @@ pub async fn run(args: RebuildArgs) -> anyhow::Result<()> {
         drop(table);
         months = months.max(derive_slots(&header, range, Mode::Rebuild).await?.months);
     }
+    if all.len() > 1 {
+        // A later range may have found listings that have moved to an earlier one.
+        derive_slots(&header, args.part.0, Mode::Incremental).await?;
+    }
     metrics::log_warnings();
     output::line(&json!({"files": files, "months": months}).to_string())
 }
@@ -157,11 +161,13 @@ fn recompute(
     let mut builder = BatchBuilder::new(columns, rows.num_rows());
     let prices = rows["price_before"].as_primitive::<Int64Type>();
     let statuses = rows["status_before"].as_string::<i32>();
-    let times = rows[changes::CHANGED_AT].as_primitive::<TimestampMicrosecondType>();
+    let [arrived, sent] = [changes::CHANGED_AT, changes::EFFECTIVE_AT]
+        .map(|name| rows[name].as_primitive::<TimestampMicrosecondType>());
     for (row, body) in rows[BODY].as_string::<i32>().iter().enumerate() {
         builder.push(previous_price(prices.is_valid(row).then(|| prices.value(row) as u64)));
         builder.push(previous_status(statuses.is_valid(row).then(|| statuses.value(row))));
         builder.push(Value::Text(interpreter.model()));
+        let times = if sent.is_valid(row) { sent } else { arrived };
         let changed_at = TimeMs((times.value(row) / 1_000).max(0).cast_unsigned());
         interpreter.append(body, changed_at, &mut builder);
     }

@@ -39,6 +39,8 @@ impl Deletion {
             shard: self.position.map(|(shard, _)| shard),
             seq: self.position.map(|(_, seq)| seq),
             before: None,
+            effective_at: None,
+            origin: None,
         }
     }
 }
@@ -109,7 +111,7 @@ impl Baseline {
     }
 
     fn insert(&mut self, row: &StoredRow<'_>) {
-        let Some(Slot(slot)) = self.covered_slot(row.zip).filter(|_| !row.is_imported()) else {
+        let Some(Slot(slot)) = self.covered_slot(row.zip).filter(|_| row.is_from_store()) else {
             return;
         };
         let StoredRow { revision, digest, is_live, .. } = *row;

@@ -13,7 +13,9 @@ use arrow_schema::{ArrowError, DataType, Field, Schema, SchemaRef, TimeUnit};
 use arrow_select::filter::filter_record_batch;
 use futures_util::{Stream, TryStreamExt};
 use parquet::arrow::ProjectionMask;
-use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions};
+use parquet::arrow::arrow_reader::{
+    ArrowPredicateFn, ArrowReaderMetadata, ArrowReaderOptions, RowFilter,
+};
 use parquet::arrow::async_reader::ParquetRecordBatchStreamBuilder;
 use parquet::basic::Type;
 use parquet::file::metadata::RowGroupMetaData;
@@ -21,8 +23,9 @@ use parquet::file::statistics::Statistics;
 use platbook_delta::action::Add;
 use platbook_delta::reader::FileReader;
 
-use crate::column::{Column, arrow_schema};
+use crate::column::{Column, Kind, arrow_schema};
 use crate::error::WarehouseError;
+use crate::keys::Keys;
 use crate::ranges;
 use crate::table::Table;
 
@@ -115,13 +118,7 @@ pub(crate) async fn rows_as(
     zips: Option<&ZipRange>,
     batch_size: usize,
 ) -> Result<impl Stream<Item = Result<RecordBatch, WarehouseError>> + use<>, WarehouseError> {
-    let mut reader = FileReader {
-        storage: table.storage().clone(),
-        path: table.path_of(file),
-        size: u64::try_from(file.size).unwrap_or(0),
-    };
-    let metadata = load_metadata(&mut reader).await?;
-    let mut builder = ParquetRecordBatchStreamBuilder::new_with_metadata(reader, metadata);
+    let mut builder = open(table, file).await?;
     let names = schema.fields().iter().map(|field| field.name().as_str());
     let mask = ProjectionMask::columns(builder.parquet_schema(), names);
     if let Some(zips) = zips {
@@ -137,6 +134,54 @@ pub(crate) async fn rows_as(
     }))
 }
 
+async fn open(
+    table: &Table,
+    file: &Add,
+) -> Result<ParquetRecordBatchStreamBuilder<FileReader>, WarehouseError> {
+    let mut reader = FileReader {
+        storage: table.storage().clone(),
+        path: table.path_of(file),
+        size: u64::try_from(file.size).unwrap_or(0),
+    };
+    let metadata = load_metadata(&mut reader).await?;
+    Ok(ParquetRecordBatchStreamBuilder::new_with_metadata(reader, metadata))
+}
+
+/// Reads the rows of some listings. Of other rows in their row groups, only the keys are decoded.
+pub(crate) async fn listings(
+    table: &Table,
+    file: &Add,
+    schema: SchemaRef,
+    keys: &Arc<Keys>,
+) -> Result<Vec<RecordBatch>, WarehouseError> {
+    let slots = ranges::of(&file.path);
+    let is_wanted = |bounds: Option<ZipRange>| {
+        let zips = keys.zips_from(bounds.as_ref().map_or("", |bounds| &bounds.first));
+        zips.take_while(|zip| bounds.as_ref().is_none_or(|bounds| bounds.contains(zip)))
+            .any(|zip| ranges::has_zip(slots, zip))
+    };
+    if !is_wanted(ranges::is_clustered(&file.path).then(|| ZipRange::of_file(file)).flatten()) {
+        return Ok(Vec::new());
+    }
+    let builder = open(table, file).await?;
+    let groups = builder.metadata().row_groups();
+    let groups = (0..groups.len()).filter(|at| is_wanted(bounds(&groups[*at]))).collect();
+    let key_schema = arrow_schema(["zip", "id"].map(|name| Column::new(name, Kind::Text)));
+    let key_columns = ProjectionMask::columns(builder.parquet_schema(), ["zip", "id"]);
+    let keys = keys.clone();
+    let filter =
+        ArrowPredicateFn::new(
+            key_columns,
+            move |rows| Ok(keys.mask(&conform(&key_schema, &rows)?)),
+        );
+    let names = schema.fields().iter().map(|field| field.name().as_str());
+    let columns = ProjectionMask::columns(builder.parquet_schema(), names);
+    let builder = builder.with_row_groups(groups).with_projection(columns).with_batch_size(ROWS);
+    let stream = builder.with_row_filter(RowFilter::new(vec![Box::new(filter)])).build()?;
+    let batches: Vec<RecordBatch> = stream.try_collect().await?;
+    Ok(batches.iter().map(|rows| conform(&schema, rows)).collect::<Result<_, _>>()?)
+}
+
 /// Returns how many of a group's rows fit into [`BATCH_BYTES`], judging by their mean size.
 fn rows_per_batch(group: &RowGroupMetaData, mask: &ProjectionMask) -> usize {
     let columns = group.columns().iter().enumerate().filter(|(at, _)| mask.leaf_included(*at));
@@ -149,14 +194,14 @@ fn rows_per_batch(group: &RowGroupMetaData, mask: &ProjectionMask) -> usize {
 }
 
 fn may_contain(group: &RowGroupMetaData, zips: &ZipRange) -> bool {
-    let column = group.columns().iter().find(|column| column.column_path().string() == "zip");
-    let Some(Statistics::ByteArray(zip)) = column.and_then(|column| column.statistics()) else {
-        return true;
-    };
-    match (zip.min_opt(), zip.max_opt()) {
-        (Some(least), Some(greatest)) => zips.overlaps(least.data(), greatest.data()),
-        _ => true,
-    }
+    bounds(group).is_none_or(|own| zips.overlaps(own.first.as_bytes(), own.last.as_bytes()))
+}
+
+fn bounds(group: &RowGroupMetaData) -> Option<ZipRange> {
+    let column = group.columns().iter().find(|column| column.column_path().string() == "zip")?;
+    let Statistics::ByteArray(zips) = column.statistics()? else { return None };
+    let [first, last] = [zips.min_opt()?, zips.max_opt()?].map(|zip| zip.as_utf8().ok());
+    Some(ZipRange { first: first?.to_string(), last: last?.to_string() })
 }
 
 /// Reads the footer, ignoring the Arrow schema that the file's writer may have embedded.

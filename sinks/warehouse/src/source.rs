@@ -85,7 +85,12 @@ pub(crate) struct Source {
 
 impl Source {
     pub(crate) fn group(&self) -> Group {
-        self.client.group(&self.group_name).member(&self.member).session(SESSION).owned()
+        self.client
+            .group(&self.group_name)
+            .member(&self.member)
+            .session(SESSION)
+            .owned()
+            .with_late()
     }
 
     pub(crate) async fn topology(&self) -> Result<Topology, SinkError> {

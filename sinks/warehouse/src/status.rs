@@ -12,7 +12,7 @@ use crate::lookup::Freshness;
 use crate::progress::{self, Replacement};
 use crate::ranges::{self, Layout};
 use crate::table::{Table, optional};
-use crate::{audit, changes, history, market};
+use crate::{audit, changes, history, internal, market};
 use platbook_delta::scope::Scope;
 use platbook_storage::Location;
 
@@ -37,6 +37,8 @@ struct Status {
     overwritten_before: Option<u64>,
     derived: Vec<TableStatus>,
     derived_is_current: bool,
+    /// In milliseconds since 1970.
+    complete_until: Option<u64>,
 }
 
 #[derive(Serialize)]
@@ -106,6 +108,7 @@ async fn read(location: &Location) -> anyhow::Result<Status> {
         overwritten_before: audit::last_loss(snapshot),
         derived,
         derived_is_current: is_current,
+        complete_until: state.as_ref().and_then(internal::complete_until).map(|time| time.0),
     })
 }
 
@@ -143,6 +146,10 @@ fn print(status: &Status) -> anyhow::Result<()> {
     }
     if !status.derived_is_current {
         output::line("the derived tables lack the latest changes")?;
+    }
+    if let Some(at) = status.complete_until {
+        let at = jiff::Timestamp::from_millisecond(at.cast_signed())?;
+        output::line(&format!("the history has the messages that arrived before {at}"))?;
     }
     if let Some(version) = status.overwritten_before {
         output::line(&audit::describe(version))?;

@@ -38,6 +38,15 @@ impl StoredRow<'_> {
     pub(crate) fn is_imported(&self) -> bool {
         self.reason == Reason::Import.name()
     }
+
+    pub(crate) fn is_late(&self) -> bool {
+        self.reason == Reason::Late.name()
+    }
+
+    /// Returns whether the row describes a state that the store has had.
+    pub(crate) fn is_from_store(&self) -> bool {
+        !self.is_imported() && !self.is_late()
+    }
 }
 
 /// Returns a fixed-size in-memory key for a listing in a ZIP.

@@ -127,7 +127,7 @@ async fn scan_table(table: &Table, slots: &[SlotRange]) -> anyhow::Result<Versio
     let mut result = Ok(());
     visit(table, |row| {
         let is_selected = slots.iter().any(|range| ranges::has_zip(*range, row.zip));
-        if result.is_ok() && is_selected && !row.is_imported() {
+        if result.is_ok() && is_selected && row.is_from_store() {
             let version = Version { revision: Revision(row.revision), is_live: row.is_live };
             result = writer.push(&key(row.zip, row.id), version);
         }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | receiving batches | the store delivers them again |
 //! | writing data files | no commit lists them, and vacuum deletes them later |
+//! | saving late reports | the store delivers them again, and a repeated report changes nothing |
 //! | committing | the commit has both rows and position, and the next connection resumes there |
 
 use anyhow::{Context, bail, ensure};
@@ -21,6 +22,7 @@ use crate::changes::Row;
 use crate::connection::Connection;
 use crate::error::WarehouseError;
 use crate::forget::is_forgotten;
+use crate::late::{Ledger, Report};
 use crate::listing::Interpreter;
 use crate::pending::Pending;
 use crate::position::{TablePosition, decode};
@@ -45,6 +47,7 @@ pub(crate) struct Writer {
     restart: CancellationToken,
     baseline: Baseline,
     forgotten: Forgotten,
+    ledger: Option<Ledger>,
     /// `None` until the first batch of a connection arrives.
     connection: Option<Connection>,
     stuck_connections: u32,
@@ -69,6 +72,7 @@ impl Writer {
             restart,
             baseline: Baseline::default(),
             forgotten: Forgotten::default(),
+            ledger: None,
             connection: None,
             stuck_connections: 0,
             token: None,
@@ -257,6 +261,23 @@ impl Writer {
         Ok(true)
     }
 
+    async fn save_reports(
+        &mut self,
+        reports: Vec<Report>,
+        layout: &Layout,
+    ) -> Result<(), WarehouseError> {
+        if reports.is_empty() {
+            return Ok(());
+        }
+        // Unlike a change, a late message can bring an erased version at any time.
+        self.forgotten.load(&**self.table.storage()).await?;
+        let kept = reports.into_iter().filter_map(|one| one.without_forgotten(&self.forgotten));
+        let kept: Vec<Report> = kept.collect();
+        let ledger = Ledger::cached(&mut self.ledger, &self.table).await?;
+        let files = ledger.write_reports(&kept, layout).await?;
+        ledger.replace(&[], files).await.map(drop)
+    }
+
     async fn write_files(&mut self) -> Result<(), WarehouseError> {
         let pending = std::mem::take(&mut self.pending);
         if pending.bytes() == 0 {
@@ -265,6 +286,7 @@ impl Writer {
         let now = self.table.clock().wall();
         let interpreter = Interpreter::of(&self.table)?;
         let layout = Layout::of(&self.table);
+        self.save_reports(pending.reports(now), &layout).await?;
         let encode = move || pending.encode(now, &interpreter, &layout);
         let files = tokio::task::spawn_blocking(encode).await??.into_iter();
         let writes =

@@ -5,10 +5,11 @@
 //! boundaries of parts, so a change to one part rewrites few rows of others.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use arrow_array::cast::AsArray;
 use arrow_array::{RecordBatch, UInt32Array};
-use arrow_schema::ArrowError;
+use arrow_schema::{ArrowError, SchemaRef};
 use arrow_select::concat::concat_batches;
 use arrow_select::take::take_record_batch;
 use futures_util::TryStreamExt;
@@ -19,12 +20,13 @@ use serde_json::Value;
 use tokio::task::spawn_blocking;
 
 use super::Limits;
-use super::plan::Part;
+use super::plan::{self, Part};
 use super::tables::{ROLE, Role, Tables};
 use crate::column::{Column, Kind};
 use crate::compact::distribute;
 use crate::error::WarehouseError;
 use crate::file::encode_batch;
+use crate::keys::Keys;
 use crate::month::Month;
 use crate::ranges;
 use crate::scan::{self, ZipRange, filter_zips};
@@ -47,7 +49,7 @@ pub(super) fn listings_month() -> Month {
 }
 
 #[derive(Clone, Debug)]
-struct File {
+pub(super) struct File {
     add: Add,
     zips: ZipRange,
     rows: usize,
@@ -114,7 +116,8 @@ impl Catalog {
 
     /// Returns the number of months in which this round has changed a public table.
     pub(super) fn changed_months(&self) -> usize {
-        let public = self.files.iter().filter(|((role, _), _)| role.is_public());
+        let is_monthly = |role: Role| role.is_public() && role != Role::Corrections;
+        let public = self.files.iter().filter(|((role, _), _)| is_monthly(*role));
         let mut months = BTreeSet::new();
         let mut kept = BTreeSet::new();
         for ((_, month), files) in public {
@@ -124,7 +127,7 @@ impl Catalog {
             }
         }
         for (month, add) in self.tables.state.files() {
-            if Role::of(add).is_some_and(Role::is_public) && !kept.contains(&add.path) {
+            if Role::of(add).is_some_and(is_monthly) && !kept.contains(&add.path) {
                 months.extend(month);
             }
         }
@@ -251,14 +254,49 @@ impl Catalog {
         filter: impl Fn(&RecordBatch) -> Result<RecordBatch, ArrowError>,
     ) -> Result<(), WarehouseError> {
         for file in self.overlapping(role, month, zips) {
-            let batches = self.read_file(role, &file).await?;
-            let rows = filter(&concat_batches(&role.schema(), &batches)?)?;
-            if rows.num_rows() < file.rows {
-                let pieces = Vec::from_iter((rows.num_rows() > 0).then_some(rows));
-                self.exchange(role, month, &[file], pieces).await?;
-            }
+            self.retain_in(role, month, file, &filter).await?;
         }
         Ok(())
+    }
+
+    /// Rewrites one file if `filter` drops any of its rows.
+    pub(super) async fn retain_in(
+        &mut self,
+        role: Role,
+        month: Month,
+        file: File,
+        filter: &impl Fn(&RecordBatch) -> Result<RecordBatch, ArrowError>,
+    ) -> Result<(), WarehouseError> {
+        let batches = self.read_file(role, &file).await?;
+        let rows = filter(&concat_batches(&role.schema(), &batches)?)?;
+        if rows.num_rows() < file.rows {
+            let pieces = Vec::from_iter((rows.num_rows() > 0).then_some(rows));
+            self.exchange(role, month, &[file], pieces).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the rows of some listings in each file that can have any.
+    pub(super) async fn find(
+        &self,
+        role: Role,
+        month: Month,
+        schema: &SchemaRef,
+        listings: &Arc<Keys>,
+    ) -> Result<Vec<(File, RecordBatch)>, WarehouseError> {
+        let mut found = Vec::new();
+        let Some(zips) = listings.hull() else { return Ok(found) };
+        for file in self.overlapping(role, month, &zips) {
+            let rows =
+                scan::listings(self.tables.of(role), &file.add, schema.clone(), listings).await?;
+            found.push((file, concat_batches(schema, &rows)?));
+        }
+        Ok(found)
+    }
+
+    /// Returns the range of the `zips` in each part.
+    pub(super) fn by_part(&self, zips: &BTreeSet<&str>) -> Vec<ZipRange> {
+        plan::by_part(zips.iter().copied(), &self.parts())
     }
 
     /// Removes all rows of a ZIP range.
@@ -430,7 +468,7 @@ fn runs(rows: &RecordBatch) -> Vec<(&str, usize)> {
     zips.chunk_by(|a, b| a == b).map(|run| (run[0], run.len())).collect()
 }
 
-fn sorted(rows: &RecordBatch) -> Result<RecordBatch, ArrowError> {
+pub(super) fn sorted(rows: &RecordBatch) -> Result<RecordBatch, ArrowError> {
     let zips = rows["zip"].as_string::<i32>();
     let ids = rows["id"].as_string::<i32>();
     let mut order: Vec<u32> = (0..rows.num_rows() as u32).collect();

@@ -5,14 +5,16 @@
 use std::collections::BTreeMap;
 
 use arrow_array::cast::AsArray;
-use arrow_array::types::{Date32Type, Int64Type, TimestampMicrosecondType};
+use arrow_array::types::{Date32Type, Float64Type, Int64Type, TimestampMicrosecondType};
 use arrow_array::{Array, ArrayRef, RecordBatch};
 use arrow_schema::DataType;
-use bincode::{Decode, Encode};
+use bincode::Encode;
+use platbook_protocol::TimeMs;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::partition::Rows;
 use crate::error::WarehouseError;
+use crate::late::facts;
 use crate::market::state::{StateBuilder, decode, records};
 use crate::month::Month;
 use crate::stored::{self, StoredRow};
@@ -32,7 +34,7 @@ const SIGNIFICANT: [&str; 8] = [
 const MARKS_MAX: usize = 64;
 
 /// The stored value. Changing its encoding requires a new format level.
-#[derive(Debug, Default, Encode, Decode)]
+#[derive(Debug, Default, Encode)]
 pub(crate) struct Entry {
     /// The revision of the latest row from the store, whether it is live, and its digest.
     pub(crate) latest: Option<(u64, bool, i64)>,
@@ -41,6 +43,8 @@ pub(crate) struct Entry {
     /// The hash of the significant columns of the last marked version.
     terms: u64,
     has_moved: bool,
+    /// The latest time at which a row takes effect, late rows aside. Level 4 has added it.
+    pub(super) dated: Option<TimeMs>,
 }
 
 struct Change<'a> {
@@ -48,11 +52,26 @@ struct Change<'a> {
     month: u64,
     terms: u64,
     is_move: bool,
+    at: TimeMs,
 }
 
 impl Entry {
-    fn apply(&mut self, Change { row, month, terms, is_move }: &Change<'_>) {
-        if !row.is_imported() {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Entry, WarehouseError> {
+        let ((latest, marks, terms, has_moved), dated) =
+            decode(bytes).or_else(|_| decode(bytes).map(|level_3| (level_3, None)))?;
+        Ok(Entry { latest, marks, terms, has_moved, dated })
+    }
+
+    /// Returns the start of the first partition that can have a version of the listing.
+    pub(super) fn first_partition(&self) -> TimeMs {
+        TimeMs(self.marks.iter().map(|(month, _)| *month).min().unwrap_or(0))
+    }
+
+    fn apply(&mut self, Change { row, month, terms, is_move, at }: &Change<'_>) {
+        if !row.is_late() {
+            self.dated = self.dated.max(Some(*at));
+        }
+        if row.is_from_store() {
             let digest = if row.is_live { row.digest } else { 0 };
             self.latest = self.latest.max(Some((row.revision, row.is_live, digest)));
         }
@@ -66,13 +85,14 @@ impl Entry {
     }
 }
 
-fn hash(column: &ArrayRef, row: usize, seed: u64) -> u64 {
+pub(super) fn hash(column: &ArrayRef, row: usize, seed: u64) -> u64 {
     let number = match column.data_type() {
         _ if column.is_null(row) => return xxh3_64_with_seed(b"", seed),
         DataType::Utf8 => {
             return xxh3_64_with_seed(column.as_string::<i32>().value(row).as_bytes(), seed);
         }
         DataType::Int64 => column.as_primitive::<Int64Type>().value(row),
+        DataType::Float64 => column.as_primitive::<Float64Type>().value(row).to_bits() as i64,
         DataType::Date32 => column.as_primitive::<Date32Type>().value(row).into(),
         _ => column.as_primitive::<TimestampMicrosecondType>().value(row),
     };
@@ -82,8 +102,10 @@ fn hash(column: &ArrayRef, row: usize, seed: u64) -> u64 {
 fn changes(month: Month, batch: &RecordBatch) -> impl Iterator<Item = Change<'_>> {
     let columns = SIGNIFICANT.map(|name| &batch[name]);
     let ops = batch["op"].as_string::<i32>();
+    let times = facts(0, month, batch).map(|fact| fact.at);
     let month = month.start().0;
-    stored::rows(batch).enumerate().map(move |(at, row)| Change {
+    stored::rows(batch).zip(times).enumerate().map(move |(at, (row, time))| Change {
+        at: time,
         row,
         month,
         terms: columns.iter().fold(0, |seed, column| hash(column, at, seed)),
@@ -92,10 +114,11 @@ fn changes(month: Month, batch: &RecordBatch) -> impl Iterator<Item = Change<'_>
 }
 
 /// Applies `rows` to the `stored` index of a ZIP range. Returns the new index, and a record for
-/// each listing that has left its ZIP for the first time.
+/// each listing that has left its ZIP for the first time. `since` is the time of the previous round.
 pub(super) fn update(
     stored: &[RecordBatch],
     rows: &Rows,
+    since: Option<TimeMs>,
 ) -> Result<[RecordBatch; 2], WarehouseError> {
     let mut listings: BTreeMap<(&str, &str), Vec<Change<'_>>> = BTreeMap::new();
     for (month, batches) in rows {
@@ -111,7 +134,8 @@ pub(super) fn update(
             index.push_encoded(zip, id, value);
         }
         let known = stored.next_if(|(zip, id, _)| (*zip, *id) == key);
-        let mut entry = known.map_or(Ok(Entry::default()), |(.., value)| decode(value))?;
+        let mut entry = known.map_or(Ok(Entry::default()), |(.., value)| Entry::decode(value))?;
+        entry.dated = entry.dated.or(known.and(since));
         let had_moved = entry.has_moved;
         changes.sort_by_key(|change| (change.row.changed_at, change.row.revision));
         changes.iter().for_each(|change| entry.apply(change));

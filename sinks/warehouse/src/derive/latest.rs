@@ -15,9 +15,11 @@ use super::watermark::Watermark;
 use crate::calendar::Calendar;
 use crate::changes::Reason;
 use crate::error::WarehouseError;
-use crate::market::state::{decode, records};
+use crate::keys::Keys;
+use crate::market::state::records;
+use crate::month::Month;
 use crate::stored::{StoredRow, visit_file};
-use crate::table::{Table, optional};
+use crate::table::{Table, month_of, optional};
 use crate::{ranges, scan};
 
 /// A file of the index or of `listing_changes`.
@@ -28,6 +30,21 @@ pub(crate) struct Source {
 }
 
 impl Source {
+    /// Returns the ID of each of the listings in this file, with the start of its first partition.
+    pub(super) async fn first_partitions(
+        &self,
+        listings: &Arc<Keys>,
+    ) -> Result<Vec<(String, TimeMs)>, WarehouseError> {
+        let rows = scan::listings(&self.table, &self.file, Role::Index.schema(), listings).await?;
+        let own = month_of(&self.file).map_or(TimeMs(0), Month::start);
+        let is_index = self.table.name() == STATE_TABLE;
+        let found = records(&rows).map(|(_, id, value)| {
+            let since = if is_index { Entry::decode(value)?.first_partition() } else { own };
+            Ok((id.to_string(), since))
+        });
+        found.collect()
+    }
+
     /// Calls `visitor` for every row. Those of the index have no time and no stream position.
     pub(crate) async fn visit(
         &self,
@@ -41,7 +58,7 @@ impl Source {
         let mut batches = std::pin::pin!(batches.await?);
         while let Some(batch) = batches.try_next().await? {
             for (zip, id, value) in records(&[batch]) {
-                let latest = decode::<Entry>(value)?.latest;
+                let latest = Entry::decode(value)?.latest;
                 let reason = latest.map_or(Reason::Import, |_| Reason::State).name();
                 let (revision, is_live, digest) = latest.unwrap_or_default();
                 let changed_at = TimeMs(0);

@@ -6,6 +6,9 @@
 //! rewritten only for the ranges that have changes, so the cost of a round does not depend on the
 //! number of earlier versions. A rebuild runs the same code on all files and an empty state.
 //!
+//! A listing that has moved or has [late messages](crate::late) is instead replayed from all its
+//! rows, and its derived rows are replaced where they differ.
+//!
 //! Delta Lake has no transactions across tables. A private state table therefore lists the files of
 //! all derived tables (the catalog). A round takes effect by committing that list with the new
 //! watermark, and the list is then copied to the public tables.
@@ -19,19 +22,25 @@
 //! work but never apply a change twice. Each slot range has its own files, watermark and rounds,
 //! and the commits of different ranges do not conflict.
 
+mod amend;
 mod catalog;
+mod correct;
 mod divide;
+mod fetch;
+pub(crate) mod inbox;
 pub(crate) mod index;
 pub(crate) mod latest;
+mod moves;
 mod partition;
 mod plan;
+mod round;
 mod slice;
 mod tables;
 #[cfg(test)]
 mod tests;
+mod triage;
 mod watermark;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use object_store::ObjectStore;
@@ -41,22 +50,24 @@ use platbook_protocol::{SlotRange, TimeMs};
 use platbook_server::Clock;
 
 use self::catalog::Catalog;
-use self::partition::Partitions;
-use self::plan::Census;
+use self::correct::Corrector;
+use self::round::{Round, Target};
 pub(crate) use self::tables::Role;
 pub use self::tables::STATE_TABLE;
 use self::tables::Tables;
-use self::watermark::Increment;
 pub(crate) use self::watermark::Watermark;
+use self::watermark::{Increment, LedgerPosition};
 use crate::calendar::Calendar;
 use crate::changes;
+use crate::compact::rows_of;
 use crate::error::WarehouseError;
 use crate::fold;
+use crate::keys::Keys;
+use crate::late::Ledger;
 use crate::market::Period;
 use crate::month::Month;
 use crate::ranges::{self, Layout};
 use crate::rebuild::{Scope, reinterpret};
-use crate::scan::ZipRange;
 use crate::table::{Committed, Table};
 
 /// Sizes in rows, which bound memory use and write amplification.
@@ -129,7 +140,18 @@ pub(crate) async fn derive_range(
     range: SlotRange,
     mode: Mode,
 ) -> Result<Derived, WarehouseError> {
+    inbox::resolve(changes, range).await?;
     run_round(changes, range, mode, LIMITS).await
+}
+
+/// Returns about how many listings the derived tables have in a range.
+pub(crate) async fn listings_in(
+    changes: &Table,
+    range: SlotRange,
+) -> Result<usize, WarehouseError> {
+    let state = changes.sibling(STATE_TABLE, ranges::scope(&[range])).await?;
+    let index = state.files().filter(|(_, file)| Role::of(file) == Some(Role::Index));
+    Ok(index.filter_map(|(_, file)| rows_of(file)).sum())
 }
 
 /// Selects the files of the [`STATE_TABLE`] among which the index is.
@@ -175,6 +197,8 @@ async fn derive_within(
     mode: Mode,
     limits: Limits,
 ) -> Result<Derived, WarehouseError> {
+    inbox::resolve(changes, slots).await?;
+    let mut ledger = Ledger::open(changes).await?;
     let mut state = open_state(changes).await?;
     let mut total = Derived::default();
     let mut done = Vec::new();
@@ -197,6 +221,15 @@ async fn derive_within(
     }
     for range in unpublished {
         run_round(changes, range, mode, limits).await?;
+    }
+    // A later range may have found listings that have moved to an earlier one.
+    let version = ledger.version();
+    ledger.table.refresh().await?;
+    done.pop();
+    for range in done {
+        if ledger.changed_since(version, &[], range).await?.is_none_or(|keys| !keys.is_empty()) {
+            total.rows += run_round(changes, range, Mode::Incremental, limits).await?.rows;
+        }
     }
     Ok(total)
 }
@@ -251,22 +284,32 @@ async fn attempt(
     if !tables.has_range() {
         return Ok(Outcome::Done(Derived::default()));
     }
-    // Read after the state, so that the watermark is ahead only if the table was rolled back.
+    let mut ledger = Ledger::open(changes).await?;
+    // Read after the state, so that the watermark is ahead only if the table was rolled back, and
+    // after the ledger, whose records refer to rows.
     changes.refresh().await?;
     let changes = &*changes;
     let calendar = Calendar::of(changes)?;
     let mut watermark = Watermark::next(changes, &calendar, previous.as_ref());
-    let increment = match &previous {
-        Some(previous) => previous.increment(changes, &watermark, range).await?,
-        None => None,
+    watermark.complete_until = ledger.complete_until().map(|time| time.0);
+    let (increment, changed) = match &previous {
+        Some(previous) => news(changes, &ledger, previous, &watermark, range).await?.unzip(),
+        None => (None, None),
     };
+    let mut changed = changed.unwrap_or_default();
     let since = previous.as_ref().filter(|_| increment.is_some()).map(Watermark::time);
     let period = Period { calendar, since, now: watermark.time() };
     let has_index = since.is_none() || previous.as_ref().is_some_and(|previous| previous.has_index);
-    let is_current = previous.is_some_and(|previous| previous.version == watermark.version);
+    let progress = |at: &Watermark| (at.version, at.complete_until);
+    let is_current =
+        changed.is_empty() && previous.as_ref().map(progress) == Some(progress(&watermark));
     if since.is_some() && is_current && has_index && !period.has_new_day() {
         return Ok(Outcome::Done(Derived::default()));
     }
+    let files = increment.as_ref().map_or_else(|| all_inputs(changes), |new| new.files.clone());
+    let links = moves::link(changes, &mut ledger, range, &files).await?;
+    changed.extend(links.listings.iter());
+    watermark.ledger = Some(LedgerPosition { version: ledger.version(), own: links.versions });
     let catalog = Catalog::load(&tables, limits, since.is_some())?;
     let target = if has_index { Target::All } else { Target::Tables };
     let mut round = Round {
@@ -274,6 +317,7 @@ async fn attempt(
         range,
         target,
         catalog,
+        corrector: Corrector::new(changes, range, ledger, changed),
         limits,
         is_reinterpreted,
         has_outdated_rows: false,
@@ -291,6 +335,21 @@ async fn attempt(
     }
     watermark.has_outdated_rows = round.has_outdated_rows;
     commit(tables, round, &watermark, mode).await
+}
+
+/// Returns the new rows and the listings with new records, or `None` if the range must be rebuilt.
+async fn news(
+    changes: &Table,
+    ledger: &Ledger,
+    previous: &Watermark,
+    next: &Watermark,
+    range: SlotRange,
+) -> Result<Option<(Increment, Keys)>, WarehouseError> {
+    let increment = previous.increment(changes, next, range).await?;
+    // The round of an earlier release can be continued only if no row had a send time yet.
+    let increment = increment.filter(|new| previous.ledger.is_some() || new.has_new_columns);
+    let LedgerPosition { version, own } = previous.ledger.clone().unwrap_or_default();
+    Ok(increment.zip(ledger.changed_since(version, &own, range).await?))
 }
 
 async fn commit(
@@ -326,117 +385,10 @@ async fn commit(
 /// A file of `listing_changes` and its partition.
 type Input = (Month, Add);
 
+fn all_inputs(changes: &Table) -> Vec<Input> {
+    changes.files().map(|(month, file)| input(month, file.clone())).collect()
+}
+
 fn input(month: Option<Month>, file: Add) -> Input {
     (month.unwrap_or(Month::of(TimeMs(0))), file)
-}
-
-/// What a round updates. A state without an index gets one in a separate pass.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Target {
-    All,
-    Tables,
-    Index,
-}
-
-struct Round<'a> {
-    changes: &'a Table,
-    range: SlotRange,
-    target: Target,
-    catalog: Catalog,
-    limits: Limits,
-    /// Whether outdated rows are accepted. A writer of an earlier release may keep adding them.
-    is_reinterpreted: bool,
-    has_outdated_rows: bool,
-    rows: usize,
-}
-
-impl Round<'_> {
-    fn is_abandoned(&self) -> bool {
-        self.has_outdated_rows && !self.is_reinterpreted
-    }
-
-    async fn run(
-        &mut self,
-        increment: Option<Increment>,
-        period: Period,
-    ) -> Result<(), WarehouseError> {
-        let mut ranges = None;
-        if let Some(Increment { files, mut stale }) = increment {
-            stale.extend(self.apply(&files, None, &period).await?);
-            if stale.is_empty() || self.is_abandoned() {
-                return Ok(());
-            }
-            ranges = plan::stale_ranges(&stale, &self.catalog.parts());
-        }
-        match &ranges {
-            Some(ranges) => {
-                tracing::info!(
-                    ranges = ranges.len(),
-                    "rebuilding ZIP ranges of the derived tables"
-                );
-                for zips in ranges {
-                    self.catalog.clear(zips).await?;
-                }
-            }
-            None => {
-                tracing::info!("building the derived tables from all changes");
-                self.catalog.clear_all().await?;
-            }
-        }
-        self.apply_all(ranges.as_deref(), period).await
-    }
-
-    async fn apply_all(
-        &mut self,
-        ranges: Option<&[ZipRange]>,
-        period: Period,
-    ) -> Result<(), WarehouseError> {
-        let files = self.changes.files().map(|(month, file)| input(month, file.clone()));
-        let files: Vec<Input> = files.collect();
-        self.apply(&files, ranges, &Period { since: None, ..period }).await?;
-        Ok(())
-    }
-
-    /// Applies the rows of `files`, or those in the sorted `ranges`. Returns the stale ZIPs.
-    async fn apply(
-        &mut self,
-        files: &[Input],
-        ranges: Option<&[ZipRange]>,
-        period: &Period,
-    ) -> Result<BTreeSet<String>, WarehouseError> {
-        let mut stale = BTreeSet::new();
-        let mut census = Census::take(self.changes, self.range, files, ranges).await?;
-        self.has_outdated_rows |= census.has_outdated_rows;
-        if self.is_abandoned() {
-            return Ok(stale);
-        }
-        if period.has_new_day() {
-            for zip in self.catalog.zips().await? {
-                census.rows.entry(zip).or_default();
-            }
-        }
-        // Even a ZIP with one listing has statistics for every day.
-        let first = files.iter().map(|(month, _)| month.start()).chain(period.since).min();
-        let day = |time: TimeMs| period.calendar.day(time).0;
-        let days = usize::try_from(day(period.now) - day(first.unwrap_or(period.now))).unwrap_or(0);
-        let parts = self.catalog.parts();
-        let slices = census.slices(ranges, &parts, days + 1, self.limits);
-        for pass in plan::passes(&slices, self.limits) {
-            let mut partitions =
-                Partitions::read(self.changes, self.range, files, pass, self.limits).await?;
-            for (index, slice) in pass.iter().enumerate() {
-                let rows = partitions.take(index).await?;
-                if self.target != Target::Index {
-                    stale.extend(
-                        slice::apply(&mut self.catalog, &slice.zips, rows.clone(), period).await?,
-                    );
-                    self.rows += slice.rows;
-                }
-                if self.target != Target::Tables {
-                    slice::apply_index(&mut self.catalog, &slice.zips, rows).await?;
-                }
-            }
-        }
-        Ok(stale)
-    }
 }

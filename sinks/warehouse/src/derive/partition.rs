@@ -64,8 +64,9 @@ impl Partitions {
     ) -> Result<Partitions, WarehouseError> {
         let ranges: Vec<ZipRange> = slices.iter().map(|slice| slice.zips.clone()).collect();
         let hull = hull(&ranges);
-        let indexed =
-            changes::columns().filter(|column| ["shard", "seq", "digest"].contains(&column.name));
+        let indexed = changes::columns().filter(|column| {
+            ["shard", "seq", "digest", changes::EFFECTIVE_AT].contains(&column.name)
+        });
         let columns: Vec<Column> = history::columns_of_changes().chain(indexed).collect();
         let mut partitions = Partitions::default();
         for (month, file) in files {

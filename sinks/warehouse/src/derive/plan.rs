@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use arrow_array::cast::AsArray;
+use arrow_array::types::TimestampMicrosecondType;
 use futures_util::TryStreamExt;
-use platbook_protocol::SlotRange;
+use platbook_protocol::{SlotRange, TimeMs};
 
 use super::{Input, Limits};
-use crate::changes::MODEL;
+use crate::changes::{EFFECTIVE_AT, MODEL};
 use crate::column::{Column, Kind};
 use crate::error::WarehouseError;
 use crate::listing::Interpreter;
@@ -16,7 +17,8 @@ use crate::rebuild::{Scope, warn_of_other_mapping};
 use crate::scan::{self, ZipRange};
 use crate::table::Table;
 
-const COLUMNS: [Column; 2] = [Column::new("zip", Kind::Text), MODEL];
+const COLUMNS: [Column; 3] =
+    [Column::new("zip", Kind::Text), MODEL, Column::new(EFFECTIVE_AT, Kind::Time)];
 
 /// A range of ZIPs whose listings share a state file. It extends to the start of the next part.
 #[derive(Clone, Debug)]
@@ -54,6 +56,8 @@ pub(super) struct Slice {
 pub(super) struct Census {
     pub(super) rows: BTreeMap<String, usize>,
     pub(super) has_outdated_rows: bool,
+    /// The earliest send time in the files.
+    pub(super) first_sent: Option<TimeMs>,
 }
 
 impl Census {
@@ -83,6 +87,9 @@ impl Census {
                         *census.rows.entry(run[0].to_string()).or_default() += run.len();
                     }
                 }
+                let times = batch[EFFECTIVE_AT].as_primitive::<TimestampMicrosecondType>().iter();
+                let times = times.flatten().map(|micros| TimeMs(micros.max(0) as u64 / 1_000));
+                census.first_sent = times.chain(census.first_sent).min();
                 let mut models: Vec<_> = batch[MODEL.name].as_string::<i32>().iter().collect();
                 models.dedup();
                 for model in models {
@@ -161,9 +168,13 @@ pub(super) fn passes(mut slices: &[Slice], limits: Limits) -> Vec<&[Slice]> {
 /// Returns one range for the stale ZIPs of each part, or `None` if most parts have some, in which
 /// case rebuilding everything is cheaper.
 pub(super) fn stale_ranges(stale: &BTreeSet<String>, parts: &[Part]) -> Option<Vec<ZipRange>> {
-    let zips: Vec<&str> = stale.iter().map(String::as_str).collect();
-    let groups = zips.chunk_by(|a, b| part_of(parts, a) == part_of(parts, b));
-    let ranges: Vec<ZipRange> =
-        groups.filter_map(|zips| ZipRange::around(zips.iter().copied())).collect();
+    let ranges = by_part(stale.iter().map(String::as_str), parts);
     (ranges.len() * 2 <= parts.len()).then_some(ranges)
+}
+
+/// Returns the range of the sorted `zips` in each part.
+pub(super) fn by_part<'a>(zips: impl Iterator<Item = &'a str>, parts: &[Part]) -> Vec<ZipRange> {
+    let zips: Vec<&str> = zips.collect();
+    let groups = zips.chunk_by(|a, b| part_of(parts, a) == part_of(parts, b));
+    groups.filter_map(|zips| ZipRange::around(zips.iter().copied())).collect()
 }

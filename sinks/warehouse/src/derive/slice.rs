@@ -10,36 +10,49 @@ use arrow_schema::ArrowError;
 use arrow_select::filter::filter_record_batch;
 use tokio::task::spawn_blocking;
 
+use super::amend::{amend, amend_history};
 use super::catalog::{Catalog, listings_month};
+use super::correct::Corrections;
 use super::index;
 use super::partition::Rows;
 use super::tables::Role;
 use crate::error::WarehouseError;
-use crate::history::{self, Folded};
+use crate::history::{self, Folded, Sequence};
 use crate::market::{self, DayChanges, EventChanges, MonthOfDays, Period, Update};
 use crate::month::Month;
 use crate::scan::ZipRange;
 use crate::stored::key;
 
-/// Applies `rows` and the passage of time. Returns the ZIPs for which that was not possible. Their
-/// derived rows are then undefined, and the caller must rebuild them.
+/// Applies `rows`, `corrections` and the passage of time. Returns the ZIPs for which that was not
+/// possible. Their derived rows are then undefined, and the caller must rebuild them.
 pub(super) async fn apply(
     catalog: &mut Catalog,
     zips: &ZipRange,
     rows: Rows,
+    corrections: Corrections,
     period: &Period,
 ) -> Result<Vec<String>, WarehouseError> {
     let stored = catalog.read(Role::Listings, listings_month(), zips).await?;
+    let corrections = Arc::new(corrections);
     let update = {
+        let corrections = corrections.clone();
         let rows = rows.clone();
         let period = period.clone();
-        spawn_blocking(move || market::update(&stored, &rows, &period))
+        spawn_blocking(move || market::update(&stored, &rows, &corrections.lives, &period))
     };
-    let (state, Update { stale, events, days, months }) = update.await??;
+    let (state, Update { stale, mut events, mut days, mut months }) = update.await??;
     // The state comes first, because its parts determine where the other files are cut.
     catalog.replace(Role::Listings, listings_month(), zips, state).await?;
+    for month in corrections.months.keys() {
+        events.entry(*month).or_default();
+    }
     for (month, changes) in events {
-        apply_events(catalog, month, changes).await?;
+        let corrected = apply_events(catalog, month, changes).await?;
+        if let Some(listings) = corrections.months.get(&month) {
+            let old = amend(catalog, Role::ImmutableEvents, month, listings, &corrected).await?;
+            market::discount(&old, &mut days);
+            months.extend((old.num_rows() > 0).then_some(month));
+        }
     }
     let days = Arc::new(days);
     for month in months {
@@ -47,30 +60,36 @@ pub(super) async fn apply(
     }
     drop(days);
     apply_history(catalog, zips, rows, period).await?;
+    // This comes last, because a new month has just inherited the uncorrected intervals.
+    amend_history(catalog, &corrections, period).await?;
     Ok(stale)
 }
 
-/// Applies `rows` to the index.
+/// Applies `rows` to the `stored` index.
 pub(super) async fn apply_index(
     catalog: &mut Catalog,
     zips: &ZipRange,
+    stored: Vec<RecordBatch>,
     rows: Rows,
+    period: &Period,
 ) -> Result<(), WarehouseError> {
     if rows.is_empty() {
         return Ok(());
     }
-    let stored = catalog.read(Role::Index, listings_month(), zips).await?;
-    let [index, departures] = spawn_blocking(move || index::update(&stored, &rows)).await??;
+    let since = period.since;
+    let [index, departures] =
+        spawn_blocking(move || index::update(&stored, &rows, since)).await??;
     catalog.replace(Role::Index, listings_month(), zips, index).await?;
     catalog.append(Role::Departures, listings_month(), departures).await
 }
 
+/// Applies the changes, except for the events of corrected listings, which it returns.
 async fn apply_events(
     catalog: &mut Catalog,
     month: Month,
     changes: EventChanges,
-) -> Result<(), WarehouseError> {
-    let EventChanges { removed, revisable, immutable } = changes;
+) -> Result<RecordBatch, WarehouseError> {
+    let EventChanges { removed, revisable, immutable, corrected } = changes;
     if let Some(zips) = ZipRange::around(removed.iter().map(|(zip, ..)| zip.as_str())) {
         let removed: HashSet<(u128, i64)> =
             removed.iter().map(|(zip, id, ordinal)| (key(zip, id), *ordinal)).collect();
@@ -82,7 +101,8 @@ async fn apply_events(
         catalog.retain(Role::RevisableEvents, month, &zips, keep).await?;
     }
     catalog.append(Role::RevisableEvents, month, revisable.finish()?).await?;
-    catalog.append(Role::ImmutableEvents, month, immutable.finish()?).await
+    catalog.append(Role::ImmutableEvents, month, immutable.finish()?).await?;
+    Ok(corrected.finish()?)
 }
 
 async fn apply_days(
@@ -130,7 +150,7 @@ async fn apply_history(
             changed.extend(changes.iter().flat_map(keys));
         }
         let until = if month == present { history::OPEN_END } else { month.next().start() };
-        let fold = move || history::fold(&changes, &open, month, until);
+        let fold = move || history::fold(&changes, Sequence::ByRevision, &open, month, until);
         let Folded { closed, open } = spawn_blocking(fold).await??;
         catalog.append(Role::ClosedIntervals, month, closed).await?;
         catalog.replace(Role::OpenIntervals, month, zips, open.clone()).await?;

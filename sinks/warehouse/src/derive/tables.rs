@@ -14,6 +14,7 @@ use crate::column::{Column, arrow_schema};
 use crate::compact::removed;
 use crate::error::WarehouseError;
 use crate::fold::SOURCE;
+use crate::internal::{CORRECTIONS_TABLE, correction_columns};
 use crate::table::{Committed, Table};
 use crate::{history, market, ranges};
 
@@ -41,10 +42,11 @@ pub(crate) enum Role {
     Index,
     /// The listings that have moved out of a ZIP.
     Departures,
+    Corrections,
 }
 
 /// The stored name of each role, and the index of its public table.
-const ROLES: [(Role, &str, Option<usize>); 10] = [
+const ROLES: [(Role, &str, Option<usize>); 11] = [
     (Role::Listings, "listings", None),
     (Role::Cells, "cells", None),
     (Role::OpenIntervals, "open", Some(0)),
@@ -55,15 +57,23 @@ const ROLES: [(Role, &str, Option<usize>); 10] = [
     (Role::ZipDays, "zip-days", Some(3)),
     (Role::Index, "index", None),
     (Role::Departures, "departures", None),
+    (Role::Corrections, "corrections", Some(4)),
 ];
-const PUBLIC: [&str; 4] =
-    [history::TABLE, market::EVENTS_TABLE, market::ALL_MARKETS_TABLE, market::TABLE];
+/// The order of publication. A correction is listed only once the history has it.
+const PUBLIC: [&str; 5] = [
+    history::TABLE,
+    market::EVENTS_TABLE,
+    market::ALL_MARKETS_TABLE,
+    market::TABLE,
+    CORRECTIONS_TABLE,
+];
 
 fn columns(table: usize) -> Vec<Column> {
     match PUBLIC[table] {
         history::TABLE => history::columns().collect(),
         market::EVENTS_TABLE => market::event_columns().collect(),
         market::ALL_MARKETS_TABLE => market::all_markets_columns().collect(),
+        CORRECTIONS_TABLE => correction_columns().collect(),
         _ => market::columns().collect(),
     }
 }

@@ -43,6 +43,20 @@ pub(crate) struct Watermark {
     /// The [`audit::count`] at that version.
     #[serde(default)]
     commits: Option<i64>,
+    /// `None` if an earlier release, which dates every row by its arrival, has run the round.
+    #[serde(default)]
+    pub(super) ledger: Option<LedgerPosition>,
+    /// The round reflects every message that reached the store before this time.
+    #[serde(default)]
+    pub(crate) complete_until: Option<u64>,
+}
+
+/// The commits of the ledger that a round has applied.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct LedgerPosition {
+    pub(super) version: u64,
+    /// Later commits, which the round has made itself.
+    pub(super) own: Vec<u64>,
 }
 
 /// The changes to `listing_changes` since a watermark.
@@ -52,6 +66,7 @@ pub(super) struct Increment {
     pub(super) files: Vec<Input>,
     /// The ZIPs from which rows were removed.
     pub(super) stale: BTreeSet<String>,
+    pub(super) has_new_columns: bool,
 }
 
 impl Watermark {
@@ -86,6 +101,8 @@ impl Watermark {
             has_outdated_rows: false,
             has_index: true,
             commits: Some(audit::count(changes.snapshot())),
+            ledger: None,
+            complete_until: None,
         }
     }
 
@@ -124,6 +141,8 @@ impl Watermark {
         let mut count = self.commits;
         while let Some(actions) = commits.try_next().await? {
             let actions = actions.filter(|actions| audit::continues(&mut count, actions));
+            increment.has_new_columns |=
+                actions.iter().flatten().any(|action| matches!(action, Action::MetaData(_)));
             match actions.map_or(Effect::Unknown, |actions| Effect::of(actions, range)) {
                 Effect::Append(files) => increment.files.extend(files),
                 Effect::Delete { removed, added } => {

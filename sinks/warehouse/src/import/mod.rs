@@ -371,6 +371,8 @@ impl Imported {
             shard: None,
             seq: None,
             before: None,
+            effective_at: None,
+            origin: None,
         }
     }
 }

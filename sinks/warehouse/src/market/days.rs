@@ -3,9 +3,11 @@
 //! The statistics are stored twice: as [`Cell`]s, which have what is needed to correct them, and as
 //! the rows of the public tables.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use arrow_array::RecordBatch;
+use arrow_array::cast::AsArray;
+use arrow_array::types::Date32Type;
 use bincode::{Decode, Encode};
 use platbook_listing::{Date, Market};
 
@@ -65,6 +67,8 @@ pub(crate) struct DayChanges {
     pub(super) observed_from: i32,
     /// The inventory of this and all later days is replaced.
     pub(super) inventory_from: i32,
+    /// Other days whose inventory is replaced.
+    pub(super) corrected: BTreeSet<i32>,
     pub(super) cells: BTreeMap<DayKey, CellChange>,
 }
 
@@ -88,8 +92,10 @@ impl DayChanges {
         // The partition of 1970-01 also holds earlier days.
         let first = if first == 0 { i32::MIN } else { first };
         let end = Date::of(month.next().start()).0;
-        for (_, cell) in cells.range_mut((self.inventory_from, 0)..) {
-            cell.inventory = None;
+        for ((day, _), cell) in cells.iter_mut() {
+            if *day >= self.inventory_from || self.corrected.contains(day) {
+                cell.inventory = None;
+            }
         }
         for (key, change) in self.cells.range((first, 0)..(end, 0)) {
             let cell = cells.entry(*key).or_default();
@@ -102,6 +108,25 @@ impl DayChanges {
         cells.retain(|(day, _), cell| {
             cell.is_observed = *day >= self.observed_from;
             cell.inventory.is_some() || cell.counts.all > 0
+        });
+    }
+}
+
+/// Subtracts stored rows of `listing_events`, none of which is revisable, from the counts.
+pub(crate) fn discount(events: &RecordBatch, changes: &mut BTreeMap<String, DayChanges>) {
+    let [zips, kinds, markets] =
+        ["zip", "event", "market"].map(|name| events[name].as_string::<i32>());
+    for (row, day) in events["day"].as_primitive::<Date32Type>().values().iter().enumerate() {
+        // A stale ZIP has no changes, because it is about to be rebuilt.
+        let Some(changes) = changes.get_mut(zips.value(row)) else { continue };
+        let market = state::MARKETS.into_iter().find(|market| market.name() == markets.value(row));
+        let count = |kind: EventKind| -i64::from(kind.name() == kinds.value(row));
+        let cell = changes.cells.entry((*day, market.map_or(0, market_code))).or_default();
+        cell.counts.add(Counts {
+            all: -1,
+            cuts: count(EventKind::PriceCut),
+            rises: count(EventKind::PriceRise),
+            ..Counts::default()
         });
     }
 }

@@ -47,7 +47,7 @@ pub(super) enum EventKind {
 }
 
 impl EventKind {
-    fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         match self {
             EventKind::New => "new",
             EventKind::FirstSeen => "first_seen",
@@ -143,6 +143,16 @@ pub(super) struct Amendments {
     pub(super) added: Vec<Event>,
 }
 
+impl Amendments {
+    pub(super) fn between(before: &[Event], after: &[Event]) -> Amendments {
+        let difference = |events: &[Event], others: &[Event]| -> Vec<Event> {
+            let is_kept = |event: &Event| others.iter().any(|o| o.row("", "") == event.row("", ""));
+            events.iter().filter(|event| !is_kept(event)).copied().collect()
+        };
+        Amendments { removed: difference(before, after), added: difference(after, before) }
+    }
+}
+
 /// The state accumulated from the versions of a listing in one ZIP.
 #[derive(Debug, Default)]
 pub(super) struct Timeline {
@@ -166,19 +176,43 @@ impl Timeline {
     /// Applies the next versions in order. The events do not depend on how a listing's versions
     /// are divided between calls. The result omits closings, which are amended for the whole ZIP.
     pub(super) fn advance(&mut self, versions: &[Version], calendar: &Calendar) -> Amendments {
-        let before: Vec<Event> = self.revisable_of(EventKind::New).copied().collect();
+        let before = self.listing_dates();
         let first_new = self.next_ordinal;
         versions.iter().for_each(|version| self.apply_any(version, calendar));
-        let after: Vec<Event> = self.revisable_of(EventKind::New).copied().collect();
-        let difference = |events: &[Event], others: &[Event]| -> Vec<Event> {
-            let is_kept = |event: &Event| others.iter().any(|o| o.row("", "") == event.row("", ""));
-            events.iter().filter(|event| !is_kept(event)).copied().collect()
-        };
-        let mut added = difference(&after, &before);
+        let Amendments { removed, mut added } = Amendments::between(&before, &self.listing_dates());
         added.extend(self.events.iter().filter(|e| e.ordinal >= first_new && !e.is_revisable()));
         let ending = self.find(EventKind::OffMarket).map(|index| self.events[index].ordinal);
         self.events.retain(|event| event.is_revisable() || Some(event.ordinal) == ending);
-        Amendments { removed: difference(&before, &after), added }
+        Amendments { removed, added }
+    }
+
+    /// Gives the events to the ZIP to which the listing has moved.
+    pub(super) fn hand_over(&mut self) -> Timeline {
+        Timeline { events: std::mem::take(&mut self.events), ..*self }
+    }
+
+    /// Continues with the timeline of the ZIP from which the listing has moved here.
+    pub(super) fn take_over(&mut self, mut moved: Timeline, is_public: bool) {
+        moved.next_ordinal = moved.next_ordinal.max(self.next_ordinal);
+        // An earlier listing with this ID was deleted here. Its events stay, and come first.
+        if self.presence == Some(Presence::Deleted) {
+            let earlier = moved.events.iter().filter(|event| event.ordinal < moved.cycle_start);
+            moved.cycle_start = moved.next_ordinal + earlier.count() as u32;
+            for event in &mut moved.events {
+                event.ordinal = moved.next_ordinal;
+                moved.next_ordinal += 1;
+            }
+            moved.events.splice(..0, self.events.drain(..));
+        }
+        // A listing that returns is `shown`, which balances the `removed` of its departure.
+        if is_public && self.public.is_some() {
+            moved.presence = self.presence;
+        }
+        *self = moved;
+    }
+
+    pub(super) fn listing_dates(&self) -> Vec<Event> {
+        self.revisable_of(EventKind::New).copied().collect()
     }
 
     pub(super) fn closings(&self) -> impl Iterator<Item = &Event> {

@@ -33,10 +33,11 @@ struct Span {
     end: i32,
 }
 
-/// The recent offers of one listing.
+/// The offers of one listing, at most one per day. A late message can affect any past day, whose
+/// quantiles then need the offers of all listings in the ZIP.
 #[derive(Clone, Debug, Default, Encode, Decode)]
 pub(super) struct Offers {
-    first_offered: Option<i32>,
+    pub(super) first_offered: Option<i32>,
     spans: Vec<Span>,
 }
 
@@ -68,9 +69,27 @@ impl Offers {
         }
     }
 
-    /// Drops the offers that have no effect on `day` or later days.
-    pub(super) fn forget_before(&mut self, day: i32) {
-        self.spans.retain(|span| span.end >= day);
+    pub(super) fn first_day(&self) -> Option<i32> {
+        self.spans.first().map(|span| span.start)
+    }
+
+    /// Returns the offer at the end of a day, or else the market that the listing left on that day.
+    fn on(&self, day: i32) -> (Option<Offer>, Option<u8>) {
+        let next = self.spans.partition_point(|span| span.end <= day);
+        let offer = self.spans.get(next).filter(|span| span.start <= day).map(|span| span.offer);
+        let ended = self.spans[..next].last().filter(|span| span.end == day);
+        let left = ended.map(|span| span.offer.market);
+        (offer, left.filter(|left| offer.is_none_or(|offer| offer.market != *left)))
+    }
+
+    /// Returns those of the `days` on which the two contribute differently to the inventory.
+    pub(super) fn differences(&self, other: &Offers, days: Range<i32>) -> Vec<i32> {
+        let spans = self.spans.iter().chain(&other.spans);
+        let edges = spans.flat_map(|span| [span.start, span.end, span.end.saturating_add(1)]);
+        let mut edges: Vec<i32> = edges.map(|day| day.max(days.start).min(days.end)).collect();
+        edges.sort_unstable();
+        let different = edges.windows(2).filter(|pair| self.on(pair[0]) != other.on(pair[0]));
+        different.flat_map(|pair| pair[0]..pair[1]).collect()
     }
 }
 

@@ -1,20 +1,22 @@
 //! Market events and daily statistics: the tables `listing_events`, `market_days` and `zip_days`.
 //!
 //! Events are dated by when they happened, which can be years before they arrived. Inventory is
-//! counted as the warehouse observed it, because a feed omits the listings that ended earlier and
-//! cannot reconstruct the past. `docs/warehouse.md` defines each figure.
+//! counted from the messages that were sent, because a feed omits the listings that ended earlier
+//! and cannot reconstruct the past. `docs/warehouse.md` defines each figure.
 
 mod closings;
 mod days;
 mod events;
 mod inventory;
+mod life;
 pub(crate) mod state;
 #[cfg(test)]
 mod tests;
 mod update;
 mod version;
 
-pub(crate) use days::{DayChanges, MonthOfDays, apply_days};
+pub(crate) use days::{DayChanges, MonthOfDays, apply_days, discount};
+pub(crate) use life::{Life, Lives, stated_months};
 pub(crate) use state::schema as state_schema;
 pub(crate) use update::{EventChanges, Period, Update, update};
 

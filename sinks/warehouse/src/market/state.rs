@@ -90,7 +90,8 @@ impl StateBuilder {
 pub(super) struct ZipState {
     /// The day on which the first row arrived.
     pub(super) observed_from: i32,
-    /// The first day whose inventory can be computed from the listings' [`Offers`].
+    /// The first day whose inventory can be computed from the listings' [`Offers`]. Earlier
+    /// releases kept those of only one week.
     pub(super) horizon: i32,
     /// Whether a row is dated in the future, so that the results expire with the day.
     pub(super) is_provisional: bool,
@@ -319,7 +320,7 @@ impl StoredVersion {
 }
 
 // A value is stored as its index in these lists, so only append to them.
-const MARKETS: [Market; 3] = [Market::Sale, Market::Lease, Market::Land];
+pub(super) const MARKETS: [Market; 3] = [Market::Sale, Market::Lease, Market::Land];
 const STATUSES: [Status; 11] = [
     Status::Active,
     Status::ActiveUnderContract,

@@ -1,8 +1,9 @@
 //! Applies new rows of `listing_changes` to the state of their ZIPs, and returns the resulting
 //! changes to events and statistics. This module performs no I/O.
 //!
-//! The state can only move forwards. A ZIP is reported as stale if a row precedes the latest
-//! version of its listing, or arrived too long ago to correct the inventory.
+//! New rows move the state of a listing forwards, and a correction replaces it. A ZIP is reported
+//! as stale if any other row precedes the latest version of its listing, or if an earlier release
+//! has dropped the offers that the inventory of an affected day needs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +16,7 @@ use super::closings::Closings;
 use super::days::{DayChanges, day_key, month_of};
 use super::events::{Amendments, EventKind};
 use super::inventory::{DayKey, summarize};
+use super::life::{Lives, Relived};
 use super::state::{self, ListingState, StateBuilder, ZipState};
 use super::version::{self, Change, Version};
 use crate::calendar::Calendar;
@@ -22,10 +24,8 @@ use crate::column::BatchBuilder;
 use crate::error::WarehouseError;
 use crate::month::Month;
 
-/// For how many days the inventory can be corrected without reading earlier changes.
-const LATE_DAYS: i32 = 7;
 /// The number of days whose prices are in memory at a time.
-const SAMPLED_DAYS: i32 = 32;
+const SAMPLED_DAYS: usize = 32;
 
 /// The time between two updates.
 #[derive(Clone, Debug)]
@@ -50,12 +50,19 @@ pub(crate) struct EventChanges {
     pub(crate) removed: BTreeSet<(String, String, i64)>,
     pub(crate) revisable: BatchBuilder,
     pub(crate) immutable: BatchBuilder,
+    /// All events of the corrected listings that are not revisable. They are counted as new.
+    pub(crate) corrected: BatchBuilder,
 }
 
 impl Default for EventChanges {
     fn default() -> EventChanges {
         let rows = || BatchBuilder::new(super::event_columns(), 0);
-        EventChanges { removed: BTreeSet::new(), revisable: rows(), immutable: rows() }
+        EventChanges {
+            removed: BTreeSet::new(),
+            revisable: rows(),
+            immutable: rows(),
+            corrected: rows(),
+        }
     }
 }
 
@@ -70,10 +77,12 @@ pub(crate) struct Update {
     pub(crate) months: BTreeSet<Month>,
 }
 
-/// Applies `changes` to the `stored` state of a ZIP range. Returns the new state and the effects.
+/// Applies `changes` and `corrections`, which concern different listings, to the `stored` state of
+/// a ZIP range. Returns the new state and the effects.
 pub(crate) fn update(
     stored: &[RecordBatch],
     changes: &BTreeMap<Month, Vec<RecordBatch>>,
+    corrections: &Lives,
     period: &Period,
 ) -> Result<(RecordBatch, Update), WarehouseError> {
     let today = period.calendar.day(period.now).0;
@@ -86,14 +95,23 @@ pub(crate) fn update(
     for changes in changes.chunk_by(|a, b| a.zip == b.zip) {
         zips.entry(changes[0].zip).or_default().1 = changes;
     }
+    let mut relived: BTreeMap<&str, Vec<Relived<'_>>> = BTreeMap::new();
+    for one in corrections.relive(period) {
+        zips.entry(&one.life.zip).or_default();
+        relived.entry(&one.life.zip).or_default().push(one);
+    }
     let has_new_day = period.has_new_day();
     let mut update = Update::default();
     let mut state = StateBuilder::default();
     for (name, (records, changes)) in zips {
-        if has_new_day || !changes.is_empty() {
+        let relived = relived.remove(name).unwrap_or_default();
+        if has_new_day || !changes.is_empty() || !relived.is_empty() {
             let mut zip = Zip::load(name, records, period, today)?;
-            if zip.can_apply(changes) && !(zip.state.is_provisional && has_new_day) {
-                zip.apply(changes, period, &mut update);
+            if zip.can_apply(changes)
+                && zip.can_correct(&relived, period)
+                && !(zip.state.is_provisional && has_new_day)
+            {
+                zip.apply(changes, relived, period, &mut update);
                 zip.finish(today, &mut state, &mut update);
                 continue;
             }
@@ -149,7 +167,56 @@ impl<'a> Zip<'a> {
         })
     }
 
-    fn apply(&mut self, changes: &[Change<'a>], period: &Period, update: &mut Update) {
+    fn can_correct(&self, relived: &[Relived<'_>], period: &Period) -> bool {
+        let day = |time| period.calendar.day(time).0;
+        let first = self.state.observed_from;
+        // If the ZIP's first version has lost the replay, the state cannot tell which is first now.
+        let may_begin_later = relived.iter().any(|one| {
+            self.listings.contains_key(one.life.id.as_str()) && day(one.life.earliest) <= first
+        });
+        let has_first_version = || {
+            let ids: BTreeSet<&str> = relived.iter().map(|one| one.life.id.as_str()).collect();
+            let others = self.listings.iter().filter(|(id, _)| !ids.contains(*id));
+            let others = others.map(|(_, one)| one.offers.first_day().unwrap_or(one.arrived_on));
+            relived.iter().filter_map(|one| one.first_day).chain(others).any(|day| day <= first)
+        };
+        let mut times = relived.iter().filter_map(|one| one.life.differs_from);
+        times.all(|time| day(time) >= self.state.horizon)
+            && (!may_begin_later || has_first_version())
+    }
+
+    /// Replaces the state of a listing.
+    fn correct(&mut self, relived: Relived<'a>, period: &Period, update: &mut Update) {
+        let Relived { life, state, first_day, immutable, is_provisional } = relived;
+        let today = period.calendar.day(period.now).0;
+        let old = self.listings.remove(life.id.as_str()).unwrap_or_default();
+        let new = state.unwrap_or_default();
+        self.days
+            .corrected
+            .extend(old.offers.differences(&new.offers, self.state.horizon..today + 1));
+        let dates = [&old, &new].map(|state| state.timeline.listing_dates());
+        self.amend(&life.id, &Amendments::between(&dates[0], &dates[1]), update);
+        for event in immutable {
+            self.days.count(&event, 1);
+            let month = update.events.entry(month_of(event.day.0)).or_default();
+            month.corrected.extend(event.row(self.name, &life.id));
+        }
+        self.state.is_provisional |= is_provisional;
+        if let Some(day) = first_day {
+            // The inventory of these days is no longer unknown.
+            self.days.corrected.extend(day..self.state.observed_from.min(today + 1));
+            self.state.observed_from = self.state.observed_from.min(day);
+            self.listings.insert(&life.id, new);
+        }
+    }
+
+    fn apply(
+        &mut self,
+        changes: &[Change<'a>],
+        relived: Vec<Relived<'a>>,
+        period: &Period,
+        update: &mut Update,
+    ) {
         let present = Month::of(period.now).start().0;
         let mut versions: Vec<Version> = Vec::new();
         // Most updates concern listings that are still offered, and need no screening.
@@ -159,7 +226,13 @@ impl<'a> Zip<'a> {
             change.version.status == Some(Status::Closed)
                 || events.any(|event| event.kind == EventKind::Closed)
         });
-        let closings = affects_closings.then(|| Closings::of(&self.listings));
+        let corrects_closings = relived.iter().any(|one| {
+            let mut states = one.state.iter().chain(self.listings.get(one.life.id.as_str()));
+            states.any(|state| state.timeline.closings().next().is_some())
+        });
+        let closings =
+            (affects_closings || corrects_closings).then(|| Closings::of(&self.listings));
+        relived.into_iter().for_each(|one| self.correct(one, period, update));
         for changes in changes.chunk_by(|a, b| a.id == b.id) {
             let id = changes[0].id;
             let listing = self.listings.entry(id).or_default();
@@ -208,10 +281,12 @@ impl<'a> Zip<'a> {
 
     /// Recomputes the figures that cannot be corrected by addition, and stores the state.
     fn finish(mut self, today: i32, state: &mut StateBuilder, update: &mut Update) {
-        for first in (self.days.inventory_from..=today).step_by(SAMPLED_DAYS as usize) {
+        let corrected = self.days.corrected.range(..self.days.inventory_from).copied();
+        update.months.extend(corrected.clone().map(month_of));
+        let days: Vec<i32> = corrected.chain(self.days.inventory_from..=today).collect();
+        for run in days.chunk_by(|a, b| a + 1 == *b).flat_map(|run| run.chunks(SAMPLED_DAYS)) {
             let offers = self.listings.values().map(|listing| &listing.offers);
-            for (key, inventory) in summarize(offers, first..(first + SAMPLED_DAYS).min(today + 1))
-            {
+            for (key, inventory) in summarize(offers, run[0]..run[0] + run.len() as i32) {
                 self.days.cells.entry(key).or_default().inventory = Some(inventory);
             }
         }
@@ -225,10 +300,8 @@ impl<'a> Zip<'a> {
         self.days.observed_from = self.state.observed_from;
         update.days.insert(self.name.to_string(), self.days);
 
-        self.state.horizon = today - LATE_DAYS;
         state.push(self.name, "", &self.state);
-        for (id, mut listing) in self.listings {
-            listing.offers.forget_before(self.state.horizon);
+        for (id, listing) in self.listings {
             state.push_listing(self.name, id, listing);
         }
     }

@@ -42,7 +42,7 @@ pub(super) struct Change<'a> {
 /// The values of a listing after a change.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Version {
-    /// The day on which the version became current in the warehouse.
+    /// The day on which the version became current: when it was sent, or else when it arrived.
     pub(super) arrived_on: Date,
     pub(super) is_from_feed: bool,
     pub(super) presence: Presence,
@@ -151,7 +151,7 @@ fn sale_facts(rows: &RecordBatch) -> impl Fn(usize) -> SaleFacts {
     }
 }
 
-fn read<'a>(
+pub(super) fn read<'a>(
     month: Month,
     rows: &'a RecordBatch,
     calendar: &Calendar,
@@ -188,7 +188,10 @@ fn read<'a>(
         let arrived_on = calendar.day(changed_at(row).unwrap_or(start).max(start));
         let version = Version {
             arrived_on: arrived_on.min(today),
-            is_from_feed: reason(row) == Some(Reason::Feed.name()),
+            is_from_feed: matches!(
+                reason(row).map(Reason::parse),
+                Some(Reason::Feed | Reason::Late)
+            ),
             presence: match op(row) {
                 Some("upsert") if visibility(row).is_none_or(|v| v == HIDDEN) => Presence::Hidden,
                 Some("upsert") => Presence::Public,

@@ -159,7 +159,9 @@ impl VisitorMut for Translator {
     fn pre_visit_table_factor(&mut self, table: &mut TableFactor) -> ControlFlow<Failure> {
         // While a statement is described, `listings_at` accepts only a bare parameter.
         if let TableFactor::Table { name, args: Some(arguments), .. } = table
-            && names::last(name) == listings_at::NAME
+            && [listings_at::NAME, listings_at::KNOWN_NAME]
+                .iter()
+                .any(|it| names::last(name) == *it)
         {
             for argument in nodes::expressions(&mut arguments.args) {
                 if let Expr::Cast { expr, data_type, .. } = argument

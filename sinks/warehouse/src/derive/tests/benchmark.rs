@@ -1,4 +1,5 @@
-//! Measures the CPU time of a round after a short and a ten times longer history.
+//! Measures the CPU time of a round after a short and a ten times longer history, and with prompt
+//! and with late changes.
 
 use std::time::Duration;
 
@@ -13,6 +14,8 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::json;
 
+use super::store::{Sent, Store};
+use super::{HOUR_MS, Warehouse};
 use crate::changes::{Op, Reason, Row, encode};
 use crate::compact::{Plan, Selection, merge_all};
 use crate::derive::*;
@@ -119,4 +122,61 @@ async fn warehouse_benchmark_a_round_does_not_depend_on_the_history() {
     let short = measure(10).await;
     let long = measure(100).await;
     assert!(long.as_secs_f64() <= 1.5 * short.as_secs_f64(), "{short:?} and {long:?}");
+}
+
+/// The national density.
+const ZIP_LISTINGS: usize = 4_900;
+
+fn offer(number: usize, at: u64, cut: usize) -> Sent {
+    let body = json!({
+        "StandardStatus": "Active",
+        "ListPrice": 300_000 + number * 7_919 % 600_000 - cut,
+        "LivingArea": 600 + number % 3_001,
+        "UnparsedAddress": format!("{number} Oak Street"),
+    });
+    let zip = (10_000 + number / ZIP_LISTINGS).to_string();
+    Sent { id: format!("L{number}"), at, zip, modified: Some(at), body: Some(body.to_string()) }
+}
+
+/// A hundredth of the listings, spread over all ZIPs, get a price cut that is prompt, and then one
+/// that was sent up to ten days earlier, half of them in the previous month. The environment
+/// variable `LISTINGS` sets the size.
+#[tokio::test]
+#[ignore = "a benchmark; run `make bench-warehouse`"]
+async fn warehouse_benchmark_late_changes_cost_at_most_three_times_as_much_as_prompt_ones() {
+    let listings = std::env::var("LISTINGS").map_or(50_000, |text| text.parse().unwrap());
+    let mut warehouse = Warehouse::new("2024-02-24 12:00").await;
+    let mut store = Store::default();
+    let loaded = warehouse.now;
+    for number in 0..listings {
+        store.receive(&offer(number, loaded.0, 0), loaded);
+        if store.changes.len() == 100_000 || number + 1 == listings {
+            warehouse.catch_up(&mut store).await;
+        }
+    }
+    warehouse.now.0 += 10 * 24 * HOUR_MS;
+    let now = warehouse.now;
+    let storage = warehouse.changes.storage().clone();
+    let clock = warehouse.clock();
+    let round = async || derive(storage.clone(), &clock, Mode::Incremental).await.unwrap().rows;
+    assert_eq!(round().await, listings);
+    let mut rng = StdRng::seed_from_u64(1);
+    let changes = listings.div_ceil(100);
+    let mut seconds = Vec::new();
+    for (sent, cut) in [(now.0..now.0 + 1, 10_000), (loaded.0 + 1..now.0, 5_000)] {
+        for number in (0..listings).step_by(100) {
+            store.receive(&offer(number, rng.random_range(sent.clone()), cut), now);
+        }
+        warehouse.catch_up(&mut store).await;
+        seconds.push(timed(async { assert_eq!(round().await, changes) }).await.as_secs_f64());
+    }
+    let ratio = seconds[1] / seconds[0];
+    let report = json!({
+        "listings": listings,
+        "changes": changes,
+        "round_cpu_s": {"prompt": seconds[0], "late": seconds[1]},
+        "ratio": ratio,
+    });
+    output::line(&report.to_string()).unwrap();
+    assert!(ratio <= 3.0);
 }

@@ -11,7 +11,7 @@ type Latest = BTreeMap<String, Option<(u64, bool, i64)>>;
 fn keep(latest: &mut Latest, row: StoredRow<'_>) {
     let known = latest.entry(format!("{}/{}", row.zip, row.id)).or_default();
     let version = (row.revision, row.is_live, if row.is_live { row.digest } else { 0 });
-    *known = (*known).max((!row.is_imported()).then_some(version));
+    *known = (*known).max(row.is_from_store().then_some(version));
 }
 
 /// Compares the latest rows with a scan of all changes, and returns the number of files they took.

@@ -2,8 +2,12 @@
 
 mod benchmark;
 mod index;
+mod late;
+mod store;
 
-use futures_util::TryStreamExt;
+use std::collections::BTreeSet;
+
+use futures_util::{StreamExt, TryStreamExt};
 use object_store::ObjectStoreExt;
 use object_store::local::LocalFileSystem;
 use object_store::memory::InMemory;
@@ -23,6 +27,7 @@ use crate::column::Column;
 use crate::compact::{Plan, Selection, merge_all};
 use crate::fixtures::{cell, row, table};
 use crate::fold::last_whole_month;
+use crate::internal::CORRECTIONS_TABLE;
 use crate::listing::Interpreter;
 use crate::rewrite::remove_rows;
 use crate::{history, market, scan};
@@ -41,8 +46,14 @@ const SMALL: Limits = Limits {
     merged_rows: 32,
 };
 /// The logs to which a round commits, in order.
-const LOGS: [&str; 5] =
-    [STATE_TABLE, history::TABLE, market::EVENTS_TABLE, market::ALL_MARKETS_TABLE, market::TABLE];
+const LOGS: [&str; 6] = [
+    STATE_TABLE,
+    history::TABLE,
+    market::EVENTS_TABLE,
+    market::ALL_MARKETS_TABLE,
+    market::TABLE,
+    CORRECTIONS_TABLE,
+];
 
 struct Warehouse {
     changes: Table,
@@ -115,7 +126,8 @@ impl Warehouse {
     async fn assert_equals_rebuild(&self, context: &str) {
         let storage = self.changes.storage();
         let copy: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
-        let files = storage.list(Some(&Path::from(changes::TABLE)));
+        let list = |name| storage.list(Some(&Path::from(name)));
+        let files = list(changes::TABLE).chain(list(crate::late::TABLE));
         for file in files.try_collect::<Vec<_>>().await.unwrap() {
             let bytes = storage.get(&file.location).await.unwrap().bytes().await.unwrap();
             copy.put(&file.location, bytes.into()).await.unwrap();
@@ -123,12 +135,7 @@ impl Warehouse {
         // The reference is never divided.
         let changes = Table::open(copy.clone(), changes::TABLE, self.clock()).await.unwrap();
         derive_range(&changes, ranges::ALL, Mode::Rebuild).await.unwrap();
-        for (name, columns) in [
-            (history::TABLE, history::columns().collect::<Vec<_>>()),
-            (market::EVENTS_TABLE, market::event_columns().collect()),
-            (market::ALL_MARKETS_TABLE, market::all_markets_columns().collect()),
-            (market::TABLE, market::columns().collect()),
-        ] {
+        for (name, columns) in derived_tables() {
             let rebuilt = Table::open(copy.clone(), name, self.clock()).await.unwrap();
             let expected = lines(&rebuilt, &columns).await;
             let found = lines(&self.open(name).await, &columns).await;
@@ -139,6 +146,15 @@ impl Warehouse {
             assert_eq!(found.len(), expected.len(), "{context}: {name}");
         }
     }
+}
+
+fn derived_tables() -> [(&'static str, Vec<Column>); 4] {
+    [
+        (history::TABLE, history::columns().collect()),
+        (market::EVENTS_TABLE, market::event_columns().collect()),
+        (market::ALL_MARKETS_TABLE, market::all_markets_columns().collect()),
+        (market::TABLE, market::columns().collect()),
+    ]
 }
 
 /// Returns all rows as sorted lines, and checks that each file is sorted by ZIP.

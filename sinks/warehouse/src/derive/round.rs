@@ -1,0 +1,151 @@
+//! Applies the input of one round to the catalog, one slice of ZIPs at a time.
+
+use std::collections::BTreeSet;
+
+use platbook_protocol::{SlotRange, TimeMs};
+
+use super::catalog::{Catalog, listings_month};
+use super::correct::Corrector;
+use super::partition::{Partitions, Rows};
+use super::plan::{self, Census, Slice};
+use super::watermark::Increment;
+use super::{Input, Limits, Role, all_inputs, slice};
+use crate::error::WarehouseError;
+use crate::market::Period;
+use crate::scan::ZipRange;
+use crate::table::Table;
+
+/// What a round updates. A state without an index gets one in a separate pass.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Target {
+    All,
+    Tables,
+    Index,
+}
+
+pub(super) struct Round<'a> {
+    pub(super) changes: &'a Table,
+    pub(super) range: SlotRange,
+    pub(super) target: Target,
+    pub(super) catalog: Catalog,
+    pub(super) corrector: Corrector<'a>,
+    pub(super) limits: Limits,
+    /// Whether outdated rows are accepted. A writer of an earlier release may keep adding them.
+    pub(super) is_reinterpreted: bool,
+    pub(super) has_outdated_rows: bool,
+    pub(super) rows: usize,
+}
+
+impl Round<'_> {
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.has_outdated_rows && !self.is_reinterpreted
+    }
+
+    pub(super) async fn run(
+        &mut self,
+        increment: Option<Increment>,
+        period: Period,
+    ) -> Result<(), WarehouseError> {
+        let mut ranges = None;
+        if let Some(Increment { files, mut stale, .. }) = increment {
+            stale.extend(self.apply(&files, None, &period).await?);
+            if stale.is_empty() || self.is_abandoned() {
+                return Ok(());
+            }
+            ranges = plan::stale_ranges(&stale, &self.catalog.parts());
+        }
+        match &ranges {
+            Some(ranges) => {
+                tracing::info!(
+                    ranges = ranges.len(),
+                    "rebuilding ZIP ranges of the derived tables"
+                );
+                for zips in ranges {
+                    self.catalog.clear(zips).await?;
+                }
+            }
+            None => {
+                tracing::info!("building the derived tables from all changes");
+                self.catalog.clear_all().await?;
+            }
+        }
+        self.apply_all(ranges.as_deref(), period).await
+    }
+
+    pub(super) async fn apply_all(
+        &mut self,
+        ranges: Option<&[ZipRange]>,
+        period: Period,
+    ) -> Result<(), WarehouseError> {
+        let files = all_inputs(self.changes);
+        self.apply(&files, ranges, &Period { since: None, ..period }).await?;
+        Ok(())
+    }
+
+    /// Applies the rows of `files`, or those in the sorted `ranges`. Returns the stale ZIPs.
+    async fn apply(
+        &mut self,
+        files: &[Input],
+        ranges: Option<&[ZipRange]>,
+        period: &Period,
+    ) -> Result<BTreeSet<String>, WarehouseError> {
+        let mut stale = BTreeSet::new();
+        let mut census = Census::take(self.changes, self.range, files, ranges).await?;
+        self.has_outdated_rows |= census.has_outdated_rows;
+        if self.is_abandoned() {
+            return Ok(stale);
+        }
+        if period.has_new_day() {
+            for zip in self.catalog.zips().await? {
+                census.rows.entry(zip).or_default();
+            }
+        }
+        for zip in self.corrector.changed.zips().filter(|_| period.since.is_some()) {
+            census.rows.entry(zip.to_string()).or_default();
+        }
+        // Even a ZIP with one listing has statistics for every day.
+        let first = files
+            .iter()
+            .map(|(month, _)| month.start())
+            .chain(period.since)
+            .chain(census.first_sent)
+            .min();
+        let day = |time: TimeMs| period.calendar.day(time).0;
+        let days = usize::try_from(day(period.now) - day(first.unwrap_or(period.now))).unwrap_or(0);
+        let parts = self.catalog.parts();
+        let slices = census.slices(ranges, &parts, days + 1, self.limits);
+        for pass in plan::passes(&slices, self.limits) {
+            let mut partitions =
+                Partitions::read(self.changes, self.range, files, pass, self.limits).await?;
+            for (index, slice) in pass.iter().enumerate() {
+                let rows = partitions.take(index).await?;
+                stale.extend(self.apply_slice(slice, rows, period).await?);
+            }
+        }
+        Ok(stale)
+    }
+
+    async fn apply_slice(
+        &mut self,
+        Slice { zips, rows: count }: &Slice,
+        rows: Rows,
+        period: &Period,
+    ) -> Result<Vec<String>, WarehouseError> {
+        let mut index = Vec::new();
+        if !rows.is_empty() {
+            index = self.catalog.read(Role::Index, listings_month(), zips).await?;
+        }
+        let mut stale = Vec::new();
+        if self.target != Target::Index {
+            let index = (self.target == Target::All).then(|| index.clone());
+            let (appended, corrections) =
+                self.corrector.prepare(zips, rows.clone(), index, period).await?;
+            stale = slice::apply(&mut self.catalog, zips, appended, corrections, period).await?;
+            self.rows += count;
+        }
+        if self.target != Target::Tables {
+            slice::apply_index(&mut self.catalog, zips, index, rows, period).await?;
+        }
+        Ok(stale)
+    }
+}

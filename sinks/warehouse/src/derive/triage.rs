@@ -1,0 +1,116 @@
+//! Separates the rows that continue their listing's history from the listings that must be
+//! replayed. This module performs no I/O.
+
+use std::collections::{BTreeMap, HashMap};
+
+use arrow_array::{RecordBatch, TimestampMicrosecondArray, UInt32Array};
+use arrow_select::take::take_record_batch;
+use arrow_select::zip::zip;
+use platbook_protocol::TimeMs;
+
+use super::index::Entry;
+use super::partition::Rows;
+use crate::changes::CHANGED_AT;
+use crate::column::{Kind, with_column};
+use crate::error::WarehouseError;
+use crate::keys::Keys;
+use crate::late::{Fact, Record, Records, facts};
+use crate::market::state::records;
+use crate::month::Month;
+use crate::stored::key;
+
+/// What is known about the listings of a slice before a round.
+pub(super) struct Known {
+    /// The index, unless an earlier release has derived the range without one.
+    pub(super) index: Option<Vec<RecordBatch>>,
+    pub(super) records: HashMap<u128, Record>,
+    /// The listings whose record has changed.
+    pub(super) changed: Keys,
+    /// The time of the previous round.
+    pub(super) since: Option<TimeMs>,
+}
+
+pub(super) struct Triage {
+    /// The rows that can be appended, by the month in which they take effect. Their `changed_at`
+    /// is that time.
+    pub(super) appended: Rows,
+    pub(super) replayed: Keys,
+    /// The ZIPs and the first partition of those listings, as far as this slice knows them.
+    pub(super) seeds: Records,
+    /// The earliest time of a new row of each of them.
+    pub(super) earliest: HashMap<u128, TimeMs>,
+}
+
+pub(super) fn triage(rows: &Rows, known: Known) -> Result<Triage, WarehouseError> {
+    let batches: Vec<(Month, &RecordBatch)> =
+        rows.iter().flat_map(|(month, all)| all.iter().map(|batch| (*month, batch))).collect();
+    let all = batches.iter().enumerate().flat_map(|(at, (month, rows))| facts(at, *month, rows));
+    let mut all: Vec<Fact<'_>> = all.collect();
+    all.sort_by_key(|fact| (fact.zip, fact.id, fact.order()));
+    let mut index = records(known.index.as_deref().unwrap_or_default()).peekable();
+    let mut triage = Triage {
+        appended: Rows::new(),
+        replayed: known.changed,
+        seeds: Records::new(),
+        earliest: HashMap::new(),
+    };
+    let mut kept: BTreeMap<(Month, usize), Vec<&Fact<'_>>> = BTreeMap::new();
+    for facts in all.chunk_by(|a, b| (a.zip, a.id) == (b.zip, b.id)) {
+        let Fact { zip, id, month, .. } = facts[0];
+        while index.next_if(|row| (row.0, row.1) < (zip, id)).is_some() {}
+        let entry = match index.next_if(|row| (row.0, row.1) == (zip, id)) {
+            Some((.., value)) => Some(Entry::decode(value)?),
+            None => known.index.is_none().then(Entry::default),
+        };
+        // Earlier releases did not record the time, but dated nothing after their last round.
+        let last = entry.as_ref().and_then(|entry| entry.dated.or(known.since));
+        let record = known.records.get(&key(zip, id));
+        if triage.replayed.contains(zip, id) || !continues(facts, last, record) {
+            triage.replayed.insert(zip, id);
+            let seed = triage.seeds.entry(id.to_string()).or_default();
+            seed.begin_by(entry.map(|entry| entry.first_partition()));
+            seed.begin_by(Some(month.start()));
+            triage.earliest.extend(facts.iter().map(|f| f.at).min().map(|at| (key(zip, id), at)));
+            continue;
+        }
+        // A late row has no effect until a record refers to it.
+        for fact in facts.iter().filter(|fact| !fact.is_late()) {
+            let month = if fact.has_send_time { Month::of(fact.at) } else { fact.month };
+            kept.entry((month, fact.place.0)).or_default().push(fact);
+        }
+    }
+    for (zip, id) in triage.replayed.iter() {
+        triage.seeds.entry(id.to_string()).or_default().zips.insert(zip.to_string());
+    }
+    for ((month, batch), facts) in kept {
+        triage.appended.entry(month).or_default().push(dated(batches[batch].1, &facts)?);
+    }
+    Ok(triage)
+}
+
+/// Returns whether a replay would merely append the `new` rows, each at its own time. No earlier
+/// row takes effect after `last`.
+fn continues(new: &[Fact<'_>], mut last: Option<TimeMs>, record: Option<&Record>) -> bool {
+    if let Some(record) = record {
+        if new.iter().any(|fact| fact.is_late() || Some(fact.revision) <= record.through) {
+            return false;
+        }
+        last = last.max(record.times().max());
+    }
+    new.iter().filter(|fact| !fact.is_late()).all(|fact| {
+        last = last.max(Some(fact.at));
+        !fact.has_send_time || last == Some(fact.at)
+    })
+}
+
+/// Selects rows, and replaces the arrival of those that have a send time.
+fn dated(batch: &RecordBatch, facts: &[&Fact<'_>]) -> Result<RecordBatch, WarehouseError> {
+    let indices = UInt32Array::from_iter_values(facts.iter().map(|fact| fact.place.1 as u32));
+    let is_whole = facts.len() == batch.num_rows() && indices.values().is_sorted();
+    let rows = if is_whole { batch.clone() } else { take_record_batch(batch, &indices)? };
+    let times = facts.iter().map(|fact| fact.at.0 as i64 * 1_000);
+    let times = TimestampMicrosecondArray::from_iter_values(times);
+    let mask: Vec<bool> = facts.iter().map(|fact| fact.has_send_time).collect();
+    let times = zip(&mask.into(), &times.with_data_type(Kind::Time.arrow()), &rows[CHANGED_AT])?;
+    Ok(with_column(&rows, CHANGED_AT, times)?)
+}

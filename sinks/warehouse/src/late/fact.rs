@@ -1,0 +1,119 @@
+//! What the replay needs to know about a row of `listing_changes`.
+
+use std::collections::BTreeMap;
+
+use arrow_array::cast::AsArray;
+use arrow_array::types::{Int64Type, TimestampMicrosecondType};
+use arrow_array::{Array, RecordBatch};
+use platbook_protocol::TimeMs;
+use platbook_protocol::internal::Origin;
+
+use crate::changes::{CHANGED_AT, EFFECTIVE_AT, ORIGIN, REASON, Reason};
+use crate::month::Month;
+use crate::origin;
+
+/// An operation on a listing in one ZIP, without its body.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Action<'a> {
+    Upsert,
+    Delete,
+    MovedTo(&'a str),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Fact<'a> {
+    /// The index of the batch, and of the row in it.
+    pub(crate) place: (usize, usize),
+    pub(crate) zip: &'a str,
+    pub(crate) id: &'a str,
+    pub(crate) revision: u64,
+    pub(crate) month: Month,
+    pub(crate) action: Action<'a>,
+    pub(crate) reason: Reason,
+    /// When the row takes effect, unless another message contradicts it.
+    pub(crate) at: TimeMs,
+    pub(crate) has_send_time: bool,
+    pub(crate) origin: Option<Origin>,
+    /// The hash of the body, from the column `digest`.
+    pub(crate) content: i64,
+    pub(crate) modified: Option<TimeMs>,
+}
+
+impl Fact<'_> {
+    pub(crate) fn is_live(&self) -> bool {
+        self.action == Action::Upsert
+    }
+
+    pub(crate) fn is_late(&self) -> bool {
+        self.reason == Reason::Late
+    }
+
+    /// Returns the position among the rows of the same ZIP and ID, in the store's order.
+    pub(crate) fn order(&self) -> (Month, bool, u64, bool) {
+        (self.month, self.reason != Reason::Import, self.revision, self.reason != Reason::Feed)
+    }
+
+    pub(super) fn has_body_of(&self, other: &Fact<'_>) -> bool {
+        self.is_live() && other.is_live() && (self.zip, self.content) == (other.zip, other.content)
+    }
+}
+
+/// Reads the batch with the given `index`. It may lack `moved_to` and `origin`.
+pub(crate) fn facts(
+    index: usize,
+    month: Month,
+    batch: &RecordBatch,
+) -> impl Iterator<Item = Fact<'_>> {
+    let text = |name| {
+        let column = batch.column_by_name(name).map(|column| column.as_string::<i32>());
+        move |row| column.filter(|column| column.is_valid(row)).map(|column| column.value(row))
+    };
+    let time = |name: &str| {
+        let column = batch[name].as_primitive::<TimestampMicrosecondType>();
+        move |row| column.is_valid(row).then(|| TimeMs((column.value(row) / 1_000).max(0) as u64))
+    };
+    let [zip, id, op, reason, moved_to, origin] =
+        ["zip", "id", "op", REASON, "moved_to", ORIGIN].map(text);
+    let [changed_at, effective_at, modified] =
+        [CHANGED_AT, EFFECTIVE_AT, "modification_timestamp"].map(time);
+    let [revisions, digests] =
+        ["revision", "digest"].map(|name| batch[name].as_primitive::<Int64Type>());
+    let start = month.start();
+    let last = TimeMs(month.next().start().0.saturating_sub(1)).max(start);
+    (0..batch.num_rows()).map(move |row| {
+        let sent = effective_at(row);
+        Fact {
+            place: (index, row),
+            zip: zip(row).unwrap_or_default(),
+            id: id(row).unwrap_or_default(),
+            revision: revisions.value(row).max(0) as u64,
+            month,
+            action: match op(row) {
+                Some("upsert") => Action::Upsert,
+                Some("moved") => Action::MovedTo(moved_to(row).unwrap_or_default()),
+                _ => Action::Delete,
+            },
+            reason: Reason::parse(reason(row).unwrap_or_default()),
+            // A snapshot row can predate its partition.
+            at: sent.unwrap_or_else(|| changed_at(row).unwrap_or(start).clamp(start, last)),
+            has_send_time: sent.is_some(),
+            origin: origin(row).and_then(origin::decode),
+            content: digests.value(row),
+            modified: modified(row),
+        }
+    })
+}
+
+/// Groups rows by ID. Their order does not depend on how they are divided into files.
+pub(crate) fn facts_by_id(batches: &[(Month, RecordBatch)]) -> BTreeMap<&str, Vec<Fact<'_>>> {
+    let mut listings: BTreeMap<&str, Vec<Fact<'_>>> = BTreeMap::new();
+    for (index, (month, batch)) in batches.iter().enumerate() {
+        for fact in facts(index, *month, batch) {
+            listings.entry(fact.id).or_default().push(fact);
+        }
+    }
+    for facts in listings.values_mut() {
+        facts.sort_by_key(|fact| (fact.zip, fact.order()));
+    }
+    listings
+}

@@ -1,0 +1,102 @@
+//! The values in the ledger. Changing their encoding requires a new format level.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bincode::{Decode, Encode};
+use platbook_client::internal::Late;
+use platbook_protocol::TimeMs;
+use platbook_protocol::internal::{LateReport, Received, Rule};
+use platbook_storage::internal::Forgotten;
+
+use crate::changes::digest;
+use crate::origin::effective_at;
+
+/// A late report that waits in the inbox.
+#[derive(Clone, Debug, Encode, Decode)]
+pub(crate) struct Report {
+    pub(crate) id: String,
+    /// When the store received the message, by the store's clock.
+    pub(crate) at: TimeMs,
+    /// When the writer received the report, by its own clock.
+    pub(crate) read_at: TimeMs,
+    pub(crate) rule: Rule,
+    pub(crate) messages: LateReport,
+    pub(crate) body: Option<Vec<u8>>,
+}
+
+impl Report {
+    pub(crate) fn of(late: &Late, read_at: TimeMs) -> Report {
+        Report {
+            id: late.id.as_str().to_string(),
+            at: late.at,
+            read_at,
+            rule: late.rule,
+            messages: late.report.clone(),
+            body: late.listing.as_ref().map(|listing| listing.body().to_vec()),
+        }
+    }
+
+    pub(crate) fn zips(&self) -> impl Iterator<Item = String> {
+        let upsert = self.messages.late.and_then(|late| late.upsert());
+        let zips = self.messages.zips.iter().copied().chain(upsert.map(|upsert| upsert.zip));
+        zips.map(|zip| zip.as_str().to_string())
+    }
+
+    /// Removes the messages that `forget` would have erased if they had been prompt.
+    pub(crate) fn without_forgotten(mut self, forgotten: &Forgotten) -> Option<Report> {
+        let Some(erasure) = forgotten.get(&self.id) else { return Some(self) };
+        let is_kept = |message: &Received| message.sent.min(self.at).0 > erasure.until;
+        let is_erased = self.body.as_ref().is_some_and(|b| erasure.digests.contains(&digest(b)));
+        self.messages.withheld.retain(is_kept);
+        self.messages.late = self.messages.late.filter(|late| is_kept(late) && !is_erased);
+        self.body = self.body.filter(|_| self.messages.late.is_some());
+        (self.messages.late.is_some() || !self.messages.withheld.is_empty()).then_some(self)
+    }
+}
+
+/// How a message reached the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub(super) struct Delivery {
+    pub(super) at: TimeMs,
+    pub(super) rule: Rule,
+    /// The hash of the body, if a report has had it.
+    pub(super) content: Option<i64>,
+}
+
+/// What a listing's rows in one ZIP do not say about its history. Each of its ZIPs has a copy, and
+/// copies can be merged in any order.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+pub(crate) struct Record {
+    pub(crate) zips: BTreeSet<String>,
+    /// The start of the first partition that has a row of the listing.
+    pub(crate) since: Option<TimeMs>,
+    /// The rows up to this revision are replayed with `messages`. Later ones arrived in order.
+    pub(crate) through: Option<u64>,
+    /// The reported messages that did not cause a change in the store.
+    pub(super) messages: BTreeMap<Received, Delivery>,
+}
+
+impl Record {
+    pub(crate) fn merge(&mut self, other: Record) {
+        self.zips.extend(other.zips);
+        self.begin_by(other.since);
+        self.through = self.through.max(other.through);
+        other.messages.into_iter().for_each(|(message, delivery)| self.add(message, delivery));
+    }
+
+    /// Notes that the listing has rows in the partition that starts at `since`.
+    pub(crate) fn begin_by(&mut self, since: Option<TimeMs>) {
+        self.since = self.since.into_iter().chain(since).min();
+    }
+
+    pub(super) fn add(&mut self, message: Received, delivery: Delivery) {
+        let known = self.messages.entry(message).or_insert(delivery);
+        let first = if delivery.at < known.at { delivery } else { *known };
+        *known = Delivery { content: known.content.or(delivery.content), ..first };
+    }
+
+    /// Returns the time at which each message would take effect.
+    pub(crate) fn times(&self) -> impl Iterator<Item = TimeMs> {
+        self.messages.iter().map(|(message, delivery)| effective_at(message.sent, delivery.at))
+    }
+}

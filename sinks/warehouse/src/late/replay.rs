@@ -1,0 +1,311 @@
+//! Computes the history of one listing from its rows and its record. This module performs no I/O.
+//!
+//! A row without an origin, such as that of a snapshot or a conditional write, is *forced*: it
+//! takes effect when it arrived, whatever the register's rule would say. Forced rows divide the
+//! history into segments, and the messages of each segment are replayed in send order.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use platbook_protocol::internal::{Origin, Received, Replay, Rule};
+use platbook_protocol::register::{Message, Upsert};
+use platbook_protocol::{Digest, TimeMs};
+
+use super::fact::{Action, Fact};
+use super::record::Record;
+use crate::changes::Reason;
+use crate::origin::effective_at;
+
+/// A change that prompt, ordered delivery would have caused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Step<'a> {
+    pub(crate) zip: &'a str,
+    pub(crate) action: Action<'a>,
+    pub(crate) at: TimeMs,
+    /// The index of the row with the version. A deletion or a move refers to any row of its ZIP.
+    pub(crate) row: usize,
+}
+
+/// The steps of a listing in all its ZIPs.
+#[derive(Debug, Default)]
+pub(crate) struct History<'a> {
+    pub(crate) steps: Vec<Step<'a>>,
+    /// Whether the steps may differ from the store's rows at their own times.
+    pub(crate) is_corrected: bool,
+    /// Whether the messages did not lead to the store's state, because a row or report is missing.
+    pub(super) is_incomplete: bool,
+}
+
+/// Returns the history. The store's rows in `facts` must be sorted by ZIP and [`Fact::order`].
+pub(crate) fn replay<'a>(facts: &[Fact<'a>], record: &Record) -> History<'a> {
+    let rows = in_store_order(facts);
+    let is_replayed = |row: &usize| Some(facts[*row].revision) <= record.through;
+    let (replayed, later) =
+        rows.split_at(rows.iter().rposition(is_replayed).map_or(0, |at| at + 1));
+    let mut builder = Builder::new(facts);
+    if record.through.is_some() {
+        builder.history.is_corrected = true;
+        segments(facts, replayed, record).into_iter().for_each(|segment| builder.play(segment));
+        builder.end_in(replayed.last().map(|row| present(facts, replayed, *row)));
+    }
+    later.iter().for_each(|row| builder.append(*row));
+    builder.history
+}
+
+/// Merges the store's rows of all ZIPs. A move precedes the upsert with the same revision.
+fn in_store_order(facts: &[Fact<'_>]) -> Vec<usize> {
+    let rows: Vec<usize> = (0..facts.len()).filter(|row| !facts[*row].is_late()).collect();
+    let mut zips: Vec<&[usize]> = rows.chunk_by(|a, b| facts[*a].zip == facts[*b].zip).collect();
+    let key = |fact: &Fact<'_>| (fact.reason != Reason::Import, fact.revision, fact.is_live());
+    let mut merged = Vec::with_capacity(rows.len());
+    while let Some(next) =
+        zips.iter_mut().filter(|rows| !rows.is_empty()).min_by_key(|rows| key(&facts[rows[0]]))
+    {
+        merged.extend(next.split_off_first());
+    }
+    merged
+}
+
+/// Returns the row that describes the store's state after `rows`, of which `last` is the last. The
+/// old ZIP of a move can be erased under a higher revision than the new one was written with.
+fn present(facts: &[Fact<'_>], rows: &[usize], last: usize) -> usize {
+    let Action::MovedTo(zip) = facts[last].action else { return last };
+    let target = rows.iter().copied().rfind(|row| facts[*row].zip == zip);
+    target.filter(|row| facts[*row].is_live()).unwrap_or(last)
+}
+
+/// Returns whether a row only gives the previous version a new revision, as a restore does.
+fn is_renumbering(fact: &Fact<'_>, previous: &Fact<'_>) -> bool {
+    fact.origin.is_none() && fact.has_body_of(previous) && previous.reason != Reason::Import
+}
+
+#[derive(Clone, Copy)]
+struct Entry {
+    at: TimeMs,
+    rule: Rule,
+    content: Option<i64>,
+}
+
+#[derive(Default)]
+struct Segment {
+    forced: Option<usize>,
+    messages: BTreeMap<Received, Entry>,
+    renumberings: Vec<usize>,
+}
+
+fn segments(facts: &[Fact<'_>], rows: &[usize], record: &Record) -> Vec<Segment> {
+    let mut segments = vec![Segment::default()];
+    let mut known = HashSet::new();
+    let mut previous = None;
+    for &row in rows {
+        let fact = &facts[row];
+        let segment = segments.last_mut().expect("there is a first segment");
+        if let Some(Origin { received, rule }) = fact.origin {
+            known.insert(received);
+            segment.messages.entry(received).or_insert(Entry { at: fact.at, rule, content: None });
+        } else if previous.is_some_and(|previous| is_renumbering(fact, previous)) {
+            segment.renumberings.push(row);
+        } else {
+            segments.push(Segment { forced: Some(row), ..Segment::default() });
+        }
+        previous = Some(fact);
+    }
+    for (message, delivery) in record.messages.iter().filter(|(one, _)| !known.contains(*one)) {
+        let at = effective_at(message.sent, delivery.at);
+        let entry = Entry { at, rule: delivery.rule, content: delivery.content };
+        if let Some(index) = segment_of(facts, &segments, message, entry) {
+            segments[index].messages.insert(*message, entry);
+        }
+    }
+    segments
+}
+
+/// Returns a message's modification time, if it can be compared with that in a row.
+fn modified(message: &Received) -> Option<TimeMs> {
+    let version = message.upsert()?.version;
+    (!version.zoneless && message.sequence().is_none()).then_some(version.modified)
+}
+
+/// Places a reported message among the forced rows, unless one of them repeats or outranks it.
+fn segment_of(
+    facts: &[Fact<'_>],
+    segments: &[Segment],
+    message: &Received,
+    entry: Entry,
+) -> Option<usize> {
+    for (index, segment) in segments.iter().enumerate().rev() {
+        let Some(forced) = segment.forced.map(|row| &facts[row]) else { break };
+        let times = modified(message).zip(forced.modified);
+        if message.sent > forced.at {
+            return times.is_none_or(|(own, other)| own >= other).then_some(index);
+        }
+        if forced.is_live() && entry.content == Some(forced.content) {
+            return None;
+        }
+        // A snapshot during a backlog has versions that are older than the waiting messages.
+        let has_sequel = segment.messages.keys().next_back().is_some_and(|last| last > message);
+        let has_prequel = segment.messages.keys().next().is_some_and(|first| first < message);
+        if has_prequel || (has_sequel && times.is_some_and(|(own, other)| own > other)) {
+            return Some(index);
+        }
+    }
+    Some(0)
+}
+
+struct Builder<'a, 'f> {
+    facts: &'f [Fact<'a>],
+    /// The rows that have the body of a message.
+    bodies: HashMap<Digest, Vec<usize>>,
+    history: History<'a>,
+}
+
+impl<'a, 'f> Builder<'a, 'f> {
+    fn new(facts: &'f [Fact<'a>]) -> Builder<'a, 'f> {
+        let mut bodies: HashMap<Digest, Vec<usize>> = HashMap::new();
+        for (row, fact) in facts.iter().enumerate().filter(|(_, fact)| fact.is_live()) {
+            if let Some(upsert) = fact.origin.and_then(|origin| origin.received.upsert()) {
+                bodies.entry(upsert.version.digest).or_default().push(row);
+            }
+        }
+        Builder { facts, bodies, history: History::default() }
+    }
+
+    fn current(&self) -> Option<Step<'a>> {
+        self.history.steps.last().copied().filter(|step| step.action == Action::Upsert)
+    }
+
+    fn has_body_of(&self, row: usize) -> bool {
+        self.current().is_some_and(|step| self.facts[step.row].has_body_of(&self.facts[row]))
+    }
+
+    fn not_before_last(&self, at: TimeMs) -> TimeMs {
+        self.history.steps.last().map_or(at, |last| last.at.max(at))
+    }
+
+    fn begin(&mut self, row: usize, at: TimeMs) {
+        let zip = self.facts[row].zip;
+        if self.current().is_some_and(|current| current.zip != zip) {
+            self.end(Action::MovedTo(zip), at);
+        }
+        let at = self.not_before_last(at);
+        self.history.steps.push(Step { zip, action: Action::Upsert, at, row });
+    }
+
+    fn end(&mut self, action: Action<'a>, at: TimeMs) {
+        let at = self.not_before_last(at);
+        self.history.steps.extend(self.current().map(|step| Step { action, at, ..step }));
+    }
+
+    fn play(&mut self, Segment { forced, mut messages, renumberings }: Segment) {
+        let facts = self.facts;
+        if let Some((row, fact)) = forced.map(|row| (row, &facts[row])) {
+            if fact.is_live() {
+                self.begin(row, fact.at);
+            } else if self.current().is_some_and(|current| current.zip == fact.zip) {
+                self.end(fact.action, fact.at);
+            }
+        }
+        // A message with an unusable send time is dated by its arrival. It must not delay those
+        // that were sent after it.
+        let mut next = TimeMs(u64::MAX);
+        for entry in messages.values_mut().rev() {
+            next = next.min(entry.at);
+            entry.at = next;
+        }
+        let mut renumberings = renumberings.into_iter().peekable();
+        let mut register = Replay::default();
+        for (received, entry) in messages {
+            while let Some(row) = renumberings.next_if(|row| facts[*row].at <= entry.at) {
+                self.renumber(row);
+            }
+            let is_changed = register.apply(Origin { received, rule: entry.rule });
+            // The register does not know the forced version, which a delete also ends.
+            let is_delete = matches!(received.message, Message::Delete { .. });
+            match register.current() {
+                Some(upsert) if is_changed => match self.body(&received, upsert, entry, forced) {
+                    Some(row) if self.current().is_some_and(|step| step.row == row) => {}
+                    Some(row) => self.begin(row, entry.at),
+                    None => self.history.is_incomplete = true,
+                },
+                None if is_changed || is_delete => self.end(Action::Delete, entry.at),
+                Some(_) | None => {}
+            }
+        }
+        renumberings.for_each(|row| self.renumber(row));
+    }
+
+    fn renumber(&mut self, row: usize) {
+        if self.has_body_of(row) {
+            self.begin(row, self.facts[row].at);
+        }
+    }
+
+    /// Finds a row with a message's body. The store's rows come first, so that none is copied.
+    fn body(
+        &self,
+        message: &Received,
+        upsert: Upsert,
+        entry: Entry,
+        forced: Option<usize>,
+    ) -> Option<usize> {
+        let facts = self.facts;
+        let is_here = |row: &usize| facts[*row].is_live() && facts[*row].zip == upsert.zip.as_str();
+        let forced = forced.filter(is_here);
+        if let Some(row) = forced.filter(|row| entry.content == Some(facts[*row].content)) {
+            return Some(row);
+        }
+        let copies = self.bodies.get(&upsert.version.digest).into_iter().flatten().copied();
+        // The best of the store's rows is the message's own, or that of the repeat that overtook
+        // it. Late rows tie, so a stored one is preferred to a new one.
+        let best = copies.min_by_key(|row| {
+            let sent = facts[*row].origin.filter(|_| !facts[*row].is_late()).map(|o| o.received);
+            (sent.is_none(), sent < Some(*message), sent)
+        });
+        // The store omits only bodies that it has had, and a forced row does not name its message.
+        best.or(forced.filter(|row| {
+            let times = modified(message).zip(facts[*row].modified);
+            entry.content.is_none() && times.is_none_or(|(own, other)| own == other)
+        }))
+    }
+
+    /// Makes the history end in the store's state, whatever the messages have led to.
+    fn end_in(&mut self, present: Option<usize>) {
+        let facts = self.facts;
+        let at = present.map_or(TimeMs(0), |row| facts[row].at);
+        match present.filter(|row| facts[*row].is_live()) {
+            Some(row) if self.has_body_of(row) => {
+                self.history.steps.last_mut().expect("a version is current").row = row;
+            }
+            Some(row) => {
+                self.history.is_incomplete = true;
+                self.begin(row, at);
+            }
+            None => {
+                self.history.is_incomplete |= self.current().is_some();
+                let zip = self.current().map(|step| step.zip);
+                let own = present.map(|row| &facts[row]).filter(|fact| Some(fact.zip) == zip);
+                self.end(own.map_or(Action::Delete, |fact| fact.action), at);
+            }
+        }
+    }
+
+    /// Appends a row that arrived in order. Its send time can still precede a forced row.
+    fn append(&mut self, row: usize) {
+        let Fact { zip, action, mut at, has_send_time, .. } = self.facts[row];
+        if has_send_time {
+            // The backlog of an outage is older than the restore that ended the outage.
+            while let [.., previous, last] = self.history.steps[..]
+                && last.at > at
+                && [previous.action, last.action] == [Action::Upsert; 2]
+                && is_renumbering(&self.facts[last.row], &self.facts[previous.row])
+            {
+                self.history.steps.pop();
+                self.history.is_corrected = true;
+            }
+            let steps = self.history.steps.iter();
+            let earlier = steps.filter(|one| one.zip == zip || one.action == Action::MovedTo(zip));
+            at = earlier.map(|step| step.at).fold(at, TimeMs::max);
+            self.history.is_corrected |= at != self.facts[row].at;
+        }
+        self.history.steps.push(Step { zip, action, at, row });
+    }
+}

@@ -1,0 +1,40 @@
+//! The columns `effective_at` and `origin`, which describe the message that caused a row.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
+use platbook_protocol::internal::Origin;
+use platbook_protocol::{TimeMs, codec};
+
+/// The first byte of an encoded origin.
+const FORMAT: u8 = 1;
+/// A message that claims to be older than three years has a wrong send time, such as a number of
+/// seconds. Believing it would create statistics for every day since 1970.
+const DELAY_MS_MAX: u64 = 1_096 * 24 * 60 * 60 * 1_000;
+
+/// Returns the time at which a message enters the history.
+pub(crate) fn effective_at(sent: TimeMs, arrived: TimeMs) -> TimeMs {
+    if arrived.0.saturating_sub(sent.0) > DELAY_MS_MAX { arrived } else { sent.min(arrived) }
+}
+
+pub(crate) fn encode(origin: Origin) -> String {
+    STANDARD_NO_PAD.encode(codec::encode(&(FORMAT, origin)))
+}
+
+/// Returns `None` for an unknown format. The row then keeps its place in the history.
+pub(crate) fn decode(text: &str) -> Option<Origin> {
+    let (format, origin): (u8, Origin) = codec::decode(&STANDARD_NO_PAD.decode(text).ok()?).ok()?;
+    (format == FORMAT).then_some(origin)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_send_time_in_the_future_or_in_1970_is_replaced_by_the_arrival() {
+        let now = 1_800_000_000_000;
+        for (sent, expected) in [(now - 5, now - 5), (now + 5, now), (now / 1_000, now)] {
+            assert_eq!(effective_at(TimeMs(sent), TimeMs(now)), TimeMs(expected));
+        }
+    }
+}
