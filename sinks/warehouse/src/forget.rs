@@ -83,7 +83,7 @@ pub async fn run(args: ForgetArgs) -> anyhow::Result<()> {
     // A round that has not seen the erasure must not add late rows from now on. It may just have
     // added some, even in another ZIP.
     header.commit("SET FORGOTTEN", &[inbox::fence(ranges::ALL)], |_| true).await?;
-    Ledger::open(&header).await?.erase(&args.id).await?;
+
     let (zips, slots, mut table) = locate(&header, &args.id).await?;
     let mut rows = 0;
     let mut files = 0;
@@ -119,6 +119,8 @@ pub async fn run(args: ForgetArgs) -> anyhow::Result<()> {
             derive_slots(&header, range, Mode::Incremental).await?;
         }
     }
+    // This comes last, because a round that reads a move writes a record of its ZIPs.
+    Ledger::open(&header).await?.erase(&args.id).await?;
     if rows == 0 {
         tracing::warn!(id = args.id, "the tables have no rows of this listing");
     }

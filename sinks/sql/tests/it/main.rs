@@ -1,6 +1,7 @@
 //! The integration tests of `platbook-sql`.
 
 mod analysis;
+mod late;
 mod pruning;
 mod queries;
 mod serve;

@@ -158,6 +158,9 @@ async fn any_delivery_gives_the_history_of_ordered_delivery() {
         let messages: Vec<Sent> = (0..listings).flat_map(|number| feed.life(number)).collect();
         let mut late = Warehouse::new(START).await;
         let mut prompt = Warehouse::new(START).await;
+        // Many small files make a seed several times as slow.
+        late.limits = if seed % 4 == 3 { SMALL } else { LIMITS };
+        prompt.limits = LIMITS;
         let time_zone = feed.pick(&["UTC", "America/Chicago", "Asia/Tokyo"]).parse().ok();
         let zone = ZoneArgs { time_zone };
         zone.save(&mut late.changes).await.unwrap();
@@ -324,4 +327,53 @@ async fn nothing_of_a_forgotten_listing_stays_in_the_ledger_or_returns_from_it()
     for name in LOGS.into_iter().chain([changes::TABLE, late::TABLE]) {
         assert_eq!(script.warehouse.open(name).await.files().count(), 0, "{name}");
     }
+}
+
+/// Writes the directory `warehouse` of `late-1.tar.gz` to the path in the variable `SAMPLE`.
+#[tokio::test]
+#[ignore = "creates a stored sample"]
+async fn write_a_sample_with_a_record_and_a_waiting_report() {
+    let mut script = Script::new().await;
+    script.receive(0, &offer(0, 500));
+    script.receive(3, &offer(3, 470));
+    script.deliver(4, offer(1, 490)).await;
+    script.receive(4, &offer(2, 480));
+    script.warehouse.catch_up(&mut script.store).await;
+    let copy = LocalFileSystem::new_with_prefix(std::env::var("SAMPLE").unwrap()).unwrap();
+    let storage = script.warehouse.changes.storage();
+    for file in storage.list(None).try_collect::<Vec<_>>().await.unwrap() {
+        let bytes = storage.get(&file.location).await.unwrap().bytes().await.unwrap();
+        copy.put(&file.location, bytes.into()).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn the_stored_origins_record_and_report_are_continued() {
+    let (_dir, warehouse) = open_sample("tests/stored/late-1.tar.gz").await;
+    assert_eq!(warehouse.derive().await.rows, 1);
+    warehouse.assert_equals_rebuild("sample").await;
+    let rows = warehouse.select(changes::TABLE, "zip origin").await;
+    assert_eq!(rows.iter().filter_map(|text| crate::origin::decode(&text[6..])).count(), 4);
+    let script = Script { store: Store::default(), warehouse };
+    assert_eq!(script.prices().await, [(0, 500), (1, 490), (2, 480), (3, 470)]);
+}
+
+#[tokio::test]
+async fn a_correction_reaches_days_whose_offers_an_earlier_release_has_dropped() {
+    let (_dir, mut warehouse) = open_sample("tests/stored/derivation-3.tar.gz").await;
+    warehouse.changes.add_columns(changes::columns()).await.unwrap();
+    let mut store = Store::default();
+    for (days_ago, price) in [(1, 470), (12, 480)] {
+        let at = warehouse.now.0 - days_ago * DAY_MS;
+        let sent =
+            Sent { id: "sale".into(), zip: "97024".into(), at, modified: None, ..offer(0, price) };
+        store.receive(&sent, warehouse.now);
+        warehouse.catch_up(&mut store).await;
+        warehouse.derive().await;
+    }
+    assert_eq!(
+        warehouse.select(market::EVENTS_TABLE, "zip price_before price").await.last().unwrap(),
+        "97024,500000,480000"
+    );
+    warehouse.assert_equals_rebuild("upgraded").await;
 }

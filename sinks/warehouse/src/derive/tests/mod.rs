@@ -58,11 +58,12 @@ const LOGS: [&str; 6] = [
 struct Warehouse {
     changes: Table,
     now: TimeMs,
+    limits: Limits,
 }
 
 impl Warehouse {
     async fn new(now: &str) -> Warehouse {
-        Warehouse { changes: table().await, now: parse_time(now).unwrap() }
+        Warehouse { changes: table().await, now: parse_time(now).unwrap(), limits: SMALL }
     }
 
     fn clock(&self) -> Clock {
@@ -96,7 +97,7 @@ impl Warehouse {
     }
 
     async fn derive(&self) -> Derived {
-        derive_within(&self.open(changes::TABLE).await, ranges::ALL, Mode::Incremental, SMALL)
+        derive_within(&self.open(changes::TABLE).await, ranges::ALL, Mode::Incremental, self.limits)
             .await
             .unwrap()
     }
@@ -411,17 +412,23 @@ async fn the_stored_state_of_each_level_is_continued() {
     continue_sample("tests/stored/derivation-3.tar.gz").await;
 }
 
-async fn continue_sample(path: &str) {
+/// Unpacks a sample, and opens it two days after its last round.
+async fn open_sample(path: &str) -> (tempfile::TempDir, Warehouse) {
     let dir = tempfile::tempdir().unwrap();
     let archive = &package_file(path);
     let tar = std::process::Command::new("tar").args(["-xzf", archive]).current_dir(&dir).status();
     assert!(tar.unwrap().success());
     let storage = Arc::new(LocalFileSystem::new_with_prefix(dir.path().join("warehouse")).unwrap());
     let changes = Table::open(storage, changes::TABLE, Clock::system()).await.unwrap();
-    let mut warehouse = Warehouse { changes, now: TimeMs(0) };
+    let mut warehouse = Warehouse { changes, now: TimeMs(0), limits: SMALL };
     let range = Watermark::ranges(&warehouse.open(STATE_TABLE).await)[0];
     warehouse.now.0 =
         Watermark::of(&warehouse.open(STATE_TABLE).await, range).unwrap().time().0 + 48 * HOUR_MS;
+    (dir, warehouse)
+}
+
+async fn continue_sample(path: &str) {
+    let (_dir, mut warehouse) = open_sample(path).await;
     let body = br#"{"StandardStatus":"Active","ListPrice":480000}"#;
     let cut = Row {
         zip: "97024",
