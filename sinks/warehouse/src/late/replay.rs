@@ -41,7 +41,7 @@ pub(crate) fn replay<'a>(facts: &[Fact<'a>], record: &Record) -> History<'a> {
     let is_replayed = |row: &usize| Some(facts[*row].revision) <= record.through;
     let (replayed, later) =
         rows.split_at(rows.iter().rposition(is_replayed).map_or(0, |at| at + 1));
-    let mut builder = Builder::new(facts);
+    let mut builder = Builder::new(facts, record.through);
     if record.through.is_some() {
         builder.history.is_corrected = true;
         segments(facts, replayed, record).into_iter().for_each(|segment| builder.play(segment));
@@ -153,20 +153,21 @@ fn segment_of(
 
 struct Builder<'a, 'f> {
     facts: &'f [Fact<'a>],
+    through: Option<u64>,
     /// The rows that have the body of a message.
     bodies: HashMap<Digest, Vec<usize>>,
     history: History<'a>,
 }
 
 impl<'a, 'f> Builder<'a, 'f> {
-    fn new(facts: &'f [Fact<'a>]) -> Builder<'a, 'f> {
+    fn new(facts: &'f [Fact<'a>], through: Option<u64>) -> Builder<'a, 'f> {
         let mut bodies: HashMap<Digest, Vec<usize>> = HashMap::new();
         for (row, fact) in facts.iter().enumerate().filter(|(_, fact)| fact.is_live()) {
             if let Some(upsert) = fact.origin.and_then(|origin| origin.received.upsert()) {
                 bodies.entry(upsert.version.digest).or_default().push(row);
             }
         }
-        Builder { facts, bodies, history: History::default() }
+        Builder { facts, through, bodies, history: History::default() }
     }
 
     fn current(&self) -> Option<Step<'a>> {
@@ -239,7 +240,7 @@ impl<'a, 'f> Builder<'a, 'f> {
         }
     }
 
-    /// Finds a row with a message's body. The store's rows come first, so that none is copied.
+    /// Finds a row with a message's body. A new late row is the last resort.
     fn body(
         &self,
         message: &Received,
@@ -254,12 +255,16 @@ impl<'a, 'f> Builder<'a, 'f> {
             return Some(row);
         }
         let copies = self.bodies.get(&upsert.version.digest).into_iter().flatten().copied();
-        // The best of the store's rows is the message's own, or that of the repeat that overtook
-        // it. Late rows tie, so a stored one is preferred to a new one.
-        let best = copies.min_by_key(|row| {
-            let sent = facts[*row].origin.filter(|_| !facts[*row].is_late()).map(|o| o.received);
-            (sent.is_none(), sent < Some(*message), sent)
+        // The best row is the message's own, or that of the repeat that overtook it. A row that is
+        // appended later must not change the choice, because it causes no replay.
+        let replayed = copies
+            .clone()
+            .filter(|row| !facts[*row].is_late() && Some(facts[*row].revision) <= self.through);
+        let best = replayed.min_by_key(|row| {
+            let sent = facts[*row].origin.map(|origin| origin.received);
+            (sent < Some(*message), sent)
         });
+        let best = best.or(copies.min_by_key(|row| facts[*row].revision));
         // The store omits only bodies that it has had, and a forced row does not name its message.
         best.or(forced.filter(|row| {
             let times = modified(message).zip(facts[*row].modified);

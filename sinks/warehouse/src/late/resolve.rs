@@ -94,7 +94,8 @@ fn candidate(report: &Report) -> Option<(Fact<'_>, &[u8])> {
         place: (0, 0),
         zip: upsert.zip.as_str(),
         id: &report.id,
-        revision: 0,
+        // The replay prefers the lowest revision, and so any stored row with this body.
+        revision: u64::MAX,
         month: Month::of(report.at),
         action: Action::Upsert,
         reason: Reason::Late,
