@@ -114,7 +114,8 @@ fn changes(month: Month, batch: &RecordBatch) -> impl Iterator<Item = Change<'_>
 }
 
 /// Applies `rows` to the `stored` index of a ZIP range. Returns the new index, and a record for
-/// each listing that has left its ZIP for the first time. `since` is the time of the previous round.
+/// each listing that has left its ZIP for the first time. `since` is the time of the previous
+/// round.
 pub(super) fn update(
     stored: &[RecordBatch],
     rows: &Rows,

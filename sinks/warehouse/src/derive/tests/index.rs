@@ -76,3 +76,16 @@ async fn ranges_continue_a_divided_state_without_conflicts() {
     assert_eq!(first.rows + second.rows, 2 * ZIPS);
     warehouse.assert_equals_rebuild("parts").await;
 }
+
+#[tokio::test]
+async fn the_departures_of_many_parts_are_merged_into_one_file() {
+    let mut warehouse = Warehouse::new("2024-01-30 12:00").await;
+    warehouse.limits = Limits { part_rows: SMALL.part_rows, merged_rows: 32, ..LIMITS };
+    let zips: Vec<String> = (0..ZIPS).map(zip).collect();
+    let moved = Row { op: Op::MovedTo("99999"), ..row("a", warehouse.now.0, Reason::Feed, None) };
+    warehouse.append(&Vec::from_iter(zips.iter().map(|zip| Row { zip, ..moved }))).await;
+    warehouse.derive().await;
+    let state = warehouse.open(STATE_TABLE).await;
+    let files = state.files().filter(|(_, file)| Role::of(file) == Some(Role::Departures));
+    assert_eq!(files.count(), 1);
+}
