@@ -164,6 +164,7 @@ impl Reader {
         while let Some(line) = lines.next().expect("short lines") {
             let Some(line) = wire::read(&line).expect("is understood") else { continue };
             match self.follower.on_line(line)? {
+                Some(event @ (Event::Late(_) | Event::Skipped)) => panic!("unexpected {event:?}"),
                 Some(Event::Change(change)) => {
                     let delivered = self.delivered.entry(change.shard.0).or_default();
                     delivered.push(change.id.to_string());
