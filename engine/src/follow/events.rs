@@ -13,7 +13,7 @@ use crate::log::Record;
 use crate::store::{Change, Effect, EffectsRecord, ShardStore};
 
 /// Maximum number of entries with effects per read.
-const ENTRIES_MAX: usize = 32;
+pub(super) const ENTRIES_MAX: usize = 32;
 
 /// What a sequence number stands for.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,6 +12,7 @@ use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 
+use super::events::ENTRIES_MAX;
 use super::*;
 use crate::command;
 use crate::log::faults::FaultyFiles;
