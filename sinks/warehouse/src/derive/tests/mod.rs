@@ -253,7 +253,8 @@ impl Feed {
         let from = self.zips[number];
         match self.rng.random_range(0..8) {
             0 => vec![written(from, None, None)],
-            1 => {
+            // A listing that has moved is always replayed, so the others must test the rebuilds.
+            1 if number.is_multiple_of(3) => {
                 // A listing alternates between two ZIPs, so it also returns.
                 let to = from ^ 1;
                 self.zips[number] = to;
