@@ -46,7 +46,8 @@ const PIPE: &str = "@pipe";
 /// each version; listing_events has new listings, price changes and closings by date; zip_days has
 /// daily sale statistics per ZIP, and market_days adds leases and land; warehouse_gaps lists missed
 /// changes; listing_sales has each sale with its asking price and its home.
-/// listings_at('2026-11-01 12:00') returns the listings as of that time.
+/// listings_at('2026-11-01 12:00') returns the listings as of that time, and listings_known_at
+/// those that had arrived by then. warehouse_progress says up to when the history is complete.
 #[derive(Debug, Parser)]
 #[command(name = "platbook-sql", max_term_width = 100, arg_required_else_help = true)]
 #[command(after_help = query::predefined())]

@@ -82,6 +82,7 @@ pub enum WarehouseError {
     State(String),
     /// The records of forgotten listings could not be read.
     #[error(transparent)]
+    #[doc(hidden)]
     Forgotten(#[from] platbook_storage::internal::ErasureError),
     /// A background task panicked or was cancelled.
     #[error("a background task failed: {0}")]
