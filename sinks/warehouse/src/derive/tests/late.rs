@@ -329,22 +329,25 @@ async fn nothing_of_a_forgotten_listing_stays_in_the_ledger_or_returns_from_it()
     }
 }
 
-/// Writes the directory `warehouse` of `late-1.tar.gz` to the path in the variable `SAMPLE`.
+/// If `SAMPLE` names a directory, this also writes the tables of `late-1.tar.gz` there.
 #[tokio::test]
-#[ignore = "creates a stored sample"]
-async fn write_a_sample_with_a_record_and_a_waiting_report() {
+async fn a_waiting_report_extends_an_earlier_correction() {
     let mut script = Script::new().await;
     script.receive(0, &offer(0, 500));
     script.receive(3, &offer(3, 470));
     script.deliver(4, offer(1, 490)).await;
     script.receive(4, &offer(2, 480));
     script.warehouse.catch_up(&mut script.store).await;
-    let copy = LocalFileSystem::new_with_prefix(std::env::var("SAMPLE").unwrap()).unwrap();
-    let storage = script.warehouse.changes.storage();
-    for file in storage.list(None).try_collect::<Vec<_>>().await.unwrap() {
-        let bytes = storage.get(&file.location).await.unwrap().bytes().await.unwrap();
-        copy.put(&file.location, bytes.into()).await.unwrap();
+    if let Ok(path) = std::env::var("SAMPLE") {
+        let copy = LocalFileSystem::new_with_prefix(path).unwrap();
+        let storage = script.warehouse.changes.storage();
+        for file in storage.list(None).try_collect::<Vec<_>>().await.unwrap() {
+            let bytes = storage.get(&file.location).await.unwrap().bytes().await.unwrap();
+            copy.put(&file.location, bytes.into()).await.unwrap();
+        }
     }
+    script.warehouse.derive().await;
+    assert_eq!(script.prices().await, [(0, 500), (1, 490), (2, 480), (3, 470)]);
 }
 
 #[tokio::test]
