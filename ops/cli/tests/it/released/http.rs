@@ -295,7 +295,7 @@ async fn members(router: &Server) {
 async fn quarantine(router: &Server) {
     let message = json!({
         "message_id": "m1", "code": "bad_json", "detail": "not JSON", "body": "{",
-        "attributes": {"source": "mls"}, "sent": 1_793_491_200_000_u64,
+        "attributes": {"source": "mls"}, "sent": platbook_server::Clock::system().wall().0,
     });
     let mut binary = message.clone();
     binary["message_id"] = json!("m2");
