@@ -46,7 +46,7 @@ async fn writes(client: Client) -> Done {
     assert_eq!(outcome, Outcome::Applied);
     let document: Value = serde_json::from_str(&listing(3, 300))?;
     let id: ListingId = "L00003".parse()?;
-    client.put_json(&id, &document).at(TimeMs(1_793_491_200_000)).await?;
+    client.put_json(&id, &document).at(TimeMs(super::recently())).await?;
     client.put(id, listing(3, 301)).await?;
     let late: WriteError =
         client.delete("L00000").if_match(revision.next()).await.expect_err("another revision");
@@ -110,7 +110,7 @@ async fn bulk(client: Client) -> Done {
     assert_eq!((not_done, unknown, failures.len()), (0, 0, 0));
 
     let lines = format!("{{\"op\":\"upsert\",\"listing\":{}}}\n{{}}", listing(12, 1));
-    let answer: BulkAnswer = client.post(lines).at(TimeMs(1_793_491_200_000)).will_resend().await?;
+    let answer: BulkAnswer = client.post(lines).at(TimeMs(super::recently())).will_resend().await?;
     assert_eq!((answer.applied, answer.rejected[0].line), (1, 2));
     Ok(())
 }
@@ -217,7 +217,7 @@ async fn quarantine(admin: Admin) -> Done {
         detail: "not valid JSON".to_string(),
         body: body.into(),
         attributes: vec![("source".to_string(), "mls".to_string())],
-        sent: TimeMs(1_793_491_200_000),
+        sent: TimeMs(super::recently()),
     };
     admin.quarantine_put(&[message("m1", "{".into()), message("m2", listing(20, 1))]).await?;
     let Page { items, next, .. } = admin.quarantine_list(1, None).await?;

@@ -56,7 +56,9 @@ async fn processes(cluster: &Cluster, router: &Server) {
 
 async fn writes(router: &Server) {
     let written = json!({"outcome": "applied", "revision": DECIMAL});
-    let sent = ("platbook-sent", "1793491200000");
+    let time = super::recently();
+    let [first, next] = [time, time + 1].map(|time| time.to_string());
+    let sent = ("platbook-sent", first.as_str());
     let headers = [sent, ("x-deadline-ms", "20000"), ("x-request-id", "mine")];
     let put = router.ask("PUT /v1/listings/L00000", &headers, listing(0, 100)).await;
     let revision = put.is(200, written.clone())["revision"].as_str().expect("a string").to_string();
@@ -64,7 +66,7 @@ async fn writes(router: &Server) {
     assert_eq!(put.header("x-request-id"), "mine");
     let again = router.ask("PUT /v1/listings/L00000", &[sent], listing(0, 100)).await;
     again.is(200, json!({"outcome": "duplicate", "revision": revision}));
-    let newer = [("platbook-sent", "1793491200001")];
+    let newer = [("platbook-sent", next.as_str())];
     let newer = router.ask("PUT /v1/listings/L00000", &newer, listing(0, 100)).await;
     newer.is(200, json!({"outcome": "unchanged", "revision": revision}));
     let stale = [("platbook-sent", "1700000000000")];
@@ -79,11 +81,12 @@ async fn writes(router: &Server) {
 }
 
 async fn bulk(router: &Server) {
+    let sent = super::recently();
     let lines = [
         format!(r#"{{"op":"upsert","listing":{}}}"#, listing(3, 300)),
-        format!(r#"{{"op":"upsert","sent":1793491200000,"listing":{}}}"#, listing(6, 600)),
+        format!(r#"{{"op":"upsert","sent":{sent},"listing":{}}}"#, listing(6, 600)),
         listing(9, 900),
-        r#"{"op":"delete","id":"L00021","sent":1793491200000}"#.to_string(),
+        format!(r#"{{"op":"delete","id":"L00021","sent":{sent}}}"#),
         r#"{"ListingKey":"L00024"}"#.to_string(),
         r#"{"op":"merge","id":"L00009"}"#.to_string(),
     ];
@@ -295,7 +298,7 @@ async fn members(router: &Server) {
 async fn quarantine(router: &Server) {
     let message = json!({
         "message_id": "m1", "code": "bad_json", "detail": "not JSON", "body": "{",
-        "attributes": {"source": "mls"}, "sent": platbook_server::Clock::system().wall().0,
+        "attributes": {"source": "mls"}, "sent": super::recently(),
     });
     let mut binary = message.clone();
     binary["message_id"] = json!("m2");

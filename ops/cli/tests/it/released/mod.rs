@@ -19,3 +19,8 @@ mod manuals;
 mod metrics;
 mod problems;
 mod recordings;
+
+/// Returns a send time of an hour ago. A fixed one would be refused once it is 60 days old.
+fn recently() -> u64 {
+    platbook_server::Clock::system().wall().0 - 3_600_000
+}

@@ -177,7 +177,8 @@ async fn lines(router: &Server) {
     ];
     let body: Vec<&str> = cases.iter().map(|(line, _)| *line).collect();
     // This header signals that the sender reads per-line results.
-    let sent = [("platbook-sent", "1793491200000")];
+    let time = super::recently().to_string();
+    let sent = [("platbook-sent", time.as_str())];
     let response = router.ask("POST /v1/listings", &sent, body.join("\n")).await.is(200, json!({}));
     let rejected = response["rejected"].as_array().expect("a list");
     let found: Vec<&str> = rejected.iter().filter_map(|line| line["code"].as_str()).collect();
