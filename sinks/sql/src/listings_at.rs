@@ -75,7 +75,11 @@ impl TableFunctionImpl for ListingsAt {
             _ => None,
         };
         let Some(at) = at else {
-            return plan_err!("{} takes a time, such as '2026-11-01 12:00:00+00'", self.name);
+            return plan_err!(
+                "{} takes one constant time, such as '2026-11-01 12:00:00+00'; for the times in a \
+                 column, join listing_history ON valid_from <= time AND valid_to > time",
+                self.name
+            );
         };
         let query = self.query(at);
         // All tables are registered, so planning completes without waiting.

@@ -192,6 +192,15 @@ pub(crate) async fn trends(
     Ok(Json(json!({"months": months})))
 }
 
+/// A row of `@reductions`.
+#[derive(serde::Deserialize)]
+struct Reduction {
+    id: String,
+    price_before: f64,
+    /// The listing's ZIP at the time of the cut, which may have been corrected since.
+    zip: String,
+}
+
 /// Handles `GET /api/reductions/{zip}`: the price cuts that the warehouse observed, for feeds that
 /// state no original price. Each is confirmed against the current listing.
 pub(crate) async fn reductions(
@@ -205,7 +214,10 @@ pub(crate) async fn reductions(
     let market = Selection::parse(&uri)?.market().unwrap_or(Market::Sale);
     let rows =
         configured(app.warehouse.as_ref(), "warehouse")?.report("@reductions", zip, market).await?;
-    let cut = |row: &Value| Some((row["id"].as_str()?.to_string(), row["price_before"].as_f64()?));
+    let cut = |row: &Value| {
+        let cut: Reduction = serde::Deserialize::deserialize(row).ok()?;
+        reader.may_read(&Zip::try_parse(&cut.zip)?).then_some((cut.id, cut.price_before))
+    };
     let (ids, prices): (Vec<String>, Vec<f64>) =
         rows.iter().filter_map(cut).take(2 * CUTS_LISTED).unzip();
     let confirm = |(card, before): (Option<Value>, f64)| {

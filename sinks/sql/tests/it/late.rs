@@ -52,6 +52,8 @@ async fn a_late_version_in_another_zip_is_history_until_it_is_forgotten() {
     for request in [&["@timeline", "a"][..], &["@timeline", "a", "98103"]] {
         assert_eq!(timeline(&warehouse, request), [500_000, 480_000, 500_000]);
     }
+    let (cuts, _) = both(&warehouse.dir, &["@reductions", "98103"]);
+    assert!(cuts.ends_with(",a,500000,480000,4.0,98004\n"), "{cuts}");
     assert_eq!(warehouse.verify()["listings"], 1);
     assert!(warehouse.run("status")["complete_until"].as_u64() >= Some(now));
 

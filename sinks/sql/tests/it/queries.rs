@@ -179,7 +179,10 @@ rent,97024,For Rent,2400,,,,2500,{day}"
         assert!(String::from_utf8_lossy(&output.stdout).contains(expected), "{output:?}");
     }
     let (ours, duckdb) = both(&warehouse.dir, &["@reductions", "97024"]);
-    assert_eq!(ours, format!("day,id,price_before,price,percent\n{day},cut,600000,500000,16.7\n"));
+    assert_eq!(
+        ours,
+        format!("day,id,price_before,price,percent,zip\n{day},cut,600000,500000,16.7,97024\n")
+    );
     assert!(ours.lines().eq(duckdb.lines()), "{duckdb}");
 }
 
