@@ -230,7 +230,9 @@ async fn a_snapshot_completes_even_if_its_rows_are_sparse() {
         json!({"op": "upsert", "listing": {"ListingKey": key, "PostalCode": ZIPS[0]}}).to_string()
     };
     let body = (0..6_000).map(line).collect::<Vec<_>>().join("\n");
-    let response = http::post(&cluster.router_address, "/v1/listings", &[], body).await;
+    // On a busy machine, this many writes can outlast the default deadline.
+    let headers = [("x-deadline-ms", "60000")];
+    let response = http::post(&cluster.router_address, "/v1/listings", &headers, body).await;
     let response = response.expect("a response");
     assert!(response.text().contains("\"applied\":6000"), "{}", response.text());
     let client = Client::new(format!("http://{}", cluster.router_address)).expect("a valid url");
