@@ -14,7 +14,9 @@ use crate::table::Table;
 
 /// The length of the longest ZIP, `unknown`.
 const ZIP_BYTES: usize = 7;
-const VERSION_BYTES: usize = 17 + ZIP_BYTES;
+const VERSION_BYTES: usize = 25 + ZIP_BYTES;
+/// The modification time of a record without one. As in the store, it counts as the latest.
+const UNDATED: u64 = u64::MAX;
 
 /// A version of a listing on either side of the join.
 #[derive(Clone, Copy)]
@@ -23,6 +25,8 @@ struct Version {
     position: u64,
     digest: i64,
     is_live: bool,
+    /// The modification time of a record, in milliseconds since 1970.
+    modified: u64,
     /// Padded with spaces.
     zip: [u8; ZIP_BYTES],
 }
@@ -32,6 +36,7 @@ impl Version {
         position: u64,
         digest: i64,
         is_live: bool,
+        modified: u64,
         zip: &str,
     ) -> anyhow::Result<[u8; VERSION_BYTES]> {
         ensure!(zip.len() <= ZIP_BYTES, "invalid ZIP {zip:?}");
@@ -39,7 +44,8 @@ impl Version {
         bytes[..8].copy_from_slice(&position.to_le_bytes());
         bytes[8..16].copy_from_slice(&digest.to_le_bytes());
         bytes[16] = u8::from(is_live);
-        bytes[17..17 + zip.len()].copy_from_slice(zip.as_bytes());
+        bytes[17..25].copy_from_slice(&modified.to_le_bytes());
+        bytes[25..25 + zip.len()].copy_from_slice(zip.as_bytes());
         Ok(bytes)
     }
 
@@ -48,7 +54,8 @@ impl Version {
             position: u64::from_le_bytes(std::array::from_fn(|index| bytes[index])),
             digest: i64::from_le_bytes(std::array::from_fn(|index| bytes[8 + index])),
             is_live: bytes[16] != 0,
-            zip: std::array::from_fn(|index| bytes[17 + index]),
+            modified: u64::from_le_bytes(std::array::from_fn(|index| bytes[17 + index])),
+            zip: std::array::from_fn(|index| bytes[25 + index]),
         }
     }
 
@@ -80,7 +87,8 @@ impl Comparison {
                 && row.revision < end
                 && row.id.starts_with(id_prefix)
             {
-                let version = Version::encode(row.revision, row.digest, row.is_live, row.zip);
+                let version =
+                    Version::encode(row.revision, row.digest, row.is_live, UNDATED, row.zip);
                 result = version.and_then(|version| stored.push(row.id, version));
             }
         })
@@ -92,9 +100,16 @@ impl Comparison {
 
     /// Adds the listing in the snapshot's record number `ordinal`.
     pub(super) fn add(&mut self, ordinal: usize, listing: &Listing<'_>) -> anyhow::Result<()> {
-        let version =
-            Version::encode(ordinal as u64, digest(&listing.body), true, listing.zip.as_str())?;
+        let modified = listing.order.modified.or(listing.modified.map(|time| time.at));
+        let modified = modified.map_or(UNDATED, |time| time.0);
+        let zip = listing.zip.as_str();
+        let version = Version::encode(ordinal as u64, digest(&listing.body), true, modified, zip)?;
         self.snapshot.push(listing.id.as_str(), version)
+    }
+
+    /// Adds a record that deletes a listing.
+    pub(super) fn delete(&mut self, ordinal: usize, id: &str) -> anyhow::Result<()> {
+        self.snapshot.push(id, Version::encode(ordinal as u64, 0, false, UNDATED, "")?)
     }
 
     pub(super) fn finish(self) -> anyhow::Result<Sides> {
@@ -115,44 +130,64 @@ pub(super) struct Differences {
     pub(super) known: u64,
     /// The ordinals of the records with new or changed listings.
     pub(super) changed: Vec<usize>,
-    /// The listings that have left their ZIP or that the snapshot lacks.
+    /// The listings that the snapshot moves or deletes.
     pub(super) departures: Vec<Imported>,
+    /// The listings that it does not mention.
+    pub(super) missing: Vec<Imported>,
 }
 
 impl Sides {
-    pub(super) fn differences(&self, partition: usize) -> anyhow::Result<Differences> {
-        // The value is `None` once the snapshot has had the listing.
-        let mut unseen: HashMap<String, Option<Version>> = HashMap::new();
+    /// Returns the version of each listing that the earlier imports have left live.
+    fn stored(&self, partition: usize) -> anyhow::Result<HashMap<String, Version>> {
+        let mut latest = HashMap::new();
         self.stored.read(partition, |id, bytes| {
             let row = Version::decode(bytes);
-            let known = unseen.entry(id).or_default();
+            let known: &mut Version = latest.entry(id).or_insert(row);
             // A move is an upsert and a deletion with the same revision. The upsert wins.
-            if known
-                .is_none_or(|known| (known.position, known.is_live) < (row.position, row.is_live))
-            {
-                *known = Some(row);
+            if (known.position, known.is_live) < (row.position, row.is_live) {
+                *known = row;
             }
         })?;
-        unseen.retain(|_, known| known.is_some_and(|known| known.is_live));
-        let mut differences = Differences::default();
+        latest.retain(|_, known| known.is_live);
+        Ok(latest)
+    }
+
+    /// Returns the last record of each listing, unless an earlier one was modified later.
+    fn records(&self, partition: usize) -> anyhow::Result<HashMap<String, Version>> {
+        let mut latest = HashMap::new();
         self.snapshot.read(partition, |id, bytes| {
             let record = Version::decode(bytes);
-            match unseen.insert(id.clone(), None) {
-                // If a snapshot contains a listing twice, the first occurrence wins.
-                Some(None) => return,
-                Some(Some(before)) if before.zip != record.zip => {
+            let known: &mut Version = latest.entry(id).or_insert(record);
+            if !known.is_live || known.modified <= record.modified {
+                *known = record;
+            }
+        })?;
+        Ok(latest)
+    }
+
+    pub(super) fn differences(&self, partition: usize) -> anyhow::Result<Differences> {
+        let mut unseen = self.stored(partition)?;
+        let mut differences = Differences { known: unseen.len() as u64, ..Differences::default() };
+        for (id, record) in self.records(partition)? {
+            match unseen.remove(&id) {
+                Some(before) if !record.is_live => {
+                    let change = Difference::Delete;
+                    differences.departures.push(Imported { zip: before.zip(), id, change });
+                }
+                Some(before) if before.zip != record.zip => {
                     let change = Difference::MovedTo(record.zip());
                     differences.departures.push(Imported { zip: before.zip(), id, change });
                 }
-                Some(Some(before)) if before.digest == record.digest => return,
-                Some(Some(_)) | None => {}
+                Some(before) if before.digest == record.digest => continue,
+                Some(_) => {}
+                None => differences.known += u64::from(record.is_live),
             }
-            differences.changed.push(record.position as usize);
-        })?;
-        differences.known = unseen.len() as u64;
-        differences.departures.extend(unseen.into_iter().filter_map(|(id, before)| {
-            Some(Imported { zip: before?.zip(), id, change: Difference::Delete })
-        }));
+            differences.changed.extend(record.is_live.then_some(record.position as usize));
+        }
+        for (id, before) in unseen {
+            let change = Difference::Delete;
+            differences.missing.push(Imported { zip: before.zip(), id, change });
+        }
         Ok(differences)
     }
 }

@@ -19,9 +19,9 @@ use platbook_program::max_deletes::{MaxDeletes, is_allowed};
 use platbook_program::output;
 use platbook_program::spill::PARTITIONS;
 use platbook_protocol::listing::{Listing, Parsed, Parser, read_time};
-use platbook_protocol::{Revision, TimeMs};
+use platbook_protocol::{ListingId, Revision, TimeMs};
 use platbook_server::Clock;
-use platbook_source::internal::{Completeness, id_prefix};
+use platbook_source::internal::{Completeness, check_flags_of, id_prefix};
 use platbook_source::{Keys, SourceArgs};
 use platbook_storage::Location;
 use platbook_storage::internal::Forgotten;
@@ -164,11 +164,20 @@ pub async fn run(args: ImportArgs) -> anyhow::Result<()> {
     import.commit().await
 }
 
-/// Returns the listing in a record, or the reason why it has none.
-fn parse<'a>(parser: &Parser, json: &'a [u8]) -> Result<Listing<'a>, String> {
+/// What a valid record says.
+enum Content<'a> {
+    Listing(Listing<'a>),
+    Delete(ListingId),
+}
+
+/// Returns the content of a record, or the reason why it is invalid.
+fn parse<'a>(parser: &Parser, json: &'a [u8]) -> Result<Content<'a>, String> {
+    if parser.key_only(json).is_some() {
+        return Err("the record is a bare key, which deletes a listing only on the queue".into());
+    }
     match parser.message(json).map_err(|error| error.to_string())? {
-        Parsed::Upsert(listing) => Ok(listing),
-        Parsed::Delete { .. } => Err("the record deletes a listing".to_string()),
+        Parsed::Upsert(listing) => Ok(Content::Listing(listing)),
+        Parsed::Delete { id, .. } => Ok(Content::Delete(id)),
         Parsed::Pointer { .. } => Err("the record is a file pointer".to_string()),
     }
 }
@@ -188,12 +197,17 @@ impl Import {
             let ordinal = self.counts.records;
             self.counts.records += 1;
             self.counts.raw_bytes += content.as_ref().map_or(0, |json| json.len());
+            let checked = content.as_deref().map_or(Ok(()), check_flags_of);
+            checked.with_context(|| format!("nothing was imported: {file}:{line}"))?;
             let json = content.as_ref().map_err(|error| error.to_string());
             match json.and_then(|json| parse(parser, json)) {
-                Ok(listing) if self.forgotten.covers(listing.id.as_str(), self.at.0) => {
+                Ok(Content::Delete(id)) => comparison.delete(ordinal, id.as_str())?,
+                Ok(Content::Listing(listing))
+                    if self.forgotten.covers(listing.id.as_str(), self.at.0) =>
+                {
                     tracing::warn!(%file, line, "not imported: the listing was forgotten");
                 }
-                Ok(listing) => {
+                Ok(Content::Listing(listing)) => {
                     self.counts.listings += 1;
                     let modified = listing.modified.map(|time| time.at);
                     self.oldest = self.oldest.into_iter().chain(modified).min();
@@ -220,6 +234,8 @@ impl Import {
         let sides = comparison.finish()?;
         let mut changed = Ordinals::new(self.counts.records);
         let mut known = 0;
+        // Only the deletions that are inferred from absence need a complete snapshot.
+        let mut count: u64 = 0;
         self.counts.unchanged = self.counts.listings;
         for partition in 0..PARTITIONS {
             let differences = sides.differences(partition)?;
@@ -227,14 +243,17 @@ impl Import {
             self.counts.unchanged -= differences.changed.len();
             differences.changed.into_iter().for_each(|ordinal| changed.insert(ordinal));
             for row in differences.departures {
-                let is_gone = matches!(row.change, Difference::Delete);
-                if !(is_gone && args.partial) {
-                    self.counts.gone += usize::from(is_gone);
+                self.counts.gone += usize::from(matches!(row.change, Difference::Delete));
+                self.push(row).await?;
+            }
+            if !args.partial {
+                count += differences.missing.len() as u64;
+                self.counts.gone += differences.missing.len();
+                for row in differences.missing {
                     self.push(row).await?;
                 }
             }
         }
-        let count = self.counts.gone as u64;
         let unreadable = self.counts.unreadable;
         ensure!(
             count == 0 || unreadable == 0,
@@ -272,7 +291,7 @@ impl Import {
                 // A record is invalid here only if the file has changed, which fails at its end.
                 if changed.contains(ordinal)
                     && let Ok(json) = &record.content
-                    && let Ok(listing) = parse(parser, json)
+                    && let Ok(Content::Listing(listing)) = parse(parser, json)
                 {
                     self.has_price =
                         self.has_price || platbook_listing::read(&listing.body).price().is_some();

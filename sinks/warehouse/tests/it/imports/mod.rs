@@ -98,6 +98,12 @@ fn invalid_records_are_counted_and_logged_with_their_line() {
     assert!(names("line=2", "JSON") && names("line=3", "deletes a listing"), "{log}");
     assert!(!log.contains("contains no listings"), "{log}");
 
+    std::fs::write(&file, "ListingKey,ListPrice,Internet Display Code\nA,500000,Y\n")
+        .expect("is written");
+    let output = import.output().expect("the program runs");
+    let log = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && log.contains("display flag"), "{log}");
+
     std::fs::write(&file, "").expect("is written");
     let output = import.output().expect("the program runs");
     let log = String::from_utf8_lossy(&output.stderr);
@@ -125,7 +131,7 @@ fn a_snapshot_deletes_nothing_from_another_source_or_from_a_missing_page() {
 }
 
 #[test]
-fn a_piped_snapshot_records_moves_and_only_the_first_of_two_duplicates() {
+fn a_piped_snapshot_records_moves_and_only_the_last_of_two_duplicates() {
     let dir = tempfile::tempdir().expect("a directory");
     let warehouse = Warehouse::offline(dir.path());
     let import = |day: &str, listings: &[(&str, &str, u32)]| {
@@ -141,8 +147,8 @@ fn a_piped_snapshot_records_moves_and_only_the_first_of_two_duplicates() {
         drop(pipe);
         process.wait().expect("it ends").success()
     };
-    assert!(import("2024-05-01", &[("a", "98103", 10), ("b", "", 20), ("a", "98004", 11)]));
-    assert!(import("2024-05-02", &[("b", "98004", 20), ("a", "98103", 10), ("a", "98103", 12)]));
+    assert!(import("2024-05-01", &[("a", "98004", 11), ("b", "", 20), ("a", "98103", 10)]));
+    assert!(import("2024-05-02", &[("b", "98004", 20), ("a", "98103", 12), ("a", "98103", 10)]));
     let rows =
         "SELECT id, zip, op, moved_to, list_price FROM listing_changes ORDER BY revision, id, op";
     let expected = json!([
@@ -151,6 +157,30 @@ fn a_piped_snapshot_records_moves_and_only_the_first_of_two_duplicates() {
         ["b", "unknown", "moved", "98004", null],
         ["b", "98004", "upsert", null, 20],
     ]);
+    assert_eq!(warehouse.query(rows), expected);
+}
+
+#[test]
+fn an_import_obeys_modification_times_and_explicit_deletes_but_not_bare_keys() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let warehouse = Warehouse::offline(dir.path());
+    let file = dir.path().join("export.ndjson").display().to_string();
+    let import = |day: &str, records: &[Value]| {
+        let lines: Vec<String> = records.iter().map(Value::to_string).collect();
+        std::fs::write(&file, lines.join("\n")).expect("is written");
+        warehouse.act(&["import", &file, "--partial", "--as-of", day])
+    };
+    let home = |id: &str, day: u32| {
+        let modified = format!("2024-04-{day}T00:00:00Z");
+        json!({"ListingKey": id, "ListPrice": day, "ModificationTimestamp": modified})
+    };
+    let delete = |id: &str| json!({"op": "delete", "id": id});
+    let first = [home("a", 20), home("a", 10), home("b", 10), delete("b"), home("c", 10)];
+    assert_eq!(import("2024-05-01", &first)["unreadable"], 0);
+    let report = import("2024-05-02", &[delete("c"), json!({"ListingKey": "a"})]);
+    assert_eq!([&report["gone"], &report["unreadable"]], [1, 1]);
+    let rows = "SELECT id, op, list_price FROM listing_changes ORDER BY revision, id";
+    let expected = json!([["a", "upsert", 20], ["c", "upsert", 10], ["c", "delete", null]]);
     assert_eq!(warehouse.query(rows), expected);
 }
 
