@@ -333,7 +333,7 @@ bench-comps: build ## Measure the CPU time, memory and latency of comps
 	@$(TEST) --bin platbook-comps --test comps -- --ignored --nocapture comps_benchmark
 
 bench-warehouse: build ## Measure the warehouse's cost per round and its compaction backlog
-	@$(TEST) --lib --test warehouse -- --ignored --nocapture warehouse_benchmark
+	@$(TEST) --lib --test warehouse -- --ignored --nocapture --test-threads 1 warehouse_benchmark
 
 bench-streams: setup ## Measure the console's memory with 10,000 live streams
 	@$(BUILD) $(PACKED)
