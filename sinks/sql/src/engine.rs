@@ -144,7 +144,7 @@ impl Engine {
         context.register_table(gaps::TABLE, Arc::new(gaps::table(&header)?))?;
         let state =
             if query.mentions(gaps::PROGRESS_TABLE) { self.state.pin().await? } else { None };
-        let progress = gaps::progress_table(state.as_deref())?;
+        let progress = gaps::progress_table(&header, state.as_deref())?;
         drop(state);
         context.register_table(gaps::PROGRESS_TABLE, Arc::new(progress))?;
         let mut session = Session { context, pins: BTreeMap::new(), warnings: Vec::new() };

@@ -6,20 +6,25 @@ use std::sync::Arc;
 use datafusion::arrow::array::{ArrayRef, Int64Array, RecordBatch, TimestampMicrosecondArray};
 use datafusion::datasource::MemTable;
 use datafusion::error::Result;
+use platbook_protocol::TimeMs;
 use platbook_warehouse::column::Kind;
-use platbook_warehouse::internal::complete_until;
+use platbook_warehouse::internal::{complete_until, imports_assumed_until};
 use platbook_warehouse::progress;
 use platbook_warehouse::table::Table;
 
 pub(crate) const TABLE: &str = "warehouse_gaps";
 pub(crate) const PROGRESS_TABLE: &str = "warehouse_progress";
 
-/// Builds the one row of [`PROGRESS_TABLE`] from the state of the derived tables.
-pub(crate) fn progress_table(state: Option<&Table>) -> Result<MemTable> {
-    let micros = state.and_then(complete_until).map(|time| time.0 as i64 * 1_000);
-    let times = TimestampMicrosecondArray::from(vec![micros]).with_data_type(Kind::Time.arrow());
-    let column = ("complete_until", Arc::new(times) as ArrayRef, true);
-    let rows = RecordBatch::try_from_iter_with_nullable([column])?;
+/// Builds the one row of [`PROGRESS_TABLE`]. `state` is the state of the derived tables.
+pub(crate) fn progress_table(changes: &Table, state: Option<&Table>) -> Result<MemTable> {
+    let column = |time: Option<TimeMs>| -> ArrayRef {
+        let micros = time.map(|time| time.0 as i64 * 1_000);
+        Arc::new(TimestampMicrosecondArray::from(vec![micros]).with_data_type(Kind::Time.arrow()))
+    };
+    let rows = RecordBatch::try_from_iter_with_nullable([
+        ("complete_until", column(state.and_then(complete_until)), true),
+        ("imports_assumed_until", column(imports_assumed_until(changes.snapshot())), true),
+    ])?;
     MemTable::try_new(rows.schema(), vec![vec![rows]])
 }
 

@@ -1,7 +1,9 @@
 //! Closes the history of listings that appear only in imports.
 //!
 //! Once the table has a complete snapshot of the store, an imported listing that the store never
-//! delivered must have been deleted before that snapshot.
+//! delivered is assumed to have been deleted then. The store does not report the delete of an ID
+//! that it has never seen, so the true time can be earlier. If a backlog has a version from before
+//! the snapshot, in any ZIP, the [replay](crate::late) ignores the assumed deletion.
 
 use std::collections::HashMap;
 
@@ -23,6 +25,8 @@ use crate::table::{Committed, Table};
 const COMPLETE: &str = "platbook.complete";
 /// Domain key that exists while an import has not been compared with the store's rows.
 const IMPORTED: &str = "platbook.imported";
+/// Domain key for the time of the assumed deletions, if there are any.
+const ASSUMED: &str = "platbook.assumed-deletions";
 /// The number of buffered deletions at which a file is written.
 const FILE_ROWS: usize = 500_000;
 
@@ -40,6 +44,21 @@ fn domain(name: &str, text: Option<String>) -> Action {
 /// Returns the time at which the first snapshot was complete.
 pub(crate) fn complete_since(table: &Snapshot) -> Option<TimeMs> {
     table.domains.get(COMPLETE)?.parse().ok().map(TimeMs)
+}
+
+/// Returns the time at which the imported listings that the store lacked are assumed to have ended,
+/// or `None` if there were none. `table` is a version of `listing_changes`.
+pub fn imports_assumed_until(table: &Snapshot) -> Option<TimeMs> {
+    table.domains.get(ASSUMED)?.parse().ok().map(TimeMs)
+}
+
+/// Describes the assumed deletions for an operator.
+pub(crate) fn describe(at: TimeMs) -> Result<String, jiff::Error> {
+    let at = jiff::Timestamp::from_millisecond(at.0.cast_signed())?;
+    Ok(format!(
+        "imported listings that the store lacked are assumed to have lasted until {at}, unless a \
+         message says otherwise; they may have been deleted earlier"
+    ))
 }
 
 /// Records that the first snapshot is complete.
@@ -80,6 +99,9 @@ pub(crate) async fn close_imported(table: &mut Table) -> Result<(), WarehouseErr
             }
             // The consumer runs in the same task.
             tokio::task::yield_now().await;
+        }
+        if actions.iter().any(|action| matches!(action, Action::Add(_))) {
+            actions.push(domain(ASSUMED, Some(at.0.to_string())));
         }
         let scanned = table.snapshot().clone();
         let committed = table.commit("WRITE", &actions, |now| !conflicts(&scanned, now)).await?;
@@ -159,6 +181,15 @@ mod tests {
         let files = table.storage().list(None).collect::<Vec<_>>().await;
         let files = files.iter().flatten().filter(|f| f.location.extension() == Some("parquet"));
         assert_eq!(files.count(), 3);
+    }
+
+    #[tokio::test]
+    async fn nothing_is_assumed_if_the_store_has_every_imported_listing() {
+        let mut table = table().await;
+        append(&mut table, vec![row("a", 2, Reason::State, Some(1))]).await;
+        import(&mut table, "a").await;
+        close_imported(&mut table).await.unwrap();
+        assert_eq!(imports_assumed_until(table.snapshot()), None);
     }
 
     #[tokio::test]

@@ -96,7 +96,7 @@ impl Locator {
         zip: &str,
         id: &str,
     ) -> Result<Option<Versions>, WarehouseError> {
-        let mut zips = self.earlier_zips(state, id).await?;
+        let mut zips = self.earlier_zips(state, &[id.to_string()]).await?;
         zips.insert(zip.to_string());
         let mut marks = Vec::new();
         let mut since = u64::MAX;
@@ -125,10 +125,10 @@ impl Locator {
         Ok(Some(Versions { zips, marks, since: TimeMs(since) }))
     }
 
-    async fn earlier_zips(
+    pub(crate) async fn earlier_zips(
         &self,
         state: &Table,
-        id: &str,
+        ids: &[String],
     ) -> Result<BTreeSet<String>, WarehouseError> {
         let files = &state.snapshot().files;
         let mut cached = self.0.lock().await;
@@ -145,12 +145,15 @@ impl Locator {
                 cached.insert(file.path.clone(), moved);
             }
         }
-        let wanted = xxh3_64(id.as_bytes());
-        let found = cached.values().flat_map(|moved| {
-            let first = moved.partition_point(|(hash, _)| *hash < wanted);
-            moved[first..].iter().take_while(|(hash, _)| *hash == wanted)
-        });
-        Ok(found.map(|(_, zip)| zip.as_str().to_string()).collect())
+        let mut zips = BTreeSet::new();
+        for wanted in ids.iter().map(|id| xxh3_64(id.as_bytes())) {
+            let found = cached.values().flat_map(|moved| {
+                let first = moved.partition_point(|(hash, _)| *hash < wanted);
+                moved[first..].iter().take_while(|(hash, _)| *hash == wanted)
+            });
+            zips.extend(found.map(|(_, zip)| zip.as_str().to_string()));
+        }
+        Ok(zips)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use platbook_program::output::{self, Format, OutputArgs};
 use platbook_program::table::{self as screen, number, text};
+use platbook_protocol::TimeMs;
 use platbook_server::Clock;
 use serde::Serialize;
 use serde_json::json;
@@ -12,7 +13,7 @@ use crate::lookup::Freshness;
 use crate::progress::{self, Replacement};
 use crate::ranges::{self, Layout};
 use crate::table::{Table, optional};
-use crate::{audit, changes, history, internal, market};
+use crate::{audit, changes, cutover, history, internal, market};
 use platbook_delta::scope::Scope;
 use platbook_storage::Location;
 
@@ -39,6 +40,8 @@ struct Status {
     derived_is_current: bool,
     /// In milliseconds since 1970.
     complete_until: Option<u64>,
+    /// In milliseconds since 1970.
+    imports_assumed_until: Option<u64>,
 }
 
 #[derive(Serialize)]
@@ -109,6 +112,7 @@ async fn read(location: &Location) -> anyhow::Result<Status> {
         derived,
         derived_is_current: is_current,
         complete_until: state.as_ref().and_then(internal::complete_until).map(|time| time.0),
+        imports_assumed_until: cutover::imports_assumed_until(snapshot).map(|time| time.0),
     })
 }
 
@@ -150,6 +154,9 @@ fn print(status: &Status) -> anyhow::Result<()> {
     if let Some(at) = status.complete_until {
         let at = jiff::Timestamp::from_millisecond(at.cast_signed())?;
         output::line(&format!("the history has the messages that arrived before {at}"))?;
+    }
+    if let Some(at) = status.imports_assumed_until {
+        output::line(&cutover::describe(TimeMs(at))?)?;
     }
     if let Some(version) = status.overwritten_before {
         output::line(&audit::describe(version))?;

@@ -19,11 +19,11 @@ use platbook_storage::internal::Forgotten;
 use serde_json::json;
 use tokio::time::Instant;
 
-use crate::changes;
 use crate::ranges::{self, Part};
 use crate::source::Topology;
 use crate::stored::visit;
 use crate::table::Table;
+use crate::{changes, cutover};
 
 /// How often to look for new commits while the tables are behind.
 const POLL: Duration = Duration::from_secs(2);
@@ -88,6 +88,10 @@ pub async fn run(args: VerifyArgs) -> anyhow::Result<()> {
     let line =
         json!({"listings": listings, "missing": missing, "outdated": outdated, "gone": gone});
     output::line(&line.to_string())?;
+    if let Some(at) = cutover::imports_assumed_until(table.snapshot()) {
+        let assumption = cutover::describe(at)?;
+        tracing::warn!("not verified: {assumption}");
+    }
     if different > 0 {
         explain_forgotten(&table, &ids).await?;
     }

@@ -23,6 +23,7 @@ use crate::error::WarehouseError;
 use crate::history::{self, Folded, Sequence};
 use crate::keys::Keys;
 use crate::market::Period;
+use crate::market::state::{StateBuilder, records};
 use crate::month::Month;
 
 /// Makes `new` the only rows of `listings` in a role and month. Returns their previous rows, which
@@ -92,7 +93,7 @@ fn without(
 /// Replaces the intervals of the corrected listings, and their rows in `listing_corrections`.
 pub(super) async fn amend_history(
     catalog: &mut Catalog,
-    Corrections { listings, lives, months, summary }: &Corrections,
+    Corrections { listings, lives, months, summary, .. }: &Corrections,
     period: &Period,
 ) -> Result<(), WarehouseError> {
     let present = Month::of(period.now);
@@ -114,4 +115,20 @@ pub(super) async fn amend_history(
         carried = vec![open];
     }
     amend(catalog, Role::Corrections, listings_month(), listings, summary).await.map(drop)
+}
+
+/// Lists the `departed` listings among the departures, unless an earlier round has done so.
+pub(super) async fn amend_departures(
+    catalog: &mut Catalog,
+    departed: &Arc<Keys>,
+) -> Result<(), WarehouseError> {
+    let role = Role::Departures;
+    let files = catalog.find(role, listings_month(), &role.schema(), departed).await?;
+    let batches: Vec<RecordBatch> = files.into_iter().map(|(_, rows)| rows).collect();
+    let known: Keys = records(&batches).map(|(zip, id, _)| (zip, id)).collect();
+    let mut rows = StateBuilder::default();
+    for (zip, id) in departed.iter().filter(|(zip, id)| !known.contains(zip, id)) {
+        rows.push_encoded(zip, id, &[]);
+    }
+    catalog.append(role, listings_month(), rows.finish()?).await
 }

@@ -37,6 +37,8 @@ pub(super) struct Corrections {
     pub(super) months: BTreeMap<Month, Arc<Keys>>,
     /// The rows of `listing_corrections`.
     pub(super) summary: RecordBatch,
+    /// The listings that have left a ZIP without a row that says so.
+    pub(super) departed: Arc<Keys>,
 }
 
 /// The sources of a round's corrections.
@@ -121,6 +123,7 @@ fn replay(
     let mut lives = Vec::new();
     let mut months: BTreeMap<Month, Keys> = BTreeMap::new();
     let mut corrected = BTreeMap::new();
+    let mut departed = Keys::default();
     let last_month = Month::of(TimeMs(period.now.0 + ZONE_MARGIN_MS));
     for (id, facts) in late::facts_by_id(stored) {
         let record = &triage.seeds[id];
@@ -134,6 +137,12 @@ fn replay(
         for zip in record.zips.iter().filter(|zip| triage.replayed.contains(zip, id)) {
             let own = facts.iter().filter(|fact| fact.zip == zip);
             let Some(revision) = own.clone().map(|fact| fact.revision).max() else { continue };
+            let is_move = |action: Action<'_>| matches!(action, Action::MovedTo(_));
+            if history.steps.iter().any(|step| step.zip == zip && is_move(step.action))
+                && !own.clone().any(|fact| is_move(fact.action))
+            {
+                departed.insert(zip, id);
+            }
             if history.is_corrected {
                 let from_store = own.filter(|fact| !fact.is_late()).map(|fact| fact.revision);
                 corrected.insert((zip, id), from_store.max().unwrap_or(revision));
@@ -168,6 +177,7 @@ fn replay(
         lives: Lives { steps: steps.finish(stored, schema)?, lives },
         months: months.into_iter().map(|(month, keys)| (month, Arc::new(keys))).collect(),
         summary: summary.finish()?,
+        departed: Arc::new(departed),
     })
 }
 

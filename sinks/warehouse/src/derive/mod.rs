@@ -27,6 +27,7 @@ mod catalog;
 mod correct;
 mod divide;
 mod fetch;
+mod imported;
 pub(crate) mod inbox;
 pub(crate) mod index;
 pub(crate) mod latest;

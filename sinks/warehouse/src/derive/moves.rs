@@ -7,8 +7,10 @@ use std::collections::HashSet;
 
 use arrow_array::cast::AsArray;
 use futures_util::TryStreamExt;
+use platbook_program::spill::PARTITIONS;
 use platbook_protocol::SlotRange;
 
+use super::imported::Search;
 use super::{Input, fetch};
 use crate::column::{Column, Kind};
 use crate::error::WarehouseError;
@@ -50,7 +52,7 @@ pub(super) async fn link(
         .await?;
     let columns = ["zip", "id", "moved_to"].map(|name| Column::new(name, Kind::Text));
     let mut records = Records::new();
-    for (index, (_, file)) in files.iter().enumerate() {
+    for (_, file) in files {
         let batches = scan::rows(changes, file, &columns, None, scan::ROWS).await?;
         let mut batches = std::pin::pin!(batches);
         while let Some(batch) = batches.try_next().await? {
@@ -64,9 +66,24 @@ pub(super) async fn link(
                 }
             }
         }
-        if records.len() >= BATCH_LISTINGS || (index + 1 == files.len() && !records.is_empty()) {
+        if records.len() >= BATCH_LISTINGS {
             links.commit(changes, ledger, range, std::mem::take(&mut records)).await?;
         }
+    }
+    if let Some(search) = Search::start(changes, range, files).await? {
+        for partition in 0..PARTITIONS {
+            for (id, record) in search.moved(partition).map_err(WarehouseError::Temporary)? {
+                records.entry(id).or_default().merge(record);
+            }
+            if records.len() >= BATCH_LISTINGS {
+                links.commit(changes, ledger, range, std::mem::take(&mut records)).await?;
+            }
+            // The consumer runs in the same task.
+            tokio::task::yield_now().await;
+        }
+    }
+    if !records.is_empty() {
+        links.commit(changes, ledger, range, records).await?;
     }
     Ok(links)
 }

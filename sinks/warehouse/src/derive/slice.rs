@@ -10,7 +10,7 @@ use arrow_schema::ArrowError;
 use arrow_select::filter::filter_record_batch;
 use tokio::task::spawn_blocking;
 
-use super::amend::{amend, amend_history};
+use super::amend::{amend, amend_departures, amend_history};
 use super::catalog::{Catalog, listings_month};
 use super::correct::Corrections;
 use super::index;
@@ -60,6 +60,7 @@ pub(super) async fn apply(
     }
     drop(days);
     apply_history(catalog, zips, rows, period).await?;
+    amend_departures(catalog, &corrections.departed).await?;
     // This comes last, because a new month has just inherited the uncorrected intervals.
     amend_history(catalog, &corrections, period).await?;
     Ok(stale)

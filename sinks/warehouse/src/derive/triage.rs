@@ -10,7 +10,7 @@ use platbook_protocol::TimeMs;
 
 use super::index::Entry;
 use super::partition::Rows;
-use crate::changes::CHANGED_AT;
+use crate::changes::{CHANGED_AT, Reason};
 use crate::column::{Kind, with_column};
 use crate::error::WarehouseError;
 use crate::keys::Keys;
@@ -92,7 +92,9 @@ pub(super) fn triage(rows: &Rows, known: Known) -> Result<Triage, WarehouseError
 /// row takes effect after `last`.
 fn continues(new: &[Fact<'_>], mut last: Option<TimeMs>, record: Option<&Record>) -> bool {
     if let Some(record) = record {
-        if new.iter().any(|fact| fact.is_late() || Some(fact.revision) <= record.through) {
+        // The record's messages can refute a deletion that was only inferred.
+        let needs_record = |fact: &Fact<'_>| fact.is_late() || fact.reason == Reason::Resync;
+        if new.iter().any(|fact| needs_record(fact) || Some(fact.revision) <= record.through) {
             return false;
         }
         last = last.max(record.times().max());

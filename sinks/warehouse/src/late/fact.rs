@@ -53,6 +53,20 @@ impl Fact<'_> {
         (self.month, self.reason != Reason::Import, self.revision, self.reason != Reason::Feed)
     }
 
+    pub(super) fn is_imported(&self) -> bool {
+        self.reason == Reason::Import
+    }
+
+    /// If this is a deletion that the [cutover](crate::cutover) has assumed, returns the time of
+    /// the imported version that it ends. `facts` are the rows of the listing.
+    pub(super) fn assumed_since(&self, facts: &[Fact<'_>]) -> Option<TimeMs> {
+        if self.reason != Reason::Resync {
+            return None;
+        }
+        let mut imports = facts.iter().filter(|fact| fact.is_imported() && fact.zip == self.zip);
+        imports.find(|fact| fact.revision + 1 == self.revision).map(|fact| fact.at)
+    }
+
     pub(super) fn has_body_of(&self, other: &Fact<'_>) -> bool {
         self.is_live() && other.is_live() && (self.zip, self.content) == (other.zip, other.content)
     }

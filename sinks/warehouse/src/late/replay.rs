@@ -37,25 +37,57 @@ pub(crate) struct History<'a> {
 
 /// Returns the history. The store's rows in `facts` must be sorted by ZIP and [`Fact::order`].
 pub(crate) fn replay<'a>(facts: &[Fact<'a>], record: &Record) -> History<'a> {
-    let rows = in_store_order(facts);
-    let is_replayed = |row: &usize| Some(facts[*row].revision) <= record.through;
+    let (refuted, rows): (Vec<usize>, Vec<usize>) =
+        in_store_order(facts).into_iter().partition(|row| is_refuted(&facts[*row], facts, record));
+    let is_replayed = |row: &usize| {
+        let fact = &facts[*row];
+        // Only the store's own revisions can be compared with that of a report.
+        record.through.is_some_and(|last| fact.revision <= last || era(fact, facts) < Era::Store)
+    };
     let (replayed, later) =
         rows.split_at(rows.iter().rposition(is_replayed).map_or(0, |at| at + 1));
     let mut builder = Builder::new(facts, record.through);
+    builder.history.is_corrected = record.through.is_some() || !refuted.is_empty();
     if record.through.is_some() {
-        builder.history.is_corrected = true;
         segments(facts, replayed, record).into_iter().for_each(|segment| builder.play(segment));
-        builder.end_in(replayed.last().map(|row| present(facts, replayed, *row)));
+        let last = replayed.last().map(|row| present(facts, replayed, *row));
+        // If all messages were late, the store still lacks the listing, as the cutover has found.
+        let stored = last.filter(|row| !facts[*row].is_imported());
+        builder.end_in(stored.or(refuted.last().copied()).or(last));
     }
     later.iter().for_each(|row| builder.append(*row));
     builder.history
+}
+
+/// The sources of rows, in the order in which they apply.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Era {
+    Import,
+    Cutover,
+    Store,
+}
+
+fn era(fact: &Fact<'_>, facts: &[Fact<'_>]) -> Era {
+    match fact.assumed_since(facts) {
+        Some(_) => Era::Cutover,
+        None if fact.is_imported() => Era::Import,
+        None => Era::Store,
+    }
+}
+
+/// Returns whether a row is an assumed deletion, and the feed tells what happened before it.
+fn is_refuted(fact: &Fact<'_>, facts: &[Fact<'_>], record: &Record) -> bool {
+    let Some(imported_at) = fact.assumed_since(facts) else { return false };
+    let mut stored = facts.iter().filter(|other| !other.is_imported() && !other.is_late());
+    stored.any(|other| other.is_live() && other.at < fact.at)
+        || record.times().any(|at| imported_at < at && at < fact.at)
 }
 
 /// Merges the store's rows of all ZIPs. A move precedes the upsert with the same revision.
 fn in_store_order(facts: &[Fact<'_>]) -> Vec<usize> {
     let rows: Vec<usize> = (0..facts.len()).filter(|row| !facts[*row].is_late()).collect();
     let mut zips: Vec<&[usize]> = rows.chunk_by(|a, b| facts[*a].zip == facts[*b].zip).collect();
-    let key = |fact: &Fact<'_>| (fact.reason != Reason::Import, fact.revision, fact.is_live());
+    let key = |fact: &Fact<'_>| (era(fact, facts), fact.revision, fact.is_live());
     let mut merged = Vec::with_capacity(rows.len());
     while let Some(next) =
         zips.iter_mut().filter(|rows| !rows.is_empty()).min_by_key(|rows| key(&facts[rows[0]]))
@@ -293,8 +325,28 @@ impl<'a, 'f> Builder<'a, 'f> {
         }
     }
 
+    /// Ends an imported version if the store's first version is in another ZIP. The store has not
+    /// seen the import, so it reports no move.
+    fn leave_import(&mut self, next: Fact<'a>) {
+        if !next.is_live() || next.is_imported() {
+            return;
+        }
+        let steps = &self.history.steps;
+        let Some(index) = steps.iter().rposition(|step| step.action == Action::Upsert) else {
+            return;
+        };
+        let step = steps[index];
+        let is_open = steps[index + 1..].iter().all(|later| later.zip != step.zip);
+        if is_open && step.zip != next.zip && self.facts[step.row].is_imported() {
+            let action = Action::MovedTo(next.zip);
+            self.history.steps.push(Step { action, at: step.at.max(next.at), ..step });
+            self.history.is_corrected = true;
+        }
+    }
+
     /// Appends a row that arrived in order. Its send time can still precede a forced row.
     fn append(&mut self, row: usize) {
+        self.leave_import(self.facts[row]);
         let Fact { zip, action, mut at, has_send_time, .. } = self.facts[row];
         if has_send_time {
             // The backlog of an outage is older than the restore that ended the outage.

@@ -113,12 +113,13 @@ fn stored_revisions(stored: &[Fact<'_>], steps: &[Step<'_>]) -> Vec<Option<u64>>
     let version = |step: &Step<'_>| stored.get(step.row).filter(|_| step.action == Action::Upsert);
     let mut revisions: Vec<_> = steps.iter().map(|step| Some(version(step)?.revision)).collect();
     let mut endings: Vec<&Fact<'_>> = stored.iter().filter(|fact| !fact.is_live()).collect();
-    // A deletion that has only got a new time keeps its row.
+    // A deletion that has only got a new time keeps its row. An assumed one does not, because its
+    // revision leaves no room for versions after the import.
     for is_exact in [true, false] {
         for (step, revision) in steps.iter().zip(&mut revisions).filter(|(_, it)| it.is_none()) {
             let found = endings.iter().position(|fact| {
                 (fact.zip, fact.action) == (step.zip, step.action)
-                    && (fact.at == step.at || !is_exact)
+                    && (fact.at == step.at || (!is_exact && fact.assumed_since(stored).is_none()))
             });
             *revision = found.map(|index| endings.remove(index).revision);
         }

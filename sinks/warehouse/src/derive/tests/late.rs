@@ -6,7 +6,8 @@ use platbook_storage::internal::Erasure;
 
 use super::store::{Sent, Store};
 use super::*;
-use crate::{internal, late, stored};
+use crate::lookup::Locator;
+use crate::{cutover, internal, late, stored};
 
 const START: &str = "2024-01-25";
 const DAY_MS: u64 = 24 * HOUR_MS;
@@ -232,6 +233,24 @@ impl Script {
         change.written.reason = Reason::State;
     }
 
+    async fn import(&mut self, sent: Sent) {
+        let Sent { zip, id, at, body, .. } = sent;
+        let row = Written { zip, id, at: TimeMs(at), reason: Reason::Import, body, moved_to: None };
+        self.warehouse.append(&[row.row()]).await;
+        let marker = [cutover::import_marker()];
+        self.warehouse.changes.commit("WRITE", &marker, |_| true).await.unwrap();
+    }
+
+    /// Completes the first snapshot.
+    async fn cut_over(&mut self, day: u64) {
+        self.warehouse.now.0 = start() + day * DAY_MS;
+        self.warehouse.catch_up(&mut self.store).await;
+        let mut changes = self.warehouse.open(changes::TABLE).await;
+        cutover::mark_complete(&mut changes).await.unwrap();
+        cutover::finish(&changes).await.unwrap();
+        self.warehouse.derive().await;
+    }
+
     /// Returns the first day and the price of each version.
     async fn prices(&self) -> Vec<(u64, u64)> {
         let mut rows = self.warehouse.select(history::TABLE, "zip version_from list_price").await;
@@ -259,6 +278,67 @@ async fn a_move_neither_repeats_nor_loses_an_event() {
     let expected = "A,0,new,500000 A,1,price_cut,490000 A,2,removed, A,6,shown,470000 \
                     A,7,price_cut,470000 B,3,price_cut,480000 B,4,pending,480000 B,5,removed,";
     assert_eq!(events.join(" ").replace(&zip(0), "A").replace(&zip(other), "B"), expected);
+}
+
+#[tokio::test]
+async fn a_backlog_continues_an_import_that_the_store_never_had() {
+    let halves = SlotRange::partition(2);
+    let half = |at: &usize| ranges::has_zip(halves[0], &zip(*at));
+    let other = (1..).find(|at| half(at) != half(&0)).unwrap();
+    let moved = |day, price| home(day, other, price, "Active");
+    let delete = |day| Sent { body: None, ..offer(day, 0) };
+    // Each backlog is in the order of its arrival, which is before or after the cutover on day 10.
+    let backlogs = [
+        vec![offer(3, 490)],
+        vec![moved(3, 490)],
+        vec![moved(5, 480), moved(3, 490)],
+        vec![moved(5, 480), offer(3, 490)],
+        vec![moved(3, 490), offer(5, 480)],
+        vec![moved(3, 490), delete(5)],
+        vec![delete(5), offer(3, 490)],
+        vec![delete(5), moved(3, 490)],
+    ];
+    let mut script = Script::new().await;
+    let mut prompt = Script::new().await;
+    script.warehouse.limits = LIMITS;
+    prompt.warehouse.limits = LIMITS;
+    Layout::refine(&mut script.warehouse.changes, &halves).await.unwrap();
+    let mut deliveries = Vec::new();
+    for (number, backlog) in backlogs.iter().enumerate() {
+        for day in [9, 11] {
+            let named = |sent: &Sent| Sent { id: format!("{number}-{day}"), ..sent.clone() };
+            script.import(named(&offer(1, 500))).await;
+            prompt.snapshot(1, named(&offer(1, 500)));
+            let mut messages: Vec<Sent> = backlog.iter().map(named).collect();
+            deliveries.extend(messages.iter().map(|sent| (day, sent.clone())));
+            messages.sort_by_key(|sent| sent.at);
+            messages.iter().for_each(|sent| prompt.store.receive(sent, TimeMs(sent.at)));
+        }
+    }
+    for day in [9, 11] {
+        deliveries.iter().filter(|it| it.0 == day).for_each(|it| script.receive(day, &it.1));
+        script.cut_over(day + 1).await;
+    }
+    prompt.warehouse.catch_up(&mut prompt.store).await;
+    prompt.cut_over(12).await;
+    script.warehouse.assert_same_history(&prompt.warehouse, "backlog").await;
+    script.warehouse.assert_equals_rebuild("backlog").await;
+    let state = script.warehouse.open(STATE_TABLE).await;
+    let left = Locator::default().earlier_zips(&state, &["1-11".into()]).await.unwrap();
+    assert_eq!(Vec::from_iter(left), [zip(0)]);
+}
+
+#[tokio::test]
+async fn an_import_whose_delete_is_never_reported_ends_at_the_assumed_time() {
+    let mut script = Script::new().await;
+    script.import(offer(1, 500)).await;
+    script.cut_over(4).await;
+    script.deliver(5, Sent { body: None, ..offer(2, 0) }).await;
+    let end = start() + 4 * DAY_MS;
+    let changes = script.warehouse.open(changes::TABLE).await;
+    assert_eq!(changes.snapshot().domains["platbook.assumed-deletions"], end.to_string());
+    let ends = script.warehouse.select(history::TABLE, "zip valid_to").await;
+    assert_eq!(ends, [format!("{},{end}000", zip(0))]);
 }
 
 #[tokio::test]
