@@ -15,6 +15,7 @@ mod plot;
 mod print;
 mod prune;
 mod query;
+mod reductions;
 mod remedies;
 mod serve;
 mod trino;
@@ -32,6 +33,7 @@ use platbook_program::run::{self, EXIT_FAILURE};
 use platbook_program::settings::{Invocation, Scope, SettingsArgs};
 use platbook_program::shutdown::interruptible;
 use platbook_storage::Location;
+use platbook_warehouse::lookup::Locator;
 
 use crate::engine::Engine;
 use crate::print::Format;
@@ -162,12 +164,14 @@ fn with_remedy(error: anyhow::Error) -> anyhow::Error {
 }
 
 async fn execute(cli: &Cli, at: &Location, query: &Query) -> anyhow::Result<()> {
-    let mut session = Engine::new(at, cli.memory_mib)?.session(query).await?;
+    let engine = Engine::new(at, cli.memory_mib)?;
+    let query = &reductions::narrow(&engine, &Locator::default(), query.clone()).await?;
+    let mut session = engine.session(query).await?;
     let planned = session.plan(query).await;
     // A warning can also explain why planning has failed.
     session.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let rows = planned?.execute_stream().await?;
-    drop(session);
+    drop((session, engine));
     if cli.plot {
         plot::print(rows).await
     } else {

@@ -19,6 +19,7 @@ use tokio::task::{JoinSet, block_in_place, spawn_blocking};
 use crate::engine::Engine;
 use crate::listings_at::UNCORRECTED;
 use crate::query::Query;
+use crate::reductions;
 
 /// The request `@timeline ID ZIP` returns the versions that make up a listing's price history.
 /// Without the ZIP, it returns all versions.
@@ -68,7 +69,9 @@ async fn answer(
             timeline(engine, id, versions).await?
         }
         [name, id] if name == TIMELINE => timeline(engine, id, None).await?,
-        [text, values @ ..] => Query::of(text, values.to_vec())?,
+        [text, values @ ..] => {
+            reductions::narrow(engine, locator, Query::of(text, values.to_vec())?).await?
+        }
         [] => anyhow::bail!("the query is missing"),
     };
     let mut session = engine.session(&query).await?;

@@ -78,7 +78,7 @@ FROM listing_history WHERE id IN ($1) AND valid_from = version_from ORDER BY val
         name: "reductions",
         values: "ZIP [MARKET]",
         description: "Price cuts of the last 30 days on listings that are still active",
-        sql: include_str!("queries/reductions.sql"),
+        sql: crate::reductions::SQL,
     },
     Predefined {
         name: "sale_to_list",

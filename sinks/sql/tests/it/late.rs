@@ -59,6 +59,10 @@ async fn a_late_version_in_another_zip_is_history_until_it_is_forgotten() {
 
     client.delete("a").await.unwrap();
     warehouse.catch_up();
+    let (history, duckdb) = both(&warehouse.dir, &["@history", "a"]);
+    let events = Vec::from_iter(history.lines().skip(1).filter_map(|row| row.split(',').nth(1)));
+    assert_eq!(events, ["new", "moved", "price_cut", "moved", "shown", "price_rise", "removed"]);
+    assert!(history.lines().eq(duckdb.lines()), "{duckdb}");
     warehouse.act(&["forget", "a"]);
     send(10, "98004", 470_000).await;
     warehouse.catch_up();

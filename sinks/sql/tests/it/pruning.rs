@@ -4,6 +4,8 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::store::{Warehouse, python, succeeded};
+use platbook_chaos_tests::operator::timestamp;
+use platbook_server::Clock;
 use serde_json::Value;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_platbook-sql");
@@ -131,6 +133,23 @@ fn a_page_and_a_zip_query_open_few_files_of_a_divided_warehouse() {
     assert_eq!(warehouse.act(&["forget", "L20"])["rows"], 6);
     assert_eq!(warehouse.query("SELECT count(DISTINCT id) FROM listing_history")[0][0], 39);
     warehouse.count_rows();
+}
+
+#[test]
+fn reductions_open_the_events_of_only_one_range() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let warehouse = Warehouse::offline(dir.path());
+    let file = dir.path().join("snapshot.csv");
+    let rows: String =
+        (10_000..10_040).map(|zip| format!("L{zip},{zip},Active,500000\n")).collect();
+    std::fs::write(&file, format!("ListingKey,PostalCode,StandardStatus,ListPrice\n{rows}"))
+        .expect("it is written");
+    let recently = timestamp(Clock::system().wall().0 - 60_000);
+    warehouse.act(&["import", file.to_str().expect("UTF-8"), "--as-of", &recently]);
+    warehouse.divide(4);
+    warehouse.run("compact");
+    let files = opened(&warehouse, &["@reductions", "10020"]);
+    assert_eq!(files.iter().filter(|it| it.contains("listing_events")).count(), 1, "{files:?}");
 }
 
 #[test]
