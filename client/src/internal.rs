@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 pub use crate::changes::event::Late;
+pub use crate::checkpoints::{CheckpointError, CheckpointVersion, Checkpoints, Saved};
 use crate::client::Client;
 use crate::post::PostRequest;
 

@@ -29,6 +29,7 @@ mod backup;
 pub mod builder;
 pub mod bulk;
 pub mod changes;
+mod checkpoints;
 pub mod client;
 mod clock;
 pub mod config;

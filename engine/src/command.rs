@@ -13,6 +13,7 @@
 //!   kind 8, group:      an encoded `GroupCommand`, which `system.rs` decodes
 //!   kind 9, operations: as kind 6, with the proposer's era u32 (LE) before the `OpList`
 //!   kind 10, rewind:    an encoded `DeclareRewind`, which `history.rs` decodes
+//!   kind 11, checkpoint: an encoded `CheckpointChange`
 //! ```
 
 use bincode::{Decode, Encode};
@@ -43,6 +44,8 @@ pub(crate) const GROUP_HEAD: [u8; 2] = [VERSION, 8];
 pub(crate) const KIND_OPS_IN_ERA: u8 = 9;
 /// The first bytes of the payload of a [`rewind`](crate::history::rewind).
 pub(crate) const REWIND_HEAD: [u8; 2] = [VERSION, 10];
+/// The first bytes of the payload that changes a checkpoint.
+pub(crate) const CHECKPOINT_HEAD: [u8; 2] = [VERSION, 11];
 const RECREATE_BOTH_CLOCKS: u8 = 0;
 const RECREATE_QUEUE_TIME: u8 = 1;
 

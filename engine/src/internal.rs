@@ -3,5 +3,6 @@
 pub use crate::follow::events::{Event, Events, FollowedReport, read_events};
 pub use crate::history::{ops_in_era, rewind};
 pub use crate::store::capture::{Capture, RangeHash};
+pub use crate::store::checkpoints::{change_checkpoint, checkpoint_names, checkpoint_of};
 pub use crate::store::eras::eras_of;
 pub use crate::store::usage::{SlotUsage, compact_all, compact_slots, slot_usage};

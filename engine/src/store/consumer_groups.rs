@@ -25,7 +25,7 @@ impl ShardStore {
         self.named(&key::offsets_range(self.inner.shard), group::decode_offset)
     }
 
-    fn named<T>(
+    pub(super) fn named<T>(
         &self,
         range: &KeyRange,
         decode: impl Fn(&[u8]) -> Result<T, LayoutError>,
@@ -34,7 +34,7 @@ impl ShardStore {
         let mut found = Vec::new();
         while let Some((bytes, value)) = cursor.entry() {
             let stored = key::decode_stored(bytes)?;
-            if let Key::Group(_, name) | Key::Offset(_, name) = stored {
+            if let Key::Group(_, name) | Key::Offset(_, name) | Key::Checkpoint(_, name) = stored {
                 let value = decode(value).map_err(|source| stored.corrupt(source))?;
                 found.push((name.to_string(), value));
             }

@@ -65,6 +65,7 @@ fn walk(bytes: &[u8], value: &[u8]) {
         Key::Swept(_) => list::decode_swept(value).map(|_| ()),
         Key::Offset(..) => same(value, group::decode_offset(value), group::encode_offset),
         Key::Group(..) => group::decode(value).map(|_| ()),
+        Key::Checkpoint(..) => super::checkpoints::decode(value).map(|_| ()),
         Key::Map(_) => map::decode(value).map(|_| ()),
         Key::Dictionary(..) | Key::Setting(..) => map::decode_opaque(value).map(|_| ()),
         Key::Due(..) => Ok(()),

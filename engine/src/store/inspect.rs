@@ -132,6 +132,7 @@ fn shown(key: &Key<'_>) -> (&'static str, Option<ShardId>, String) {
         Key::Dictionary(shard, id) => ("dictionary", Some(shard), id.to_string()),
         Key::Setting(shard, name) => ("setting", Some(shard), name.to_string()),
         Key::Group(shard, name) => ("group", Some(shard), name.to_string()),
+        Key::Checkpoint(shard, name) => ("checkpoint", Some(shard), name.to_string()),
         Key::Register(id) => ("register", None, id.to_string()),
         Key::Row(zip, id) => ("row", None, format!("{zip} {id}")),
         Key::RowMetadata(zip, id) => ("metadata", None, format!("{zip} {id}")),

@@ -13,9 +13,9 @@ mod range;
 use platbook_protocol::{ShardId, Slot, TimeMs, Zip};
 
 pub(super) use self::range::{
-    KeyRange, SlotList, all_shards, due_range, effects_range, everything, groups_range,
-    offsets_range, ranges_of, replicated_ranges, shard_of, shard_range, slot_of, slots_range,
-    unconfirmed_range, zip_metadata_range, zip_range,
+    KeyRange, SlotList, all_shards, checkpoints_range, due_range, effects_range, everything,
+    groups_range, offsets_range, ranges_of, replicated_ranges, shard_of, shard_range, slot_of,
+    slots_range, unconfirmed_range, zip_metadata_range, zip_range,
 };
 use super::layout::{LayoutError, Reader, read_zip};
 use crate::error::StoreError;
@@ -41,6 +41,7 @@ const MAP: u8 = 16;
 const DICTIONARY: u8 = 17;
 const SETTING: u8 = 18;
 const GROUP: u8 = 19;
+const CHECKPOINT: u8 = 20;
 
 const REGISTER: u8 = 1;
 const ROW: u8 = 2;
@@ -89,6 +90,8 @@ pub(super) enum Key<'a> {
     Setting(ShardId, &'a str),
     /// A consumer group (system shard).
     Group(ShardId, &'a str),
+    /// A checkpoint of a feed's program (system shard).
+    Checkpoint(ShardId, &'a str),
     /// The register of a listing ID.
     Register(&'a str),
     /// A listing or tombstone in a ZIP.
@@ -156,6 +159,7 @@ impl Key<'_> {
             Key::Dictionary(shard, id) => join(shard_key(shard, DICTIONARY), &[&id.to_be_bytes()]),
             Key::Setting(shard, name) => join(shard_key(shard, SETTING), &[name.as_bytes()]),
             Key::Group(shard, name) => join(shard_key(shard, GROUP), &[name.as_bytes()]),
+            Key::Checkpoint(shard, name) => join(shard_key(shard, CHECKPOINT), &[name.as_bytes()]),
             Key::Register(id) => slot_key(Slot::of_id(id), REGISTER, &[id.as_bytes()]),
             Key::Row(zip, id) => {
                 slot_key(Slot::of_zip(&zip), ROW, &[zip.as_bytes(), &[0], id.as_bytes()])
@@ -209,6 +213,7 @@ impl Key<'_> {
             Key::Dictionary(..) => "dictionary",
             Key::Setting(..) => "setting",
             Key::Group(..) => "group",
+            Key::Checkpoint(..) => "checkpoint",
             Key::Register(_) => "register",
             Key::Row(..) => "row",
             Key::RowMetadata(..) => "row metadata",
@@ -241,6 +246,7 @@ impl Key<'_> {
             | Key::Dictionary(..)
             | Key::Setting(..)
             | Key::Group(..)
+            | Key::Checkpoint(..)
             | Key::Register(_)
             | Key::Row(..)
             | Key::RowMetadata(..)
@@ -325,6 +331,7 @@ fn decode_shard_scope(mut reader: Reader<'_>) -> Result<Key<'_>, LayoutError> {
         DICTIONARY => Key::Dictionary(shard, u32::from_be_bytes(reader.array()?)),
         SETTING => Key::Setting(shard, text(reader.rest())?),
         GROUP => Key::Group(shard, text(reader.rest())?),
+        CHECKPOINT => Key::Checkpoint(shard, text(reader.rest())?),
         found => return Err(LayoutError::Tag { found }),
     };
     reader.end()?;
@@ -403,6 +410,7 @@ mod tests {
             (Key::Dictionary(ShardId::SYSTEM, 7), b"\0\0\0\0\0\x11\0\0\0\x07"),
             (Key::Setting(ShardId::SYSTEM, "skew"), b"\0\0\0\0\0\x12skew"),
             (Key::Group(ShardId::SYSTEM, "g"), b"\0\0\0\0\0\x13g"),
+            (Key::Checkpoint(ShardId::SYSTEM, "c"), b"\0\0\0\0\0\x14c"),
             (Key::Register("A1"), b"\x01\xaf\x62\x01A1"),
             (Key::Row(ZIP_A, "A1"), b"\x01\xa7\x07\x0294110\0A1"),
             (Key::Row(Zip::Unknown, "A1"), b"\x01\x6c\x59\x02unknown\0A1"),

@@ -19,6 +19,7 @@ mod apply;
 pub(crate) mod capture;
 mod census;
 mod changes;
+pub(crate) mod checkpoints;
 mod compaction;
 mod config;
 mod consumer_groups;

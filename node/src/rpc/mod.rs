@@ -7,9 +7,10 @@
 //! replica placement. [`backup`] serves backups and restores, and [`repair`] the cluster time
 //! and repair commands. [`lookup`] has the point reads for administrators, and [`history`] detects
 //! rewinds. [`health`] compares replicas and reports faults, and [`sessions`] ends group sessions
-//! that a wrong clock has extended.
+//! that a wrong clock has extended. [`checkpoints`] keeps the progress of feeds.
 
 mod backup;
+mod checkpoints;
 mod consumer_groups;
 mod control;
 mod data;

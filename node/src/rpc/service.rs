@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use super::lookup::look_up;
 use super::{
-    backup, consumer_groups, control, data, follow, health, history, listings, ordering, placement,
-    repair, scan,
+    backup, checkpoints, consumer_groups, control, data, follow, health, history, listings,
+    ordering, placement, repair, scan,
 };
 use crate::cluster_view::{NODE_HEADER, levels_of};
 use crate::dictionaries::Dictionaries;
@@ -176,6 +176,9 @@ impl Service {
             "groups" => self.encoded(caller, consumer_groups::groups(node, body).await),
             "offsets" => self.encoded(caller, consumer_groups::offsets(node, body).await),
             "change-at" => self.encoded(caller, consumer_groups::change_at(node, body).await),
+            "change-checkpoint" => self.encoded(caller, checkpoints::change(node, body).await),
+            "checkpoint" => self.encoded(caller, checkpoints::get(node, body).await),
+            "checkpoints" => self.encoded(caller, checkpoints::list(node, body).await),
             "map" => self.encoded(caller, control::map(node, levels, body).await),
             "dictionary" => self.encoded(caller, control::dictionary(node, body).await),
             "put-dictionary" => self.encoded(caller, control::put_dictionary(node, body).await),

@@ -4,7 +4,7 @@
 //!   [`response_length`] handles framing, and [`holding`] ties permits to responses.
 //! - Writes: [`writes`] for single listings, with preconditions in [`conditions`], and [`bulk`] for
 //!   many. Both read requests through [`body`], and [`bulk_memory`] accounts for decompression.
-//!   [`ingest`] takes the ingester's batches.
+//!   [`ingest`] takes the ingester's batches, and [`checkpoints`] the progress of feeds.
 //! - Reads: [`zips`] by ZIP, [`export`] by shard and [`listings`] by ID, all using [`rendering`].
 //! - Change streams: [`changes`] for standalone consumers and [`members`] for consumer groups.
 //!   [`group_restart`] repositions a group across split shards.
@@ -19,6 +19,7 @@ pub(crate) mod body;
 pub(crate) mod bulk;
 mod bulk_memory;
 pub(crate) mod changes;
+mod checkpoints;
 pub(crate) mod cluster;
 mod cluster_health;
 pub(crate) mod conditions;
@@ -74,6 +75,11 @@ pub(crate) fn routes(app: Arc<App>) -> Router {
         .route("/v1/listings", get(listings::compare).post(bulk::post))
         .route("/v1/listings/{id}", get(listings::get).put(writes::put).delete(writes::delete))
         .route("/v1/ingest", post(ingest::post))
+        .route("/v1/checkpoints", get(checkpoints::list))
+        .route(
+            "/v1/checkpoints/{name}",
+            get(checkpoints::get).put(checkpoints::put).delete(checkpoints::delete),
+        )
         .route("/v1/export", get(export::get))
         .route("/v1/quarantine", get(lists::quarantine).post(lists::put))
         .route(

@@ -25,6 +25,8 @@ pub(crate) fn needs(method: &Method, path: &str) -> RequiredAccess {
         (["v1", "listings" | "ingest"], &Method::POST)
         | (["v1", "listings", _], &Method::PUT | &Method::DELETE)
         | (["v1", "restore", "begin" | "batch" | "finish"], &Method::POST)
+        | (["v1", "checkpoints"], &Method::GET)
+        | (["v1", "checkpoints", _], &Method::GET | &Method::PUT | &Method::DELETE)
         | (["v1", "quarantine"], &Method::POST) => Permission::Write,
         (["v1", "export" | "cluster"] | ["v1", "cluster", "plan"], _) if is_read => {
             Permission::Follow
@@ -51,7 +53,7 @@ mod tests {
     #[test]
     fn every_route_requires_its_documented_permission() {
         use Permission::{Follow, Operate, Read, Write};
-        let rows: [(&str, &str, Permission); 32] = [
+        let rows: [(&str, &str, Permission); 34] = [
             ("GET", "/v1/zips/98103/listings", Read),
             ("HEAD", "/v1/listings/7", Read),
             ("GET", "/v1/listings", Read),
@@ -60,6 +62,8 @@ mod tests {
             ("PUT", "/v1/listings/7", Write),
             ("DELETE", "/v1/listings/7", Write),
             ("POST", "/v1/quarantine", Write),
+            ("GET", "/v1/checkpoints", Write),
+            ("PUT", "/v1/checkpoints/c", Write),
             ("GET", "/v1/changes", Follow),
             ("POST", "/v1/changes", Follow),
             ("POST", "/v1/backup/ordering", Follow),

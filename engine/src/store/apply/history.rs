@@ -43,6 +43,10 @@ impl ApplyBatch<'_> {
             for bytes in self.overlay.keys(&key::groups_range(self.shard), GROUPS_MAX)? {
                 self.overlay.delete(&key::decode_stored(&bytes)?);
             }
+            // A checkpoint may cover writes that another shard has lost.
+            for bytes in self.checkpoint_keys()? {
+                self.overlay.delete(&key::decode_stored(&bytes)?);
+            }
         }
         self.overlay.put(&Key::Map(self.shard), map::encode(&next));
         Ok(SystemAnswer::Map(next))

@@ -4,6 +4,7 @@
 //! Applying must be deterministic across replicas. It depends only on the entries, their stamps and
 //! the stored state, and not on how entries are grouped into batches.
 
+mod checkpoint;
 mod consumer_group;
 mod deliver;
 mod history;
@@ -119,6 +120,9 @@ impl<'a> ApplyBatch<'a> {
             }
             EntryBody::Command(payload) if payload.starts_with(&command::REWIND_HEAD) => {
                 Applied::System(Box::new(self.rewind(payload, index)?))
+            }
+            EntryBody::Command(payload) if payload.starts_with(&command::CHECKPOINT_HEAD) => {
+                Applied::System(Box::new(self.change_checkpoint(payload, index)?))
             }
             EntryBody::Command(payload) => {
                 let (command, marker_retention_ms) = command::decode_with_retention(payload)

@@ -3,8 +3,8 @@
 use platbook_protocol::{ShardId, Slot, SlotRange, TimeMs, Zip};
 
 use super::{
-    DUE, DueKind, EFFECTS, GROUP, Key, OFFSET, QUARANTINE, ROW, ROW_METADATA, SCOPES_END,
-    SHARD_SCOPE, SLOT_SCOPE, SUSPECT, ZIP, join, shard_key, slot_key,
+    CHECKPOINT, DUE, DueKind, EFFECTS, GROUP, Key, OFFSET, QUARANTINE, ROW, ROW_METADATA,
+    SCOPES_END, SHARD_SCOPE, SLOT_SCOPE, SUSPECT, ZIP, join, shard_key, slot_key,
 };
 
 /// A key range with an exclusive upper bound.
@@ -112,6 +112,11 @@ pub(in crate::store) fn offsets_range(shard: ShardId) -> KeyRange {
 /// All consumer groups.
 pub(in crate::store) fn groups_range(shard: ShardId) -> KeyRange {
     KeyRange { lower: shard_key(shard, GROUP), upper: shard_key(shard, GROUP + 1) }
+}
+
+/// All checkpoints.
+pub(in crate::store) fn checkpoints_range(shard: ShardId) -> KeyRange {
+    KeyRange { lower: shard_key(shard, CHECKPOINT), upper: shard_key(shard, CHECKPOINT + 1) }
 }
 
 /// All rows of a ZIP.

@@ -6,7 +6,7 @@ use platbook_protocol::map::{ClusterId, Node, ShardMap};
 use platbook_protocol::{NodeId, Seq};
 
 use super::*;
-use crate::internal::{eras_of, ops_in_era, rewind};
+use crate::internal::{checkpoint_names, eras_of, ops_in_era, rewind};
 use crate::system::SystemCommand;
 
 fn in_era(era: u32, op: Op<'_>) -> EntryBody {
@@ -36,7 +36,7 @@ fn an_era_begins_with_its_first_change_and_survives_a_split() {
 }
 
 #[test]
-fn only_the_first_declaration_of_a_rewind_deletes_the_groups() {
+fn only_the_first_declaration_of_a_rewind_deletes_the_groups_and_checkpoints() {
     let mut fixture = Fixture::of(ShardId::SYSTEM, None);
     let node = Node { id: NodeId(1), address: "a:1".into(), zone: String::new() };
     let map = ShardMap::initial(ClusterId(7), vec![node], 1);
@@ -47,8 +47,10 @@ fn only_the_first_declaration_of_a_rewind_deletes_the_groups() {
         let change = GroupChange::Create { settings, secret: [1; 32], start: Default::default() };
         let create = SystemCommand::ChangeGroup { name: "g".into(), now: TimeMs(NOW), change };
         fixture.push(EntryBody::Command(command::system(&create)));
+        fixture.swap("c", None, Some(1));
         fixture.push(declared.clone());
         assert_eq!(fixture.shard.map().unwrap().unwrap().incarnation, 3);
         assert_eq!(fixture.shard.groups().unwrap().len(), groups_left);
+        assert_eq!(checkpoint_names(&fixture.shard).unwrap().len(), groups_left);
     }
 }

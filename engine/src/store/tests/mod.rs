@@ -3,6 +3,7 @@
 mod apply;
 mod backup;
 mod capture;
+mod checkpoints;
 mod feed;
 mod groups;
 mod history;

@@ -233,6 +233,22 @@ def cluster():
     ask("POST", "/v1/cluster/declare-rewind", 412, body={"incarnation": 99})
 
 
+def checkpoints():
+    path = "/v1/checkpoints/{name}"
+    for _ in range(2):
+        ask("PUT", path, 204, name="c", body={"version": "1", "value": "first"})
+    ask("PUT", path, 412, name="c", body={"version": "2", "value": "rival"})
+    ask("PUT", path, 204, name="c", body={"expected": "1", "version": "3", "value": "next"})
+    ask("PUT", path, 400, name="c", body={"expected": "3", "version": "3", "value": "same"})
+    ask("PUT", path, 413, name="d", body={"version": "1", "value": "x" * (128 << 10)})
+    ask("PUT", path, 400, name="d" * 65, body={"version": "1", "value": 1})
+    assert ask("GET", path, name="c").json()["checkpoint"] == {"version": "3", "value": "next"}
+    assert ask("GET", "/v1/checkpoints").json()["names"] == ["c"]
+    ask("DELETE", path, 412, name="c", query="?expected=1")
+    ask("DELETE", path, 204, name="c", query="?expected=3")
+    assert ask("GET", path, name="c").json()["checkpoint"] is None
+
+
 def restore():
     assert ask("GET", "/v1/restore").json()["state"] == "empty"
     ask("POST", "/v1/restore/begin")
@@ -254,7 +270,7 @@ def process():
 
 
 validate(description)
-for part in (process, restore, listings, changes, groups, quarantine, cluster):
+for part in (process, restore, listings, changes, groups, quarantine, checkpoints, cluster):
     part()
 operations = [
     operation["operationId"]

@@ -1,0 +1,59 @@
+//! Checkpoint RPCs.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use platbook_engine::internal::{change_checkpoint, checkpoint_names, checkpoint_of};
+use platbook_protocol::group::is_name;
+use platbook_protocol::internal::{
+    CHECKPOINT_BYTES_MAX, CHECKPOINT_LEVEL, ChangeCheckpoint, Checkpoint, ListCheckpoints,
+    ReadCheckpoint,
+};
+use platbook_protocol::rpc::{Consistency, RpcError};
+use platbook_protocol::{ShardId, codec};
+
+use super::data::{read, shard_of};
+use super::service::{bad_request, deadline};
+use crate::node::Node;
+
+/// Handles a [`ChangeCheckpoint`] request.
+pub(super) async fn change(node: &Node, body: Bytes) -> Result<Option<u64>, RpcError> {
+    let ChangeCheckpoint { deadline_ms, change } = codec::decode(&body).map_err(bad_request)?;
+    let bytes = change.next.as_ref().map_or(0, |next| next.value.len());
+    if !is_name(&change.name) || bytes > CHECKPOINT_BYTES_MAX {
+        return Err(RpcError::BadRequest { reason: "invalid checkpoint name or size".into() });
+    }
+    let shard = shard_of(node, ShardId::SYSTEM)?;
+    if node.cluster_view().map().is_none_or(|map| map.level < CHECKPOINT_LEVEL) {
+        // The router may have learned the new level before this node.
+        shard.barrier(Consistency::Linearizable, deadline(deadline_ms)).await?;
+        let map = read(&shard, |shard| shard.store().map()).await?;
+        if map.is_none_or(|map| map.level < CHECKPOINT_LEVEL) {
+            let reason = format!("checkpoints require format level {CHECKPOINT_LEVEL}");
+            return Err(RpcError::BadRequest { reason });
+        }
+    }
+    let timeout = Duration::from_millis(u64::from(deadline_ms));
+    shard.propose_system_payload(change_checkpoint(&change), timeout).await?;
+    // The entry has been applied, so a failure from here on must not claim that it had no effect.
+    match read(&shard, move |shard| checkpoint_of(shard.store(), &change.name)).await {
+        Ok(current) => Ok(current.map(|current| current.version)),
+        Err(error) => Err(RpcError::Unknown { shard: ShardId::SYSTEM, reason: error.to_string() }),
+    }
+}
+
+/// Handles a [`ReadCheckpoint`] request.
+pub(super) async fn get(node: &Node, body: Bytes) -> Result<Option<Checkpoint>, RpcError> {
+    let ReadCheckpoint { deadline_ms, name } = codec::decode(&body).map_err(bad_request)?;
+    let shard = shard_of(node, ShardId::SYSTEM)?;
+    shard.barrier(Consistency::Linearizable, deadline(deadline_ms)).await?;
+    read(&shard, move |shard| checkpoint_of(shard.store(), &name)).await
+}
+
+/// Handles a [`ListCheckpoints`] request.
+pub(super) async fn list(node: &Node, body: Bytes) -> Result<Vec<String>, RpcError> {
+    let ListCheckpoints { deadline_ms } = codec::decode(&body).map_err(bad_request)?;
+    let shard = shard_of(node, ShardId::SYSTEM)?;
+    shard.barrier(Consistency::Linearizable, deadline(deadline_ms)).await?;
+    read(&shard, |shard| checkpoint_names(shard.store())).await
+}
