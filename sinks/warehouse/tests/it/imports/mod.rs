@@ -98,8 +98,7 @@ fn invalid_records_are_counted_and_logged_with_their_line() {
     assert!(names("line=2", "JSON") && names("line=3", "deletes a listing"), "{log}");
     assert!(!log.contains("contains no listings"), "{log}");
 
-    std::fs::write(&file, "ListingKey,ListPrice,Internet Display Code\nA,500000,Y\n")
-        .expect("is written");
+    std::fs::write(&file, "ListingKey,ListPrice,Private\nA,500000,Y\n").expect("is written");
     let output = import.output().expect("the program runs");
     let log = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && log.contains("display flag"), "{log}");
