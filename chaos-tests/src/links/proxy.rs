@@ -126,7 +126,9 @@ mod tests {
     async fn directions_are_cut_independently_and_buffered_bytes_arrive_after_healing() {
         let links = Links::default();
         let (_proxy, mut stream, _echo) = echo(&links).await;
-        assert!(says(&mut stream, b"open").await);
+        // Only silence is judged by a time limit, because a busy machine can delay an echo.
+        stream.write_u8(7).await.expect("the proxy takes it");
+        assert_eq!(stream.read_u8().await.expect("an echo"), 7);
         let cut = Flow { is_cut: true, ..Flow::default() };
         links.set(Endpoint::Router, Endpoint::Node(0), cut);
         assert!(!says(&mut stream, b"lost").await, "the way there is cut");
