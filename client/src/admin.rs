@@ -93,7 +93,8 @@ impl Admin {
     ) -> Result<Value, WriteError> {
         let path = format!("{}/retry", quarantine_path(message_id));
         let (headers, body) = (HeaderMap::new(), body.unwrap_or_default());
-        self.client.write_json(&Call { method: Method::POST, path, headers, body }).await
+        let call = Call { method: Method::POST, path, headers, body };
+        self.client.write_json(&self.client.with_preference(call)).await
     }
 
     /// Deletes a quarantined message.

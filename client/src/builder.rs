@@ -121,6 +121,6 @@ impl ClientBuilder {
             return Err(ArgumentError::TokenInTheClear { url: url.to_string() });
         }
         let transport = Transport::try_new(endpoints, protocol, &tls, credentials, deadline)?;
-        Ok(Client { transport })
+        Ok(Client { transport, preference: None })
     }
 }

@@ -29,6 +29,8 @@ pub(crate) const JSON: HeaderValue = HeaderValue::from_static("application/json"
 #[derive(Clone, Debug)]
 pub struct Client {
     pub(crate) transport: Transport,
+    /// The `Prefer` header of bulk writes and of retries from the quarantine.
+    pub(crate) preference: Option<&'static str>,
 }
 
 impl Client {
@@ -45,7 +47,14 @@ impl Client {
     /// Returns a clone of this client with a different per-call deadline.
     #[must_use]
     pub fn with_deadline(&self, deadline: Duration) -> Client {
-        Client { transport: self.transport.with_deadline(deadline) }
+        Client { transport: self.transport.with_deadline(deadline), preference: self.preference }
+    }
+
+    pub(crate) fn with_preference(&self, mut call: Call) -> Call {
+        if let Some(preference) = self.preference {
+            call.headers.insert("prefer", HeaderValue::from_static(preference));
+        }
+        call
     }
 
     /// Prepares a read of the listings in a ZIP, given as five digits, ZIP+4 or `unknown`.

@@ -83,7 +83,7 @@ impl PostRequest {
 
     fn into_call(self) -> (Client, Call) {
         let PostRequest { client, lines, sent, is_resent, is_forwarded, zone, trace } = self;
-        let mut call = call(lines, Some(sent), is_resent);
+        let mut call = client.with_preference(call(lines, Some(sent), is_resent));
         if is_forwarded {
             call.path = FORWARD_PATH.to_string();
             call.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));

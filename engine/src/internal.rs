@@ -5,4 +5,5 @@ pub use crate::history::{ops_in_era, rewind};
 pub use crate::store::capture::{Capture, RangeHash};
 pub use crate::store::checkpoints::{change_checkpoint, checkpoint_names, checkpoint_of};
 pub use crate::store::eras::eras_of;
+pub use crate::store::lists::{standing, suspects};
 pub use crate::store::usage::{SlotUsage, compact_all, compact_slots, slot_usage};

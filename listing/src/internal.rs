@@ -3,4 +3,5 @@
 pub use platbook_protocol::internal::{DisplayFlag, IGNORE_FLAGS, Subject, Verdict, display_flags};
 
 pub use crate::media::COPIED_PHOTOS;
+pub use crate::sketch::sketch;
 pub use crate::visibility::deciding_flag;

@@ -28,6 +28,7 @@ mod media;
 mod price;
 mod public;
 pub mod sales;
+mod sketch;
 pub mod spellings;
 pub mod states;
 pub mod statistics;

@@ -31,7 +31,7 @@ enum Purpose {
     Reorder,
 }
 
-fn admission_of<'o>(op: &'o mut Op<'_>) -> Option<&'o mut Admission> {
+pub(crate) fn admission_of<'o>(op: &'o mut Op<'_>) -> Option<&'o mut Admission> {
     if let Op::Admit { admission, .. } | Op::Deliver { admission, .. } = op {
         Some(admission)
     } else {

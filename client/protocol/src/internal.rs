@@ -18,7 +18,31 @@ pub use crate::late::write::{BODY_NEEDED, DatedWrite};
 pub use crate::late::{LATE_LEVEL, LATE_PREFERENCE, LateReport, Origin, Received, Replay, Rule};
 pub use crate::listing::bookkeeping::is_bookkeeping;
 pub use crate::listing::model::display::{DisplayFlag, IGNORE_FLAGS, Subject, Verdict};
-use crate::listing::{Listing, Parser, model};
+pub use crate::listing::operation::{KNOWN_OPERATION, Marker, Operation};
+use crate::listing::{Listing, Parser, message, model};
+pub use crate::vetting::op::{annotated_ops, push_vetted};
+pub use crate::vetting::sketch::{Sketch, is_stub};
+pub use crate::vetting::suspects::{ListPage, Standing, SuspectReason};
+pub use crate::vetting::{Policy, REPLACE_PREFERENCE, Vetted, Vetting, vet};
+
+/// The attribute of a quarantined message to whose body its source's mapping has been applied. Its
+/// value is the mapping's `id_prefix`.
+pub const MAPPED_ATTRIBUTE: &str = "platbook.mapped";
+/// Like [`MAPPED_ATTRIBUTE`], if the mapping has not been applied.
+pub const UNMAPPED_ATTRIBUTE: &str = "platbook.unmapped";
+/// The value of the `Prefer` header that says that the body of a retry has been mapped.
+pub const MAPPED_PREFERENCE: &str = "mapped";
+
+/// Makes a parser sketch each listing in the same pass as its summary.
+pub fn with_sketcher(mut parser: Parser, sketcher: message::Sketcher) -> Parser {
+    parser.sketcher = Some(sketcher);
+    parser
+}
+
+/// Returns the sketch of a listing, if its parser makes them.
+pub fn sketch_of(listing: &Listing<'_>) -> Option<Sketch> {
+    listing.sketch
+}
 
 /// Returns a hash of everything that determines the IDs, ZIPs and digests that a parser finds.
 pub fn fingerprint(parser: &Parser) -> u64 {

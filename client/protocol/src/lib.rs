@@ -61,6 +61,7 @@ pub mod time;
 pub mod token;
 pub mod trace;
 pub mod version;
+mod vetting;
 pub mod zip;
 
 pub use id::{Digest, ListingId, NodeId, ReplicaId, Revision, Seq, ShardId, TimeMs};

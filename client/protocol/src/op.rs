@@ -12,7 +12,7 @@ use crate::group::OffsetOutcome;
 use crate::listing::LISTING_BYTES_MAX;
 use crate::register::{Admission, Admitted, Label, Recreate, Settled};
 use crate::row::WriteOutcome;
-use crate::{Digest, Revision, TimeMs, Zip, late};
+use crate::{Digest, Revision, TimeMs, Zip, vetting};
 
 /// Maximum operations per batch.
 pub const BATCH_OPS_MAX: usize = 512;
@@ -209,6 +209,14 @@ impl OpList {
         self.count += 1;
     }
 
+    /// Lets `push` append one operation, and inserts `prefix` before its encoding.
+    pub(crate) fn push_prefixed(&mut self, prefix: &[u8], push: impl FnOnce(&mut OpList)) {
+        let at = self.bytes.len();
+        push(self);
+        let len = (self.bytes.len() - at - 4 + prefix.len()) as u32;
+        self.bytes.splice(at..at + 4, [&len.to_le_bytes(), prefix].concat());
+    }
+
     /// Returns the number of operations.
     pub fn count(&self) -> usize {
         self.count
@@ -259,6 +267,6 @@ impl<'a> Iterator for OpIter<'a> {
     type Item = Result<Op<'a>, CodecError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        Some(self.next_encoded()?.and_then(late::op::decode).map(|(op, _)| op))
+        Some(self.next_encoded()?.and_then(vetting::op::decode).map(|(op, ..)| op))
     }
 }

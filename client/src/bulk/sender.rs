@@ -95,6 +95,7 @@ async fn send(bulk: &BulkBuilder, report: &SharedReport, batch: Vec<Entry>) {
 async fn attempt(bulk: &BulkBuilder, lines: &[Line], retry: &Retry) -> Result<BulkAnswer, Failure> {
     let parts: Vec<&[u8]> = lines.iter().map(|line| &line.entry.line[..]).collect();
     let call = post::call(Bytes::from(parts.concat()), None, bulk.is_resent);
+    let call = bulk.client.with_preference(call);
     let attempts = bulk.client.transport.attempts();
     let response = attempts.whole(&call, retry.until()).instrument(span(&call)).await?;
     let bad = |source| Failure::in_doubt(AttemptError::BadAnswer { source });

@@ -1,5 +1,6 @@
 //! Lists quarantined messages, suspects and unsettled registers for administrators and the sweeper.
 
+use platbook_protocol::internal::{Standing, SuspectReason};
 use platbook_protocol::op::Body;
 use platbook_protocol::register::{Register, Suspicion};
 use platbook_protocol::rpc::QuarantineRecord;
@@ -37,17 +38,39 @@ pub struct HeldBody {
     pub frame: Vec<u8>,
 }
 
+/// Returns the winning messages of a listing ID and its entry among the suspects.
+pub fn standing(store: &ShardStore, id: &str) -> Result<Standing, StoreError> {
+    let snapshot = store.inner.db().snapshot();
+    let record = read_at(&snapshot, &Key::Register(id), RegisterRecord::decode)?;
+    let suspect = read_at(&snapshot, &Key::Suspect(id), SuspectRecord::decode)?;
+    let Register { upsert, delete, alive, zip, revision, .. } = record.unwrap_or_default().register;
+    let suspect = suspect.map(|record| (record.suspicion, record.noticed));
+    // A register gets its ZIP when it first becomes live. Until then, its revision is a floor.
+    Ok(Standing { upsert, delete, alive, revision: zip.and(Some(revision)), suspect })
+}
+
+/// Returns the suspects after `after` in key order, except those for which `select` gives `None`.
+pub fn suspects<T>(
+    store: &ShardStore,
+    after: Option<&str>,
+    limit: usize,
+    select: fn(SuspectReason) -> Option<T>,
+) -> Result<Vec<(String, T, TimeMs)>, StoreError> {
+    store.slot_list(SlotList::Suspects, after.map(Key::Suspect), limit, |key, value| match key {
+        Key::Suspect(id) => {
+            let record = SuspectRecord::decode(value)?;
+            Ok(select(record.suspicion).map(|why| (id.to_string(), why, record.noticed)))
+        }
+        _ => Ok(None),
+    })
+}
+
 impl ShardStore {
-    /// Returns the winning messages of a listing ID and its entry among the suspects.
+    /// Returns the winning messages of a listing ID, and any doubt about their order.
     pub fn winners(&self, id: &str) -> Result<Winners, StoreError> {
-        let snapshot = self.inner.db().snapshot();
-        let record = read_at(&snapshot, &Key::Register(id), RegisterRecord::decode)?;
-        let suspect = read_at(&snapshot, &Key::Suspect(id), SuspectRecord::decode)?;
-        let Register { upsert, delete, alive, zip, revision, .. } =
-            record.unwrap_or_default().register;
-        let suspect = suspect.map(|record| (record.suspicion, record.noticed));
-        // A register gets its ZIP when it first becomes live. Until then, its revision is a floor.
-        Ok(Winners { upsert, delete, alive, revision: zip.and(Some(revision)), suspect })
+        let Standing { upsert, delete, alive, revision, suspect } = standing(self, id)?;
+        let suspect = suspect.and_then(|(why, noticed)| Some((why.of_order()?, noticed)));
+        Ok(Winners { upsert, delete, alive, revision, suspect })
     }
 
     /// Returns one quarantined message.
@@ -69,19 +92,13 @@ impl ShardStore {
     }
 
     /// Returns the suspects after `after` in key order, each with its reason and detection time.
+    /// It omits those whose content is in doubt, rather than their order.
     pub fn suspects(
         &self,
         after: Option<&str>,
         limit: usize,
     ) -> Result<Vec<(String, Suspicion, TimeMs)>, StoreError> {
-        let after = after.map(Key::Suspect);
-        self.slot_list(SlotList::Suspects, after, limit, |key, value| match key {
-            Key::Suspect(id) => {
-                let record = SuspectRecord::decode(value)?;
-                Ok(Some((id.to_string(), record.suspicion, record.noticed)))
-            }
-            _ => Ok(None),
-        })
+        suspects(self, after, limit, SuspectReason::of_order)
     }
 
     /// Returns registers that have been unsettled since before `before`, oldest first. `after` is

@@ -32,7 +32,7 @@ mod install;
 mod journal;
 mod key;
 mod layout;
-mod lists;
+pub(crate) mod lists;
 mod node;
 mod phase;
 mod prefetch;

@@ -4,15 +4,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use platbook_engine::error::StoreError;
+use platbook_engine::internal::suspects;
 use platbook_engine::store::{Lookup, MayWait};
 use platbook_protocol::codec::{self, ExpectedSlots};
 use platbook_protocol::internal::{
-    ERAS_LEVEL, LATE_LEVEL, ProposeNamed, ZipEras, has_conditional_ops, has_dated_ops,
+    ERAS_LEVEL, LATE_LEVEL, ListPage, ProposeNamed, ZipEras, has_conditional_ops, has_dated_ops,
 };
 use platbook_protocol::op::{BATCH_OPS_MAX, Op, OpIter, PROPOSAL_BYTES_MAX};
 use platbook_protocol::register::Register;
 use platbook_protocol::rpc::{
-    List, ListKind, Listed, Propose, Proposed, ReadRegisters, ReadRows, ReadZipState, RegisterView,
+    List, ListKind, Propose, Proposed, ReadRegisters, ReadRows, ReadZipState, RegisterView,
     RowView, RpcError, ZipState,
 };
 use platbook_protocol::{ShardId, Slot, Zip};
@@ -268,7 +269,7 @@ pub(super) async fn zip_eras(node: &Node, body: Bytes) -> Result<(ZipState, ZipE
     Ok((state, history::zip_eras(&shard, &state)?))
 }
 
-pub(super) async fn list(node: &Arc<Node>, body: Bytes) -> Result<Listed, RpcError> {
+pub(super) async fn list(node: &Arc<Node>, body: Bytes) -> Result<ListPage, RpcError> {
     let request: List = codec::decode(&body).map_err(bad_request)?;
     let shard = shard_of(node, request.shard)?;
     let deadline = deadline(request.deadline_ms);
@@ -277,8 +278,12 @@ pub(super) async fn list(node: &Arc<Node>, body: Bytes) -> Result<Listed, RpcErr
     let listed = read(&shard, move |shard| {
         let after = request.after.as_deref();
         match request.kind {
-            ListKind::Quarantine => shard.store().quarantined(after, limit).map(Listed::Quarantine),
-            ListKind::Suspects => shard.store().suspects(after, limit).map(Listed::Suspects),
+            ListKind::Quarantine => {
+                shard.store().quarantined(after, limit).map(ListPage::Quarantine)
+            }
+            ListKind::Suspects => {
+                suspects(shard.store(), after, limit, Some).map(ListPage::Suspects)
+            }
         }
     })
     .await?;

@@ -24,6 +24,7 @@ use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
+use platbook_engine::internal::standing;
 use platbook_engine::store::ShardStore;
 use platbook_protocol::NodeId;
 use platbook_protocol::codec::{self, CodecError};
@@ -164,7 +165,7 @@ impl Service {
             "rows" => self.encoded(caller, data::rows(node, body).await),
             "zip-state" => self.encoded(caller, data::zip_state(node, body).await),
             "list" => self.encoded(caller, data::list(node, body).await),
-            "explain" => self.encoded(caller, look_up(node, body, ShardStore::winners).await),
+            "explain" => self.encoded(caller, look_up(node, body, standing).await),
             "quarantined" => {
                 self.encoded(caller, look_up(node, body, ShardStore::find_quarantined).await)
             }

@@ -16,6 +16,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::HeaderMap;
 use platbook_input::{BadRecord, Input, Options, Shape, ShapeError};
+use platbook_protocol::internal::{Policy, REPLACE_PREFERENCE};
 use platbook_protocol::listing::{ListingError, MESSAGE_BYTES_MAX, Warning, Zone};
 use platbook_protocol::problem::Code;
 use platbook_protocol::register::Message;
@@ -72,7 +73,9 @@ pub(crate) async fn post(
     let mut reader =
         BodyReader::try_new_packed(&app, &headers, body, app.limits.body_bytes_max, deadline)?;
     let zone = time_zone(&headers)?;
-    let mut request = Request::new(app, Plan { keep_body, times, zone, deadline });
+    let replaces = params::prefers(&headers, REPLACE_PREFERENCE);
+    let policy = if replaces { Policy::Replace } else { Policy::Check };
+    let mut request = Request::new(app, Plan { keep_body, policy, times, zone, deadline });
     let read = request.read(&mut reader).await;
     let messages = Messages(request.count);
     request.finish().await;
@@ -102,6 +105,7 @@ pub(super) fn time_zone(headers: &HeaderMap) -> Result<Option<Zone>, ApiError> {
 #[derive(Clone)]
 struct Plan {
     keep_body: bool,
+    policy: Policy,
     times: Times,
     zone: Option<Zone>,
     deadline: Instant,
@@ -301,7 +305,9 @@ async fn write_records(
     let numbers: Vec<u64> = records.iter().map(|(number, _)| *number).collect();
     let is_deferred = !plan.keep_body && app.reloads.is_reloading();
     match app.preparer.records(records, plan.times, plan.zone, is_deferred).await {
-        Ok(outcomes) => write_prepared(app, outcomes, plan.keep_body, permit, plan.deadline).await,
+        Ok(outcomes) => {
+            write_prepared(app, outcomes, plan.keep_body, plan.policy, permit, plan.deadline).await
+        }
         Err(error) => BatchResult { settled: failed(numbers, &error), ..BatchResult::default() },
     }
 }
@@ -316,6 +322,7 @@ pub(super) async fn write_prepared(
     app: &Arc<App>,
     outcomes: Vec<Outcome>,
     keep_body: bool,
+    policy: Policy,
     permit: Reservation,
     deadline: Instant,
 ) -> BatchResult {
@@ -324,11 +331,12 @@ pub(super) async fn write_prepared(
     let mut deliveries = Vec::with_capacity(outcomes.len());
     for (number, outcome) in outcomes {
         match outcome {
-            Ok(PreparedMessage { prepared, uncompressed, warnings }) => {
+            Ok(PreparedMessage { prepared, uncompressed, warnings, sketch }) => {
                 carried.push(number);
                 deliveries.push(match (&prepared.message, &prepared.body) {
                     (Message::Upsert(_), None) => Delivery::if_unchanged(prepared),
-                    _ => Delivery { uncompressed, ..Delivery::new(prepared, keep_body) },
+                    _ => Delivery { uncompressed, ..Delivery::new(prepared, keep_body) }
+                        .vetted(sketch, policy),
                 });
                 if !warnings.is_empty() {
                     done.warned.push((number, warnings));

@@ -9,7 +9,7 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::HeaderMap;
-use platbook_protocol::internal::{Forwarded, decode_forwarded, fingerprint};
+use platbook_protocol::internal::{Forwarded, Policy, decode_forwarded, fingerprint};
 use platbook_protocol::level::Level;
 use platbook_protocol::problem::Code;
 use platbook_server::Messages;
@@ -46,7 +46,8 @@ pub(crate) async fn post(
     let has_digests = sources.iter().any(|(_, source)| matches!(source, Source::Digest(..)));
     let is_deferred = !has_digests && app.reloads.is_reloading();
     let outcomes = app.preparer.sources(sources, times, None, is_deferred).await?;
-    let BatchResult { settled, .. } = write_prepared(&app, outcomes, false, memory, deadline).await;
+    let BatchResult { settled, .. } =
+        write_prepared(&app, outcomes, false, Policy::Check, memory, deadline).await;
     let mut tally = Tally::default();
     for (number, result) in settled {
         tally.on_settled(number, result);

@@ -8,10 +8,12 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
+use platbook_protocol::internal::{
+    MAPPED_ATTRIBUTE, MAPPED_PREFERENCE, Policy, SuspectReason, UNMAPPED_ATTRIBUTE,
+};
 use platbook_protocol::listing::{LISTING_BYTES_MAX, MESSAGE_BYTES_MAX};
 use platbook_protocol::op::Op;
 use platbook_protocol::problem::Code;
-use platbook_protocol::register::Suspicion;
 use platbook_protocol::rpc::{ListKind, QuarantineRecord};
 use platbook_protocol::{TimeMs, codec};
 use serde::Deserialize;
@@ -234,20 +236,37 @@ pub(crate) async fn retry(
     let leaders = app.shards.leaders();
     let found = find_quarantined(leaders, &message_id, deadline).await?;
     let record = found.ok_or_else(|| not_quarantined(&message_id))?;
+    if corrected.is_empty() || !params::prefers(&headers, MAPPED_PREFERENCE) {
+        check_mapping(&record, !corrected.is_empty())?;
+    }
     let sequence = record.attributes.iter().find(|(name, _)| name == SEQUENCE);
     let sequence = sequence.filter(|_| app.preparer.is_sequenced());
     let sequence = sequence.and_then(|(_, text)| text.trim().parse().ok());
     let times = Times { sent: record.sent, sequence, now: app.time(deadline).await? };
     let bytes = if corrected.is_empty() { record.body.into() } else { corrected };
     let mut outcomes = app.preparer.records(vec![(1, Ok(bytes))], times, None, false).await?;
-    let prepared = match outcomes.pop() {
-        Some((_, read)) => read?.prepared,
+    let message = match outcomes.pop() {
+        Some((_, read)) => read?,
         None => return Err(ApiError::new(Code::BadJson, "the message has no body")),
     };
-    let delivery = Delivery::new(prepared, true);
+    let delivery = Delivery::new(message.prepared, true).vetted(message.sketch, Policy::Check);
     let response = write_one(&app, delivery, deadline).await?;
     propose_one(&app, &message_id, Op::Unquarantine { message_id: &message_id }, deadline).await?;
     Ok(response)
+}
+
+/// Refuses to retry a body that needs its source's mapping, which only the client has. Without it,
+/// the listing would lack its ID's prefix and its display flags.
+fn check_mapping(record: &QuarantineRecord, is_corrected: bool) -> Result<(), ApiError> {
+    let has = |wanted| record.attributes.iter().any(|(name, _)| name == wanted);
+    // Earlier ingesters set no attribute, and their operators corrected bodies by hand.
+    let was_rejected = record.detail.contains("rejected by the mapping") && !is_corrected;
+    if has(UNMAPPED_ATTRIBUTE) || was_rejected && !has(MAPPED_ATTRIBUTE) {
+        let detail = "the message comes from a source with a mapping; retry it with \
+                      `platbook quarantine retry --mapping FILE`";
+        return Err(ApiError::new(Code::BadField, detail));
+    }
+    Ok(())
 }
 
 /// `DELETE /v1/quarantine/{message_id}`.
@@ -319,12 +338,14 @@ fn of_record(app: &App, message_id: &str, record: &QuarantineRecord) -> Map<Stri
     shown
 }
 
-pub(super) fn reason(why: Suspicion) -> &'static str {
+pub(super) fn reason(why: SuspectReason) -> &'static str {
     match why {
-        Suspicion::ModifiedBeforeDelete => "modified_before_delete",
-        Suspicion::ModifiedAhead => "modified_ahead",
-        Suspicion::HalfWritten => "half_written",
-        Suspicion::Outranked => "outranked",
+        SuspectReason::ModifiedBeforeDelete => "modified_before_delete",
+        SuspectReason::ModifiedAhead => "modified_ahead",
+        SuspectReason::HalfWritten => "half_written",
+        SuspectReason::Outranked => "outranked",
+        SuspectReason::PartialRecord => "partial_record",
+        SuspectReason::KeyConflict => "key_conflict",
     }
 }
 

@@ -48,6 +48,7 @@ mod restore_batch;
 mod restore_record;
 mod rewind;
 mod segmented;
+mod vetting;
 pub(crate) mod writes;
 pub(crate) mod zips;
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt, stream};
+use platbook_protocol::ListingId;
 use platbook_protocol::frame::Dictionary;
 use platbook_protocol::problem::Code;
 use platbook_server::internal::contained;
@@ -32,6 +33,17 @@ const TURN_BYTES_MAX: usize = 16 << 10;
 pub(super) const PIECES_MAX: usize = 2;
 /// How long to wait for a dictionary that a frame needs.
 const DICTIONARY_MS_MAX: u64 = 5_000;
+
+/// Returns the JSON of one stored listing, and a line feed.
+pub(super) async fn listing(
+    app: &Arc<App>,
+    id: &ListingId,
+    frame: Vec<u8>,
+) -> Result<Vec<u8>, ApiError> {
+    let row =
+        ScannedRow { id: id.to_string().into(), frame: frame.into(), ..ScannedRow::default() };
+    text(app.clone(), Renderer::new(Format::Ndjson, None, []), vec![row], true).await
+}
 
 /// Renders one response.
 pub(crate) struct Rendering {

@@ -157,7 +157,7 @@ async fn republish_one(
         // If the listing has changed meanwhile, that change has its own event.
         Some(WriteResult::Verdict(Verdict::Acknowledge { .. })) => Ok(Republished::Done),
         Some(WriteResult::Verdict(Verdict::TooOld)) => Ok(Republished::Absent),
-        Some(WriteResult::Verdict(_)) => Ok(Republished::Busy),
+        Some(WriteResult::Verdict(_) | WriteResult::LiftsOptOut) => Ok(Republished::Busy),
         Some(WriteResult::Failed(failure)) => Err(failure.into()),
         None => Err(lost("the message was lost".to_string())),
     }

@@ -12,6 +12,7 @@ use axum::extract::State;
 use http::HeaderMap;
 use platbook_protocol::backup::{Rejection, RestoreBatch, RestoredListing, SavedMessage};
 use platbook_protocol::coordination::Verdict;
+use platbook_protocol::internal::Policy;
 use platbook_protocol::listing::Prepared;
 use platbook_protocol::op::{Op, PROPOSAL_BYTES_MAX};
 use platbook_protocol::problem::Code;
@@ -138,9 +139,11 @@ impl Plan {
         let index = self.upserts.len();
         match (listing, replay.upsert) {
             (Some(listing), _) => {
-                let (parsed, body) = app.preparer.restored(&id, listing.get().as_bytes(), sent)?;
+                let (parsed, body, sketch) =
+                    app.preparer.restored(&id, listing.get().as_bytes(), sent)?;
                 let upsert = replay.upsert_for(parsed);
-                let delivery = deliver(Message::Upsert(upsert), Some(body));
+                let delivery =
+                    deliver(Message::Upsert(upsert), Some(body)).vetted(sketch, Policy::Replace);
                 if may_correct && Some(upsert.version.modified) < replay.delete {
                     let delivery = Delivery { if_match: Some(IF_ABSENT), ..delivery.clone() };
                     self.corrections.push(Correction { upsert: index, must_exist: true, delivery });
@@ -152,7 +155,7 @@ impl Plan {
             }
             (None, Some(upsert)) if may_correct => {
                 // The settings may let this upsert win, in which case it needs a temporary row.
-                let (_, body) = app.preparer.restored(&id, br#"{"deleted":true}"#, sent)?;
+                let (_, body, _) = app.preparer.restored(&id, br#"{"deleted":true}"#, sent)?;
                 self.upserts.push(deliver(Message::Upsert(upsert), Some(body)));
                 let delivery = delete(sent);
                 self.corrections.push(Correction { upsert: index, must_exist: false, delivery });
@@ -177,6 +180,7 @@ async fn write(
         WriteResult::Verdict(Verdict::PreconditionFailed { .. }) => Ok(false),
         WriteResult::Verdict(Verdict::Busy) => Err(incomplete(&"a newer write is in progress")),
         WriteResult::Verdict(Verdict::TooOld) => Err(incomplete(&"the router's clock is behind")),
+        WriteResult::LiftsOptOut => Err(incomplete(&"a register refused its listing")),
         WriteResult::Failed(failure) => Err(incomplete(&failure)),
     };
     results.into_iter().map(is_own).collect()

@@ -8,6 +8,7 @@ use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, header};
 use platbook_protocol::conditional::{Ruling, WriteKey};
 use platbook_protocol::coordination::Verdict;
+use platbook_protocol::internal::Policy;
 use platbook_protocol::level::Level;
 use platbook_protocol::listing::{Prepared, Warning};
 use platbook_protocol::planted::OrderingBug;
@@ -22,13 +23,13 @@ use tokio::time::Instant;
 use super::body::BodyReader;
 use super::bulk::time_zone;
 use super::conditions::Condition;
+use super::vetting::write_vetted;
 use crate::app::App;
 use crate::params::{self, Segment};
 use crate::problem::ApiError;
 use crate::write::arbitration::arbitrate;
 use crate::write::prepare::{PreparedMessage, Times};
-use crate::write::tally::too_old;
-use crate::write::write_batch::write_all;
+use crate::write::tally::{lifts_opt_out, too_old};
 use crate::write::{Delivery, Mode, WriteResult};
 
 /// The header that carries the MLS provider's sequence number under sequenced ordering.
@@ -53,9 +54,10 @@ pub(crate) async fn put(
     let reader = BodyReader::try_new(&app, &headers, body, app.limits.listing_bytes_max, deadline)
         .map_err(as_listing)?;
     let (bytes, permit) = reader.whole().await.map_err(as_listing)?;
-    let PreparedMessage { prepared, warnings, .. } =
+    let PreparedMessage { prepared, warnings, sketch, .. } =
         app.preparer.listing(id, bytes, clocks, time_zone(&headers)?).await?;
-    let mut response = write_if(&app, &headers, prepared, condition, deadline).await?;
+    let delivery = Delivery::new(prepared, true).vetted(sketch, Policy::Replace);
+    let mut response = write_if(&app, &headers, delivery, condition, deadline).await?;
     // The compressed listing has taken the body's place in memory until now.
     drop(permit);
     if let Some(warnings) = warnings_header(&warnings) {
@@ -78,7 +80,7 @@ pub(crate) async fn delete(
     condition.check_level(&app, deadline).await?;
     let prepared =
         Prepared::delete(id, app.preparer.clocks(times(&app, &headers, deadline).await?)?);
-    write_if(&app, &headers, prepared, condition, deadline).await
+    write_if(&app, &headers, Delivery::new(prepared, true), condition, deadline).await
 }
 
 /// The names of all warnings, such as `unknown_zip`; `None` without any.
@@ -118,9 +120,7 @@ pub(crate) async fn write_in_own_task(
             return deliveries.iter().map(|_| WriteResult::Failed(failure.clone())).collect();
         }
         let deliveries = deliveries.into_iter().map(|delivery| delivery.at_level(level)).collect();
-        let shards = owned.shards.clone();
-        let (preparer, request) = (owned.preparer.clone(), owned.next_request_number());
-        let endings = write_all(shards, preparer, request, deliveries, deadline).await;
+        let endings = write_vetted(&owned, deliveries, deadline).await;
         drop(held);
         endings
     })));
@@ -149,12 +149,12 @@ fn mode(app: &App, headers: &HeaderMap, prepared: &Prepared, condition: &Conditi
 async fn write_if(
     app: &Arc<App>,
     headers: &HeaderMap,
-    prepared: Prepared,
+    delivery: Delivery,
     condition: Condition,
     deadline: Instant,
 ) -> Result<Response, ApiError> {
-    let mode = mode(app, headers, &prepared, &condition);
-    let delivery = Delivery { mode, ..Delivery::new(prepared, true) };
+    let mode = mode(app, headers, &delivery.prepared, &condition);
+    let delivery = Delivery { mode, ..delivery };
     if condition.first.is_none() {
         return write_one(app, delivery, deadline).await;
     }
@@ -200,6 +200,7 @@ async fn verdict(
     match written.map_err(lost)?.pop() {
         Some(WriteResult::Verdict(verdict)) => Ok(verdict),
         Some(WriteResult::Failed(failure)) => Err(failure.into()),
+        Some(WriteResult::LiftsOptOut) => Err(lifts_opt_out()),
         None => Err(ApiError::new(Code::OutcomeUnknown, "the message was lost")),
     }
 }

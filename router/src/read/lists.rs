@@ -1,8 +1,8 @@
 //! Lists that are distributed over all shards, read shard after shard, in key order.
 
+use platbook_protocol::internal::{ListPage, SuspectReason};
 use platbook_protocol::map::Shard;
-use platbook_protocol::register::Suspicion;
-use platbook_protocol::rpc::{List, ListKind, Listed, QuarantineRecord};
+use platbook_protocol::rpc::{List, ListKind, QuarantineRecord};
 use platbook_protocol::{ListingId, ShardId, Slot, TimeMs, codec};
 use tokio::time::Instant;
 
@@ -49,7 +49,7 @@ pub(crate) enum Entry {
     /// A message that could not be applied.
     Quarantined(String, QuarantineRecord),
     /// A listing ID that needs review, with the reason and the time of detection.
-    Suspect(String, Suspicion, TimeMs),
+    Suspect(String, SuspectReason, TimeMs),
 }
 
 impl Entry {
@@ -151,12 +151,12 @@ async fn page(
         let limit = limit as u32;
         codec::encode(&List { shard, deadline_ms, kind, after, limit, slots }).into()
     };
-    let listed: Listed = leaders.read(position.shard, "list", deadline, encode).await?;
+    let listed: ListPage = leaders.read(position.shard, "list", deadline, encode).await?;
     Ok(match listed {
-        Listed::Quarantine(found) => {
+        ListPage::Quarantine(found) => {
             found.into_iter().map(|(key, record)| Entry::Quarantined(key, record)).collect()
         }
-        Listed::Suspects(found) => {
+        ListPage::Suspects(found) => {
             found.into_iter().map(|(key, why, at)| Entry::Suspect(key, why, at)).collect()
         }
     })

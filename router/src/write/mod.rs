@@ -28,6 +28,7 @@
 
 pub(crate) mod arbitration;
 pub(crate) mod batch_step;
+mod delivery;
 pub(crate) mod lines;
 pub(crate) mod ordering;
 pub(crate) mod pending_write;
@@ -41,4 +42,5 @@ mod training;
 pub(crate) mod warned;
 pub(crate) mod write_batch;
 
-pub(crate) use pending_write::{Delivery, Mode, WriteResult};
+pub(crate) use delivery::{Delivery, Mode};
+pub(crate) use pending_write::WriteResult;

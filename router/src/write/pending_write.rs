@@ -6,12 +6,8 @@
 //! may have seen.
 
 use bytes::Bytes;
-use platbook_protocol::conditional::WriteKey;
 use platbook_protocol::coordination::{Answer, Coordination, Step, Verdict};
-use platbook_protocol::internal::{
-    DatedWrite, Dating, IF_UNCHANGED, LATE_LEVEL, Purpose, Received,
-};
-use platbook_protocol::level::Level;
+use platbook_protocol::internal::{DatedWrite, Dating, IF_UNCHANGED, Purpose, Received, Vetting};
 use platbook_protocol::listing::{Prepared, PreparedBody};
 use platbook_protocol::op::{Op, OpOutcome};
 use platbook_protocol::planted::OrderingBug;
@@ -19,78 +15,12 @@ use platbook_protocol::register::{Admission, Label, Message};
 use platbook_protocol::rpc::RowView;
 use platbook_protocol::{ListingId, Revision, ShardId, Slot, Zip};
 
+use super::{Delivery, Mode};
 use crate::batch::{LOST, ProposalOutcome};
 use crate::error::Failure;
 
 /// Maximum number of retries behind a newer, unfinished write if the caller will resend anyway.
 const BUSY_TRIES_MAX: u8 = 8;
-
-/// One message to write.
-#[derive(Clone, Debug)]
-pub(crate) struct Delivery {
-    /// The message.
-    pub(crate) prepared: Prepared,
-    /// The listing's JSON, if its frame is still empty. This requires `keep_body` to be unset.
-    pub(crate) uncompressed: Option<Bytes>,
-    /// The revision that the caller wants to replace.
-    pub(crate) if_match: Option<Revision>,
-    /// Whether the register keeps the body until the write is settled, because the caller might
-    /// never send it again.
-    pub(crate) keep_body: bool,
-    /// Any special treatment, which requires format level 5.
-    pub(crate) mode: Mode,
-    /// Whether history may date the message by its send time, which requires format level 7.
-    pub(crate) is_dated: bool,
-}
-
-/// How a message is admitted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mode {
-    /// Its timestamps decide.
-    Plain,
-    /// It is a conditional write, whose retries have this key.
-    Keyed(WriteKey),
-    /// The router chose its send time, which stands for "now". It must therefore follow every
-    /// completed write, even one that a clock slightly ahead has stamped.
-    Immediate,
-    /// It repeats the stored listing, to give it at least this revision.
-    Republish(Revision),
-    /// It is an upsert without its body, and succeeds only if no row needs to be written.
-    Digest,
-}
-
-impl Delivery {
-    /// Creates an unconditional delivery of a compressed message.
-    pub(crate) fn new(prepared: Prepared, keep_body: bool) -> Delivery {
-        Delivery {
-            prepared,
-            uncompressed: None,
-            if_match: None,
-            keep_body,
-            mode: Mode::Plain,
-            is_dated: true,
-        }
-    }
-
-    /// Creates the delivery of an upsert that has no body.
-    pub(crate) fn if_unchanged(prepared: Prepared) -> Delivery {
-        let if_match = Some(IF_UNCHANGED);
-        Delivery { if_match, mode: Mode::Digest, ..Delivery::new(prepared, false) }
-    }
-
-    /// Adapts the message to the cluster's format level. Nodes of the first release do not support
-    /// the `zoneless` flag, so it is cleared and they interpret `modified` as UTC.
-    pub(crate) fn at_level(mut self, level: Level) -> Delivery {
-        self.is_dated &= level >= LATE_LEVEL;
-        if level < Level::WRITE_KEYS {
-            self.mode = Mode::Plain;
-        }
-        if let Message::Upsert(upsert) = &mut self.prepared.message {
-            upsert.version.zoneless &= level >= Level::TIMES_WITHOUT_ZONE;
-        }
-        self
-    }
-}
 
 /// The result of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,6 +29,8 @@ pub(crate) enum WriteResult {
     Verdict(Verdict),
     /// The write did not complete. The failure applies to the message as a whole.
     Failed(Failure),
+    /// The message had no effect, because it would lift an opt-out that it does not mention.
+    LiftsOptOut,
 }
 
 /// The next call of a message.
@@ -131,6 +63,7 @@ pub(crate) struct PendingWrite {
     body: Option<PreparedBody>,
     uncompressed: Option<Bytes>,
     coordination: DatedWrite,
+    vetting: Option<Vetting>,
     /// The admission of a [`Mode::Immediate`] message that has not been reordered yet.
     reorderable: Option<Admission>,
     /// The verdict from before a reordering, which stands unless the reordering has an effect.
@@ -156,7 +89,8 @@ pub(crate) struct PendingWrite {
 impl PendingWrite {
     /// A message before its first call.
     pub(crate) fn new(delivery: Delivery) -> PendingWrite {
-        let Delivery { prepared, uncompressed, if_match, keep_body, mode, is_dated } = delivery;
+        let Delivery { prepared, uncompressed, if_match, keep_body, mode, is_dated, vetting } =
+            delivery;
         let Prepared { id, message, queued_at, body } = prepared;
         let admission = Admission { message, queued_at, floor: Revision(0), if_match, keep_body };
         let purpose = match (mode, if_match) {
@@ -180,6 +114,7 @@ impl PendingWrite {
             body,
             uncompressed,
             coordination: DatedWrite::new(Coordination::new(admission), dating),
+            vetting,
             reorderable: is_reorderable.then_some(admission),
             first_verdict: None,
             maybe_applied: false,
@@ -221,6 +156,11 @@ impl PendingWrite {
     /// Returns the message that the next operation must name.
     pub(crate) fn dating(&self) -> Option<Dating> {
         self.coordination.dating()
+    }
+
+    /// Returns what the next operation must say about the listing.
+    pub(crate) fn vetting(&self) -> Option<Vetting> {
+        self.vetting.filter(|_| matches!(self.coordination.next(), Step::Admit(_)))
     }
 
     /// The ZIP of the listing, if this message has written it.

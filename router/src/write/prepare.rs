@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use platbook_protocol::frame::{Compressor, Dictionary};
-use platbook_protocol::internal::{DictionaryName, ListingDigest, QueueOrder};
+use platbook_protocol::internal::{DictionaryName, ListingDigest, QueueOrder, Sketch, sketch_of};
 use platbook_protocol::listing::{
     Clocks, Listing, ListingError, Order, Parsed, Parser, Prepared, PreparedBody, Warning,
     WarningKind, Zone,
@@ -96,6 +96,13 @@ pub(crate) struct PreparedMessage {
     pub(crate) uncompressed: Option<Bytes>,
     /// Warnings about values that could not be interpreted.
     pub(crate) warnings: Vec<Warning>,
+    pub(crate) sketch: Option<Sketch>,
+}
+
+impl PreparedMessage {
+    fn without_listing(prepared: Prepared) -> PreparedMessage {
+        PreparedMessage { prepared, uncompressed: None, warnings: Vec::new(), sketch: None }
+    }
 }
 
 /// A record number with the prepared message or the reason for its rejection.
@@ -209,16 +216,16 @@ impl Preparer {
         id: &ListingId,
         body: &[u8],
         sent: TimeMs,
-    ) -> Result<(Upsert, PreparedBody), ApiError> {
+    ) -> Result<(Upsert, PreparedBody, Option<Sketch>), ApiError> {
         let clocks = Clocks { sent, sequence: self.is_sequenced().then_some(sent.0) };
-        let PreparedMessage { prepared, .. } = alone(|| {
+        let PreparedMessage { prepared, sketch, .. } = alone(|| {
             let listing = self.worker.parser.stored_listing(body, id).map_err(refused)?;
             self.worker.with_compressor(self.dictionaries.newest().as_deref(), |compressor| {
                 self.worker.prepare(listing, clocks, None, Compress::Now(compressor))
             })?
         })?;
         match (prepared.message, prepared.body) {
-            (Message::Upsert(upsert), Some(body)) => Ok((upsert, body)),
+            (Message::Upsert(upsert), Some(body)) => Ok((upsert, body, sketch)),
             _ => Err(refused(ListingError::NoListing)),
         }
     }
@@ -335,7 +342,7 @@ impl Worker {
             }
             Parsed::Delete { id, order } => {
                 let prepared = Prepared::delete(id, self.clocks(order, times)?);
-                Ok(PreparedMessage { prepared, uncompressed: None, warnings: Vec::new() })
+                Ok(PreparedMessage::without_listing(prepared))
             }
             Parsed::Pointer { bucket, key } => {
                 let detail = format!("s3://{bucket}/{key}: pointers are followed by `ingest` only");
@@ -370,7 +377,7 @@ impl Worker {
     ) -> Result<PreparedMessage, ApiError> {
         let clocks = self.clocks(order.into(), times)?;
         let prepared = digest.prepare(clocks, zone.or(self.rules.time_zone.as_ref()));
-        Ok(PreparedMessage { prepared, uncompressed: None, warnings: Vec::new() })
+        Ok(PreparedMessage::without_listing(prepared))
     }
 
     /// Resolves the time zone of the modification time and compresses the listing.
@@ -395,6 +402,7 @@ impl Worker {
         if let Some(column) = platbook_protocol::internal::withholding_flag(&listing) {
             self.rules.withheld.note(&listing.id, column, clocks.sent);
         }
+        let sketch = sketch_of(&listing);
         let (mut prepared, json) = Prepared::deferred(listing, clocks);
         let uncompressed = match (compress, json) {
             (Compress::Now(compressor), json) => {
@@ -406,7 +414,7 @@ impl Worker {
             (Compress::OnDemand(buffer), Cow::Borrowed(json)) => Some(buffer.slice_ref(json)),
             (Compress::OnDemand(_), Cow::Owned(json)) => Some(json.into()),
         };
-        Ok(PreparedMessage { prepared, uncompressed, warnings })
+        Ok(PreparedMessage { prepared, uncompressed, warnings, sketch })
     }
 
     fn clocks(&self, order: Order, times: Times) -> Result<Clocks, ApiError> {

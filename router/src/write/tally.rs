@@ -43,6 +43,7 @@ impl Tally {
                 let detail = format!("the current revision is {revision}");
                 self.reject(line, ApiError::new(Code::PreconditionFailed, detail));
             }
+            WriteResult::LiftsOptOut => self.reject(line, lifts_opt_out()),
             WriteResult::Failed(failure) => {
                 if let Failure::Overloaded { retry_after_ms, .. } = failure {
                     self.retry_after_ms = self.retry_after_ms.max(retry_after_ms);
@@ -130,6 +131,13 @@ impl Tally {
 pub(crate) fn too_old() -> ApiError {
     let detail = "the listing is unknown and the message is older than the retention horizon";
     ApiError::new(Code::TooOld, detail)
+}
+
+/// Returns the error for [`WriteResult::LiftsOptOut`].
+pub(crate) fn lifts_opt_out() -> ApiError {
+    let detail = "the record has neither a status nor the display flag that restricts the stored \
+                  listing, and would lift that opt-out; send the whole listing";
+    ApiError::new(Code::BadField, detail)
 }
 
 /// Service errors in increasing order of severity.

@@ -16,7 +16,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use platbook_protocol::backoff::Backoff;
-use platbook_protocol::internal::{ERAS_LEVEL, push_conditional, push_dated};
+use platbook_protocol::internal::{ERAS_LEVEL, push_conditional, push_dated, push_vetted};
 use platbook_protocol::level::Level;
 use platbook_protocol::op::OpList;
 use platbook_protocol::rpc::RowView;
@@ -24,8 +24,9 @@ use platbook_protocol::{ShardId, Slot};
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
+use super::Delivery;
 use super::batch_step::BatchStep;
-use super::pending_write::{Delivery, NextCall, PendingWrite, Progress, WriteResult};
+use super::pending_write::{NextCall, PendingWrite, Progress, WriteResult};
 use super::prepare::Preparer;
 use crate::batch::{ProposalOutcome, RequestNumber, Shards};
 use crate::error::Failure;
@@ -191,7 +192,9 @@ impl WriteBatch {
             let write = &mut self.writes[index];
             match write.op(may_deliver) {
                 Some(op) => {
-                    if let Some(dating) = write.dating() {
+                    if let Some(vetting) = write.vetting() {
+                        push_vetted(&mut list, op, write.dating(), vetting);
+                    } else if let Some(dating) = write.dating() {
                         push_dated(&mut list, op, dating);
                     } else if has_key_field {
                         push_conditional(&mut list, op);

@@ -15,6 +15,7 @@ use super::Received;
 use crate::codec::{self, CodecError};
 use crate::op::{Op, OpIter, OpList};
 use crate::register::{Message, Upsert, Version};
+use crate::vetting::op::annotated_ops;
 use crate::{Revision, TimeMs, conditional_op};
 
 const ADMISSION: u8 = 201;
@@ -84,7 +85,7 @@ fn expand(marker: u8, age: i64, lag: i64, op: &Op<'_>) -> Option<Received> {
     Some(Received { sent: message.sent(), message })
 }
 
-/// Decodes an operation in any encoding.
+/// Decodes an operation that has no sketch.
 pub(crate) fn decode(bytes: &[u8]) -> Result<(Op<'_>, Option<Dating>), CodecError> {
     let (marker, age, lag, op) = match bytes.first() {
         Some(&ADMISSION) => codec::decode_borrowed(bytes).map(|(marker, op)| (marker, 0, 0, op))?,
@@ -107,12 +108,12 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<(Op<'_>, Option<Dating>), CodecErro
 
 /// Iterates over operations, each with its message if it names one.
 pub fn dated_ops(
-    mut ops: OpIter<'_>,
+    ops: OpIter<'_>,
 ) -> impl Iterator<Item = Result<(Op<'_>, Option<Dating>), CodecError>> {
-    std::iter::from_fn(move || Some(ops.next_encoded()?.and_then(decode)))
+    annotated_ops(ops).map(|op| op.map(|(op, dating, _)| (op, dating)))
 }
 
 /// Returns whether an encoded [`OpList`] needs format level 7.
 pub fn has_dated_ops(ops: &[u8]) -> bool {
-    dated_ops(OpIter::new(ops)).flatten().any(|(_, dating)| dating.is_some())
+    annotated_ops(OpIter::new(ops)).flatten().any(|op| !matches!(op, (_, None, None)))
 }

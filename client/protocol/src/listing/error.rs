@@ -1,6 +1,7 @@
 //! Validation errors for messages and listings, each with a stable code.
 
 use super::minify::JsonError;
+use super::operation::{KNOWN_OPERATION, advice_for_op};
 use super::summary::SummaryError;
 use crate::frame::FrameError;
 use crate::id::BadListingId;
@@ -80,7 +81,10 @@ pub enum ListingError {
         expected: &'static str,
     },
     /// An operation that does not exist.
-    #[error("field /op is {found:?}, \"upsert\" or \"delete\" was expected")]
+    #[error(
+        "field /op is {found:?}, \"upsert\" or \"delete\" was expected; {}",
+        advice_for_op(found)
+    )]
     UnknownOp {
         /// The requested operation, truncated if it is long.
         found: String,
@@ -112,6 +116,7 @@ impl ListingError {
             ListingError::NoListing | ListingError::Event { .. } | ListingError::KeyOnly => {
                 Code::NoListing
             }
+            ListingError::BadField { expected: KNOWN_OPERATION, .. } => Code::UnknownOp,
             ListingError::BadField { .. } => Code::BadField,
             ListingError::UnknownOp { .. } => Code::UnknownOp,
             ListingError::NoSequence => Code::NoSequence,

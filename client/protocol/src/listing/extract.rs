@@ -120,6 +120,11 @@ impl<'a> Fields<'_, 'a> {
         self.found.get(self.base + field as usize)
     }
 
+    /// Returns the names and JSON of the top-level fields.
+    pub(super) fn members(&self) -> &[(Cow<'a, str>, &'a str)] {
+        &self.found.lists[self.base / FIELD_SLOTS]
+    }
+
     /// The postal code as a ZIP.
     pub(super) fn zip(&self) -> Zip {
         zip_of(self.get(Field::Zip), self.get(Field::State))
@@ -181,14 +186,14 @@ impl<'a> Fields<'_, 'a> {
 
     /// Interprets the listing with the shared model.
     pub(super) fn record(&self, mapping: &Mapping) -> Record<'a> {
-        let fields = self.found.lists[self.base / FIELD_SLOTS].iter();
+        let fields = self.members().iter();
         Record::from_fields(mapping, fields.map(|(name, raw)| (name, *raw)))
     }
 
     /// Returns an ID whose name is spelled differently from `pointer`, such as `listing_key`.
     pub(super) fn respelled_id(&self, pointer: &str) -> Option<Value<'a>> {
         let wanted = pointer.strip_prefix('/').filter(|_| self.get(Field::Id).is_none())?;
-        let mut fields = self.found.lists[self.base / FIELD_SLOTS].iter();
+        let mut fields = self.members().iter();
         fields.rfind(|(name, _)| names::same(name, wanted)).map(|(_, raw)| Value::detached(raw))
     }
 }

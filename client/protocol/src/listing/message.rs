@@ -8,13 +8,14 @@ use super::extract::{
     FIELD_SLOTS, Field, FieldMap, FieldMapError, Fields, adopt_id, bad_field, id_of, shown,
 };
 use super::minify::{JsonError, JsonProblem};
-use super::model::{Mapping, json, names};
+use super::model::{Mapping, Record, json, names};
 use super::plan::Plan;
-use super::resource;
 use super::scan::{Found, Scanned, Value, scan};
 use super::time::WrittenTime;
 use super::warning::Warning;
 use super::{LISTING_BYTES_MAX, ListingError, MESSAGE_BYTES_MAX, Notification, Order, digest};
+use super::{operation, resource};
+use crate::vetting::sketch::Sketch;
 use crate::{Digest, ListingId, TimeMs, Zip};
 
 /// The first plan slot for a listing at the document root.
@@ -30,6 +31,9 @@ const KEY_ONLY_BYTES_MAX: usize = 2 << 10;
 const KEY_ONLY_MEMBERS_MAX: usize = 12;
 /// Fields that identify a listing without describing it.
 const KEYS: [&str; 5] = ["ListingKey", "ListingKeyNumeric", "ListingId", "id", "sent"];
+
+/// Describes a listing, given the names and JSON of its fields.
+pub(crate) type Sketcher = fn(Record<'_>, &[(Cow<'_, str>, &str)]) -> Sketch;
 
 /// A parsed message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,6 +79,7 @@ pub struct Listing<'a> {
     is_corrected: bool,
     /// The location of an unclear display flag that withholds the listing from the public.
     pub(crate) withholding_flag: Option<String>,
+    pub(crate) sketch: Option<Sketch>,
 }
 
 impl Parsed<'_> {
@@ -108,6 +113,7 @@ pub struct Parser {
     fields: FieldMap,
     mapping: Mapping,
     has_summaries: bool,
+    pub(crate) sketcher: Option<Sketcher>,
     plan: Plan,
 }
 
@@ -124,7 +130,13 @@ impl Parser {
         fields.add_to(&mut plan, None, BARE)?;
         fields.add_to(&mut plan, Some("listing"), ENVELOPED)?;
         envelope::add_to(&mut plan);
-        Ok(Parser { fields, mapping: Mapping::default(), has_summaries: true, plan })
+        Ok(Parser {
+            fields,
+            mapping: Mapping::default(),
+            has_summaries: true,
+            sketcher: None,
+            plan,
+        })
     }
 
     /// Uses `mapping` for the fields of the summary.
@@ -141,10 +153,6 @@ impl Parser {
     pub(crate) fn fingerprint(&self) -> u64 {
         let FieldMap { id, zip, modified } = &self.fields;
         crate::slot::hash([env!("CARGO_PKG_VERSION"), id, zip, modified].join("\0").as_bytes())
-    }
-
-    fn summary_mapping(&self) -> Option<&Mapping> {
-        self.has_summaries.then_some(&self.mapping)
     }
 
     /// Returns the last token of the ID's JSON pointer.
@@ -235,7 +243,7 @@ impl Parser {
         raw: &'a [u8],
         id: &ListingId,
     ) -> Result<Listing<'a>, ListingError> {
-        bare(without_mark(raw), self.scan_listing(raw, id)?, id.clone(), self.summary_mapping())
+        bare(without_mark(raw), self.scan_listing(raw, id)?, id.clone(), self)
     }
 
     fn new_listing<'a>(
@@ -245,7 +253,7 @@ impl Parser {
         id: ListingId,
     ) -> Result<Listing<'a>, ListingError> {
         resource::check(&Fields { found: &scanned.found, base: BARE }, &self.mapping)?;
-        bare(raw, scanned, id, self.summary_mapping())
+        bare(raw, scanned, id, self)
     }
 
     fn scan_listing<'a>(&self, raw: &'a [u8], id: &ListingId) -> Result<Scanned<'a>, ListingError> {
@@ -310,7 +318,8 @@ impl Parser {
                 let inner = inner.raw.as_bytes();
                 let mut scanned = self.scan(inner)?;
                 let id = id_of(self.find_id(&mut scanned.found, BARE), &self.fields.id)?;
-                return self.new_listing(inner, scanned, id).map(Parsed::Upsert);
+                operation::check(&Fields { found, base: BARE }, &self.mapping, false)?;
+                return self.implicit_upsert(inner, scanned, id);
             }
         }
         if let Some(op) = found.get(OP) {
@@ -329,10 +338,24 @@ impl Parser {
         }
         let key = self.find_id(&mut scanned.found, BARE);
         let found = &scanned.found;
+        if key.is_none() && found.get(ID).is_some() {
+            operation::check(&Fields { found, base: BARE }, &self.mapping, false)?;
+        }
         let id = id_of(key, &self.fields.id).map_err(|error| envelope::with_hint(error, found))?;
+        self.implicit_upsert(raw, scanned, id)
+    }
+
+    /// Takes a message without an `op` for a listing, unless it appears to be something else.
+    fn implicit_upsert<'a>(
+        &self,
+        raw: &[u8],
+        scanned: Scanned<'a>,
+        id: ListingId,
+    ) -> Result<Parsed<'a>, ListingError> {
         if scanned.members <= KEY_ONLY_MEMBERS_MAX && self.key_only(raw).is_some() {
             return Err(ListingError::KeyOnly);
         }
+        operation::check(&Fields { found: &scanned.found, base: BARE }, &self.mapping, true)?;
         self.new_listing(raw, scanned, id).map(Parsed::Upsert)
     }
 
@@ -364,7 +387,7 @@ impl Parser {
                 Cow::Owned(bytes)
             }
         };
-        Ok(take_apart(&fields, id, order, body, self.summary_mapping()))
+        Ok(take_apart(&fields, id, order, body, self))
     }
 }
 
@@ -385,14 +408,14 @@ fn bare<'a>(
     raw: &[u8],
     scanned: Scanned<'a>,
     id: ListingId,
-    mapping: Option<&Mapping>,
+    parser: &Parser,
 ) -> Result<Listing<'a>, ListingError> {
     check_size("listing", raw.trim_ascii().len(), LISTING_BYTES_MAX)?;
     if let Some(offset) = scanned.beyond_depth {
         return Err(JsonError { offset, problem: JsonProblem::TooDeep }.into());
     }
     let fields = Fields { found: &scanned.found, base: BARE };
-    Ok(take_apart(&fields, id, Order::default(), scanned.minified, mapping))
+    Ok(take_apart(&fields, id, Order::default(), scanned.minified, parser))
 }
 
 fn take_apart<'a>(
@@ -400,17 +423,21 @@ fn take_apart<'a>(
     id: ListingId,
     order: Order,
     body: Cow<'a, [u8]>,
-    mapping: Option<&Mapping>,
+    parser: &Parser,
 ) -> Listing<'a> {
     let zip = fields.zip();
     let price = fields.price();
     let modified = fields.modified();
-    let mut withholding_flag = None;
+    let (mut withholding_flag, mut sketch) = (None, None);
+    let mapping = parser.has_summaries.then_some(&parser.mapping);
     let (summary, warnings) = mapping.map_or_else(Default::default, |mapping| {
         let record = fields.record(mapping);
         let flag = record.display_flags().iter().find(|flag| flag.withholds());
         withholding_flag = flag.map(|flag| flag.pointer.clone());
-        (record.stored_summary().encode(), fields.warnings(&zip, modified, &price, &record))
+        let summary = record.stored_summary().encode();
+        let warnings = fields.warnings(&zip, modified, &price, &record);
+        sketch = parser.sketcher.map(|sketcher| sketcher(record, fields.members()));
+        (summary, warnings)
     });
     let raw_modified = fields.raw_modified().into();
     let is_corrected = price.is_corrected;
@@ -425,6 +452,7 @@ fn take_apart<'a>(
         raw_modified,
         is_corrected,
         withholding_flag,
+        sketch,
     }
 }
 

@@ -20,6 +20,7 @@ pub mod members;
 pub mod message;
 pub mod minify;
 pub mod model;
+pub(crate) mod operation;
 pub mod outline;
 mod plan;
 mod postal;

@@ -20,7 +20,7 @@ mod system;
 mod totals;
 
 pub use list::{QUARANTINE_BYTES_MAX, QUARANTINE_COUNT_MAX};
-use platbook_protocol::internal::{Dating, dated_ops};
+use platbook_protocol::internal::{Dating, Vetting, annotated_ops};
 use platbook_protocol::op::{Op, OpIter, OpOutcome, Stamp};
 use platbook_protocol::planted::Bug;
 use platbook_protocol::time::credible_stamp;
@@ -73,6 +73,8 @@ struct Scope {
     ordinal: u32,
     /// The message that the current operation or step names.
     dating: Option<Dating>,
+    /// What the current operation says about its listing.
+    vetting: Option<Vetting>,
     effects: Vec<Effect>,
 }
 
@@ -162,6 +164,7 @@ impl<'a> ApplyBatch<'a> {
             is_level_4,
             ordinal: 0,
             dating: None,
+            vetting: None,
             effects: Vec::new(),
         }
     }
@@ -175,13 +178,13 @@ impl<'a> ApplyBatch<'a> {
         ops: OpIter<'a>,
     ) -> Result<Vec<OpOutcome>, StoreError> {
         let mut outcomes = Vec::new();
-        for op in dated_ops(ops) {
+        for op in annotated_ops(ops) {
             let ordinal = scope.ordinal;
-            let (op, dating) = op
+            let (op, dating, vetting) = op
                 .map_err(|source| CommandError::Codec { ordinal, source })
                 .and_then(|dated| command::check_op(ordinal, &dated.0).map(|()| dated))
                 .map_err(|e| self.bad_entry(index, e))?;
-            scope.dating = dating;
+            (scope.dating, scope.vetting) = (dating, vetting);
             outcomes.push(self.op(&mut scope, op)?);
             scope.ordinal += 1;
         }

@@ -1,11 +1,13 @@
 //! Applies `Admit` and `Settle`, which update a listing's register, held body and time index entry.
 
 use platbook_protocol::backup::SavedRegister;
-use platbook_protocol::internal::{BODY_NEEDED, Dating, Finding, Lowering, Purpose, Rule, Trail};
+use platbook_protocol::internal::{
+    BODY_NEEDED, Dating, Finding, Lowering, Purpose, Rule, SuspectReason, Trail, Vetted, vet,
+};
 use platbook_protocol::op::{Body, OpOutcome, Stamp};
 use platbook_protocol::planted::OrderingBug;
 use platbook_protocol::register::{
-    Admission, Admitted, Context, Decision, Label, Message, Register, Settled, Suspicion,
+    Admission, Admitted, Context, Decision, Label, Message, Register, Settled,
 };
 use platbook_protocol::{Revision, Seq, TimeMs};
 
@@ -25,6 +27,7 @@ pub(super) struct Decided {
     message: Message,
     trail: Trail,
     finding: Option<Finding>,
+    vetted: Vetted,
 }
 
 /// Returns whether a report needs a body that the operation does not have.
@@ -96,13 +99,21 @@ impl<'a> ApplyBatch<'a> {
             shard_floor: self.state.floor,
             register_horizon: self.state.register_horizon,
         };
-        let admitted = register.admit(admission, &context);
+        let mut admitted = register.admit(admission, &context);
+        let message = admission.message;
+        let vetted = vet(&message, scope.vetting, before.sketch, (&before.register, &register));
+        if vetted.is_none() {
+            register.clone_from(&before.register);
+            let decision = Decision::PreconditionFailed { revision: register.revision };
+            admitted = Admitted { decision, label: Label::Stale, suspect: None };
+        }
+        let vetted = vetted.unwrap_or(Vetted { sketch: before.sketch, suspect: None });
         let is_refused =
             matches!(admitted.decision, Decision::TooOld | Decision::PreconditionFailed { .. });
         let mut trail = before.trail.clone();
         let observe = |dating| trail.observe(dating, &before.register, &register, Rule::of(stamp));
         let finding = scope.dating.filter(|_| !is_refused).and_then(observe);
-        Decided { before, register, admitted, message: admission.message, trail, finding }
+        Decided { before, register, admitted, message, trail, finding, vetted }
     }
 
     /// Stores a decision.
@@ -113,7 +124,7 @@ impl<'a> ApplyBatch<'a> {
         decided: Decided,
         body: Option<Body<'a>>,
     ) -> Result<Admitted, StoreError> {
-        let Decided { before, register, admitted, message, trail, finding } = decided;
+        let Decided { before, register, admitted, message, trail, finding, vetted } = decided;
         self.publish(scope, finding);
         self.hold(id, &before.register, &register, &message, body);
         let is_new = register.revision != before.register.revision;
@@ -126,9 +137,13 @@ impl<'a> ApplyBatch<'a> {
             self.clear_half_written(id)?;
         }
         let is_half_written = before.is_half_written && !is_new;
-        let after = RegisterRecord { register, touched: before.touched, is_half_written, trail };
+        let (touched, sketch) = (before.touched, vetted.sketch);
+        let after = RegisterRecord { register, touched, is_half_written, trail, sketch };
         self.put_record(id, &before, after, scope.stamp.clock);
         self.note_suspect(id, &admitted, scope.stamp.clock)?;
+        if let Some(reason) = vetted.suspect {
+            self.put_suspect(id, reason, scope.stamp.clock)?;
+        }
         Ok(admitted)
     }
 
@@ -156,7 +171,7 @@ impl<'a> ApplyBatch<'a> {
         if before.register.alive && !before.is_half_written {
             // The register keeps its age, or it would leave the backlog until it is due again.
             self.put_register(id, &before, (before.register.clone(), true), before.touched);
-            self.put_suspect(id, Suspicion::HalfWritten, clock)?;
+            self.put_suspect(id, SuspectReason::HalfWritten, clock)?;
         }
         Ok(())
     }
@@ -173,7 +188,7 @@ impl<'a> ApplyBatch<'a> {
             self.put_register(id, &before, (register, before.is_half_written), stamp.clock);
             // The report of a half-written listing is more urgent, and is not repeated.
             if !before.is_half_written {
-                self.put_suspect(id, Suspicion::ModifiedAhead, stamp.clock)?;
+                self.put_suspect(id, SuspectReason::ModifiedAhead, stamp.clock)?;
             }
         }
         Ok(())
@@ -232,13 +247,8 @@ impl<'a> ApplyBatch<'a> {
         (register, is_half_written): (Register, bool),
         clock: TimeMs,
     ) {
-        let (touched, trail) = (before.touched, before.trail.clone());
-        self.put_record(
-            id,
-            before,
-            RegisterRecord { register, touched, is_half_written, trail },
-            clock,
-        );
+        let after = RegisterRecord { register, is_half_written, ..before.clone() };
+        self.put_record(id, before, after, clock);
     }
 
     fn put_record(
@@ -267,10 +277,9 @@ impl<'a> ApplyBatch<'a> {
         }
         let value = after.encode();
         if SavedRegister::from(&after.register) != SavedRegister::from(&before.register) {
-            // Backups do not include the trail.
-            let has_trail = !std::mem::take(&mut after.trail).is_empty();
-            let saved = has_trail.then(|| after.encode());
-            self.journal(&Key::Register(id), saved.as_ref().unwrap_or(&value));
+            // Backups include neither the trail nor the sketch.
+            let saved = RegisterRecord { trail: Trail::default(), sketch: None, ..after };
+            self.journal(&Key::Register(id), &saved.encode());
         }
         self.overlay.put(&Key::Register(id), value);
     }
@@ -288,14 +297,14 @@ impl<'a> ApplyBatch<'a> {
             (
                 Some(suspicion),
                 Label::Applied | Label::Unchanged | Label::Stale | Label::Suspect,
-            ) => self.put_suspect(id, suspicion, noticed),
+            ) => self.put_suspect(id, suspicion.into(), noticed),
         }
     }
 
     pub(super) fn put_suspect(
         &mut self,
         id: &str,
-        suspicion: Suspicion,
+        suspicion: SuspectReason,
         noticed: TimeMs,
     ) -> Result<(), StoreError> {
         let known = self.overlay.get(&Key::Suspect(id), SuspectRecord::decode)?;
@@ -303,7 +312,7 @@ impl<'a> ApplyBatch<'a> {
             None => true,
             // This reason is cleared when the listing settles, so it must not replace a lasting
             // one.
-            Some(_) if suspicion == Suspicion::HalfWritten => false,
+            Some(_) if suspicion == SuspectReason::HalfWritten => false,
             Some(known) => known.suspicion != suspicion,
         };
         if replaces {
@@ -315,7 +324,7 @@ impl<'a> ApplyBatch<'a> {
 
     fn clear_half_written(&mut self, id: &str) -> Result<(), StoreError> {
         let known = self.overlay.get(&Key::Suspect(id), SuspectRecord::decode)?;
-        if known.is_some_and(|known| known.suspicion == Suspicion::HalfWritten) {
+        if known.is_some_and(|known| known.suspicion == SuspectReason::HalfWritten) {
             self.overlay.delete(&Key::Suspect(id));
         }
         Ok(())

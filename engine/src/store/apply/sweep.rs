@@ -3,8 +3,8 @@
 //! The time index yields candidates in time order; each is checked against its row or register.
 
 use platbook_protocol::TimeMs;
+use platbook_protocol::internal::SuspectReason;
 use platbook_protocol::op::{OpOutcome, Stamp};
-use platbook_protocol::register::Suspicion;
 use platbook_protocol::row;
 use platbook_protocol::time::advance_retention;
 
@@ -129,7 +129,7 @@ impl ApplyBatch<'_> {
             };
             let register = self.register(id)?.unwrap_or_default().register;
             if register.alive && !register.held {
-                self.put_suspect(id, Suspicion::HalfWritten, clock)?;
+                self.put_suspect(id, SuspectReason::HalfWritten, clock)?;
             }
             self.overlay.put(&Key::Swept(self.shard), encode_swept(touched, id));
         }

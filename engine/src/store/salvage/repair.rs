@@ -10,9 +10,10 @@
 //! migration recreates.
 
 use platbook_protocol::frame::FrameHead;
+use platbook_protocol::internal::SuspectReason;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::op::Body;
-use platbook_protocol::register::{Register, Suspicion};
+use platbook_protocol::register::Register;
 use platbook_protocol::row::Row;
 use platbook_protocol::slot::hash;
 use platbook_protocol::{Revision, Slot, TimeMs, Zip};
@@ -218,6 +219,7 @@ impl Repair<'_> {
         let shard = self.map.shards[self.shard_at(Slot::of_id(id))].id;
         let touched = before.touched.max(self.now);
         let after = RegisterRecord {
+            sketch: before.sketch.filter(|_| register.upsert == before.register.upsert),
             register,
             touched,
             is_half_written: false,
@@ -242,7 +244,8 @@ impl Repair<'_> {
                 Loss::Missing => self.report.missing += 1,
                 Loss::Unordered => self.report.unordered += 1,
             }
-            let suspect = SuspectRecord { suspicion: Suspicion::HalfWritten, noticed: self.now };
+            let suspect =
+                SuspectRecord { suspicion: SuspectReason::HalfWritten, noticed: self.now };
             batch.put(&Key::Suspect(id).encode(), &suspect.encode());
         }
         self.db.write(batch)

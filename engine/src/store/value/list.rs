@@ -1,7 +1,7 @@
 //! Encodings of suspects, quarantined messages and time index values.
 
 use platbook_protocol::TimeMs;
-use platbook_protocol::register::Suspicion;
+use platbook_protocol::internal::SuspectReason;
 use platbook_protocol::rpc::QuarantineRecord;
 
 use crate::store::layout::{LayoutError, Reader, Writer};
@@ -11,6 +11,8 @@ const MODIFIED_BEFORE_DELETE: u8 = 1;
 const MODIFIED_AHEAD: u8 = 2;
 const HALF_WRITTEN: u8 = 3;
 const OUTRANKED: u8 = 4;
+const PARTIAL_RECORD: u8 = 5;
+const KEY_CONFLICT: u8 = 6;
 
 /// The value of every time index entry. All information is in the key.
 pub(in crate::store) const DUE: &[u8] = &[VERSION];
@@ -19,7 +21,7 @@ pub(in crate::store) const DUE: &[u8] = &[VERSION];
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::store) struct SuspectRecord {
     /// The most recently detected reason.
-    pub(in crate::store) suspicion: Suspicion,
+    pub(in crate::store) suspicion: SuspectReason,
     /// Proposer's clock when it was noticed.
     pub(in crate::store) noticed: TimeMs,
 }
@@ -28,10 +30,12 @@ impl SuspectRecord {
     /// `[version][reason][noticed]`.
     pub(in crate::store) fn encode(&self) -> Vec<u8> {
         let reason = match self.suspicion {
-            Suspicion::ModifiedBeforeDelete => MODIFIED_BEFORE_DELETE,
-            Suspicion::ModifiedAhead => MODIFIED_AHEAD,
-            Suspicion::HalfWritten => HALF_WRITTEN,
-            Suspicion::Outranked => OUTRANKED,
+            SuspectReason::ModifiedBeforeDelete => MODIFIED_BEFORE_DELETE,
+            SuspectReason::ModifiedAhead => MODIFIED_AHEAD,
+            SuspectReason::HalfWritten => HALF_WRITTEN,
+            SuspectReason::Outranked => OUTRANKED,
+            SuspectReason::PartialRecord => PARTIAL_RECORD,
+            SuspectReason::KeyConflict => KEY_CONFLICT,
         };
         Writer::versioned(VERSION).u8(reason).u64(self.noticed.0).done()
     }
@@ -39,10 +43,12 @@ impl SuspectRecord {
     pub(in crate::store) fn decode(bytes: &[u8]) -> Result<SuspectRecord, LayoutError> {
         let mut reader = Reader::versioned(bytes, VERSION)?;
         let suspicion = match reader.u8()? {
-            MODIFIED_BEFORE_DELETE => Suspicion::ModifiedBeforeDelete,
-            MODIFIED_AHEAD => Suspicion::ModifiedAhead,
-            HALF_WRITTEN => Suspicion::HalfWritten,
-            OUTRANKED => Suspicion::Outranked,
+            MODIFIED_BEFORE_DELETE => SuspectReason::ModifiedBeforeDelete,
+            MODIFIED_AHEAD => SuspectReason::ModifiedAhead,
+            HALF_WRITTEN => SuspectReason::HalfWritten,
+            OUTRANKED => SuspectReason::Outranked,
+            PARTIAL_RECORD => SuspectReason::PartialRecord,
+            KEY_CONFLICT => SuspectReason::KeyConflict,
             found => return Err(LayoutError::Tag { found }),
         };
         let noticed = TimeMs(reader.u64()?);
@@ -105,10 +111,12 @@ mod tests {
     #[test]
     fn lists_match_the_stored_format() {
         for (suspicion, byte) in [
-            (Suspicion::ModifiedBeforeDelete, 1),
-            (Suspicion::ModifiedAhead, 2),
-            (Suspicion::HalfWritten, 3),
-            (Suspicion::Outranked, 4),
+            (SuspectReason::ModifiedBeforeDelete, 1),
+            (SuspectReason::ModifiedAhead, 2),
+            (SuspectReason::HalfWritten, 3),
+            (SuspectReason::Outranked, 4),
+            (SuspectReason::PartialRecord, 5),
+            (SuspectReason::KeyConflict, 6),
         ] {
             let record = SuspectRecord { suspicion, noticed: TimeMs(4) };
             assert_eq!(record.encode(), [1, byte, 4, 0, 0, 0, 0, 0, 0, 0]);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use platbook_protocol::internal::Trail;
+use platbook_protocol::internal::{Sketch, Trail};
 use platbook_protocol::op::Body;
 use platbook_protocol::register::{Register, Upsert, Version};
 use platbook_protocol::{Digest, Revision, TimeMs, codec};
@@ -19,7 +19,7 @@ const HELD: u8 = 8;
 const ZONELESS: u8 = 16;
 const HALF_WRITTEN: u8 = 32;
 const HAS_TRAIL: u8 = 64;
-const FLAGS: u8 = HAS_UPSERT | HAS_DELETE | ALIVE | HELD | ZONELESS | HALF_WRITTEN | HAS_TRAIL;
+const HAS_SKETCH: u8 = 128;
 
 /// A register and the time of its last update.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -32,12 +32,14 @@ pub(in crate::store) struct RegisterRecord {
     pub(in crate::store) is_half_written: bool,
     /// What late messages may need.
     pub(in crate::store) trail: Trail,
+    /// The outline of the greatest upsert, if it is known.
+    pub(in crate::store) sketch: Option<Sketch>,
 }
 
 impl RegisterRecord {
     /// `[version][flags][touched][revision][died][matched][home ZIP or none]
     /// [modified][sent][digest 16][ZIP] if it has an upsert, [delete] if it has one,
-    /// [count u32][ZIPs to erase], [length u32][trail] if it has one`.
+    /// [count u32][ZIPs to erase], [length u32][trail] and [sketch 8] if it has them`.
     pub(in crate::store) fn encode(&self) -> Vec<u8> {
         let register = &self.register;
         let flag = |set: bool, bit: u8| if set { bit } else { 0 };
@@ -49,6 +51,7 @@ impl RegisterRecord {
                 | flag(register.held, HELD)
                 | flag(zoneless, ZONELESS)
                 | flag(!self.trail.is_empty(), HAS_TRAIL)
+                | flag(self.sketch.is_some(), HAS_SKETCH)
                 | flag(self.is_half_written, HALF_WRITTEN))
             .u64(self.touched.0)
             .u64(register.revision.0)
@@ -72,15 +75,15 @@ impl RegisterRecord {
         if !self.trail.is_empty() {
             writer = writer.bytes32(&codec::encode(&self.trail));
         }
+        if let Some(sketch) = self.sketch {
+            writer = writer.bytes(&sketch.to_bytes());
+        }
         writer.done()
     }
 
     pub(in crate::store) fn decode(bytes: &[u8]) -> Result<RegisterRecord, LayoutError> {
         let mut reader = Reader::versioned(bytes, VERSION)?;
         let flags = reader.u8()?;
-        if flags & !FLAGS != 0 {
-            return Err(LayoutError::Tag { found: flags });
-        }
         let touched = TimeMs(reader.u64()?);
         let mut register = Register {
             alive: flags & ALIVE != 0,
@@ -106,8 +109,10 @@ impl RegisterRecord {
         let count = reader.u32()?;
         register.old = (0..count).map(|_| reader.zip()).collect::<Result<BTreeSet<_>, _>>()?;
         let trail = if flags & HAS_TRAIL != 0 { reader.encoded()? } else { Trail::default() };
+        let sketch = (flags & HAS_SKETCH != 0).then(|| reader.array()).transpose()?;
         reader.end()?;
-        Ok(RegisterRecord { register, touched, is_half_written: flags & HALF_WRITTEN != 0, trail })
+        let (is_half_written, sketch) = (flags & HALF_WRITTEN != 0, sketch.map(Sketch::from_bytes));
+        Ok(RegisterRecord { register, touched, is_half_written, trail, sketch })
     }
 
     /// Returns the register's single time index entry, if it has one.
@@ -149,6 +154,7 @@ mod tests {
         };
         let mut record = RegisterRecord {
             trail: Trail::default(),
+            sketch: None,
             register: Register {
                 upsert: Some(Upsert { version, zip: Zip::Unknown }),
                 delete: Some(TimeMs(7)),
@@ -177,7 +183,8 @@ mod tests {
         let upsert = record.register.upsert.as_mut().expect("it has one");
         upsert.version.zoneless = true;
         record.is_half_written = true;
-        let flagged = [&[1, 15 | 16 | 32], &golden[2..]].concat();
+        record.sketch = Some(Sketch::from_bytes(*b"12345678"));
+        let flagged = [&[1, 15 | 16 | 32 | 128], &golden[2..], b"12345678"].concat();
         assert_eq!(record.encode(), flagged);
         assert_eq!(RegisterRecord::decode(&flagged), Ok(record));
         let empty = RegisterRecord::default();

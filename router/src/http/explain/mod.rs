@@ -9,9 +9,9 @@ use axum::Json;
 use axum::extract::State;
 use platbook_listing::internal::deciding_flag;
 use platbook_listing::{Listing, Status, Visibility};
+use platbook_protocol::internal::Standing;
 use platbook_protocol::ordering::SEQUENCED;
 use platbook_protocol::problem::Code;
-use platbook_protocol::rpc::lookup::Winners;
 use platbook_protocol::rpc::{Consistency, ListKind};
 use platbook_protocol::status::Explanation;
 use platbook_protocol::{ListingId, Revision, TimeMs, Zip};
@@ -24,8 +24,6 @@ use crate::params::{self, Deadline, Segment};
 use crate::problem::ApiError;
 use crate::read::by_id::{self, Found};
 use crate::read::lists::{Entry, ListPosition, list};
-use crate::read::render::{Format, Renderer};
-use crate::read::scan::ScannedRow;
 use crate::read::subject::listing_of;
 
 /// The number of quarantined messages to describe.
@@ -37,7 +35,7 @@ const READS_MAX: usize = 3;
 struct Facts {
     id: ListingId,
     is_sequenced: bool,
-    winners: Winners,
+    winners: Standing,
     readable: Option<Readable>,
     quarantine: Quarantine,
 }
@@ -99,10 +97,10 @@ async fn read(
     app: &App,
     id: &ListingId,
     deadline: Instant,
-) -> Result<(Winners, Option<Found>), ApiError> {
+) -> Result<(Standing, Option<Found>), ApiError> {
     let mut reads = 0;
     loop {
-        let winners = look_up::<Winners>(app.shards.leaders(), "explain", id, deadline).await?;
+        let winners = look_up::<Standing>(app.shards.leaders(), "explain", id, deadline).await?;
         let winners = winners.ok_or_else(|| {
             let detail = "a node runs an earlier release: upgrade all nodes to explain listings";
             ApiError::new(Code::EarlierRelease, detail)
@@ -122,13 +120,7 @@ async fn read(
 }
 
 async fn interpret(app: &Arc<App>, id: &ListingId, found: Found) -> Result<Readable, ApiError> {
-    let row = ScannedRow {
-        id: id.to_string().into(),
-        frame: found.frame.into(),
-        ..ScannedRow::default()
-    };
-    let renderer = Renderer::new(Format::Ndjson, None, []);
-    let line = rendering::text(app.clone(), renderer, vec![row], true).await?;
+    let line = rendering::listing(app, id, found.frame).await?;
     let listing = Listing::new(&app.mapping, line.trim_ascii_end());
     Ok(Readable {
         zip: found.zip,
@@ -173,9 +165,9 @@ async fn search_quarantine(app: &App, id: &ListingId, deadline: Instant) -> Quar
 impl Facts {
     fn state(&self) -> &'static str {
         match self.winners {
-            Winners { suspect: Some(_), .. } => "suspect",
-            Winners { alive: true, .. } => "live",
-            Winners { delete: Some(_), .. } => "deleted",
+            Standing { suspect: Some(_), .. } => "suspect",
+            Standing { alive: true, .. } => "live",
+            Standing { delete: Some(_), .. } => "deleted",
             _ if self.quarantine.count > 0 => "quarantined",
             _ => "unknown",
         }

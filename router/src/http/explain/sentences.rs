@@ -1,8 +1,8 @@
 //! Words the facts about a listing. The register has already decided, so nothing here does.
 
 use platbook_listing::{HiddenReason, Visibility};
-use platbook_protocol::register::{Suspicion, Version};
-use platbook_protocol::rpc::lookup::Winners;
+use platbook_protocol::internal::{Standing, SuspectReason};
+use platbook_protocol::register::Version;
 use platbook_protocol::{TimeMs, Zip};
 
 use super::{Facts, NamedFlag, Quarantine, Readable, Rejected};
@@ -43,8 +43,8 @@ fn conclusion(facts: &Facts) -> String {
         (Some(Readable { zip, revision, .. }), _) => {
             format!("live in ZIP {zip} at revision {revision}")
         }
-        (None, Winners { alive: true, .. }) => "accepted, but cannot be read yet".into(),
-        (None, Winners { delete: Some(_), .. }) => "deleted".into(),
+        (None, Standing { alive: true, .. }) => "accepted, but cannot be read yet".into(),
+        (None, Standing { delete: Some(_), .. }) => "deleted".into(),
         (None, _) if facts.quarantine.count > 0 => {
             "quarantined: the store has only rejected messages for it".into()
         }
@@ -55,17 +55,24 @@ fn conclusion(facts: &Facts) -> String {
     format!("Listing {} is {state}.", facts.id)
 }
 
-fn suspicion(why: Suspicion) -> &'static str {
+fn suspicion(why: SuspectReason) -> &'static str {
     match why {
-        Suspicion::ModifiedBeforeDelete => {
+        SuspectReason::ModifiedBeforeDelete => {
             "an update was sent after a delete but modified before it, so it may be either a \
              relisting or an old message"
         }
-        Suspicion::ModifiedAhead => {
+        SuspectReason::ModifiedAhead => {
             "a message had a send or modification time in the future, which the store lowered"
         }
-        Suspicion::HalfWritten => "a sender stopped during a write, and must send it again",
-        Suspicion::Outranked => {
+        SuspectReason::HalfWritten => "a sender stopped during a write, and must send it again",
+        SuspectReason::PartialRecord => {
+            "an update lacked much of what an older one had, so it may have held only the changed \
+             fields"
+        }
+        SuspectReason::KeyConflict => {
+            "two updates described different homes, so two sources may be using the same keys"
+        }
+        SuspectReason::Outranked => {
             "an update was sent after a delete, but lost to one that was modified later and sent \
              before the delete"
         }
@@ -101,7 +108,7 @@ fn delete(sent: TimeMs, is_sequenced: bool) -> String {
     format!("The newest delete was sent at {}.", time(sent))
 }
 
-fn ruling(winners: &Winners, is_sequenced: bool) -> Option<&'static str> {
+fn ruling(winners: &Standing, is_sequenced: bool) -> Option<&'static str> {
     let sent = winners.upsert.map(|upsert| upsert.version.sent);
     Some(match (sent, winners.delete) {
         (None, None) => return None,
@@ -216,12 +223,12 @@ mod tests {
 
     #[test]
     fn a_half_written_listing_and_a_partial_search_are_reported() {
-        let suspect = Some((Suspicion::HalfWritten, TimeMs(1_000)));
+        let suspect = Some((SuspectReason::HalfWritten, TimeMs(1_000)));
         let revision = Some(Revision(7));
         let facts = Facts {
             id: "A".parse().expect("an ID"),
             is_sequenced: false,
-            winners: Winners { alive: true, revision, suspect, ..Winners::default() },
+            winners: Standing { alive: true, revision, suspect, ..Standing::default() },
             readable: None,
             quarantine: Quarantine::default(),
         };

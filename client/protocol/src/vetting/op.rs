@@ -1,0 +1,92 @@
+//! The encoding of admissions that carry a sketch, from format level 7 on.
+//!
+//! ```text
+//! [205][sketch][Admit or Deliver]                    checked and dated; the queue time is omitted
+//! [206][sketch][operation]                           checked
+//! [207][sketch][operation]                           replacing
+//! [208][sketch][revision u64 LE][sketch][operation]  checked against the second sketch
+//! ```
+//! The feed uses the first form, in which the omitted time makes up for the sketch. The operation
+//! of the others may have a prefix of its own.
+
+use super::sketch::Sketch;
+use super::{Policy, Vetting};
+use crate::codec::{self, CodecError};
+use crate::conditional_op::{admission_of, push_conditional};
+use crate::late::Received;
+use crate::late::op::{self as dated, Dating, Purpose};
+use crate::op::{Op, OpIter, OpList};
+use crate::{Revision, TimeMs};
+
+const ORDINARY: u8 = 205;
+const CHECK: u8 = 206;
+const REPLACE: u8 = 207;
+const CHECK_AGAINST: u8 = 208;
+
+/// An operation, and what its prefixes say.
+pub(crate) type AnnotatedOp<'a> = (Op<'a>, Option<Dating>, Option<Vetting>);
+
+/// Like [`OpList::push`], for an admission with a sketch.
+pub fn push_vetted(list: &mut OpList, mut op: Op<'_>, dating: Option<Dating>, vetting: Vetting) {
+    let sketch = vetting.sketch.to_bytes();
+    if let Some(admission) = admission_of(&mut op)
+        && vetting.policy == Policy::Check
+        && admission.queued_at == admission.message.sent()
+        && dating == Some(Dating { received: Received::of(admission), purpose: Purpose::Ordinary })
+    {
+        admission.queued_at = TimeMs(0);
+        return list.push_encoded(&(ORDINARY, sketch, op));
+    }
+    let prefix = match vetting.policy {
+        Policy::Check => [&[CHECK][..], &sketch].concat(),
+        Policy::Replace => [&[REPLACE][..], &sketch].concat(),
+        Policy::CheckAgainst(revision, stored) => {
+            [&[CHECK_AGAINST][..], &sketch, &revision.0.to_le_bytes(), &stored.to_bytes()].concat()
+        }
+    };
+    list.push_prefixed(&prefix, |list| match dating {
+        Some(dating) => dated::push_dated(list, op, dating),
+        None => push_conditional(list, op),
+    });
+}
+
+/// Decodes an operation in any encoding.
+pub(crate) fn decode(bytes: &[u8]) -> Result<AnnotatedOp<'_>, CodecError> {
+    let Some(marker @ ORDINARY..=CHECK_AGAINST) = bytes.first().copied() else {
+        return dated::decode(bytes).map(|(op, dating)| (op, dating, None));
+    };
+    let mut rest = &bytes[1..];
+    let mut word = || -> Result<[u8; 8], CodecError> {
+        let truncated = CodecError::Truncated { bytes: bytes.len() };
+        let (word, tail) = rest.split_first_chunk().ok_or(truncated)?;
+        rest = tail;
+        Ok(*word)
+    };
+    let sketch = Sketch::from_bytes(word()?);
+    let policy = match marker {
+        REPLACE => Policy::Replace,
+        CHECK_AGAINST => {
+            Policy::CheckAgainst(Revision(u64::from_le_bytes(word()?)), Sketch::from_bytes(word()?))
+        }
+        _ => Policy::Check,
+    };
+    let (mut op, mut dating) = match marker {
+        ORDINARY => (codec::decode_borrowed(rest)?, None),
+        _ => dated::decode(rest)?,
+    };
+    let Some(admission) = admission_of(&mut op) else {
+        return Err(CodecError::Malformed { reason: "only an admission has a sketch".into() });
+    };
+    if marker == ORDINARY {
+        admission.queued_at = admission.message.sent();
+        dating = Some(Dating { received: Received::of(admission), purpose: Purpose::Ordinary });
+    }
+    Ok((op, dating, Some(Vetting { sketch, policy })))
+}
+
+/// Iterates over operations, each with what its prefixes say.
+pub fn annotated_ops(
+    mut ops: OpIter<'_>,
+) -> impl Iterator<Item = Result<AnnotatedOp<'_>, CodecError>> {
+    std::iter::from_fn(move || Some(ops.next_encoded()?.and_then(decode)))
+}

@@ -1,0 +1,143 @@
+//! Checks the invariants for every short delivery, and the encodings.
+
+use super::op::{annotated_ops, push_vetted};
+use super::suspects::{ListPage, Standing};
+use super::*;
+use crate::internal::{Dating, Purpose, Received, Rule, has_dated_ops, push_dated};
+use crate::op::{Op, OpIter, OpList};
+use crate::register::{Admission, Recreate, Suspicion, Upsert, Version};
+use crate::rpc::Listed;
+use crate::rpc::lookup::Winners;
+use crate::{Digest, TimeMs, codec};
+
+const WHOLE: Sketch =
+    Sketch { members: 20, filled: 20, essentials: 7, denied: 0, flagged: 0, origin: 1, address: 1 };
+const OPTED_OUT: Sketch = Sketch { denied: 1, flagged: 1, ..WHOLE };
+const NO_ADDRESS: Sketch = Sketch { denied: 2, flagged: 2, ..WHOLE };
+const OTHER_HOME: Sketch = Sketch { origin: 2, address: 2, ..WHOLE };
+const SMALL: Sketch = Sketch { members: 4, filled: 4, origin: 0, address: 0, ..WHOLE };
+const SILENT: Sketch = Sketch { essentials: Sketch::PRICE, ..SMALL };
+
+/// An upsert or, without a sketch, a delete.
+fn admission(step: usize, sketch: Option<Sketch>) -> Admission {
+    let (sent, digest) = (TimeMs(1_700_000_000_000 + step as u64), Digest([step as u8; 16]));
+    let version = Version { modified: sent, sent, digest, zoneless: false };
+    let upsert = Message::Upsert(Upsert { version, zip: Zip::Code(*b"98103") });
+    let message = sketch.map_or(Message::Delete { sent }, |_| upsert);
+    Admission { message, queued_at: sent, floor: Revision(0), if_match: None, keep_body: false }
+}
+
+#[derive(Default)]
+struct Shard {
+    register: Register,
+    sketch: Option<Sketch>,
+    suspect: Option<SuspectReason>,
+}
+
+impl Shard {
+    fn admit(&mut self, step: usize, sketch: Option<Sketch>, policy: Policy) -> bool {
+        let (admission, mut after) = (admission(step, sketch), self.register.clone());
+        after.admit(admission, &Rule { skew_ms: 0, recreate: Recreate::BothClocks }.context());
+        let vetting = sketch.map(|sketch| Vetting { sketch, policy });
+        let vetted = vet(&admission.message, vetting, self.sketch, (&self.register, &after));
+        let Some(Vetted { sketch, suspect }) = vetted else { return false };
+        *self = Shard { register: after, sketch, suspect: suspect.or(self.suspect) };
+        true
+    }
+
+    fn listing(&self) -> Option<Sketch> {
+        self.sketch.filter(|_| self.register.alive)
+    }
+}
+
+#[test]
+fn no_delivery_lifts_a_restriction_and_whole_listings_converge() {
+    let kinds = [WHOLE, OPTED_OUT, NO_ADDRESS, OTHER_HOME, SMALL, SILENT];
+    for (feed, order) in (0..7_usize.pow(3)).flat_map(|feed| (0..81).map(move |n| (feed, n))) {
+        let feed = [1, 7, 49].map(|digit| kinds.get(feed / digit % 7).copied());
+        let order = [1, 3, 9, 27].map(|digit| order / digit % 3);
+        let (mut shard, mut newest) = (Shard::default(), 0);
+        for step in order {
+            let denied = shard.listing().map_or(0, |listing| listing.denied);
+            if shard.admit(step, feed[step], Policy::Check) {
+                newest = newest.max(step);
+            } else {
+                assert!(feed[step] == Some(SILENT) && denied != 0, "{feed:?} {order:?}");
+            }
+            assert!(denied == 0 || shard.listing() != Some(SILENT), "{feed:?} {order:?}");
+            assert_eq!(shard.listing(), feed[newest], "{feed:?} {order:?}");
+        }
+    }
+}
+
+#[test]
+fn a_suspect_is_found_in_either_order() {
+    for (feed, expected) in [
+        ([WHOLE, SILENT], Some(SuspectReason::PartialRecord)),
+        ([OPTED_OUT, SMALL], Some(SuspectReason::PartialRecord)),
+        ([WHOLE, OTHER_HOME], Some(SuspectReason::KeyConflict)),
+        ([SMALL, WHOLE], None),
+        ([OPTED_OUT, WHOLE], None),
+        ([WHOLE, Sketch { denied: 1, ..SILENT }], None),
+        ([WHOLE, Sketch { origin: 2, ..WHOLE }], None),
+        ([WHOLE, Sketch { address: 2, members: 15, filled: 8, ..WHOLE }], None),
+    ] {
+        for order in [[0, 1], [1, 0]] {
+            let mut shard = Shard::default();
+            assert!(order.iter().all(|&step| shard.admit(step, Some(feed[step]), Policy::Check)));
+            assert_eq!(shard.suspect, expected, "{feed:?} {order:?}");
+        }
+    }
+}
+
+#[test]
+fn a_register_without_a_sketch_needs_one_only_for_sparse_listings() {
+    let admits = |sketch, policy| {
+        let mut shard = Shard::default();
+        shard.admit(0, Some(WHOLE), Policy::Check);
+        (shard.sketch, shard.register.revision) = (None, Revision(5));
+        shard.admit(1, Some(sketch), policy)
+    };
+    assert!(admits(WHOLE, Policy::Check) && admits(SILENT, Policy::Replace));
+    assert!(!admits(SILENT, Policy::Check));
+    assert!(admits(SILENT, Policy::CheckAgainst(Revision(5), WHOLE)));
+    assert!(!admits(SILENT, Policy::CheckAgainst(Revision(4), WHOLE)));
+    assert!(!admits(SILENT, Policy::CheckAgainst(Revision(5), OPTED_OUT)));
+}
+
+#[test]
+fn admissions_round_trip_and_the_usual_one_does_not_grow() {
+    assert_eq!(NO_ADDRESS.to_bytes(), [20, 20, 7, 0x22, 1, 0, 1, 0]);
+    let admission = admission(0, Some(WHOLE));
+    let op = Op::Admit { id: "a", admission, body: None };
+    let dating = Dating { received: Received::of(&admission), purpose: Purpose::Ordinary };
+    let mut plain = OpList::default();
+    push_dated(&mut plain, op, dating);
+    for (marker, dating, policy) in [
+        (205, Some(dating), Policy::Check),
+        (206, None, Policy::Check),
+        (207, Some(dating), Policy::Replace),
+        (208, Some(dating), Policy::CheckAgainst(Revision(5), OPTED_OUT)),
+    ] {
+        let (mut list, vetting) = (OpList::default(), Vetting { sketch: NO_ADDRESS, policy });
+        push_vetted(&mut list, op, dating, vetting);
+        let bytes = list.bytes();
+        assert!(annotated_ops(OpIter::new(bytes)).eq([Ok((op, dating, Some(vetting)))]));
+        assert!(bytes[4] == marker && has_dated_ops(bytes));
+        assert_eq!(bytes.len() == plain.bytes().len(), marker == 205);
+        assert!((4..bytes.len()).all(|end| op::decode(&bytes[4..end]).is_err()));
+    }
+}
+
+#[test]
+fn responses_are_encoded_like_the_released_ones() {
+    use Suspicion::{HalfWritten, ModifiedAhead, ModifiedBeforeDelete, Outranked};
+    for why in [ModifiedBeforeDelete, ModifiedAhead, HalfWritten, Outranked] {
+        let (id, at) = (String::from("a"), TimeMs(7));
+        let page = ListPage::Suspects(vec![(id.clone(), why.into(), at)]);
+        assert_eq!(codec::encode(&page), codec::encode(&Listed::Suspects(vec![(id, why, at)])));
+        let standing = Standing { suspect: Some((why.into(), at)), ..Standing::default() };
+        let winners = Winners { suspect: Some((why, at)), ..Winners::default() };
+        assert_eq!(codec::encode(&standing), codec::encode(&winners));
+    }
+}

@@ -1,0 +1,85 @@
+//! A message to write, and how it is to be admitted.
+
+use bytes::Bytes;
+use platbook_protocol::Revision;
+use platbook_protocol::conditional::WriteKey;
+use platbook_protocol::internal::{IF_UNCHANGED, LATE_LEVEL, Policy, Sketch, Vetting};
+use platbook_protocol::level::Level;
+use platbook_protocol::listing::Prepared;
+use platbook_protocol::register::Message;
+
+/// One message to write.
+#[derive(Clone, Debug)]
+pub(crate) struct Delivery {
+    /// The message.
+    pub(crate) prepared: Prepared,
+    /// The listing's JSON, if its frame is still empty. This requires `keep_body` to be unset.
+    pub(crate) uncompressed: Option<Bytes>,
+    /// The revision that the caller wants to replace.
+    pub(crate) if_match: Option<Revision>,
+    /// Whether the register keeps the body until the write is settled, because the caller might
+    /// never send it again.
+    pub(crate) keep_body: bool,
+    /// Any special treatment, which requires format level 5.
+    pub(crate) mode: Mode,
+    /// Whether history may date the message by its send time, which requires format level 7.
+    pub(crate) is_dated: bool,
+    /// How an upsert is compared with the stored listing, which requires format level 7.
+    pub(crate) vetting: Option<Vetting>,
+}
+
+/// How a message is admitted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// Its timestamps decide.
+    Plain,
+    /// It is a conditional write, whose retries have this key.
+    Keyed(WriteKey),
+    /// The router chose its send time, which stands for "now". It must therefore follow every
+    /// completed write, even one that a clock slightly ahead has stamped.
+    Immediate,
+    /// It repeats the stored listing, to give it at least this revision.
+    Republish(Revision),
+    /// It is an upsert without its body, and succeeds only if no row needs to be written.
+    Digest,
+}
+
+impl Delivery {
+    /// Creates an unconditional delivery of a compressed message.
+    pub(crate) fn new(prepared: Prepared, keep_body: bool) -> Delivery {
+        Delivery {
+            prepared,
+            uncompressed: None,
+            if_match: None,
+            keep_body,
+            mode: Mode::Plain,
+            is_dated: true,
+            vetting: None,
+        }
+    }
+
+    /// Creates the delivery of an upsert that has no body.
+    pub(crate) fn if_unchanged(prepared: Prepared) -> Delivery {
+        let if_match = Some(IF_UNCHANGED);
+        Delivery { if_match, mode: Mode::Digest, ..Delivery::new(prepared, false) }
+    }
+
+    /// Adds the sketch of an upsert.
+    pub(crate) fn vetted(self, sketch: Option<Sketch>, policy: Policy) -> Delivery {
+        Delivery { vetting: sketch.map(|sketch| Vetting { sketch, policy }), ..self }
+    }
+
+    /// Adapts the message to the cluster's format level. Nodes of the first release do not support
+    /// the `zoneless` flag, so it is cleared and they interpret `modified` as UTC.
+    pub(crate) fn at_level(mut self, level: Level) -> Delivery {
+        self.is_dated &= level >= LATE_LEVEL;
+        self.vetting = self.vetting.filter(|_| level >= LATE_LEVEL);
+        if level < Level::WRITE_KEYS {
+            self.mode = Mode::Plain;
+        }
+        if let Message::Upsert(upsert) = &mut self.prepared.message {
+            upsert.version.zoneless &= level >= Level::TIMES_WITHOUT_ZONE;
+        }
+        self
+    }
+}
