@@ -7,8 +7,10 @@ use bytes::Bytes;
 use platbook_input::BadRecord;
 use platbook_listing::names::{is_any, same};
 use platbook_listing::{Field, Kind, Record};
+use platbook_protocol::internal::{Marker, Operation};
 
 use crate::convert::{Rule, alone};
+use crate::events::{Request, is_display_flag, unknown_operation};
 use crate::key::Key;
 use crate::mapping::{STATUS_FIELDS, SourceMapping};
 use crate::object::{Object, Pointer, quoted, text};
@@ -136,7 +138,8 @@ impl SourceMapping {
     ///
     /// # Errors
     ///
-    /// Fails if the record has no usable ID, or a date that contradicts its format.
+    /// Fails if the record has no usable ID, lacks a required field, names an unknown operation, or
+    /// has a date that contradicts its format.
     pub fn apply(&self, record: Bytes) -> Result<Bytes, BadRecord> {
         self.apply_as(record, None)
     }
@@ -156,9 +159,10 @@ impl SourceMapping {
             top.0.iter().all(|(name, _)| ["id", "sent", "sequence"].contains(&&**name));
         let (name, json) = match (op.as_deref(), top.get("listing").and_then(Object::parse)) {
             (Some("upsert"), Some(listing)) => ("listing", self.listing(listing, row_id)?),
+            _ if self.events.payload(&top).is_some() => return self.event(top, row_id),
             (Some("delete"), _) => ("id", quoted(&self.deleted_id(&top)?)),
             _ if is_bare_delete => ("id", quoted(&self.deleted_id(&top)?)),
-            _ => return Ok(self.listing(top, row_id)?.into()),
+            _ => return self.event(top, row_id),
         };
         let mut message = Output::of(&top);
         message.0.retain(|(known, _)| known != name);
@@ -166,10 +170,89 @@ impl SourceMapping {
         Ok(message.finish().into())
     }
 
+    /// Translates a message in the source's own form.
+    fn event(&self, top: Object<'_>, row_id: Option<String>) -> Result<Bytes, BadRecord> {
+        let payload = self.events.payload(&top);
+        let (wrapper, mut record) = match payload.as_deref().and_then(Object::parse) {
+            Some(record) => (top, record),
+            None => (Object::default(), top),
+        };
+        let root = record.at(&self.root.0).and_then(Object::parse).unwrap_or_default();
+        let request = self.events.request(&[&wrapper, &record, &root])?;
+        let is_wrapped = !wrapper.0.is_empty() || !root.0.is_empty();
+        let has_bare_key = is_wrapped && {
+            let inner = if root.0.is_empty() { &record } else { &root };
+            self.has_only_keys(&View::new(inner.clone(), &Pointer::default())) == Some(false)
+        };
+        let is_stated = matches!(request, Request::Upsert);
+        match request {
+            Request::Delete => return self.delete(&record),
+            // An event that only announces a change looks the same, apart from its name.
+            Request::Unstated(Some(marker)) if has_bare_key => {
+                let is_delete = marker.operation == Operation::Delete;
+                return if is_delete {
+                    self.delete(&record)
+                } else {
+                    Err(unknown_operation(&marker))
+                };
+            }
+            // The parser judges the markers of a record that is not wrapped.
+            Request::Unstated(Some(marker))
+                if is_wrapped && marker.operation != Operation::Other =>
+            {
+                return Err(unknown_operation(&marker));
+            }
+            Request::Unstated(_) => {}
+            Request::Upsert => {
+                let is_marker = |(name, raw): &(String, &str)| {
+                    name == "op"
+                        || Marker::of(name, raw)
+                            .is_some_and(|one| one.operation != Operation::Other)
+                };
+                // The parser would reject these names.
+                for (name, _) in record.0.iter_mut().filter(|member| is_marker(member)) {
+                    name.insert_str(0, DISPLACED);
+                }
+            }
+        }
+        if has_bare_key && (is_stated || !wrapper.0.is_empty()) {
+            let detail = "the event has only a key; if it is a delete, mark it under `deletes`";
+            return Err(BadRecord { code: "no_listing", detail: detail.to_string() });
+        }
+        let is_kept = |member: &(String, &str)| {
+            let mut columns = self.flag_columns().filter_map(|column| column.0.first());
+            is_display_flag(member) || columns.any(|column| same(column, &member.0))
+        };
+        record.0.extend(wrapper.0.into_iter().filter(is_kept));
+        self.listing(record, row_id).map(Bytes::from)
+    }
+
+    fn delete(&self, record: &Object<'_>) -> Result<Bytes, BadRecord> {
+        Ok(format!(r#"{{"op":"delete","id":{}}}"#, quoted(&self.deleted_id(record)?)).into())
+    }
+
+    /// Rejects a fragment. `mapped` is its translation.
+    fn check_required(&self, view: &View<'_>, mapped: &str) -> Result<(), BadRecord> {
+        let is_blank = |raw: &str| matches!(raw, "null" | "\"\"");
+        let lacking = self.required.iter().filter(|column| view.at(&column.0).is_none_or(is_blank));
+        let lacking: Vec<_> = lacking.map(Pointer::to_string).collect();
+        // Providers withdraw a listing with a short record, and an opt-out must take effect.
+        if lacking.is_empty() || !platbook_listing::read(mapped.as_bytes()).is_public() {
+            return Ok(());
+        }
+        let detail = format!(
+            "the record has no {}, which the mapping lists as `required`; it may hold only the \
+             changed fields",
+            lacking.join(" or ")
+        );
+        Err(BadRecord { code: "partial_record", detail })
+    }
+
     fn deleted_id(&self, message: &Object<'_>) -> Result<String, BadRecord> {
         let view = View::new(message.clone(), &self.root);
         let by_key = self.id(&view, &self.values(&view)?, None);
-        let stated = message.get("id").and_then(text);
+        // Next to a root, `id` may be that of the event.
+        let stated = view.root.as_ref().unwrap_or(message).get("id").and_then(text);
         // One value cannot stand for the parts of a composite key.
         let stated = stated.filter(|_| self.key.as_ref().is_none_or(|key| !key.is_composite));
         by_key.or_else(|error| stated.map(|id| format!("{}{id}", self.id_prefix)).ok_or(error))
@@ -213,7 +296,8 @@ impl SourceMapping {
         }
         display.permissions.iter().for_each(|(field, json)| output.restrict(*field, json));
         output.0.extend(display.fields.into_iter().map(|(name, json)| (name, json.into())));
-        Ok(output.finish())
+        let mapped = output.finish();
+        self.check_required(&view, &mapped).map(|()| mapped)
     }
 
     /// Returns the JSON of every standard field to add.

@@ -1,10 +1,10 @@
 //! Items that other Platbook crates need. They are not a stable API.
 
-use crate::Source;
 pub use crate::check::Findings as ValueFindings;
 pub use crate::completeness::{Completeness, Findings, has_fixed_columns};
 pub use crate::source::{OnContradiction, collect_findings};
 pub use crate::unclear_flags::{check_flags_ahead, check_flags_of};
+use crate::{Source, SourceMapping};
 
 /// The rules for replacing a stored listing.
 pub mod replacement {
@@ -14,4 +14,9 @@ pub mod replacement {
 /// Returns the `id_prefix` of a source, which may be empty, or `None` if it has no mapping.
 pub fn id_prefix(source: &Source) -> Option<&str> {
     source.mapping.as_ref().map(|mapping| mapping.id_prefix.as_str())
+}
+
+/// Returns the `id_prefix` of a mapping, which may be empty.
+pub fn prefix_of(mapping: &SourceMapping) -> &str {
+    &mapping.id_prefix
 }

@@ -3,7 +3,7 @@
 //! A record keeps its fields and gains the standard ones, so no service needs the mapping.
 //!
 //! - `mapping` parses a mapping file, and `apply` applies it with the help of `key`, `convert`,
-//!   `dates`, `position` and `object`.
+//!   `dates`, `events`, `position` and `object`.
 //! - `check` finds the values that contradict the way a source is read.
 //! - `source` holds the flags that all commands share, and `records` reads one file. It completes
 //!   the mapping from a sample, with `date_order` and `suggest`.
@@ -21,6 +21,7 @@ mod convert;
 mod date_order;
 mod dates;
 mod display;
+mod events;
 #[doc(hidden)]
 pub mod internal;
 mod key;

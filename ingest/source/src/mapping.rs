@@ -14,10 +14,14 @@ use toml::Value;
 use crate::check::Check;
 use crate::convert::{Rule, Unit, is_readable};
 use crate::dates::DateFormat;
+use crate::events::{Events, Marks};
 use crate::key::Key;
 use crate::object::{Pointer, quoted};
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
+/// The keys that belong above the first table.
+const SETTINGS: &str = "root|records|id_prefix|decimal|accept|envelope|deletes|upserts|required";
+const MISPLACED: &str = "move this line above the first table";
 pub(crate) const STATUS_FIELDS: [Field; 3] =
     [Field::StandardStatus, Field::Status, Field::MlsStatus];
 
@@ -26,6 +30,10 @@ pub(crate) const STATUS_FIELDS: [Field; 3] =
 struct File {
     records: Option<String>,
     root: Option<String>,
+    envelope: Option<Location>,
+    deletes: BTreeMap<String, Value>,
+    upserts: BTreeMap<String, Value>,
+    required: Option<Location>,
     id_prefix: String,
     decimal: Option<String>,
     nearest_zip: bool,
@@ -50,6 +58,9 @@ enum Location {
 pub struct SourceMapping {
     pub(crate) records: Pointer,
     pub(crate) root: Pointer,
+    pub(crate) events: Events,
+    /// The fields that have a value in every whole listing of the source.
+    pub(crate) required: Vec<Pointer>,
     pub(crate) id_prefix: String,
     pub(crate) decimal: Option<Decimal>,
     /// Whether a record without a postal code gets the ZIP that is nearest to its coordinates.
@@ -90,7 +101,11 @@ impl SourceMapping {
             let before =
                 &text.as_bytes()[..error.span().map_or(0, |span| span.start).min(text.len())];
             let line = before.iter().filter(|byte| **byte == b'\n').count() + 1;
-            anyhow::anyhow!("line {line}: {}", error.message())
+            let setting = text.lines().nth(line - 1).and_then(|line| line.split_once('='));
+            let is_misplaced = setting.is_some_and(|(name, _)| is_any(name, SETTINGS))
+                && text.lines().take(line).any(|line| line.starts_with('['));
+            let problem = if is_misplaced { MISPLACED } else { error.message() };
+            anyhow::anyhow!("line {line}: {problem}")
         })?;
         let keys = platbook_listing::mapping().keys();
         ensure!(
@@ -100,6 +115,12 @@ impl SourceMapping {
         );
         let pointer = |text: Option<String>| text.as_deref().map(Pointer::parse).transpose();
         let mut mapping = SourceMapping {
+            events: Events::new(
+                pointers(file.envelope).context("envelope")?,
+                Marks::parse(file.deletes).context("deletes")?,
+                Marks::parse(file.upserts).context("upserts")?,
+            )?,
+            required: pointers(file.required).context("required")?,
             has_nearest_zip: file.nearest_zip,
             accepted: file.accept,
             records: pointer(file.records).context("records")?.unwrap_or_default(),
@@ -194,6 +215,14 @@ impl SourceMapping {
     }
 }
 
+fn pointers(location: Option<Location>) -> Result<Vec<Pointer>> {
+    match location {
+        None => Ok(Vec::new()),
+        Some(Location::One(text)) => Ok(vec![Pointer::parse(&text)?]),
+        Some(Location::Parts(texts)) => texts.iter().map(|text| Pointer::parse(text)).collect(),
+    }
+}
+
 fn is_feature_part(path: &[String]) -> bool {
     path.first().is_some_and(|name| is_any(name, "properties|geometry"))
 }
@@ -210,10 +239,7 @@ fn decode(bytes: Vec<u8>) -> Option<String> {
 }
 
 fn field(name: &str) -> Result<Field> {
-    ensure!(
-        !is_any(name, "root|records|id_prefix|decimal|accept"),
-        "move this line above the first table"
-    );
+    ensure!(!is_any(name, SETTINGS), MISPLACED);
     Mapping::field_of(name).context(
         "unknown field; use zip, modified, price, status, type, beds, baths, area, year, or a \
          name from the field catalog such as ClosePrice or CurrentPrice",

@@ -12,6 +12,7 @@ use anyhow::{Result, anyhow, bail, ensure};
 use bytes::Bytes;
 use platbook_input::{Input, ReadError, Reader, Record, ShapeError};
 use platbook_listing::{Field, Listing};
+use platbook_protocol::internal::KNOWN_OPERATION;
 use platbook_protocol::listing::ListingError;
 
 use crate::apply::{View, id_name};
@@ -122,8 +123,8 @@ impl<R: Read> Records<R> {
             notes: Vec::new(),
         };
         let has_key = records.read_sample(false);
-        let sample: Vec<Bytes> =
-            records.sample.iter().filter_map(|one| one.content.clone().ok()).collect();
+        let contents = records.sample.iter().filter_map(|one| one.content.as_ref().ok());
+        let sample: Vec<Bytes> = contents.map(|json| records.unwrapped(json)).collect();
         if sample.is_empty() {
             records.open_gate();
             return Ok(records);
@@ -185,6 +186,10 @@ impl<R: Read> Records<R> {
     /// Returns the underlying parser, for example to query the detected format.
     pub fn input(&self) -> &Input {
         self.reader.input()
+    }
+
+    fn unwrapped(&self, json: &Bytes) -> Bytes {
+        self.mapping.as_ref().map_or_else(|| json.clone(), |one| one.events.unwrapped(json))
     }
 
     fn open_gate(&mut self) {
@@ -266,9 +271,15 @@ impl<R: Read> Records<R> {
             let Ok(Some(record)) = next else { break };
             if let Ok(json) = &record.content {
                 bytes += json.len();
+                let json = &self.unwrapped(json);
                 has_key = has_key
                     || match parser.message(json) {
-                        Err(ListingError::NoId { .. } | ListingError::Json(_)) => {
+                        Err(
+                            ListingError::NoId { .. }
+                            | ListingError::Json(_)
+                            | ListingError::UnknownOp { .. }
+                            | ListingError::BadField { expected: KNOWN_OPERATION, .. },
+                        ) => {
                             let root = self.mapping.as_ref().map(|mapping| mapping.root.clone());
                             view(json, &root.unwrap_or_default())
                                 .is_some_and(|view| view.at(&[id_name()]).is_some())
@@ -365,7 +376,7 @@ impl<R: Read> Records<R> {
             // The real pass reports an error when it gets there.
             let rest = std::iter::from_fn(|| ahead.try_next().ok()?).skip(self.sample.len());
             for json in rest.filter_map(|record| record.content.ok()) {
-                columns.add(&mapping, &json);
+                columns.add(&mapping, &self.unwrapped(&json));
                 if !columns.is_open() {
                     break;
                 }

@@ -2,6 +2,7 @@
 
 mod checks;
 mod display;
+mod events;
 mod formats;
 mod mapping;
 mod suggest;

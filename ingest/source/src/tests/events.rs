@@ -1,0 +1,82 @@
+//! Tests of envelopes, marked operations and required fields.
+
+use platbook_protocol::listing::Parsed;
+
+use super::load;
+use crate::SourceMapping;
+
+const HOME: &str = r#""ListingKey":"1","PostalCode":"98103","ListPrice":500000"#;
+
+/// Returns what the store would do with a message that has these fields.
+fn outcome(mapping: &str, fields: &str) -> String {
+    let mapping = SourceMapping::parse(&format!("id_prefix = 'x'\n{mapping}")).unwrap();
+    let fields = fields.replace("HOME", HOME).replace("KEY", r#""ListingKey":"1""#);
+    let mapped = match mapping.apply(format!("{{{fields}}}").into()) {
+        Ok(mapped) => mapped,
+        Err(bad) => return bad.code.to_string(),
+    };
+    match platbook_listing::parser().message(&mapped) {
+        Ok(Parsed::Upsert(one)) if platbook_listing::read(&one.body).is_public() => {
+            format!("store {} {}", one.id, one.zip)
+        }
+        Ok(Parsed::Upsert(one)) => format!("hide {}", one.id),
+        Ok(Parsed::Delete { id, .. }) => format!("delete {id}"),
+        Ok(Parsed::Pointer { .. }) => "pointer".to_string(),
+        Err(error) => error.code().as_str().to_string(),
+    }
+}
+
+#[test]
+fn a_message_is_understood_or_rejected() {
+    let marked = "deletes = { '/type' = 'Delete', '/gone' = true, '/deleted_at' = '*' }";
+    let debezium =
+        "envelope = ['/after', '/before']\ndeletes.'/op' = 'd'\nupserts.'/op' = ['c', 'u']";
+    let (root, envelope) = ("root = '/detail'", "envelope = '/detail'");
+    let required = "required = ['/PostalCode', '/ListPrice']";
+    for (mapping, fields, expected) in [
+        (marked, r#""type":"DELETE","id":1"#, "delete x1"),
+        (marked, r#""gone":"Y",HOME"#, "delete x1"),
+        (marked, r#""deleted_at":"2024-05-06",KEY"#, "delete x1"),
+        (marked, r#""type":"Condo","gone":0,"deleted_at":"0000-00-00",HOME"#, "store x1 98103"),
+        (marked, r#""type":"purge",KEY"#, "unknown_op"),
+        (debezium, r#""op":"u","before":{KEY},"after":{HOME}"#, "store x1 98103"),
+        (debezium, r#""op":"u",HOME"#, "store x1 98103"),
+        (debezium, r#""op":"d","before":{HOME},"after":null"#, "delete x1"),
+        (debezium, r#""op":"t","after":{HOME}"#, "unknown_op"),
+        (debezium, r#""op":"u","after":{HOME,"deleted":true}"#, "unknown_op"),
+        (debezium, r#""op":"u","after":{KEY}"#, "no_listing"),
+        ("upserts.'/action' = 'remove'", r#""action":"remove",HOME"#, "store x1 98103"),
+        (root, r#""id":"e","detail-type":"Listing Deleted","detail":{KEY}"#, "delete x1"),
+        (root, r#""id":"e","detail-type":"Listing Updated","detail":{KEY}"#, "unknown_op"),
+        (envelope, r#""detail-type":"Listing Deleted","detail":{HOME}"#, "unknown_op"),
+        (envelope, r#""detail":"{\"ListingKey\":1,\"Zip\":98103}""#, "store x1 98103"),
+        (envelope, r#""InternetEntireListingDisplayYN":false,"detail":{HOME}"#, "hide x1"),
+        (required, "HOME", "store x1 98103"),
+        (required, "KEY", "delete x1"),
+        (required, r#"KEY,"ListPrice":480000,"PostalCode":null"#, "partial_record"),
+        (required, r#"KEY,"MlgCanView":false"#, "hide x1"),
+    ] {
+        assert_eq!(outcome(mapping, fields), expected, "{mapping}: {fields}");
+    }
+}
+
+#[test]
+fn a_file_of_events_is_sampled_without_its_envelopes() {
+    let text = format!(r#"{{"id":"e","time":1,"detail":{{{HOME},"Stat":"Pending"}}}}"#);
+    let loaded = load(&text, Some("envelope = '/detail'\nfields.status = '/Stat'"));
+    assert_eq!(loaded.facts(), ["1 98103 Pending 500000"]);
+    assert_eq!(loaded.notes, "");
+}
+
+#[test]
+fn a_mistake_in_these_settings_is_named() {
+    for (text, expected) in [
+        ("[fields]\ndeletes = { '/a' = 'd' }", "above the first table"),
+        ("deletes.'/a' = 'd'\nupserts.'/a' = 'D'", "under both"),
+        ("deletes.'/a' = ''", "expected a value"),
+        ("required = ['Price']", "not a JSON pointer"),
+    ] {
+        let error = format!("{:#}", SourceMapping::parse(text).unwrap_err());
+        assert!(error.contains(expected), "{error}");
+    }
+}
