@@ -21,3 +21,9 @@ pub use consume::{Ingester, run};
 pub mod clock {
     pub type Clock = platbook_server::Clock;
 }
+
+/// Items that other Platbook crates need. They are not a stable API.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::consume::mapped::translate;
+}

@@ -1,12 +1,18 @@
 //! Applies the mapping of a source to its queue messages.
 
 use bytes::Bytes;
-use platbook_input::Shape;
+use platbook_input::{BadRecord, Shape};
+use platbook_protocol::internal::{KNOWN_OPERATION, MAPPED_ATTRIBUTE, UNMAPPED_ATTRIBUTE};
 use platbook_protocol::listing::{ListingError, Parsed, Parser};
 use platbook_source::SourceMapping;
+use platbook_source::internal::prefix_of;
 
 use super::message::{self, Content};
 use crate::queue::Received;
+
+const PARTIAL_RECORD: &str = "partial_record";
+const WHOLE_LISTING: &str = "a whole listing";
+const MORE_THAN_A_KEY: &str = "more than a key";
 
 /// Like [`message::read`], but translates the listing or the key in the message first.
 pub(super) fn read(
@@ -16,39 +22,67 @@ pub(super) fn read(
     object: Option<&[u8]>,
     sequence_attribute: Option<&str>,
 ) -> Result<Content, ListingError> {
+    set_state(message, UNMAPPED_ATTRIBUTE, mapping);
     let outer = object.unwrap_or(message.body.as_bytes());
     let (inner, notification) = parser.notification(outer).unzip();
     let body = inner.as_deref().map_or(outer, str::as_bytes);
     if matches!(parser.message(body), Ok(Parsed::Pointer { .. })) {
         return message::read(parser, message, object, sequence_attribute);
     }
-    let mapped = translate(parser, mapping, body)?;
     if let Some(notification) = notification {
         message::adopt(notification, &mut message.sent, &mut message.attributes);
     }
-    // The router retries a quarantined body without the mapping, so it must be the translated one.
+    let mapped = translate(parser, mapping, body).map_err(|bad| ListingError::BadField {
+        field: "/".to_string(),
+        found: format!("rejected by the mapping ({})", bad.detail),
+        expected: match bad.code {
+            "unknown_op" => KNOWN_OPERATION,
+            PARTIAL_RECORD => WHOLE_LISTING,
+            "no_listing" => MORE_THAN_A_KEY,
+            _ => "one listing or delete",
+        },
+    })?;
+    // If this fails, the quarantine keeps the original, which a corrected mapping can read.
+    let content = message::read(parser, message, Some(&mapped), sequence_attribute)?;
+    // What the store rejects can then be retried without the mapping.
     message.body = String::from_utf8_lossy(&mapped).into_owned();
-    message::read(parser, message, None, sequence_attribute)
+    set_state(message, MAPPED_ATTRIBUTE, mapping);
+    Ok(content)
 }
 
-fn translate(parser: &Parser, mapping: &SourceMapping, body: &[u8]) -> Result<Bytes, ListingError> {
-    let invalid = |reason: String| ListingError::BadField {
-        field: "/".to_string(),
-        found: format!("rejected by the mapping ({reason})"),
-        expected: "one listing or delete",
-    };
+/// Records for the quarantine whether the body still needs its mapping.
+fn set_state(message: &mut Received, state: &str, mapping: &SourceMapping) {
+    message.attributes.retain(|(name, _)| name != MAPPED_ATTRIBUTE && name != UNMAPPED_ATTRIBUTE);
+    message.attributes.push((state.to_string(), prefix_of(mapping).to_string()));
+}
+
+/// Returns the code under which a message is quarantined, which is the one that a load reports.
+pub(super) fn code_of(error: &ListingError) -> &'static str {
+    match error {
+        ListingError::BadField { expected: WHOLE_LISTING, .. } => PARTIAL_RECORD,
+        ListingError::BadField { expected: MORE_THAN_A_KEY, .. } => "no_listing",
+        _ => error.code().as_str(),
+    }
+}
+
+/// Applies a mapping to the body of a queue message, which must be outside any SNS envelope.
+pub fn translate(
+    parser: &Parser,
+    mapping: &SourceMapping,
+    body: &[u8],
+) -> Result<Bytes, BadRecord> {
+    let invalid = |detail: String| BadRecord { code: "bad_field", detail };
     let mut input = message::input(parser, body).with_layout(mapping.layout());
     let mut next = || input.next().map_err(|error| invalid(error.to_string()));
     let (Some(record), None) = (next()?, next()?) else {
         return Err(invalid("it has no record or several".to_string()));
     };
-    let mapped =
-        record.content.and_then(|json| mapping.apply(json)).map_err(|bad| invalid(bad.detail))?;
+    let mapped = mapping.apply(record.content?)?;
     // In an array, a page or a table, a key-only record does not mean a delete.
     if !matches!(input.shape(), Some(Shape::Lines | Shape::Objects))
         && parser.key_only(&mapped).is_some()
     {
-        return Err(ListingError::KeyOnly);
+        return Err(BadRecord { code: "no_listing", detail: ListingError::KeyOnly.detail() });
     }
     Ok(mapped)
 }

@@ -29,7 +29,7 @@ mod form;
 pub mod fuzz;
 mod in_flight;
 mod ingester;
-mod mapped;
+pub(crate) mod mapped;
 mod memory_budget;
 mod message;
 mod pointer;

@@ -9,6 +9,7 @@ use anyhow::{Context, ensure};
 use futures_util::{StreamExt, stream};
 use platbook_client::admin::Admin;
 use platbook_client::{ListingId, WriteError};
+use platbook_source::SourceMapping;
 use serde::{Deserialize, Serialize};
 
 use super::PAGE_SIZE;
@@ -36,6 +37,8 @@ pub(super) struct Bulk {
     pub(super) codes: Vec<String>,
     /// Whether to act on entries that were not named by ID.
     pub(super) is_confirmed: bool,
+    /// The mapping to apply before a retry.
+    pub(super) mapping: Option<SourceMapping>,
 }
 
 /// An entry of either list.
@@ -141,8 +144,9 @@ impl Bulk {
         summary: &mut Summary,
         screen: &mut Screen,
     ) -> anyhow::Result<()> {
-        let requests =
-            entries.keys().map(|id| async move { (id, self.action.on(admin, id).await) });
+        let requests = entries
+            .keys()
+            .map(|id| async move { (id, self.action.on(admin, id, self.mapping.as_ref()).await) });
         let mut results = stream::iter(requests).buffer_unordered(CONCURRENT_REQUESTS);
         while let Some((id, result)) = results.next().await {
             match result {
@@ -168,14 +172,19 @@ impl Action {
     }
 
     /// Acts on one entry and returns the outcome.
-    async fn on(self, admin: &Admin, id: &str) -> anyhow::Result<String> {
+    async fn on(
+        self,
+        admin: &Admin,
+        id: &str,
+        mapping: Option<&SourceMapping>,
+    ) -> anyhow::Result<String> {
         #[derive(Deserialize)]
         struct Retried {
             outcome: String,
         }
         match self {
             Action::Retry => {
-                let response = admin.quarantine_retry(id, None).await?;
+                let response = super::retry::retry(admin, id, None, mapping).await?;
                 Ok(serde_json::from_value::<Retried>(response)?.outcome)
             }
             Action::Drop => {
@@ -226,8 +235,13 @@ mod tests {
     #[test]
     fn half_written_suspects_are_cleared_only_by_id_or_reason() {
         let entry = Entry { id: "A".into(), code: HALF_WRITTEN.into() };
-        let all =
-            || Bulk { action: Action::Clear, ids: [].into(), codes: vec![], is_confirmed: true };
+        let all = || Bulk {
+            action: Action::Clear,
+            ids: [].into(),
+            codes: vec![],
+            is_confirmed: true,
+            mapping: None,
+        };
         assert!(!all().selects(&entry));
         assert!(Bulk { ids: ["A".to_string()].into(), ..all() }.selects(&entry));
         assert!(Bulk { codes: vec![HALF_WRITTEN.into()], ..all() }.selects(&entry));

@@ -1,13 +1,16 @@
 //! `platbook quarantine` and `platbook suspects`: messages and listings that need manual review.
 
 mod bulk;
+mod retry;
 
 use std::path::PathBuf;
 
 use anyhow::{Context, ensure};
 use clap::ArgGroup;
 use platbook_client::ClientFlags;
-use platbook_client::admin::Page;
+use platbook_client::admin::{Admin, Page};
+use platbook_client::internal::mapping_retries;
+use platbook_source::SourceMapping;
 use serde_json::Value;
 
 use self::bulk::{Action, Bulk};
@@ -63,6 +66,10 @@ struct RetryArgs {
     /// is standard input
     #[arg(long, value_name = "FILE")]
     body: Option<PathBuf>,
+    /// Mapping of the source that sent the messages; those with another `id_prefix` stay in
+    /// quarantine
+    #[arg(long, value_name = "FILE")]
+    mapping: Option<PathBuf>,
     #[command(flatten)]
     messages: MessagesArgs,
 }
@@ -136,11 +143,21 @@ struct ClearArgs {
 }
 
 impl MessagesArgs {
-    async fn run(self, action: Action, is_confirmed: bool) -> anyhow::Result<()> {
+    fn admin(&self, is_mapped: bool) -> anyhow::Result<Admin> {
+        let client = self.client.connect()?;
+        Ok(if is_mapped { mapping_retries(&client).admin() } else { client.admin() })
+    }
+
+    async fn run(
+        self,
+        action: Action,
+        is_confirmed: bool,
+        mapping: Option<SourceMapping>,
+    ) -> anyhow::Result<()> {
+        let admin = self.admin(mapping.is_some())?;
         let ids = self.message_id.into_iter().collect();
         let codes = if self.all { Vec::new() } else { self.code };
-        let bulk = Bulk { action, ids, codes, is_confirmed };
-        bulk.run(&self.client.connect()?.admin(), self.output.format()).await
+        Bulk { action, ids, codes, is_confirmed, mapping }.run(&admin, self.output.format()).await
     }
 }
 
@@ -166,20 +183,21 @@ pub(crate) async fn run_quarantine(args: QuarantineArgs) -> anyhow::Result<()> {
             let message = found.with_context(|| missing(&args.message_id))?;
             output::line(&serde_json::to_string_pretty(&message)?)
         }
-        QuarantineAction::Retry(RetryArgs { body, messages }) => {
+        QuarantineAction::Retry(RetryArgs { body, mapping, messages }) => {
+            let mapping = mapping.as_deref().map(SourceMapping::open).transpose()?;
             let [id] = messages.message_id.as_slice() else {
                 ensure!(body.is_none(), "--body replaces one message: give exactly one message ID");
                 // A retry loses nothing: a message keeps its order, and stays if it fails again.
-                return messages.run(Action::Retry, true).await;
+                return messages.run(Action::Retry, true, mapping).await;
             };
             let body = body.as_ref().map(read).transpose()?;
-            let admin = messages.client.connect()?.admin();
-            output::line(&admin.quarantine_retry(id, body).await?.to_string())
+            let admin = messages.admin(mapping.is_some())?;
+            output::line(&retry::retry(&admin, id, body, mapping.as_ref()).await?.to_string())
         }
         QuarantineAction::Drop(DropArgs { yes, messages }) => {
             match messages.message_id.as_slice() {
                 [id] => Ok(messages.client.connect()?.admin().quarantine_drop(id).await?),
-                _ => messages.run(Action::Drop, yes).await,
+                _ => messages.run(Action::Drop, yes, None).await,
             }
         }
     }
@@ -196,7 +214,8 @@ pub(crate) async fn run_suspects(args: SuspectsArgs) -> anyhow::Result<()> {
         SuspectsAction::Clear(args) => {
             let ids = args.id.into_iter().collect();
             let codes = if args.all { Vec::new() } else { args.reason };
-            let bulk = Bulk { action: Action::Clear, ids, codes, is_confirmed: args.yes };
+            let bulk =
+                Bulk { action: Action::Clear, ids, codes, is_confirmed: args.yes, mapping: None };
             bulk.run(&args.client.connect()?.admin(), args.output.format()).await
         }
     }
