@@ -117,6 +117,9 @@ impl Rule {
             (Some(text), _) if field == Field::PostalCode => zip_in(&text).map(quoted),
             _ => None,
         };
+        // Unlike the model, the store does not read through a second pair of quotes.
+        let is_quoted_twice = raw.starts_with(r#""\""#) && field != Field::PublicRemarks;
+        let converted = converted.or_else(|| Some(quoted(&is_quoted_twice.then(|| text(raw))??)));
         Ok(Some(converted.unwrap_or_else(|| raw.to_string())))
     }
 

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use super::columns::{Kind, normalise, spelling};
 use super::keyless;
 use super::portal::{self, Portal};
-use super::row::{Cell, RowEnd, Step, cells};
+use super::row::{Cell, RowEnd, Step, cells, unquoted};
 use super::rows::push_text;
 use crate::error::ShapeError;
 use crate::foreign;
@@ -30,6 +30,14 @@ pub(super) struct Column {
     pub(super) key: Vec<u8>,
     /// The standard field that also receives the value.
     pub(super) copy_to: Option<&'static str>,
+}
+
+impl Column {
+    /// Returns whether the store places or orders a listing by this column, as it is written.
+    pub(super) fn is_read_by_store(&self) -> bool {
+        let names = ["PostalCode", "StateOrProvince", "ModificationTimestamp"];
+        self.copy_to.is_some() || names.contains(&self.name.as_str())
+    }
 }
 
 /// A table's columns and delimiter.
@@ -85,7 +93,7 @@ impl Header {
             Column { name, kind, key, copy_to: None }
         };
         // MLS exports leave even the status without a heading, and a mapping needs a name for it.
-        let named = |(at, cell): (usize, Cell<'_>)| match cell.text.trim() {
+        let named = |(at, cell): (usize, Cell<'_>)| match unquoted(cell.text.trim()) {
             "" if is_keyless => column(&format!("Column {}", at + 1)),
             name => column(name),
         };
@@ -123,7 +131,7 @@ impl Header {
         let mut names = cells(row, self.separator).filter(|cell| !cell.text.is_empty()).peekable();
         names.peek().is_some()
             && names.all(|cell| {
-                self.columns.iter().any(|one| letters(&one.name).eq(letters(&cell.text)))
+                self.columns.iter().any(|one| letters(&one.name).eq(letters(unquoted(&cell.text))))
             })
     }
 }

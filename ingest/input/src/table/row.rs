@@ -18,6 +18,14 @@ enum State {
     /// At the beginning of a cell.
     Start,
     Plain,
+    /// After the opening quote.
+    Opened,
+    /// After two quotes at the beginning, which are an empty cell unless text follows.
+    Empty,
+    /// In a cell such as `""Active""`, which cannot span lines.
+    Doubled,
+    /// Between the two closing quotes of such a cell.
+    DoubledQuote,
     Quoted,
     /// After a quote in a quoted cell, which either closes the cell or starts an escaped quote.
     Quote,
@@ -57,7 +65,13 @@ impl RowEnd {
                     }
                     None => return Step::More,
                 },
-                State::Quote if byte == b'"' => State::Quoted,
+                State::Opened if byte == b'"' => State::Empty,
+                State::Opened => State::Quoted,
+                State::Quote | State::Empty if byte == b'"' => State::Quoted,
+                State::Doubled if byte == b'"' => State::DoubledQuote,
+                State::Doubled if byte != b'\n' => State::Doubled,
+                State::DoubledQuote if byte == b'"' => State::Closed,
+                State::Doubled | State::DoubledQuote => return Step::Broken(at),
                 State::Plain => {
                     match memchr::memchr2(self.separator, b'\n', &piece[at..]) {
                         Some(end) => at += end,
@@ -70,12 +84,15 @@ impl RowEnd {
                 }
                 _ if byte == b'\n' => return Step::End(at),
                 _ if byte == self.separator => State::Start,
-                State::Start if byte == b'"' => State::Quoted,
+                State::Start if byte == b'"' => State::Opened,
                 State::Start if byte == b' ' => State::Start,
                 State::Start => State::Plain,
-                State::Quote | State::Closed if matches!(byte, b' ' | b'\r' | b'\t') => {
+                State::Quote | State::Empty | State::Closed
+                    if matches!(byte, b' ' | b'\r' | b'\t') =>
+                {
                     State::Closed
                 }
+                State::Empty => State::Doubled,
                 State::Quote | State::Closed => return Step::Broken(at),
             };
             at += 1;
@@ -85,7 +102,7 @@ impl RowEnd {
 
     /// Whether a quote is open, so that the text cannot end here.
     pub(super) fn is_quoted(&self) -> bool {
-        self.state == State::Quoted
+        matches!(self.state, State::Opened | State::Quoted | State::Doubled | State::DoubledQuote)
     }
 }
 
@@ -101,11 +118,16 @@ pub(super) struct Cell<'a> {
 /// The cells of a whole row without its line feed.
 pub(super) fn cells(row: &str, separator: u8) -> impl Iterator<Item = Cell<'_>> {
     let mut rest = Some(row.strip_suffix('\r').unwrap_or(row));
+    let mut has_doubled = false;
     std::iter::from_fn(move || {
         let text = rest.take()?;
         let inside = text.trim_start_matches(' ').strip_prefix('"');
         let (cell, behind) = match inside {
-            Some(inside) => quoted(inside),
+            Some(inside) => {
+                let doubled = doubled(inside, separator, has_doubled);
+                has_doubled |= doubled.is_some();
+                doubled.unwrap_or_else(|| quoted(inside))
+            }
             None => {
                 let end = memchr::memchr(separator, text.as_bytes()).unwrap_or(text.len());
                 let (cell, behind) = text.split_at(end);
@@ -126,6 +148,40 @@ pub(super) fn trim(text: &str) -> &str {
         true => text,
         false => text.trim(),
     }
+}
+
+/// Like [`quoted`], for a cell such as `""Active""`. Four quotes are an escaped quote, unless an
+/// earlier cell of the row `has_doubled` quotes.
+fn doubled(inside: &str, separator: u8, has_doubled: bool) -> Option<(Cell<'_>, &str)> {
+    let inside = inside.strip_prefix('"')?;
+    let is_doubled = match inside.as_bytes() {
+        [b'"', b'"', rest @ ..] => {
+            has_doubled && rest.first().is_none_or(|next| *next == separator)
+        }
+        [] | [b'"' | b' ' | b'\r' | b'\t', ..] => false,
+        [first, ..] => *first != separator,
+    };
+    let (text, behind) = is_doubled.then_some(inside)?.split_once("\"\"")?;
+    Some((Cell { text: text.into(), has_stray_quote: false }, behind))
+}
+
+/// Removes the quotes that remain in a cell which was written as `"""Active"""`.
+pub(super) fn unquoted(text: &str) -> &str {
+    let inside = text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+    inside.filter(|inside| !inside.contains('"')).unwrap_or(text)
+}
+
+/// Returns the row inside a row of one cell. A spreadsheet that expects another separator saves
+/// each line that way, with its quotes doubled.
+pub(super) fn enclosed_row(row: &str, separator: u8, columns: usize) -> Option<Cow<'_, str>> {
+    let (Cell { text, .. }, behind) = quoted(row.strip_prefix('"')?);
+    let mut end = RowEnd::new(separator);
+    let is_row = columns > 1
+        && behind.trim().is_empty()
+        && end.advance(text.as_bytes()) == Step::More
+        && !end.is_quoted()
+        && cells(&text, separator).count() == columns;
+    is_row.then_some(text)
 }
 
 /// Parses a cell after its opening quote, and returns it with the text after the closing quote.

@@ -6,7 +6,7 @@ use super::columns::{Kind, normalise};
 use super::header::{Column, Header, shown};
 use super::number::{Reading, is_shortened, proof, read};
 use super::portal::{NOTICE, Portal};
-use super::row::{Cell, RowEnd, Step, cells, trim};
+use super::row::{Cell, RowEnd, Step, cells, enclosed_row, trim, unquoted};
 use crate::error::ShapeError;
 use crate::json::plain_bytes;
 use crate::options::Decimal;
@@ -207,6 +207,8 @@ impl Table {
         if row.trim_start_matches([',', '"']).starts_with(NOTICE) {
             return Built::Nothing;
         }
+        let enclosed = enclosed_row(row, self.header.separator, self.header.columns.len());
+        let row = enclosed.as_deref().filter(|_| self.state != State::Lost).unwrap_or(row);
         match &self.header.portal {
             Some(portal) => self.build_portal_row(row, portal),
             None if self.header.is_keyless && self.header.is_repeated_by(row) => Built::Header,
@@ -243,6 +245,11 @@ impl Table {
             count += usize::from(cell.is_some());
             is_whole &= cell.as_ref().is_some_and(|cell| !cell.has_stray_quote);
             let text = cell.as_ref().map_or("", |cell| bare(&cell.text, column.kind));
+            let text = if text.starts_with('"') && column.is_read_by_store() {
+                unquoted(text)
+            } else {
+                text
+            };
             is_empty &= text.is_empty();
             if !self.header.is_keyless && is_id_name(text, &self.limits.options.id_name) {
                 return Built::Header;
@@ -373,7 +380,8 @@ fn decimal_of(mut rows: &[u8], header: &Header) -> Option<Decimal> {
 /// Strips the markup that spreadsheets use to force a cell to be text: `="02139"`, or an apostrophe
 /// before a number or formula.
 fn bare(text: &str, kind: Kind) -> &str {
-    let trimmed = trim(text);
+    // Text keeps its quotes, which may be the author's. The listing model reads through them.
+    let trimmed = if kind == Kind::Text { trim(text) } else { unquoted(trim(text)) };
     if !trimmed.starts_with(['=', '\'']) {
         return if kind == Kind::Text && !trimmed.is_empty() { text } else { trimmed };
     }

@@ -188,3 +188,26 @@ fn the_shape_is_known_with_the_first_record() {
         assert_eq!(input.shape(), Some(expected), "{text}");
     }
 }
+
+#[test]
+fn values_and_rows_in_doubled_quotes_are_read() {
+    let row = r#"{"ListingKey":"K1","City":"Kent, WA","PostalCode":null,"ListPrice":5}"#;
+    let doubled = r#"""ListingKey"",""City"","""PostalCode""",""ListPrice"""#;
+    for written in [
+        r#"""K1"",""Kent, WA"","""",""5"""#,
+        r#""""K1""","Kent, WA","","""5""""#,
+        r#""K1,""Kent, WA"",,5""#,
+    ] {
+        for header in [HEADER, doubled] {
+            assert_eq!(
+                read(&format!("{header}\r\n{written}\r\n")),
+                texts(&[(2, row)]),
+                "{written}"
+            );
+        }
+    }
+    for broken in [r#"K1,""Kent,,5"#, r#"K1,""Old" Kent",,5"#] {
+        let found = found(&format!("{HEADER}\n{broken}\nK2,Kent,,5\n"));
+        assert_eq!((problems(&found).len(), found.records.len()), (1, 2), "{broken}");
+    }
+}
