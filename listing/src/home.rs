@@ -3,7 +3,7 @@
 //! Merging two homes would hide one of them, whereas missing a duplicate only repeats it. Records
 //! are therefore the same home only if an identifier agrees and no known fact disagrees.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::LazyLock;
 
 use xxhash_rust::xxh3::xxh3_64;
@@ -57,6 +57,25 @@ fn address_hash(line: &str) -> u32 {
     (door << 16 | line).max(1)
 }
 
+fn plain(word: &str) -> String {
+    let word = without_accents(word);
+    word.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect()
+}
+
+/// Returns an address without the words that sources omit: `2 Alder Ln Apt 2` is `2 alder 2`.
+///
+/// Alder Lane and Alder Court share a stem, so it only confirms a match by something else.
+pub fn address_stem(line: &str) -> String {
+    static OPTIONAL: LazyLock<HashSet<&str>> = LazyLock::new(|| {
+        usps::SUFFIXES.split(['|', ' ']).chain(usps::DESIGNATORS.split('|')).collect()
+    });
+    let words = line.split([' ', '#', ',']).map(plain).filter(|word| !word.is_empty());
+    // The word after the number is a name, even in `5 Park Ave`.
+    let kept = words.enumerate().filter(|(at, word)| *at < 2 || !OPTIONAL.contains(word.as_str()));
+    let spelled = |word: String| SPELLINGS.get(word.as_str()).map_or(word, ToString::to_string);
+    kept.map(|(_, word)| spelled(word)).collect::<Vec<_>>().join(" ")
+}
+
 impl HomeIdentity {
     /// Builds an identity from a parcel number, a [`Listing::home_address`] and a living area.
     pub fn new(parcel: Option<&str>, address: Option<&str>, area: Option<u32>) -> HomeIdentity {
@@ -92,6 +111,11 @@ impl HomeIdentity {
         let has_parcels = self.parcel != 0 && other.parcel != 0;
         self.is_same(other) == Some(true)
             && (has_parcels || one.abs_diff(another) <= one.max(another) / 20)
+    }
+
+    /// Returns the hash of the house number and unit, which does not depend on the street's name.
+    pub(crate) fn door(&self) -> Option<u32> {
+        Some(self.address >> 16).filter(|door| *door != 0)
     }
 
     fn keys(&self) -> impl Iterator<Item = u32> {
@@ -134,10 +158,6 @@ impl Listing<'_> {
     pub fn home_address(&self) -> Option<String> {
         let address = self.address();
         let number = address.number.filter(|number| number.contains(|c| matches!(c, '1'..='9')))?;
-        let plain = |word: &str| -> String {
-            let word = without_accents(word);
-            word.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect()
-        };
         let mut line = plain(&number);
         for word in address.street?.split_whitespace().map(plain).filter(|word| !word.is_empty()) {
             line.extend([" ", SPELLINGS.get(word.as_str()).copied().unwrap_or(&word)]);

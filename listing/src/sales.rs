@@ -3,7 +3,7 @@
 //! [`Listing::sale_defect`] judges one record. [`screen`] compares the sales of a ZIP or a
 //! neighbourhood with each other. Its verdict on a sale never depends on the sales of later days.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -81,6 +81,19 @@ pub fn locality(city: Option<&str>) -> u32 {
 }
 
 impl Closing {
+    /// Returns the door, area and price. Sources spell a street in their own ways, but two homes
+    /// that close on one day hardly share all of these.
+    fn terms(&self) -> Option<(u32, u32, u64)> {
+        Some((self.home.door()?, self.home.area, self.price?)).filter(|_| self.home.area > 0)
+    }
+
+    /// Returns whether nothing but the street's name sets two closings of equal terms apart.
+    fn may_respell(&self, other: &Closing) -> bool {
+        (self.home.parcel == 0 || other.home.parcel == 0)
+            && self.locality == other.locality
+            && self.is_adjacent(other)
+    }
+
     fn is_adjacent(&self, other: &Closing) -> bool {
         self.position.zip(other.position).is_none_or(|(one, other)| {
             let east = (one.1 - other.1) * one.0.to_radians().cos();
@@ -145,9 +158,13 @@ pub fn screen(closings: &[Closing]) -> Vec<Option<Defect>> {
         let mut recent = VecDeque::new();
         for day in market.chunk_by(|a, b| closings[*a].day == closings[*b].day) {
             let mut priced = Vec::new();
+            let mut doors = HashMap::new();
             for &at in day {
                 let closing = &closings[at];
-                if homes.get(&closing.home).any(|earlier| closing.repeats(&closings[earlier])) {
+                let twin = closing.terms().map(|terms| *doors.entry(terms).or_insert(at));
+                if twin.is_some_and(|twin| twin != at && closing.may_respell(&closings[twin]))
+                    || homes.get(&closing.home).any(|earlier| closing.repeats(&closings[earlier]))
+                {
                     defects[at] = Some(Defect::Duplicate);
                     continue;
                 }

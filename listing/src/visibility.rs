@@ -79,7 +79,7 @@ pub(crate) fn allows(field: Field, raw: &str) -> Result<bool, Unreadable> {
 }
 
 /// Returns whether every occurrence of a permission allows display.
-pub(crate) fn permits(record: &Record<'_>, permission: Field) -> bool {
+pub fn permits(record: &Record<'_>, permission: Field) -> bool {
     let mut all = record.permissions().iter();
     all.all(|(field, raw)| *field != permission || allows(*field, raw) == Ok(true))
         && display_flags(record).iter().all(|flag| denied(flag) != Some(permission))

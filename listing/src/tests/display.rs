@@ -60,7 +60,8 @@ const NAMES: &[(&str, &str, &str)] = &[
         "VOWAddressDisplay|VOWAddressDisplayYN|VOWAddr|LV_vow_address|IDXAddressDisplayYn|\
          ShowAddressToPublic|PermitAddressOnInternet|DisplayFlagAddress|disp_addr|Display Address|\
          AddressonPublicInternet|AddressExportAllowed|Address Public|Publish Address|\
-         Address On Internet|Show Street Number|Address Visible|privacy_show_address|Show Map",
+         Address On Internet|Show Street Number|Address Visible|privacy_show_address|Show Map|\
+         Show Map Link|Display Map Pin",
     ),
     (
         "address",

@@ -98,3 +98,18 @@ fn a_record_can_disqualify_itself() {
         assert_eq!(listing.sale_defect(), defect, "{fields}");
     }
 }
+
+#[test]
+fn a_sale_counts_once_however_its_street_is_spelled() {
+    let first = Closing { home: home("|2 Alder #2|900"), ..sale(0, 50, 225_000) };
+    for (other, day, price, is_duplicate) in [
+        ("|2 Alder Ln #2|900", 50, 225_000, true),
+        ("|2 Alder Ln #3|900", 50, 225_000, false),
+        ("|2 Birch Ln #2|950", 50, 225_000, false),
+        ("|2 Birch Ln #2|900", 51, 225_000, false),
+        ("|2 Birch Ln #2|900", 50, 226_000, false),
+    ] {
+        let found = defects([first, Closing { home: home(other), ..sale(0, day, price) }]);
+        assert_eq!(found, [None, is_duplicate.then_some(Defect::Duplicate)], "{other}");
+    }
+}

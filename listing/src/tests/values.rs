@@ -94,6 +94,11 @@ fn baths_come_from_a_total_or_from_parts() {
         (r#""BathroomsFull":1,"BathroomsThreeQuarter":1,"BathroomsPartial":1"#, Some(1.75)),
         (r#""BathroomsTotalDecimal":2.1"#, Some(2.5)),
         (r#""Baths":"2 1/2""#, Some(2.5)),
+        (r#""Baths":"2/1""#, Some(2.5)),
+        (r#""Baths":"3 / 0""#, Some(3.0)),
+        (r#""Baths":"1 Full, 2 Half""#, Some(2.0)),
+        (r#""Baths":"3/4""#, None),
+        (r#""Baths":"2/1/2024""#, None),
         (r#""BathroomsFull":0"#, None),
     ] {
         assert_eq!(listing(fields).baths(), expected, "{fields}");
@@ -176,4 +181,27 @@ fn address_lines_are_split_into_parts() {
 fn an_address_line_keeps_its_city_before_a_nine_digit_zip() {
     let address = listing(r#""UnparsedAddress":"2431 W Elm St, Lodi, CA 95242-3648""#).address();
     assert_eq!((address.city.as_deref(), address.state.as_deref()), (Some("Lodi"), Some("CA")));
+}
+
+#[test]
+fn status_codes_with_a_slash_are_understood() {
+    for (fields, status) in [
+        (r#""Status":"A/C""#, Status::ActiveUnderContract),
+        (r#""Status":"C/S","ListPrice":5"#, Status::ComingSoon),
+        (r#""Status":"C/S","ClosePrice":5"#, Status::Closed),
+        (r#""Status":"T/O""#, Status::Hold),
+    ] {
+        assert_eq!(listing(fields).status(), Some(status), "{fields}");
+    }
+}
+
+#[test]
+fn values_that_were_quoted_twice_are_read_but_remarks_keep_their_quotes() {
+    let read = listing(
+        r#""Status":"\"Sold\"","ClosePrice":"\"450,000\"","OptOut":"\"\"",
+        "PublicRemarks":"\"Wow\"""#,
+    );
+    assert_eq!(read.close_price(), Some(450_000));
+    assert!(read.is_public());
+    assert_eq!(read.text(Field::PublicRemarks).unwrap(), "\"Wow\"");
 }

@@ -159,7 +159,7 @@ fn sold_offer(listing: &Listing<'_>, status: Option<&str>) -> Option<Claim> {
         _ if contains_any(status, "forsale|forrent") && listing.list_price().is_some() => None,
         (Some(price), _) => Some(format!("the closing price {price}")),
         (None, Some(day)) => Some(format!("the closing date {day}")),
-        _ if is_any(&read, "CS") && listing.raw(Field::ListPrice).is_none() => {
+        _ if is_any(&read, "CS|C/S") && listing.raw(Field::ListPrice).is_none() => {
             Some("no asking price, so it may mean Closed Sale and not Coming Soon".to_string())
         }
         _ => None,

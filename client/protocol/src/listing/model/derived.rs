@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use super::names::is_any;
 use super::property::{mentions_lease, sub_type};
 use super::{Field, Frequency, Market, PropertyType, Record, Status, Summary, json, number, value};
 use crate::Zip;
@@ -63,7 +64,7 @@ impl Class {
 fn status_of(record: &Record<'_>, text: &str) -> Option<Status> {
     let status = Status::parse(text)?;
     let is_sold = status == Status::ComingSoon
-        && text.eq_ignore_ascii_case("cs")
+        && is_any(text, "cs|c/s")
         && (record.money(Field::ClosePrice).is_some() || record.date(Field::CloseDate).is_some());
     Some(if is_sold { Status::Closed } else { status })
 }

@@ -68,6 +68,25 @@ pub(super) fn count(text: &str) -> Reading<f64> {
     below(if halved.is_some() { number + 0.5 } else { number }, 65_536.0)
 }
 
+/// Parses a total of baths, which may list the full and the half ones: `2/1` or `2F 1H`.
+pub(super) fn baths(text: &str) -> Reading<f64> {
+    count(text).or_else(|error| full_and_half(text).map(Some).ok_or(error))
+}
+
+fn full_and_half(text: &str) -> Option<f64> {
+    let is_digit = |letter: char| letter.is_ascii_digit();
+    let (full, rest) = text.split_at(text.find(|letter| !is_digit(letter))?);
+    let (between, rest) = rest.split_at(rest.find(is_digit)?);
+    let (half, after) = rest.split_at(1);
+    let full: u8 = full.parse().ok()?;
+    let half: u8 = half.parse().ok()?;
+    // `1/2` and `3/4` are also fractions of one bath.
+    let is_pair = between.trim() == "/" && after.is_empty() && half <= full;
+    let is_labelled =
+        is_any(between.trim_matches([' ', ',', '/']), "f|full") && is_any(after, "h|half");
+    (is_pair || is_labelled).then(|| f64::from(full) + f64::from(half) / 2.0)
+}
+
 /// Returns the size of a unit in square feet.
 pub(super) fn unit(name: &str) -> Result<f64, Unreadable> {
     const UNITS: [(&str, f64); 4] = [

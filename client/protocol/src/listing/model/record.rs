@@ -182,7 +182,13 @@ impl<'a> Record<'a> {
 
     /// Returns a field as trimmed text.
     pub fn text(&self, field: Field) -> Option<Cow<'a, str>> {
-        value::text(self.raw(field)?).ok()?
+        let raw = self.raw(field)?;
+        let text = value::text(raw).ok()??;
+        // In prose, enclosing quotes are the author's own.
+        if field == Field::PublicRemarks && raw.starts_with(r#""\""#) {
+            return Some(json::string(raw)?.trim().to_string().into());
+        }
+        Some(text)
     }
 
     /// Returns a boolean field.
@@ -272,6 +278,7 @@ impl<'a> Record<'a> {
             Kind::Year => number::year(text),
             Kind::Degrees if field == Field::Latitude => number::degrees(text, 90.0),
             Kind::Degrees => number::degrees(text, 180.0),
+            _ if field == Field::BathroomsTotalDecimal => number::baths(text),
             _ => number::count(text),
         }
     }

@@ -41,16 +41,16 @@ const NAMES: [(Status, &str, &str); 11] = [
     (
         Status::ActiveUnderContract,
         "Active Under Contract",
-        "auc|ctg|active option|active with offer",
+        "auc|a/c|ctg|active option|active with offer",
     ),
     (Status::Canceled, "Canceled", "cancelled|can|canc|terminated"),
     (Status::Closed, "Closed", "sold|sld|cls|clsd|settled|leased|rented|rntd|recently sold"),
-    (Status::ComingSoon, "Coming Soon", "cs|csn|pre on market|pre market"),
+    (Status::ComingSoon, "Coming Soon", "cs|c/s|csn|pre on market|pre market"),
     (Status::Delete, "Delete", "deleted|del|entered in error"),
     (Status::Expired, "Expired", "x|exp"),
-    (Status::Hold, "Hold", "on hold|tom|temp"),
+    (Status::Hold, "Hold", "on hold|t/o|tom|temp"),
     (Status::Incomplete, "Incomplete", "draft|incoming|unpublished"),
-    (Status::Pending, "Pending", "p|pen|pnd|pend|in escrow|in contract|under agreement"),
+    (Status::Pending, "Pending", "p|pen|pnd|pend|u/c|in escrow|in contract|under agreement"),
     (Status::Withdrawn, "Withdrawn", "w|wth|wdn|off market|inactive"),
 ];
 

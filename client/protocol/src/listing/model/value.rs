@@ -56,11 +56,18 @@ fn trim(text: &str) -> &str {
     }
 }
 
+/// Removes the quotes that remain around a value which an export has quoted twice.
+fn unquoted(text: &str) -> &str {
+    let is_enclosed = text.len() >= 2 && text.starts_with('"') && text.ends_with('"');
+    let inside = text.trim_matches('"');
+    if is_enclosed && !inside.contains('"') { inside.trim() } else { text }
+}
+
 /// Returns the trimmed text of a string, number or boolean, including placeholders.
 pub fn scalar(raw: &str) -> Reading<Cow<'_, str>> {
     let text = match json::string(raw) {
         Some(Cow::Borrowed(text)) => Cow::Borrowed(trim(text)),
-        Some(Cow::Owned(text)) => Cow::Owned(text.trim().to_string()),
+        Some(Cow::Owned(text)) => Cow::Owned(unquoted(text.trim()).to_string()),
         None if raw.starts_with(['{', '[']) => return Err(Unreadable),
         None => Cow::Borrowed(raw),
     };

@@ -120,7 +120,7 @@ const VOCABULARY: &[(u32, &str)] = &[
     (
         PLACE,
         "street streetname streetnumber streetnum streetno housenumber houseno location map geo \
-         coordinates",
+         coordinates maplink mappin mapmarker",
     ),
     (VALUATION, "avm avms automatedvaluation autovaluation autoval"),
     (VALUATION | VAGUE, "valuation valuations estimate estimates zestimate"),
