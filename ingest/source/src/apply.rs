@@ -185,6 +185,7 @@ impl SourceMapping {
             self.has_only_keys(&View::new(inner.clone(), &Pointer::default())) == Some(false)
         };
         let is_stated = matches!(request, Request::Upsert);
+        let mut apparent = None;
         match request {
             Request::Delete => return self.delete(&record),
             // An event that only announces a change looks the same, apart from its name.
@@ -202,7 +203,9 @@ impl SourceMapping {
             {
                 return Err(unknown_operation(&marker));
             }
-            Request::Unstated(_) => {}
+            Request::Unstated(marker) => {
+                apparent = marker.filter(|one| one.operation != Operation::Other)
+            }
             Request::Upsert => {
                 let is_marker = |(name, raw): &(String, &str)| {
                     name == "op"
@@ -224,7 +227,9 @@ impl SourceMapping {
             is_display_flag(member) || columns.any(|column| same(column, &member.0))
         };
         record.0.extend(wrapper.0.into_iter().filter(is_kept));
-        self.listing(record, row_id).map(Bytes::from)
+        // A delete lacks the required fields too, but its marker is the cause.
+        let explain = |bad| apparent.as_ref().map_or(bad, unknown_operation);
+        self.listing(record, row_id).map(Bytes::from).map_err(explain)
     }
 
     fn delete(&self, record: &Object<'_>) -> Result<Bytes, BadRecord> {

@@ -52,6 +52,7 @@ fn a_message_is_understood_or_rejected() {
         (envelope, r#""detail":"{\"ListingKey\":1,\"Zip\":98103}""#, "store x1 98103"),
         (envelope, r#""InternetEntireListingDisplayYN":false,"detail":{HOME}"#, "hide x1"),
         (required, "HOME", "store x1 98103"),
+        (required, r#""action":"delete",KEY"#, "unknown_op"),
         (required, "KEY", "delete x1"),
         (required, r#"KEY,"ListPrice":480000,"PostalCode":null"#, "partial_record"),
         (required, r#"KEY,"MlgCanView":false"#, "hide x1"),
