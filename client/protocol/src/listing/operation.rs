@@ -5,7 +5,7 @@
 
 use super::ListingError;
 use super::extract::{Fields, shown};
-use super::model::{Field, Mapping, PropertyType, Status, json, names, value};
+use super::model::{Field, Mapping, Status, json, names, value};
 
 /// What a [`ListingError::BadField`] expects in place of an unknown operation.
 pub const KNOWN_OPERATION: &str = "a listing or a known operation";
@@ -126,7 +126,12 @@ impl Marker {
                 ("*".into(), Operation::Delete)
             }
             Role::Verb | Role::Kind => match operation_of(&text, role) {
-                Operation::Other if PropertyType::parse(&text).is_some() => return None,
+                // An event type names its subject, as `listing.withdrawn` does.
+                Operation::Other
+                    if role == Role::Kind && !names::contains_any(&text, "listing|property") =>
+                {
+                    return None;
+                }
                 operation => (text, operation),
             },
             Role::DeleteFlag | Role::DeleteTime | Role::Header => return None,
