@@ -184,6 +184,26 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations: {summary: "Many listings arrive without a usable ZIP"}
+      - alert: PlatbookFeedPricesChanged
+        expr: platbook_watch_price_findings > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "The prices of a feed have suddenly changed", runbook: the-feed-has-changed}
+      - alert: PlatbookFeedStatusesChanged
+        expr: platbook_watch_status_findings > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "The statuses of a feed have suddenly changed", runbook: the-feed-has-changed}
+      - alert: PlatbookFeedPositionsChanged
+        expr: platbook_watch_position_findings > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The positions of a feed have suddenly changed", runbook: the-feed-has-changed}
+      - alert: PlatbookFeedDisplayFlagsChanged
+        expr: platbook_watch_display_findings > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "The display flags of a feed have suddenly changed", runbook: the-feed-has-changed}
       - alert: PlatbookListingsWithheld
         expr: time() - platbook_router_last_withheld_timestamp_seconds < 86400
         labels: {severity: warning}

@@ -102,7 +102,6 @@ pub(crate) fn json(status: u16, body: serde_json::Value) -> Reply {
 }
 
 /// Builds an error response.
-#[allow(dead_code, reason = "not every test needs one")]
 pub(crate) fn problem(status: u16, code: &str) -> Reply {
     json(status, serde_json::json!({"status": status, "code": code, "detail": "scripted"}))
 }
@@ -124,6 +123,10 @@ async fn accept<S, F>(
             async move {
                 let (parts, body) = request.into_parts();
                 let body = body.collect().await.map_err(std::io::Error::other)?.to_bytes();
+                // An ingester requests these in the background, which would shift a script's calls.
+                if parts.uri.path().starts_with("/v1/checkpoints/watch.") {
+                    return problem(403, "forbidden");
+                }
                 let call = {
                     let mut calls = calls.lock().expect("the lock is not poisoned");
                     let call = Call {

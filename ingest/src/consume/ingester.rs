@@ -11,6 +11,7 @@ use platbook_client::{ArgumentError, Client, ClientBuilder};
 use platbook_protocol::listing::{ListingError, Parser};
 use platbook_server::{Clock, Security, SecurityFlags, Server};
 use platbook_source::SourceMapping;
+use platbook_watch::internal::{Watch, queue_source};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -56,6 +57,7 @@ pub(super) struct Shared {
     pub(super) retries: Retries,
     pub(super) applied_objects: AppliedObjects,
     pub(super) stats: Stats,
+    pub(super) watch: Watch,
     /// Cancelled when polling must stop.
     pub(super) stopping: CancellationToken,
 }
@@ -133,6 +135,7 @@ impl Ingester {
         let (queue, bodies) =
             QueueClient::connect_with_bodies(&config.queue, s3_endpoint, clock.clone()).await;
         let shared = Shared {
+            watch: Watch::new(&queue_source(&config.queue.queue_url), router.clone()),
             queue,
             bodies,
             router,
@@ -170,6 +173,7 @@ impl Ingester {
         let mut beside = JoinSet::new();
         beside.spawn(visibility::keep_hidden(ingest.clone()));
         beside.spawn(status::watch_queue(ingest.clone()));
+        beside.spawn(ingest.watch.clone().run());
         beside.spawn(status::serve(ingest.clone(), server));
         let mut stages = start(&ingest);
         let ended = tokio::select! {
@@ -185,7 +189,7 @@ impl Ingester {
             stages.shutdown().await;
         }
         beside.shutdown().await;
-        release(&ingest).await;
+        tokio::join!(release(&ingest), ingest.watch.flush());
         info!(done = ingest.stats.done.get(), "ingester has stopped");
         if ended.is_some() { Err(IngestError::StageEnded) } else { Ok(()) }
     }

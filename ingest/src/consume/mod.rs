@@ -20,7 +20,7 @@
 //!   router's responses.
 //! - [`in_flight`] tracks receipt handles, [`visibility`] extends their timeouts, and [`applied`]
 //!   remembers recently applied objects.
-//! - [`stats`] and [`status`] provide metrics and health checks.
+//! - [`stats`] and [`status`] provide metrics and health checks, and [`sampler`] feeds the watch.
 
 mod acker;
 mod applied;
@@ -37,6 +37,7 @@ mod poller;
 mod poster;
 mod quarantiner;
 mod retries;
+mod sampler;
 mod stats;
 mod status;
 mod verdict;

@@ -25,6 +25,7 @@ use super::ingester::Ingest;
 use super::message::{Content, Pending, Refused, Settled};
 use super::pointer::PointerMessage;
 use super::retries::{self, ReturnedMessages, Waiting};
+use super::sampler;
 use super::verdict::{self, Failure, Verdict};
 
 /// The size in bytes at which a batch is considered full.
@@ -197,7 +198,7 @@ async fn try_forward(ingest: &Ingest, batch: &[Pending]) -> Option<Vec<Verdict>>
     let error = match send(ingest, batch).await {
         Ok(response) => match verdict::from_response(&response, batch.len()) {
             Some(verdicts) => {
-                on_response(ingest, &response);
+                on_response(ingest, batch, &verdicts, &response);
                 return Some(verdicts);
             }
             None => "the response is not from a router".to_string(),
@@ -216,9 +217,10 @@ async fn try_forward(ingest: &Ingest, batch: &[Pending]) -> Option<Vec<Verdict>>
     None
 }
 
-fn on_response(ingest: &Ingest, response: &BulkAnswer) {
+fn on_response(ingest: &Ingest, batch: &[Pending], verdicts: &[Verdict], response: &BulkAnswer) {
     ingest.stats.on_response(response);
     ingest.forms.on_response(response);
+    sampler::sample(ingest, batch, verdicts, response);
 }
 
 /// Reads the messages that are not lines yet. Invalid ones and pointers leave for their stages.
@@ -255,7 +257,7 @@ async fn post_lines(ingest: &Ingest, outlets: &Downstream, batch: Vec<Pending>) 
             Ok(response) => {
                 if let Some(verdicts) = verdict::from_response(&response, batch.len()) {
                     backoff.reset();
-                    on_response(ingest, &response);
+                    on_response(ingest, &batch, &verdicts, &response);
                     settle(ingest, outlets, batch, verdicts).await;
                 } else {
                     warn!(

@@ -80,6 +80,7 @@ impl Status for Ingest {
 
     fn metrics(&self) -> FullResponse {
         let mut page = self.stats.page(&self.in_flight, self.retries.len(), self.clock.steady());
+        self.watch.write_metrics(&mut page);
         self.security.write_metrics(&mut page);
         page.put_build_info();
         page.into_response()

@@ -46,10 +46,11 @@ pub(crate) enum Command {
         "ingest --queue-url http://127.0.0.1:9324/000000000000/listings",
     ]))]
     Ingest(Box<servers::IngestArgs>),
-    /// Run a local SQS-compatible queue, or send messages to a queue
+    /// Run a local SQS-compatible queue, send messages, or accept a changed feed
     #[command(after_help = examples(&[
         "feed serve --data queue",
         "feed send --queue-url $QUEUE_URL changes.ndjson",
+        "feed accept pull-actris",
     ]))]
     Feed(servers::FeedArgs),
     /// Load listings from files, resuming after an interruption

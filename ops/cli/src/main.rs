@@ -16,6 +16,7 @@ mod dev;
 mod doctor;
 mod explain;
 mod export;
+mod feed_accept;
 mod groups;
 mod help;
 mod input;

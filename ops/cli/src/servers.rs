@@ -17,7 +17,7 @@ use platbook_source::SourceMapping;
 use tokio_util::sync::CancellationToken;
 
 use crate::settings::File;
-use crate::{output, shutdown};
+use crate::{feed_accept, output, shutdown};
 
 /// Arguments of `platbook feed`.
 #[derive(Debug, clap::Args)]
@@ -33,6 +33,8 @@ enum FeedAction {
     Serve(Box<ServeConfig>),
     /// Send NDJSON files to a queue, one message per line
     Send(SendConfig),
+    /// Accept the new shape of a queue or pulled source, which ends the findings of the feed watch
+    Accept(Box<feed_accept::AcceptArgs>),
 }
 
 /// Runs `platbook feed`.
@@ -41,6 +43,7 @@ pub(crate) fn run_feed(args: FeedArgs) -> anyhow::Result<()> {
         FeedAction::Serve(config) => {
             shutdown::serve(|stop| async { Ok(feed::serve(*config, stop).await?) })
         }
+        FeedAction::Accept(args) => shutdown::runtime()?.block_on(feed_accept::run(*args)),
         FeedAction::Send(config) => shutdown::serve(|stop| async {
             let sent = feed::send(config, stop, feed::terminal_progress()).await?;
             let cut = if sent.is_cut_short { ", then stopped" } else { "" };

@@ -25,9 +25,10 @@ const MAY_USE: &[(&str, &str)] = &[
     ("node", "protocol placement engine server tls"),
     ("client", "protocol tls"),
     ("router", "protocol input listing api server tls"),
-    ("ingest", "protocol client input source server tls http aws"),
-    ("pull", "protocol client source listing storage http server program runtime"),
+    ("ingest", "protocol client input source server tls http aws watch"),
+    ("pull", "protocol client source listing storage http server program runtime watch"),
     ("source", "protocol input listing"),
+    ("watch", "protocol client listing server"),
     ("listing", "protocol"),
     ("runtime", "protocol client server program http tls"),
     ("delta", ""),
@@ -58,7 +59,7 @@ const MAY_USE: &[(&str, &str)] = &[
     (
         "platbook",
         "protocol client input engine node router ingest server tls http chaos-tests program \
-         health listing source",
+         health listing source watch",
     ),
 ];
 

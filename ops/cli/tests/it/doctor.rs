@@ -136,6 +136,37 @@ async fn dead_and_hung_processes_are_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_changed_feed_is_named_across_a_restart_until_it_is_accepted() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = cluster(dir.path()).await;
+    let doctor = Doctor::of(&cluster);
+    for (price, sampled) in [(400_000, 60.0), (400, 120.0)] {
+        let file = dir.path().join("messages.ndjson");
+        // Messages of this size are forwarded unread.
+        let line = |number| listing(price + number, price).replace("Quiet", &"so ".repeat(999));
+        fs::write(&file, (0..60).map(line).collect::<Vec<_>>().join("\n")).unwrap();
+        let send = ["feed", "send", "--no-sign-request", "--queue-url", &cluster.queue_url()];
+        succeeded(Command::new(BINARY).args(send).arg(&file).output().unwrap());
+        let seen = wait::until("the listings are sampled", RECOVERED_WITHIN, async || {
+            let page = http::get(&cluster.ingest_address, "/metrics", &[]).await.unwrap();
+            let metrics = platbook_health::Scrape::parse(&page.text());
+            let count = metrics.max("watch_listings_sampled_total").unwrap();
+            if count >= sampled { Ok(()) } else { Err(count) }
+        });
+        seen.await.unwrap();
+    }
+    doctor.names("feed", "whose prices suddenly fail").await;
+    cluster.ingest.terminate(RECOVERED_WITHIN).await.unwrap();
+    cluster.ingest.start_again().unwrap();
+    let remedy = doctor.names("feed", "whose prices suddenly fail").await;
+    let report = doctor.run().1.to_string();
+    let source = report.split("in source ").nth(1).unwrap().split(',').next().unwrap();
+    assert!(!run(&cluster, &["feed", "accept", "another"]).status.success());
+    assert!(apply(&cluster, &remedy.replace("SOURCE", source)).contains("see listing L004"));
+    doctor.passes().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_clock_and_a_full_disk_are_named() {
     let dir = tempfile::tempdir().unwrap();
     let (mut cluster, clocks) = cluster_with_clocks(dir.path(), (3, 1), &[], 0).await;

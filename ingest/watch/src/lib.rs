@@ -1,0 +1,32 @@
+//! Notices when the listings of a feed suddenly lose their prices, statuses, positions or display
+//! flags. The ingester and `pull` show it what they have written; it never holds a listing back.
+//!
+//! These modules are pure:
+//!
+//! - `check` names what is checked, and `sample` applies the checks to one listing.
+//! - `share` decides whether the share of listings that pass one check has fallen.
+//! - `shape` holds the shares of a source, and `replica` reconciles them with the stored ones.
+//! - `allowance` limits how much is sampled.
+//!
+//! `watch` connects them to the clock, the log and the metrics, and `stored` to the store.
+
+#![deny(missing_docs)]
+
+mod allowance;
+mod check;
+mod replica;
+mod sample;
+mod shape;
+mod share;
+mod stored;
+#[cfg(test)]
+mod tests;
+mod watch;
+
+/// Items for Platbook's own crates. They may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::sample::Effect;
+    pub use crate::stored::{WatchError, accept, forget};
+    pub use crate::watch::{Watch, queue_source};
+}
