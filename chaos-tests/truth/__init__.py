@@ -5,7 +5,8 @@
 - `oracle` and `news` compute the correct answers and emails from the market.
 - `site` runs the processes, and `feed` sends them the messages.
 - `present`, `history` and `emails` ask the product, and record the differences in a `report`.
-- `scenario` is the sequence of deliveries, faults and checks of one seed.
+- `scenario` is the sequence of deliveries, faults and checks of most seeds.
+- `daily` is that of the others, which use `sources` and change the feed's `shapes`.
 
 The modules of the first three items do not contact the product, and none imports its code or client.
 The oracle has no rule for ordering messages or for inferring events from versions: the market

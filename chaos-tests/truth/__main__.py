@@ -11,6 +11,7 @@ import traceback
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from .daily import DailyScenario, is_daily
 from .report import Report
 from .scenario import Scenario
 from .site import Programs, Site
@@ -27,7 +28,7 @@ def run(seed: int, programs: Programs, sites: list[Site]) -> bool:
     site = Site(programs, Path(tempfile.mkdtemp(prefix=f"platbook-truth-{seed}-")))
     sites.append(site)
     report = Report()
-    scenario = Scenario(seed, site, report)
+    scenario = DailyScenario(seed, site, report) if is_daily(seed) else Scenario(seed, site, report)
     errors = []
     try:
         scenario.run()

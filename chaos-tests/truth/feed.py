@@ -49,7 +49,10 @@ class Queue:
         self.random = Random(f"queue {seed}")
 
     def send(self, messages: list[Message]) -> None:
-        entries = [self.entry(message) | {"Id": str(number)} for number, message in enumerate(messages)]
+        self.send_entries([self.entry(message) for message in messages])
+
+    def send_entries(self, entries: list[dict[str, object]]) -> None:
+        entries = [entry | {"Id": str(number)} for number, entry in enumerate(entries)]
         for first in range(0, len(entries), BATCH_MAX):
             if failed := self.call("SendMessageBatch", Entries=entries[first:first + BATCH_MAX]).json().get("Failed"):
                 raise RuntimeError(f"the queue refused messages: {failed}")

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from random import Random
 
-from . import feed, history, oracle, present
+from . import feed, history, oracle, present, shapes
 from .delivery import OLD_EXPORT_AGE, Message, Schedule, export
 from .emails import Subscriber
 from .listing import DAY, MINUTE, Listing, now
@@ -54,6 +54,7 @@ class Scenario:
         self.trade("second half", range(batches // 2, batches), victims)
         self.deliver_stragglers()
         self.reload_and_forget()
+        self.report.compare("feed watch", [], shapes.warnings(self.site, "ingest"))
         self.restore()
         self.report.stage = "backtest"
         history.check_function(self.report, self.select, "listings_known_at", self.stored)

@@ -56,16 +56,23 @@ class Site:
         self.servers[f"{prefix}router"].wait_ready()
         return router
 
-    def start(self, nodes: int, shards: int, commit_seconds: int, queue_faults: list[str]) -> None:
-        self.queue_url = self.serve("queue", "feed", "serve", *queue_faults) + "/000000000000/listings"
+    def start_present(self, nodes: int, shards: int) -> None:
+        """Starts the store and search."""
         self.router = self.start_store("", nodes, shards)
         self.store = ("--router", self.router, "--deadline-ms", "60000")
         self.serve("search", "search", *self.store)
+
+    def start_queue(self, faults: list[str]) -> None:
+        self.queue_url = self.serve("queue", "feed", "serve", *faults) + "/000000000000/listings"
+        self.serve("ingest", "ingest", "--queue-url", self.queue_url, "--no-sign-request", "--consumers", "2",
+                   "--visibility-seconds", "4", "--router", self.router)
+
+    def start(self, nodes: int, shards: int, commit_seconds: int, queue_faults: list[str]) -> None:
+        self.start_present(nodes, shards)
         self.serve("alerts", "alerts", "--smtp", "maildir:mailbox", "--wait", "0",
                    "--listing-page", "https://homes.example.com/listing/{id}", *self.store)
         self.serve("backup", *BACKUP, "--every", "2", *self.store)
-        self.serve("ingest", "ingest", "--queue-url", self.queue_url, "--no-sign-request", "--consumers", "2",
-                   "--visibility-seconds", "4", "--router", self.router)
+        self.start_queue(queue_faults)
         # History starts with the tables' first snapshot, so that must precede the first message.
         self.run(*WRITER, "--until-now", *self.store)
         self.serve("warehouse", *WRITER, "--every", str(commit_seconds), *self.store)
@@ -88,10 +95,10 @@ class Site:
         for name in names:
             self.servers[name].start()
 
-    def run(self, *arguments: str) -> str:
+    def run(self, *arguments: str, statuses: tuple[int, ...] = (0,)) -> str:
         done = subprocess.run([self.programs.product, *arguments], cwd=self.directory, stdin=subprocess.DEVNULL,
                               capture_output=True, text=True, timeout=TIMEOUT_S)
-        if done.returncode != 0:
+        if done.returncode not in statuses:
             output = (done.stdout + done.stderr)[-2_000:]
             raise RuntimeError(f"platbook {' '.join(arguments)} exited with {done.returncode}: {output}")
         return done.stdout
