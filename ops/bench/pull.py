@@ -1,6 +1,6 @@
 """Compares the first copy of `platbook pull` with `platbook load`, each into an empty single node.
 
-Usage: pull.py PROGRAMS_DIRECTORY [LISTINGS]. Each listing takes about 5 KB in a file in TMPDIR.
+Usage: pull.py PROGRAMS_DIRECTORY [LISTINGS [KB]]. The listings, of about 5 KB by default, are kept in TMPDIR.
 """
 
 import json
@@ -23,10 +23,11 @@ PAGE = 1000
 STAMP = "2020-01-01T00:00:00Z"
 
 
-def generate(path: Path, count: int) -> list[int]:
+def generate(path: Path, count: int, kilobytes: int) -> list[int]:
     """Writes the listings as NDJSON, and returns the offset of each page."""
     chance = random.Random(74)
-    fillers = [json.dumps({f"Local{n}": f"text {chance.getrandbits(40):x}" for n in range(160)}) for _ in range(997)]
+    fields = range(32 * kilobytes)
+    fillers = [json.dumps({f"Local{n}": f"text {chance.getrandbits(40):x}" for n in fields}) for _ in range(997)]
     offsets = []
     with path.open("wb") as file:
         for number in range(count):
@@ -83,7 +84,7 @@ def main() -> None:
     count = int(sys.argv[2]) if len(sys.argv) > 2 else 30_000
     with tempfile.TemporaryDirectory() as directory:
         path = Path(directory) / "listings.ndjson"
-        url = serve(path, generate(path, count))
+        url = serve(path, generate(path, count, int(sys.argv[3]) if len(sys.argv) > 3 else 5))
         load = measure(programs, ["load", str(path)], count)
         flags = "--budget none --paging keyset --media inline --no-sweep --until-now"
         pull = measure(programs, ["pull", "--url", url, *flags.split()], count)

@@ -9,8 +9,10 @@ use platbook_storage::Location;
 
 use crate::budget::Limit;
 use crate::cursor::Paging;
+use crate::photos::Scope;
 use crate::preset::{Media, PresetName};
 use crate::provider::CredentialArgs;
+use crate::retire::Retirement;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct PullArgs {
@@ -28,6 +30,9 @@ pub(crate) struct PullArgs {
     /// Copy only the listings with this OriginatingSystemName; MLS Grid requires it
     #[arg(long, value_name = "NAME", env = "PLATBOOK_PULL_ORIGINATING_SYSTEM")]
     pub(crate) originating_system: Option<String>,
+    /// Let new credentials replace the source's feed with one that has this OriginatingSystemName
+    #[arg(long, value_name = "NAME")]
+    pub(crate) accept_system: Option<String>,
     /// Code of the dataset, for Bridge
     #[arg(long, value_name = "CODE", env = "PLATBOOK_PULL_DATASET")]
     pub(crate) dataset: Option<String>,
@@ -37,7 +42,7 @@ pub(crate) struct PullArgs {
     #[command(flatten)]
     pub(crate) credentials: CredentialArgs,
     /// Budget of requests or bytes, such as `2/s,7200/h,4GB/h`. It replaces the preset's; `none`
-    /// removes it
+    /// removes it. All sources with the same credentials count against it
     #[arg(long, value_name = "N/PERIOD", env = "PLATBOOK_PULL_BUDGET", value_delimiter = ',')]
     pub(crate) budget: Vec<Limit>,
     /// Seconds between polls
@@ -52,6 +57,10 @@ pub(crate) struct PullArgs {
     /// every poll is followed by one
     #[arg(long, value_name = "SECONDS", default_value_t = 86_400)]
     pub(crate) sweep_every: u32,
+    /// Seconds between the cheaper sweeps that only find deleted listings [default: 3600, or none
+    /// for MLS Grid, which announces deletions]
+    #[arg(long, value_name = "SECONDS")]
+    pub(crate) key_sweep_every: Option<u32>,
     /// Never compare all keys
     #[arg(long)]
     pub(crate) no_sweep: bool,
@@ -65,6 +74,13 @@ pub(crate) struct PullArgs {
     /// Copy the photos to this place, from which `platbook console --photos` serves them
     #[arg(long, value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_PHOTOS")]
     pub(crate) photos: Option<Location>,
+    /// Which photos to copy
+    #[arg(long, value_enum, default_value_t = Scope::All)]
+    pub(crate) photo_scope: Scope,
+    /// Separate budget for downloads, which otherwise count against --budget [default: the
+    /// preset's, unless --budget is set]
+    #[arg(long, value_name = "N/PERIOD", value_delimiter = ',')]
+    pub(crate) photo_budget: Vec<Limit>,
     /// How to get the next page [default: the preset's, or detected]
     #[arg(long, value_enum)]
     pub(crate) paging: Option<Paging>,
@@ -91,6 +107,12 @@ pub(crate) struct PullArgs {
     /// Exit after one poll, and after the sweep and the photos that are due
     #[arg(long)]
     pub(crate) until_now: bool,
+    /// Report what --until-now or --retire would do, and change no listing, photo or position
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Forget a stopped source, and keep or delete its listings
+    #[arg(long, value_enum, value_name = "LISTINGS")]
+    pub(crate) retire: Option<Retirement>,
     #[command(flatten)]
     pub(crate) reading: SourceArgs,
     #[command(flatten)]

@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 
 /// The largest response, before and after decompression.
 pub(crate) const RESPONSE_BYTES_MAX: u64 = 128 << 20;
+/// The longest `Retry-After` that is obeyed.
+pub(crate) const BLOCKED_MS_MAX: u64 = 86_400_000;
 /// The room that is kept for a response until a larger one has been seen.
 const HEADROOM_BYTES: u64 = 32 << 20;
 /// A shorter window only paces requests. It recovers too quickly to be worth saving for polls.
@@ -34,6 +36,10 @@ impl Limit {
     pub(crate) fn is_bounded(&self) -> bool {
         self.max < u64::MAX
     }
+}
+
+pub(crate) fn longest_window_ms(limits: &[Limit]) -> u64 {
+    limits.iter().map(|limit| limit.window_ms).max().unwrap_or(0)
 }
 
 /// Parses a number with one of `units` after it. `default` stands in for an absent number.
@@ -141,12 +147,21 @@ impl Ledger {
     }
 
     pub(crate) fn add(&mut self, limits: &[Limit], used: Use) {
-        let window_ms = limits.iter().map(|limit| limit.window_ms).max().unwrap_or(0);
+        self.insert(longest_window_ms(limits), used);
+    }
+
+    /// Adds a use, and forgets those that are older than the window.
+    pub(crate) fn insert(&mut self, window_ms: u64, used: Use) {
         // A reservation is dated in the future, which must not expire anything early.
         let oldest = self.uses.last().map_or(0, |last| last.at.min(used.at));
         self.uses.retain(|known| known.at + window_ms + 60_000 >= oldest);
         self.uses.insert(self.uses.partition_point(|known| known.at <= used.at), used);
         self.compact(USES_MAX);
+    }
+
+    /// Returns the time of the last use, or the end of a later pause.
+    pub(crate) fn last_at(&self) -> u64 {
+        self.uses.last().map_or(0, |last| last.at).max(self.blocked_until)
     }
 
     /// Records that the API has asked for a pause.
@@ -181,7 +196,7 @@ impl Ledger {
 
     /// Merges the uses whose period is shortest for their age, so every window loses the same
     /// share of its precision.
-    fn compact(&mut self, len_max: usize) {
+    pub(crate) fn compact(&mut self, len_max: usize) {
         while self.uses.len() > len_max {
             let newest = self.uses[self.uses.len() - 1].at;
             let cost = |index: &usize| {

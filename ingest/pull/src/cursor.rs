@@ -168,6 +168,20 @@ impl Cursor {
         Ok(has_more)
     }
 
+    /// Returns whether the next request narrows the query to what follows a time or a record.
+    pub(crate) fn adds_filter(&self) -> bool {
+        let is_after_key = self.paging == Paging::Keyset && self.last.is_some();
+        self.link.is_none() && (self.floor.is_some() || is_after_key)
+    }
+
+    /// Continues with another kind of paging, from the time at which the current series began.
+    pub(crate) fn switch_to(&mut self, paging: Paging) {
+        if paging != self.paging {
+            let floor = self.floor.take();
+            *self = Cursor { floor, records: self.records, ..Cursor::new(paging, self.since) };
+        }
+    }
+
     /// Gives up the link, and continues from the latest point that misses no record.
     pub(crate) fn drop_link(&mut self) {
         self.link = None;

@@ -5,11 +5,13 @@
 //! [`service`] elects one process per source and repeats a *round* of the [`puller`]: a [`pass`]
 //! over the records that changed, a [`sweep`] of all keys when one is due, and the outstanding
 //! [`photos`]. A round is sequential, except that pages are written while the next one is fetched.
-//! A long sweep gives way to each poll that becomes due.
+//! A long sweep gives way to each poll that becomes due. With a filter, each poll also looks for
+//! [`departures`]. [`retire`] ends a source.
 //!
 //! [`args`] and a [`preset`] make the [`settings`]. [`provider`] sends the requests, and a
-//! [`cursor`] decides which one comes next. [`writer`] maps each [`record`] and stores it. The
-//! [`journal`] keeps the [`position`] and the spent [`budget`] in the store.
+//! [`cursor`] decides which one comes next. The [`mapper`] interprets each [`record`], and the
+//! [`writer`] stores it. The [`journal`] keeps the [`position`] and the spent [`budget`] [`saved`]
+//! in the store, where the sources with one credential also have their [`shared_budget`].
 //!
 //! # Invariants
 //!
@@ -17,11 +19,15 @@
 //! - A request is sent only after its cost has been reserved in the store.
 //! - A record is stamped with the time before it was requested, so a later message wins.
 //! - A listing is swept only if the list of keys and a lookup both lack it, and it has not changed.
+//! - A position is used only with credentials that lead to the same feed.
+//! - A listing links only to copies that have been written.
 
 mod args;
 mod budget;
 mod cursor;
+mod departures;
 mod journal;
+mod mapper;
 mod pass;
 mod photos;
 mod position;
@@ -30,8 +36,11 @@ mod probe;
 mod provider;
 mod puller;
 mod record;
+mod retire;
+mod saved;
 mod service;
 mod settings;
+mod shared_budget;
 mod status;
 mod sweep;
 mod writer;

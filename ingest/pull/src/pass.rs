@@ -9,20 +9,21 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::cursor::{Cursor, Paging, Query};
 use crate::journal::Priority;
+use crate::photos::Scope;
 use crate::position::{Pass, Purpose, Watermark};
 use crate::probe::{MEDIA_CHANGED, PHOTOS_CHANGED};
 use crate::provider::{Scan, Unavailable};
 use crate::puller::{Puller, owner_of};
-use crate::writer::Stored;
+use crate::writer::PART_BYTES_MAX;
 
 /// The limits on the pages that are being written while the next one is fetched.
 const WRITING_PAGES_MAX: usize = 4;
-const WRITING_BYTES_MAX: usize = 64 << 20;
+const WRITING_BYTES_MAX: usize = 32 << 20;
 const HANDLED_CHANGES_MAX: usize = 200_000;
 
 /// A page that is being written, and the cursor after it.
 struct Writing {
-    task: AbortOnDropHandle<Result<Vec<Stored>>>,
+    task: AbortOnDropHandle<Result<()>>,
     cursor: Cursor,
     bytes: usize,
 }
@@ -35,7 +36,11 @@ impl Puller {
         if position.pass.is_some() || position.polled_at.is_none() {
             self.pass().await?;
         }
+        let outdated = self.find_outdated().await?;
         self.pass().await?;
+        if let Some(outdated) = outdated {
+            self.fetch_departed(outdated).await?;
+        }
         self.poll_photo_changes().await?;
         // Counting from the end leaves time for a sweep even if polls are slow.
         self.next_poll = Instant::now() + self.settings.poll_every;
@@ -77,7 +82,7 @@ impl Puller {
             total = self.count(&query).await?;
             tracing::info!(listings = cursor.records, total, "copying all listings");
         }
-        self.photos_until = self.photo_deadline();
+        self.begin_photo_slice();
         let mut scan = Scan::new(query, cursor, Priority::LISTINGS);
         let mut writing = VecDeque::new();
         // A wrong mapping must stop the copy at its first page.
@@ -86,15 +91,22 @@ impl Puller {
             self.join_media(&mut page, Priority::LISTINGS).await?;
             // The watermark moves only when the pass finishes.
             self.journal.position.listings.observe(&page);
-            let bytes = page.records.iter().map(|record| record.json.len()).sum();
-            let writer = self.writer.clone();
-            let task = AbortOnDropHandle::new(tokio::spawn(async move {
-                let written = writer.write(page, purpose).await?;
-                Ok(if is_whole { Vec::new() } else { written })
-            }));
-            writing.push_back(Writing { task, cursor: self.provider.savable(&scan.cursor), bytes });
-            self.commit(&mut writing, pages_max).await?;
-            pages_max = WRITING_PAGES_MAX;
+            let feed = &mut self.journal.position.feed;
+            page.records.iter().for_each(|record| feed.learn(record.system.as_deref()));
+            let cursor = self.provider.savable(&scan.cursor);
+            if is_whole || self.files.is_none() {
+                let bytes = page.bytes();
+                let writer = self.writer.clone();
+                let task = tokio::spawn(async move { writer.write(page, purpose).await });
+                writing.push_back(Writing { task: AbortOnDropHandle::new(task), cursor, bytes });
+                self.commit(&mut writing, pages_max).await?;
+                pages_max = WRITING_PAGES_MAX;
+            } else {
+                for part in page.split(PART_BYTES_MAX) {
+                    self.write_polled(part, purpose).await?;
+                }
+                self.advance(cursor);
+            }
             self.journal.checkpoint().await?;
             self.report(if is_whole { "copying" } else { "polling" }, scan.cursor.records, total);
         }
@@ -104,12 +116,14 @@ impl Puller {
         position.listings.finish(started, self.settings.overlap_ms);
         position.polled_at = Some(started);
         // A server that has proved not to sort would otherwise cost a page in every pass.
-        position.features.iter_mut().for_each(|features| features.paging = scan.cursor.paging);
+        if let Some(features) = position.features.as_mut().filter(|_| !scan.is_diverted) {
+            features.paging = scan.cursor.paging;
+        }
         if is_whole {
             position.photo_changes = Watermark::starting_at(position.listings.since);
             position.media_changes = position.photo_changes;
             if self.settings.copies_photos {
-                position.photos.postpone(None);
+                position.photos.postpone(Scope::Covers, None);
             }
             self.report_copy(scan.cursor.records, total);
             self.journal.settle().await?;
@@ -120,7 +134,12 @@ impl Puller {
 
     /// Logs the end of a copy, and any sign that the settings do not suit the provider.
     fn report_copy(&self, listings: u64, total: Option<u64>) {
-        self.writer.findings.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
+        self.writer
+            .mapper
+            .findings
+            .warnings()
+            .iter()
+            .for_each(|warning| tracing::warn!("{warning}"));
         // Some listings are deleted during a long copy.
         if let Some(total) = total.filter(|total| listings < total - total / 20) {
             tracing::warn!(
@@ -150,11 +169,14 @@ impl Puller {
             let Some(page) = writing.pop_front_if(|page| is_full || page.task.is_finished()) else {
                 return Ok(());
             };
-            let written = page.task.await??;
-            self.copy_photos(&written).await?;
-            if let Some(pass) = &mut self.journal.position.pass {
-                pass.cursor = page.cursor;
-            }
+            page.task.await??;
+            self.advance(page.cursor);
+        }
+    }
+
+    fn advance(&mut self, cursor: Cursor) {
+        if let Some(pass) = &mut self.journal.position.pass {
+            pass.cursor = cursor;
         }
     }
 

@@ -1,21 +1,34 @@
 //! How far a source has been replicated. This module performs no I/O.
 
+use std::collections::BTreeSet;
+
 use platbook_protocol::TimeMs;
 use serde::{Deserialize, Serialize};
 
 use crate::cursor::{Cursor, Paging};
+use crate::photos::PhotoWork;
 use crate::preset::Media;
 use crate::record::{Page, Record};
+use crate::settings::Settings;
+use crate::sweep::Refusal;
 
 /// A `Date` header has whole seconds.
 const DATE_ERROR_MS: u64 = 2_000;
-/// The total size of the keys whose photos await another attempt.
-const RETRY_BYTES_MAX: usize = 1_500;
+/// The number of originating systems by which a feed is recognized.
+const SYSTEMS_MAX: usize = 30;
+/// Slow key sweeps start this many times their duration apart, so that they leave most of the
+/// budget to polls and photos. IDX rules require a refresh every 12 hours.
+const KEY_SWEEP_SPACING: u64 = 5;
+const KEY_SWEEP_SPACING_MS_MAX: u64 = 12 * 3_600_000;
+
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Position {
-    /// The fingerprint of the settings to which the rest applies.
+    /// The fingerprint of the settings to which the rest applies, with the mapping as text.
     pub(crate) settings: String,
     pub(crate) features: Option<Features>,
     /// The pass that is under way.
@@ -30,6 +43,57 @@ pub(crate) struct Position {
     /// The deletes that the last sweep left out because they exceed the limit.
     pub(crate) withheld_deletes: u64,
     pub(crate) photos: PhotoWork,
+    /// Like `settings`, with the parsed mapping.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) parsed_settings: String,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) feed: Feed,
+    /// For the changes of all listings, including those outside `--filter`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) all_changes: Watermark,
+    /// When the last key sweep started and ended.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) key_sweep: Option<(TimeMs, TimeMs)>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) refusal: Refusal,
+}
+
+impl Position {
+    /// Records the settings, and returns whether the progress is valid for them.
+    pub(crate) fn adopt(&mut self, settings: &Settings) -> bool {
+        // Release `61b3f478` knows only the first fingerprint.
+        let is_same = self.settings == settings.fingerprint
+            || self.parsed_settings == settings.parsed_fingerprint;
+        self.settings.clone_from(&settings.fingerprint);
+        self.parsed_settings.clone_from(&settings.parsed_fingerprint);
+        is_same
+    }
+
+    /// Returns whether it is time for a key sweep. A full sweep counts as one.
+    pub(crate) fn are_keys_due(&self, now: TimeMs, every_ms: u64) -> bool {
+        let (started, ended) = self.key_sweep.unwrap_or_default();
+        let spacing_ms = KEY_SWEEP_SPACING * ended.0.saturating_sub(started.0);
+        let period_ms = every_ms.max(spacing_ms.min(KEY_SWEEP_SPACING_MS_MAX));
+        let is_old = |at: TimeMs| now.0.abs_diff(at.0) >= period_ms;
+        every_ms == 0 || is_old(started) && self.swept_at.is_none_or(is_old)
+    }
+}
+
+/// What identifies the feed behind the URL.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Feed {
+    /// A hash of the credentials and the URL that were last found to lead to it.
+    pub(crate) access: String,
+    /// The first values of `OriginatingSystemName` that it has delivered.
+    pub(crate) systems: BTreeSet<String>,
+}
+
+impl Feed {
+    pub(crate) fn learn(&mut self, system: Option<&str>) {
+        if self.systems.len() < SYSTEMS_MAX {
+            self.systems.extend(system.map(String::from));
+        }
+    }
 }
 
 /// What the server was found to support.
@@ -51,6 +115,8 @@ pub(crate) enum Purpose {
     Poll,
     /// The store is known to lack the records, so they also supersede earlier deletes.
     Repair,
+    /// The records have left `--filter`, so they are looked up without it. No pass has this.
+    Departure,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,45 +161,6 @@ impl Watermark {
     }
 }
 
-/// The photos that remain to be copied or removed.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct PhotoWork {
-    /// A pass over listings whose photos may be missing.
-    pub(crate) backlog: Option<Cursor>,
-    /// The timestamp at which the next such pass starts. Zero stands for all listings.
-    pub(crate) next_backlog: Option<TimeMs>,
-    /// Keys whose downloads failed, with the number of attempts.
-    pub(crate) retries: Vec<(String, u8)>,
-    pub(crate) retried_at: TimeMs,
-    /// Whether deletes may have been missed, so that the copies must be compared with the store.
-    pub(crate) may_have_orphans: bool,
-}
-
-impl PhotoWork {
-    /// Notes that a listing with this timestamp lacks photos.
-    pub(crate) fn postpone(&mut self, stamp: Option<TimeMs>) {
-        let stamp = stamp.unwrap_or_default();
-        self.next_backlog = Some(self.next_backlog.map_or(stamp, |known| known.min(stamp)));
-    }
-
-    /// Notes that a download for this listing failed.
-    pub(crate) fn retry(&mut self, key: &str, stamp: Option<TimeMs>) {
-        if self.retries.iter().any(|(known, _)| known == key) {
-            return;
-        }
-        if self.retries.iter().map(|(key, _)| key.len() + 8).sum::<usize>() < RETRY_BYTES_MAX {
-            self.retries.push((key.to_string(), 0));
-        } else {
-            self.postpone(stamp);
-        }
-    }
-
-    pub(crate) fn has_backlog(&self) -> bool {
-        self.backlog.is_some() || self.next_backlog.is_some()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -159,6 +186,17 @@ mod tests {
             watermark.observe(&page(&[theirs + 60_000, future], NOW + 60_000, theirs + 60_000));
             watermark.finish(TimeMs(NOW), OVERLAP);
             assert_eq!(watermark.since, Some(TimeMs(theirs - OVERLAP)));
+        }
+    }
+
+    #[test]
+    fn key_sweeps_follow_any_sweep_by_their_period_or_by_five_times_their_duration() {
+        const HOUR: u64 = 3_600_000;
+        let mut position = Position { swept_at: Some(TimeMs(NOW)), ..Position::default() };
+        for (took, period) in [(0, HOUR), (HOUR, 5 * HOUR), (9 * HOUR, 12 * HOUR)] {
+            position.key_sweep = (took > 0).then_some((TimeMs(NOW), TimeMs(NOW + took)));
+            assert!(!position.are_keys_due(TimeMs(NOW + period - 1), HOUR));
+            assert!(position.are_keys_due(TimeMs(NOW + period), HOUR));
         }
     }
 

@@ -1,4 +1,4 @@
-//! What is known about each provider. `docs/pull.md` gives the origin of every value.
+//! What is known about each provider. `docs/reference/pull.md` gives the origin of every value.
 
 use serde::{Deserialize, Serialize};
 
@@ -37,9 +37,15 @@ pub(crate) struct Preset {
     pub(crate) paging: Option<Paging>,
     pub(crate) page_size: usize,
     pub(crate) key_page_size: usize,
+    /// The size of a page that has nothing but keys, if that is larger.
+    pub(crate) bare_key_page_size: Option<usize>,
     pub(crate) timestamp_field: &'static str,
     pub(crate) overlap_seconds: u32,
     pub(crate) budget: &'static [&'static str],
+    /// The quota for downloads, if they do not count against the budget.
+    pub(crate) photo_budget: Option<&'static [&'static str]>,
+    /// The values of `StandardStatus` for a listing on the market. Every server knows the first.
+    pub(crate) offer_statuses: &'static [&'static str],
     pub(crate) media: Option<Media>,
     /// Whether photos can change without a change of the listing's timestamp.
     pub(crate) has_silent_photo_changes: bool,
@@ -60,9 +66,12 @@ const RESO: Preset = Preset {
     paging: None,
     page_size: 1_000,
     key_page_size: 1_000,
+    bare_key_page_size: None,
     timestamp_field: "ModificationTimestamp",
     overlap_seconds: 300,
     budget: &["2/s", "3600/h"],
+    photo_budget: None,
+    offer_statuses: &["Active", "Active Under Contract", "Coming Soon"],
     media: None,
     has_silent_photo_changes: true,
     filters_by_key: true,
@@ -80,7 +89,7 @@ impl PresetName {
                 url: Some("https://api.mlsgrid.com/v2"),
                 paging: Some(Paging::Time),
                 key_page_size: 5_000,
-                budget: &["2/s", "7200/h", "40000/d", "4GB/h"],
+                budget: &["2/s", "7200/h", "40000/d", "3GB/h", "60GB/d"],
                 media: Some(Media::Expand),
                 has_silent_photo_changes: false,
                 filters_by_key: false,
@@ -96,6 +105,9 @@ impl PresetName {
                 url: Some("https://api.cotality.com/trestle/odata"),
                 oauth: Some(("/oidc/connect/token", "api")),
                 budget: &["180/m", "7200/h"],
+                photo_budget: Some(&["300/m", "18000/h"]),
+                bare_key_page_size: Some(300_000),
+                offer_statuses: &["Active", "ActiveUnderContract", "ComingSoon"],
                 media: Some(Media::Expand),
                 ..RESO
             },

@@ -12,13 +12,14 @@ use tokio::time::Instant;
 use crate::args::PullArgs;
 use crate::cursor::{Cursor, Paging, Query, key_literal, quoted};
 use crate::journal::{Journal, Priority};
-use crate::photos::Files;
+use crate::photos::{Files, Slice};
 use crate::position::{Features, Purpose};
 use crate::preset::Media;
-use crate::provider::{Provider, Scan};
+use crate::provider::{FeedReplaced, Provider, Scan};
 use crate::record::{Page, field, text, with_field};
 use crate::settings::Settings;
 use crate::status::Status;
+use crate::sweep::OwnRows;
 use crate::writer::Writer;
 
 /// The number of keys in one filter. Servers commonly limit an expression to 100 nodes.
@@ -38,10 +39,13 @@ pub(crate) struct Puller {
     pub(crate) files: Option<Files>,
     /// When a sweep must give way to a poll.
     pub(crate) next_poll: Instant,
-    /// When the photos of this round must give way to the next poll.
-    pub(crate) photos_until: Instant,
-    /// The keys and names of photos that are not requested again before their next retry.
-    pub(crate) failed_photos: HashSet<(String, String)>,
+    pub(crate) photo_slice: Slice,
+    /// The statuses of offers, as far as the provider has not refused to filter by them.
+    pub(crate) offer_statuses: &'static [&'static str],
+    /// Whether the provider has refused a query without `--filter` since the last sweep.
+    pub(crate) requires_filter: bool,
+    /// What the last sweep has read from the store.
+    pub(crate) own_rows: Option<OwnRows>,
     /// Hashes of the photo changes that the last poll has handled.
     pub(crate) handled_changes: HashSet<u64>,
     /// The earliest time for a sweep after one has failed.
@@ -61,20 +65,23 @@ impl Puller {
     ) -> Result<Puller> {
         let provider = Provider::new(settings.clone(), &args.credentials, status.clone())?;
         let client = args.client.connect()?;
-        let files = args.photos.as_ref().map(|place| Files::open(place, &settings.source));
+        let place = args.photos.as_ref().filter(|_| !args.dry_run);
+        let files = place.map(|place| Files::open(place, &settings.source));
         let files = files.transpose().context("invalid --photos")?;
         let writer = Writer::new(client.clone(), settings.clone(), status.clone(), &args.reading)?;
         Ok(Puller {
             journal: Journal::new(client.clone(), settings.clone(), status.clone(), files.clone()),
             writer: Arc::new(writer),
+            photo_slice: Slice::starting_now(settings.poll_every),
+            offer_statuses: settings.preset.offer_statuses,
             client,
             settings,
             status,
             provider,
             files,
             next_poll: Instant::now(),
-            photos_until: Instant::now(),
-            failed_photos: HashSet::new(),
+            requires_filter: false,
+            own_rows: None,
             handled_changes: HashSet::new(),
             sweep_after: Instant::now(),
             has_sweep_failed: false,
@@ -86,6 +93,12 @@ impl Puller {
     /// Brings the store up to date, and saves the position.
     pub(crate) async fn round(&mut self) -> Result<()> {
         self.journal.load().await?;
+        // Nothing has used the position yet, so this round can continue with a new one.
+        match self.provider.check_feed(&mut self.journal).await {
+            Err(error) if error.is::<FeedReplaced>() => tracing::warn!("{error}"),
+            checked => checked?,
+        }
+        self.plan_photos();
         self.status.note_position(&self.journal.position);
         if self.journal.position.features.is_none() {
             self.journal.position.features = Some(self.probe().await?);
@@ -137,16 +150,22 @@ impl Puller {
         Ok(query)
     }
 
+    /// Returns the query for the keys and timestamps of the listings.
+    pub(crate) fn keys_query(&self) -> Result<Query> {
+        let Settings { key_field, timestamp_field, page_size, preset, .. } = &*self.settings;
+        Ok(Query {
+            options: vec![("$select", format!("{key_field},{timestamp_field}"))],
+            top: page_size.unwrap_or(preset.key_page_size),
+            ..self.listings_query(true)?
+        })
+    }
+
     pub(crate) fn media_query(&self) -> Query {
-        let system =
-            self.settings.filters.iter().take(self.settings.originating_system.iter().len());
+        let system = self.settings.system_filter().into_iter();
         Query {
             url: format!("{}/Media", self.settings.url),
             // Only a provider that requires this filter is sure to have the field in its Media.
-            filters: system
-                .filter(|_| self.settings.preset.live_filter.is_some())
-                .cloned()
-                .collect(),
+            filters: system.filter(|_| self.settings.preset.live_filter.is_some()).collect(),
             key_field: "MediaKey".to_string(),
             ..self.plain_query()
         }
@@ -201,19 +220,27 @@ impl Puller {
         purpose: Purpose,
     ) -> Result<HashSet<String>> {
         let mut found = HashSet::new();
-        let has_filter = self.settings.preset.filters_by_key;
-        for keys in keys.chunks(if has_filter { LOOKUP_KEYS_MAX } else { 1 }) {
-            for mut page in self.look_up(keys).await? {
+        for keys in keys.chunks(self.lookup_size()) {
+            for mut page in self.look_up(keys, purpose, Priority::LISTINGS).await? {
                 found.extend(page.records.iter().filter_map(|record| record.key.clone()));
                 self.join_media(&mut page, Priority::LISTINGS).await?;
-                let written = self.writer.write(page, purpose).await?;
-                self.copy_photos(&written).await?;
+                self.write_polled(page, purpose).await?;
             }
         }
         Ok(found)
     }
 
-    async fn look_up(&mut self, keys: &[String]) -> Result<Vec<Page>> {
+    /// Returns the number of keys that one lookup can have.
+    pub(crate) fn lookup_size(&self) -> usize {
+        if self.settings.preset.filters_by_key { LOOKUP_KEYS_MAX } else { 1 }
+    }
+
+    pub(crate) async fn look_up(
+        &mut self,
+        keys: &[String],
+        purpose: Purpose,
+        priority: Priority,
+    ) -> Result<Vec<Page>> {
         let is_numeric = self.features()?.has_numeric_keys;
         let url = self.settings.listings_url();
         let mut query = Query { url, top: keys.len() + 1, ..self.listings_query(false)? };
@@ -221,11 +248,16 @@ impl Puller {
             let options = query.options.iter().map(|(name, value)| format!("?{name}={value}"));
             let key = encode(&key_literal(&keys[0], is_numeric)).replace("%27", "'");
             let url = format!("{}({key}){}", query.url, options.collect::<String>());
-            return Ok(vec![self.provider.entity(&mut self.journal, &url, &query).await?]);
+            return Ok(vec![
+                self.provider.entity(&mut self.journal, &url, &query, priority).await?,
+            ]);
+        }
+        if purpose == Purpose::Departure {
+            query.filters = Vec::from_iter(self.settings.system_filter());
         }
         let literals = keys.iter().map(|key| key_literal(key, is_numeric));
         query.filters.push(any_of(&query.key_field, literals));
-        let mut scan = Scan::new(query, Cursor::new(Paging::Links, None), Priority::LISTINGS);
+        let mut scan = Scan::new(query, Cursor::new(Paging::Links, None), priority);
         let mut pages = Vec::new();
         while let Some(page) = self.provider.next(&mut self.journal, &mut scan).await? {
             // Without this check, an ignored filter would make every key look absent.
@@ -251,7 +283,7 @@ pub(crate) fn owner_of(media: &str, resource: &str) -> Option<String> {
 }
 
 /// Builds a filter without `in`, which OData 4.0 lacks.
-fn any_of(name: &str, literals: impl Iterator<Item = String>) -> String {
+pub(crate) fn any_of(name: &str, literals: impl Iterator<Item = String>) -> String {
     let terms: Vec<_> = literals.map(|literal| format!("{name} eq {literal}")).collect();
     format!("({})", terms.join(" or "))
 }

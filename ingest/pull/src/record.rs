@@ -6,6 +6,8 @@ use platbook_protocol::listing::parse_time;
 
 /// The longest key. The store's IDs are no longer.
 const KEY_BYTES_MAX: usize = 255;
+pub(crate) const SYSTEM_FIELD: &str = "OriginatingSystemName";
+const SYSTEM_BYTES_MAX: usize = 80;
 
 /// One entity, with the fields by which it is paged.
 #[derive(Clone, Debug, Default)]
@@ -14,6 +16,7 @@ pub(crate) struct Record {
     pub(crate) key: Option<String>,
     pub(crate) is_key_numeric: bool,
     pub(crate) stamp: Option<Stamp>,
+    pub(crate) system: Option<String>,
     /// Whether the record orders its listing's deletion.
     pub(crate) is_withdrawn: bool,
     /// Whether the server has cut off the expanded Media.
@@ -52,6 +55,12 @@ pub(crate) fn text(raw: &str) -> Option<String> {
         .filter(|text| !text.is_empty())
 }
 
+/// Returns the name of an originating system, cut to a length that a position can hold.
+pub(crate) fn system_name(raw: &str) -> Option<String> {
+    let name = text(raw)?;
+    Some(name.char_indices().take_while(|(at, _)| *at < SYSTEM_BYTES_MAX).map(|(_, c)| c).collect())
+}
+
 /// Returns the JSON of a field of an object.
 pub(crate) fn field<'a>(object: &'a str, wanted: &str) -> Option<&'a str> {
     let mut found = None;
@@ -83,6 +92,8 @@ impl Record {
                 record.is_key_numeric = !raw.starts_with('"');
             } else if Some(name) == stamp_field {
                 record.stamp = Stamp::parse(raw);
+            } else if name == SYSTEM_FIELD {
+                record.system = system_name(raw);
             } else if name == "MlgCanView" {
                 record.is_withdrawn = value::boolean(raw) == Ok(Some(false));
             } else if name == "Media@odata.nextLink" {
@@ -144,6 +155,22 @@ pub(crate) struct Page {
     pub(crate) timing: Timing,
 }
 
+impl Page {
+    pub(crate) fn bytes(&self) -> usize {
+        self.records.iter().map(|record| record.json.len()).sum()
+    }
+
+    /// Divides the records evenly into pages of up to about `bytes_max`.
+    pub(crate) fn split(mut self, bytes_max: usize) -> Vec<Page> {
+        let parts = self.bytes().div_ceil(bytes_max);
+        let take = |left: usize| {
+            let records = self.records.drain(..self.records.len().div_ceil(left)).collect();
+            Page { records, timing: self.timing, ..Page::default() }
+        };
+        (1..=parts).rev().map(take).collect()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -157,6 +184,13 @@ mod tests {
         for other in ["<html>", "{}", r#"{"value":null}"#, r#"{"value":[],"error":{}}"#] {
             assert!(Collection::parse(other).is_none(), "{other}");
         }
+    }
+
+    #[test]
+    fn splitting_a_page_keeps_every_record() {
+        let records = vec![Record { json: "{}".into(), ..Record::default() }; 7];
+        let parts = Page { records, ..Page::default() }.split(6);
+        assert_eq!(parts.iter().map(|part| part.records.len()).collect::<Vec<_>>(), [3, 2, 2]);
     }
 
     #[test]

@@ -13,6 +13,7 @@ use platbook_protocol::backoff::Backoff;
 use platbook_protocol::group::is_name;
 use platbook_runtime::{Assignment, Monitor, Roster};
 use platbook_server::Clock;
+use platbook_watch::internal::Watch;
 use serde::Serialize;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -20,9 +21,9 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::args::PullArgs;
-use crate::journal::Superseded;
-use crate::provider::{NoToken, Rejected};
+use crate::provider::{FeedReplaced, NoToken, Rejected};
 use crate::puller::Puller;
+use crate::saved::Superseded;
 use crate::settings::{Fatal, Settings};
 use crate::status::Status;
 use crate::sweep::withheld;
@@ -33,6 +34,7 @@ const ELECTION_GRACE: Duration = Duration::from_secs(3);
 /// How long `--until-now` waits for the session of a killed process to expire.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(20);
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(120));
+const INTERRUPTED: &str = "interrupted; run the command again to continue";
 
 /// The output of `--until-now`.
 #[derive(Serialize)]
@@ -45,10 +47,16 @@ struct Summary<'a> {
     photos_failed: u64,
     requests: u64,
     bytes: u64,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    dry_run: bool,
 }
 
 /// Replicates until `stop`, or with `--until-now` until the store is current.
 pub(crate) async fn run(args: PullArgs, stop: CancellationToken) -> Result<()> {
+    if let Some(retirement) = args.retire {
+        let retired = stop.run_until_cancelled(crate::retire::run(&args, retirement)).await;
+        return retired.context(INTERRUPTED)?;
+    }
     let settings = Arc::new(Settings::new(&args)?);
     let status = Arc::new(Status::default());
     status.state().poll_every = settings.poll_every;
@@ -59,6 +67,13 @@ pub(crate) async fn run(args: PullArgs, stop: CancellationToken) -> Result<()> {
     if !settings.preset.allows_linking && !settings.copies_photos {
         warn!("this provider forbids linking to its photos; without --photos, listings have none");
     }
+    // A dry run saves nothing, so it needs no election, and can run beside the active process.
+    if args.dry_run {
+        stop.run_until_cancelled(puller.round()).await.context("interrupted")??;
+        return summarize(&puller);
+    }
+    let feed_watch =
+        status.watch.get_or_init(|| Watch::new(&settings.group(), puller.client.clone())).clone();
     let monitor = Monitor::new("pull", Clock::system(), Duration::from_secs(1));
     let _probes = args.probes.serve_with(&args.client, &monitor, args.until_now, status).await?;
     info!(source = settings.source, url = settings.url, "starting");
@@ -68,11 +83,14 @@ pub(crate) async fn run(args: PullArgs, stop: CancellationToken) -> Result<()> {
     let leave = CancellationToken::new();
     let membership =
         tokio::spawn(attend(roster, sender, puller.status.clone(), monitor.clone(), leave.clone()));
+    let watching = tokio::spawn(feed_watch.clone().run());
     let work = lead(&mut puller, &mut assignment, &monitor, args.until_now);
     let result = stop.run_until_cancelled(work).await;
+    watching.abort();
+    feed_watch.flush().await;
     leave.cancel();
     membership.await?;
-    // A wrong URL or token must not leave groups behind, about which `platbook doctor` would warn.
+    // A wrong URL or token must not leave a source behind, of which `platbook doctor` would warn.
     let has_failed = matches!(result, Some(Err(_)));
     if has_failed
         && !puller.provider.has_responded
@@ -82,7 +100,7 @@ pub(crate) async fn run(args: PullArgs, stop: CancellationToken) -> Result<()> {
     }
     match result {
         Some(result) => result.and_then(|()| summarize(&puller)),
-        None if args.until_now => bail!("interrupted; run the command again to continue"),
+        None if args.until_now => bail!(INTERRUPTED),
         None => Ok(()),
     }
 }
@@ -173,9 +191,12 @@ async fn work(puller: &mut Puller, monitor: &Monitor, until_now: bool) -> Result
         // Wrong credentials or a wrong URL are reported at once, but a revoked token can return.
         let is_refused = error.is::<Rejected>() || error.is::<NoToken>();
         let is_fatal = error.is::<Fatal>() || is_refused && !puller.provider.has_responded;
-        if is_fatal || until_now && !error.is::<Superseded>() {
+        if is_fatal || until_now && !error.is::<Superseded>() && !error.is::<FeedReplaced>() {
             // Otherwise each attempt with a wrong token would forfeit a reservation.
-            if is_refused && let Err(error) = puller.journal.settle().await {
+            if (is_refused || is_fatal)
+                && puller.journal.has_reservation()
+                && let Err(error) = puller.journal.settle().await
+            {
                 warn!("{error:#}");
             }
             return Err(error);
@@ -198,12 +219,14 @@ fn summarize(puller: &Puller) -> Result<()> {
         photos_failed: status.photos_failed.get(),
         requests: status.requests.get(),
         bytes: status.bytes.get(),
+        dry_run: puller.settings.is_dry_run,
     })?)?;
     if !puller.has_swept && puller.settings.sweep_every_ms.is_some() {
         info!("no sweep was due, so deleted listings may remain; --sweep-every 0 forces one");
     }
     let deletes = puller.journal.position.withheld_deletes;
     ensure!(deletes == 0 || !puller.has_swept, "{}", withheld(deletes));
+    ensure!(rejected == 0 || !puller.settings.is_dry_run, "some records would be rejected");
     ensure!(rejected == 0, "some records were rejected; see `platbook quarantine list`");
     Ok(())
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use platbook_client::ListingId;
 use platbook_http::encode;
 use platbook_program::max_deletes::MaxDeletes;
 use platbook_source::Keys;
@@ -12,10 +13,13 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::args::PullArgs;
 use crate::budget::Limit;
 use crate::cursor::{Paging, quoted};
+use crate::photos::Scope;
 use crate::preset::{Media, Preset, PresetName};
 use crate::provider::service_url;
+use crate::record::SYSTEM_FIELD;
 
 const SOURCE_BYTES_MAX: usize = 32;
+const KEY_SWEEP_SECONDS: u32 = 3_600;
 
 /// An error that only the operator can resolve.
 #[derive(Debug, thiserror::Error)]
@@ -30,6 +34,7 @@ pub(crate) struct Settings {
     pub(crate) source: String,
     pub(crate) id_prefix: String,
     pub(crate) originating_system: Option<String>,
+    pub(crate) accepted_system: Option<String>,
     /// The conditions of every query for listings.
     pub(crate) filters: Vec<String>,
     /// Whether `--filter` leaves out some listings of the source.
@@ -41,13 +46,19 @@ pub(crate) struct Settings {
     pub(crate) media: Option<Media>,
     pub(crate) page_size: Option<usize>,
     pub(crate) budget: Vec<Limit>,
+    pub(crate) photo_budget: Option<Vec<Limit>>,
     pub(crate) overlap_ms: u64,
     pub(crate) poll_every: Duration,
     pub(crate) sweep_every_ms: Option<u64>,
+    pub(crate) key_sweep_every_ms: Option<u64>,
     pub(crate) max_deletes: Option<MaxDeletes>,
     pub(crate) response_timeout: Duration,
     pub(crate) copies_photos: bool,
+    pub(crate) photo_scope: Scope,
+    pub(crate) is_dry_run: bool,
     /// A hash of all that determines what is stored. If it changes, the source is copied again.
+    pub(crate) parsed_fingerprint: String,
+    /// The same with the text of the mapping, as release `61b3f478` computes it.
     pub(crate) fingerprint: String,
 }
 
@@ -70,34 +81,28 @@ impl Settings {
             let identity = format!("{url} {system:?} {id_prefix} {:?}", args.credentials.client_id);
             format!("{}-{:06x}", preset.name, xxh3_64(identity.as_bytes()) >> 40)
         });
-        ensure!(
-            is_name(&source.replace('-', "_")) && source.len() <= SOURCE_BYTES_MAX,
-            "invalid --source {source:?}: use up to {SOURCE_BYTES_MAX} letters, digits, `-` or `_`"
-        );
-        let of_system =
-            system.iter().map(|name| format!("OriginatingSystemName eq {}", quoted(name)));
+        check_source(&source)?;
+        let own_filter = args.filter.iter().map(|filter| format!("({filter})"));
         let filters: Vec<_> =
-            of_system.chain(args.filter.iter().map(|filter| format!("({filter})"))).collect();
-        let mut budget = args.budget.clone();
-        if budget.is_empty() {
-            let parse = |limit: &&str| limit.parse::<Limit>().expect("a test parses the presets");
-            budget.extend(preset.budget.iter().map(parse));
-        }
-        budget.retain(Limit::is_bounded);
-        let mapping = args.reading.mapping().map(std::fs::read).transpose()?;
+            system.as_deref().map(of_system).into_iter().chain(own_filter).collect();
         let PullArgs { resource, key_field, paging, media, photos, .. } = args;
         let stored = format!(
             "{} {url} {filters:?} {resource} {key_field} {timestamp_field} {paging:?} {media:?} \
-             {:?} {mapping:?}",
+             {:?}",
             preset.name,
             photos.as_ref().map(ToString::to_string)
         );
+        let mapping = args.reading.mapping().map(std::fs::read).transpose()?;
+        let hash = |mapping| format!("{:016x}", xxh3_64(format!("{stored} {mapping}").as_bytes()));
+        let key_sweeps = preset.live_filter.is_none().then_some(KEY_SWEEP_SECONDS);
+        let photo_quota = preset.photo_budget.filter(|_| args.budget.is_empty());
         Ok(Settings {
             preset,
             url,
             source,
             id_prefix,
             originating_system: system,
+            accepted_system: args.accept_system.clone(),
             filters,
             is_partial: args.filter.is_some(),
             resource: resource.clone(),
@@ -106,26 +111,78 @@ impl Settings {
             paging: paging.or(preset.paging),
             media: media.or(preset.media),
             page_size: args.page_size.map(|size| size as usize),
-            budget,
+            budget: limits(&args.budget, Some(preset.budget)).unwrap_or_default(),
+            photo_budget: limits(&args.photo_budget, photo_quota),
             overlap_ms: u64::from(args.overlap.unwrap_or(preset.overlap_seconds)) * 1_000,
             poll_every: Duration::from_secs(args.poll_every),
             sweep_every_ms: (!args.no_sweep).then_some(u64::from(args.sweep_every) * 1_000),
+            key_sweep_every_ms: args.key_sweep_every.or(key_sweeps).map(|s| u64::from(s) * 1_000),
             max_deletes: args.max_deletes,
             response_timeout: Duration::from_secs(args.response_timeout),
             copies_photos: photos.is_some(),
-            fingerprint: format!("{:016x}", xxh3_64(stored.as_bytes())),
+            photo_scope: args.photo_scope,
+            is_dry_run: args.dry_run,
+            parsed_fingerprint: hash(mapping.as_deref().map(canonical).unwrap_or_default()),
+            fingerprint: hash(format!("{mapping:?}")),
         })
     }
 
     /// Returns the name of the consumer group that elects the active process.
     pub(crate) fn group(&self) -> String {
-        format!("pull-{}", self.source)
+        group_of(&self.source)
+    }
+
+    /// Returns the ID of a record's listing, if its key makes a valid one.
+    pub(crate) fn id_of(&self, key: &str) -> Option<ListingId> {
+        ListingId::try_new(&format!("{}{key}", self.id_prefix)).ok()
+    }
+
+    /// Returns the condition of `--originating-system`.
+    pub(crate) fn system_filter(&self) -> Option<String> {
+        self.originating_system.as_deref().map(of_system)
     }
 
     /// Returns the URL of the listings.
     pub(crate) fn listings_url(&self) -> String {
         format!("{}/{}", self.url, self.resource)
     }
+}
+
+pub(crate) fn group_of(source: &str) -> String {
+    format!("pull-{source}")
+}
+
+pub(crate) fn check_source(source: &str) -> Result<()> {
+    ensure!(
+        is_name(&source.replace('-', "_")) && source.len() <= SOURCE_BYTES_MAX,
+        "invalid --source {source:?}: use up to {SOURCE_BYTES_MAX} letters, digits, `-` or `_`"
+    );
+    Ok(())
+}
+
+fn of_system(name: &str) -> String {
+    format!("{SYSTEM_FIELD} eq {}", quoted(name))
+}
+
+/// Returns the limits of a flag, or else those of the preset.
+fn limits(flag: &[Limit], preset: Option<&[&str]>) -> Option<Vec<Limit>> {
+    if flag.is_empty() {
+        let parse = |limit: &&str| limit.parse::<Limit>().expect("a test parses the presets");
+        return Some(preset?.iter().map(parse).collect());
+    }
+    Some(flag.iter().copied().filter(Limit::is_bounded).collect())
+}
+
+/// Returns a mapping without its comments, layout and order.
+fn canonical(mapping: &[u8]) -> String {
+    let parse = || {
+        let text = std::str::from_utf8(mapping).ok()?.trim_start_matches('\u{feff}');
+        let mut value = serde_json::to_value(text.parse::<toml::Table>().ok()?).ok()?;
+        value.sort_all_objects();
+        Some(value.to_string())
+    };
+    // A file in another encoding is compared byte for byte.
+    parse().unwrap_or_else(|| format!("{mapping:?}"))
 }
 
 fn is_name(text: &str) -> bool {
@@ -196,6 +253,13 @@ pub(crate) mod tests {
             let error = format!("{:#}", settings(words).unwrap_err());
             assert!(error.contains(expected) && !error.contains("hunter2"), "{error}");
         }
+    }
+
+    #[test]
+    fn only_the_content_of_a_mapping_counts() {
+        let plain = canonical(b"id_prefix = \"a-\"\nroot = \"/r\"");
+        assert_eq!(canonical(b"# Austin\r\nroot='/r'\r\nid_prefix='a-'\r\n"), plain);
+        assert_ne!(canonical(b"id_prefix = \"b-\"\nroot = \"/r\""), plain);
     }
 
     #[test]

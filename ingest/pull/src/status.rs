@@ -1,6 +1,6 @@
 //! The readiness and metrics of the process.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use platbook_protocol::TimeMs;
@@ -8,6 +8,7 @@ use platbook_runtime::Monitor;
 use platbook_runtime::listen::ServiceStatus;
 use platbook_server::Clock;
 use platbook_server::metrics::{Counter, Page};
+use platbook_watch::internal::Watch;
 
 use crate::position::Position;
 
@@ -24,6 +25,8 @@ pub(crate) struct Status {
     pub(crate) rejected: Counter,
     pub(crate) photos_copied: Counter,
     pub(crate) photos_failed: Counter,
+    /// Watches the values of the written listings. A dry run has none.
+    pub(crate) watch: OnceLock<Watch>,
     waited_ms: Counter,
     state: Mutex<State>,
 }
@@ -52,7 +55,7 @@ impl Status {
     pub(crate) fn note_position(&self, position: &Position) {
         let mut state = self.state();
         state.polled_at = position.polled_at;
-        state.swept_at = position.swept_at;
+        state.swept_at = position.swept_at.max(position.key_sweep.map(|(started, _)| started));
         state.withheld_deletes = position.withheld_deletes;
         state.has_photo_backlog = position.photos.has_backlog();
     }
@@ -100,6 +103,9 @@ impl ServiceStatus for Status {
             ("platbook_pull_photos_failed_total", &self.photos_failed),
         ] {
             page.put(name, counter.get());
+        }
+        if let Some(watch) = self.watch.get() {
+            watch.write_metrics(page);
         }
     }
 }

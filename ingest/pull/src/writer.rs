@@ -1,60 +1,56 @@
-//! Maps the records of a page and writes them to the store.
+//! Writes the records of a page to the store, and quarantines those that cannot be stored.
 
-use std::borrow::Cow;
+use std::collections::HashMap;
 use std::fmt::Write;
-use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use platbook_client::admin::QuarantinePut;
 use platbook_client::{Client, Listing, ListingId, Message};
 use platbook_protocol::TimeMs;
-use platbook_protocol::listing::{Parsed, Parser, minify};
+use platbook_protocol::internal::{MAPPED_ATTRIBUTE, UNMAPPED_ATTRIBUTE};
 use platbook_protocol::problem::{Code, ErrorClass};
+use platbook_source::SourceArgs;
 use platbook_source::internal::replacement::{Columns, Profile, is_conflict, is_older};
-use platbook_source::internal::{OnContradiction, ValueFindings, check_flags_of, collect_findings};
-use platbook_source::{Keys, Source, SourceArgs};
+use platbook_watch::internal::Effect;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::photos::{Link, rewrite};
+use crate::mapper::{Mapped, Mapper, Rejection, SOURCE_FIELD};
+use crate::photos::{differs_only_in_signatures, retain_links};
 use crate::position::Purpose;
-use crate::record::{Page, Record, Timing, field, text};
-use crate::settings::{Fatal, Settings};
+use crate::record::{Page, Timing, field, text};
+use crate::settings::Settings;
 use crate::status::Status;
 
-/// The annotation in which a listing names the source that it was pulled from.
-pub(crate) const SOURCE_FIELD: &str = "@platbook.source";
 /// The limits of one request that reads listings by ID.
 const READ_IDS_MAX: usize = 100;
 const READ_BYTES_MAX: usize = 8 << 10;
 const CONCURRENT_READS: usize = 4;
+/// Mapping and comparing make several copies of a record, so a large page is written in parts.
+pub(crate) const PART_BYTES_MAX: usize = 8 << 20;
 /// A provider whose clock is further behind ours needs its times translated.
 const CLOCK_TOLERANCE_MS: u64 = 60_000;
 
-/// A record in the form in which it is written.
-pub(crate) struct Stored {
-    pub(crate) id: ListingId,
-    pub(crate) key: String,
-    pub(crate) stamp: Option<TimeMs>,
-    pub(crate) body: Bytes,
-    pub(crate) links: Vec<Link>,
-    is_withdrawn: bool,
-}
-
-/// A record that cannot be stored.
-struct Refusal {
-    name: String,
-    code: String,
-    detail: String,
+/// A record, compared with its stored listing.
+struct Outgoing {
+    record: Mapped,
+    /// The body to store, which links only to the photos that have been copied.
     body: Bytes,
+    /// Whether the provider has changed it. The overlap repeats records, and photos add links.
+    is_change: bool,
 }
 
-impl Refusal {
-    fn new(name: &str, code: &str, detail: &str, body: Bytes) -> Refusal {
-        Refusal { name: name.into(), code: code.into(), detail: detail.into(), body }
+impl Outgoing {
+    fn rejection(&self, code: &str, detail: &str) -> Rejection {
+        Rejection {
+            key: self.record.key.clone(),
+            code: code.to_string(),
+            detail: detail.to_string(),
+            body: self.body.clone(),
+            is_mapped: !self.record.is_withdrawn,
+        }
     }
 }
 
@@ -62,12 +58,9 @@ pub(crate) struct Writer {
     client: Client,
     settings: Arc<Settings>,
     status: Arc<Status>,
-    parser: Parser,
-    /// The mapping for the first copy, and for later records, which must not stop replication.
-    strict: Source,
-    lenient: Source,
-    pub(crate) findings: ValueFindings,
-    has_checked_flags: AtomicBool,
+    pub(crate) mapper: Mapper,
+    /// In a dry run, the hashes of the keys that have been counted, and why each was fetched.
+    predictions: Mutex<HashMap<u64, Purpose>>,
 }
 
 impl Writer {
@@ -77,75 +70,70 @@ impl Writer {
         status: Arc<Status>,
         reading: &SourceArgs,
     ) -> Result<Writer> {
-        let mut reading = reading.clone();
-        collect_findings(&mut reading, OnContradiction::Continue);
-        let lenient = reading.open(Keys::Required)?;
-        let findings = collect_findings(&mut reading, OnContradiction::Stop);
-        Ok(Writer {
-            client,
-            settings,
-            status,
-            parser: platbook_listing::parser().without_summaries(),
-            strict: reading.open(Keys::Required)?,
-            lenient,
-            findings,
-            has_checked_flags: AtomicBool::new(false),
-        })
+        let mapper = Mapper::new(settings.clone(), reading)?;
+        Ok(Writer { client, settings, status, mapper, predictions: Mutex::default() })
     }
 
-    /// Writes a page, and returns its listings once the store has acknowledged all of it.
-    pub(crate) async fn write(
-        self: &Arc<Self>,
-        page: Page,
-        purpose: Purpose,
-    ) -> Result<Vec<Stored>> {
-        let Page { records, timing, .. } = page;
-        if records.is_empty() {
-            return Ok(Vec::new());
+    /// Writes a page, and returns once the store has acknowledged all of it.
+    pub(crate) async fn write(self: &Arc<Self>, page: Page, purpose: Purpose) -> Result<()> {
+        let timing = page.timing;
+        for part in page.split(PART_BYTES_MAX) {
+            self.store(self.map(part, purpose).await?, timing, purpose).await?;
         }
+        Ok(())
+    }
+
+    /// Maps a page, and quarantines the records that are not understood.
+    pub(crate) async fn map(self: &Arc<Self>, page: Page, purpose: Purpose) -> Result<Vec<Mapped>> {
+        let Page { records, timing, .. } = page;
         let writer = self.clone();
-        let prepared = tokio::task::spawn_blocking(move || writer.prepare(records, purpose));
-        let (records, mut refusals) = prepared.await??;
-        let stored = self.read(&records).await?;
+        let mapped = tokio::task::spawn_blocking(move || writer.mapper.map(records, purpose));
+        let (records, rejections) = mapped.await??;
+        self.quarantine(rejections, timing.requested).await;
+        Ok(records)
+    }
+
+    /// Writes records, and returns the listings that the store has acknowledged.
+    pub(crate) async fn store(
+        &self,
+        records: Vec<Mapped>,
+        timing: Timing,
+        purpose: Purpose,
+    ) -> Result<Vec<Mapped>> {
+        let ids: Vec<_> = records.iter().map(|record| record.id.clone()).collect();
+        let stored = self.read(&ids).await?;
         let bulk = self.client.bulk().will_resend().start();
         let mut pushed = Vec::new();
+        let mut rejections = Vec::new();
         for (record, stored) in records.into_iter().zip(stored) {
-            let message = match self.message(&record, stored.as_ref()) {
-                Ok(Some(message)) => message.at(timing.requested),
-                Ok(None) => continue,
-                Err(refusal) => {
-                    refusals.push(refusal);
-                    continue;
+            let outgoing = self.compare(record, stored.as_ref(), purpose)?;
+            match self.message(&outgoing, stored.as_ref()) {
+                Ok(Some(_)) if self.settings.is_dry_run => {
+                    if outgoing.is_change && self.predict(&outgoing.record.key, purpose) {
+                        self.count(&outgoing);
+                    }
                 }
-            };
-            // The overlap repeats records, which do not count again.
-            let is_change = match stored {
-                Some(stored) => record.is_withdrawn || *stored.body() != record.body,
-                None => !record.is_withdrawn,
-            };
-            pushed.push((bulk.push(&message).await, record, is_change));
+                Ok(Some(message)) => {
+                    pushed.push((bulk.push(&message.at(timing.requested)).await, outgoing));
+                }
+                Ok(None) => {}
+                Err(rejection) => rejections.push(rejection),
+            }
         }
         let report = bulk.finish().await;
         let mut written = Vec::new();
-        for (ack, record, is_change) in pushed {
+        for (ack, outgoing) in pushed {
             let Err(error) = ack.await else {
-                if record.is_withdrawn {
-                    self.status.deleted.add(u64::from(is_change));
-                } else {
-                    self.status.written.add(u64::from(is_change));
-                    written.push(record);
+                if outgoing.is_change {
+                    self.count(&outgoing);
                 }
+                written.extend((!outgoing.record.is_withdrawn).then_some(outgoing));
                 continue;
             };
             let class = |code: Option<Code>| code.map(Code::class);
             match error.problem().filter(|p| class(p.known_code()) == Some(ErrorClass::Message)) {
                 Some(problem) => {
-                    refusals.push(Refusal::new(
-                        &record.key,
-                        &problem.code,
-                        &problem.detail,
-                        record.body,
-                    ));
+                    rejections.push(outgoing.rejection(&problem.code, &problem.detail));
                 }
                 None => return Err(error).context("cannot write to the store"),
             }
@@ -153,122 +141,68 @@ impl Writer {
         if report.stale + report.suspect > 0 || purpose == Purpose::Repair {
             self.insist(&written, timing, purpose).await?;
         }
-        self.quarantine(refusals, timing.requested).await;
-        Ok(written)
+        self.quarantine(rejections, timing.requested).await;
+        Ok(written.into_iter().map(|outgoing| outgoing.record).collect())
     }
 
-    /// Applies the mapping and its checks. Blocks.
-    fn prepare(
+    fn compare(
         &self,
-        records: Vec<Record>,
+        record: Mapped,
+        stored: Option<&Listing>,
         purpose: Purpose,
-    ) -> Result<(Vec<Stored>, Vec<Refusal>)> {
-        let Settings { id_prefix, source, key_field, copies_photos, preset, .. } = &*self.settings;
-        let mut prepared = Vec::new();
-        let mut refusals = Vec::new();
-        let mut pending = Vec::new();
-        let mut array = String::new();
-        for Record { mut json, key, stamp, is_withdrawn, .. } in records {
-            let id =
-                key.as_ref().and_then(|key| ListingId::try_new(&format!("{id_prefix}{key}")).ok());
-            let (Some(key), Some(id)) = (key, id) else {
-                let detail = format!("the record has no usable {key_field}");
-                let name = xxh3_64(json.as_bytes()).to_string();
-                refusals.push(Refusal::new(&name, Code::NoId.as_str(), &detail, json.into()));
-                continue;
-            };
-            let mut links = Vec::new();
-            if *copies_photos || !preset.allows_linking {
-                (json, links) = rewrite(json, id.as_str(), copies_photos.then_some(source));
-            }
-            let stamp = stamp.map(|stamp| stamp.at);
-            let record = Stored { id, key, stamp, body: Bytes::new(), links, is_withdrawn };
-            if is_withdrawn {
-                prepared.push(Stored { body: json.into(), ..record });
-            } else {
-                array.push(if array.is_empty() { '[' } else { ',' });
-                array.push_str(&json);
-                pending.push(record);
-            }
+    ) -> Result<Outgoing> {
+        let mut body = record.body.clone();
+        if record.is_withdrawn {
+            return Ok(Outgoing { record, body, is_change: stored.is_some() });
         }
-        if pending.is_empty() {
-            return Ok((prepared, refusals));
+        let new = std::str::from_utf8(&record.body)?;
+        let old = stored.map_or(Ok(""), |stored| std::str::from_utf8(stored.body()))?;
+        let mut is_change = new != old;
+        if self.settings.copies_photos {
+            let source = &self.settings.source;
+            let unlinked = |body| retain_links(body, source, |_| false);
+            body = retain_links(new, source, |path| record.gallery.has_copy(path, old)).into();
+            is_change = is_change && unlinked(new) != unlinked(old);
+        } else if is_change && purpose == Purpose::Poll && differs_only_in_signatures(new, old) {
+            body = Bytes::copy_from_slice(old.as_bytes());
+            is_change = false;
         }
-        array.push(']');
-        let mapped = self.map(&array, pending, purpose, &mut refusals);
-        prepared.extend(mapped.map_err(|error| match purpose {
-            Purpose::Copy => anyhow!(Fatal(format!("{error:#}"))),
-            Purpose::Poll | Purpose::Repair => error,
-        })?);
-        Ok((prepared, refusals))
+        Ok(Outgoing { record, body, is_change })
     }
 
-    fn map(
-        &self,
-        array: &str,
-        pending: Vec<Stored>,
-        purpose: Purpose,
-        refusals: &mut Vec<Refusal>,
-    ) -> Result<Vec<Stored>> {
-        let is_copy = purpose == Purpose::Copy;
-        let is_first = is_copy && !self.has_checked_flags.load(Ordering::Relaxed);
-        let source = if is_copy { &self.strict } else { &self.lenient };
-        let mut records = source.read(Path::new("-"), array.as_bytes())?;
-        let mark = format!(",\"{SOURCE_FIELD}\":\"{}\"}}", self.settings.source);
-        let mut mapped = Vec::with_capacity(pending.len());
-        for record in pending {
-            let json = match records.try_next()?.context("the page has lost a record")?.content {
-                Ok(json) if self.parser.key_only(&json).is_none() => json,
-                // Its body is left out, because a retry from the quarantine would be a delete.
-                Ok(_) => {
-                    let detail = "the record has only its key";
-                    refusals.push(Refusal::new(
-                        &record.key,
-                        Code::NoListing.as_str(),
-                        detail,
-                        Bytes::new(),
-                    ));
-                    continue;
-                }
-                Err(bad) => {
-                    refusals.push(Refusal::new(&record.key, bad.code, &bad.detail, Bytes::new()));
-                    continue;
-                }
-            };
-            if is_first {
-                check_flags_of(&json)?;
-            }
-            // Deletes and lookups derive the ID from the key, so the mapping must do the same.
-            if mapped.is_empty()
-                && let Ok(Parsed::Upsert(listing)) = self.parser.message(&json)
-            {
-                ensure!(
-                    listing.id == record.id,
-                    "the record whose {} is {:?} gets the ID {:?}; --key-field must name the \
-                     field from which the ID is read",
-                    self.settings.key_field,
-                    record.key,
-                    listing.id.as_str()
-                );
-            }
-            // The store keeps no white space, and the body is compared with the stored one.
-            let json = minify(&json).unwrap_or(Cow::Borrowed(&json));
-            let open = json.trim_ascii_end().strip_suffix(b"}").context("expected an object")?;
-            mapped.push(Stored { body: [open, mark.as_bytes()].concat().into(), ..record });
+    fn count(&self, Outgoing { record, body, .. }: &Outgoing) {
+        if record.is_withdrawn {
+            return self.status.deleted.add(1);
         }
-        if is_first {
-            self.has_checked_flags.store(true, Ordering::Relaxed);
-            records.take_notes().iter().for_each(|note| tracing::warn!("{note}"));
+        self.status.written.add(1);
+        if let Some(watch) = self.status.watch.get().filter(|watch| watch.admits(body.len())) {
+            watch.observe(record.id.as_str(), body, Effect::Changed);
         }
-        Ok(mapped)
     }
 
-    /// Returns the stored listing for each record.
-    async fn read(&self, records: &[Stored]) -> Result<Vec<Option<Listing>>> {
+    /// Returns why a dry run has fetched a record that it would have written or rejected.
+    pub(crate) fn prediction(&self, key: &str) -> Option<Purpose> {
+        self.predictions().get(&xxh3_64(key.as_bytes())).copied()
+    }
+
+    pub(crate) fn is_predicted(&self, key: &str) -> bool {
+        self.prediction(key).is_some()
+    }
+
+    /// Returns whether a dry run sees the key for the first time.
+    fn predict(&self, key: &str, purpose: Purpose) -> bool {
+        self.predictions().insert(xxh3_64(key.as_bytes()), purpose).is_none()
+    }
+
+    fn predictions(&self) -> MutexGuard<'_, HashMap<u64, Purpose>> {
+        self.predictions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the stored listing for each ID.
+    pub(crate) async fn read(&self, ids: &[ListingId]) -> Result<Vec<Option<Listing>>> {
         // Percent-encoding can triple the length of an ID.
-        let bytes = records.iter().map(|record| 3 * record.id.as_str().len() + 1).max();
+        let bytes = ids.iter().map(|id| 3 * id.as_str().len() + 1).max();
         let mut ids_max = (READ_BYTES_MAX / bytes.unwrap_or(1)).clamp(1, READ_IDS_MAX);
-        let ids: Vec<ListingId> = records.iter().map(|record| record.id.clone()).collect();
         loop {
             let reads: Vec<_> =
                 ids.chunks(ids_max).map(|ids| self.client.compare(ids.to_vec())).collect();
@@ -290,12 +224,11 @@ impl Writer {
     /// Returns the message for a record, or `None` if a newer version makes its delete obsolete.
     fn message(
         &self,
-        record: &Stored,
+        outgoing: &Outgoing,
         stored: Option<&Listing>,
-    ) -> Result<Option<Message>, Refusal> {
-        let refusal =
-            |code, detail: &str| Refusal::new(&record.key, code, detail, record.body.clone());
-        if let Some(stored) = stored.filter(|stored| *stored.body() != record.body) {
+    ) -> Result<Option<Message>, Rejection> {
+        let record = &outgoing.record;
+        if let Some(stored) = stored.filter(|_| outgoing.is_change) {
             let (new, old) = profiles(record, stored);
             let marked = std::str::from_utf8(stored.body()).ok();
             let marked = marked.and_then(|body| field(body, SOURCE_FIELD)).and_then(text);
@@ -311,28 +244,31 @@ impl Writer {
                      --mapping file that gives this MLS its own id_prefix",
                     self.settings.source
                 );
-                return Err(refusal("key_conflict", &detail));
+                return Err(outgoing.rejection("key_conflict", &detail));
             }
         }
         let message = if record.is_withdrawn {
             Message::delete(&record.id)
         } else {
-            Message::upsert(record.body.clone())
+            Message::upsert(outgoing.body.clone())
         };
-        message.map(Some).map_err(|error| refusal(Code::BadJson.as_str(), &error.to_string()))
+        message
+            .map(Some)
+            .map_err(|error| outgoing.rejection(Code::BadJson.as_str(), &error.to_string()))
     }
 
     /// Writes again, with a later modification time, the current records that the store ignored.
     ///
     /// That happens when a listing returns with an old timestamp, when the provider's clock is
     /// behind that of a delete, and to the next versions of such listings.
-    async fn insist(&self, records: &[Stored], timing: Timing, purpose: Purpose) -> Result<()> {
+    async fn insist(&self, written: &[Outgoing], timing: Timing, purpose: Purpose) -> Result<()> {
         let behind_ms = timing.received.0.saturating_sub(timing.date.0);
         let mut lines = String::new();
         let mut count = 0;
-        for (record, stored) in records.iter().zip(self.read(records).await?) {
+        let ids: Vec<_> = written.iter().map(|outgoing| outgoing.record.id.clone()).collect();
+        for (Outgoing { record, body, .. }, stored) in written.iter().zip(self.read(&ids).await?) {
             let modified = match stored {
-                Some(stored) if *stored.body() == record.body => continue,
+                Some(stored) if stored.body() == body => continue,
                 Some(stored) => {
                     let (new, old) = profiles(record, &stored);
                     if is_older(&new, &old) && purpose != Purpose::Repair {
@@ -348,7 +284,7 @@ impl Writer {
                 },
             };
             let modified = modified.max(record.stamp.unwrap_or_default());
-            let body = String::from_utf8_lossy(&record.body).replace(['\n', '\r'], " ");
+            let body = String::from_utf8_lossy(body).replace(['\n', '\r'], " ");
             writeln!(lines, r#"{{"op":"upsert","modified":{modified},"listing":{body}}}"#)?;
             count += 1;
             if lines.len() > 1 << 20 {
@@ -365,15 +301,22 @@ impl Writer {
     }
 
     /// Reports records that cannot be stored. A sweep tries them again, so none holds up the rest.
-    async fn quarantine(&self, refusals: Vec<Refusal>, sent: TimeMs) {
-        let Some(first) = refusals.first() else { return };
-        let Refusal { name: key, code, detail, .. } = first;
-        tracing::warn!(count = refusals.len(), key, code, detail, "records were rejected");
-        self.status.rejected.add(refusals.len() as u64);
-        for Refusal { name, code, detail, body } in refusals {
-            let message_id = format!("{}-{:016x}", self.settings.group(), xxh3_64(name.as_bytes()));
-            let put =
-                QuarantinePut { message_id, code, detail, body, attributes: Vec::new(), sent };
+    async fn quarantine(&self, mut rejections: Vec<Rejection>, sent: TimeMs) {
+        let is_dry_run = self.settings.is_dry_run;
+        rejections.retain(|rejection| !is_dry_run || self.predict(&rejection.key, Purpose::Poll));
+        let Some(Rejection { key, code, detail, .. }) = rejections.first() else { return };
+        tracing::warn!(count = rejections.len(), key, code, detail, "records were rejected");
+        self.status.rejected.add(rejections.len() as u64);
+        if is_dry_run {
+            return;
+        }
+        for Rejection { key, code, detail, body, is_mapped } in rejections {
+            let message_id = format!("{}-{:016x}", self.settings.group(), xxh3_64(key.as_bytes()));
+            // A retry must apply the source's mapping exactly once.
+            let state = if is_mapped { MAPPED_ATTRIBUTE } else { UNMAPPED_ATTRIBUTE };
+            let attribute = (state.to_string(), self.settings.id_prefix.clone());
+            let attributes = Vec::from_iter(self.mapper.has_mapping().then_some(attribute));
+            let put = QuarantinePut { message_id, code, detail, body, attributes, sent };
             if let Err(error) = self.client.admin().quarantine_put(&[put]).await {
                 return tracing::warn!(%error, "cannot quarantine the rejected records");
             }
@@ -381,7 +324,7 @@ impl Writer {
     }
 }
 
-fn profiles(record: &Stored, stored: &Listing) -> (Profile, Profile) {
+fn profiles(record: &Mapped, stored: &Listing) -> (Profile, Profile) {
     let profile = |body| Profile::of_record(record.id.as_str(), body, &mut Columns::default());
     (profile(&record.body), profile(stored.body()))
 }

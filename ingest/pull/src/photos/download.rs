@@ -1,174 +1,225 @@
-//! Downloads the photos that stored listings show.
+//! Writes listings together with their photos.
 //!
-//! Photos never hold up listings. Those of a polled listing are fetched at once if the budget has
-//! room. All others are left to a *backlog*, a second pass over the listings between the polls,
-//! because the URLs in a record expire.
+//! A listing links only to copies that exist. A polled one waits a moment for its photos, so that
+//! it is usually written once, and an alert has its picture. Otherwise it is written again after
+//! the downloads. What the budget has no room for is left to the backlog.
 
-use std::collections::HashSet;
 use std::time::Duration;
 
 use anyhow::Result;
+use futures_util::future::join_all;
 use platbook_protocol::TimeMs;
 use platbook_storage::internal::image_type;
 use tokio::time::Instant;
 
-use super::Files;
-use crate::cursor::Cursor;
+use super::gallery::failure;
+use super::{Files, Link, Scope};
 use crate::journal::{Deferred, Priority};
+use crate::mapper::Mapped;
 use crate::position::Purpose;
-use crate::provider::{Rejected, Scan, TooLarge, Unavailable};
+use crate::provider::{Rejected, TooLarge, Unavailable};
 use crate::puller::Puller;
-use crate::writer::Stored;
+use crate::record::{Page, Timing};
 
-/// The shares of the budget for the photos of polled listings and for the backlog.
+/// The share of the budget for the photos of polled listings.
 const POLLED_PERCENT: u64 = 90;
-const BACKLOG_PERCENT: u64 = 70;
 /// The least time that a round gives to photos.
 const SLICE_MIN: Duration = Duration::from_secs(10);
-/// A page of the backlog is small, so that its URLs are used before they expire.
-const BACKLOG_PAGE_SIZE: usize = 50;
+/// The time in each poll during which listings may wait for their photos.
+const WAIT_MAX: Duration = Duration::from_secs(5);
 const PHOTO_BYTES_MAX: usize = 32 << 20;
-/// Failed downloads are repeated after this many poll intervals.
-const RETRY_POLLS: u32 = 60;
-const RETRIES_MAX: u8 = 5;
-const FAILURES_REMEMBERED_MAX: usize = 100_000;
+const CONCURRENT_LISTS: usize = 16;
 
-fn shown(body: &[u8]) -> Vec<String> {
-    platbook_listing::read(body).into_public().map(|listing| listing.photos()).unwrap_or_default()
+/// The time that photos get before they must give way to the next poll.
+#[derive(Clone, Copy)]
+pub(crate) struct Slice {
+    /// When listings stop waiting for their photos.
+    wait_until: Instant,
+    until: Instant,
+}
+
+impl Slice {
+    pub(crate) fn starting_now(poll_every: Duration) -> Slice {
+        let now = Instant::now();
+        Slice { wait_until: now + WAIT_MAX, until: now + poll_every.max(SLICE_MIN) }
+    }
+
+    pub(super) fn priority(self, percent: u64) -> Priority {
+        Priority { percent, deadline: Some(self.until), ..Priority::LISTINGS }
+    }
+}
+
+/// Treats a lack of budget as success.
+pub(super) fn unless_deferred(result: Result<()>) -> Result<()> {
+    result.or_else(|error| if error.is::<Deferred>() { Ok(()) } else { Err(error) })
 }
 
 impl Puller {
-    /// Returns the end of the time that photos get from now on.
-    pub(crate) fn photo_deadline(&self) -> Instant {
-        Instant::now() + self.settings.poll_every.max(SLICE_MIN)
+    pub(crate) fn begin_photo_slice(&mut self) {
+        self.photo_slice = Slice::starting_now(self.settings.poll_every);
     }
 
-    /// Copies the photos of listings that were just written, or leaves them to the backlog.
-    pub(crate) async fn copy_photos(&mut self, listings: &[Stored]) -> Result<()> {
-        let Some(files) = self.files.clone() else { return Ok(()) };
-        let priority = Priority { percent: POLLED_PERCENT, deadline: Some(self.photos_until) };
-        for listing in listings {
-            match self.copy_listing(&files, listing, priority).await {
-                Err(error) if error.is::<Deferred>() => {
-                    self.journal.position.photos.postpone(listing.stamp);
-                }
-                result => result?,
+    /// Returns the photos that may be downloaded without overtaking a more urgent backlog.
+    pub(super) fn current_scope(&self) -> Scope {
+        self.journal.position.photos.most_urgent().unwrap_or(self.settings.photo_scope)
+    }
+
+    /// Writes polled records, and copies their photos or leaves them to the backlog.
+    pub(crate) async fn write_polled(&mut self, page: Page, purpose: Purpose) -> Result<()> {
+        let Some(files) = self.files.clone() else { return self.writer.write(page, purpose).await };
+        let timing = page.timing;
+        let scope = self.current_scope();
+        let priority = self.photo_slice.priority(POLLED_PERCENT);
+        let mut records = self.writer.map(page, purpose).await?;
+        // Listings must stay current while the bucket is down. The backlog reports the failure.
+        if let Err(error) = list_files(&files, &mut records).await {
+            tracing::warn!("{error:#}");
+        }
+        let may_wait = Instant::now() < self.photo_slice.wait_until;
+        let failed_before = self.failed_before();
+        let work = &mut self.journal.position.photos;
+        let (mut waiting, ready): (Vec<_>, Vec<_>) = records.into_iter().partition(|record| {
+            let lacks_photos = !record.gallery.due(scope, failed_before).is_empty();
+            // If the listing is never stored, no delete would ever remove its copies.
+            may_wait && lacks_photos && work.try_tidy_later(record.id.as_str())
+        });
+        let mut written = self.writer.store(ready, timing, purpose).await?;
+        let mut result = Ok(());
+        if !waiting.is_empty() {
+            self.journal.settle().await?;
+            let early = Priority { deadline: Some(self.photo_slice.wait_until), ..priority };
+            result = self.download(&files, &mut waiting, scope, early).await;
+            written.extend(self.writer.store(waiting, timing, purpose).await?);
+        }
+        unless_deferred(result)?;
+        unless_deferred(self.complete(&files, &mut written, timing, scope, priority).await)?;
+        for record in &written {
+            if let Some(first) = record.gallery.untried() {
+                self.journal.position.photos.postpone(first, record.stamp);
             }
         }
         Ok(())
     }
 
-    /// Works on the outstanding photos until the next poll is due.
-    pub(crate) async fn work_on_photos(&mut self) -> Result<()> {
-        let Some(files) = self.files.clone() else { return Ok(()) };
-        if self.journal.position.photos.may_have_orphans {
-            files.remove_orphans(&self.client).await?;
-            self.journal.position.photos.may_have_orphans = false;
-        }
-        self.photos_until = self.photo_deadline();
-        self.retry_photos().await?;
-        match self.work_on_backlog(&files).await {
-            Err(error) if error.is::<Deferred>() => Ok(()),
-            result => result,
-        }
-    }
-
-    async fn retry_photos(&mut self) -> Result<()> {
-        let now = self.journal.now();
-        let pause = (self.settings.poll_every * RETRY_POLLS).min(Duration::from_secs(3_600));
-        let work = &mut self.journal.position.photos;
-        if now.0.abs_diff(work.retried_at.0) < pause.as_millis() as u64 {
-            return Ok(());
-        }
-        work.retried_at = now;
-        work.retries.iter_mut().for_each(|(_, attempts)| *attempts += 1);
-        let keys: Vec<_> = work.retries.iter().map(|(key, _)| key.clone()).collect();
-        self.failed_photos.clear();
-        self.refresh(&keys, Purpose::Poll).await?;
-        let failed: HashSet<_> = self.failed_photos.iter().map(|(key, _)| key).collect();
-        let retries = &mut self.journal.position.photos.retries;
-        retries.retain(|(key, attempts)| failed.contains(key) && *attempts < RETRIES_MAX);
-        Ok(())
-    }
-
-    async fn work_on_backlog(&mut self, files: &Files) -> Result<()> {
-        let paging = self.features()?.paging;
-        let work = &mut self.journal.position.photos;
-        if work.backlog.is_none() {
-            let since = work.next_backlog.take();
-            work.backlog = since.map(|at| Cursor::new(paging, (at > TimeMs(0)).then_some(at)));
-        }
-        let Some(cursor) = work.backlog.clone() else { return Ok(()) };
-        let mut query = self.listings_query(true)?;
-        query.top = query.top.min(BACKLOG_PAGE_SIZE);
-        let priority = Priority { percent: BACKLOG_PERCENT, deadline: Some(self.photos_until) };
-        let mut scan = Scan::new(query, cursor, priority);
-        while let Some(mut page) = self.provider.next(&mut self.journal, &mut scan).await? {
-            self.join_media(&mut page, priority).await?;
-            // The record may be newer than the stored listing, whose photos would then differ.
-            for listing in self.writer.write(page, Purpose::Poll).await? {
-                self.copy_listing(files, &listing, priority).await?;
-            }
-            self.journal.position.photos.backlog = Some(self.provider.savable(&scan.cursor));
-            self.journal.checkpoint().await?;
-            self.report("copying photos", scan.cursor.records, None);
-        }
-        self.journal.position.photos.backlog = None;
-        Ok(())
-    }
-
-    /// Downloads the copies that a listing lacks, and removes those that it no longer shows.
-    async fn copy_listing(
+    /// Copies the photos of a page of the backlog. Fails with [`Deferred`] if some remain.
+    pub(super) async fn write_outstanding(
         &mut self,
         files: &Files,
-        listing: &Stored,
+        mut page: Page,
+        scope: Scope,
         priority: Priority,
     ) -> Result<()> {
-        let Stored { id, key, links, .. } = listing;
-        let present = files.names(id).await?;
-        let wanted = shown(&listing.body);
-        let mut links: Vec<_> = links.iter().filter(|link| wanted.contains(&link.path)).collect();
-        links.sort_by_key(|link| wanted.iter().position(|path| *path == link.path));
-        links.dedup_by_key(|link| link.name.clone());
-        let surplus = present.iter().filter(|name| links.iter().all(|link| link.name != **name));
-        for name in surplus {
-            // The stored version may be a newer one than this record.
-            let stored = self.client.get(id).await?.map(|stored| shown(stored.body()));
-            if !stored.unwrap_or_default().iter().any(|path| path.contains(name)) {
-                files.remove(id, name).await?;
+        self.join_media(&mut page, priority).await?;
+        let timing = page.timing;
+        let mut records = self.writer.map(page, Purpose::Poll).await?;
+        list_files(files, &mut records).await?;
+        // The record may be newer than the stored listing, whose photos would then differ.
+        let mut written = self.writer.store(records, timing, Purpose::Poll).await?;
+        self.complete(files, &mut written, timing, scope, priority).await
+    }
+
+    /// Downloads the photos of stored listings, links them, and removes surplus copies.
+    async fn complete(
+        &mut self,
+        files: &Files,
+        records: &mut [Mapped],
+        timing: Timing,
+        scope: Scope,
+        priority: Priority,
+    ) -> Result<()> {
+        let count = |record: &Mapped| record.gallery.files.iter().flatten().count();
+        let before: Vec<_> = records.iter().map(count).collect();
+        let result = self.download(files, records, scope, priority).await;
+        let grown = records.iter().zip(before).filter(|(record, before)| count(record) > *before);
+        let grown = grown.map(|(record, _)| record.clone()).collect();
+        // This version must supersede the one without the links, and nothing newer.
+        let timing = Timing { requested: TimeMs(timing.requested.0 + 1), ..timing };
+        self.writer.store(grown, timing, Purpose::Poll).await?;
+        let has_checkpoints = self.journal.has_checkpoints();
+        let work = &mut self.journal.position.photos;
+        for Mapped { id, key, stamp, gallery, .. } in &*records {
+            if gallery.awaits_retry(self.settings.photo_scope) {
+                work.retry(key, *stamp, has_checkpoints);
+            }
+            let surplus = gallery.surplus();
+            if !surplus.is_empty() && !files.try_tidy(&self.client, id, Some(surplus)).await {
+                work.tidy_later(id.as_str());
             }
         }
-        for link in links.into_iter().filter(|link| !present.contains(&link.name)) {
-            let failure = (key.clone(), link.name.clone());
-            if self.failed_photos.contains(&failure) {
-                continue;
-            }
-            let problem = match self.provider.photo(&mut self.journal, &link.url, priority).await {
-                Ok(image) if image_type(&image).is_some() && image.len() <= PHOTO_BYTES_MAX => {
-                    // The journal may have passed the listing's delete during the download. It
-                    // cannot do so between this check and the write.
-                    if self.client.get(id).await?.is_none() {
-                        return Ok(());
+        result
+    }
+
+    /// Downloads what the records lack of `scope`, and all their covers before any gallery.
+    async fn download(
+        &mut self,
+        files: &Files,
+        records: &mut [Mapped],
+        scope: Scope,
+        priority: Priority,
+    ) -> Result<()> {
+        for part in Scope::IN_ORDER.into_iter().filter(|part| *part <= scope) {
+            for record in &mut *records {
+                for link in record.gallery.due(part, self.failed_before()) {
+                    if !self.copy(files, record, &link, priority).await? {
+                        break;
                     }
-                    files.put(id, &link.name, image).await?;
-                    self.status.photos_copied.add(1);
-                    continue;
                 }
-                Ok(_) => "it is not a JPEG, PNG, GIF, WebP or AVIF image of up to 32 MiB".into(),
-                Err(error) if error.is::<TooLarge>() => error.to_string(),
-                // An expired URL is rejected, and the next request for the record renews it.
-                Err(error) if error.is::<Rejected>() || error.is::<Unavailable>() => {
-                    self.journal.position.photos.retry(key, listing.stamp);
-                    error.to_string()
-                }
-                Err(error) => return Err(error),
-            };
-            tracing::warn!(%id, %problem, "cannot copy a photo");
-            self.status.photos_failed.add(1);
-            if self.failed_photos.len() < FAILURES_REMEMBERED_MAX {
-                self.failed_photos.insert(failure);
             }
         }
         Ok(())
     }
+
+    /// Stores a photo or its failure. Returns `false` if the listing has been deleted.
+    async fn copy(
+        &mut self,
+        files: &Files,
+        record: &mut Mapped,
+        link: &Link,
+        priority: Priority,
+    ) -> Result<bool> {
+        let id = &record.id;
+        let image = match self.provider.photo(&mut self.journal, &link.url, priority).await {
+            Ok(image) if image_type(&image).is_some() && image.len() <= PHOTO_BYTES_MAX => {
+                Ok(image)
+            }
+            Ok(_) => Err("it is not a JPEG, PNG, GIF, WebP or AVIF image of up to 32 MiB".into()),
+            // An expired URL is rejected, and the next request for the record renews it.
+            Err(e) if e.is::<TooLarge>() || e.is::<Rejected>() || e.is::<Unavailable>() => {
+                Err(e.to_string())
+            }
+            Err(error) => return Err(error),
+        };
+        // The journal may have passed the listing's delete during the download. It cannot do so
+        // between this check and the write.
+        let is_tidied = self.journal.position.photos.untidy.iter().any(|one| one == id.as_str());
+        if !is_tidied && self.client.get(id).await?.is_none() {
+            return Ok(false);
+        }
+        let (name, content, counter) = match image {
+            Ok(image) => (link.name.clone(), image, &self.status.photos_copied),
+            Err(problem) => {
+                tracing::warn!(%id, %problem, "cannot copy a photo");
+                (failure(link, self.journal.now()), Vec::new(), &self.status.photos_failed)
+            }
+        };
+        files.put(id, &name, content).await?;
+        counter.add(1);
+        record.gallery.files.get_or_insert_default().insert(name);
+        Ok(true)
+    }
+
+    /// Returns the time before which a download must have failed to be repeated now.
+    fn failed_before(&self) -> TimeMs {
+        self.journal.position.photos.retried_at
+    }
+}
+
+async fn list_files(files: &Files, records: &mut [Mapped]) -> Result<()> {
+    for records in records.chunks_mut(CONCURRENT_LISTS) {
+        let lists = join_all(records.iter().map(|record| files.names(&record.id))).await;
+        for (record, names) in records.iter_mut().zip(lists) {
+            record.gallery.files = Some(names?);
+        }
+    }
+    Ok(())
 }

@@ -2,7 +2,8 @@
 
 use std::collections::HashSet;
 use std::io::ErrorKind;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use futures_util::TryStreamExt;
@@ -13,12 +14,20 @@ use platbook_client::{Client, ListingId};
 use platbook_program::spill::{PARTITIONS, SpillWriter};
 use platbook_storage::Location;
 use platbook_storage::internal::photo_directory;
+use tokio::time::Instant;
+
+use super::gallery::{is_failure, shown};
+
+/// The pause after a failed removal. Without it, every delete would wait for a stalled bucket.
+const REMOVAL_PAUSE: Duration = Duration::from_secs(600);
 
 #[derive(Clone)]
 pub(crate) struct Files {
     location: Location,
     storage: Arc<dyn ObjectStore>,
     source: String,
+    /// The earliest time for the next removal.
+    removes_from: Arc<Mutex<Instant>>,
 }
 
 impl Files {
@@ -26,7 +35,12 @@ impl Files {
         if let Location::Directory(path) = location {
             std::fs::create_dir_all(path).with_context(|| format!("cannot create {location}"))?;
         }
-        Ok(Files { location: location.clone(), storage: location.open()?, source: source.into() })
+        Ok(Files {
+            location: location.clone(),
+            storage: location.open()?,
+            source: source.into(),
+            removes_from: Arc::new(Mutex::new(Instant::now())),
+        })
     }
 
     fn directory(&self, id: &ListingId) -> String {
@@ -46,10 +60,6 @@ impl Files {
         written.map(drop).with_context(|| format!("cannot write to {}", self.location))
     }
 
-    pub(super) async fn remove(&self, id: &ListingId, name: &str) -> Result<()> {
-        self.remove_file(&Path::from(format!("{}/{name}", self.directory(id)))).await
-    }
-
     async fn remove_file(&self, path: &Path) -> Result<()> {
         match self.storage.delete(path).await {
             Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
@@ -57,10 +67,52 @@ impl Files {
         }
     }
 
-    /// Removes the copies of a listing that was deleted, unless it has been listed again.
-    pub(crate) async fn remove_if_deleted(&self, client: &Client, id: &ListingId) -> Result<()> {
-        if client.get(id).await?.is_none() {
-            self.remove_directory(&self.directory(id)).await?;
+    /// Removes all files of a listing that the store lacks. Of a stored listing, it removes the
+    /// `candidates` that are not shown, which are by default all copies. Returns `false` if that
+    /// must be repeated.
+    pub(crate) async fn try_tidy(
+        &self,
+        client: &Client,
+        id: &ListingId,
+        candidates: Option<Vec<String>>,
+    ) -> bool {
+        self.attempt(self.tidy(client, id, candidates)).await
+    }
+
+    pub(super) async fn try_remove_orphans(&self, client: &Client) -> bool {
+        self.attempt(self.remove_orphans(client)).await
+    }
+
+    /// A copy that no listing shows is never served, so its removal must not stop replication.
+    async fn attempt<T>(&self, removal: impl Future<Output = Result<T>>) -> bool {
+        let removes_from = || self.removes_from.lock().unwrap_or_else(PoisonError::into_inner);
+        if Instant::now() < *removes_from() {
+            return false;
+        }
+        let Err(error) = removal.await else { return true };
+        tracing::warn!(error = format!("{error:#}"), "cannot remove photos; trying again later");
+        *removes_from() = Instant::now() + REMOVAL_PAUSE;
+        false
+    }
+
+    async fn tidy(
+        &self,
+        client: &Client,
+        id: &ListingId,
+        candidates: Option<Vec<String>>,
+    ) -> Result<()> {
+        let directory = self.directory(id);
+        let Some(stored) = client.get(id).await? else {
+            return self.remove_directory(&directory).await;
+        };
+        let candidates = match candidates {
+            Some(candidates) => candidates,
+            None => self.names(id).await?.into_iter().filter(|name| !is_failure(name)).collect(),
+        };
+        // The stored version may be a newer one than the record that has named the candidates.
+        let shown = shown(stored.body());
+        for name in candidates.iter().filter(|name| !shown.iter().any(|p| p.contains(*name))) {
+            self.remove_file(&Path::from(format!("{directory}/{name}"))).await?;
         }
         Ok(())
     }
@@ -82,8 +134,8 @@ impl Files {
         Ok(())
     }
 
-    /// Removes the copies of all listings that the store lacks.
-    pub(crate) async fn remove_orphans(&self, client: &Client) -> Result<()> {
+    /// Removes the copies of all listings that the store lacks, and returns how many had some.
+    pub(crate) async fn remove_orphans(&self, client: &Client) -> Result<usize> {
         let mut copied = SpillWriter::<0>::create(&std::env::temp_dir())?;
         let mut files = self.storage.list(Some(&Path::from(self.source.as_str())));
         while let Some(file) = files.try_next().await? {
@@ -95,7 +147,7 @@ impl Files {
         }
         let copied = copied.finish()?;
         if copied.records() == 0 {
-            return Ok(());
+            return Ok(0);
         }
         let mut stored = SpillWriter::<0>::create(&std::env::temp_dir())?;
         let mut changes = client.changes().without_bodies().until_now().follow()?;
@@ -107,14 +159,16 @@ impl Files {
             }
         }
         let stored = stored.finish()?;
+        let mut removed = 0;
         for partition in 0..PARTITIONS {
             let mut orphans = HashSet::new();
             copied.read(partition, |directory, []| _ = orphans.insert(directory))?;
             stored.read(partition, |directory, []| _ = orphans.remove(&directory))?;
+            removed += orphans.len();
             for directory in orphans {
                 self.remove_directory(&directory).await?;
             }
         }
-        Ok(())
+        Ok(removed)
     }
 }

@@ -51,6 +51,30 @@ pub(crate) fn rewrite(listing: String, id: &str, source: Option<&str>) -> (Strin
     (with_field(&listing, "Media", Some(&format!("[{}]", records.join(",")))), links)
 }
 
+/// Returns the listing with `null` in place of each path of a copy that `keeps` rejects. It works
+/// on the text, because a mapping may have repeated a path in any field.
+pub(crate) fn retain_links(listing: &str, source: &str, keeps: impl Fn(&str) -> bool) -> String {
+    let opening = format!(":\"{COPIED_PHOTOS}{source}/");
+    let mut result = String::with_capacity(listing.len());
+    let mut copied = 0;
+    // Inside a string, the quote after the colon would be escaped.
+    for (colon, _) in listing.match_indices(&opening) {
+        let path = listing[colon + 2..].split('"').next().unwrap_or_default();
+        if colon >= copied && !path.contains('\\') && !keeps(path) {
+            result.push_str(&listing[copied..=colon]);
+            result.push_str("null");
+            copied = (colon + path.len() + 3).min(listing.len());
+        }
+    }
+    result + &listing[copied..]
+}
+
+/// Returns whether two versions of a listing are equal, apart from new URLs for the same images.
+pub(crate) fn differs_only_in_signatures(one: &str, other: &str) -> bool {
+    let unsigned = |listing: &str| rewrite(listing.to_string(), "", Some("")).0;
+    other.contains("\"MediaURL\"") && unsigned(one) == unsigned(other)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -69,6 +93,20 @@ mod tests {
         assert_ne!(stored(1, 1), stored(1, 2));
         let photos = platbook_listing::read(stored(1, 1).as_bytes()).photos();
         assert!(photos[0].starts_with("/photos/s/") && photos[0].ends_with("/a%2Fb"), "{photos:?}");
+    }
+
+    #[test]
+    fn a_new_signature_is_no_change_but_a_new_image_or_price_is() {
+        assert!(differs_only_in_signatures(&listing(1, 1), &listing(2, 1)));
+        assert!(!differs_only_in_signatures(&listing(1, 1), &listing(2, 2)));
+        assert!(!differs_only_in_signatures(&listing(1, 1), &listing(2, 1).replace('5', "6")));
+    }
+
+    #[test]
+    fn only_whole_paths_of_missing_copies_are_removed() {
+        let listing = r#"{"a":"/photos/s/1","b":"/photos/s/2","c":":\"/photos/s/3\""}"#;
+        let kept = retain_links(listing, "s", |path| path == "/photos/s/1");
+        assert_eq!(kept, listing.replace(r#""/photos/s/2""#, "null"));
     }
 
     #[test]

@@ -13,7 +13,7 @@ use platbook_http::{Endpoint, SecretUrl, encode};
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use super::url::service_url;
+use super::url::{Origin, service_url};
 use crate::settings::Settings;
 
 const MASK: &str = "***";
@@ -46,7 +46,7 @@ pub(crate) struct CredentialArgs {
     #[arg(long, value_name = "TOKEN", env = "PLATBOOK_PULL_TOKEN", allow_hyphen_values = true)]
     #[arg(hide_env_values = true, hide_default_value = true)]
     token: Option<Secret>,
-    /// File containing the provider's bearer token; read again for every request
+    /// File containing the provider's bearer token; read again for every page
     #[arg(long, value_name = "FILE", env = "PLATBOOK_PULL_TOKEN_FILE")]
     token_file: Option<PathBuf>,
     /// OAuth client ID
@@ -117,7 +117,8 @@ impl Credentials {
     pub(super) fn new(args: &CredentialArgs, settings: &Settings) -> Result<Credentials> {
         let mut credentials =
             Credentials { args: args.clone(), oauth: None, token: None, secrets: Vec::new() };
-        let has_token = credentials.token()?.is_some();
+        credentials.read_token()?;
+        let has_token = credentials.token.is_some();
         let has_secret = credentials.client_secret()?.is_some();
         let preset = settings.preset.oauth;
         match &args.client_id {
@@ -145,14 +146,27 @@ impl Credentials {
         Ok(credentials)
     }
 
-    /// Returns the bearer token, if there is a valid one.
-    pub(super) fn token(&mut self) -> Result<Option<String>> {
-        if let Some(oauth) = &self.oauth {
-            let is_valid = oauth.renew_at.is_none_or(|at| Instant::now() < at);
-            return Ok(self.token.clone().filter(|_| is_valid));
+    /// Reads the token again, and returns a hash of the identity by which the provider counts
+    /// requests. The hash is stored, so it must not help to find the token.
+    pub(super) fn reload(&mut self, origin: &Origin) -> Result<String> {
+        if self.oauth.is_none() {
+            self.read_token()?;
         }
+        let identity = self.args.client_id.as_deref().or(self.token.as_deref());
+        let identity = format!("{} {}", origin.authority(), identity.unwrap_or_default());
+        Ok(blake3::hash(identity.as_bytes()).to_hex()[..16].to_string())
+    }
+
+    fn read_token(&mut self) -> Result<()> {
         let token = read(self.args.token.as_ref(), self.args.token_file.as_ref(), "--token")?;
-        Ok(token.inspect(|token| self.remember(token)))
+        self.token = token.inspect(|token| self.remember(token));
+        Ok(())
+    }
+
+    /// Returns the bearer token, if there is a valid one.
+    pub(super) fn token(&self) -> Option<String> {
+        let renew_at = self.oauth.as_ref().and_then(|oauth| oauth.renew_at);
+        self.token.clone().filter(|_| renew_at.is_none_or(|at| Instant::now() < at))
     }
 
     fn client_secret(&mut self) -> Result<Option<String>> {

@@ -10,8 +10,8 @@ use http_body_util::BodyExt;
 use platbook_http::{Client, ErrorKind};
 use platbook_protocol::TimeMs;
 
-use crate::budget::RESPONSE_BYTES_MAX;
-use crate::journal::{BLOCKED_MS_MAX, Journal, Priority};
+use crate::budget::{BLOCKED_MS_MAX, RESPONSE_BYTES_MAX};
+use crate::journal::{Journal, Priority};
 use crate::record::Timing;
 
 /// A complete response, decompressed.
@@ -71,7 +71,8 @@ pub(super) async fn exchange(
     request: Request<String>,
     timeout: Duration,
 ) -> Result<Outcome> {
-    let headroom = journal.acquire(priority).await?;
+    let grant = journal.acquire(priority).await?;
+    let headroom = grant.headroom;
     let requested = journal.now();
     let mut received = None;
     let mut bytes = 0;
@@ -93,7 +94,7 @@ pub(super) async fn exchange(
     };
     let result = tokio::time::timeout(timeout, transfer).await;
     let received = received.unwrap_or_else(|| journal.now());
-    journal.spend(received, bytes);
+    journal.spend(&grant, received, bytes).await;
     let (head, body) = match result {
         Ok(Ok(response)) => response,
         Ok(Err(error)) if error.kind() != ErrorKind::Timeout => {
@@ -103,7 +104,7 @@ pub(super) async fn exchange(
     };
     if bytes > headroom {
         // The headroom grows with the largest response, up to a limit.
-        let has_grown = journal.headroom() >= bytes;
+        let has_grown = journal.headroom(&grant) >= bytes;
         let reason = "the response is larger than the room that was kept in the budget";
         return Ok(if has_grown { Outcome::Broken(reason.to_string()) } else { Outcome::TooLarge });
     }

@@ -5,6 +5,8 @@
 
 mod credentials;
 mod exchange;
+mod feed;
+mod scan;
 mod url;
 
 use std::sync::Arc;
@@ -18,9 +20,11 @@ use platbook_protocol::backoff::Backoff;
 use self::credentials::Credentials;
 pub(crate) use self::credentials::{CredentialArgs, refuse_visible_secrets};
 use self::exchange::{Outcome, Reply, exchange};
+pub(crate) use self::feed::FeedReplaced;
+pub(crate) use self::scan::Scan;
 pub(crate) use self::url::service_url;
 use self::url::{Origin, resolve};
-use crate::cursor::{Cursor, Query};
+use crate::cursor::{Cursor, Paging, Query};
 use crate::journal::{Journal, Priority};
 use crate::record::{Collection, Page, Record, field, with_field};
 use crate::settings::Settings;
@@ -32,10 +36,7 @@ const THROTTLED: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_s
 const ATTEMPTS_MAX: u32 = 8;
 const PHOTO_ATTEMPTS_MAX: u32 = 3;
 const REDIRECTS_MAX: u32 = 4;
-/// The number of times that a query recovers from a failed link.
-const RESTARTS_MAX: u32 = 20;
-/// A page of more records than this is halved after that many timeouts.
-const SMALL_PAGE_SIZE: usize = 100;
+/// A large page is halved after this many timeouts.
 const TIMEOUTS_MAX: u32 = 2;
 const TIMED_OUT: &str = "no complete response within --response-timeout";
 const DETAIL_CHARS_MAX: usize = 300;
@@ -71,21 +72,6 @@ enum Kind {
     Photo,
 }
 
-/// A query that is being paged through.
-pub(crate) struct Scan {
-    pub(crate) query: Query,
-    pub(crate) cursor: Cursor,
-    pub(crate) priority: Priority,
-    is_done: bool,
-    restarts: u32,
-}
-
-impl Scan {
-    pub(crate) fn new(query: Query, cursor: Cursor, priority: Priority) -> Scan {
-        Scan { query, cursor, priority, is_done: false, restarts: 0 }
-    }
-}
-
 pub(crate) struct Provider {
     http: Client,
     settings: Arc<Settings>,
@@ -95,6 +81,8 @@ pub(crate) struct Provider {
     /// The origin that expects the token as the `User-Agent` of a download.
     photo_origin: Option<Origin>,
     throttled: Backoff,
+    /// The paging at the resource's own URL, if the replication path rejects filters by time.
+    diversion: Option<Paging>,
     /// Whether the provider has accepted a request of this process.
     pub(crate) has_responded: bool,
 }
@@ -118,48 +106,12 @@ impl Provider {
             settings,
             status,
             throttled: THROTTLED,
+            diversion: None,
             has_responded: false,
         })
     }
 
-    /// Returns the next page of a scan, or `None` after the last one.
-    pub(crate) async fn next(
-        &mut self,
-        journal: &mut Journal,
-        scan: &mut Scan,
-    ) -> Result<Option<Page>> {
-        while !scan.is_done {
-            let link = scan.cursor.link.clone();
-            let url = link.clone().unwrap_or_else(|| scan.cursor.url(&scan.query));
-            // The size of a linked page is fixed, and giving up the link can cost all progress.
-            let may_shrink = link.is_none() && scan.query.top > SMALL_PAGE_SIZE;
-            let kind = if may_shrink { Kind::LargePage } else { Kind::Json };
-            let page = self.collection(journal, &url, &scan.query, kind, scan.priority).await;
-            let error = match page {
-                Ok(page) => {
-                    scan.is_done = !scan.cursor.advance(&scan.query, &page)?;
-                    return Ok(Some(page));
-                }
-                Err(error) => error,
-            };
-            if (error.is::<TooLarge>() || error.is::<TooSlow>()) && scan.query.top > 1 {
-                scan.query.top /= 2;
-            } else if link.is_none() || !(error.is::<Rejected>() || error.is::<Unavailable>()) {
-                return Err(error);
-            }
-            scan.restarts += 1;
-            if scan.restarts > RESTARTS_MAX {
-                return Err(error);
-            }
-            tracing::warn!(%error, page_size = scan.query.top, "repeating the query");
-            if link.is_some() {
-                scan.cursor.drop_link();
-            }
-        }
-        Ok(None)
-    }
-
-    /// Returns a cursor that may be saved. Anybody who can list the groups can read it.
+    /// Returns a cursor that may be saved. Other identities can read the position.
     pub(crate) fn savable(&self, cursor: &Cursor) -> Cursor {
         let mut cursor = cursor.clone();
         if cursor.link.as_ref().is_some_and(|link| self.credentials.occur_in(link)) {
@@ -176,6 +128,7 @@ impl Provider {
         query: &Query,
         priority: Priority,
     ) -> Result<Page> {
+        self.check_feed(journal).await?;
         self.collection(journal, url, query, Kind::Json, priority).await
     }
 
@@ -207,7 +160,9 @@ impl Provider {
         journal: &mut Journal,
         url: &str,
         query: &Query,
+        priority: Priority,
     ) -> Result<Page> {
+        self.check_feed(journal).await?;
         let parse = |provider: &Provider, reply: &Reply, _: &str| {
             let text = provider.credentials.mask(&decode(&reply.body));
             field(&text, &query.key_field)?;
@@ -216,7 +171,7 @@ impl Provider {
             let record = Record::read(json, &query.key_field, query.stamp_field.as_deref());
             Some(Page { records: vec![record], timing: reply.timing, ..Page::default() })
         };
-        match self.fetch(journal, url, Kind::Json, Priority::LISTINGS, parse).await {
+        match self.fetch(journal, url, Kind::Json, priority, parse).await {
             Err(error) if status_of(&error) == Some(StatusCode::NOT_FOUND) => Ok(Page::default()),
             page => page,
         }
@@ -253,6 +208,7 @@ impl Provider {
             let request = self.request(journal, &url, kind, priority).await?;
             let is_own = request.headers().contains_key(header::AUTHORIZATION);
             let timeout = self.settings.response_timeout;
+            let priority = Priority { is_download: kind == Kind::Photo, ..priority };
             let failure = match exchange(&self.http, journal, priority, request, timeout).await? {
                 Outcome::TooLarge => bail!(TooLarge),
                 Outcome::Broken(failure) => self.credentials.mask_message(&failure),
@@ -281,7 +237,9 @@ impl Provider {
                         continue;
                     }
                     timeouts += u32::from(reply.status == StatusCode::GATEWAY_TIMEOUT);
-                    let is_api = Origin::of(&url).as_ref() == Some(&self.origin);
+                    // An exhausted quota for photos must not pause the polls.
+                    let is_api = Origin::of(&url).as_ref() == Some(&self.origin)
+                        && !(priority.is_download && self.settings.photo_budget.is_some());
                     self.judge(journal, &url, &reply, is_api).await?
                 }
             };
@@ -316,7 +274,7 @@ impl Provider {
             let message = format!("the URL {} would reveal the credentials", self.shown(url));
             bail!(Rejected { status: None, message });
         }
-        let mut token = self.credentials.token()?;
+        let mut token = self.credentials.token();
         if token.is_none() && self.credentials.is_renewable() && (is_own || is_token_agent) {
             token = Some(self.renew(journal, priority).await?);
         }
@@ -405,13 +363,7 @@ impl Provider {
         self.status.throttled.add(u64::from(is_throttled));
         let own_pause = || is_throttled.then(|| self.throttled.next_delay(1.0).as_millis() as u64);
         if let Some(pause_ms) = reply.retry_after_ms().or_else(own_pause) {
-            let now = journal.now().0;
-            if is_api {
-                journal.ledger.pause(now, pause_ms);
-            } else {
-                journal.ledger.photos_blocked_until = now + pause_ms + 1;
-            }
-            journal.settle().await?;
+            journal.pause(pause_ms, is_api).await?;
         }
         Ok(message)
     }

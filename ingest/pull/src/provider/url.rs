@@ -16,6 +16,10 @@ pub(super) struct Origin {
 }
 
 impl Origin {
+    pub(super) fn authority(&self) -> String {
+        format!("{}:{}", self.host, self.port)
+    }
+
     /// Returns `None` for another scheme, or if the URL has a user name.
     pub(super) fn of(url: &str) -> Option<Origin> {
         let uri: Uri = url.parse().ok()?;

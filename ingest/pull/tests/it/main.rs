@@ -57,6 +57,21 @@ fn photos_are_copied_served_mailed_and_removed_with_their_listing() {
     run(&["photos"]);
 }
 
+#[test]
+fn filters_and_mappings_apply_to_polls_as_a_dry_run_predicts() {
+    run(&["selection"]);
+}
+
+#[test]
+fn a_source_is_migrated_keeps_its_feed_through_new_tokens_and_is_retired() {
+    run(&["lifetime"]);
+}
+
+#[test]
+fn budgets_filters_and_photos_follow_the_rules_of_each_provider() {
+    run(&["providers"]);
+}
+
 mod bucket {
     #[test]
     fn photos_are_copied_to_a_bucket_served_from_it_and_removed() {

@@ -101,6 +101,7 @@ def installed(stage: Stage) -> None:
     # These steps use every permission: writes, groups, the quarantine, reads and conditional deletes.
     wait_until("the listings are copied", lambda: len(stored()) == 10)
     wait_until("the bad record is quarantined", lambda: "no_id" in stage.run("quarantine", "list").stdout)
+    wait_until("the photo is linked", lambda: stored()["L0"]["Media"][0]["MediaURL"])
     photo = urls["console"] + stored()["L0"]["Media"][0]["MediaURL"]
     wait_until("the photo is served", lambda: get(photo, admin) == (200, JPEG + b"/img/front"))
     provider.delete("nameless")

@@ -19,7 +19,7 @@ from odata import Record, parse, stamp
 SECRET = "s3cret/of+the=provider"
 JPEG = b"\xff\xd8\xff\xe0"
 MODIFIED = "ModificationTimestamp"
-FILTERABLE = {"OriginatingSystemName", "MlgCanView", MODIFIED, "Bridge" + MODIFIED}
+FILTERABLE = {"OriginatingSystemName", "MlgCanView", "StandardStatus", MODIFIED, "Bridge" + MODIFIED}
 STANDARD = FILTERABLE | {"ListingKey", "PhotosChangeTimestamp", "MediaKey", "ResourceRecordKey", "City"}
 
 
@@ -51,6 +51,7 @@ class Provider:
         self, dialect: str = "reso", clock_offset: float = 0, address: tuple[str, int] = ("127.0.0.1", 0)
     ) -> None:
         self.dialect = dialect
+        self.secret = SECRET
         self.clock_offset = clock_offset
         self.listings: dict[str, Record] = {}
         self.media: dict[str, list[Record]] = {}
@@ -146,12 +147,12 @@ class Provider:
             self.tokens[token] = time.time() + self.token_seconds
             return document({"access_token": token, "expires_in": 28_800})
         if url.path.startswith("/img/"):
-            if self.dialect == "mlsgrid" and request.headers.get("user-agent") != SECRET:
+            if self.dialect == "mlsgrid" and request.headers.get("user-agent") != self.secret:
                 return Response(403)
             is_image = not url.path.endswith(".svg")
             return Response(200, JPEG + url.path.encode() if is_image else b"<svg/>", {"Content-Type": "image/jpeg"})
         token = request.headers.get("authorization", "").removeprefix("Bearer ")
-        if not (time.time() < self.tokens.get(token, 0) if self.dialect == "trestle" else token == SECRET):
+        if not (time.time() < self.tokens.get(token, 0) if self.dialect == "trestle" else token == self.secret):
             return document({"error": f"bad token {token}"}, 401)
         options = dict(parse_qsl(url.query))
         if "$skiptoken" in options:

@@ -19,11 +19,10 @@ from typing import Any
 from urllib.parse import unquote
 
 from deployments import bucket, installed
+from lifetime import SWEEP, lifetime, providers, selection
 from odata import Record
 from provider import JPEG, SECRET, Provider, Response, document
 from stage import Stage, get, wait_until
-
-SWEEP = ("--sweep-every", "0")
 
 
 def churn(provider: Provider, prefix: str) -> None:
@@ -192,6 +191,7 @@ def refusals(stage: Stage) -> None:
     stage.pull(provider, env={"PLATBOOK_PULL_TOKEN": "s3cret-but-wrong"}, error="check the credentials")
     stage.pull(Provider("trestle"), env={"PLATBOOK_PULL_CLIENT_SECRET": "s3cret-no"}, error="check the client ID")
     assert b"pull-" not in get(f"{stage.router}/v1/groups")[1]
+    assert b"pull" not in get(f"{stage.router}/v1/checkpoints")[1]
     page = {"value": [provider.listings["L0"]], "@odata.nextLink": f"{other.url}/Property?access_token={SECRET}"}
     provider.intercept = lambda path: None if "top=1&" in path + "&" else document(page)
     stage.pull(provider, error="not on the origin")
@@ -264,6 +264,8 @@ def photos(stage: Stage) -> None:
     alerts = stage.serve("alerts", *flags, "--listing-page", console + "/listing/{id}")
     search = json.dumps({"email": "buyer@example.com", "zip": ["97057"]}).encode()
     urllib.request.urlopen(urllib.request.Request(f"{alerts}/v1/users/u/searches/s", search, method="PUT")).close()
+    # Unlike those of a first copy, polled listings are stored with their photos.
+    stage.pull(provider, "--photos", "photos")
     for key in ("a/1", "b", "c", "d"):
         provider.put(key)
         provider.add_photo(key, key[0])
@@ -274,7 +276,7 @@ def photos(stage: Stage) -> None:
     provider.intercept = lambda path: moved if path == "/img/far" else None
 
     def files() -> list[bytes]:
-        paths = (stage.directory / "photos").rglob("*")
+        paths = (path for path in (stage.directory / "photos").rglob("*") if ".failed." not in path.name)
         return sorted(path.read_bytes().removeprefix(JPEG + b"/img/") for path in paths if path.is_file())
 
     def pictures(key: str) -> list[str]:
@@ -286,7 +288,7 @@ def photos(stage: Stage) -> None:
     assert len(cdn.requests) == 1 and "s3cret" not in str(cdn.requests)
     assert provider.origin not in json.dumps(stage.listings())
     served = [get(console + path) for path in pictures("a%2F1")]
-    assert [status for status, _ in served] == [200, 200, 404] and served[0][1] == JPEG + b"/img/a"
+    assert [status for status, _ in served] == [200, 200] and served[0][1] == JPEG + b"/img/a"
 
     def mailed() -> str:
         paths = (stage.directory / "mail" / "new").glob("*")
@@ -310,9 +312,7 @@ def photos(stage: Stage) -> None:
     assert files() == [b"far", b"new"] and stage.listings().keys() == {"a/1", "c"}
 
     # Without its position, the puller compares the copies with the store.
-    for group in json.loads(get(f"{stage.router}/v1/groups")[1])["groups"]:
-        if group["name"].startswith("pull-"):
-            assert stage.run("group", "delete", group["name"]).returncode == 0
+    assert stage.run("pull", "--source", "mlsgrid", "--retire", "keep").returncode == 0
     provider.listings.pop("a/1")
     stage.post({"op": "delete", "id": "a/1"})
     stage.pull(provider, "--photos", "photos")
@@ -395,7 +395,7 @@ def kills(stage: Stage, dialect: str) -> None:
     wanted_files = sum(key in provider.live() for key in provider.media)
 
     def files() -> int:
-        return sum(path.is_file() and "#" not in path.name for path in (stage.directory / "photos").rglob("*"))
+        return sum(path.is_file() and path.name.isalnum() for path in (stage.directory / "photos").rglob("*"))
 
     wait_until("exactly the live photos are copied", lambda: files() == wanted_files)
     assert provider.impatient == []
@@ -413,7 +413,8 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix="platbook-pull-") as directory:
         stage = Stage(Path(programs), Path(directory))
         try:
-            scenario: Callable[..., None] = {"bucket": bucket, "installed": installed}.get(name) or globals()[name]
+            imported = {one.__name__: one for one in (bucket, installed, lifetime, providers, selection)}
+            scenario: Callable[..., None] = imported.get(name) or globals()[name]
             if scenario is not installed:
                 stage.start_store()
             scenario(stage, *arguments)

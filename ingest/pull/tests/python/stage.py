@@ -134,4 +134,4 @@ def command(provider: Provider, flags: tuple[str, ...]) -> list[str]:
 def credentials(provider: Provider) -> dict[str, str]:
     if provider.dialect == "trestle":
         return {"PLATBOOK_PULL_CLIENT_ID": "me", "PLATBOOK_PULL_CLIENT_SECRET": SECRET}
-    return {"PLATBOOK_PULL_TOKEN": SECRET}
+    return {"PLATBOOK_PULL_TOKEN": provider.secret}

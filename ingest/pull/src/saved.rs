@@ -1,0 +1,214 @@
+//! Stores the versions of a source's position, each only if it follows the latest one.
+//!
+//! From format level 7, the position is the checkpoint `pull.SOURCE`. Below that level, and in
+//! release `61b3f478`, each version is a consumer group named `pull-SOURCE.VERSION`, whose `status`
+//! filter holds the JSON. Such a position is read while there is no checkpoint, and its groups are
+//! deleted after the checkpoint has been written. A restore or a rewind removes both forms.
+
+use anyhow::{Context, Result, bail, ensure};
+use platbook_client::Client;
+use platbook_client::changes::Filter;
+use platbook_client::group::GroupOptions;
+use platbook_client::internal::{CheckpointError, CheckpointVersion, Checkpoints};
+use platbook_protocol::problem::Code;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+use crate::budget::Ledger;
+use crate::position::Position;
+use crate::settings::{Fatal, group_of};
+
+/// The format in a group. It has the new fields too, which the earlier release ignores.
+const GROUP_FORMAT: u32 = 1;
+pub(crate) const FORMAT: u32 = 2;
+
+/// Another process has saved a version in the meantime.
+#[derive(Debug, thiserror::Error)]
+#[error("another process has saved the position of this source")]
+pub(crate) struct Superseded;
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Version {
+    pub(crate) format: u32,
+    /// A random number that identifies the process.
+    pub(crate) writer: u32,
+    pub(crate) token: Option<String>,
+    pub(crate) ledger: Ledger,
+    pub(crate) position: Position,
+}
+
+impl Version {
+    fn parse(text: &str) -> Option<Version> {
+        let version = serde_json::from_str::<Version>(text).ok();
+        version.filter(|version| (GROUP_FORMAT..=FORMAT).contains(&version.format))
+    }
+}
+
+/// The place of one source's position, and the version that this process has last seen there.
+pub(crate) struct SavedPosition {
+    client: Client,
+    checkpoints: Checkpoints,
+    source: String,
+    has_checkpoints: bool,
+    checkpoint: Option<CheckpointVersion>,
+    group_number: u64,
+    may_have_groups: bool,
+}
+
+impl SavedPosition {
+    pub(crate) fn new(client: &Client, source: &str) -> SavedPosition {
+        SavedPosition {
+            client: client.clone(),
+            checkpoints: Checkpoints::new(client),
+            source: source.to_string(),
+            has_checkpoints: false,
+            checkpoint: None,
+            group_number: 0,
+            may_have_groups: true,
+        }
+    }
+
+    /// Returns whether the cluster was found to support checkpoints.
+    pub(crate) fn has_checkpoints(&self) -> bool {
+        self.has_checkpoints
+    }
+
+    /// Returns the latest version, and changes nothing in the store.
+    pub(crate) async fn read(&mut self) -> Result<Option<Version>> {
+        let Some(text) = self.read_text().await? else { return Ok(None) };
+        let unreadable =
+            || Fatal(format!("cannot read the position of {}; upgrade this program", self.source));
+        Ok(Some(Version::parse(&text).ok_or_else(unreadable)?))
+    }
+
+    async fn read_text(&mut self) -> Result<Option<String>> {
+        match self.checkpoints.get::<Box<RawValue>>(&self.checkpoint_name()).await {
+            // A level is never lowered, so one outdated router must not hide a known checkpoint.
+            Err(CheckpointError::Unsupported) if !self.has_checkpoints => {}
+            saved => {
+                let saved = saved.context("cannot read the position")?;
+                self.has_checkpoints = true;
+                self.checkpoint = saved.as_ref().map(|saved| saved.version);
+                if let Some(saved) = saved {
+                    return Ok(Some(saved.value.get().to_string()));
+                }
+            }
+        }
+        let Some((number, text)) = self.groups().await?.pop() else { return Ok(None) };
+        self.group_number = number;
+        self.may_have_groups = true;
+        Ok(Some(text))
+    }
+
+    /// Saves the next version, or fails with [`Superseded`].
+    pub(crate) async fn write(&mut self, version: Version) -> Result<()> {
+        if !self.has_checkpoints {
+            return self.write_group(Version { format: GROUP_FORMAT, ..version }).await;
+        }
+        match self.checkpoints.put(&self.checkpoint_name(), self.checkpoint, &version).await {
+            Err(CheckpointError::Conflict) => bail!(Superseded),
+            saved => self.checkpoint = Some(saved.context("cannot save the position")?),
+        }
+        // Every process checks once, because its predecessor may have died at this point.
+        if self.may_have_groups {
+            self.remove_groups(&self.groups().await?).await?;
+            self.may_have_groups = false;
+        }
+        Ok(())
+    }
+
+    /// Deletes the position and the group that elects its writer, or fails with [`Superseded`].
+    pub(crate) async fn remove(&self) -> Result<()> {
+        // The groups go first, because they would be read in the place of the checkpoint.
+        let groups = self.groups().await?;
+        let is_latest = groups.iter().all(|(number, _)| *number <= self.group_number);
+        ensure!(is_latest || self.checkpoint.is_some(), Superseded);
+        self.remove_groups(&groups).await?;
+        if let Some(version) = self.checkpoint {
+            match self.checkpoints.delete(&self.checkpoint_name(), version).await {
+                Err(CheckpointError::Conflict) => bail!(Superseded),
+                deleted => deleted.context("cannot delete the position")?,
+            }
+        }
+        let election = self.client.group(group_of(&self.source)).owned();
+        if election.status().await?.is_some() {
+            election.delete().await?;
+        }
+        Ok(())
+    }
+
+    /// Creating a group is atomic and fails if it exists, so only one process gets each number.
+    async fn write_group(&mut self, version: Version) -> Result<()> {
+        let number = self.group_number + 1;
+        let filter = Filter::new().status(serde_json::to_string(&version)?);
+        let group = self.client.group(self.group_name(number)).owned();
+        match group.create(&GroupOptions::new().from_now().filter(filter)).await {
+            Err(error) if error.problem().is_some_and(|p| p.is(Code::GroupExists)) => {
+                bail!(Superseded)
+            }
+            created => created.context("cannot save the position")?,
+        };
+        // The name is also free if its version has been replaced already.
+        let mut groups = self.groups().await?;
+        let latest = groups.pop().map(|(number, _)| number);
+        self.remove_groups(&groups).await?;
+        ensure!(latest == Some(number), Superseded);
+        self.group_number = number;
+        Ok(())
+    }
+
+    fn checkpoint_name(&self) -> String {
+        format!("pull.{}", self.source)
+    }
+
+    fn group_name(&self, number: u64) -> String {
+        format!("{}.{number}", group_of(&self.source))
+    }
+
+    /// Returns the number and JSON of each version in a group, oldest first.
+    async fn groups(&self) -> Result<Vec<(u64, String)>> {
+        let prefix = format!("{}.", group_of(&self.source));
+        let groups = self.client.admin().group_summaries().await;
+        let mut versions = Vec::new();
+        for group in groups.context("cannot read the position")? {
+            if let Some(Ok(number)) = group.name.strip_prefix(&prefix).map(str::parse) {
+                let text = group.query.get("status").and_then(|text| text.as_str());
+                versions.push((number, text.unwrap_or_default().to_string()));
+            }
+        }
+        versions.sort_unstable();
+        Ok(versions)
+    }
+
+    async fn remove_groups(&self, versions: &[(u64, String)]) -> Result<()> {
+        for (number, _) in versions {
+            let name = self.group_name(*number);
+            let removed = self.client.group(&name).owned().delete().await;
+            removed.with_context(|| format!("cannot delete the group {name}"))?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A stored version of each format, which every later release must read.
+    const GOLDEN: [&str; 2] =
+        [include_str!("../tests/position-1.json"), include_str!("../tests/position-2.json")];
+
+    #[test]
+    fn every_format_is_read_and_written_unchanged() {
+        for golden in GOLDEN {
+            let version = Version::parse(golden).unwrap();
+            assert_eq!(version.position.pass.as_ref().unwrap().cursor.records, 3);
+            assert_eq!(serde_json::to_string(&version).unwrap(), golden.trim_end());
+        }
+    }
+
+    #[test]
+    fn a_later_format_is_not_guessed_at() {
+        assert_eq!(Version::parse(&GOLDEN[1].replace(r#""format":2"#, r#""format":3"#)), None);
+    }
+}
