@@ -5,5 +5,4 @@ pub use platbook_protocol::internal::{DisplayFlag, IGNORE_FLAGS, Subject, Verdic
 pub use crate::home::address_stem;
 pub use crate::media::COPIED_PHOTOS;
 pub use crate::sketch::sketch;
-pub use crate::visibility::deciding_flag;
 pub use crate::visibility::{deciding_flag, permits};
