@@ -43,8 +43,8 @@ pub(super) fn status(value: &str, column: &Column, choices: &Choices<'_>) -> Mea
     let shares = closings.into_iter().flatten().map(|one| column.share_with(value, one.column));
     let closed_share = shares.reduce(f64::max);
     // `CS` is Coming Soon in some systems and Closed Sale in others. Few listings are coming soon.
-    if is_any(value, "cs") {
-        let is_usual = || column.share(|text| is_any(text, "cs")) > 0.5;
+    if is_any(value, "cs|c/s") {
+        let is_usual = || column.share(|text| is_any(text, "cs|c/s")) > 0.5;
         let is_sold = closed_share.map_or_else(
             || !choices.contains_key(&Field::ListPrice) && is_usual(),
             |share| share > 0.5,
@@ -61,6 +61,7 @@ pub(super) fn status(value: &str, column: &Column, choices: &Choices<'_>) -> Mea
     let is_open = closed_share.is_none_or(|share| share < 0.1);
     match Status::parse(code) {
         _ if is_sold => Meaning::Guess("Closed"),
+        _ if is_under_contract(value) => Meaning::Guess(Status::ActiveUnderContract.name()),
         _ if is_any(code, "u|uc|ucs|ucns|op|ps") => Meaning::Guess("Pending"),
         _ if is_open && contains_any(value, "forsale") && !contains_any(value, "not") => {
             Meaning::Guess("Active")
@@ -68,6 +69,13 @@ pub(super) fn status(value: &str, column: &Column, choices: &Choices<'_>) -> Mea
         Some(status) if is_open || !status.is_on_market() => Meaning::Guess(status.name()),
         _ => Meaning::Unknown,
     }
+}
+
+/// Recognizes the codes of an active listing with a contract, such as `AC` and `ACT-UC`.
+fn is_under_contract(value: &str) -> bool {
+    let code = value.to_lowercase().replace(|sign: char| !sign.is_alphanumeric(), "");
+    let mut rests = ["a", "act", "actv"].into_iter().filter_map(|start| code.strip_prefix(start));
+    rests.any(|rest| is_any(rest, "c|uc|wc|ctg|con|cont|ko|bu|opt"))
 }
 
 /// Returns whether a column says with yes or no whether a home is sold.

@@ -49,13 +49,13 @@ pub(super) struct Draft<'a> {
 }
 
 /// Returns the shortest key of a field in a mapping file.
-fn key_of(field: Field) -> &'static str {
+pub(super) fn key_of(field: Field) -> &'static str {
     let short = ["zip", "modified", "price", "status", "type", "beds", "baths", "area", "year"];
     short.into_iter().find(|key| Mapping::field_of(key) == Some(field)).unwrap_or(field.name())
 }
 
 /// Returns a line with a comment, which text from the file cannot end.
-fn line(entry: &str, comment: &str) -> String {
+pub(super) fn line(entry: &str, comment: &str) -> String {
     format!("{entry:<39} # {}\n", comment.replace(char::is_control, " "))
 }
 
@@ -64,7 +64,7 @@ fn table(name: &str, lines: impl Iterator<Item = String>) -> String {
     if lines.is_empty() { lines } else { format!("\n[{name}]\n{lines}") }
 }
 
-fn location(columns: &[&Column], is_list: bool) -> String {
+pub(super) fn location(columns: &[&Column], is_list: bool) -> String {
     let pointers: Vec<_> =
         columns.iter().map(|column| quoted(&column.pointer.to_string())).collect();
     if is_list { format!("[{}]", pointers.join(", ")) } else { pointers.concat() }
@@ -90,7 +90,7 @@ fn guess_mark(is_guess: bool) -> &'static str {
     if is_guess { "guess: " } else { "" }
 }
 
-fn records(count: u64) -> String {
+pub(super) fn records(count: u64) -> String {
     format!("{count} record{}", if count == 1 { "" } else { "s" })
 }
 
@@ -140,7 +140,7 @@ impl<'a> Draft<'a> {
         choices.retain(|field, choice| {
             !choice.is_guess
                 || ESSENTIAL.contains(field)
-                || is_zillow && *field != Field::LotSizeArea
+                || is_zillow && *field != Field::LotSizeArea && field.kind() != Kind::Media
         });
         Draft::new(profile, choices, key)
     }
@@ -180,6 +180,9 @@ impl<'a> Draft<'a> {
         if self.revisions.has_earlier_sales {
             let entry = format!("accept = [\"{}\"]", Check::SoldOffers.name());
             text += &line(&entry, "guess: the closings of offers are earlier sales");
+        }
+        if self.is_reviewed {
+            text += &super::messages::settings(self.profile, &self.choices);
         }
         text + &line("# id_prefix = \"source-\"", "keeps the IDs of several sources apart")
     }

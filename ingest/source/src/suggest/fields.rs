@@ -43,6 +43,7 @@ pub(super) const PHRASES: &[(Field, &str)] = &[
     (Field::BedroomsTotal, "beds"),
     (Field::BathroomsFull, "full baths|=fb|=f baths"),
     (Field::BathroomsHalf, "half baths|=hb|=h baths"),
+    (Field::BathroomsThreeQuarter, "=threequarter baths"),
     (Field::BathroomsTotalDecimal, "=baths"),
     (
         Field::LivingArea,
@@ -69,6 +70,8 @@ pub(super) const PHRASES: &[(Field, &str)] = &[
     (Field::ParcelNumber, "=parcel|=parcel id|=tax id|=tax parcel|=tax key"),
     (Field::ParcelsSold, "=parcels|=parcels sale"),
     (Field::PublicRemarks, "=public remarks|=marketing remarks|=public description"),
+    (Field::Media, "=photo|=photo url|=carousel photo"),
+    (Field::PrimaryPhoto, "=primary photo url|=main photo|=main photo url|=cover photo|=photo url"),
 ];
 /// Objects that describe something other than the home.
 const OTHER_OBJECTS: &str =
@@ -128,6 +131,7 @@ pub(super) fn choose(profile: &Profile) -> Choices<'_> {
         }
     }
     complete(&mut choices, &candidates);
+    complete_range(&mut choices, &candidates, profile);
     discard(&mut choices, profile);
     super::place::find_coordinates(&mut choices, &candidates);
     choices
@@ -217,7 +221,7 @@ fn meanings(column: &Column, words: &Words) -> Vec<(usize, Field, bool)> {
 /// Returns the median of the positive numbers in a column, ignoring any unit.
 pub(super) fn median(column: &Column) -> Option<f64> {
     let number = |text: &String| {
-        let digits = text.split(char::is_alphabetic).next()?;
+        let digits = text.split(|sign: char| sign.is_alphabetic() || sign == '/').next()?;
         let number =
             number_in(digits, Decimal::Point).or_else(|| number_in(digits, Decimal::Comma));
         number?.parse::<f64>().ok().filter(|number| *number > 0.0)
@@ -280,6 +284,7 @@ fn fits(field: Field, column: &Column, is_guess: bool) -> bool {
             }) > 0.2
         }
         (_, Kind::Permission) => true,
+        (_, Kind::Media) if is_guess => mostly(&|text| text.starts_with("https://")),
         _ => mostly(&|text| is_readable(field, &quoted(text))),
     }
 }
@@ -334,6 +339,22 @@ fn complete<'a>(choices: &mut Choices<'a>, candidates: &[(&'a Column, Words)]) {
         choices.extend(year.map(|column| (Field::YearBuilt, guess(column))));
     }
     complete_closing(choices, candidates);
+}
+
+/// Uses the low end of a price range for the records that have no single price.
+fn complete_range<'a>(
+    choices: &mut Choices<'a>,
+    candidates: &[(&'a Column, Words)],
+    profile: &Profile,
+) {
+    let priced = choices.get(&Field::ListPrice).map_or(0, |price| price.column.filled);
+    // Beside an asking price, it would pass for the closing price once the home is sold.
+    let low = named(candidates, "=price min|=price low|=price from").filter(|column| {
+        priced + column.filled <= profile.records && fits(Field::CurrentPrice, column, true)
+    });
+    if let Some(low) = low {
+        choices.entry(Field::CurrentPrice).or_insert_with(|| guess(low));
+    }
 }
 
 /// Decides which columns, if any, describe the closing of this listing.

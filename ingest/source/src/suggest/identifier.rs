@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use platbook_listing::Field;
 use platbook_listing::names::is_any;
+use platbook_listing::{Field, Kind};
 
 use super::fields::{Choices, candidates};
 use super::profile::{Column, Profile};
@@ -21,6 +21,14 @@ const ID_PHRASES: &str =
     "=list id|=list key|mls number|=sale id|=id|=key|unique id|=mls|=record id|=sale key|=uuid";
 const ADDRESS: [Field; 4] =
     [Field::UnparsedAddress, Field::StreetNumber, Field::StreetName, Field::UnitNumber];
+/// What identifies a sale, besides the address.
+const SALE: [Field; 5] = [
+    Field::PostalCode,
+    Field::ParcelNumber,
+    Field::CloseDate,
+    Field::ClosePrice,
+    Field::CurrentPrice,
+];
 const PARTS_MAX: usize = 6;
 
 pub(super) struct Identifier<'a> {
@@ -87,7 +95,9 @@ pub(super) fn choose<'a>(
     let is_register =
         matches!(standing, Standing::Sales(_)) && choices.contains_key(&Field::CloseDate);
     let id = named(ID_PHRASES).filter(is_key);
-    if let Some(id) = id.filter(|id| !is_register || collisions(&[id]) == 0) {
+    let mut sale = if address.is_empty() { stable.clone() } else { address.clone() };
+    sale.extend(chosen(&SALE));
+    if let Some(id) = id.filter(|id| !is_register || names_one_sale(profile, id, &sale)) {
         return Some(Identifier { parts: vec![id], is_composite: false, is_guess: true });
     }
     let mut parts = Vec::from_iter(id.or_else(|| named("=url|detail url").filter(is_key)));
@@ -118,12 +128,20 @@ pub(super) fn choose<'a>(
     (!parts.is_empty()).then_some(Identifier { parts, is_composite: true, is_guess: true })
 }
 
+/// Returns whether the records that share an `id` agree in the columns of the `sale`. Two reports
+/// of one sale may differ in other details, and in the spelling of the address.
+fn names_one_sale(profile: &Profile, id: &Column, sale: &[&Column]) -> bool {
+    profile.repeats(&[id]) <= profile.loose_repeats(&[&[id], sale].concat())
+}
+
 /// Returns the interpreted columns that may be part of a key.
 fn facts<'a>(choices: &Choices<'a>, may_change: bool) -> Vec<&'a Column> {
     let is_changing = |column: &Column| {
         choices.iter().any(|(field, one)| changes(*field) && one.column.pointer == column.pointer)
     };
-    let facts = choices.iter().filter(|(field, _)| **field != Field::ModificationTimestamp);
+    let facts = choices.iter().filter(|(field, _)| {
+        **field != Field::ModificationTimestamp && field.kind() != Kind::Media
+    });
     facts.map(|(_, one)| one.column).filter(|one| may_change || !is_changing(one)).collect()
 }
 

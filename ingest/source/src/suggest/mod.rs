@@ -3,17 +3,21 @@
 //! `profile` summarizes each column. `fields` assigns columns to fields with the vocabulary of
 //! `words` and the help of `place`. `standing` tells offers from sales, `identifier` chooses the
 //! key, and `codes` translates statuses and types. `draft` puts the result into words, and `review`
-//! tries it on a sample. A source without a mapping uses the cautious part of the same draft.
+//! tries it on a sample. A source without a mapping uses the cautious part of the same draft,
+//! and `unused` names the columns that the rest of it would read. `messages` proposes `required`
+//! and `deletes`.
 
 mod codes;
 mod draft;
 mod fields;
 mod flags;
 mod identifier;
+mod messages;
 mod place;
 mod profile;
 mod review;
 mod standing;
+mod unused;
 mod words;
 
 use std::io::Read;
@@ -26,6 +30,7 @@ use platbook_listing::json;
 
 use self::draft::Draft;
 use self::profile::Profile;
+pub use self::unused::unused_columns;
 use crate::object::{Object, Pointer};
 use crate::{Source, SourceMapping};
 
@@ -44,7 +49,7 @@ pub(crate) fn for_files(
     let mut layout = Layout::default();
     layout.id_column = IdColumn::Ignored;
     platbook_input::internal::read_features(&mut layout, true);
-    let mut profile = Profile::default();
+    let mut profile = Profile { deletes: Some(Default::default()), ..Profile::default() };
     for path in paths {
         profile
             .file_names
@@ -70,14 +75,13 @@ pub(crate) fn for_files(
     ensure!(
         profile.records > 0,
         "found no records: {}",
-        profile.first_error.as_deref().unwrap_or("the input is empty")
+        profile.first_error.as_deref().unwrap_or("the input is empty or has only deletes")
     );
     if is_simplyrets(&profile) {
-        return Ok(format!(
-            "{SIMPLYRETS}{}{}",
-            Draft::complete(&profile).statuses(),
-            profile.flags
-        ));
+        let draft = Draft::complete(&profile);
+        let settings = messages::settings(&profile, &draft.choices);
+        let text = SIMPLYRETS.replace("[fields]", &format!("{settings}\n[fields]"));
+        return Ok(format!("{text}{}{}", draft.statuses(), profile.flags));
     }
     let mut draft = Draft::complete(&profile);
     draft.decimal = source.options.decimal.or(draft.decimal);

@@ -2,10 +2,12 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+use platbook_listing::internal::address_stem;
 use platbook_listing::names::contains_any;
-use platbook_listing::{json, value};
+use platbook_listing::{Field, json, value};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+use crate::convert::alone;
 use crate::date_order::Evidence;
 use crate::object::{Object, Pointer, text};
 
@@ -34,6 +36,8 @@ pub(super) struct Column {
     counts: BTreeMap<String, u64>,
     /// The hash of the value in each of the first records, or 0.
     hashes: Vec<u64>,
+    /// The same for the stem of a value that looks like a street address.
+    stems: Vec<u32>,
     pub(super) dates: Evidence,
 }
 
@@ -73,7 +77,9 @@ impl Column {
         {
             *self.counts.entry(shortened(&stated)).or_default() += 1;
         }
-        let Some(text) = text(raw) else { return };
+        let Some(text) = text(raw).or_else(|| self.first_photo(raw).map(Into::into)) else {
+            return;
+        };
         self.filled += 1;
         self.dates.add(&text);
         // Reservoir sampling, because exports are often sorted by price or status.
@@ -86,8 +92,30 @@ impl Column {
         if let Some(row) = row {
             self.hashes.resize(row, 0);
             self.hashes.push(xxh3_64(text.as_bytes()));
+            if is_address(&text) {
+                self.stems.resize(row, 0);
+                self.stems.push(xxh3_64(address_stem(&text).as_bytes()) as u32);
+            }
         }
     }
+
+    /// Returns the URL that stands for a list of photos.
+    fn first_photo(&self, raw: &str) -> Option<String> {
+        let is_list =
+            raw.starts_with('[') && contains_any(self.pointer.name(), "photo|image|picture");
+        alone(Field::Media, is_list.then_some(raw)?).photos().into_iter().next()
+    }
+
+    /// Returns a hash that the spellings of an address share.
+    fn loose_hash(&self, row: usize) -> u64 {
+        self.stems.get(row).filter(|stem| **stem != 0).map_or(self.hash(row), |stem| (*stem).into())
+    }
+}
+
+fn is_address(text: &str) -> bool {
+    text.len() <= VALUE_CHARS_MAX
+        && text.starts_with(|first: char| first.is_ascii_digit())
+        && text.split_once(' ').is_some_and(|(_, street)| street.contains(char::is_alphabetic))
 }
 
 #[derive(Debug, Default)]
@@ -107,6 +135,8 @@ pub(super) struct Profile {
     pub(super) skipped: u64,
     pub(super) first_error: Option<String>,
     pub(super) flags: super::flags::FlagColumns,
+    /// If present, it receives the marked deletes, which then do not count as records.
+    pub(super) deletes: Option<super::messages::Deletes>,
 }
 
 impl Profile {
@@ -117,6 +147,7 @@ impl Profile {
         match (top.get("op"), top.get("listing")) {
             (Some("\"delete\""), _) => return,
             (Some("\"upsert\""), Some(listing)) => record = listing,
+            _ if self.deletes.as_mut().is_some_and(|deletes| deletes.add(&top)) => return,
             _ => {}
         }
         let row = Some(self.hashed).filter(|rows| rows * self.columns.len() < CELLS_MAX);
@@ -180,10 +211,19 @@ impl Profile {
 
     /// Returns how many of the first records repeat the values of an earlier one in `columns`.
     pub(super) fn repeats(&self, columns: &[&Column]) -> usize {
+        self.repeats_by(columns, Column::hash)
+    }
+
+    /// Like [`Profile::repeats`], but `2 Alder` also repeats `2 Alder Ln`.
+    pub(super) fn loose_repeats(&self, columns: &[&Column]) -> usize {
+        self.repeats_by(columns, Column::loose_hash)
+    }
+
+    fn repeats_by(&self, columns: &[&Column], hash: fn(&Column, usize) -> u64) -> usize {
         let key = |row| {
             columns
                 .iter()
-                .fold(0, |seed, column| xxh3_64_with_seed(&column.hash(row).to_le_bytes(), seed))
+                .fold(0, |seed, column| xxh3_64_with_seed(&hash(column, row).to_le_bytes(), seed))
         };
         self.hashed - (0..self.hashed).map(key).collect::<HashSet<u64>>().len()
     }

@@ -21,7 +21,8 @@ const SYNONYMS: &str = "\
     status stat sts|original orig|acres acre acreage ac|lot land plot|parcel apn pin parid folio|\
     hoa association assoc assn|fee fees dues|mls ml|id identifier ref reference|city town suburb|\
     modified modification updated update|description desc|stories story storeys floors|\
-    unit apt apartment|url link href permalink|half partial|suffix sfx|current curr";
+    unit apt apartment|url urls link href src permalink|half partial|suffix sfx|current curr|\
+    photo photos image images img picture pictures|min minimum";
 /// Words that do not change the meaning of a name.
 const NEUTRAL: &str = "\
     total approx actual number of the in on at property code name amount value count \
@@ -66,6 +67,7 @@ impl Words {
         let is_hint = |hint: &str| hint.bytes().all(|byte| b"mdynMDYN/-.) ".contains(&byte));
         let name =
             name.split_once('(').filter(|(_, hint)| is_hint(hint)).map_or(&*name, |parts| parts.0);
+        let name = name.replace("3/4", " threequarter ");
         let name = name.replace("1/2", " half ").replace('/', " per ").replace('%', " percent ");
         let parts = name.split(|sign: char| !sign.is_alphanumeric());
         let spaced: Vec<_> =

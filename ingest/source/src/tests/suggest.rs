@@ -172,3 +172,79 @@ fn half_baths_lot_units_and_dates_of_sales_are_read_from_the_right_columns() {
     assert!(facts[0].ends_with("Closed 82000 1995-12-29"), "{facts:?} {mapping}");
     assert!(suggest(&sales("x")).unwrap().contains("# CloseDate = \"/COLUMN\""));
 }
+
+const PORTAL: &str = r#"[
+    {"listing_id":"1","status":"for_sale","zip":"97043","list_price":300000,
+     "photos":[{"href":"https://img.example/1.jpg"},{"href":"https://img.example/2.jpg"}]},
+    {"listing_id":"2","status":"for_sale","zip":"97043","list_price":null,
+     "list_price_min":410000,"list_price_max":450000}]"#;
+
+#[test]
+fn photos_and_the_low_end_of_a_price_range_are_suggested() {
+    let loaded = load(PORTAL, Some(&suggest(PORTAL).unwrap()));
+    assert_eq!(loaded.facts(), ["1 97043 Active 300000", "2 97043 Active 410000"]);
+    assert_eq!(loaded.listing(0).photos().len(), 2);
+}
+
+#[test]
+fn unread_columns_are_named_until_a_mapping_reads_them() {
+    let table = "ML#,Zip,Status,Price,Building SqFt,# Bedrooms,Baths - Full,Baths - 1/2,\
+        Garage SqFt\n7,97043,Active,300000,1500,3,2,1,400\n";
+    let warnings = |text, mapping: Option<&str>| {
+        let bodies: Vec<_> = load(text, mapping).records.into_iter().flatten().collect();
+        crate::suggest::unused_columns(&bodies, &[])
+    };
+    for (text, entries) in [
+        (table, &["beds = \"/# Bedrooms", "Half = \"/Baths - 1~12", "area = \"/Building"][..]),
+        (PORTAL, &["CurrentPrice = \"/list_price_min", "Media = \"/photos"]),
+    ] {
+        let found = warnings(text, None);
+        assert_eq!(found.len(), entries.len(), "{found:?}");
+        assert!(found.iter().zip(entries).all(|(one, entry)| one.contains(entry)), "{found:?}");
+        assert_eq!(warnings(text, Some(&suggest(text).unwrap())), [""; 0]);
+    }
+}
+
+#[test]
+fn two_spellings_of_an_address_do_not_put_it_into_the_key() {
+    for (second, is_one_sale) in [("2 Alder Ln #2", true), ("2 Alder Ln #3", false)] {
+        let mapping = suggest(&format!(
+            "MLS,Address,Zip,Sold Price,Sold Date\nA71,2 Alder #2,97043,300000,2024-05-06\n\
+             A71,{second},97043,300000,2024-05-06\nA72,5 Elm St,97043,400000,2024-05-07\n"
+        ));
+        assert_eq!(mapping.unwrap().contains("id = \"/MLS\""), is_one_sale, "{second}");
+    }
+}
+
+#[test]
+fn a_code_for_a_contract_is_not_guessed_to_be_active() {
+    for code in ["A/C", "A-UC", "ACT/KO"] {
+        let table = format!("ML#,Zip,Status,Price\n7,97043,{code},300000\n");
+        let facts = load(&table, Some(&suggest(&table).unwrap())).facts();
+        assert_eq!(facts, ["7 97043 Active Under Contract 300000"], "{code}");
+    }
+}
+
+#[test]
+fn a_table_that_was_quoted_twice_needs_no_mapping() {
+    let row = r#""""7""","""97043""","""Sold""","""300000""","""5/26/2024""""#;
+    for key in ["ML#", "ListingKey"] {
+        let table = format!("{key},Zip,Status,Price,Sold Date\n{row}\n");
+        assert_eq!(load(&table, None).facts(), ["7 97043 Closed 300000 2024-05-26"], "{key}");
+    }
+}
+
+#[test]
+fn a_suggestion_reads_deletes_and_rejects_fragments_but_not_sparse_listings() {
+    let table = "action,ML#,Zip,Status,Price,Beds,Address\n\
+        update,71,97043,Active,300000,3,5 Elm St\ndelete,72,,,,,\n";
+    let mapping = suggest(table).unwrap();
+    for line in [r#"required = ["/Zip", "/Status"]"#, r#"deletes = { "/action" = "delete" }"#] {
+        assert!(mapping.contains(line), "{mapping}");
+    }
+    let later = format!("{table}update,73,97043,Sold,,,\nupdate,71,97043,,290000,,\n");
+    let records = load(&later, Some(&mapping)).records;
+    assert_eq!(records[1].as_deref(), Ok(r#"{"op":"delete","id":"72"}"#));
+    assert!(records[2].is_ok() && records[3].is_err(), "{records:?}");
+    assert!(suggest(&later).unwrap().contains(r#"required = ["/Zip"]"#));
+}
