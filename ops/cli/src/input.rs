@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
@@ -53,7 +53,7 @@ impl InputArgs {
             open: None,
             bytes_read,
             completeness: Completeness::default(),
-            has_fixed_columns: Arc::default(),
+            has_fixed_columns: false,
             rejects_blank: false,
         })
     }
@@ -80,7 +80,7 @@ pub(crate) struct Records {
     /// What the finished files say about missing records.
     pub(crate) completeness: Completeness,
     /// Set once a file is seen to be a table or a `$select` page.
-    pub(crate) has_fixed_columns: Arc<AtomicBool>,
+    pub(crate) has_fixed_columns: bool,
     rejects_blank: bool,
 }
 
@@ -114,7 +114,7 @@ impl Records {
             }
             // A page may reveal its query before its records or after them.
             if (self.count == 0) == next.is_some() && has_fixed_columns(reader) {
-                self.has_fixed_columns.store(true, Ordering::Relaxed);
+                self.has_fixed_columns = true;
             }
             if let Some(record) = next {
                 self.count += 1;

@@ -1,14 +1,18 @@
 //! Decides whether a record may replace the stored listing that has its key.
 //!
 //! A write replaces the whole listing, which is wrong in two cases. A *conflict* is a record of
-//! another home, typically because two MLSs use the same key. A *partial* record has only some of
-//! the listing's fields, as in a `$select` page or a narrow table. `load`, `reconcile` and `pull`
-//! share these rules, which compare the [`Profile`]s of the two versions and perform no I/O.
+//! another home, typically because two MLSs use the same key. A *partial* record lacks what the
+//! listing cannot do without: its ZIP, price, status or display flags, or half of its fields. A
+//! record that lacks less is a new version, because providers do drop columns. `load`, `reconcile`
+//! and `pull` share these rules, which compare the [`Profile`]s of two versions and perform no I/O.
 
+mod flags;
 mod profile;
 #[cfg(test)]
 mod tests;
 
+pub use flags::Flags;
+use platbook_listing::HomeIdentity;
 pub use profile::{Columns, PROFILE_BYTES, Profile, label, lacking_fields};
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +25,7 @@ const NARROW_LISTINGS_MIN: u64 = 5;
 pub enum Objection {
     /// It describes another home.
     Conflict,
-    /// It lacks fields of the stored listing.
+    /// It lacks essential fields of the stored listing.
     Partial,
 }
 
@@ -40,7 +44,10 @@ pub fn can_conflict(record: &Profile) -> bool {
 /// Returns whether two records with the same key describe different homes.
 pub fn is_conflict(one: &Profile, other: &Profile) -> bool {
     let zips_differ = one.zip != 0 && other.zip != 0 && one.zip != other.zip;
-    let (home, another) = (&one.home, &other.home);
+    // Under one key, `2 Alder` and `2 Alder Ln` are spellings of one address.
+    let is_respelled = one.street != 0 && one.street == other.street;
+    let address = if is_respelled { one.home.address } else { other.home.address };
+    let (home, another) = (&one.home, &HomeIdentity { address, ..other.home });
     match origins_differ(one, other) {
         // An MLS may correct any fact about its own listing.
         Some(false) => false,
@@ -71,12 +78,33 @@ fn is_as_large(record: &Profile, stored: &Profile) -> bool {
 /// Returns whether a record lacks so much that it cannot be a new version of the listing. A field
 /// that is null is not lacking: that is how a provider clears it.
 fn is_stub(record: &Profile, stored: &Profile) -> bool {
+    // Without its status, a sold home would be taken for an offer.
+    let lacks_status =
+        stored.has_status && stored.is_inactive && !record.has_status && !record.is_inactive;
     let lacks_essentials =
-        stored.zip != 0 && record.zip == 0 || stored.has_price && !record.has_price;
-    record.members < stored.filled && (lacks_essentials || record.members <= stored.filled / 2)
+        stored.zip != 0 && record.zip == 0 || stored.has_price && !record.has_price || lacks_status;
+    // Empty cells count as members, so a table is also judged by the names that it lacks.
+    platbook_protocol::internal::is_stub(record.members, stored.filled, lacks_essentials)
+        || lacks_essentials && stored.unseen > 0
+        || lacks_columns(record, stored) && stored.unseen * 2 >= stored.filled
 }
 
-fn lacks_columns(record: &Profile, stored: &Profile) -> bool {
+/// Returns whether a record omits a display flag, and so lifts an opt-out or may conceal a new one.
+fn lacks_flags(record: &Profile, stored: &Profile, is_narrow: bool) -> bool {
+    // A mapping adds no flag for an empty cell, so in a table only a missing column is evidence.
+    let has_lost_fields = stored.unseen > 0 || !is_narrow && record.members < stored.members;
+    let absent = if has_lost_fields { stored.flags.stated & !record.flags.named } else { 0 };
+    // A record of the same size has renamed the flag.
+    let dropped = if lacks_columns(record, stored) { absent | stored.unseen_flags } else { 0 };
+    let lifted = stored.flags.denied & !record.flags.denied;
+    // Without a status, the store lets only a flag with a value lift an opt-out.
+    let needs_value = !record.has_status && !record.is_hidden && !stored.has_unclear_flag;
+    let blank = if needs_value { !record.flags.stated } else { 0 };
+    (absent | dropped | blank) & lifted != 0 || is_narrow && dropped != 0
+}
+
+/// Returns whether writing a record discards a field that no record of its copy has.
+pub fn lacks_columns(record: &Profile, stored: &Profile) -> bool {
     stored.unseen > 0 && !is_as_large(record, stored)
 }
 
@@ -95,11 +123,7 @@ pub fn objection(record: &Profile, stored: &Profile, is_narrow: bool) -> Option<
     if is_conflict(record, stored) {
         return Some(Objection::Conflict);
     }
-    // Many feeds omit empty fields, so a later version may lack a few. The same version cannot.
-    let is_same_version = is_same_version(record, stored);
-    let is_partial = is_stub(record, stored)
-        || is_same_version && record.members < stored.filled
-        || (is_same_version || is_narrow) && lacks_columns(record, stored);
+    let is_partial = is_stub(record, stored) || lacks_flags(record, stored, is_narrow);
     // Providers withdraw a listing with a short record, and an opt-out must take effect.
     let hides = record.is_hidden && !stored.is_hidden;
     (is_partial && !hides).then_some(Objection::Partial)
@@ -111,6 +135,8 @@ pub struct Width {
     compared: u64,
     /// The records that lack a field which no record of the copy has, or that are stubs.
     narrower: u64,
+    /// Those of them that are partial.
+    partial: u64,
     /// Whether a record lacks such a field although the listing has not changed.
     is_proven: bool,
 }
@@ -130,16 +156,21 @@ impl Width {
         let lacks_columns = lacks_columns(record, stored);
         self.compared += 1;
         self.narrower += u64::from(lacks_columns || is_stub(record, stored));
+        self.partial += u64::from(objection(record, stored, true).is_some());
         self.is_proven |= lacks_columns && is_same_version(record, stored);
     }
 
-    /// Returns whether nearly all records are narrower than their stored listings.
-    pub fn is_narrow_throughout(&self) -> bool {
-        self.narrower >= NARROW_LISTINGS_MIN && self.narrower * 10 >= self.compared * 9
+    fn is_nearly_all(&self, count: u64) -> bool {
+        count >= NARROW_LISTINGS_MIN && count * 10 >= self.compared * 9
+    }
+
+    /// Returns whether nearly all records are partial, so that those of new listings are too.
+    pub fn is_partial_throughout(&self) -> bool {
+        self.is_nearly_all(self.partial)
     }
 
     /// Returns whether a field that no record has was left out, rather than cleared.
     pub fn is_narrow(&self) -> bool {
-        self.is_proven || self.is_narrow_throughout()
+        self.is_proven || self.is_nearly_all(self.narrower)
     }
 }

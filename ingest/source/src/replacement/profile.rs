@@ -2,16 +2,19 @@
 
 use std::collections::HashSet;
 
+use platbook_listing::internal::{IGNORE_FLAGS, address_stem};
 use platbook_listing::names::is_any;
 use platbook_listing::{
-    Field, HomeIdentity, Listing, Mapping, Record, Status, Visibility, json, value,
+    Field, HiddenReason, HomeIdentity, Listing, Mapping, Record, Status, Visibility, json, value,
 };
 use platbook_protocol::{TimeMs, Zip};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::flags::{self, Flags};
+
 /// The size of an encoded profile.
 pub const PROFILE_BYTES: usize = WORDS * 4;
-const WORDS: usize = 16;
+const WORDS: usize = 18;
 /// The number of column names that are remembered. A copy with more has every column.
 const COLUMNS_MAX: usize = 100_000;
 /// What a mapping puts before the name of an original field whose value it has replaced.
@@ -40,6 +43,12 @@ pub struct Profile {
     pub zip: u32,
     /// What identifies the home.
     pub home: HomeIdentity,
+    /// The label of its address without a suffix such as `Ln`.
+    pub street: u32,
+    /// Its display flags.
+    pub flags: Flags,
+    /// For a stored listing, the kinds of flags in fields that no record of the copy has.
+    pub unseen_flags: u8,
     /// The number of fields besides the ID.
     pub members: u32,
     /// The number of those that have a value.
@@ -48,6 +57,10 @@ pub struct Profile {
     pub unseen: u32,
     /// For a stored listing, the number of fields that its mapping added. The counts omit them.
     pub appended: u16,
+    /// Whether it is withheld until a mapping explains a column.
+    pub has_unclear_flag: bool,
+    /// Whether it states its status.
+    pub has_status: bool,
     /// Whether it has a price.
     pub has_price: bool,
     /// Whether the public may not see it.
@@ -63,7 +76,8 @@ pub struct Profile {
 pub struct Columns(HashSet<u32>);
 
 impl Columns {
-    fn contains(&self, name: &str) -> bool {
+    /// Returns whether a record has the field, in any spelling.
+    pub fn contains(&self, name: &str) -> bool {
         self.0.len() >= COLUMNS_MAX || self.0.contains(&column(name))
     }
 }
@@ -86,7 +100,12 @@ fn column(name: &str) -> u32 {
     loose_label(name.trim_start_matches(DISPLACED))
 }
 
-fn is_filled(raw: &str) -> bool {
+/// Returns whether a field is about the record, rather than about the listing.
+fn is_annotation(name: &str) -> bool {
+    name.contains('@') || name == IGNORE_FLAGS
+}
+
+pub(super) fn is_filled(raw: &str) -> bool {
     !matches!(raw, "null" | "\"\"" | "[]" | "{}")
 }
 
@@ -98,7 +117,7 @@ pub fn lacking_fields(record: &[u8], stored: &[u8]) -> Vec<String> {
     });
     let mut lacking = Vec::new();
     json::fields(&String::from_utf8_lossy(stored), |name, raw| {
-        if is_filled(raw) && !name.contains('@') && !present.contains(&column(name)) {
+        if is_filled(raw) && !is_annotation(name) && !present.contains(&column(name)) {
             lacking.push(name.to_string());
         }
     });
@@ -204,7 +223,12 @@ impl Profile {
     pub fn of_stored(id: &str, body: &[u8], columns: &Columns, is_mapped: bool) -> Profile {
         let (profile, members) = Profile::read(id, body, is_mapped);
         let unseen = members.iter().filter(|(name, raw)| is_filled(raw) && !columns.contains(name));
-        Profile { unseen: unseen.count() as u32, ..profile }
+        let unseen: Vec<_> = unseen.collect();
+        Profile {
+            unseen: unseen.len() as u32,
+            unseen_flags: flags::kinds(unseen.into_iter()),
+            ..profile
+        }
     }
 
     fn read<'a>(id: &str, body: &'a [u8], skips_appended: bool) -> (Profile, Members<'a>) {
@@ -212,7 +236,7 @@ impl Profile {
         let id_name = mapping.keys().id.rsplit('/').next().unwrap_or_default();
         let mut members = Members { names: String::new(), values: Vec::new() };
         let record = Record::read_with(mapping, body, &mut |name, raw| {
-            if !name.contains('@') {
+            if !is_annotation(name) {
                 members.names.push_str(name);
                 members.values.push((members.names.len(), raw));
             }
@@ -227,6 +251,8 @@ impl Profile {
             || members.iter().filter(|(name, _)| name.trim_start_matches(DISPLACED) != id_name);
         let origin = members.label_of(&["OriginatingSystemName", "OriginatingSystemID"]);
         let zip = Some(listing.zip()).filter(|zip| *zip != Zip::Unknown);
+        let address = listing.home_address();
+        let parcel = listing.text(Field::ParcelNumber);
         let profile = Profile {
             modified: listing.modified_at(),
             prefix: prefix.map_or(0, label),
@@ -236,7 +262,13 @@ impl Profile {
             status: listing.status_name().map_or(0, label),
             property_type: listing.type_name().map_or(0, label),
             zip: zip.map_or(0, |zip| label(zip.as_str())),
-            home: listing.home(),
+            home: HomeIdentity::new(parcel.as_deref(), address.as_deref(), listing.living_area()),
+            street: address.map_or(0, |line| label(&address_stem(&line))),
+            flags: Flags::of(&listing, members.iter()),
+            unseen_flags: 0,
+            has_unclear_flag: listing.visibility()
+                == Visibility::Hidden(HiddenReason::UnmappedFlag),
+            has_status: listing.stated_status().is_some(),
             members: content().count() as u32,
             filled: content().filter(|(_, raw)| is_filled(raw)).count() as u32,
             unseen: 0,
@@ -252,6 +284,7 @@ impl Profile {
     /// Returns the form that temporary files hold.
     pub fn encode(&self) -> [u8; PROFILE_BYTES] {
         let modified = self.modified.unwrap_or_default().0;
+        let Flags { named, stated, denied } = self.flags;
         let words: [u32; WORDS] = [
             modified as u32,
             (modified >> 32) as u32,
@@ -272,7 +305,11 @@ impl Profile {
                 | u32::from(self.is_hidden) << 1
                 | u32::from(self.withholds_address) << 2
                 | u32::from(self.is_inactive) << 3
+                | u32::from(self.has_status) << 4
+                | u32::from(self.has_unclear_flag) << 5
                 | u32::from(self.appended) << 16,
+            self.street,
+            u32::from_le_bytes([named, stated, denied, self.unseen_flags]),
         ];
         std::array::from_fn(|index| words[index / 4].to_le_bytes()[index % 4])
     }
@@ -281,6 +318,7 @@ impl Profile {
     pub fn decode(bytes: &[u8; PROFILE_BYTES]) -> Profile {
         let word = |index: usize| u32::from_le_bytes(bytes.as_chunks().0[index]);
         let modified = u64::from(word(0)) | u64::from(word(1)) << 32;
+        let [named, stated, denied, unseen_flags] = word(17).to_le_bytes();
         Profile {
             modified: (modified != 0).then_some(TimeMs(modified)),
             prefix: word(2),
@@ -298,7 +336,12 @@ impl Profile {
             is_hidden: word(15) & 2 != 0,
             withholds_address: word(15) & 4 != 0,
             is_inactive: word(15) & 8 != 0,
+            has_status: word(15) & 16 != 0,
+            has_unclear_flag: word(15) & 32 != 0,
             appended: (word(15) >> 16) as u16,
+            street: word(16),
+            flags: Flags { named, stated, denied },
+            unseen_flags,
         }
     }
 }

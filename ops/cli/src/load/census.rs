@@ -1,16 +1,13 @@
 //! Counts what the records of a load are, so that a misread source shows in its summary.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 
-use platbook_listing::{Date, Listing, Market, Record, json, value};
-use platbook_protocol::listing::{Parsed, Parser};
+use platbook_listing::{Date, Listing, Market};
 use platbook_server::Clock;
 use serde::Serialize;
-use xxhash_rust::xxh3::xxh3_64;
 
-/// The number of keys that are remembered, in a table of 72 MiB. Later keys are only compared
-/// with these.
-const KEYS_MAX: usize = 7_000_000;
+use super::repeats::Repeats;
+
 const STATUSES_SHOWN: usize = 10;
 
 /// The counts in the summary. A listing can be in several.
@@ -20,7 +17,8 @@ pub(super) struct Census {
     sales: u64,
     hidden_listings: u64,
     unrecognised_statuses: u64,
-    repeated_keys: u64,
+    #[serde(rename = "repeated_keys")]
+    pub(super) repeats: Repeats,
     #[serde(skip)]
     details: Details,
 }
@@ -33,39 +31,11 @@ struct Details {
     /// Priced records that have no status, and are neither offers nor sales.
     undecided: u64,
     statuses: BTreeMap<String, u64>,
-    keys: HashSet<u64>,
-    first_repeated: Option<String>,
     latest_closing: Option<Date>,
 }
 
 impl Census {
-    /// Counts a record that has not been parsed. A bare listing takes a single pass. Returns
-    /// whether that pass found a price.
-    pub(super) fn add_record(&mut self, parser: &Parser, record: &[u8]) -> bool {
-        let id_name = parser.id_name();
-        let mut id = None;
-        let mut is_message = false;
-        let read = Record::read_with(platbook_listing::mapping(), record, &mut |name, raw| {
-            if name == id_name {
-                id = Some(raw);
-            }
-            is_message |= name == "op";
-        });
-        let id = id.and_then(|raw| json::string(raw).or_else(|| value::scalar(raw).ok()?));
-        // Only the parser can tell whether a record without a price is a listing at all.
-        if let Some((id, read)) = id.zip(read).filter(|(_, read)| {
-            !is_message && read.list_price().or_else(|| read.close_price()).is_some()
-        }) {
-            self.add(&id, &read.into());
-            return true;
-        }
-        if let Ok(Parsed::Upsert(upsert)) = parser.message(record) {
-            self.add(upsert.id.as_str(), &platbook_listing::read(&upsert.body));
-        }
-        false
-    }
-
-    pub(super) fn add(&mut self, id: &str, listing: &Listing<'_>) {
+    pub(super) fn add(&mut self, listing: &Listing<'_>) {
         let details = &mut self.details;
         details.listings += 1;
         details.latest_closing = details.latest_closing.max(listing.closed_on());
@@ -88,20 +58,12 @@ impl Census {
             (Some(_), None) => details.assumed += u64::from(listing.is_offer()),
             (Some(_), Some(_)) => {}
         }
-        let key = xxh3_64(id.as_bytes());
-        let is_full = details.keys.len() == KEYS_MAX;
-        let is_repeated =
-            if is_full { details.keys.contains(&key) } else { !details.keys.insert(key) };
-        if is_repeated {
-            self.repeated_keys += 1;
-            details.first_repeated.get_or_insert_with(|| format!("{id:.60}"));
-        }
     }
 
     /// Returns the counts as one line.
     pub(super) fn line(&self) -> String {
-        let Census { offers, sales, hidden_listings, unrecognised_statuses, repeated_keys, .. } =
-            self;
+        let Census { offers, sales, hidden_listings, unrecognised_statuses, .. } = self;
+        let repeated_keys = self.repeats.count;
         let assumed = match self.details.assumed {
             0 => String::new(),
             count => format!(" ({count} without a status)"),
@@ -119,7 +81,7 @@ impl Census {
 
     /// Returns warnings about the counts.
     pub(super) fn advice(&self) -> Vec<String> {
-        let Details { listings, undecided, statuses, keys, first_repeated, .. } = &self.details;
+        let Details { listings, undecided, statuses, .. } = &self.details;
         let mut advice = Vec::new();
         if !statuses.is_empty() {
             let counts: Vec<_> =
@@ -138,12 +100,7 @@ impl Census {
                  complete sales; set status under [fields] or [constants] in a --mapping file"
             ));
         }
-        advice.extend(first_repeated.iter().map(|id| format!(
-            "{} of {listings} records repeat an earlier key, such as {id:?}, and only one version \
-             of each is kept; if they are different listings or sales, set id to a list of columns \
-             in a --mapping file",
-            self.repeated_keys
-        )));
+        advice.extend(self.repeats.advice(*listings));
         // It may already be tomorrow where the file comes from.
         let tomorrow = Date(Date::of(Clock::system().wall()).0 + 1);
         if let Some(day) = self.details.latest_closing.filter(|day| *day > tomorrow) {
@@ -152,23 +109,30 @@ impl Census {
                  and month, and note that two-digit years stand for 1970 to 2069"
             ));
         }
-        if keys.len() == KEYS_MAX {
-            advice.push(format!("only repetitions of the first {KEYS_MAX} keys were counted"));
-        }
         advice
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use platbook_protocol::listing::{Parsed, Parser};
+
     use super::*;
+
+    fn count(census: &mut Census, record: &str) {
+        let Ok(parsed) = Parser::default().message(record.as_bytes()) else { return };
+        census.repeats.add(&parsed, None);
+        if let Parsed::Upsert(upsert) = parsed {
+            census.add(&platbook_listing::read(&upsert.body));
+        }
+    }
 
     #[test]
     fn a_sale_in_the_future_is_reported() {
         let advice = |status: &str, date: &str| {
             let mut census = Census::default();
             let record = format!(r#"{{"ListingKey":1,"Status":"{status}","CloseDate":"{date}"}}"#);
-            census.add_record(&Parser::default(), record.as_bytes());
+            count(&mut census, &record);
             census.advice().concat()
         };
         assert!(advice("Sold", "09-Apr-68").contains("closes on 2068-04-09"));
@@ -185,7 +149,7 @@ mod tests {
             r#"{"ListingKey":"2","OpenHouseKey":"3"}"#,
             r#"{"op":"delete","ListingKey":"2","Price":5}"#,
         ] {
-            census.add_record(&Parser::default(), record.as_bytes());
+            count(&mut census, record);
         }
         let expected = "1 offers (1 without a status), 1 sales, 1 hidden, 1 unrecognised statuses, \
                         1 repeated keys";

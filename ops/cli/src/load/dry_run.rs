@@ -1,24 +1,31 @@
-//! `platbook load --dry-run` and `--suggest-mapping`, which examine files without a cluster.
+//! `platbook load --dry-run` and `--suggest-mapping`, which examine files and write nothing.
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
-use anyhow::{bail, ensure};
-use platbook_protocol::listing::{Parsed, WarningKind};
+use anyhow::{Context, bail, ensure};
+use platbook_client::{Client, ClientFlags, ListingId};
+use platbook_protocol::listing::{Parsed, Parser, WarningKind};
+use platbook_protocol::problem::Code;
 use platbook_source::Keys;
 use platbook_source::internal::{OnContradiction, collect_findings};
 use serde::Serialize;
+use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 
-use super::read::key_only;
+use super::batch::rejection;
+use super::guard::Checked;
+use super::run::{LoadArgs, all_superseded, now};
 use super::survey::{Survey, rejections};
-use crate::input::{FileRecord, InputArgs};
+use crate::input::InputArgs;
 use crate::output::{self, Format};
 use crate::screen::Screen;
 use crate::table::{self, Column};
 
 const PROGRESS_RECORDS: u64 = 50_000;
 const REJECTED_SHOWN: u64 = 10;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const COLUMNS: [Column; 6] = [
     table::text("COLUMN", 24),
     table::text("FIELD", 24),
@@ -33,70 +40,115 @@ struct Report {
     lines: u64,
     deletes: u64,
     rejected: u64,
+    /// The records that a later row or a newer stored listing supersedes.
+    stale: u64,
+    /// Whether the records were compared with the stored listings.
+    compared: bool,
     #[serde(flatten)]
     survey: Survey,
 }
 
-/// Reads all records and prints the report. Blocks.
-///
-/// # Errors
-///
-/// Fails if a file is unreadable or blank, if any record would be rejected, or if a load would
-/// stop at a contradiction.
-pub(super) fn run(
-    files: &[PathBuf],
-    input: &InputArgs,
-    format: Format,
-    stop: &CancellationToken,
-) -> anyhow::Result<()> {
-    let parser = platbook_listing::parser();
-    let mut input = input.clone();
-    let findings = collect_findings(&mut input.source, OnContradiction::Continue);
-    let mut records = input.records(files, Keys::Required, Arc::default())?.rejecting_blank();
-    let mut screen = Screen::new();
-    let mut report = Report::default();
-    while let Some(FileRecord { place: (file, line), content }) = records.try_next()? {
-        ensure!(!stop.is_cancelled(), "interrupted");
-        report.lines += 1;
-        let checked = content.map_err(|bad| bad.detail).and_then(|record| {
-            if parser.key_only(&record).is_some() {
-                return Err(key_only().detail);
-            }
-            match parser.message(&record).map_err(|error| error.to_string())? {
-                Parsed::Upsert(upsert) => report.survey.add(&parser, &upsert),
-                Parsed::Delete { .. } => report.deletes += 1,
-                Parsed::Pointer { .. } => {
-                    return Err("only the ingester follows S3 pointers".into());
+impl Report {
+    fn add(&mut self, checked: Checked, parser: &Parser, files: &[PathBuf], screen: &mut Screen) {
+        let Checked { mut batch, superseded, late, .. } = checked;
+        self.lines += (batch.count() + superseded) as u64;
+        self.stale += (superseded + late) as u64;
+        // A real load leaves this step to the router.
+        for (line, place) in batch.lines.iter().zip(batch.places) {
+            let (code, detail) = match parser.message(line) {
+                Ok(Parsed::Upsert(_)) => continue,
+                Ok(Parsed::Delete { .. }) => {
+                    self.deletes += 1;
+                    continue;
                 }
-            }
-            Ok(())
-        });
-        if let Err(reason) = checked {
-            report.rejected += 1;
-            if report.rejected <= REJECTED_SHOWN {
-                screen.say(&format!("{}:{line}: {reason}", files[file].display()));
+                Ok(Parsed::Pointer { .. }) => {
+                    (Code::BadField, "only the ingester follows S3 pointers".into())
+                }
+                Err(error) => (error.code(), error.detail()),
+            };
+            batch.unsent.push((place, rejection(code.as_str(), detail)));
+        }
+        batch.unsent.sort_by_key(|(place, _)| *place);
+        for ((file, line), reason) in batch.unsent {
+            self.rejected += 1;
+            if self.rejected <= REJECTED_SHOWN {
+                let file = files[file].display();
+                screen.say(&format!("{file}:{line}: {}: {}", reason.code, reason.detail));
             }
         }
     }
-    for (column, field) in &records.mapped_columns {
-        report.survey.note_mapping(column, field);
+}
+
+async fn is_listening(router: &str) -> bool {
+    let Ok(url) = router.trim().parse::<http::Uri>() else { return false };
+    let port = url.port_u16().unwrap_or(if url.scheme_str() == Some("https") { 443 } else { 80 });
+    let connect = TcpStream::connect(format!("{}:{port}", url.host().unwrap_or_default()));
+    matches!(tokio::time::timeout(CONNECT_TIMEOUT, connect).await, Ok(Ok(_)))
+}
+
+/// Returns a client that has shown that it can read listings.
+async fn reach(flags: &ClientFlags) -> anyhow::Result<Client> {
+    let client = flags.connect()?;
+    // The client would retry until its deadline, but files are often checked without a cluster.
+    let routers = futures_util::future::join_all(flags.config.router.split(',').map(is_listening));
+    ensure!(routers.await.contains(&true), "no router is reachable");
+    client.compare(&[ListingId::try_new("dry-run")?]).await?;
+    Ok(client)
+}
+
+/// Checks all records as a load does, and prints the report.
+///
+/// # Errors
+///
+/// Fails if a load would, as far as reading can show.
+pub(super) async fn run(mut args: LoadArgs, stop: &CancellationToken) -> anyhow::Result<()> {
+    let parser = platbook_listing::parser().without_summaries();
+    let mut screen = Screen::new();
+    let plan = args.plan(stop)?;
+    let findings = collect_findings(&mut args.input.source, OnContradiction::Continue);
+    let input = &args.input;
+    let records = input.records(&args.files, Keys::Required, Arc::default())?;
+    let mut client = None;
+    if !args.overwrite {
+        match stop.run_until_cancelled(reach(&args.client)).await.context("interrupted")? {
+            Ok(reached) => client = Some(reached),
+            Err(error) => screen.say(&format!(
+                "note: the records are not compared with stored listings, so a load may reject \
+                 more: {error:#}"
+            )),
+        }
     }
+    let mut report = Report { compared: client.is_some(), ..Report::default() };
+    let (mut guard, ended) = args.start(records, plan, client, args.as_of.unwrap_or_else(now))?;
+    while let Some(checked) =
+        stop.run_until_cancelled(guard.try_next()).await.context("interrupted")??
+    {
+        report.add(checked, &parser, &args.files, &mut screen);
+        if report.lines >= PROGRESS_RECORDS {
+            screen.progress(report.lines, 0, &format!("{} records examined", report.lines));
+        }
+    }
+    screen.end();
+    report.survey = ended.await.context("the reader thread exited unexpectedly")??;
     if input.time_zone.is_some() {
         report.survey.warnings.remove(WarningKind::TimeWithoutZone.as_str());
     }
-    match format {
+    match args.output.format() {
         Format::Json => output::line(&serde_json::to_string_pretty(&report)?)?,
         Format::Ndjson => output::line(&serde_json::to_string(&report)?)?,
         Format::Table => print_table(&report)?,
     }
-    for advice in report.survey.all_advice(&findings, &input.source) {
+    for advice in
+        report.survey.all_advice(&findings, &input.source).into_iter().chain(guard.advice())
+    {
         screen.say(&format!("warning: {advice}"));
     }
-    let Report { lines, rejected, .. } = report;
+    let Report { lines, rejected, stale, .. } = report;
     if let Some(check) = findings.failed_check() {
         bail!("a load would stop, because the values fail the check {check}");
     }
     ensure!(rejected == 0, rejections(rejected, lines, "would be", parser.id_name()));
+    ensure!(lines == 0 || stale < lines, "nothing would be stored: {}", all_superseded(lines));
     Ok(())
 }
 
@@ -120,7 +172,7 @@ pub(super) fn suggest(
     output::line(mapping.trim_end())
 }
 
-fn print_table(Report { deletes, rejected, survey, .. }: &Report) -> anyhow::Result<()> {
+fn print_table(Report { deletes, rejected, stale, survey, .. }: &Report) -> anyhow::Result<()> {
     output::line(&table::head(&COLUMNS))?;
     for column in &survey.columns {
         let fields = match (column.values, &column.fields[..]) {
@@ -144,6 +196,10 @@ fn print_table(Report { deletes, rejected, survey, .. }: &Report) -> anyhow::Res
         "\n{listings} listings ({with_price} with a price), {deletes} deletes, {rejected} rejected"
     ))?;
     output::line(&survey.census.line())?;
+    output::line(&survey.coverage.line())?;
+    if *stale > 0 {
+        output::line(&format!("stale: {stale}"))?;
+    }
     for (title, counts) in [("markets", markets), ("hidden", hidden), ("warnings", warnings)] {
         let counts: Vec<_> = counts.iter().map(|(name, count)| format!("{count} {name}")).collect();
         if !counts.is_empty() {

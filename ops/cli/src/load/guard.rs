@@ -1,214 +1,300 @@
-//! Reads the listings that a batch would replace, and rejects the records that would damage them.
+//! Turns chunks into batches, without the records that would damage a listing.
+//!
+//! Several chunks are compared with the store at once, but they are judged in the order of the
+//! input, and a repeated key is judged against its previous row. The verdicts thus do not depend on
+//! what the load has written so far, and a dry run reaches the same ones.
 //!
 //! The read and the write are not atomic. That is enough to catch a wrong file, whose listings
 //! collide with ones that have been in the store for a while, or with others of the same load.
 
-use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::stream::{self, BoxStream, StreamExt};
+use platbook_client::ListingId;
 use platbook_client::answer::Rejection;
-use platbook_client::{Client, Listing, ListingId};
-use platbook_protocol::listing::{Parsed, Parser};
+use platbook_protocol::TimeMs;
+use platbook_protocol::listing::{Listing, Order, Parsed, Parser};
 use platbook_protocol::problem::Code;
 use platbook_source::internal::replacement::{
-    Columns, Objection, Profile, Width, can_conflict, is_conflict, is_older, lacking_fields,
-    objection,
+    Columns, Objection, Profile, Width, is_older, lacking_fields, lacks_columns, objection,
 };
-use xxhash_rust::xxh3::xxh3_64;
+use serde_json::json;
+use tokio::sync::mpsc;
+use tokio::task::block_in_place;
 
-use super::read::Batch;
-use crate::input::Records;
-use crate::lookup::Request;
-use crate::screen::Screen;
+use super::batch::{self, Batch, rejection};
+use super::read::{Chunk, Row};
+use super::repeats::{Key, key};
+use super::stored::Stored;
+use crate::screen::counted;
 
-/// The number of keys of one load that are remembered to find conflicts among them. They take
-/// about 100 MB.
+/// The number of keys of one load whose last record is remembered. They take about 100 MB.
 const KEYS_MAX: usize = 900_000;
-/// The number of lacking fields that a rejection names.
+/// The number of lacking fields that a message names.
 const FIELDS_SHOWN: usize = 5;
-/// The pause before a read is repeated. The client has already retried until its deadline.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How far a modification time may follow `--as-of`, with and without a time zone.
+const SKEW_MS: u64 = 300_000;
+const ZONELESS_SKEW_MS: u64 = 14 * 3_600_000;
 
-/// Checks the batches of one load.
-pub(super) struct Guard {
-    parser: Parser,
-    is_off: bool,
-    is_mapped: bool,
-    copy_wins: bool,
-    has_fixed_columns: Arc<AtomicBool>,
-    /// Set once the router has refused a read.
-    cannot_read: AtomicBool,
-    /// The first accepted record of each key, by the hash of the key.
-    accepted: Mutex<HashMap<u64, Profile>>,
+/// What the guard needs to know about a load.
+pub(super) struct Rules {
+    pub(super) parser: Parser,
+    /// The store, unless a dry run has none.
+    pub(super) stored: Option<Stored>,
+    /// The send time of the load.
+    pub(super) sent: TimeMs,
+    /// Whether `sent` comes from `--as-of`.
+    pub(super) is_backdated: bool,
+    pub(super) is_mapped: bool,
+    pub(super) copy_wins: bool,
+    /// Whether the operator accepts partial records and other homes.
+    pub(super) overwrites: bool,
 }
 
-/// An upsert in a batch.
-struct Upsert {
-    index: usize,
+/// What a row does.
+enum Action {
+    Replace(Box<Replacement>),
+    Delete(ListingId),
+    /// It comes from an undo file, and must restore whatever was stored.
+    Restore,
+    /// It is sent without a comparison.
+    Pass,
+    Reject(Rejection),
+}
+
+struct Replacement {
     id: ListingId,
-    profile: Profile,
+    record: Profile,
+    /// The stored listing and its body.
+    stored: Option<(Profile, Bytes)>,
+}
+
+/// A chunk that has been compared with the store.
+struct Compared {
+    chunk: Chunk,
+    /// The action of each row.
+    actions: Vec<Action>,
+    columns: Columns,
+    is_narrow: bool,
+}
+
+/// A chunk that is ready to be sent.
+#[derive(Default)]
+pub(super) struct Checked {
+    pub(super) batch: Batch,
+    /// The number of rows that are skipped in favour of a later one.
+    pub(super) superseded: usize,
+    /// The number of messages that are older than their listings, which the store will ignore.
+    pub(super) late: usize,
+    /// Whether the operator has consented to every replacement, so that none makes a suspect.
+    pub(super) has_consent: bool,
+}
+
+impl Rules {
+    async fn compare(self: Arc<Rules>, mut chunk: Chunk) -> anyhow::Result<Compared> {
+        let mut columns = Columns::default();
+        let mut actions: Vec<_> = block_in_place(|| {
+            chunk.rows.iter_mut().map(|row| self.prepare(row, &mut columns)).collect()
+        });
+        let replacements: Vec<_> = actions
+            .iter_mut()
+            .filter_map(|action| match action {
+                Action::Replace(replacement) => Some(replacement),
+                Action::Delete(_) | Action::Restore | Action::Pass | Action::Reject(_) => None,
+            })
+            .collect();
+        let ids: Vec<_> = replacements.iter().map(|one| &one.id).collect();
+        let listings = match &self.stored {
+            Some(stored) => stored.read(&ids).await?,
+            None => Vec::new(),
+        };
+        let mut width = Width::default();
+        block_in_place(|| {
+            for (one, listing) in replacements.into_iter().zip(listings) {
+                let Some(body) = listing.map(|listing| listing.body().clone()) else { continue };
+                let stored = Profile::of_stored(one.id.as_str(), &body, &columns, self.is_mapped);
+                width.add(&one.record, &stored);
+                one.stored = Some((stored, body));
+            }
+        });
+        let is_narrow = width.is_narrow() || chunk.has_fixed_columns;
+        Ok(Compared { chunk, actions, columns, is_narrow })
+    }
+
+    /// Gives a row the times that its version and `--copy-wins` call for, and returns its action.
+    fn prepare(&self, row: &mut Row, columns: &mut Columns) -> Action {
+        let sent = (row.version > 0).then(|| TimeMs(self.sent.0 + u64::from(row.version)));
+        let record = row.record.clone();
+        match self.parser.message(&record) {
+            Ok(Parsed::Upsert(listing)) => {
+                if sent.is_some() || self.copy_wins {
+                    row.record = batch::upsert(&listing, self.copy_wins.then_some(self.sent), sent);
+                }
+                self.action(listing, columns)
+            }
+            Ok(Parsed::Delete { id, order }) => {
+                if let Some(sent) = sent.filter(|_| order == Order::default()) {
+                    row.record =
+                        json!({"op": "delete", "id": id.as_str(), "sent": sent}).to_string().into();
+                }
+                Action::Delete(id)
+            }
+            // The router explains these.
+            Ok(Parsed::Pointer { .. }) | Err(_) => Action::Pass,
+        }
+    }
+
+    fn action(&self, listing: Listing<'_>, columns: &mut Columns) -> Action {
+        let is_backdated = self.is_backdated && listing.order.sent.is_none();
+        let is_ahead = listing.modified.is_some_and(|time| {
+            time.at.0 > self.sent.0 + if time.zoneless { ZONELESS_SKEW_MS } else { SKEW_MS }
+        });
+        if listing.order.sent.is_some() && listing.order.modified.is_some() {
+            Action::Restore
+        } else if is_backdated && is_ahead {
+            // The store would lower its time, and older messages could then replace it.
+            let detail = "the listing was modified after --as-of; pass the time at which the \
+                          export ended";
+            Action::Reject(rejection(Code::BadField.as_str(), detail.to_string()))
+        } else if self.overwrites {
+            Action::Pass
+        } else {
+            let mut record = Profile::of_record(listing.id.as_str(), &listing.body, columns);
+            let modified = listing.order.modified.or(record.modified);
+            record.modified = modified.or(is_backdated.then_some(self.sent));
+            Action::Replace(Box::new(Replacement { id: listing.id, record, stored: None }))
+        }
+    }
+
+    /// Returns the fields of the stored listing that a row lacks.
+    fn lacking(&self, row: &Row, replacement: &Replacement) -> Vec<String> {
+        match (self.parser.message(&row.record), &replacement.stored) {
+            (Ok(Parsed::Upsert(record)), Some((_, body))) => lacking_fields(&record.body, body),
+            _ => Vec::new(),
+        }
+    }
+}
+
+/// Checks the chunks of one load.
+pub(super) struct Guard {
+    rules: Arc<Rules>,
+    compared: BoxStream<'static, anyhow::Result<Compared>>,
+    /// The last accepted record of each key. A delete leaves an empty profile.
+    accepted: HashMap<Key, Profile>,
+    /// The number of listings that lose a column, and some of those columns.
+    narrowed: u64,
+    dropped: BTreeSet<String>,
 }
 
 impl Guard {
-    /// Creates the guard for a load of `records`. With `is_off`, it accepts everything.
-    pub(super) fn new(records: &Records, is_off: bool, copy_wins: bool) -> Arc<Guard> {
-        Arc::new(Guard {
-            parser: platbook_listing::parser().without_summaries(),
-            is_off,
-            is_mapped: records.id_prefix().is_some(),
-            copy_wins,
-            has_fixed_columns: records.has_fixed_columns.clone(),
-            cannot_read: AtomicBool::new(false),
-            accepted: Mutex::default(),
+    /// Creates a guard that compares up to `ahead` chunks at once.
+    pub(super) fn new(rules: Rules, mut chunks: mpsc::Receiver<Chunk>, ahead: usize) -> Guard {
+        let rules = Arc::new(rules);
+        let shared = rules.clone();
+        let compared = stream::poll_fn(move |context| chunks.poll_recv(context))
+            .map(move |chunk| tokio::spawn(shared.clone().compare(chunk)))
+            .buffered(ahead)
+            .map(|joined| joined?)
+            .boxed();
+        Guard { rules, compared, accepted: HashMap::new(), narrowed: 0, dropped: BTreeSet::new() }
+    }
+
+    /// Returns the next batch, or `None` at the end of the input. Cancelling it loses nothing.
+    pub(super) async fn try_next(&mut self) -> anyhow::Result<Option<Checked>> {
+        Ok(self.compared.next().await.transpose()?.map(|compared| self.judge(compared)))
+    }
+
+    fn judge(&mut self, Compared { chunk, actions, columns, is_narrow }: Compared) -> Checked {
+        let is_undo = actions.iter().all(|one| matches!(one, Action::Restore | Action::Delete(_)));
+        let mut checked = Checked {
+            batch: Batch { unsent: chunk.rejected, ..Batch::default() },
+            superseded: chunk.superseded,
+            late: 0,
+            has_consent: is_undo || self.rules.overwrites,
+        };
+        for (row, action) in chunk.rows.into_iter().zip(actions) {
+            let verdict = match action {
+                Action::Replace(one) => self.admit(&row, &one, is_narrow.then_some(&columns)),
+                Action::Delete(id) => {
+                    self.remember(&id, Profile::default());
+                    Ok(false)
+                }
+                Action::Restore | Action::Pass => Ok(false),
+                Action::Reject(rejection) => Err(rejection),
+            };
+            match verdict {
+                Ok(is_late) => {
+                    checked.late += usize::from(is_late);
+                    checked.batch.push(row.place, &row.record);
+                }
+                Err(rejection) => checked.batch.unsent.push((row.place, rejection)),
+            }
+        }
+        checked
+    }
+
+    /// Accepts or rejects a record, and returns whether it is late. `narrow` has the columns of a
+    /// copy that is known to leave others out.
+    fn admit(
+        &mut self,
+        row: &Row,
+        one: &Replacement,
+        narrow: Option<&Columns>,
+    ) -> Result<bool, Rejection> {
+        let Replacement { id, record, stored } = one;
+        let earlier = self.accepted.get(&key(id)).copied();
+        let current = earlier.or(stored.as_ref().map(|stored| stored.0)).unwrap_or_default();
+        // The store ignores a late record, so it may well be smaller.
+        let is_late = !self.rules.copy_wins && is_older(record, &current);
+        // The columns of an earlier row are not kept, so a smaller size must reveal a lost flag.
+        let is_narrow = narrow.is_some() && (earlier.is_none() || self.rules.is_mapped);
+        match objection(record, &current, is_narrow) {
+            None | Some(Objection::Partial) if is_late => return Ok(true),
+            Some(objection) => return Err(explain(objection, id, &self.rules.lacking(row, one))),
+            None => self.remember(id, *record),
+        }
+        if let Some(columns) = narrow.filter(|_| lacks_columns(record, &current)) {
+            self.narrowed += 1;
+            if self.dropped.len() <= FIELDS_SHOWN {
+                let lacking = self.rules.lacking(row, one).into_iter();
+                self.dropped.extend(lacking.filter(|name| !columns.contains(name)));
+            }
+        }
+        Ok(false)
+    }
+
+    fn remember(&mut self, id: &ListingId, profile: Profile) {
+        let key = key(id);
+        if self.accepted.len() < KEYS_MAX || self.accepted.contains_key(&key) {
+            self.accepted.insert(key, profile);
+        }
+    }
+
+    /// Returns the warning about the columns that stored listings lose.
+    pub(super) fn advice(&self) -> Option<String> {
+        (self.narrowed > 0).then(|| {
+            format!(
+                "the input lacks columns{}, so {} those values",
+                listed(&Vec::from_iter(self.dropped.clone())),
+                counted(self.narrowed, "stored listing loses", "stored listings lose")
+            )
         })
     }
-
-    /// Returns the batch with the offending records moved to its rejections.
-    pub(super) async fn check(
-        &self,
-        client: &Client,
-        batch: Batch,
-        timeout: Duration,
-    ) -> anyhow::Result<Batch> {
-        if self.is_off {
-            return Ok(batch);
-        }
-        let (upserts, columns) = tokio::task::block_in_place(|| self.upserts(&batch.lines));
-        let stored = self.read(client, &upserts, timeout).await?;
-        let bodies: Vec<_> =
-            stored.iter().map(|stored| stored.as_ref().map(|stored| &stored.body()[..])).collect();
-        Ok(tokio::task::block_in_place(|| self.judge(batch, &upserts, &columns, &bodies)))
-    }
-
-    fn upserts(&self, lines: &[Bytes]) -> (Vec<Upsert>, Columns) {
-        let mut columns = Columns::default();
-        let upsert = |(index, line): (usize, &Bytes)| {
-            // The router explains a line that cannot be parsed.
-            let Ok(Parsed::Upsert(listing)) = self.parser.message(line) else { return None };
-            // An undo file states both times, and must restore whatever was stored.
-            if listing.order.sent.is_some() && listing.order.modified.is_some() {
-                return None;
-            }
-            let profile = Profile::of_record(listing.id.as_str(), &listing.body, &mut columns);
-            Some(Upsert { index, id: listing.id, profile })
-        };
-        let upserts = lines.iter().enumerate().filter_map(upsert).collect();
-        (upserts, columns)
-    }
-
-    /// Returns the stored listing of each upsert, or nothing if this identity may not read.
-    async fn read(
-        &self,
-        client: &Client,
-        upserts: &[Upsert],
-        timeout: Duration,
-    ) -> anyhow::Result<Vec<Option<Listing>>> {
-        let mut stored = Vec::with_capacity(upserts.len());
-        let mut last_progress = Instant::now();
-        let mut ids_max = usize::MAX;
-        while stored.len() < upserts.len() && !self.cannot_read.load(Ordering::Relaxed) {
-            let mut request = Request::default();
-            let mut ids = Vec::new();
-            while let Some(upsert) = upserts.get(stored.len() + ids.len())
-                && request.has_room()
-                && ids.len() < ids_max
-            {
-                request.add(upsert.id.as_str());
-                ids.push(upsert.id.clone());
-            }
-            match client.compare(&ids).await {
-                Ok(found) if found.len() == ids.len() => {
-                    stored.extend(found);
-                    last_progress = Instant::now();
-                }
-                Ok(_) => anyhow::bail!("the response lacks listings: it is not from a router"),
-                Err(error) if error.retryable() && last_progress.elapsed() < timeout => {
-                    tokio::time::sleep(RETRY_PAUSE).await;
-                }
-                Err(error) if error.retryable() => {
-                    let advice = "the load timed out without progress; rerun it to resume";
-                    return Err(anyhow::Error::from(error).context(advice));
-                }
-                // The router's limit is configurable.
-                Err(error) if has_code(&error, Code::TooManyIds) && ids.len() > 1 => {
-                    ids_max = ids.len() / 2;
-                }
-                // An identity may be allowed to write but not to read.
-                Err(error) if has_code(&error, Code::Forbidden) => {
-                    if !self.cannot_read.swap(true, Ordering::Relaxed) {
-                        Screen::new().say(&format!(
-                            "warning: records are not checked against the stored listings, \
-                             which cannot be read; grant this identity `read`, or a partial \
-                             record will replace its listing: {error}"
-                        ));
-                    }
-                }
-                Err(error) => return Err(error.into()),
-            }
-        }
-        Ok(stored)
-    }
-
-    fn judge(
-        &self,
-        mut batch: Batch,
-        upserts: &[Upsert],
-        columns: &Columns,
-        bodies: &[Option<&[u8]>],
-    ) -> Batch {
-        let mut width = Width::default();
-        let profile = |(index, upsert): (usize, &Upsert)| {
-            let body = bodies.get(index).copied().flatten()?;
-            let stored = Profile::of_stored(upsert.id.as_str(), body, columns, self.is_mapped);
-            width.add(&upsert.profile, &stored);
-            Some(stored)
-        };
-        let stored: Vec<Option<Profile>> = upserts.iter().enumerate().map(profile).collect();
-        let is_narrow = width.is_narrow() || self.has_fixed_columns.load(Ordering::Relaxed);
-        let mut is_sent = vec![true; batch.lines.len()];
-        let mut accepted = self.accepted.lock().expect("no check panics while it holds the lock");
-        for (at, (Upsert { index, id, profile }, stored)) in upserts.iter().zip(stored).enumerate()
-        {
-            let key = xxh3_64(id.as_str().as_bytes());
-            let by_store = stored.and_then(|stored| {
-                // The store ignores a late record, so it may well be smaller.
-                let is_late = !self.copy_wins && is_older(profile, &stored);
-                objection(profile, &stored, is_narrow)
-                    .filter(|objection| *objection == Objection::Conflict || !is_late)
-            });
-            let by_load = accepted.get(&key).filter(|first| is_conflict(profile, first));
-            if let Some(objection) = by_store.or(by_load.map(|_| Objection::Conflict)) {
-                is_sent[*index] = false;
-                let lacking = match (self.parser.message(&batch.lines[*index]), bodies.get(at)) {
-                    (Ok(Parsed::Upsert(record)), Some(Some(body))) => {
-                        lacking_fields(&record.body, body)
-                    }
-                    _ => Vec::new(),
-                };
-                batch.unsent.push((batch.places[*index], rejection(objection, id, &lacking)));
-            } else if accepted.len() < KEYS_MAX && can_conflict(profile) {
-                accepted.entry(key).or_insert(*profile);
-            }
-        }
-        drop(accepted);
-        let sent = (1..).zip(is_sent).filter_map(|(number, is_sent)| is_sent.then_some(number));
-        let rest = batch.only(&sent.collect::<Vec<u64>>());
-        Batch { unsent: batch.unsent, ..rest }
-    }
 }
 
-fn has_code(error: &platbook_client::Error, code: Code) -> bool {
-    error.problem().is_some_and(|problem| problem.is(code))
+/// Returns the first names in parentheses after a space, or nothing if there are none.
+fn listed(names: &[String]) -> String {
+    let shown = names.iter().take(FIELDS_SHOWN).map(|name| format!("{name:?}"));
+    let more = (names.len() > FIELDS_SHOWN).then(|| "...".to_string());
+    let text = shown.chain(more).collect::<Vec<_>>().join(", ");
+    if text.is_empty() { text } else { format!(" ({text})") }
 }
 
-fn rejection(objection: Objection, id: &ListingId, lacking: &[String]) -> Rejection {
+fn explain(objection: Objection, id: &ListingId, lacking: &[String]) -> Rejection {
     let id = id.as_str();
-    let shown = lacking.iter().take(FIELDS_SHOWN).map(|name| format!("{name:?}"));
-    let more = (lacking.len() > FIELDS_SHOWN).then(|| "...".to_string());
-    let fields = shown.chain(more).collect::<Vec<_>>().join(", ");
+    let fields = listed(lacking);
     let (code, detail) = match objection {
         Objection::Conflict => (
             "key_conflict",
@@ -220,10 +306,10 @@ fn rejection(objection: Objection, id: &ListingId, lacking: &[String]) -> Reject
         Objection::Partial => (
             "partial_record",
             format!(
-                "the record lacks fields that the stored listing {id:?} has ({fields}); load \
+                "the record lacks fields that the stored listing {id:?} has{fields}; load \
                  complete records, or pass --overwrite to discard those fields"
             ),
         ),
     };
-    Rejection { line: 0, code: code.to_string(), detail }
+    rejection(code, detail)
 }

@@ -1,18 +1,27 @@
 //! `platbook load`: a resumable bulk load from files.
 //!
-//! [`read`] turns records into batches and [`mod@run`] sends several concurrently. Batches finish
-//! in any order, so the checkpoint in [`state`] covers only the finished prefix. [`survey`] records
-//! how the listing model interprets the first records, [`census`] counts what all of them are, and
-//! [`dry_run`] prints both without loading. [`guard`] holds back records that would damage a
-//! stored listing.
+//! [`read`] groups records into chunks, with the help of [`repeats`] where a key occurs again.
+//! [`guard`] holds back the records that would damage the listings which [`stored`] has fetched,
+//! and [`mod@run`] sends the rest, several [batches](batch) at a time. Batches finish in any order,
+//! so the checkpoint in [`state`] covers only the finished prefix. [`dry_run`] takes the same steps
+//! but sends nothing.
+//!
+//! [`survey`] records how the listing model interprets the first records. [`census`] counts what
+//! all of them are, and [`coverage`] which fields they have.
 
+mod batch;
 mod census;
+mod coverage;
 mod dry_run;
 mod guard;
 mod read;
+mod repeats;
 mod run;
+mod send;
 mod state;
+mod stored;
 mod survey;
 
-pub(crate) use read::{Batch, winning};
-pub(crate) use run::{LoadArgs, Loaded, Sending, load_batch, now, run};
+pub(crate) use batch::{Batch, winning};
+pub(crate) use run::{LoadArgs, now, run, time};
+pub(crate) use send::{Loaded, Sending, load_batch};

@@ -1,4 +1,4 @@
-//! Sends the batches of a load, retries transient failures and checkpoints progress.
+//! Runs a load: sends its batches, reports on them and checkpoints progress.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -8,32 +8,29 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
-use platbook_client::answer::{BulkAnswer, BulkResponseWithWarnings, Rejection};
-use platbook_client::{Client, ClientFlags, WriteError};
+use platbook_client::answer::{BulkAnswer, Rejection};
+use platbook_client::internal::replacing;
+use platbook_client::{Client, ClientFlags};
 use platbook_protocol::TimeMs;
-use platbook_protocol::backoff::Backoff;
-use platbook_protocol::listing::{Parser, Zone};
-use platbook_protocol::problem::{Code, ErrorClass};
+use platbook_protocol::listing::parse_time;
 use platbook_source::Keys;
 use platbook_source::internal::{OnContradiction, ValueFindings, collect_findings};
 use serde_json::json;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::census::Census;
 use super::dry_run;
-use super::guard::Guard;
-use super::read::{self, Batch, Plan};
+use super::guard::{Checked, Guard, Rules};
+use super::read::{self, Plan, ReadResult};
+use super::repeats::Superseded;
+use super::send::{Loaded, Sending, add, load_batch};
 use super::state::State;
-use super::survey::rejections;
+use super::stored::Stored;
+use super::survey::{Survey, rejections};
 use crate::input::{self, InputArgs, Place, Records};
 use crate::output::{self, Format, OutputArgs};
 use crate::screen::Screen;
 
-/// The initial retry delay, which doubles after each attempt.
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
-/// The maximum retry delay.
-const BACKOFF_MAX: Duration = Duration::from_secs(5);
 /// The minimum interval between checkpoints.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of rejections to print. The `--rejects` file receives all of them.
@@ -50,13 +47,18 @@ const WARNED_SHOWN: usize = 10;
 pub(crate) struct LoadArgs {
     /// Input files; `-` is standard input, which cannot be resumed
     #[arg(required = true, value_name = "FILE")]
-    files: Vec<PathBuf>,
-    /// Show how each column would be interpreted, without contacting a cluster or writing anything
+    pub(super) files: Vec<PathBuf>,
+    /// Show how each column would be interpreted and which records would be rejected, without
+    /// writing anything; compares with the stored listings if the cluster is reachable
     #[arg(long)]
     dry_run: bool,
     /// Print a commented mapping for the files, to review and pass to --mapping; needs no cluster
     #[arg(long, conflicts_with_all = ["dry_run", "mapping"])]
     suggest_mapping: bool,
+    /// Time at which the export was taken, for instance `2026-12-01T02:00:00Z`; messages sent
+    /// after it take precedence, even if they are still in the queue [default: now]
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    pub(super) as_of: Option<TimeMs>,
     /// Checkpoint file; defaults to the first file's path with `.load` appended
     #[arg(long, value_name = "FILE")]
     state: Option<PathBuf>,
@@ -72,7 +74,7 @@ pub(crate) struct LoadArgs {
     /// Do not read the stored listings first: replace them even with partial records, or with
     /// other homes that have the same keys
     #[arg(long)]
-    overwrite: bool,
+    pub(super) overwrite: bool,
     /// Maximum number of lines per request
     #[arg(long, value_name = "N", default_value_t = 500)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=100_000))]
@@ -85,35 +87,59 @@ pub(crate) struct LoadArgs {
     #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     patience: u64,
     #[command(flatten)]
-    input: InputArgs,
+    pub(super) input: InputArgs,
     #[command(flatten)]
-    client: ClientFlags,
+    pub(super) client: ClientFlags,
     #[command(flatten)]
-    output: OutputArgs,
+    pub(super) output: OutputArgs,
 }
 
-/// The results of a load.
-#[derive(Default)]
-pub(crate) struct Loaded {
-    /// The number of completed records by outcome.
-    pub(crate) counts: BulkAnswer,
-    /// Rejected records and their locations.
-    pub(crate) rejected: Vec<(Place, Rejection)>,
-    /// The number of warnings by kind.
-    pub(crate) warnings: BTreeMap<String, u64>,
-    /// The first warnings and their locations.
-    pub(crate) warned: Vec<(Place, Rejection)>,
+/// Parses the value of `--as-of`.
+pub(crate) fn time(text: &str) -> Result<TimeMs, String> {
+    parse_time(text).ok_or_else(|| "expected a time such as 2026-12-01T02:00:00Z".to_string())
 }
 
-/// How to send a batch.
-#[derive(Clone, Debug)]
-pub(crate) struct Sending {
-    /// The send time assigned to messages that have none.
-    pub(crate) sent: TimeMs,
-    /// The time zone for timestamps without an offset.
-    pub(crate) zone: Option<Zone>,
-    /// The maximum time to retry without completing a line.
-    pub(crate) timeout: Duration,
+impl LoadArgs {
+    /// Decides how the files are read. Call it before collecting findings, because it reads ahead.
+    pub(super) fn plan(&self, stop: &CancellationToken) -> anyhow::Result<Plan> {
+        let find = || Superseded::find(&self.input.source, &self.files, stop);
+        Ok(Plan {
+            parser: platbook_listing::parser(),
+            skip: 0,
+            batch: self.batch as usize,
+            surveys_all: self.dry_run,
+            superseded: tokio::task::block_in_place(find)?,
+        })
+    }
+
+    /// Starts reading and checking the records, for a real load or a dry run.
+    pub(super) fn start(
+        &self,
+        records: Records,
+        plan: Plan,
+        client: Option<Client>,
+        sent: TimeMs,
+    ) -> anyhow::Result<(Guard, ReadResult)> {
+        let rules = Rules {
+            parser: plan.parser.clone().without_summaries(),
+            stored: client.map(|client| Stored::new(client, Duration::from_secs(self.patience))),
+            sent,
+            is_backdated: self.as_of.is_some(),
+            is_mapped: records.id_prefix().is_some(),
+            copy_wins: self.copy_wins,
+            overwrites: self.overwrite,
+        };
+        let (chunks, ended) = read::start(records.rejecting_blank(), plan)?;
+        Ok((Guard::new(rules, chunks, self.in_flight as usize), ended))
+    }
+}
+
+/// Explains why a load of so many `lines` has no effect.
+pub(super) fn all_superseded(lines: u64) -> String {
+    format!(
+        "all {lines} listings are superseded by a newer version or a later delete; pass \
+         --copy-wins to overwrite them"
+    )
 }
 
 /// Runs `platbook load`.
@@ -121,11 +147,12 @@ pub(crate) async fn run(mut args: LoadArgs, stop: CancellationToken) -> anyhow::
     if args.suggest_mapping {
         return tokio::task::block_in_place(|| dry_run::suggest(&args.files, &args.input, &stop));
     }
+    let started = now();
+    let sent = args.as_of.unwrap_or(started);
+    ensure!(sent <= started, "--as-of is in the future; a time without an offset is read as UTC");
     if args.dry_run {
-        let report = || dry_run::run(&args.files, &args.input, args.output.format(), &stop);
-        return tokio::task::block_in_place(report);
+        return dry_run::run(args, &stop).await;
     }
-    let parser = platbook_listing::parser();
     let client = args.client.connect()?;
     let is_stdin = |file: &PathBuf| file == Path::new("-");
     let path = match (&args.state, args.files.iter().any(is_stdin)) {
@@ -141,6 +168,7 @@ pub(crate) async fn run(mut args: LoadArgs, stop: CancellationToken) -> anyhow::
     if let (true, Some(path)) = (args.restart, &path) {
         State::remove(path)?;
     }
+    let plan = args.plan(&stop)?;
     let findings = collect_findings(&mut args.input.source, OnContradiction::Stop);
     let bytes_read = Arc::<AtomicU64>::default();
     let records = args.input.records(&args.files, Keys::Required, bytes_read.clone())?;
@@ -148,9 +176,13 @@ pub(crate) async fn run(mut args: LoadArgs, stop: CancellationToken) -> anyhow::
     let inputs: Vec<_> =
         args.files.iter().cloned().chain(args.input.source.mapping().map(PathBuf::from)).collect();
     let state = match &path {
-        Some(path) => State::open(path, &inputs, now())?,
-        None => State::begin(now()),
+        Some(path) => State::open(path, &inputs, sent)?,
+        None => State::begin(sent),
     };
+    ensure!(
+        args.as_of.is_none_or(|time| time == state.sent()),
+        "the interrupted load has another time than --as-of; pass --restart to discard it"
+    );
     let rejects = args.rejects.as_ref().map(|path| {
         let opened = std::fs::File::options().create(true).append(true).open(path);
         opened.with_context(|| format!("cannot write {}", path.display()))
@@ -174,7 +206,7 @@ pub(crate) async fn run(mut args: LoadArgs, stop: CancellationToken) -> anyhow::
         path,
         state,
     };
-    load.run(client, parser, records.rejecting_blank(), stop).await
+    load.run(client, plan, records, stop).await
 }
 
 struct Load {
@@ -204,7 +236,7 @@ impl Load {
     async fn run(
         mut self,
         client: Client,
-        parser: Parser,
+        plan: Plan,
         records: Records,
         stop: CancellationToken,
     ) -> anyhow::Result<()> {
@@ -213,10 +245,8 @@ impl Load {
             self.screen.say(&format!("resuming after {lines} lines that are already loaded"));
         }
         let (sent, zone) = (self.state.sent(), self.args.input.time_zone.clone());
-        let (skip, batch) = (self.first_line, self.args.batch as usize);
-        let guard = Guard::new(&records, self.args.overwrite, self.args.copy_wins);
-        let plan = Plan { parser, skip, batch, wins_at: self.args.copy_wins.then_some(sent) };
-        let (mut batches, ended) = read::start(records, plan)?;
+        let plan = Plan { skip: self.first_line, ..plan };
+        let (mut guard, ended) = self.args.start(records, plan, Some(client.clone()), sent)?;
         let timeout = Duration::from_secs(self.args.patience);
         let sending = Sending { sent, zone, timeout };
         let mut running: JoinSet<anyhow::Result<(u64, usize, Loaded)>> = JoinSet::new();
@@ -233,15 +263,15 @@ impl Load {
                     let (number, lines, loaded) = ended??;
                     self.on_loaded(number, lines, loaded)?;
                 }
-                batch = batches.recv(), if has_capacity && !is_at_end => match batch {
+                checked = guard.try_next(), if has_capacity && !is_at_end => match checked? {
                     None => is_at_end = true,
-                    Some(batch) => {
-                        let (client, sending, this) = (client.clone(), sending.clone(), number);
-                        let guard = guard.clone();
+                    Some(Checked { batch, superseded, has_consent, .. }) => {
+                        let client = if has_consent { replacing(&client) } else { client.clone() };
+                        let (sending, this) = (sending.clone(), number);
                         running.spawn(async move {
-                            let lines = batch.count();
-                            let batch = guard.check(&client, batch, sending.timeout).await?;
-                            let loaded = load_batch(&client, batch, &sending).await?;
+                            let lines = batch.count() + superseded;
+                            let mut loaded = load_batch(&client, batch, &sending).await?;
+                            loaded.counts.stale += superseded as u64;
                             Ok((this, lines, loaded))
                         });
                         number += 1;
@@ -258,13 +288,14 @@ impl Load {
             State::remove(path)?;
         }
         let survey = survey?;
-        for advice in survey.all_advice(&self.findings, &self.args.input.source) {
+        let advice = survey.all_advice(&self.findings, &self.args.input.source);
+        for advice in advice.into_iter().chain(guard.advice()) {
             self.screen.say(&format!("warning: {advice}"));
         }
         if survey.census.has_assumed_offers() {
             self.screen.say(&survey.census.line());
         }
-        self.finish(&survey.census)
+        self.finish(&survey)
     }
 
     fn on_loaded(&mut self, number: u64, lines: usize, loaded: Loaded) -> anyhow::Result<()> {
@@ -327,7 +358,7 @@ impl Load {
         }
     }
 
-    fn finish(mut self, census: &Census) -> anyhow::Result<()> {
+    fn finish(mut self, survey: &Survey) -> anyhow::Result<()> {
         let BulkAnswer { applied, unchanged, stale, duplicate, suspect, .. } = self.tally;
         let (lines, rejected) = (self.state.lines, self.state.rejected);
         self.screen.end();
@@ -339,9 +370,15 @@ impl Load {
             "unchanged": unchanged, "stale": stale, "duplicate": duplicate, "suspect": suspect,
             "rejected": rejected, "seconds": self.began.elapsed().as_secs_f64(),
         });
-        let counts: BTreeMap<String, u64> = serde_json::from_value(json!(census))?;
+        let counts: BTreeMap<String, u64> = serde_json::from_value(json!(survey.census))?;
         for (kind, count) in counts.iter().chain(&self.warnings) {
             report[kind.as_str()] = (*count).into();
+        }
+        if survey.listings > 0 {
+            self.screen.say(&survey.coverage.line());
+        }
+        if !matches!(self.args.output.format(), Format::Table) {
+            report["coverage"] = json!(survey.coverage);
         }
         match self.args.output.format() {
             Format::Json => output::line(&serde_json::to_string_pretty(&report)?)?,
@@ -361,116 +398,10 @@ impl Load {
         let has_effect = applied + unchanged + duplicate > 0;
         ensure!(
             has_effect || !is_whole || lines == 0,
-            "nothing was stored: all {lines} listings are superseded by a newer version or a \
-             later delete; pass --copy-wins to overwrite them"
+            "nothing was stored: {}",
+            all_superseded(lines)
         );
         Ok(())
-    }
-}
-
-/// Adds the counts of `more` to those of `warnings`.
-fn add(warnings: &mut BTreeMap<String, u64>, more: &BTreeMap<String, u64>) {
-    for (kind, count) in more {
-        *warnings.entry(kind.clone()).or_default() += count;
-    }
-}
-
-/// Sends a batch and retries until every line is completed or rejected. Fails if no line completes
-/// within `sending.patience`.
-pub(crate) async fn load_batch(
-    client: &Client,
-    mut batch: Batch,
-    sending: &Sending,
-) -> anyhow::Result<Loaded> {
-    let rejected = std::mem::take(&mut batch.unsent);
-    let mut loaded = Loaded { rejected, ..Loaded::default() };
-    let mut left = batch;
-    if left.lines.is_empty() {
-        return Ok(loaded);
-    }
-    let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
-    let mut last_progress = Instant::now();
-    let mut is_retry = false;
-    loop {
-        let post = client.post(left.body()).at(sending.sent).in_zone(sending.zone.clone());
-        let failure = match post.will_resend().explained().await {
-            Ok(BulkResponseWithWarnings { answer: response, .. })
-                if !response.covers(left.lines.len()) =>
-            {
-                anyhow::anyhow!(
-                    "the response does not account for every line: it is not from a router"
-                )
-            }
-            Ok(mut explained) => {
-                // Warnings about repeated messages were reported before.
-                if std::mem::replace(&mut is_retry, true) {
-                    (explained.warnings, explained.warned) = Default::default();
-                }
-                let again = loaded.add(&left, explained);
-                if again.is_empty() {
-                    return Ok(loaded);
-                }
-                if again.len() < left.lines.len() {
-                    last_progress = Instant::now();
-                    backoff.reset();
-                }
-                left = left.only(&again);
-                anyhow::anyhow!("{} lines are still pending", again.len())
-            }
-            // Retrying is idempotent because the listings and the timestamp are unchanged.
-            Err(error) if is_transient(&error) => error.into(),
-            Err(error) => return Err(error.into()),
-        };
-        if last_progress.elapsed() >= sending.timeout {
-            return Err(failure.context("the load timed out without progress; rerun it to resume"));
-        }
-        tracing::debug!(error = %failure, "retrying batch");
-        tokio::time::sleep(backoff.next_delay(rand::random())).await;
-    }
-}
-
-/// Whether a retry may succeed.
-fn is_transient(error: &WriteError) -> bool {
-    let is_full = error.problem().is_some_and(|problem| problem.is(Code::DiskFull));
-    error.is_unknown() || error.retryable() || is_full
-}
-
-impl Loaded {
-    /// Adds the results of other lines.
-    pub(crate) fn merge(&mut self, other: Loaded) {
-        self.counts.add_counts(&other.counts);
-        self.rejected.extend(other.rejected);
-        add(&mut self.warnings, &other.warnings);
-        self.warned.extend(other.warned);
-    }
-
-    /// The number of lines.
-    pub(crate) fn lines(&self) -> u64 {
-        self.counts.done() + self.rejected.len() as u64
-    }
-
-    /// Records the response to a batch and returns the numbers of the lines to retry.
-    fn add(&mut self, batch: &Batch, explained: BulkResponseWithWarnings) -> Vec<u64> {
-        let BulkResponseWithWarnings { answer: response, warnings, warned, .. } = explained;
-        self.counts.add_counts(&response);
-        add(&mut self.warnings, &warnings);
-        let place_of = |rejection: &Rejection| {
-            let at = usize::try_from(rejection.line).ok().and_then(|line| line.checked_sub(1));
-            at.and_then(|at| batch.places.get(at).copied()).unwrap_or_default()
-        };
-        self.warned.extend(warned.into_iter().map(|warning| (place_of(&warning), warning)));
-        let mut again = response.busy;
-        for rejection in response.rejected {
-            let place = place_of(&rejection);
-            match Code::try_parse(&rejection.code).map(Code::class) {
-                // The failure is on the server side, so the line can be retried.
-                Some(ErrorClass::Service) => again.push(rejection.line),
-                Some(ErrorClass::Message | ErrorClass::Request | ErrorClass::State) | None => {
-                    self.rejected.push((place, rejection));
-                }
-            }
-        }
-        again
     }
 }
 
@@ -479,30 +410,4 @@ impl Loaded {
 pub(crate) fn now() -> TimeMs {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     TimeMs(now.map_or(0, |now| now.as_millis() as u64))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn lines_that_the_service_refused_are_sent_again_and_invalid_ones_are_rejected() {
-        let mut batch = Batch::default();
-        for place in [(0, 1), (0, 2), (1, 1), (1, 7)] {
-            batch.push(place, b"{}");
-        }
-        let rejected = |line, code: &str| Rejection { line, code: code.into(), detail: "d".into() };
-        let response = BulkAnswer {
-            applied: 1,
-            busy: vec![2],
-            rejected: vec![rejected(3, "shard_unavailable"), rejected(4, "no_id")],
-            ..BulkAnswer::default()
-        };
-        let mut loaded = Loaded::default();
-        let mut explained = BulkResponseWithWarnings::default();
-        explained.answer = response;
-        assert_eq!(loaded.add(&batch, explained), [2, 3]);
-        assert_eq!(loaded.counts.applied, 1);
-        assert_eq!(loaded.rejected, [((1, 7), rejected(4, "no_id"))]);
-    }
 }

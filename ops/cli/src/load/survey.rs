@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, HashMap};
 
 use platbook_listing::internal::{Verdict, display_flags};
 use platbook_listing::{Field, Kind, Listing, Visibility, json, names, value};
-use platbook_protocol::listing::{Listing as Upsert, Parsed, Parser, WarningKind};
+use platbook_protocol::listing::{Listing as Upsert, Parser, WarningKind};
 use platbook_source::SourceArgs;
-use platbook_source::internal::ValueFindings;
+use platbook_source::internal::{ValueFindings, unused_columns};
 use serde::Serialize;
 use serde_json::Value;
 
 use super::census::Census;
+use super::coverage::Coverage;
 use crate::table;
 
 /// The maximum number of distinct columns in a report.
@@ -48,6 +49,8 @@ pub(super) struct Survey {
     /// Unlike the other figures, it covers the whole input of a real load.
     #[serde(flatten)]
     pub(super) census: Census,
+    /// It covers the whole input too.
+    pub(super) coverage: Coverage,
     #[serde(skip)]
     positions: HashMap<String, usize>,
 }
@@ -66,28 +69,27 @@ pub(super) fn rejections(rejected: u64, lines: u64, verb: &str, id_name: &str) -
 }
 
 impl Survey {
-    /// Examines the first listings of a load, and later ones only until a price has been found.
-    /// Returns true only for a record that has more than a key.
-    pub(super) fn sample(&mut self, parser: &Parser, record: &[u8]) -> bool {
-        let is_sampling = self.listings < SAMPLE_LISTINGS;
-        let has_content = !is_sampling && self.census.add_record(parser, record);
-        if (is_sampling || self.with_price == 0)
-            && let Ok(Parsed::Upsert(upsert)) = parser.message(record)
-        {
-            if is_sampling {
-                self.add(parser, &upsert);
-            } else if platbook_listing::read(&upsert.body).price().is_some() {
-                self.with_price += 1;
-            }
-        }
-        has_content
+    /// Returns whether the sample of a real load is still incomplete.
+    pub(super) fn needs_more(&self) -> bool {
+        self.listings < SAMPLE_LISTINGS
     }
 
-    pub(super) fn add(&mut self, parser: &Parser, upsert: &Upsert<'_>) {
+    /// Counts a listing, and examines its columns if it `is_sampled`. Returns whether it has a
+    /// price.
+    pub(super) fn add(&mut self, parser: &Parser, upsert: &Upsert<'_>, is_sampled: bool) -> bool {
         let listing = platbook_listing::read(&upsert.body);
-        self.census.add(upsert.id.as_str(), &listing);
+        let has_price = listing.price().is_some();
+        self.with_price += u64::from(has_price);
+        self.census.add(&listing);
+        self.coverage.add(upsert, &listing);
+        if is_sampled {
+            self.examine(parser, upsert, &listing);
+        }
+        has_price
+    }
+
+    fn examine(&mut self, parser: &Parser, upsert: &Upsert<'_>, listing: &Listing<'_>) {
         self.listings += 1;
-        self.with_price += u64::from(listing.price().is_some());
         *self.markets.entry(listing.market().name()).or_default() += 1;
         match listing.visibility() {
             Visibility::Hidden(reason) => *self.hidden.entry(reason.name()).or_default() += 1,
@@ -100,7 +102,7 @@ impl Survey {
         // Values borrow from the body, so their addresses identify the columns they came from.
         let values = Field::ALL.iter().filter_map(|field| Some((*field, listing.raw(*field)?)));
         let mut values: Vec<_> = values.chain(listing.permissions().iter().copied()).collect();
-        let flags = display_flags(&listing).iter();
+        let flags = display_flags(listing).iter();
         values.extend(flags.map(|flag| (flag.subject.permission().0, flag.raw)));
         values.sort_by_key(|(_, raw)| raw.as_ptr());
         let mut values = values.into_iter().peekable();
@@ -108,7 +110,7 @@ impl Survey {
         json::fields(std::str::from_utf8(&upsert.body).unwrap_or_default(), |name, raw| {
             let span = raw.as_bytes().as_ptr_range();
             let next = || values.next_if(|(_, value)| span.contains(&value.as_ptr()));
-            let copy = copied_to(&listing, name, raw).map(|field| (field, raw));
+            let copy = copied_to(listing, name, raw).map(|field| (field, raw));
             let mut sources: Vec<_> = std::iter::from_fn(next).chain(copy).collect();
             // The model knows more names for the ZIP than the store uses.
             sources.retain(|(field, _)| *field != Field::PostalCode || listing.zip() == upsert.zip);
@@ -116,7 +118,7 @@ impl Survey {
             if column.values == 0 && names::same(name, parser.id_name()) {
                 column.fields.push("ListingKey");
             }
-            column.add(&listing, raw, &sources, unreadable.iter().any(|at| span.contains(at)));
+            column.add(listing, raw, &sources, unreadable.iter().any(|at| span.contains(at)));
         });
     }
 
@@ -149,7 +151,11 @@ impl Survey {
              to \"Active\" or \"Closed\" under [constants]"
                 .to_string()
         });
-        [findings.warnings(), Vec::from_iter(assumed), self.advice(), self.census.advice()].concat()
+        let mapped = self.columns.iter().filter(|one| !one.mapped_to.is_empty());
+        let mapped: Vec<_> = mapped.map(|one| one.column.as_str()).collect();
+        let unused = unused_columns(&self.coverage.sample, &mapped);
+        [findings.warnings(), Vec::from_iter(assumed), self.advice(), unused, self.census.advice()]
+            .concat()
     }
 
     /// Returns warnings about the columns.
@@ -284,7 +290,17 @@ fn interpret(listing: &Listing<'_>, field: Field, raw: &str) -> Option<Value> {
 
 #[cfg(test)]
 mod tests {
+    use platbook_protocol::listing::Parsed;
+
     use super::*;
+
+    impl Survey {
+        fn sample(&mut self, parser: &Parser, record: &[u8]) {
+            if let Ok(Parsed::Upsert(upsert)) = parser.message(record) {
+                self.add(parser, &upsert, self.needs_more());
+            }
+        }
+    }
 
     #[test]
     fn one_price_after_the_sample_suppresses_the_warning() {

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 use anyhow::{bail, ensure};
 use platbook_source::internal::Findings;
 use platbook_source::internal::replacement::{
-    Objection, Width, is_conflict, is_older, is_same_version, objection,
+    Objection, Profile, Width, is_conflict, is_older, is_same_version, lacks_columns, objection,
 };
 
 use super::differ::{Difference, Differing, Part, Sides};
@@ -53,6 +53,8 @@ pub(super) struct Comparison {
     /// Records that describe another home than the listing with their key.
     pub(super) conflicts: Sample,
     pub(super) partial: Sample,
+    /// The accepted records that lack a column of the stored listing.
+    pub(super) narrower: Sample,
     /// The partial records that have the stored listing's modification time.
     pub(super) partial_but_current: u64,
     /// The missing listings of which the copy has only the key.
@@ -108,7 +110,12 @@ pub(super) fn compare(
     join(&copy.listings, &stored, |id, sides| {
         let differing = match (sides.copy, sides.stored) {
             (Some(record), _) => comparison.on_present(args, &evidence, id, record, &sides),
-            (None, Some(stored)) => comparison.on_absent(&evidence.scope, id, stored),
+            (None, Some(stored)) => {
+                // A marked delete needs no inference about what the copy covers.
+                let facet = evidence.scope.excluding(&id, &stored.profile);
+                comparison
+                    .on_absent(id, facet.filter(|facet| facet.is_source() || !sides.is_deleted))
+            }
             (None, None) => None,
         };
         differing.map_or(Ok(()), |differing| emit(&differing))
@@ -126,7 +133,7 @@ fn gather(
     let mut width = Width::default();
     let mut listings = 0;
     join(&copy.listings, store, |id, sides| {
-        let Some(Side { digest, profile: record }) = sides.copy else {
+        let Some(Side { digest, profile: record, .. }) = sides.copy else {
             return sides.stored.map_or(Ok(()), |stored| absent.put(&id, stored));
         };
         listings += 1;
@@ -136,7 +143,9 @@ fn gather(
             width.add(&record, &stored);
         }
         let is_whole = digest.is_some()
-            && stored.is_none_or(|stored| objection(&record, &stored, true).is_none());
+            && stored.is_none_or(|stored| {
+                !lacks_columns(&record, &stored) && objection(&record, &stored, true).is_none()
+            });
         scope.on_present(&id, &record, stored.as_ref(), is_whole);
         Ok(())
     })?;
@@ -159,9 +168,17 @@ fn gather(
     Ok((Evidence { scope, width }, findings))
 }
 
+/// Returns whether a record has fewer fields than a dated listing, and no sign of being newer.
+/// Writing it would not be a repair, unless it hides the listing.
+fn only_loses(record: &Profile, stored: &Profile) -> bool {
+    let is_undated = record.modified.is_none() && stored.modified.is_some();
+    let loses = lacks_columns(record, stored) && (is_undated || is_same_version(record, stored))
+        || is_same_version(record, stored) && record.members < stored.filled;
+    loses && (stored.is_hidden || !record.is_hidden)
+}
+
 impl Comparison {
-    fn on_absent(&mut self, scope: &Scope, id: String, stored: Side) -> Option<Differing> {
-        let facet = scope.excluding(&id, &stored.profile);
+    fn on_absent(&mut self, id: String, facet: Option<Facet>) -> Option<Differing> {
         match facet {
             Some(facet) => self.outside.entry(facet).or_default().add(&id),
             None => self.extra.add(&id),
@@ -179,7 +196,7 @@ impl Comparison {
         args: &ReconcileArgs,
         Evidence { width, .. }: &Evidence,
         id: String,
-        Side { digest, profile: record }: Side,
+        Side { digest, profile: record, .. }: Side,
         sides: &Sides,
     ) -> Option<Differing> {
         let stored = sides.stored.map(|stored| stored.profile);
@@ -192,13 +209,15 @@ impl Comparison {
                 is_conflict(&record, &stored).then_some(Objection::Conflict)
             }
             Some(stored) => {
-                // Without a time, nothing shows that the provider has cleared a field.
-                let is_narrow = width.is_narrow()
-                    || self.findings.has_fixed_columns
-                    || record.modified.is_none();
-                objection(&record, &stored, is_narrow)
+                let is_narrow = width.is_narrow() || self.findings.has_fixed_columns;
+                let withheld = objection(&record, &stored, is_narrow)
+                    .or(only_loses(&record, &stored).then_some(Objection::Partial));
+                if withheld.is_none() && is_narrow && lacks_columns(&record, &stored) {
+                    self.narrower.add(&id);
+                }
+                withheld
             }
-            None => width.is_narrow_throughout().then_some(Objection::Partial),
+            None => width.is_partial_throughout().then_some(Objection::Partial),
         };
         if sides.is_equal() && withheld.is_none() {
             self.equal += 1;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use platbook_protocol::{Digest, TimeMs};
-use platbook_source::internal::replacement::{Objection, is_conflict};
+use platbook_source::internal::replacement::{Objection, is_conflict, objection};
 use serde::{Deserialize, Serialize};
 
 use super::spill::Side;
@@ -50,6 +50,8 @@ pub(super) struct Sides {
     pub(super) stored: Option<Side>,
     /// Whether the copy has several homes under this ID.
     pub(super) is_contested: bool,
+    /// Whether the copy marks the listing as deleted. A later record overrides that.
+    pub(super) is_deleted: bool,
 }
 
 impl Sides {
@@ -61,20 +63,31 @@ impl Sides {
 }
 
 /// Orders versions as the store does: one without a timestamp counts as modified at load time.
-/// Among records of the same time, a complete one outranks a partial one.
-fn rank(side: Side) -> Option<(bool, Option<TimeMs>, u32, Digest)> {
+fn rank(side: Side) -> Option<(bool, Option<TimeMs>)> {
     let modified = side.profile.modified;
-    Some((modified.is_none(), modified, side.profile.members, side.digest?))
+    side.digest.map(|_| (modified.is_none(), modified))
+}
+
+/// Returns whether a record replaces one further up in the copy. Unless their times decide, the
+/// later one wins, provided that a load would accept it.
+fn supersedes(later: Side, earlier: Side) -> bool {
+    rank(later) > rank(earlier)
+        || rank(later) == rank(earlier)
+            && objection(&later.profile, &earlier.profile, false) != Some(Objection::Partial)
 }
 
 impl Part {
     /// Records a listing from the copy.
     pub(super) fn on_copy(&mut self, id: String, side: Side) {
         let sides = self.0.entry(id).or_default();
+        if side.is_deleted {
+            *sides = Sides { is_deleted: true, ..Sides::default() };
+            return;
+        }
         sides.is_contested |= sides.copy.is_some_and(|first| {
             first.digest.and(side.digest).is_some() && is_conflict(&first.profile, &side.profile)
         });
-        if rank(side) >= sides.copy.and_then(rank) {
+        if sides.copy.is_none_or(|earlier| supersedes(side, earlier)) {
             sides.copy = Some(side);
         }
     }
@@ -99,6 +112,7 @@ mod tests {
         let side = |digest: Option<u8>, time| Side {
             digest: digest.map(|byte| Digest([byte; 16])),
             profile: Profile { modified: Some(TimeMs(time)), ..Profile::default() },
+            is_deleted: false,
         };
         let mut part = Part::default();
         for (id, digest, time) in

@@ -48,7 +48,7 @@ struct Outcomes {
 
 /// Explains which listings are left alone, and how to change that.
 pub(super) fn notes(comparison: &Comparison) -> Vec<String> {
-    let Comparison { outside, conflicts, partial, findings, .. } = comparison;
+    let Comparison { outside, conflicts, partial, narrower, findings, .. } = comparison;
     let mut notes = Vec::from_iter(findings.gap.iter().map(|gap| format!("warning: {gap}")));
     for (facet, listings) in outside {
         let (count, examples, name) = (listings.count, listings.examples(), facet.name());
@@ -75,6 +75,14 @@ pub(super) fn notes(comparison: &Comparison) -> Vec<String> {
              written; use complete records, or pass --overwrite to discard those fields",
             partial.count,
             partial.examples()
+        ));
+    }
+    if narrower.count > 0 {
+        notes.push(format!(
+            "warning: {} records {} lack columns that the stored listings have; a repair discards \
+             those values",
+            narrower.count,
+            narrower.examples()
         ));
     }
     notes

@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use platbook_client::answer::Rejection;
+use platbook_client::internal::replacing;
 use platbook_client::{Client, ClientFlags};
 use platbook_program::max_deletes::MaxDeletes;
 use platbook_protocol::TimeMs;
-use platbook_protocol::listing::{Parser, parse_time};
+use platbook_protocol::listing::Parser;
 use platbook_source::internal::replacement::Objection;
 use serde::Serialize;
 
@@ -22,7 +23,7 @@ use super::spill::Spill;
 use super::{limit, undo};
 use crate::export::Listings;
 use crate::input::InputArgs;
-use crate::load::{Loaded, Sending, now};
+use crate::load::{Loaded, Sending, now, time};
 use crate::output::OutputArgs;
 use crate::screen::Screen;
 
@@ -107,10 +108,6 @@ struct Listed<'a> {
     id: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     withheld: Option<Objection>,
-}
-
-fn time(text: &str) -> Result<TimeMs, String> {
-    parse_time(text).ok_or_else(|| "expected a time such as 2026-12-01T02:00:00Z".to_string())
 }
 
 /// Runs `platbook reconcile`.
@@ -213,6 +210,7 @@ async fn repair(
     undo::write(client, changes, &undo, sent, screen).await?;
     screen.say(&format!("to undo the repair: platbook load {}", undo.display()));
     let sending = Sending { sent, zone: args.input.time_zone.clone(), timeout: RETRY_TIMEOUT };
+    let client = &if args.overwrite { replacing(client) } else { client.clone() };
     let write = &comparison.write;
     let repair = Repair { args, client, parser, sending, write, changes, count };
     let loaded = repair.run(screen).await?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use platbook_protocol::listing::{Listing, Parsed, Parser, WarningKind};
+use platbook_protocol::listing::{Listing, Order, Parsed, Parser, WarningKind};
 use platbook_protocol::{Digest, TimeMs};
 use platbook_source::Keys;
 use platbook_source::internal::Completeness;
@@ -29,6 +29,7 @@ pub(super) struct ProviderCopy {
 /// Figures about the records of a copy.
 #[derive(Default)]
 pub(super) struct CopyCounts {
+    /// The number of listings and keys.
     pub(super) readable: u64,
     pub(super) unreadable: u64,
     /// The number of key-only records.
@@ -57,7 +58,7 @@ pub(super) fn listing<'a>(parser: &Parser, line: &'a [u8]) -> Result<Listing<'a>
 /// Combines a profile with the modification time by which the store orders the listing.
 fn side(listing: &Listing<'_>, digest: Option<Digest>, profile: Profile) -> Side {
     let modified = listing.modified.map(|time| time.at);
-    Side { digest, profile: Profile { modified, ..profile } }
+    Side { digest, profile: Profile { modified, ..profile }, is_deleted: false }
 }
 
 /// Reads the files of the copy. Blocks.
@@ -75,9 +76,21 @@ pub(super) fn read_copy(
             if let Some(id) = parser.key_only(&line) {
                 counts.keys += 1;
                 let profile = Profile::of_record(id.as_str(), &line, &mut Columns::default());
-                return Ok((id, Side { digest: None, profile }));
+                return Ok((id, Side { digest: None, profile, is_deleted: false }));
             }
-            let listing = listing(parser, &line)?;
+            let listing = match parser.message(&line).map_err(|error| error.to_string())? {
+                Parsed::Upsert(listing) => listing,
+                // A delete with its own time belongs to a log of messages, and not to a copy.
+                Parsed::Delete { id, order } if order == Order::default() => {
+                    return Ok((
+                        id,
+                        Side { digest: None, profile: Profile::default(), is_deleted: true },
+                    ));
+                }
+                Parsed::Delete { .. } | Parsed::Pointer { .. } => {
+                    return Err("not a listing".to_string());
+                }
+            };
             for kind in listing.warnings.iter().map(|warning| warning.kind) {
                 if kind != WarningKind::TimeWithoutZone || args.input.time_zone.is_none() {
                     *counts.warnings.entry(kind.as_str()).or_default() += 1;
@@ -88,7 +101,7 @@ pub(super) fn read_copy(
         });
         match read {
             Ok((id, side)) => {
-                counts.readable += 1;
+                counts.readable += u64::from(!side.is_deleted);
                 counts.oldest = counts.oldest.into_iter().chain(side.profile.modified).min();
                 spill.put(id.as_str(), side)?;
             }

@@ -17,12 +17,16 @@ pub(super) struct Side {
     /// Covers the ZIP, the timestamp and the body. It is `None` for an entry in a list of keys.
     pub(super) digest: Option<Digest>,
     pub(super) profile: Profile,
+    /// Whether the record is a delete, which has neither a digest nor a profile.
+    pub(super) is_deleted: bool,
 }
 
 impl Side {
     fn encode(self) -> [u8; VALUE_BYTES] {
         let mut value = [0; VALUE_BYTES];
-        if let Some(digest) = self.digest {
+        if self.is_deleted {
+            value[0] = 2;
+        } else if let Some(digest) = self.digest {
             value[0] = 1;
             value[1..17].copy_from_slice(&digest.0);
         }
@@ -33,7 +37,7 @@ impl Side {
     fn decode([tag, value @ ..]: [u8; VALUE_BYTES]) -> Side {
         let digest = Digest(*value.first_chunk().expect("the value starts with a digest"));
         let profile = Profile::decode(value.last_chunk().expect("the value ends with a profile"));
-        Side { digest: (tag == 1).then_some(digest), profile }
+        Side { digest: (tag == 1).then_some(digest), profile, is_deleted: tag == 2 }
     }
 }
 

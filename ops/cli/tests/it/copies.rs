@@ -45,6 +45,27 @@ impl Site<'_> {
         String::from_utf8(self.run(line, 1).stderr).unwrap()
     }
 
+    /// Loads after a dry run, which must predict the result. Returns the report and the messages.
+    fn load(&self, arguments: &str, code: i32) -> (Value, String) {
+        let [dry, real] = ["load --dry-run", "load"]
+            .map(|command| self.run(&format!("{command} {arguments}"), code));
+        for name in ["lines", "rejected", "coverage"] {
+            assert_eq!(report(&dry)[name], report(&real)[name], "{arguments}: {name}");
+        }
+        let messages = |output: &Output| {
+            let text = String::from_utf8_lossy(&output.stderr);
+            let lines =
+                text.lines().filter(|line| line.starts_with("warning") || line.contains(".csv:"));
+            lines.collect::<Vec<_>>().join("\n")
+        };
+        assert_eq!(messages(&dry), messages(&real));
+        (report(&real), messages(&real))
+    }
+
+    fn count(&self, zip: &str, text: &str) -> usize {
+        String::from_utf8_lossy(&self.run(&format!("zip {zip}"), 0).stdout).matches(text).count()
+    }
+
     fn listings(&self) -> Vec<String> {
         let text = String::from_utf8(self.run("export", 0).stdout).unwrap();
         let mut lines: Vec<String> = text.lines().map(String::from).collect();
@@ -74,6 +95,80 @@ async fn a_copy_changes_only_what_it_is_evidence_for() {
     site.run("load undo", 0);
     assert_eq!(site.listings(), before);
     assert_eq!(report(&site.run("load coast.json --overwrite --copy-wins", 0))["applied"], 2);
+
+    an_export_may_drop_a_column_but_not_a_display_flag(&site);
+    the_last_row_of_a_key_wins(&site);
+    a_marked_delete_needs_its_mapping(&site);
+    a_backlog_outranks_an_older_export(&site);
+}
+
+fn an_export_may_drop_a_column_but_not_a_display_flag(site: &Site<'_>) {
+    let export = |names: &str, values: &str| {
+        site.write(
+            "d.csv",
+            &format!("ListingKey,Zip,Status,Price{names}\nd,97055,Active,500000{values}\n"),
+        );
+    };
+    export(",OptOut,Roof,Beds", ",Y,Tile,3");
+    assert_eq!(site.load("d.csv", 0).0["coverage"]["beds"], 1);
+    export(",OptOut,Roof", ",Y,Tile");
+    assert!(site.load("d.csv", 0).1.contains(r#"lacks columns ("Beds")"#));
+    export(",Roof", ",Tile");
+    assert!(site.load("d.csv", 1).1.contains("partial_record"));
+    site.run("reconcile d.csv --apply --keep-extra", 1);
+    export(",OptOut", ",Y");
+    site.run("reconcile d.csv --apply --keep-extra", 0);
+    assert_eq!(["OptOut", "Roof"].map(|name| site.count("97055", name)), [1, 0]);
+}
+
+fn the_last_row_of_a_key_wins(site: &Site<'_>) {
+    let export = |zip: &str, day: &str, statuses: [&str; 2]| {
+        let mut text = "ListingKey,Zip,Status,Price,ModificationTimestamp\n".to_string();
+        for status in statuses {
+            text.extend((0..12).map(|key| format!("{zip}x{key},{zip},{status},500000,{day}\n")));
+        }
+        site.write("r.csv", &text);
+    };
+    for (zip, day) in [("97056", "2024-05-06T00:00:00Z"), ("97057", "")] {
+        export(zip, day, ["Active", "Pending"]);
+        site.load("r.csv --batch 5", 0);
+        assert_eq!(site.count(zip, "Pending"), 12);
+        export(zip, day, ["Pending", "Sold"]);
+        site.run("reconcile r.csv --apply --keep-extra", 0);
+        assert_eq!(site.count(zip, "Sold"), 12);
+    }
+    let (again, _) = site.load("r.csv", 0);
+    assert_eq!(["applied", "unchanged", "stale"].map(|name| &again[name]), [0, 12, 12]);
+}
+
+fn a_marked_delete_needs_its_mapping(site: &Site<'_>) {
+    site.write("m.toml", "id_prefix = 'm-'\ndeletes = { '/action' = 'delete' }");
+    site.write("plain.toml", "id_prefix = 'm-'");
+    let rows: String = (1..=4).map(|key| format!("update,{key},97058,Active,500000\n")).collect();
+    let table = format!("action,ListingKey,Zip,Status,Price\ndelete,1,,,\n{rows}delete,2,,,\n");
+    site.write("m.csv", &table);
+    assert!(site.load("m.csv --mapping plain.toml", 1).1.contains("m.csv:7: unknown_op"));
+    assert!(site.error("reconcile m.csv --mapping plain.toml --apply").contains("deletes = "));
+    assert_eq!(site.count("97058", "Active"), 4);
+    site.load("m.csv --mapping m.toml", 0);
+    assert_eq!(site.count("97058", "Active"), 3);
+    site.write("m.csv", &format!("{table}delete,3,,,\n"));
+    site.run("reconcile m.csv --mapping m.toml --apply", 0);
+    assert_eq!(site.count("97058", "Active"), 2);
+}
+
+fn a_backlog_outranks_an_older_export(site: &Site<'_>) {
+    let taken = platbook_server::Clock::system().wall().0 - 7_200_000;
+    let listing =
+        |status: &str| json!({"ListingKey": "b", "PostalCode": "97059", "Status": status});
+    site.write("b.json", &listing("Active").to_string());
+    site.load(&format!("b.json --as-of {taken}"), 0);
+    let message = json!({"op": "upsert", "sent": taken + 1_000, "listing": listing("Pending")});
+    site.write("backlog.json", &message.to_string());
+    site.run("load backlog.json", 0);
+    assert_eq!(site.count("97059", "Pending"), 1);
+    assert!(site.error("load b.json --as-of 2999-01-01").contains("in the future"));
+    assert!(site.error("load metro.json --as-of 2025-01-01").contains("modified after --as-of"));
 }
 
 fn each_prefix_is_reconciled_alone(site: &Site<'_>) {
@@ -109,10 +204,10 @@ fn partial_records_replace_nothing(site: &Site<'_>) {
         assert_eq!(report(&site.run("reconcile list.json --apply", code))["partial"], 30);
         assert!(site.error("load list.json --copy-wins").contains("partial_record"));
     }
-    let header = "ListingKey,PostalCode,ListPrice,UnparsedAddress,BedroomsTotal";
-    site.write("narrow.csv", &format!("{header}\n1,97053,5,1 metro St,3\n"));
+    let header = "ListingKey,PostalCode,UnparsedAddress,BedroomsTotal";
+    site.write("narrow.csv", &format!("{header}\n1,97053,1 metro St,3\n"));
     let error = site.error("load narrow.csv");
-    assert!(error.contains("partial_record") && error.contains("OriginatingSystemName"), "{error}");
+    assert!(error.contains("partial_record") && error.contains("ListPrice"), "{error}");
     site.page("poll.json", [], None);
     assert_eq!(report(&site.run("load poll.json", 0))["lines"], 0);
     assert!(site.error("reconcile poll.json --apply").contains("the copy has no listings"));

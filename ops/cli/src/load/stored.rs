@@ -1,0 +1,80 @@
+//! Reads the listings that a load would replace.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use platbook_client::{Client, Listing, ListingId};
+use platbook_protocol::problem::Code;
+
+use crate::lookup::Request;
+use crate::screen::Screen;
+
+/// The pause before a read is repeated. The client has already retried until its deadline.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Looks up listings by ID for one load.
+pub(super) struct Stored {
+    client: Client,
+    /// The maximum time to retry without progress.
+    timeout: Duration,
+    /// Set once the router has refused a read.
+    cannot_read: AtomicBool,
+}
+
+impl Stored {
+    pub(super) fn new(client: Client, timeout: Duration) -> Stored {
+        Stored { client, timeout, cannot_read: AtomicBool::new(false) }
+    }
+
+    /// Returns the listing of each ID, or nothing if this identity may not read.
+    pub(super) async fn read(&self, wanted: &[&ListingId]) -> anyhow::Result<Vec<Option<Listing>>> {
+        let mut stored = Vec::with_capacity(wanted.len());
+        let mut last_progress = Instant::now();
+        let mut ids_max = usize::MAX;
+        while stored.len() < wanted.len() && !self.cannot_read.load(Ordering::Relaxed) {
+            let mut request = Request::default();
+            let mut ids = Vec::new();
+            while let Some(id) = wanted.get(stored.len() + ids.len())
+                && request.has_room()
+                && ids.len() < ids_max
+            {
+                request.add(id.as_str());
+                ids.push((*id).clone());
+            }
+            match self.client.compare(&ids).await {
+                Ok(found) if found.len() == ids.len() => {
+                    stored.extend(found);
+                    last_progress = Instant::now();
+                }
+                Ok(_) => anyhow::bail!("the response lacks listings: it is not from a router"),
+                Err(error) if error.retryable() && last_progress.elapsed() < self.timeout => {
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                }
+                Err(error) if error.retryable() => {
+                    let advice = "the load timed out without progress; rerun it to resume";
+                    return Err(anyhow::Error::from(error).context(advice));
+                }
+                // The router's limit is configurable.
+                Err(error) if has_code(&error, Code::TooManyIds) && ids.len() > 1 => {
+                    ids_max = ids.len() / 2;
+                }
+                // An identity may be allowed to write but not to read.
+                Err(error) if has_code(&error, Code::Forbidden) => {
+                    if !self.cannot_read.swap(true, Ordering::Relaxed) {
+                        Screen::new().say(&format!(
+                            "warning: records are not checked against the stored listings, \
+                             which cannot be read; grant this identity `read`, or a partial \
+                             record will replace its listing: {error}"
+                        ));
+                    }
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(stored)
+    }
+}
+
+fn has_code(error: &platbook_client::Error, code: Code) -> bool {
+    error.problem().is_some_and(|problem| problem.is(code))
+}
