@@ -1,6 +1,6 @@
 """A client for Platbook. Start with `Client`."""
 
-from ._bulk import BulkError, BulkFailure, BulkReport, Delete, Upsert
+from ._bulk import BulkError, BulkFailure, BulkReport, Delete, Update, Upsert
 from ._changes import Batch
 from ._client import Client
 from ._errors import (
@@ -13,14 +13,16 @@ from ._errors import (
     Refused,
     Unavailable,
     UnknownOutcome,
+    WouldEraseFields,
 )
 from ._events import Change
-from ._frames import from_frame, to_frame
+from ._frames import to_frame
 from ._group import Group, GroupBatch
 from ._json import Listing
 from ._mirror import Mirror, MirrorOutOfStep
 from ._reads import Versioned
-from ._services import Estimate, Hit, SearchPage
+from ._rows import from_frame
+from ._services import Estimate, Hit, Opportunity, SearchPage
 from ._write import Write, Written
 
 __version__ = "0.4.0"
@@ -44,14 +46,17 @@ __all__ = [
     "Listing",
     "Mirror",
     "MirrorOutOfStep",
+    "Opportunity",
     "PlatbookError",
     "PreconditionFailed",
     "Refused",
     "SearchPage",
     "Unavailable",
     "UnknownOutcome",
+    "Update",
     "Upsert",
     "Versioned",
+    "WouldEraseFields",
     "Write",
     "Written",
     "from_frame",

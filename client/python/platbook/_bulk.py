@@ -1,14 +1,19 @@
 """Writes many listings in bounded batches, and tracks the outcome of each."""
 
+import re
 import time
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from functools import lru_cache
 from typing import Any
 
+from . import _values
 from ._errors import InvalidArgument, PlatbookError, Refused, UnknownOutcome
 from ._json import decode_object, encode
+from ._projections import Projections
 from ._retry import OUTCOMES, TEMPORARY_CODES, UNKNOWN_CODES, Failure, Retry
+from ._rows import Fields, record
 from ._transport import NDJSON, Call, Transport
 from ._write import CLOCK
 
@@ -18,11 +23,12 @@ BATCH_BYTES = 4 << 20
 MESSAGE_BYTES_MAX = 32 << 20
 # Beyond this, only failures that end the call or have an unknown outcome are listed.
 REJECTIONS_LISTED_MAX = 1_000
+NAMES_CACHED_MAX = 4_096
 
 
 @dataclass(frozen=True)
 class Upsert:
-    """Creates or updates a listing. `sent` is in Unix milliseconds, and defaults to now."""
+    """Creates or replaces a listing. `sent` is in Unix milliseconds, and defaults to now."""
 
     listing: Mapping[str, Any] = field(repr=False)
     sent: int | None = None
@@ -37,19 +43,28 @@ class Delete:
 
 
 @dataclass(frozen=True)
+class Update:
+    """Sets and removes fields of a stored listing, in `Client.update_many`."""
+
+    id: _values.Key
+    fields: Fields = field(repr=False)
+    remove: Iterable[str] = ()
+
+
+@dataclass(frozen=True)
 class BulkFailure:
     """A message that is not known to have been processed."""
 
     index: int
     """The position in the input, from 0."""
-    message: Upsert | Delete
-    """The message with its send time, which makes it safe to send again."""
+    message: Any
+    """The `Upsert` or `Delete`, with the send time that makes a retry safe, or the `Update`."""
     error: PlatbookError
 
 
 @dataclass
 class BulkReport:
-    """The outcome of `Client.write_many`."""
+    """The outcome of `Client.write_many` or `Client.update_many`."""
 
     outcomes: Counter[str] = field(default_factory=Counter)
     """The number of durable messages by outcome, such as `applied`."""
@@ -83,6 +98,7 @@ class BulkError(PlatbookError):
 class _Line:
     index: int
     message: Upsert | Delete
+    id: str | None
     text: bytes | InvalidArgument
     in_doubt: bool = False
 
@@ -96,11 +112,11 @@ class _Response:
 
 
 def write_many(
-    router: Transport, messages: Iterable[Mapping[str, Any] | Upsert | Delete], id_field: str
+    router: Transport, messages: Iterable[Any], id_field: str, projections: Projections | None
 ) -> BulkReport:
     report = BulkReport()
     for batch in _batches(messages, id_field):
-        if not _send(router, batch, report):
+        if not _send(router, batch, report, projections):
             report.stopped_at = batch[-1].index + 1
             break
     if report.failures:
@@ -117,13 +133,15 @@ def _batches(
     size = 0
     for index, item in enumerate(messages):
         message = item if isinstance(item, Upsert | Delete) else Upsert(item)
+        if isinstance(message, Upsert) and _values.is_series(message.listing):
+            message = replace(message, listing=record(message.listing))
         listing_id = _id_of(message, id_field)
         if listing_id in ids or len(batch) == BATCH_MESSAGES or size >= BATCH_BYTES:
             yield batch
             batch = []
             ids.clear()
             size = 0
-        line = _Line(index, message, _encode(message))
+        line = _Line(index, message, listing_id, _encode(message))
         batch.append(line)
         size += len(line.text) if isinstance(line.text, bytes) else 0
         if listing_id is not None:
@@ -134,20 +152,38 @@ def _batches(
 
 def _id_of(message: Upsert | Delete, id_field: str) -> str | None:
     if isinstance(message, Delete):
-        return str(message.id)
-    value = message.listing.get(id_field) if isinstance(message.listing, Mapping) else None
-    return None if value is None else str(value)
+        return id_in({id_field: message.id}, id_field)
+    return id_in(message.listing, id_field) if isinstance(message.listing, Mapping) else None
+
+
+def id_in(listing: Mapping[str, Any], id_field: str) -> str | None:
+    """Finds the ID as the router does, for which `listing_key` is `ListingKey`."""
+    value = listing.get(id_field)
+    if value is None:
+        wanted = _folded(id_field)
+        value = next((listing[name] for name in listing if _folded(name) == wanted), None)
+    try:
+        return _values.listing_id(value)
+    except InvalidArgument:
+        return None
+
+
+@lru_cache(maxsize=NAMES_CACHED_MAX)
+def _folded(name: object) -> str:
+    return re.sub(r"[ _.?-]", "", str(name)).lower()
 
 
 def _encode(message: Upsert | Delete) -> bytes | InvalidArgument:
-    document: dict[str, Any] = {} if message.sent is None else {"sent": message.sent}
-    if isinstance(message, Delete):
-        document |= {"op": "delete", "id": message.id}
-    elif isinstance(message.listing, Mapping):
-        document |= {"op": "upsert", "listing": message.listing}
-    else:
-        return InvalidArgument(f"expected a listing, not {type(message.listing).__name__}")
+    document: dict[str, Any] = {}
     try:
+        if message.sent is not None:
+            document["sent"] = _values.unix_ms("sent", message.sent)
+        if isinstance(message, Delete):
+            document |= {"op": "delete", "id": _values.whole(message.id)}
+        elif isinstance(message.listing, Mapping):
+            document |= {"op": "upsert", "listing": message.listing}
+        else:
+            return InvalidArgument(f"expected a listing, not {type(message.listing).__name__}")
         text = encode(document) + b"\n"
     except InvalidArgument as error:
         return error
@@ -156,8 +192,26 @@ def _encode(message: Upsert | Delete) -> bytes | InvalidArgument:
     return text
 
 
-def _send(router: Transport, batch: list[_Line], report: BulkReport) -> bool:
+def _refuse_parts(projections: Projections, batch: list[_Line]) -> PlatbookError | None:
+    """Marks the lines that would erase fields. Returns the error if the store cannot be read."""
+    upserts = [
+        (line, line.message.listing)
+        for line in batch
+        if isinstance(line.message, Upsert) and isinstance(line.text, bytes)
+    ]
+    try:
+        for position, refusal in projections.refusals([(line.id, one) for line, one in upserts]):
+            upserts[position][0].text = refusal
+    except PlatbookError as error:
+        return error
+    return None
+
+
+def _send(
+    router: Transport, batch: list[_Line], report: BulkReport, projections: Projections | None
+) -> bool:
     """Sends a batch until every message has an outcome. Returns false if the call must stop."""
+    outage = None if projections is None else _refuse_parts(projections, batch)
     sent = CLOCK.next_ms()
     lines = []
     for line in batch:
@@ -167,6 +221,10 @@ def _send(router: Transport, batch: list[_Line], report: BulkReport) -> bool:
             lines.append(line)
         else:
             _record(report, line, line.text, is_rejection=True)
+    if outage is not None:
+        for line in lines:
+            _record(report, line, outage, is_rejection=False)
+        return False
     retry = Retry(router.deadline_s)
     while lines:
         try:
@@ -229,10 +287,14 @@ def _parse(body: bytes, count: int) -> _Response:
 
 
 def _record(report: BulkReport, line: _Line, error: PlatbookError, *, is_rejection: bool) -> None:
-    is_unknown = isinstance(error, UnknownOutcome)
+    count_failure(report, BulkFailure(line.index, line.message, error), is_rejection)
+
+
+def count_failure(report: BulkReport, failure: BulkFailure, is_rejection: bool) -> None:
+    is_unknown = isinstance(failure.error, UnknownOutcome)
     if is_unknown:
         report.unknown += 1
     else:
         report.failed += 1
     if is_unknown or not is_rejection or len(report.failures) < REJECTIONS_LISTED_MAX:
-        report.failures.append(BulkFailure(line.index, line.message, error))
+        report.failures.append(failure)

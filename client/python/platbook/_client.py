@@ -1,29 +1,30 @@
 """The entry point of the library."""
 
+import datetime
 import os
 import time
-from collections.abc import Generator, Iterable, Iterator, Mapping
-from functools import cached_property
-from typing import TYPE_CHECKING, Any, Literal, Self, TypedDict, Unpack, cast
+from collections.abc import Generator, Iterable, Iterator
+from typing import TYPE_CHECKING, Literal, Self, SupportsFloat, SupportsIndex, TypedDict, Unpack
 
-from . import _bulk, _changes, _reads, _services, _settings, _write
-from ._bulk import BulkReport, Delete, Upsert
+from . import _bulk, _changes, _export, _reads, _services, _settings, _update, _values, _write
+from ._bulk import BulkReport, Delete, Update, Upsert
 from ._changes import Batch
 from ._connections import Connections
 from ._errors import BrokenStream, InvalidArgument
-from ._frames import from_frame, is_frame, to_frame
+from ._frames import identified, to_frame
 from ._group import Group
-from ._json import Listing, field_list, present, strings
+from ._json import Listing, present
+from ._projections import Projections
 from ._reads import Versioned
 from ._retry import Failure, Retry
-from ._services import Estimate, Hit, Parameter, SearchPage
+from ._rows import ID_FIELD, Fields, record, records
+from ._services import Estimate, Hit, Opportunity, SearchPage
 from ._transport import Transport
+from ._values import Key, Parameter, Time
 from ._write import Condition, Write, Written
 
 if TYPE_CHECKING:
     import pandas
-
-SEARCH_PAGE_MAX = 100
 
 
 class ZipOptions(TypedDict, total=False):
@@ -31,15 +32,15 @@ class ZipOptions(TypedDict, total=False):
 
     fields: Iterable[str]
     view: Literal["summary"]
-    min_price: int
-    max_price: int
-    min_beds: int
+    min_price: SupportsFloat
+    max_price: SupportsFloat
+    min_beds: SupportsFloat
     status: str
     type: str
 
 
 class Client:
-    """A connection to a Platbook installation, which threads can share.
+    """A connection to a Platbook installation, which threads and worker processes can share.
 
     A setting that is not passed comes from its `PLATBOOK_*` variable, then from the TOML file in
     `config` or `PLATBOOK_CONFIG`, and otherwise has the default of `platbook dev`.
@@ -77,6 +78,8 @@ class Client:
         self._settings = _settings.resolve(arguments, config, bearer_token)
         self._connections = Connections(self._settings)
         self._router = Transport(self._connections, self._settings.router)
+        self._services: dict[tuple[str, ...], Transport] = {}
+        self._projections = Projections(self._router)
 
     def __enter__(self) -> Self:
         return self
@@ -88,65 +91,115 @@ class Client:
         """Closes the connections."""
         self._connections.close()
 
-    def get(self, listing_id: str, *, fields: Iterable[str] | None = None) -> Listing | None:
+    def get(self, listing_id: Key, *, fields: Iterable[str] | None = None) -> Listing | None:
         """Returns a listing, or `None` if it does not exist."""
-        found = _reads.get(self._router, listing_id, field_list(fields))
+        key = _values.listing_id(listing_id)
+        found = _reads.get(self._router, key, self._projections.select(fields))
         return None if found is None else found.listing
 
-    def get_versioned(self, listing_id: str) -> Versioned | None:
+    def get_versioned(self, listing_id: Key) -> Versioned | None:
         """Returns a listing with its revision, or `None` if it does not exist."""
-        return _reads.get(self._router, listing_id, None)
+        return _reads.get(self._router, _values.listing_id(listing_id), None)
 
     def get_many(
-        self, ids: Iterable[str], *, fields: Iterable[str] | None = None
+        self, ids: Iterable[Key], *, fields: Iterable[str] | None = None
     ) -> list[Listing | None]:
         """Returns any number of listings in the order of `ids`, with `None` for absent ones."""
-        return _reads.get_many(self._router, strings(ids), field_list(fields))
+        keys = map(_values.listing_id, _values.listed(ids))
+        return _reads.get_many(self._router, keys, self._projections.select(fields))
 
-    def zip(self, zip_code: str, **options: Unpack[ZipOptions]) -> list[Listing]:
+    def zip(self, zip_code: Key, **options: Unpack[ZipOptions]) -> list[Listing]:
         """Returns a snapshot of a ZIP, ordered by ID. An interrupted read starts again."""
         retry = Retry(self._router.deadline_s)
-        params = _zip_params(options)
+        params = self._zip_params(options)
         while True:
             try:
-                return list(_reads.iter_zip(self._router, zip_code, params))
+                return list(_reads.iter_zip(self._router, _values.zip_code(zip_code), params))
             except BrokenStream as error:
                 delay_s = retry.delay_s(Failure(error, in_doubt=False))
                 if delay_s is None:
                     raise
                 time.sleep(delay_s)
 
-    def iter_zip(self, zip_code: str, **options: Unpack[ZipOptions]) -> Iterator[Listing]:
+    def iter_zip(self, zip_code: Key, **options: Unpack[ZipOptions]) -> Iterator[Listing]:
         """Streams a snapshot of a ZIP. Raises `BrokenStream` if it is interrupted."""
-        return _reads.iter_zip(self._router, zip_code, _zip_params(options))
+        return _reads.iter_zip(self._router, _values.zip_code(zip_code), self._zip_params(options))
 
-    def zip_frame(self, zip_code: str, **options: Unpack[ZipOptions]) -> "pandas.DataFrame":
+    def zip_frame(self, zip_code: Key, **options: Unpack[ZipOptions]) -> "pandas.DataFrame":
         """Returns a snapshot of a ZIP as a pandas frame."""
         return to_frame(self.zip(zip_code, **options))
 
+    def export(
+        self, *, zips: Iterable[Key] | None = None, fields: Iterable[str] | None = None
+    ) -> dict[str, Listing]:
+        """Returns every listing, or those of `zips`, by ID. It needs the `follow` permission.
+
+        The result includes every write that was acknowledged before the call. An interrupted read
+        resumes. For more listings than fit in memory, use `changes(live=False)`.
+        """
+        return _export.export(self._router, _zip_list(zips), self._projections.select(fields))
+
+    def export_frame(
+        self,
+        *,
+        zips: Iterable[Key] | None = None,
+        fields: Iterable[str] | None = None,
+        id_field: str = ID_FIELD,
+    ) -> "pandas.DataFrame":
+        """Returns the result of `export` as a pandas frame, with the IDs in `id_field`."""
+        found = self.export(zips=zips, fields=fields).items()
+        return to_frame((identified(one, key, id_field) for key, one in found), id_field=id_field)
+
     def put(
         self,
-        listing_id: str,
-        listing: Mapping[str, Any],
+        listing_id: Key,
+        listing: Fields,
         *,
         only_if: Condition | None = None,
-        sent: int | None = None,
+        sent: Time | None = None,
+        replace: bool = False,
     ) -> Written:
-        """Creates or replaces a listing.
+        """Creates a listing, or replaces all of its fields. `update` changes only some.
 
         `only_if` is the revision that the listing must have, `"present"` or `"absent"`. `sent`
         replaces the current time, in Unix milliseconds, for a change that already has one.
 
         Raises:
+            WouldEraseFields: `listing` is a projection of the stored one, and `replace` is false.
             PreconditionFailed: The condition did not hold.
             UnknownOutcome: The write may have been applied. Any other error means it was not.
         """
         if listing is None:
             raise InvalidArgument("expected a listing, not None")
-        return self.send(Write.create(listing_id, listing, only_if=only_if, sent=sent))
+        write = Write.create(listing_id, listing, only_if=only_if, sent=sent)
+        if not replace and not (isinstance(only_if, str) and only_if == "absent"):
+            for _, refusal in self._projections.refusals([(write.id, record(listing))]):
+                raise refusal
+        return self.send(write)
+
+    def update(
+        self,
+        listing_id: Key,
+        fields: "Fields | None" = None,
+        *,
+        remove: Iterable[str] = (),
+        only_if: SupportsIndex | None = None,
+    ) -> Written:
+        """Sets and removes top-level fields of a stored listing, and keeps the others.
+
+        A NaN, NaT or NA leaves its field as it is. If another write intervenes, the fields are
+        merged into the new version, unless `only_if` requires a revision.
+
+        Raises:
+            Refused: With the code `listing_not_found`, the listing does not exist.
+            PreconditionFailed: The listing does not have the revision in `only_if`.
+            UnknownOutcome: The update may have been applied. Any other error means it was not.
+        """
+        change = Update(listing_id, {} if fields is None else fields, remove)
+        return _update.update(self._router, change, only_if)
 
     def delete(
-        self, listing_id: str, *, only_if: Condition | None = None, sent: int | None = None
+        self, listing_id: Key, *, only_if: Condition | None = None, sent: Time | None = None
     ) -> Written:
         """Deletes a listing, even an absent one. The options and errors are those of `put`."""
         return self.send(Write.create(listing_id, None, only_if=only_if, sent=sent))
@@ -157,23 +210,36 @@ class Client:
 
     def write_many(
         self,
-        messages: "Iterable[Mapping[str, Any] | Upsert | Delete] | pandas.DataFrame",
+        messages: "Iterable[Fields | Upsert | Delete] | pandas.DataFrame",
         *,
-        id_field: str = "ListingKey",
+        id_field: str = ID_FIELD,
+        replace: bool = False,
     ) -> BulkReport:
         """Writes any number of listings and deletes, or the rows of a frame, in bounded memory.
 
         Messages with the same ID, found under `id_field`, are sent in order. The deadline applies
         to each batch. A rejected message does not stop the others.
 
+        Each listing replaces the stored one. Unless `replace`, a projection or a row that would
+        erase stored fields is rejected with `WouldEraseFields`.
+
         Raises:
             BulkError: Some messages failed or have an unknown outcome; its `report` lists them.
         """
-        if isinstance(messages, Mapping | str | bytes):
-            kind = type(messages).__name__
-            raise InvalidArgument(f"expected an iterable of listings, not one {kind}")
-        rows = from_frame(messages) if is_frame(messages) else messages
-        return _bulk.write_many(self._router, cast(Iterable[Any], rows), id_field)
+        projections = None if replace else self._projections
+        return _bulk.write_many(self._router, records(messages, id_field), id_field, projections)
+
+    def update_many(
+        self, rows: "Iterable[Fields | Update] | pandas.DataFrame", *, id_field: str = ID_FIELD
+    ) -> BulkReport:
+        """Calls `update` for each row, whose ID is under `id_field`, in bounded memory.
+
+        Rows with the same ID are applied in order. A rejected row does not stop the others.
+
+        Raises:
+            BulkError: Some rows failed or have an unknown outcome; its `report` lists them.
+        """
+        return _update.update_many(self._router, records(rows, id_field), id_field)
 
     def search(
         self,
@@ -193,7 +259,7 @@ class Client:
         **params: Parameter,
     ) -> Iterator[Hit]:
         """Yields the hits of all pages. `limit` is the size of a page."""
-        params = {"limit": SEARCH_PAGE_MAX, **params}
+        params = {"limit": _services.PAGE_MAX, **params}
         while True:
             page = self.search(q, view=view, **params)
             yield from page.hits
@@ -203,7 +269,7 @@ class Client:
 
     def estimate(
         self,
-        subject: str | Mapping[str, Any],
+        subject: "Key | Fields",
         *,
         view: Literal["public", "full"] = "public",
         **params: Parameter,
@@ -211,23 +277,38 @@ class Client:
         """Values the listing with an ID, or one that is not stored."""
         return _services.estimate(self._comps, subject, {"view": view, **params})
 
+    def opportunities(
+        self,
+        *,
+        limit: int | None = None,
+        view: Literal["public", "full"] = "public",
+        **params: Parameter,
+    ) -> list[Opportunity]:
+        """Returns all underpriced listings, or the first `limit`, starting with the best.
+
+        `params` are those of `/v1/opportunities`, such as `zip`, `min_discount` and `kind`.
+        """
+        return _services.opportunities(self._comps, {"limit": limit, "view": view, **params})
+
     def changes(
         self,
-        token: str | None = None,
+        token: str | datetime.datetime | None = None,
         *,
-        zips: Iterable[str] | None = None,
+        zips: Iterable[Key] | None = None,
         fields: Iterable[str] | None = None,
         live: bool = True,
         give_up_after: float | None = None,
     ) -> Generator[Batch, None, None]:
         """Yields a snapshot and then every change, or the changes after a batch's `token`.
 
-        `token` may also be `"now"` or an RFC 3339 time. Unless `live`, the stream ends at the
+        `token` may also be `"now"` or a time with a zone. Unless `live`, the stream ends at the
         latest change. It reconnects for ever, or raises `Unavailable` after `give_up_after`
         seconds without a connection. If the position has expired, or the store was restored or
         rewound, a new snapshot begins with `Batch.reset`.
         """
-        selection = present(zip=_zip_list(zips) or None, fields=field_list(fields))
+        selection = present(zip=_zip_list(zips) or None, fields=self._projections.select(fields))
+        if token is not None and not isinstance(token, str):
+            token = _values.zoned("token", token).isoformat()
         start = token or _changes.BEGINNING
         return _changes.follow(self._router, start, selection, live, give_up_after)
 
@@ -236,29 +317,37 @@ class Client:
         name: str,
         *,
         start: Literal["beginning", "now"] = "beginning",
-        zips: Iterable[str] | None = None,
+        zips: Iterable[Key] | None = None,
         fields: Iterable[str] | None = None,
     ) -> Group:
         """Names a consumer group. Its first member creates it with `start` and `zips`."""
-        return Group(self._router, name, start, tuple(_zip_list(zips)), field_list(fields))
+        selected = self._projections.select(fields)
+        return Group(self._router, name, start, tuple(_zip_list(zips)), selected)
 
-    @cached_property
+    @property
     def _search(self) -> Transport:
-        return Transport(self._connections, self._settings.search)
+        return self._service(self._settings.search)
 
-    @cached_property
+    @property
     def _comps(self) -> Transport:
-        return Transport(self._connections, self._settings.comps)
+        return self._service(self._settings.comps)
+
+    def _service(self, urls: tuple[str, ...]) -> Transport:
+        # In Python 3.11, `cached_property` takes a lock that a fork could leave held.
+        if urls not in self._services:
+            self._services[urls] = Transport(self._connections, urls)
+        return self._services[urls]
+
+    def _zip_params(self, options: ZipOptions) -> dict[str, object]:
+        fields = self._projections.select(options.get("fields"))
+        return _values.parameters({**options, "fields": fields})
 
 
-def _zip_params(options: ZipOptions) -> dict[str, Any]:
-    params: dict[str, Any] = {**options, "fields": field_list(options.get("fields"))}
-    return present(**params)
-
-
-def _zip_list(zips: Iterable[str] | None) -> list[str]:
-    listed = [] if zips is None else strings(zips)
+def _zip_list(zips: Iterable[Key] | None) -> list[str]:
+    if zips is None:
+        return []
+    listed = [*dict.fromkeys(map(_values.zip_code, _values.listed(zips)))]
     # The router would take an empty list for all ZIPs.
-    if zips is not None and not listed:
+    if not listed:
         raise InvalidArgument("zips: expected at least one ZIP, or None for all")
     return listed

@@ -9,6 +9,7 @@ from pathlib import Path
 import httpx
 
 from ._errors import InvalidArgument
+from ._process import Process
 from ._settings import Settings
 
 log = logging.getLogger("platbook")
@@ -16,16 +17,29 @@ log = logging.getLogger("platbook")
 TLS_FILES = ("ca.crt", "tls.crt", "tls.key")
 
 
+class _Local:
+    """What a forked process must not use: the sockets, and a lock that may be held for ever."""
+
+    def __init__(self, context: ssl.SSLContext) -> None:
+        self.process = Process()
+        self.lock = threading.Lock()
+        # Streams may still be reading from a pool with earlier certificates.
+        self.pools = [_pool(context)]
+
+
 class Connections:
-    """Shared by all threads and services of one client."""
+    """Shared by all threads and services of one client. A copy opens its own connections."""
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
-        self._lock = threading.Lock()
         self._token = _read_token(settings)
         self._modified = _modification_times(settings.tls)
-        # Streams may still be reading from a pool with earlier certificates.
-        self._pools = [_pool(settings.tls)]
+        self._context = _context(settings.tls)
+        self._local = _Local(self._context)
+        self._is_closed = False
+
+    def __reduce__(self) -> tuple[type["Connections"], tuple[Settings]]:
+        return Connections, (self.settings,)
 
     def token(self) -> str | None:
         try:
@@ -36,22 +50,32 @@ class Connections:
         return self._token
 
     def pool(self) -> httpx.Client:
-        with self._lock:
-            if self._pools[-1].is_closed:
+        local = self._own()
+        with local.lock:
+            if self._is_closed:
                 raise InvalidArgument("the client is closed")
             modified = _modification_times(self.settings.tls)
             if modified != self._modified:
                 self._modified = modified
                 try:
-                    self._pools.append(_pool(self.settings.tls))
+                    self._context = _context(self.settings.tls)
+                    local.pools.append(_pool(self._context))
                 except InvalidArgument as error:
                     log.warning("keeping the previous certificates: %s", error)
-            return self._pools[-1]
+            return local.pools[-1]
 
     def close(self) -> None:
-        with self._lock:
-            for pool in self._pools:
+        local = self._own()
+        with local.lock:
+            self._is_closed = True
+            for pool in local.pools:
                 pool.close()
+
+    def _own(self) -> _Local:
+        # If two threads get here at once, one pool serves a single request and is then collected.
+        if not self._local.process.is_current():
+            self._local = _Local(self._context)
+        return self._local
 
 
 def _read_token(settings: Settings) -> str | None:
@@ -76,7 +100,7 @@ def _modification_times(directory: Path | None) -> list[int]:
     return times
 
 
-def _pool(directory: Path | None) -> httpx.Client:
+def _context(directory: Path | None) -> ssl.SSLContext:
     try:
         context = ssl.create_default_context(cafile=directory and directory / "ca.crt")
         if directory and any((directory / name).exists() for name in ("tls.crt", "tls.key")):
@@ -84,7 +108,12 @@ def _pool(directory: Path | None) -> httpx.Client:
     except OSError as error:
         names = ", ".join(TLS_FILES)
         raise InvalidArgument(f"cannot load {names} from {directory}: {error}") from error
-    # Like the `platbook` command, this uses no proxy or `.netrc` and follows no redirect. Each
-    # stream holds a connection, so a limit on their number could block every other call.
-    limits = httpx.Limits(max_connections=None, max_keepalive_connections=20)
+    return context
+
+
+def _pool(context: ssl.SSLContext) -> httpx.Client:
+    # Each stream holds a connection, so a limit on their number could block every other call.
+    # Above a limit on idle ones, httpx also closes those that it has just given to another thread.
+    limits = httpx.Limits(max_connections=None, max_keepalive_connections=None)
+    # Like the `platbook` command, this uses no proxy or `.netrc` and follows no redirect.
     return httpx.Client(verify=context, trust_env=False, follow_redirects=False, limits=limits)

@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from ._write import Write
 
+FIELDS_SHOWN_MAX = 5
+
 
 class PlatbookError(Exception):
     """The base of every exception that the client raises."""
@@ -16,6 +18,23 @@ class PlatbookError(Exception):
 
 class InvalidArgument(PlatbookError, ValueError):
     """An argument or a setting is invalid. Nothing was sent."""
+
+
+class WouldEraseFields(InvalidArgument):
+    """A write has only a part of the listing that it would replace. It was not sent."""
+
+    def __init__(self, listing_id: str, fields: list[str]) -> None:
+        super().__init__(listing_id, fields)
+        self.id = listing_id
+        self.fields = fields
+        """The stored fields that the write lacks."""
+
+    def __str__(self) -> str:
+        names = ", ".join(self.fields[:FIELDS_SHOWN_MAX])
+        if len(self.fields) > FIELDS_SHOWN_MAX:
+            names += f" and {len(self.fields) - FIELDS_SHOWN_MAX} more"
+        remedy = "use update or update_many to merge, or pass replace=True"
+        return f"writing {self.id} would erase {names}; {remedy}"
 
 
 class Refused(PlatbookError):

@@ -1,29 +1,33 @@
-"""Converts between listings and pandas frames. pandas is imported on first use."""
+"""Turns results into pandas frames. pandas is imported on first use."""
 
-import sys
-from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, TypeGuard
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
-from ._errors import InvalidArgument
 from ._json import Listing
-from ._services import Hit, SearchPage
+from ._rows import ID_FIELD
+from ._services import Hit, Opportunity, SearchPage
+from ._values import EXACT_MAX
 
 if TYPE_CHECKING:
     import pandas
 
-# A float holds every integer below this exactly.
-EXACT_MAX = 2**53
 
+def to_frame(
+    listings: Iterable[Listing | Hit | Opportunity | None] | SearchPage, *, id_field: str = ID_FIELD
+) -> "pandas.DataFrame":
+    """Returns one row per result and one column per top-level field. `None` is skipped.
 
-def to_frame(listings: Iterable[Listing | Hit | None] | SearchPage) -> "pandas.DataFrame":
-    """Returns one row per listing or hit and one column per top-level field. `None` is skipped."""
+    The ID of a hit or an opportunity is in the column `id_field`, unless its listing has that
+    field. An opportunity also has the columns of its valuation.
+    """
     try:
         import pandas
     except ImportError as error:
         raise ImportError("frames need pandas; install platbook[pandas]") from error
     items = listings.hits if isinstance(listings, SearchPage) else listings
-    rows = [item.listing if isinstance(item, Hit) else item for item in items if item is not None]
-    frame = pandas.DataFrame(rows)
+    rows = [_row(item, id_field) for item in items if item is not None]
+    # Code that selects or joins on the ID must also work when nothing matches.
+    frame = pandas.DataFrame(rows, columns=None if rows else [id_field])
     # One missing value turns a column of integers into floats, which would round a long ID.
     for name in frame.select_dtypes("float").columns:
         if frame[name].abs().max() >= EXACT_MAX:
@@ -31,25 +35,16 @@ def to_frame(listings: Iterable[Listing | Hit | None] | SearchPage) -> "pandas.D
     return frame
 
 
-def is_frame(value: object) -> "TypeGuard[pandas.DataFrame]":
-    return "pandas" in sys.modules and isinstance(value, sys.modules["pandas"].DataFrame)
+def identified(listing: Listing, listing_id: str, id_field: str) -> Listing:
+    return listing if id_field in listing else {id_field: listing_id, **listing}
 
 
-def from_frame(frame: "pandas.DataFrame") -> Iterator[Listing]:
-    """Yields each row as a listing, without its index and its missing values."""
-    import pandas
-
-    if frame.columns.has_duplicates:
-        name = frame.columns[frame.columns.duplicated()][0]
-        raise InvalidArgument(f"the frame has several columns named {name!r}")
-    names = [str(name) for name in frame.columns]
-    # `DataFrame.to_json` would round floats to at most 15 digits.
-    for row in frame.itertuples(index=False, name=None):
-        values = zip(names, row, strict=True)
-        yield {name: _restore(value) for name, value in values if pandas.isna(value) is not True}
-
-
-def _restore(value: object) -> object:
-    if isinstance(value, float) and value.is_integer() and abs(value) < EXACT_MAX:
-        return int(value)
-    return value
+def _row(item: Listing | Hit | Opportunity, id_field: str) -> Listing:
+    if isinstance(item, Hit):
+        return identified(item.listing, item.id, id_field)
+    if isinstance(item, Opportunity):
+        omitted = ("id", "listing", "details")
+        valuation = {name: value for name, value in vars(item).items() if name not in omitted}
+        others = {name: value for name, value in item.listing.items() if name not in valuation}
+        return identified(valuation | others, item.id, id_field)
+    return item

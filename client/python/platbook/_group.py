@@ -12,6 +12,7 @@ from ._connections import log
 from ._errors import BrokenStream, InvalidArgument, PlatbookError, Refused, Unavailable
 from ._events import Change, deliveries
 from ._json import encode, present, segment
+from ._process import Process
 from ._recovery import HEARTBEAT_S, IDLE_BATCH_S, Reconnector, current_history, is_lost
 from ._transport import JSON, Call, Transport
 
@@ -122,12 +123,14 @@ class Member:
         self._is_handling = False
 
     def run(self) -> Generator[GroupBatch, None, None]:
-        with self._membership():
+        # The member belongs to the process that starts the loop.
+        process = Process()
+        with self._membership(process):
             while True:
                 failure: PlatbookError | None = None
                 try:
                     self._prepare()
-                    if (yield from self._connect()):
+                    if (yield from self._connect(process)):
                         return
                 except Refused as error:
                     if not self._recover(error):
@@ -177,7 +180,7 @@ class Member:
             return False
         return True
 
-    def _connect(self) -> Generator[GroupBatch, None, bool]:
+    def _connect(self, process: Process) -> Generator[GroupBatch, None, bool]:
         """Processes one connection. Returns whether it has reached the end of a finite stream."""
         # The group's offsets are rewound with the disks, so only these tokens can prove a loss.
         # A router that issues none with eras does not accept the parameter.
@@ -209,6 +212,7 @@ class Member:
                     yield GroupBatch(
                         delivery.changes, delivery.token, delivery.history, begins, ends
                     )
+                    process.require("the stream")
                     self._is_handling = False
                 if has_content or (is_due and delivery.token != acknowledged):
                     acknowledged = delivery.token
@@ -233,7 +237,7 @@ class Member:
         return error.code in TEMPORARY
 
     @contextmanager
-    def _membership(self) -> Iterator[None]:
+    def _membership(self, process: Process) -> Iterator[None]:
         """Keeps the session while the caller handles a batch, and leaves the group at the end."""
         stopped = threading.Event()
         renewer = threading.Thread(target=self._renew, args=[stopped], daemon=True)
@@ -241,12 +245,14 @@ class Member:
         try:
             yield
         finally:
-            stopped.set()
-            renewer.join(self._router.deadline_s)
-            # Without this, the session only takes longer to expire.
-            with suppress(PlatbookError):
-                if self._is_created:
-                    self._router.try_once(Call("DELETE", self._path))
+            # A forked worker that exits must not end its parent's membership.
+            if process.is_current():
+                stopped.set()
+                renewer.join(self._router.deadline_s)
+                # Without this, the session only takes longer to expire.
+                with suppress(PlatbookError):
+                    if self._is_created:
+                        self._router.try_once(Call("DELETE", self._path))
 
     def _renew(self, stopped: threading.Event) -> None:
         # The router renews a session only for as long as its stream is being read.

@@ -1,13 +1,13 @@
 """Converts values to and from the JSON and the URLs of requests."""
 
 import datetime
-import decimal
 import json
 from collections.abc import Iterable, Mapping
 from typing import Any, TypeAlias
 from urllib.parse import quote
 
 from ._errors import InvalidArgument
+from ._values import is_missing, listed, plain
 
 Listing: TypeAlias = dict[str, Any]
 """A listing, with the fields that its provider sent."""
@@ -25,20 +25,22 @@ def encode(document: Mapping[str, Any]) -> bytes:
             document, ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_convert
         ).encode()
     except (TypeError, ValueError) as error:
-        raise InvalidArgument(f"cannot encode as JSON: {error}") from error
+        remedy = "; omit a NaN, or pass the frame itself" if "Out of range" in str(error) else ""
+        raise InvalidArgument(f"cannot encode as JSON: {error}{remedy}") from error
 
 
 def _convert(value: object) -> object:
+    if (converted := plain(value)) is not value:
+        return converted
+    if is_missing(value):
+        return None
     if isinstance(value, datetime.date):
-        # The missing timestamp of pandas is a date that differs from itself.
-        return value.isoformat() if value == value else None
-    if isinstance(value, decimal.Decimal) and value.is_finite():
-        return int(value) if value == value.to_integral_value() else float(value)
+        return value.isoformat()
     if isinstance(value, Mapping):
         return dict(value)
-    # A NumPy number or array. Its times would become counts of nanoseconds.
-    if hasattr(value, "tolist") and getattr(getattr(value, "dtype", None), "kind", "M") not in "Mm":
-        return value.tolist()
+    # An array or a column. Its own `tolist` would turn times into counts of nanoseconds.
+    if hasattr(value, "dtype") and isinstance(value, Iterable):
+        return list(value)
     raise TypeError(f"a value has the type {type(value).__name__}")
 
 
@@ -57,13 +59,8 @@ def segment(text: str) -> str:
     return quote(text, safe="").replace(".", "%2E")
 
 
-def strings(values: Iterable[str]) -> list[str]:
-    """Lists `values`. A lone string is one value, not a sequence of letters."""
-    return [values] if isinstance(values, str) else list(values)
-
-
 def field_list(fields: Iterable[str] | None) -> str | None:
-    return None if fields is None else ",".join(strings(fields))
+    return None if fields is None else ",".join(listed(fields))
 
 
 def present(**values: Any) -> dict[str, Any]:

@@ -21,6 +21,7 @@ from contextlib import closing, contextmanager
 from . import _reads, _token
 from ._errors import PlatbookError, Unavailable
 from ._group import SESSION_S, Group, GroupBatch, Member
+from ._process import Process
 from ._recovery import Reconnector, current_history
 
 SCHEMA = """
@@ -59,11 +60,14 @@ class Mirror:
         self.db = sqlite3.connect(path, timeout=LOCK_TIMEOUT_S, isolation_level=None)
         """The connection, for the application's own views, indexes and queries."""
         self.db.executescript(SCHEMA)
+        self._process = Process()
 
     def follow(
         self, group: Group, member: str, *, live: bool = True, give_up_after: float | None = None
     ) -> None:
         """Applies the group's changes until it fails or, unless `live`, has caught up."""
+        # A child does not inherit the file locks of a SQLite connection.
+        self._process.require("the mirror")
         batches = Member(group, member, self._tokens, live, SESSION_S, give_up_after).run()
         with closing(batches):
             for batch in batches:

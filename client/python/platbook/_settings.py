@@ -12,7 +12,7 @@ from typing import Any
 import httpx
 
 from ._errors import InvalidArgument
-from ._json import strings
+from ._values import listed
 
 DEFAULTS: Mapping[str, Any] = {
     "router": "http://127.0.0.1:8080",
@@ -83,7 +83,7 @@ def _seconds(deadline_ms: Any) -> float:
 
 
 def _urls(name: str, value: Iterable[str]) -> tuple[str, ...]:
-    parts = (part.strip() for text in strings(value) for part in text.split(","))
+    parts = (part.strip() for text in listed(value) for part in text.split(","))
     urls = tuple(part.rstrip("/") for part in parts if part)
     if not urls:
         raise InvalidArgument(f"{name}: expected at least one URL")

@@ -12,6 +12,7 @@ from . import _records
 from ._connections import Connections, log
 from ._errors import BadResponse, BrokenStream, InvalidArgument, PlatbookError
 from ._json import MALFORMED, decode_object
+from ._process import Process
 from ._retry import Failure, Retry, classify
 from ._settings import is_confidential
 
@@ -76,8 +77,11 @@ class Transport:
             lambda retry: self._open(call, retry, is_stream=True), tracks_doubt=False
         )
         is_binary = response.headers.get("Content-Type") == _records.MEDIA_TYPE
+        process = Process()
         try:
-            yield from (_records.listings if is_binary else split_lines)(response.iter_bytes())
+            for line in (_records.listings if is_binary else split_lines)(response.iter_bytes()):
+                yield line
+                process.require("the stream")
         except httpx.RequestError as error:
             raise self._lost(index, error) from error
         finally:

@@ -1,17 +1,20 @@
 """An idempotent write to one listing."""
 
+import os
 import secrets
 import threading
 import time
-from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from typing import Any, Literal, Self
+from typing import Literal, Self, SupportsIndex
 
+from . import _values
 from ._errors import InvalidArgument, UnknownOutcome
 from ._json import decode_object, encode, segment
+from ._rows import Fields, record
 from ._transport import JSON, Call, Transport
+from ._values import Key, Time
 
-Condition = int | Literal["present", "absent"]
+Condition = SupportsIndex | Literal["present", "absent"]
 """The revision that a listing must have, or whether it must exist."""
 
 # A larger step back is a correction of the clock, which later writes must follow.
@@ -25,6 +28,10 @@ class Clock:
         self._lock = threading.Lock()
         self._last_ms = 0
 
+    def after_fork(self) -> None:
+        """Replaces the lock, which a thread of the parent may have held."""
+        self._lock = threading.Lock()
+
     def next_ms(self) -> int:
         with self._lock:
             now_ms = time.time_ns() // 1_000_000
@@ -34,6 +41,8 @@ class Clock:
 
 
 CLOCK = Clock()
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=CLOCK.after_fork)
 
 
 @dataclass(frozen=True)
@@ -62,20 +71,22 @@ class Write:
     @classmethod
     def create(
         cls,
-        listing_id: str,
-        listing: Mapping[str, Any] | None,
+        listing_id: Key,
+        listing: "Fields | None",
         *,
         only_if: Condition | None = None,
-        sent: int | None = None,
+        sent: Time | None = None,
     ) -> Self:
         """Creates a put, or a delete if `listing` is `None`.
 
         Equal writes with the same explicit `sent` count as retries of one write.
         """
-        body = None if listing is None else encode(listing)
+        key = _values.listing_id(listing_id)
+        body = None if listing is None else encode(record(listing))
+        condition = _values.plain(only_if)
         if sent is not None:
-            return cls(listing_id, body, sent, only_if)
-        return cls(listing_id, body, CLOCK.next_ms(), only_if, secrets.randbits(64))
+            return cls(key, body, _values.unix_ms("sent", sent), condition)
+        return cls(key, body, CLOCK.next_ms(), condition, secrets.randbits(64))
 
 
 def send(router: Transport, write: Write) -> Written:
@@ -94,6 +105,8 @@ def send(router: Transport, write: Write) -> Written:
 def _condition_header(condition: Condition | None) -> dict[str, str]:
     if condition is None:
         return {}
+    if _values.is_missing(condition):
+        raise InvalidArgument("only_if: the revision is missing")
     if condition == "present":
         return {"If-Match": "*"}
     if condition == "absent":

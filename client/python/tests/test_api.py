@@ -9,8 +9,10 @@ import sys
 import time
 import tomllib
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import numpy
 from cluster import PACKAGE, ROOT, Cluster, wait
 from packaging.requirements import Requirement
 
@@ -93,6 +95,41 @@ class Api(unittest.TestCase):
         self.assertEqual((report.outcomes["applied"], report.failures[0].index), (2_530, 29))
         self.assertEqual(client.get("e"), edits[-1])
         self.assertEqual(len(client.zip("98199", view="summary")), 2_499)
+        self.check_updates()
+        self.check_export()
+
+    def check_updates(self) -> None:
+        client = self.client
+        hidden = {
+            "ListingKey": "7",
+            "PostalCode": "02136",
+            "StandardStatus": "Active",
+            "InternetEntireListingDisplayYN": False,
+            "ModificationTimestamp": datetime.datetime.now(datetime.UTC).isoformat(),
+        }
+        client.put(numpy.int64(7), hidden)
+        frame = client.zip_frame(2136, fields=["ListingKey", "StandardStatus"]).assign(Score=0.5)
+        self.assertRaisesRegex(platbook.BulkError, "would erase", client.write_many, frame)
+        self.assertEqual(client.update_many(frame.set_index("ListingKey")).outcomes["applied"], 1)
+        added = {f"F{number}": number for number in range(8)}
+        with ThreadPoolExecutor(8) as threads:
+            list(threads.map(lambda name: client.update(7, {name: added[name]}), added))
+        self.assertEqual(client.get(7), {**hidden, "Score": 0.5, **added})
+
+        steps = [{"ListingKey": 7, "Score": number} for number in range(3)]
+        with self.assertRaises(platbook.BulkError) as caught:
+            client.update_many([{"ListingKey": "no"}, {}, *steps, platbook.Update(7, {}, added)])
+        self.assertEqual([failure.index for failure in caught.exception.report.failures], [0, 1])
+        self.assertEqual(client.get_many(["no", "7"]), [None, {**hidden, "Score": 2}])
+
+    def check_export(self) -> None:
+        client = self.client
+        client.update(7, {"PostalCode": "02137"})
+        everything = client.export()
+        self.assertEqual(len(everything), len(self.cluster.run("export").split("\n")) - 1)
+        self.assertEqual(everything["7"], client.get("7"))
+        frame = client.export_frame(zips=numpy.array([2136, 2137]), fields="Score")
+        self.assertEqual(frame.to_dict("records"), [{"ListingKey": "7", "Score": 2}])
 
     def test_a_batch_is_acknowledged_only_after_it_was_handled(self) -> None:
         self.cluster.start()
@@ -177,6 +214,24 @@ class Api(unittest.TestCase):
         self.assertAlmostEqual(client.estimate(subject).estimate or 0, 600_000, delta=90_000)
         self.assertEqual(client.estimate("S1").details["id"], "S1")
 
+        frame = platbook.to_frame(page)
+        self.assertEqual(list(frame["ListingKey"]), [hit.id for hit in page.hits])
+        self.assertRaisesRegex(platbook.BulkError, "PrivateRemarks", client.write_many, frame)
+        self.assertRaisesRegex(platbook.BulkError, "computed", client.update_many, frame)
+        hit = page.hits[0]
+        self.assertRaises(platbook.WouldEraseFields, client.put, hit.id, hit.listing)
+        sales = client.export_frame()
+        smaller = client.search(zip=sales["PostalCode"].unique(), max_area=sales.LivingArea.mean())
+        self.assertEqual(smaller.total, 60)
+        self.assertIsNotNone(client.estimate(sales.iloc[1], exclude=[]).estimate)
+
+        client.put("new", {**subject, "ListPrice": 400_000})
+        wait("the price is flagged", lambda: client.opportunities(zip=98103))
+        [row] = platbook.from_frame(platbook.to_frame(client.opportunities(limit=5)))
+        self.assertEqual((row["ListingKey"], row["LivingArea"]), ("new", 2_000))
+        self.assertAlmostEqual(row["discount"], 1 - 400_000 / row["estimate"], places=2)
+        self.assertEqual(client.opportunities(min_discount=numpy.float32(0.9)), [])
+
     def test_certificates_and_tokens(self) -> None:
         cluster = self.cluster
         cluster.run("certs init ca")
@@ -219,8 +274,13 @@ class Api(unittest.TestCase):
 
         cluster.start()
         manual = (ROOT / "docs/python.md").read_text()
-        example = re.search(r"```python\n(.*?)```\n\n```text\n(.*?)```", manual, re.DOTALL)
-        assert example is not None
-        args = [str(python), "-I", "-c", example[1]]
+        examples = re.findall(r"```python\n([^`]*)```\n\n```text\n([^`]*)```", manual)
+        # Only the first example works without pandas. The others continue it.
+        (first, expected), *others = examples
+        args = [str(python), "-I", "-c", first]
         printed = subprocess.check_output(args, cwd=cluster.dir, env=cluster.env, text=True)
-        self.assertEqual(printed, example[2])
+        self.assertEqual(printed, expected)
+        script = "import platbook\nclient = platbook.Client(deadline=60)\n"
+        args = [sys.executable, "-c", script + "".join(code for code, _ in others)]
+        printed = subprocess.check_output(args, cwd=cluster.dir, env=cluster.env, text=True)
+        self.assertEqual(printed, "".join(output for _, output in others))

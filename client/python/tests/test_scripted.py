@@ -66,6 +66,8 @@ class Scripted(unittest.TestCase):
                     self.send_response_only(status)
                     self.send_header("Content-Length", str(len(data)))
                     self.send_header("Location", "/elsewhere")
+                    self.send_header("Platbook-Revision", str(len(requests)))
+                    self.send_header("Platbook-Zip", "98103")
                     self.end_headers()
                     self.wfile.write(data)
 
@@ -75,7 +77,8 @@ class Scripted(unittest.TestCase):
         threading.Thread(target=server.serve_forever, args=[0.01], daemon=True).start()
         self.addCleanup(server.shutdown)
         self.url = f"http://127.0.0.1:{server.server_port}"
-        return self.enterContext(platbook.Client(self.url, **{"deadline": 30, **settings}))
+        defaults: dict[str, Any] = {"deadline": 30, "search": self.url, "comps": self.url}
+        return self.enterContext(platbook.Client(self.url, **{**defaults, **settings}))
 
     def sent(self, header: str) -> list[str]:
         return [request.headers[header] for request in self.requests]
@@ -244,10 +247,13 @@ class Frames(unittest.TestCase):
         rows = platbook.from_frame(platbook.to_frame(listings))
         self.assertEqual([json.loads(_json.encode(row)) for row in rows], listings)
 
-    def test_a_search_becomes_a_frame_of_its_listings(self) -> None:
+    def test_a_search_becomes_a_frame_of_its_ids_and_listings(self) -> None:
         page = platbook.SearchPage(1, [platbook.Hit("a", {"Beds": 3}, [])], None, 0, {})
         for found in (page, page.hits):
-            self.assertEqual(platbook.to_frame(found).to_dict("records"), [{"Beds": 3}])
+            rows = platbook.to_frame(found).to_dict("records")
+            self.assertEqual(rows, [{"ListingKey": "a", "Beds": 3}])
+        self.assertEqual(list(platbook.to_frame(page, id_field="Ref")["Ref"]), ["a"])
+        self.assertEqual(list(platbook.to_frame([])["ListingKey"]), [])
 
     def test_the_values_of_pandas_and_numpy_are_encoded(self) -> None:
         frame = pandas.DataFrame(
@@ -258,7 +264,7 @@ class Frames(unittest.TestCase):
         values = {"a": numpy.int64(2**62), "b": numpy.array([True]), "c": pandas.NaT}
         self.assertEqual(json.loads(_json.encode(values)), {"a": 2**62, "b": [True], "c": None})
         with self.assertRaises(platbook.InvalidArgument):
-            _json.encode({"a": numpy.datetime64("2024-01-05", "ns")})
+            _json.encode({"a": numpy.timedelta64(5, "ns")})
         with self.assertRaisesRegex(platbook.InvalidArgument, "named 'Beds'"):
             list(platbook.from_frame(frame[["Beds", "Beds"]]))
 

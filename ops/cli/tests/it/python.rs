@@ -36,6 +36,16 @@ fn the_client_reports_the_right_outcome_for_scripted_responses() {
 }
 
 #[test]
+fn updates_merge_and_projections_erase_nothing() {
+    run("test_notebook");
+}
+
+#[test]
+fn threads_and_processes_share_a_client() {
+    run("test_sharing");
+}
+
+#[test]
 fn stored_listings_are_decoded() {
     run("test_records");
 }

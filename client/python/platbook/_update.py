@@ -1,0 +1,140 @@
+"""Changes some fields of stored listings.
+
+The store accepts only whole listings. An update reads one, merges the fields, and writes the result
+on the condition that the revision is the same, so it never undoes a write to another field.
+"""
+
+import time
+from collections.abc import Iterable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from typing import Any
+
+import httpx
+
+from . import _values, _write
+from ._bulk import BulkError, BulkFailure, BulkReport, Update, count_failure, id_in
+from ._errors import (
+    AccessDenied,
+    InvalidArgument,
+    PlatbookError,
+    PreconditionFailed,
+    Refused,
+    Unavailable,
+)
+from ._json import Listing, decode_object, segment
+from ._merge import merge
+from ._projections import is_computed
+from ._retry import Failure, Retry
+from ._rows import record
+from ._transport import Call, Transport
+from ._write import Write, Written
+
+CONCURRENT_UPDATES = 16
+
+
+def update(router: Transport, change: Update, only_if: object = None) -> Written:
+    key = _values.listing_id(change.id)
+    fields, remove = _arguments(change)
+    required = _values.plain(only_if)
+    if required is not None and type(required) is not int:
+        raise InvalidArgument(f"only_if: {only_if!r} is not a revision")
+    retry = Retry(router.deadline_s)
+    while True:
+        body, stored, revision = router.read(Call("GET", f"/v1/listings/{segment(key)}"), _parse)
+        if required not in (None, revision):
+            detail = f"listing {key} has revision {revision}, not {required}"
+            problem = {"code": "precondition_failed", "detail": detail, "revision": str(revision)}
+            raise PreconditionFailed(412, problem)
+        if is_computed(fields) and not is_computed(stored):
+            raise InvalidArgument(
+                f"the computed values of a search result or summary would overwrite those of {key};"
+                " pass only the fields that you have changed"
+            )
+        merged = merge(body, fields, remove)
+        if merged is None:
+            return Written("unchanged", revision)
+        write = replace(Write.create(key, {}, only_if=revision), body=merged)
+        try:
+            return _write.send(router, write)
+        except PreconditionFailed as conflict:
+            # A conflict after a lost response is an `UnknownOutcome`, so this write had no effect.
+            if required is not None:
+                raise
+            delay_s = retry.delay_s(Failure(conflict, in_doubt=False))
+            if delay_s is None:
+                raise Unavailable(f"listing {key} changed during every attempt") from conflict
+            time.sleep(delay_s)
+
+
+def _arguments(change: Update) -> tuple[Listing, set[str]]:
+    given = record(change.fields)
+    if not isinstance(given, Mapping):
+        raise InvalidArgument(f"expected a mapping of fields, not {type(given).__name__}")
+    fields = {name: value for name, value in given.items() if not _values.is_missing(value)}
+    remove = set(_values.listed(change.remove))
+    if both := remove.intersection(fields):
+        raise InvalidArgument(f"cannot both set and remove {min(both)}")
+    return fields, remove
+
+
+def _parse(body: bytes, headers: httpx.Headers) -> tuple[bytes, Listing, int]:
+    return body, decode_object(body), int(headers["Platbook-Revision"])
+
+
+def update_many(router: Transport, rows: Iterable[Any], id_field: str) -> BulkReport:
+    def attempt(change: Update) -> Written | PlatbookError:
+        if not change.id:
+            return InvalidArgument(f"expected a record with an ID in {id_field}")
+        try:
+            return update(router, change)
+        except PlatbookError as error:
+            return error
+
+    report = BulkReport()
+    with ThreadPoolExecutor(CONCURRENT_UPDATES) as threads:
+        for batch in _batches(rows, id_field):
+            for index, result in zip(batch, threads.map(attempt, batch.values()), strict=True):
+                if isinstance(result, Written):
+                    report.outcomes[result.outcome] += 1
+                    continue
+                is_rejection = _concerns_one_listing(result)
+                count_failure(report, BulkFailure(index, batch[index], result), is_rejection)
+                if not is_rejection:
+                    report.stopped_at = max(batch) + 1
+            if report.stopped_at is not None:
+                break
+    if report.failures:
+        raise BulkError(report)
+    return report
+
+
+def _concerns_one_listing(error: PlatbookError) -> bool:
+    if isinstance(error, Refused):
+        return error.status < 500 and not isinstance(error, AccessDenied)
+    return isinstance(error, InvalidArgument) or isinstance(error.__cause__, PreconditionFailed)
+
+
+def _batches(rows: Iterable[Any], id_field: str) -> Iterator[dict[int, Update]]:
+    """Cuts the input. A batch runs concurrently, so a repeated ID must start the next one."""
+    batch: dict[int, Update] = {}
+    for index, row in enumerate(rows):
+        change = _change(row, id_field)
+        if len(batch) == CONCURRENT_UPDATES or any(one.id == change.id for one in batch.values()):
+            yield batch
+            batch = {}
+        batch[index] = change
+    if batch:
+        yield batch
+
+
+def _change(row: Any, id_field: str) -> Update:
+    """Returns an update with a textual ID, which is empty if the row has no valid one."""
+    if isinstance(row, Update):
+        return replace(row, id=id_in({id_field: row.id}, id_field) or "")
+    if not isinstance(row, Mapping):
+        return Update("", row)
+    # A summary is recognized by its `id`. Elsewhere, an ID that became a number must not be stored.
+    omitted = None if is_computed(row) else id_field
+    fields = {name: value for name, value in row.items() if name != omitted}
+    return Update(id_in(row, id_field) or "", fields)

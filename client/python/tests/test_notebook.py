@@ -1,0 +1,176 @@
+"""Tests updates, projections, exports and the values of pandas, with scripted responses."""
+
+import datetime
+import io
+import json
+import unittest
+from typing import Any
+
+import numpy
+import pandas
+from test_scripted import APPLIED, LOST, Scripted, change, stream, token
+
+import platbook
+from platbook import _json, _merge, _values
+
+FLAG = "InternetEntireListingDisplayYN"
+PART = {"ListingKey": "a", "ListPrice": 5}
+STORED = {**PART, "PostalCode": "98103", "Beds": 3, FLAG: False, "Pool": None}
+CONFLICT = (412, {"code": "precondition_failed", "revision": "8"})
+DONE = (200, {"applied": 1})
+
+
+class Updates(Scripted):
+    def test_other_fields_keep_their_text(self) -> None:
+        body = b' { "a" : 0.12345678901234567890, "f":false,"f":true, "\\u0062":{"c":"}"},"d":1 }'
+        expected = b'{"a":0.12345678901234567890,"f":false,"f":true,"b":[2],"e":null}'
+        self.assertEqual(_merge.merge(body, {"e": None, "b": [2]}, ["d"]), expected)
+        self.assertEqual(_merge.merge(b"{}", {"a": {}}, []), b'{"a":{}}')
+        self.assertIsNone(_merge.merge(body, {"d": 1}, ["absent"]))
+
+    def test_a_conflict_merges_into_the_new_version(self) -> None:
+        client = self.serve((200, PART), CONFLICT, (200, STORED), APPLIED)
+        client.update("a", {"Score": numpy.float32(0.7), FLAG: pandas.NA, "Beds": numpy.nan})
+        self.assertEqual(json.loads(self.requests[3].body), {**STORED, "Score": 0.7})
+        self.assertEqual([one.headers["If-Match"] for one in self.requests[1::2]], ['"1"', '"3"'])
+
+    def test_a_required_revision_or_a_lost_response_prevents_another_merge(self) -> None:
+        cases: list[tuple[Any, list[tuple[int, Any]], type[Exception]]] = [
+            (numpy.uint64(9), [], platbook.PreconditionFailed),
+            (numpy.uint64(1), [CONFLICT], platbook.PreconditionFailed),
+            (None, [LOST, CONFLICT], platbook.UnknownOutcome),
+        ]
+        for revision, responses, error in cases:
+            client = self.serve((200, STORED), *responses)
+            self.assertRaises(error, client.update, "a", remove="Beds", only_if=revision)
+            self.assertEqual(len(self.requests), 1 + len(responses))
+
+    def test_an_outage_stops_a_bulk_update(self) -> None:
+        client = self.serve((503, {"code": "not_ready"}), deadline=0.05)
+        with self.assertRaises(platbook.BulkError) as caught:
+            client.update_many([PART] * 100)
+        report = caught.exception.report
+        self.assertEqual((report.failed, report.unknown, report.stopped_at), (1, 0, 1))
+        self.assertEqual(report.failures[0].message, platbook.Update("a", {"ListPrice": 5}))
+
+
+class Projections(Scripted):
+    def assert_refused(self, client: platbook.Client, rows: Any) -> platbook.BulkFailure:
+        with self.assertRaises(platbook.BulkError) as caught:
+            client.write_many(rows)
+        [failure] = caught.exception.report.failures
+        assert isinstance(failure.error, platbook.WouldEraseFields), failure
+        self.assertIn(FLAG, failure.error.fields)
+        self.assertFalse(any(request.body for request in self.requests))
+        return failure
+
+    def test_a_frame_without_a_stored_column_is_refused_whatever_its_origin(self) -> None:
+        client = self.serve((200, [STORED]))
+        part = platbook.to_frame([STORED]).drop(columns=FLAG)
+        for rows in [
+            part,
+            part.set_index("ListingKey"),
+            part.rename(columns={"ListingKey": "listing_key"}),
+            pandas.read_csv(io.StringIO(part.to_csv(index=False))),
+            list(platbook.from_frame(part)),
+            [part.iloc[0]],
+        ]:
+            failure = self.assert_refused(client, rows)
+            self.assert_refused(client, [failure.message])
+        self.assertRaises(platbook.WouldEraseFields, client.put, "a", part.iloc[0])
+
+    def test_a_copy_of_selected_fields_is_refused(self) -> None:
+        client = self.serve((200, PART), (200, [STORED]))
+        part = client.get("a", fields=PART) or {}
+        for row in (part, {**part, "ListPrice": 4, "Beds": 4, "PostalCode": "98103", "Score": 1}):
+            self.assert_refused(client, [row])
+            self.assertRaises(platbook.WouldEraseFields, client.put, "a", row)
+        self.assert_refused(client, platbook.to_frame([part, STORED]).head(1))
+
+    def test_a_summary_is_neither_written_nor_merged(self) -> None:
+        summary = {"id": "a", "revision": "1", "price": 5}
+        client = self.serve((200, [STORED]), (200, STORED))
+        self.assertRaises(platbook.WouldEraseFields, client.put, "a", summary)
+        with self.assertRaisesRegex(platbook.BulkError, "computed"):
+            client.update_many([summary], id_field="id")
+
+    def test_a_whole_listing_can_lose_a_field(self) -> None:
+        client = self.serve((200, PART), *[(200, [STORED]), DONE] * 2, (200, [None]), DONE)
+        client.get("a", fields=PART)
+        shorter = {name: value for name, value in STORED.items() if name != "Beds"}
+        blank = platbook.to_frame([STORED]).assign(Beds=None).drop(columns="Pool")
+        cases: list[Any] = [[shorter], blank, platbook.to_frame([PART])]
+        for rows in cases:
+            self.assertEqual(client.write_many(rows).outcomes["applied"], 1)
+
+    def test_plain_listings_and_explicit_replacements_need_no_read(self) -> None:
+        client = self.serve(DONE)
+        client.write_many([PART])
+        client.write_many(platbook.to_frame([PART]), replace=True)
+        self.assertEqual([request.path for request in self.requests], ["/v1/listings"] * 2)
+
+    def test_a_check_that_cannot_be_made_is_reported(self) -> None:
+        frame = platbook.to_frame([PART])
+        with self.assertWarnsRegex(UserWarning, "`read` permission"):
+            self.serve((403, {"code": "forbidden"}), DONE).write_many(frame)
+        with self.assertWarnsRegex(UserWarning, "id_field"):
+            self.serve(DONE).write_many(frame, id_field="Ref")
+        with self.assertRaisesRegex(platbook.BulkError, "1 failed, 0 unknown, none sent from 1"):
+            self.serve(LOST, deadline=0.05).write_many(frame)
+        self.assertFalse(any(request.body for request in self.requests))
+
+
+class Reads(Scripted):
+    def test_an_export_has_each_listing_once_despite_moves_and_a_lost_connection(self) -> None:
+        moved = {"op": "delete", "moved_to": "98103", "zip": "98104"}
+        deleted = {**change(4), "id": "L2", "op": "delete", "revision": "10"}
+        client = self.serve(
+            stream(change(1), change(2), ("heartbeat", token(2)), change(3)),
+            stream({**change(3), **moved, "id": "L1"}, deleted, ("end", token(4))),
+            stream(change(5), {**change(6), **moved}, ("end", token(6))),
+            (200, PART),
+        )
+        listing = change(1)["listing"]
+        self.assertEqual(client.export(), {"L1": listing, "L5": listing, "L6": PART})
+
+    def test_opportunities_span_pages_without_repeats(self) -> None:
+        def page(ids: str) -> tuple[int, Any]:
+            found = [{"id": one, "estimate": 9, "asking_price": 5} for one in ids]
+            return 200, {"opportunities": found, "cursor": ids}
+
+        client = self.serve(page("ab"), page("bc"), page("d"))
+        self.assertEqual([one.id for one in client.opportunities(limit=4)], list("abcd"))
+        self.assertEqual(self.requests[2].path, "/v1/opportunities?view=public&cursor=bc&limit=1")
+
+
+class Values(unittest.TestCase):
+    def test_parameters_become_plain_values(self) -> None:
+        cases: list[tuple[str, object, object]] = [
+            ("zip", pandas.Series([2134.0, 98103.0]), ["02134", "98103"]),
+            ("city", pandas.Series(["Kent"], dtype="category").unique(), ["Kent"]),
+            ("min_price", numpy.float64(10.5), 11),
+            ("max_price", numpy.float64(10.5), 10),
+            ("min_baths", numpy.float32(2.5), 2.5),
+            ("limit", numpy.array(3), 3),
+            ("facets", numpy.True_, True),
+            ("bounds", numpy.array([[47.1, -123], [48, -122]], "float32"), "47.1,-123,48,-122"),
+            ("min_at", pandas.Timestamp("1970-01-01T01:00:02+01:00"), 2_000),
+            ("min_listed", numpy.datetime64("1970-01-02", "ns"), 86_400_000),
+            ("max_listed", datetime.date(1970, 1, 2), 86_400_000),
+            ("exclude", [], []),
+        ]
+        for name, value, expected in cases:
+            self.assertEqual(repr(_values.parameters({name: value})[name]), repr(expected))
+
+    def test_missing_and_ambiguous_values_are_refused(self) -> None:
+        missing = [numpy.nan, numpy.inf, pandas.NA, pandas.NaT, numpy.datetime64("NaT", "ns")]
+        others = [numpy.array([]), [None], pandas.DataFrame([PART]), pandas.Timestamp(0)]
+        for value in [*missing, *others]:
+            self.assertRaises(platbook.InvalidArgument, _values.parameters, {"min_at": value})
+        for value in [*missing, *others, 1.5, 2.0**53, True]:
+            self.assertRaises(platbook.InvalidArgument, _values.listing_id, value)
+
+    def test_times_and_missing_values_are_encoded_within_arrays(self) -> None:
+        times = numpy.array(["2024-01-05", "NaT"], "datetime64[ns]")
+        text = _json.encode({"a": times, "b": pandas.array([1, None])})
+        self.assertEqual(text, b'{"a":["2024-01-05T00:00:00",null],"b":[1,null]}')
