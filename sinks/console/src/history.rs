@@ -1,8 +1,9 @@
 //! Decides which part of a listing's price history a caller may see.
 //!
 //! The history is empty unless the caller may see the listing's latest version. The store is the
-//! authority on that version, because the warehouse lags; for a deleted listing it is the last one
-//! in the warehouse. Earlier versions that were hidden or in a forbidden ZIP are omitted.
+//! authority on that version, because the warehouse lags. A deleted listing has no history, because
+//! a delete is also how a provider revokes the right to display one. Earlier versions that were
+//! hidden or in a forbidden ZIP are omitted.
 
 use std::sync::Arc;
 
@@ -29,17 +30,13 @@ pub(crate) async fn get(
     let empty = Json(json!([]));
     let Some(warehouse) = &app.warehouse else { return Ok(empty) };
     let current = read_store(&app, app.client.get(id.as_str())).await?;
-    if let Some(current) = &current
-        && !(reader.may_read(&current.zip) && read(current.listing.body()).is_public())
-    {
+    let Some(current) = current else { return Ok(empty) };
+    if !(reader.may_read(&current.zip) && read(current.listing.body()).is_public()) {
         return Ok(empty);
     }
     let versions = warehouse.versions(&id).await?;
     let is_visible =
         |version: &Version| version.snapshot.is_some() && reader.may_read(&version.zip);
-    if current.is_none() && !versions.last().is_some_and(is_visible) {
-        return Ok(empty);
-    }
     Ok(Json(versions.into_iter().filter(is_visible).map(Version::into_json).collect()))
 }
 

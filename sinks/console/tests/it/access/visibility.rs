@@ -126,7 +126,7 @@ impl Fixture {
     async fn check_history(&self) {
         for (user, id, expected) in [
             (&self.ada, "--moved", &[5.0, 7.0][..]),
-            (&self.ada, "sold", &[8.0]),
+            (&self.ada, "sold", &[]),
             (&self.ada, "hidden", &[]),
             (&self.ada, "withdrawn", &[]),
             (&self.partner, "--moved", &[7.0]),
