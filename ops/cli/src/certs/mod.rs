@@ -25,6 +25,7 @@ pub(crate) use self::installation::Installation;
 pub(crate) use self::provisioner::{Provisioner, ProvisionerArgs};
 use self::renewal::Bundle;
 use crate::output;
+use crate::screen::Screen;
 
 /// The lifetime of a CA certificate.
 const AUTHORITY_DAYS: u32 = 3_650;
@@ -169,6 +170,10 @@ fn issue(args: &IssueArgs, now: u64) -> anyhow::Result<()> {
         Some(_) | None => args.hosts.clone(),
     };
     let mut pem = leaf::issue(&authority, args.role, &args.name, &hosts, (now, args.days))?;
+    let id = authority.id_of(args.role, &args.name);
+    if args.role == Role::Client {
+        Screen::new().say(&permissions_warning(&id));
+    }
     let Some(out) = &args.out else {
         let name = format!("platbook-{}-{}", args.role, args.name);
         return output::text(&secret(&name, &pem));
@@ -182,8 +187,18 @@ fn issue(args: &IssueArgs, now: u64) -> anyhow::Result<()> {
         Bundle::Replaced => "; ca.crt was replaced, so the previous CA is no longer trusted",
     };
     files::save(out, &pem)?;
-    let id = authority.id_of(args.role, &args.name);
     output::line(&format!("{}  {id}, {} days{note}", out.display(), args.days))
+}
+
+/// Says what a `client` certificate allows, which is more than a person or a reporting tool needs.
+fn permissions_warning(id: &str) -> String {
+    format!(
+        "warning: a client certificate can write and delete listings and act for every user.\n\
+         To let it only read, add this to the access file of every server:\n\
+         \x20 [certificates.\"{id}\"]\n\
+         \x20 allow = [\"read\", \"follow\"]\n\
+         In site.toml, the table is [access.certificates.\"{id}\"]."
+    )
 }
 
 /// Renders a Secret manifest. The name is normalized because Kubernetes allows only lowercase

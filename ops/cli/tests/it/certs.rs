@@ -63,6 +63,21 @@ fn openssl_accepts_issued_certificates_and_the_ca_is_never_overwritten() {
 }
 
 #[test]
+fn the_issuer_of_a_client_certificate_is_told_how_to_restrict_it() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dir = dir.path();
+    run_ok(dir, "init ca --domain prod");
+    for target in ["--out analyst", "--kubernetes"] {
+        let output = certs(dir, &format!("issue client analyst --ca ca {target}"));
+        let warning = String::from_utf8_lossy(&output.stderr);
+        let entry = r#"[certificates."spiffe://prod/platbook/client/analyst"]"#;
+        assert!(warning.contains("can write") && warning.contains(entry), "{warning}");
+        assert!(!String::from_utf8_lossy(&output.stdout).contains("warning:"));
+    }
+    assert!(certs(dir, "issue node 1 --ca ca --out node").stderr.is_empty());
+}
+
+#[test]
 fn an_encrypted_key_requires_its_passphrase_and_opens_in_openssl() {
     let dir = tempfile::tempdir().expect("a directory");
     let dir = dir.path();
