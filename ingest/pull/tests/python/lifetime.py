@@ -62,7 +62,7 @@ def source_rules(stage: Stage) -> None:
     provider.listings["b"] = {"ListingKey": "b", "ModificationTimestamp": provider.now(), "City": "Shaniko"}
     assert predicted(stage, provider, *flags, error="rejected") == (0, 1, 1)
     assert {key: one["ListPrice"] for key, one in stage.listings("rules").items()} == {"r-b": 400_000, "r-c": 400_000}
-    held = json.loads(get(f"{stage.router}/v1/quarantine")[1])
+    [held] = json.loads(get(f"{stage.router}/v1/quarantine")[1])
     assert (held["code"], held["attributes"]) == ("partial_record", {"platbook.unmapped": "r-"}), held
     assert copies(stage) == before
 
@@ -114,6 +114,7 @@ def lifetime(stage: Stage) -> None:
     wait_until("another key sweep has deleted", lambda: "new" not in stage.listings())
 
     retire = ("pull", "--source", "spark", "--retire", "delete")
+    assert "pull-spark" in stage.run("group", "list").stdout
     assert "still pulls" in stage.run(*retire).stderr
     process.terminate()
     process.wait()
