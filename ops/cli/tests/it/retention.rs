@@ -370,7 +370,7 @@ async fn a_stored_format_6_node_replays_its_eras_keys_and_rewind() {
 /// `stored/format-7.sh` describes and creates the sample.
 #[tokio::test]
 async fn a_stored_format_7_node_replays_its_origins_and_late_reports() {
-    assert_eq!(replay_sample(7).await, [8, 8], "four markers in each of two ZIPs");
+    assert_eq!(replay_sample(7).await, [10, 10], "two listings, and four markers in two ZIPs");
 }
 
 /// Checks the history of a sample, and returns its numbers of rows and of metadata keys.
@@ -413,6 +413,11 @@ async fn replay_sample(format: u32) -> [usize; 2] {
     changes.sort_by_key(|line| line.split(',').next());
     let expected = std::fs::read_to_string(history).expect("a file");
     assert_eq!(changes, expected.lines().collect::<Vec<_>>());
+    if format == 7 {
+        let read = async |path| http::get(router, path, &[]).await.expect("a response").text();
+        assert_eq!(read("/v1/suspects").await.matches("key_conflict").count(), 2);
+        assert!(read("/v1/checkpoints/sample").await.contains(r#""value":"F""#));
+    }
 
     node.terminate(TIMEOUT).await.expect("the node stops");
     ["row", "metadata"].map(|kind| {

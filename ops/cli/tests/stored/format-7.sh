@@ -5,7 +5,7 @@
 #
 # The node flushes a late report, and a register that withholds a repeat. After a restart it logs the
 # late version that releases the repeat, a move and a delete, and is killed. With two shards, the
-# log has the dated form of every operation.
+# log has the dated form of every operation. Both parts also have sketches, suspects and a checkpoint.
 set -euo pipefail
 
 platbook=$(realpath "$1")
@@ -29,14 +29,24 @@ send() { # METHOD SECOND [ZIP PRICE]
             ${3:+-d "{\"ListingKey\":\"$id\",\"PostalCode\":\"$3\",\"ListPrice\":$4}"}
     done
 }
+vet() { # ID VERSIONS: a listing, a fragment that would lift its opt-out, and another MLS's home
+    local home='"StandardStatus":"Active","InternetAddressDisplayYN":false,"OriginatingSystemName"' second=0
+    for fields in "$home:\"metro\"" '"ListPrice":480000' "$home:\"coast\""; do
+        request -H "Platbook-Sent: $((begin + ++second))000" "http://$router/v1/listings" \
+            -d "{\"ListingKey\":\"$1\",\"PostalCode\":\"98103\",$fields}"
+    done
+    request -X PUT "http://$router/v1/checkpoints/sample" --json "{$2\"value\":\"$1\"}"
+}
 
 start
+vet E '"version":"1",'
 send PUT 2 98103 500000
 send PUT 1 98103 510000
 send PUT 4 98103 500000
 kill $!
 wait
 start
+vet F '"expected":"1","version":"2",'
 send PUT 3 98103 480000
 send PUT 5 98115 500000
 send DELETE 6
