@@ -1,6 +1,8 @@
 //! The integration tests of `platbook-pull`. Each runs a scenario of `tests/python`, with real
 //! processes and an imitated provider on loopback.
 
+mod ways;
+
 use std::path::Path;
 use std::process::Command;
 
