@@ -100,6 +100,8 @@ class Ways:
     def prices(self, way: str) -> dict[str, int]:
         (self.stage.directory / "mapping.toml").write_text(MAPPING.format(way=way))
         first = [HOME | {"ListingKey": key, MODIFIED: self.provider.now(60)} for key in CASES]
+        if way != "import":
+            getattr(self, way)(first)
         now = {MODIFIED: self.provider.now()}
         second = [{"ListingKey": key} | (one and one | now) for key, (one, _) in CASES.items()]
         if way == "import":
@@ -107,7 +109,6 @@ class Ways:
             rows = self.stage.run("sql", "--warehouse", "w", "SELECT id, price FROM listings_at(now())", "-o", "json")
             assert rows.returncode == 0, rows.stderr
             return {row["id"]: row["price"] for row in json.loads(rows.stdout)}
-        getattr(self, way)(first)
         getattr(self, way)(second)
         return {key: one["ListPrice"] for key, one in self.stage.listings().items() if key.startswith(way)}
 
