@@ -199,11 +199,7 @@ fn values_and_rows_in_doubled_quotes_are_read() {
         r#""K1,""Kent, WA"",,5""#,
     ] {
         for header in [HEADER, doubled] {
-            assert_eq!(
-                read(&format!("{header}\r\n{written}\r\n")),
-                texts(&[(2, row)]),
-                "{written}"
-            );
+            assert_eq!(read(format!("{header}\r\n{written}\r\n")), texts(&[(2, row)]), "{written}");
         }
     }
     for broken in [r#"K1,""Kent,,5"#, r#"K1,""Old" Kent",,5"#] {

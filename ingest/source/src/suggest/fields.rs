@@ -22,7 +22,7 @@ pub(super) const PHRASES: &[(Field, &str)] = &[
     (Field::ClosePrice, "sale price|sale amount|=sp|consideration|price paid|=sale value"),
     (Field::CurrentPrice, "current price|price"),
     (Field::OriginalListPrice, "original price"),
-    (Field::LeaseAmount, "=rent|=monthly rent"),
+    (Field::LeaseAmount, "=rent|=monthly rent|=lease rent"),
     (Field::LeaseAmountFrequency, "=price type|=price period|=payment period|=rent period"),
     (Field::CloseDate, "sale date|=sale|recorded date|recording date|document date"),
     (Field::OnMarketDate, "=list date|market date|posted date|=entry date|=added date"),

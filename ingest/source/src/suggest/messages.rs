@@ -8,6 +8,7 @@ use platbook_protocol::internal::{Marker, Operation};
 use super::draft::{line, location, records};
 use super::fields::Choices;
 use super::profile::Profile;
+use super::words::Words;
 use crate::object::{Object, quoted};
 
 /// The fields that every kind of listing has. Land lacks rooms, rentals and sales may have their
@@ -59,7 +60,9 @@ pub(super) fn settings(profile: &Profile, choices: &Choices<'_>) -> String {
     let columns = chosen.filter(|(field, column)| {
         // A ZIP can come from the end of an address, which may be withheld.
         let is_address = **field == Field::PostalCode && column.share(|text| text.len() > 10) > 0.5;
-        column.filled == profile.records && !is_address
+        // Land has a property type, but no type of building.
+        let is_building = Words::of(&column.pointer.0.join(" ")).has_any("building house dwelling");
+        column.filled == profile.records && !is_address && !is_building
     });
     let columns: Vec<_> = columns.map(|(_, column)| column).collect();
     let required = (!columns.is_empty()).then(|| {

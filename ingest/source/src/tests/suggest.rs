@@ -248,3 +248,11 @@ fn a_suggestion_reads_deletes_and_rejects_fragments_but_not_sparse_listings() {
     assert!(records[2].is_ok() && records[3].is_err(), "{records:?}");
     assert!(suggest(&later).unwrap().contains(r#"required = ["/Zip"]"#));
 }
+
+#[test]
+fn columns_that_land_or_a_withheld_address_would_lack_are_not_required() {
+    let table = "ML#,Address,Building Type,Lease Rent\n7,\"5 Elm St, Kent, WA 98030\",Condo,1900\n";
+    let mapping = suggest(table).unwrap();
+    assert!(!mapping.contains("required"), "{mapping}");
+    assert_eq!(load(table, Some(&mapping)).facts(), ["7 98030 Active 1900"]);
+}

@@ -67,7 +67,9 @@ async fn documented_and_exported_metrics_are_the_same() {
         documented.extend(names(&page.expect("the sink has a page")));
     }
     found.extend(names(&metrics_of_pull().await));
-    documented.extend(names(&std::fs::read_to_string(format!("{DOCS}/reference/pull.md")).expect("a page")));
+    documented.extend(names(
+        &std::fs::read_to_string(format!("{DOCS}/reference/pull.md")).expect("a page"),
+    ));
     let missing: Vec<&String> = found.difference(&documented).collect();
     assert!(missing.is_empty(), "exported but not documented: {missing:?}");
     documented.extend(names(&guide));
