@@ -165,6 +165,7 @@ pub async fn run(args: ImportArgs) -> anyhow::Result<()> {
 }
 
 /// What a valid record says.
+#[expect(clippy::large_enum_variant, reason = "only one exists at a time")]
 enum Content<'a> {
     Listing(Listing<'a>),
     Delete(ListingId),
