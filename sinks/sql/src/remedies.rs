@@ -9,9 +9,12 @@ const RANGE: &str = "compare the bounds, as in valid_from <= t AND valid_to > t"
 const SERIES: &str = "write FROM generate_series(DATE '2026-01-01', current_date, \
     INTERVAL '1 day') AS s (day) with constant bounds, and narrow it in WHERE";
 const NUMBER: &str = "format a number with round and ||, as in '$' || round(x::numeric, 2)";
+const WINDOW: &str = "compute the window's keys in a subquery, and refer to their names";
+const SORT: &str = "this ORDER BY cannot be planned; sort a subquery whose LIMIT is above its \
+    number of rows, as in SELECT * FROM (... LIMIT 1000000) AS q ORDER BY 1";
 
 /// A part of DataFusion's message, and what to write instead.
-const REMEDIES: [(&str, &str); 21] = [
+const REMEDIES: [(&str, &str); 22] = [
     ("function 'json", JSON),
     ("found: ?", JSON),
     ("Unsupported SQL type JSON", JSON),
@@ -31,6 +34,7 @@ const REMEDIES: [(&str, &str); 21] = [
     ("found: EXCLUDE", "subtract the row from the aggregate, as in sum(x) OVER (...) - x"),
     ("at idx: 2 in Window Function", "write coalesce(lag(x) OVER (...), y) if x is never null"),
     ("which would be ambiguous", "choose an alias that is not the name of a column"),
+    ("Window schema has wrong number", WINDOW),
     ("Conflicting ordering", "compute each ordered aggregate in a subquery of its own"),
     ("duplicate unqualified field", "name the expressions in a subquery, and refer to the names"),
 ];
@@ -47,6 +51,10 @@ pub(crate) fn explain(error: &DataFusionError) -> Option<String> {
     if is_unplanned || message.contains("__correlated_sq") {
         return Some(SUBQUERY.to_string());
     }
+    // This message contains the whole physical plan.
+    if message.contains("does not satisfy order requirements") {
+        return Some(SORT.to_string());
+    }
     with_remedy(&message)
 }
 
@@ -61,6 +69,18 @@ mod tests {
     use datafusion::prelude::SessionContext;
 
     use super::*;
+
+    #[test]
+    fn a_fault_of_the_optimizer_is_reported_with_a_way_around_it() {
+        for (message, remedy) in [
+            ("Window schema has wrong number of fields. Expected 6 got 4", WINDOW),
+            ("Plan: [\"UnionExec\"] does not satisfy order requirements: [n@0 DESC]", SORT),
+        ] {
+            let error = DataFusionError::Plan(message.to_string()).context("a rule failed");
+            let text = explain(&error).unwrap();
+            assert!(text.ends_with(remedy) && !text.contains("Exec"), "{text}");
+        }
+    }
 
     #[tokio::test]
     async fn unsupported_syntax_is_reported_with_the_supported_spelling() {
