@@ -84,9 +84,18 @@ class Pulled:
                     self.unannounced.discard(key)
                 elif self.provider.listings.pop(key, None):
                     self.unannounced.add(key)
-        published = time.time()
-        until("a poll has read the changes",
-              lambda: self.site.metric(self.server, "platbook_pull_polled_timestamp_seconds") > published, TIMEOUT_S)
+        # A poll looks for departures from the filter before the start that it reports, and writes them
+        # after it has reported it. Only the third report therefore follows a whole poll.
+        moment = time.time()
+        for _ in range(3):
+            moment = self.await_poll(moment)
+
+    def await_poll(self, after: float) -> float:
+        def started() -> float:
+            return self.site.metric(self.server, "platbook_pull_polled_timestamp_seconds")
+
+        until("another poll has run", lambda: started() > after, TIMEOUT_S)
+        return started()
 
     def restart(self) -> None:
         self.site.kill(self.server)
