@@ -263,7 +263,7 @@ fn check_mapping(record: &QuarantineRecord, is_corrected: bool) -> Result<(), Ap
     let was_rejected = record.detail.contains("rejected by the mapping") && !is_corrected;
     if has(UNMAPPED_ATTRIBUTE) || was_rejected && !has(MAPPED_ATTRIBUTE) {
         let detail = "the message comes from a source with a mapping; retry it with \
-                      `platbook quarantine retry --mapping FILE`";
+                      `platbook quarantine retry --all --mapping FILE`";
         return Err(ApiError::new(Code::BadField, detail));
     }
     Ok(())
