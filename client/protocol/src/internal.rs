@@ -9,7 +9,7 @@ pub use crate::forward::*;
 pub use crate::history::calls::*;
 pub use crate::history::marks::{Marks, marks_of, with_marks};
 pub use crate::history::{ERAS_LEVEL, Era, Eras, Point};
-pub use crate::late::op::{Dating, Purpose, dated_ops, has_dated_ops, push_dated};
+pub use crate::late::op::{Dating, Purpose, push_dated};
 pub use crate::late::stream::{
     LateEvent, Note, decode_message, push_noted_message, push_noted_record, split_record,
 };
@@ -20,7 +20,7 @@ pub use crate::listing::bookkeeping::is_bookkeeping;
 pub use crate::listing::model::display::{DisplayFlag, IGNORE_FLAGS, Subject, Verdict};
 pub use crate::listing::operation::{KNOWN_OPERATION, Marker, Operation};
 use crate::listing::{Listing, Parser, message, model};
-pub use crate::vetting::op::{annotated_ops, push_vetted};
+pub use crate::vetting::op::{annotated_ops, dated_ops, has_dated_ops, push_vetted};
 pub use crate::vetting::sketch::{Sketch, is_stub};
 pub use crate::vetting::suspects::{ListPage, Standing, SuspectReason};
 pub use crate::vetting::{Policy, REPLACE_PREFERENCE, Vetted, Vetting, vet};

@@ -13,9 +13,8 @@ use bincode::{Decode, Encode};
 
 use super::Received;
 use crate::codec::{self, CodecError};
-use crate::op::{Op, OpIter, OpList};
+use crate::op::{Op, OpList};
 use crate::register::{Message, Upsert, Version};
-use crate::vetting::op::annotated_ops;
 use crate::{Revision, TimeMs, conditional_op};
 
 const ADMISSION: u8 = 201;
@@ -104,16 +103,4 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<(Op<'_>, Option<Dating>), CodecErro
         reason: format!("the prefix {marker} does not fit its operation"),
     })?;
     Ok((op, Some(Dating { received, purpose: Purpose::Ordinary })))
-}
-
-/// Iterates over operations, each with its message if it names one.
-pub fn dated_ops(
-    ops: OpIter<'_>,
-) -> impl Iterator<Item = Result<(Op<'_>, Option<Dating>), CodecError>> {
-    annotated_ops(ops).map(|op| op.map(|(op, dating, _)| (op, dating)))
-}
-
-/// Returns whether an encoded [`OpList`] needs format level 7.
-pub fn has_dated_ops(ops: &[u8]) -> bool {
-    annotated_ops(OpIter::new(ops)).flatten().any(|op| !matches!(op, (_, None, None)))
 }

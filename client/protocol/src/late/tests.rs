@@ -1,8 +1,9 @@
 //! Tests of the encodings and of the trail's limits. The model checks what is reported.
 
-use super::op::{Dating, Purpose, dated_ops, has_dated_ops, push_dated};
+use super::op::{Dating, Purpose, push_dated};
 use super::trail::{Finding, Trail, WITHHELD_MAX, ZIPS_MAX};
 use super::*;
+use crate::internal::{dated_ops, has_dated_ops};
 use crate::op::{Body, Op, OpIter, OpList};
 use crate::register::Version;
 use crate::{Digest, codec};

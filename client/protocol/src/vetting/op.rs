@@ -90,3 +90,15 @@ pub fn annotated_ops(
 ) -> impl Iterator<Item = Result<AnnotatedOp<'_>, CodecError>> {
     std::iter::from_fn(move || Some(ops.next_encoded()?.and_then(decode)))
 }
+
+/// Iterates over operations, each with its message if it names one.
+pub fn dated_ops(
+    ops: OpIter<'_>,
+) -> impl Iterator<Item = Result<(Op<'_>, Option<Dating>), CodecError>> {
+    annotated_ops(ops).map(|op| op.map(|(op, dating, _)| (op, dating)))
+}
+
+/// Returns whether an encoded [`OpList`] needs format level 7.
+pub fn has_dated_ops(ops: &[u8]) -> bool {
+    annotated_ops(OpIter::new(ops)).flatten().any(|op| !matches!(op, (_, None, None)))
+}
