@@ -6,6 +6,7 @@ use platbook_protocol::Zip;
 use platbook_protocol::internal::Sketch;
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::home::address_stem;
 use crate::internal::{IGNORE_FLAGS, Subject, Verdict, display_flags};
 use crate::names::same;
 use crate::visibility::allows;
@@ -50,7 +51,7 @@ pub fn sketch(record: Record<'_>, members: &[(Cow<'_, str>, &str)]) -> Sketch {
             | when(listing.stated_status().is_some(), Sketch::STATUS),
         denied: when(!listing.is_public(), Sketch::LISTING),
         origin: origin.as_deref().map_or(0, hash),
-        address: listing.home_address().as_deref().map_or(0, hash),
+        address: listing.home_address().map_or(0, |line| hash(&address_stem(&line))),
         ..Sketch::default()
     };
     for (name, raw) in members.iter().filter(|(name, _)| !name.starts_with('@')) {
