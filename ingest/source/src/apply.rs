@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use platbook_input::BadRecord;
 use platbook_listing::names::{is_any, same};
-use platbook_listing::{Field, Kind, Record};
+use platbook_listing::{Field, Kind, Record, Visibility};
 use platbook_protocol::internal::{Marker, Operation};
 
 use crate::convert::{Rule, alone};
@@ -49,6 +49,11 @@ pub(crate) fn interpret<'a>(object: &Object<'a>) -> Record<'a> {
         platbook_listing::mapping(),
         object.0.iter().map(|(name, raw)| (name, *raw)),
     )
+}
+
+/// Returns whether a record hides its listing or its address. Holding it back would publish them.
+fn is_restricted(json: &[u8]) -> bool {
+    platbook_listing::read(json).visibility() != Visibility::Public
 }
 
 /// A record of the source.
@@ -178,7 +183,19 @@ impl SourceMapping {
             None => (Object::default(), top),
         };
         let root = record.at(&self.root.0).and_then(Object::parse).unwrap_or_default();
-        let request = self.events.request(&[&wrapper, &record, &root])?;
+        let opts_out = || {
+            let mapped = self.listing(record.clone(), row_id.clone());
+            mapped.is_ok_and(|json| is_restricted(json.as_bytes()))
+        };
+        let request = match self.events.request(&[&wrapper, &record, &root]) {
+            // An opt-out often comes as an update of one field, and must take effect.
+            Err(one) | Ok(Request::Unstated(Some(one)))
+                if one.operation == Operation::Patch && opts_out() =>
+            {
+                Request::Upsert
+            }
+            request => request.map_err(|marker| unknown_operation(&marker))?,
+        };
         let is_wrapped = !wrapper.0.is_empty() || !root.0.is_empty();
         let has_bare_key = is_wrapped && {
             let inner = if root.0.is_empty() { &record } else { &root };
@@ -242,7 +259,7 @@ impl SourceMapping {
         let lacking = self.required.iter().filter(|column| view.at(&column.0).is_none_or(is_blank));
         let lacking: Vec<_> = lacking.map(Pointer::to_string).collect();
         // Providers withdraw a listing with a short record, and an opt-out must take effect.
-        if lacking.is_empty() || !platbook_listing::read(mapped.as_bytes()).is_public() {
+        if lacking.is_empty() || is_restricted(mapped.as_bytes()) {
             return Ok(());
         }
         let detail = format!(

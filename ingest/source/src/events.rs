@@ -13,7 +13,7 @@ use platbook_protocol::internal::{Marker, Operation};
 use toml::Value;
 
 use crate::apply::interpret;
-use crate::object::{Object, Pointer, text};
+use crate::object::{Object, Pointer, quoted, text};
 
 /// The value that matches every other, except a blank one.
 const ANY: &str = "*";
@@ -107,8 +107,9 @@ impl Events {
         payload.map_or_else(|| message.clone(), |json| json.into_owned().into())
     }
 
-    /// Reads the operation from the objects of a message, outermost first.
-    pub(crate) fn request(&self, layers: &[&Object<'_>]) -> Result<Request, BadRecord> {
+    /// Reads the operation from the objects of a message, outermost first. Fails with a marker that
+    /// contradicts `upserts`.
+    pub(crate) fn request(&self, layers: &[&Object<'_>]) -> Result<Request, Marker> {
         if self.deletes.found(layers).any(|(.., is_marked)| is_marked) {
             return Ok(Request::Delete);
         }
@@ -116,8 +117,9 @@ impl Events {
         for (pointer, value, is_marked) in self.upserts.found(layers) {
             let (pointer, value) = (pointer.to_string(), format!("{value:.100}"));
             if !is_marked {
-                let operation = Operation::Other;
-                return Err(unknown_operation(&Marker { pointer, value, operation }));
+                let named = Marker::of("op", &quoted(&value));
+                let operation = named.map_or(Operation::Other, |one| one.operation);
+                return Err(Marker { pointer, value, operation });
             }
             stated.push(pointer);
         }
@@ -129,7 +131,7 @@ impl Events {
         match markers.filter(|marker| !is_stated(marker)).min_by_key(|marker| marker.operation) {
             marker if stated.is_empty() => Ok(Request::Unstated(marker)),
             // An update can be the one that sets a flag such as `deleted`.
-            Some(marker) if marker.operation != Operation::Other => Err(unknown_operation(&marker)),
+            Some(marker) if marker.operation != Operation::Other => Err(marker),
             _ => Ok(Request::Upsert),
         }
     }

@@ -10,6 +10,7 @@ use platbook_source::internal::prefix_of;
 use super::message::{self, Content};
 use crate::queue::Received;
 
+const REJECTED: &str = "rejected by the mapping";
 const PARTIAL_RECORD: &str = "partial_record";
 const WHOLE_LISTING: &str = "a whole listing";
 const MORE_THAN_A_KEY: &str = "more than a key";
@@ -34,7 +35,7 @@ pub(super) fn read(
     }
     let mapped = translate(parser, mapping, body).map_err(|bad| ListingError::BadField {
         field: "/".to_string(),
-        found: format!("rejected by the mapping ({})", bad.detail),
+        found: format!("{REJECTED}: {}", bad.detail),
         expected: match bad.code {
             "unknown_op" => KNOWN_OPERATION,
             PARTIAL_RECORD => WHOLE_LISTING,
@@ -62,6 +63,14 @@ pub(super) fn code_of(error: &ListingError) -> &'static str {
         ListingError::BadField { expected: WHOLE_LISTING, .. } => PARTIAL_RECORD,
         ListingError::BadField { expected: MORE_THAN_A_KEY, .. } => "no_listing",
         _ => error.code().as_str(),
+    }
+}
+
+/// Returns the reason to record in the quarantine. That of a mapping needs no further words.
+pub(super) fn detail_of(error: &ListingError) -> String {
+    match error {
+        ListingError::BadField { found, .. } if found.starts_with(REJECTED) => found.clone(),
+        _ => error.detail(),
     }
 }
 

@@ -210,7 +210,8 @@ fn reshaped(
 impl Refused {
     /// An invalid message.
     pub(super) fn new(message: Received, error: &ListingError, share: BudgetShare) -> Refused {
-        let (code, detail) = (super::mapped::code_of(error).to_string(), error.detail());
+        let (code, detail) =
+            (super::mapped::code_of(error).to_string(), super::mapped::detail_of(error));
         Refused { message, code, detail, share }
     }
 

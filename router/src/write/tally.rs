@@ -135,8 +135,8 @@ pub(crate) fn too_old() -> ApiError {
 
 /// Returns the error for [`WriteResult::LiftsOptOut`].
 pub(crate) fn lifts_opt_out() -> ApiError {
-    let detail = "the record has neither a status nor the display flag that restricts the stored \
-                  listing, and would lift that opt-out; send the whole listing";
+    let detail = "the record lacks a status, a ZIP or a price, and would lift the stored opt-out \
+                  by omitting its display flag; send the whole listing";
     ApiError::new(Code::BadField, detail)
 }
 

@@ -7,10 +7,10 @@
 //!
 //! # Invariants
 //!
-//! - An upsert with a status is never refused for good, so such upserts and deletes stay
-//!   independent of order. A doubtful replacement takes effect, and makes a suspect.
+//! - An upsert with a status, a ZIP and a price is never refused for good, so whole listings and
+//!   deletes stay independent of order. A doubtful replacement takes effect, and makes a suspect.
 //! - Two upserts make the same suspect in either order of arrival.
-//! - A checked upsert lifts no restriction of a live listing about which it is silent.
+//! - A checked upsert without a status lifts no restriction that it does not mention.
 
 pub(crate) mod op;
 pub(crate) mod sketch;

@@ -43,18 +43,29 @@ impl Sketch {
         self.denied & Sketch::LISTING != 0
     }
 
-    /// Returns whether it would lift a restriction merely by omitting the flag. Feeds omit empty
-    /// fields, so a listing with a status may do that.
+    /// Returns the restrictions of `older` that it ends merely by omitting their flags.
+    fn omitted(&self, older: &Sketch) -> u8 {
+        if self.is_hidden() { 0 } else { older.denied & !(self.flagged | self.denied) }
+    }
+
+    fn lacks_essentials(&self, older: &Sketch) -> bool {
+        older.essentials & !self.essentials != 0
+    }
+
+    /// Returns whether it would lift a restriction, and cannot pass for a whole listing. Feeds omit
+    /// empty fields, so a whole listing may drop a flag.
     pub(super) fn lifts(&self, stored: &Sketch) -> bool {
-        self.essentials & Sketch::STATUS == 0
-            && !self.is_hidden()
-            && stored.denied & !(self.flagged | self.denied) != 0
+        let is_partial = self.essentials & Sketch::STATUS == 0
+            || self.lacks_essentials(stored) && self.members < stored.filled;
+        is_partial && self.omitted(stored) != 0
     }
 
     pub(super) fn is_fragment_of(&self, older: &Sketch) -> bool {
-        let lacks_essentials = older.essentials & !self.essentials != 0;
-        // Providers withdraw a listing with a short record.
-        !self.is_hidden() && is_stub(self.members.into(), older.filled.into(), lacks_essentials)
+        // Providers withdraw a listing with a short record, by its status or its licence.
+        let is_withdrawn = self.is_hidden() && self.flagged & Sketch::LISTING == 0;
+        let (members, filled) = (self.members.into(), older.filled.into());
+        !is_withdrawn && is_stub(members, filled, self.lacks_essentials(older))
+            || self.omitted(older) & older.flagged != 0
     }
 
     pub(super) fn is_another_home(&self, other: &Sketch, zips_differ: bool) -> bool {

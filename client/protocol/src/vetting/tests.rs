@@ -77,7 +77,10 @@ fn a_suspect_is_found_in_either_order() {
         ([OPTED_OUT, SMALL], Some(SuspectReason::PartialRecord)),
         ([WHOLE, OTHER_HOME], Some(SuspectReason::KeyConflict)),
         ([SMALL, WHOLE], None),
-        ([OPTED_OUT, WHOLE], None),
+        ([OPTED_OUT, WHOLE], Some(SuspectReason::PartialRecord)),
+        ([OPTED_OUT, Sketch { flagged: 1, ..WHOLE }], None),
+        ([Sketch { denied: 1, ..WHOLE }, WHOLE], None),
+        ([WHOLE, Sketch { denied: 1, flagged: 1, ..SILENT }], Some(SuspectReason::PartialRecord)),
         ([WHOLE, Sketch { denied: 1, ..SILENT }], None),
         ([WHOLE, Sketch { origin: 2, ..WHOLE }], None),
         ([WHOLE, Sketch { address: 2, members: 15, filled: 8, ..WHOLE }], None),
@@ -103,6 +106,8 @@ fn a_register_without_a_sketch_needs_one_only_for_sparse_listings() {
     assert!(admits(SILENT, Policy::CheckAgainst(Revision(5), WHOLE)));
     assert!(!admits(SILENT, Policy::CheckAgainst(Revision(4), WHOLE)));
     assert!(!admits(SILENT, Policy::CheckAgainst(Revision(5), OPTED_OUT)));
+    let only_status = Sketch { essentials: Sketch::STATUS, ..SMALL };
+    assert!(!admits(only_status, Policy::CheckAgainst(Revision(5), OPTED_OUT)));
 }
 
 #[test]

@@ -53,6 +53,8 @@ fn a_message_is_understood_or_rejected() {
         (envelope, r#""InternetEntireListingDisplayYN":false,"detail":{HOME}"#, "hide x1"),
         (required, "HOME", "store x1 98103"),
         (required, r#""action":"delete",KEY"#, "unknown_op"),
+        (debezium, r#""op":"patch","after":{KEY,"IDXOptOutYN":true}"#, "hide x1"),
+        (required, r#"KEY,"InternetAddressDisplayYN":false"#, "store x1 unknown"),
         (required, "KEY", "delete x1"),
         (required, r#"KEY,"ListPrice":480000,"PostalCode":null"#, "partial_record"),
         (required, r#"KEY,"MlgCanView":false"#, "hide x1"),

@@ -66,8 +66,8 @@ fn suspicion(why: SuspectReason) -> &'static str {
         }
         SuspectReason::HalfWritten => "a sender stopped during a write, and must send it again",
         SuspectReason::PartialRecord => {
-            "an update lacked much of what an older one had, so it may have held only the changed \
-             fields"
+            "an update lacked many fields or the opt-out of an older one, so it may have held only \
+             the changed fields"
         }
         SuspectReason::KeyConflict => {
             "two updates described different homes, so two sources may be using the same keys"
