@@ -187,7 +187,8 @@ impl SourceMapping {
             let mapped = self.listing(record.clone(), row_id.clone());
             mapped.is_ok_and(|json| is_restricted(json.as_bytes()))
         };
-        let request = match self.events.request(&[&wrapper, &record, &root]) {
+        let holder = self.events.holder(&wrapper);
+        let request = match self.events.request(&[&wrapper, &holder, &record, &root]) {
             // An opt-out often comes as an update of one field, and must take effect.
             Err(one) | Ok(Request::Unstated(Some(one)))
                 if one.operation == Operation::Patch && opts_out() =>

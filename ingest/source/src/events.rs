@@ -100,6 +100,12 @@ impl Events {
         })
     }
 
+    /// Returns the object that holds a nested envelope, since it may also name the operation.
+    pub(crate) fn holder<'a>(&self, message: &Object<'a>) -> Object<'a> {
+        let mut parents = self.envelope.iter().filter_map(|one| message.at(one.parents()));
+        parents.find_map(Object::parse).unwrap_or_default()
+    }
+
     /// Returns the record in an envelope, or the message itself if it has none.
     pub(crate) fn unwrapped(&self, message: &Bytes) -> Bytes {
         let text = std::str::from_utf8(message).ok().filter(|_| !self.envelope.is_empty());
@@ -115,8 +121,8 @@ impl Events {
         }
         let mut stated = Vec::new();
         for (pointer, value, is_marked) in self.upserts.found(layers) {
-            let (pointer, value) = (pointer.to_string(), format!("{value:.100}"));
             if !is_marked {
+                let (pointer, value) = (pointer.to_string(), format!("{value:.100}"));
                 let named = Marker::of("op", &quoted(&value));
                 let operation = named.map_or(Operation::Other, |one| one.operation);
                 return Err(Marker { pointer, value, operation });
@@ -125,7 +131,11 @@ impl Events {
         }
         let members = layers.iter().flat_map(|layer| &layer.0);
         let is_stated = |marker: &Marker| {
-            stated.iter().any(|pointer| platbook_listing::names::same(pointer, &marker.pointer))
+            // The marker's pointer is relative to its own object.
+            let name = marker.pointer.rsplit('/').next().unwrap_or_default();
+            stated
+                .iter()
+                .any(|pointer: &&Pointer| platbook_listing::names::same(pointer.name(), name))
         };
         let markers = members.filter_map(|(name, raw)| Marker::of(name, raw));
         match markers.filter(|marker| !is_stated(marker)).min_by_key(|marker| marker.operation) {

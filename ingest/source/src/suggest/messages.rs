@@ -17,24 +17,57 @@ const UNIVERSAL: [Field; 4] =
     [Field::PostalCode, Field::StandardStatus, Field::PropertyType, Field::StateOrProvince];
 /// The number of columns that mark deletes, and of the values of each.
 const MARKS_MAX: usize = 8;
+/// The field that names the operation, and those that hold the record, in the events of Debezium
+/// and EventBridge.
+const EVENTS: [(&str, &[&str]); 2] = [("op", &["after", "before"]), ("detail-type", &["detail"])];
 
 /// The values that appear to mark deletes, by column.
 #[derive(Debug, Default)]
 pub(super) struct Deletes {
     marks: BTreeMap<String, BTreeSet<String>>,
     count: u64,
+    /// The value of `envelope`, if the records are events.
+    envelope: Option<String>,
 }
 
 impl Deletes {
+    /// Returns the record in an event of a known form, or else the message. Returns `None` for an
+    /// event that is a delete.
+    pub(super) fn open_event<'a>(&mut self, json: &'a str) -> Option<&'a str> {
+        let Some(top) = Object::parse(json) else { return Some(json) };
+        // Kafka Connect puts the event next to its schema.
+        let payload = top.get("payload").and_then(Object::parse);
+        let (event, prefix) = payload.map_or((top, ""), |payload| (payload, "/payload"));
+        for (operation, holders) in EVENTS {
+            let mut records = holders.iter().filter_map(|name| event.get(name));
+            let record = records.find(|raw| raw.starts_with('{'));
+            let Some(record) = record.filter(|_| event.get(operation).is_some()) else { continue };
+            let pointers: Vec<_> =
+                holders.iter().map(|name| quoted(&format!("{prefix}/{name}"))).collect();
+            self.envelope = Some(format!("[{}]", pointers.join(", ")));
+            // Debezium's mark is known, even if the sample has no delete.
+            if operation == "op" {
+                self.marks.entry(format!("{prefix}/op")).or_default().insert("d".to_string());
+            }
+            return (!self.add_at(prefix, &event)).then_some(record);
+        }
+        Some(json)
+    }
+
     /// Returns whether a record appears to be a delete, and notes how it is marked.
     pub(super) fn add(&mut self, record: &Object<'_>) -> bool {
+        self.add_at("", record)
+    }
+
+    fn add_at(&mut self, prefix: &str, record: &Object<'_>) -> bool {
         let mut markers = record.0.iter().filter_map(|(name, raw)| Marker::of(name, raw));
         let Some(marker) = markers.find(|one| one.operation == Operation::Delete) else {
             return false;
         };
         self.count += 1;
-        if self.marks.len() < MARKS_MAX || self.marks.contains_key(&marker.pointer) {
-            let values = self.marks.entry(marker.pointer).or_default();
+        let pointer = format!("{prefix}{}", marker.pointer);
+        if self.marks.len() < MARKS_MAX || self.marks.contains_key(&pointer) {
+            let values = self.marks.entry(pointer).or_default();
             if values.len() < MARKS_MAX {
                 values.insert(marker.value);
             }
@@ -50,11 +83,11 @@ impl Deletes {
         };
         let entries = self.marks.iter().map(entry).collect::<Vec<_>>().join(", ");
         let comment = format!("guess: marks {}", records(self.count));
-        (self.count > 0).then(|| line(&format!("deletes = {{ {entries} }}"), &comment))
+        (!self.marks.is_empty()).then(|| line(&format!("deletes = {{ {entries} }}"), &comment))
     }
 }
 
-/// Returns the lines for `required` and `deletes`, where the records support them.
+/// Returns the lines for `envelope`, `required` and `deletes`, where the records support them.
 pub(super) fn settings(profile: &Profile, choices: &Choices<'_>) -> String {
     let chosen = UNIVERSAL.iter().filter_map(|field| Some((field, choices.get(field)?.column)));
     let columns = chosen.filter(|(field, column)| {
@@ -69,5 +102,9 @@ pub(super) fn settings(profile: &Profile, choices: &Choices<'_>) -> String {
         let entry = format!("required = {}", location(&columns, true));
         line(&entry, "guess: a record that lacks one is a fragment")
     });
-    required.into_iter().chain(profile.deletes.as_ref().and_then(Deletes::line)).collect()
+    let deletes = profile.deletes.as_ref();
+    let envelope = deletes.and_then(|deletes| deletes.envelope.as_ref());
+    let envelope =
+        envelope.map(|list| line(&format!("envelope = {list}"), "the record in an event"));
+    [envelope, required, deletes.and_then(Deletes::line)].into_iter().flatten().collect()
 }

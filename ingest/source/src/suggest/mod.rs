@@ -111,6 +111,8 @@ fn is_simplyrets(profile: &Profile) -> bool {
 
 /// Adds a record, or the records of a page whose wrapper the input parser does not know.
 fn add(profile: &mut Profile, json: &str) {
+    let opened = profile.deletes.as_mut().map_or(Some(json), |deletes| deletes.open_event(json));
+    let Some(json) = opened else { return };
     if profile.records == 0 {
         let mut alone = Profile::default();
         alone.add(json);

@@ -2,7 +2,7 @@
 
 use platbook_protocol::listing::Parsed;
 
-use super::load;
+use super::{load, suggest};
 use crate::SourceMapping;
 
 const HOME: &str = r#""ListingKey":"1","PostalCode":"98103","ListPrice":500000"#;
@@ -55,6 +55,7 @@ fn a_message_is_understood_or_rejected() {
         (required, r#""action":"delete",KEY"#, "unknown_op"),
         (debezium, r#""op":"patch","after":{KEY,"IDXOptOutYN":true}"#, "hide x1"),
         (required, r#"KEY,"InternetAddressDisplayYN":false"#, "store x1 unknown"),
+        ("envelope = '/a/before'", r#""a":{"op":"d","before":{HOME}}"#, "unknown_op"),
         (required, "KEY", "delete x1"),
         (required, r#"KEY,"ListPrice":480000,"PostalCode":null"#, "partial_record"),
         (required, r#"KEY,"MlgCanView":false"#, "hide x1"),
@@ -82,4 +83,14 @@ fn a_mistake_in_these_settings_is_named() {
         let error = format!("{:#}", SourceMapping::parse(text).unwrap_err());
         assert!(error.contains(expected), "{error}");
     }
+}
+
+#[test]
+fn the_suggestion_opens_events() {
+    let text = r#"{"payload":{"op":"c","before":null,"after":{HOME}}}
+{"payload":{"op":"d","before":{HOME},"after":null}}"#
+        .replace("HOME", HOME);
+    let loaded = load(&text, Some(&suggest(&text).unwrap()));
+    let expected = [format!("{{{HOME}}}"), r#"{"op":"delete","id":"1"}"#.to_string()];
+    assert_eq!(loaded.records, expected.map(Ok));
 }
