@@ -94,8 +94,8 @@ impl Repeats {
         let repeated = self.example.as_ref().map(|id| {
             format!(
                 "{} of {listings} records repeat an earlier key, such as {id:?}, and only the \
-                 latest version of each is kept; if they are different listings or sales, set id \
-                 to a list of columns in a --mapping file",
+                 latest of each becomes the listing; if they are different listings or sales, set \
+                 id to a list of columns in a --mapping file",
                 self.count
             )
         });
