@@ -29,6 +29,7 @@ mod departures;
 mod journal;
 mod mapper;
 mod pass;
+mod photo_files;
 mod photos;
 mod position;
 mod preset;

@@ -41,6 +41,7 @@ impl Puller {
         if let Some(outdated) = outdated {
             self.fetch_departed(outdated).await?;
         }
+        self.status.note_position(&self.journal.position);
         self.poll_photo_changes().await?;
         // Counting from the end leaves time for a sweep even if polls are slow.
         self.next_poll = Instant::now() + self.settings.poll_every;
@@ -127,8 +128,8 @@ impl Puller {
             }
             self.report_copy(scan.cursor.records, total);
             self.journal.settle().await?;
+            self.status.note_position(&self.journal.position);
         }
-        self.status.note_position(&self.journal.position);
         Ok(())
     }
 

@@ -9,7 +9,7 @@ use platbook_server::Clock;
 use serde::Serialize;
 
 use crate::args::PullArgs;
-use crate::photos::Files;
+use crate::photo_files::Files;
 use crate::saved::SavedPosition;
 use crate::settings::{Settings, check_source, group_of};
 use crate::sweep::{delete_unchanged, is_marked};

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 pub(crate) use self::spending::{Deferred, Priority};
 use self::spending::{RESERVATION_MS_MAX, TRANSIT_MS};
 use crate::budget::{BLOCKED_MS_MAX, Ledger, Use};
-use crate::photos::Files;
+use crate::photo_files::Files;
 use crate::position::Position;
 use crate::saved::{FORMAT, SavedPosition, Superseded, Version};
 use crate::settings::Settings;

@@ -10,10 +10,11 @@ use http::StatusCode;
 use platbook_client::ListingId;
 use platbook_protocol::TimeMs;
 
+use super::Scope;
 use super::download::unless_deferred;
-use super::{Files, Scope};
 use crate::cursor::{Cursor, quoted};
 use crate::journal::Priority;
+use crate::photo_files::Files;
 use crate::position::Purpose;
 use crate::provider::{Scan, status_of};
 use crate::puller::{Puller, any_of};

@@ -13,9 +13,10 @@ use platbook_storage::internal::image_type;
 use tokio::time::Instant;
 
 use super::gallery::failure;
-use super::{Files, Link, Scope};
+use super::{Link, Scope};
 use crate::journal::{Deferred, Priority};
 use crate::mapper::Mapped;
+use crate::photo_files::Files;
 use crate::position::Purpose;
 use crate::provider::{Rejected, TooLarge, Unavailable};
 use crate::puller::Puller;

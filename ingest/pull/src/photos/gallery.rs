@@ -8,8 +8,8 @@ use std::collections::HashSet;
 use platbook_protocol::TimeMs;
 
 use super::{Link, Scope};
+use crate::photo_files::{FAILED, shown};
 
-const FAILED: &str = ".failed.";
 /// The first attempt and five retries.
 const ATTEMPTS_MAX: usize = 6;
 
@@ -22,18 +22,9 @@ pub(crate) struct Gallery {
     pub(super) files: Option<HashSet<String>>,
 }
 
-/// Returns the paths of the photos that a listing shows to the public.
-pub(super) fn shown(body: &[u8]) -> Vec<String> {
-    platbook_listing::read(body).into_public().map(|listing| listing.photos()).unwrap_or_default()
-}
-
 /// Returns the name of the file that records a failed download.
 pub(super) fn failure(link: &Link, at: TimeMs) -> String {
     format!("{}{FAILED}{}", link.name, at.0)
-}
-
-pub(super) fn is_failure(file: &str) -> bool {
-    file.contains(FAILED)
 }
 
 impl Gallery {

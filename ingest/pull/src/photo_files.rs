@@ -16,10 +16,15 @@ use platbook_storage::Location;
 use platbook_storage::internal::photo_directory;
 use tokio::time::Instant;
 
-use super::gallery::{is_failure, shown};
-
+/// What follows the name of a photo in the file that records a failed download.
+pub(crate) const FAILED: &str = ".failed.";
 /// The pause after a failed removal. Without it, every delete would wait for a stalled bucket.
 const REMOVAL_PAUSE: Duration = Duration::from_secs(600);
+
+/// Returns the paths of the photos that a listing shows to the public.
+pub(crate) fn shown(body: &[u8]) -> Vec<String> {
+    platbook_listing::read(body).into_public().map(|listing| listing.photos()).unwrap_or_default()
+}
 
 #[derive(Clone)]
 pub(crate) struct Files {
@@ -48,13 +53,13 @@ impl Files {
     }
 
     /// Returns the names of a listing's copies.
-    pub(super) async fn names(&self, id: &ListingId) -> Result<HashSet<String>> {
+    pub(crate) async fn names(&self, id: &ListingId) -> Result<HashSet<String>> {
         let files = self.storage.list(Some(&Path::from(self.directory(id))));
         let names = files.map_ok(|file| file.location.filename().unwrap_or_default().to_string());
         names.try_collect().await.with_context(|| format!("cannot list {}", self.location))
     }
 
-    pub(super) async fn put(&self, id: &ListingId, name: &str, image: Vec<u8>) -> Result<()> {
+    pub(crate) async fn put(&self, id: &ListingId, name: &str, image: Vec<u8>) -> Result<()> {
         let path = Path::from(format!("{}/{name}", self.directory(id)));
         let written = self.storage.put(&path, image.into()).await;
         written.map(drop).with_context(|| format!("cannot write to {}", self.location))
@@ -79,7 +84,7 @@ impl Files {
         self.attempt(self.tidy(client, id, candidates)).await
     }
 
-    pub(super) async fn try_remove_orphans(&self, client: &Client) -> bool {
+    pub(crate) async fn try_remove_orphans(&self, client: &Client) -> bool {
         self.attempt(self.remove_orphans(client)).await
     }
 
@@ -107,7 +112,9 @@ impl Files {
         };
         let candidates = match candidates {
             Some(candidates) => candidates,
-            None => self.names(id).await?.into_iter().filter(|name| !is_failure(name)).collect(),
+            None => {
+                self.names(id).await?.into_iter().filter(|name| !name.contains(FAILED)).collect()
+            }
         };
         // The stored version may be a newer one than the record that has named the candidates.
         let shown = shown(stored.body());
