@@ -101,6 +101,7 @@ class _Line:
     id: str | None
     text: bytes | InvalidArgument
     in_doubt: bool = False
+    is_unchanged: bool = False
 
 
 @dataclass(frozen=True)
@@ -116,7 +117,7 @@ def write_many(
 ) -> BulkReport:
     report = BulkReport()
     for batch in _batches(messages, id_field):
-        if not _send(router, batch, report, projections):
+        if not _send(router, batch, report, projections, id_field):
             report.stopped_at = batch[-1].index + 1
             break
     if report.failures:
@@ -192,32 +193,48 @@ def _encode(message: Upsert | Delete) -> bytes | InvalidArgument:
     return text
 
 
-def _refuse_parts(projections: Projections, batch: list[_Line]) -> PlatbookError | None:
-    """Marks the lines that would erase fields. Returns the error if the store cannot be read."""
+def _compare(projections: Projections, batch: list[_Line], id_field: str) -> PlatbookError | None:
+    """Marks the lines that are not to be sent. Returns the error if the store cannot be read."""
     upserts = [
         (line, line.message.listing)
         for line in batch
         if isinstance(line.message, Upsert) and isinstance(line.text, bytes)
     ]
     try:
-        for position, refusal in projections.refusals([(line.id, one) for line, one in upserts]):
-            upserts[position][0].text = refusal
+        writes = [(line.id, one) for line, one in upserts]
+        for position, refusal in projections.withheld(writes, id_field):
+            line = upserts[position][0]
+            if refusal is not None:
+                line.text = refusal
+            else:
+                # The store must learn of an explicit send time, to order other writes by it.
+                line.is_unchanged = line.message.sent is None
     except PlatbookError as error:
         return error
     return None
 
 
 def _send(
-    router: Transport, batch: list[_Line], report: BulkReport, projections: Projections | None
+    router: Transport,
+    batch: list[_Line],
+    report: BulkReport,
+    projections: Projections | None,
+    id_field: str,
 ) -> bool:
     """Sends a batch until every message has an outcome. Returns false if the call must stop."""
-    outage = None if projections is None else _refuse_parts(projections, batch)
+    # The time precedes the comparison, so that a write which the comparison misses is the newer.
     sent = CLOCK.next_ms()
+    outage = None if projections is None else _compare(projections, batch, id_field)
+    headers = {"Content-Type": NDJSON, "Platbook-Sent": str(sent)}
+    if projections is None:
+        headers["Prefer"] = "replace"
     lines = []
     for line in batch:
         if line.message.sent is None:
             line.message = replace(line.message, sent=sent)
-        if isinstance(line.text, bytes):
+        if line.is_unchanged:
+            report.outcomes["unchanged"] += 1
+        elif isinstance(line.text, bytes):
             lines.append(line)
         else:
             _record(report, line, line.text, is_rejection=True)
@@ -228,7 +245,7 @@ def _send(
     retry = Retry(router.deadline_s)
     while lines:
         try:
-            lines, failure = _attempt(router, lines, sent, retry, report)
+            lines, failure = _attempt(router, lines, headers, retry, report)
         except Failure as failed:
             failure = failed
             for line in lines:
@@ -245,11 +262,10 @@ def _send(
 
 
 def _attempt(
-    router: Transport, lines: list[_Line], sent: int, retry: Retry, report: BulkReport
+    router: Transport, lines: list[_Line], headers: dict[str, str], retry: Retry, report: BulkReport
 ) -> tuple[list[_Line], Failure | None]:
     """Returns the lines to send again, and the reason for the last of them."""
     body = b"".join(line.text for line in lines if isinstance(line.text, bytes))
-    headers = {"Content-Type": NDJSON, "Platbook-Sent": str(sent)}
     call = Call("POST", "/v1/listings", headers=headers, body=body)
     response = router.attempt(call, lambda body, _: _parse(body, len(lines)), retry)
     report.outcomes += response.outcomes

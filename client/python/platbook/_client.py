@@ -14,6 +14,7 @@ from ._errors import BrokenStream, InvalidArgument
 from ._frames import identified, to_frame
 from ._group import Group
 from ._json import Listing, present
+from ._origins import ATTRIBUTE
 from ._projections import Projections
 from ._reads import Versioned
 from ._retry import Failure, Retry
@@ -125,9 +126,19 @@ class Client:
         """Streams a snapshot of a ZIP. Raises `BrokenStream` if it is interrupted."""
         return _reads.iter_zip(self._router, _values.zip_code(zip_code), self._zip_params(options))
 
-    def zip_frame(self, zip_code: Key, **options: Unpack[ZipOptions]) -> "pandas.DataFrame":
+    def zip_frame(
+        self, zip_code: Key, *, id_field: str = ID_FIELD, **options: Unpack[ZipOptions]
+    ) -> "pandas.DataFrame":
         """Returns a snapshot of a ZIP as a pandas frame."""
-        return to_frame(self.zip(zip_code, **options))
+        selected = self._projections.select(options.get("fields"))
+        if selected is not None:
+            # An iterator can be read only once.
+            options["fields"] = selected
+        listings = self.zip(zip_code, **options)
+        found = {key: one for one in listings if (key := _bulk.id_in(one, id_field))}
+        frame = to_frame(listings, id_field=id_field)
+        frame.attrs[ATTRIBUTE] = self._projections.note_frame(found, selected)
+        return frame
 
     def export(
         self, *, zips: Iterable[Key] | None = None, fields: Iterable[str] | None = None
@@ -147,8 +158,12 @@ class Client:
         id_field: str = ID_FIELD,
     ) -> "pandas.DataFrame":
         """Returns the result of `export` as a pandas frame, with the IDs in `id_field`."""
-        found = self.export(zips=zips, fields=fields).items()
-        return to_frame((identified(one, key, id_field) for key, one in found), id_field=id_field)
+        selected = self._projections.select(fields)
+        found = self.export(zips=zips, fields=selected)
+        rows = (identified(one, key, id_field) for key, one in found.items())
+        frame = to_frame(rows, id_field=id_field)
+        frame.attrs[ATTRIBUTE] = self._projections.note_frame(found, selected)
+        return frame
 
     def put(
         self,
@@ -166,6 +181,7 @@ class Client:
 
         Raises:
             WouldEraseFields: `listing` is a projection of the stored one, and `replace` is false.
+            StaleRow: `listing` is an outdated row of a frame, and `replace` is false.
             PreconditionFailed: The condition did not hold.
             UnknownOutcome: The write may have been applied. Any other error means it was not.
         """
@@ -173,8 +189,9 @@ class Client:
             raise InvalidArgument("expected a listing, not None")
         write = Write.create(listing_id, listing, only_if=only_if, sent=sent)
         if not replace and not (isinstance(only_if, str) and only_if == "absent"):
-            for _, refusal in self._projections.refusals([(write.id, record(listing))]):
-                raise refusal
+            for _, refusal in self._projections.withheld([(write.id, record(listing))]):
+                if refusal is not None:
+                    raise refusal
         return self.send(write)
 
     def update(
@@ -221,7 +238,8 @@ class Client:
         to each batch. A rejected message does not stop the others.
 
         Each listing replaces the stored one. Unless `replace`, a projection or a row that would
-        erase stored fields is rejected with `WouldEraseFields`.
+        erase stored fields is rejected with `WouldEraseFields`, a row that would undo a later
+        change with `StaleRow`, and a row that equals the stored listing is not sent.
 
         Raises:
             BulkError: Some messages failed or have an unknown outcome; its `report` lists them.

@@ -37,6 +37,21 @@ class WouldEraseFields(InvalidArgument):
         return f"writing {self.id} would erase {names}; {remedy}"
 
 
+class StaleRow(InvalidArgument):
+    """A row would undo a change that was made after its frame was read. It was not sent."""
+
+    def __init__(self, listing_id: str, fields: list[str]) -> None:
+        super().__init__(listing_id, fields)
+        self.id = listing_id
+        self.fields = fields
+        """The fields that have changed, or none if the listing has been deleted."""
+
+    def __str__(self) -> str:
+        names = ", ".join(self.fields[:FIELDS_SHOWN_MAX])
+        change = f"changed in {names}" if names else "was deleted"
+        return f"{self.id} {change} after the frame was read; read it again"
+
+
 class Refused(PlatbookError):
     """The server rejected the request, which had no effect."""
 

@@ -7,32 +7,51 @@ may be a part is therefore compared with the stored listing. There are three kin
 - The public projection or a summary, which is recognized by its computed fields.
 - A record that repeats nothing of the stored listing beyond `fields` that this client has read.
 
-Any other record is a whole listing, and is written without a read.
+A record of a listing that was read into a frame is also checked for outdated values. Any other
+record is a whole listing, and is written without a read.
 """
 
 import re
 import warnings
 from collections import deque
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import cache, partial
 from typing import Any
 
 from . import _reads
-from ._errors import AccessDenied, WouldEraseFields
+from ._errors import AccessDenied, InvalidArgument, StaleRow, WouldEraseFields
 from ._json import Listing, decode_object, encode, field_list
-from ._rows import Row
+from ._origins import Origin, is_same
+from ._rows import ID_FIELD, Row
 from ._transport import Transport
 
 SELECTIONS_MAX = 256
+FRAMES_MAX = 256
+FRAME_ROWS_MAX = 500_000
 ID_BYTES_MAX = 255
 CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 
 
 class Projections:
-    """Remembers the latest selections of fields that a client has read."""
+    """Remembers the latest selections of fields and the latest frames that a client has read."""
 
     def __init__(self, router: Transport) -> None:
         self._router = router
         self._selections: deque[frozenset[str]] = deque(maxlen=SELECTIONS_MAX)
+        self._origins: deque[Origin] = deque(maxlen=FRAMES_MAX)
+
+    def note_frame(self, listings: Mapping[str, Listing], fields: str | None) -> Origin:
+        """Returns the origin of a frame, and remembers it for records that lose theirs."""
+        origin = Origin.create(_reads.cluster(self._router), listings, fields)
+        self._origins.append(origin)
+        while len(kept := self._origins.copy()) > 1:
+            if sum(len(one.cells) for one in kept) <= FRAME_ROWS_MAX:
+                break
+            # Another thread may have removed it.
+            with suppress(ValueError):
+                self._origins.remove(kept[0])
+        return origin
 
     def select(self, fields: Iterable[str] | None) -> str | None:
         """Notes the `fields` of a read, and returns them as its parameter."""
@@ -42,14 +61,20 @@ class Projections:
             self._selections.append(names)
         return text
 
-    def refusals(
-        self, writes: Sequence[tuple[str | None, Mapping[str, Any]]]
-    ) -> Iterator[tuple[int, WouldEraseFields]]:
-        """Yields the position of each pair of an ID and a record that must not be written."""
+    def withheld(
+        self, writes: Sequence[tuple[str | None, Mapping[str, Any]]], id_field: str = ID_FIELD
+    ) -> Iterator[tuple[int, InvalidArgument | None]]:
+        """Yields the position of each pair of an ID and a record that is not to be written.
+
+        It comes with the error, or with `None` for a row that equals the stored listing.
+        """
+        origins = list(self._origins.copy())
+        cluster = cache(partial(_reads.cluster, self._router))
         selections = list(self._selections.copy())
         doubtful = []
         for position, (key, record) in enumerate(writes):
-            if not _may_be_part(record, selections):
+            was_read = any(key in one.cells for one in origins)
+            if not was_read and not _may_be_part(record, selections):
                 continue
             if key is None:
                 _warn("a record has no ID under `id_field`")
@@ -69,6 +94,47 @@ class Projections:
             for (position, key, record), stored in zip(chunk, found, strict=True):
                 if stored and (lost := erased(key, record, stored, selections)):
                     yield position, WouldEraseFields(key, lost)
+                elif stored and isinstance(record, Row) and is_same(record, stored, id_field):
+                    yield position, None
+                elif not isinstance(record, Row) or record.origin is None:
+                    _warn_if_derived(key, record, stored, origins)
+                elif error_of_row := stale(record.origin, key, record, stored, cluster):
+                    yield position, error_of_row
+
+
+def stale(
+    origin: Origin,
+    key: str,
+    record: Mapping[str, Any],
+    stored: Listing | None,
+    cluster: Callable[[], str],
+) -> StaleRow | None:
+    """Returns the error if `record` would undo a change in the cluster from which it was read."""
+    if key not in origin.cells:
+        return None
+    fields = [] if stored is None else origin.undone(key, record, stored)
+    is_stale = (stored is None or fields) and origin.cluster == cluster()
+    return StaleRow(key, fields) if is_stale else None
+
+
+def _warn_if_derived(
+    key: str, record: Mapping[str, Any], stored: Listing | None, origins: list[Origin]
+) -> None:
+    """Only warns, because a provider's new version can look like a record from an earlier frame."""
+    known = [one for one in origins if key in one.cells]
+    if not known:
+        return
+    lost = [name for name, one in (stored or {}).items() if one is not None and name not in record]
+    if stored is None:
+        effect = "undoes a later delete"
+    elif lost and not isinstance(record, Row):
+        effect = f"erases {', '.join(lost)}"
+    elif undone := {name for one in known for name in one.undone(key, record, stored)}:
+        effect = f"undoes a later change to {', '.join(sorted(undone))}"
+    else:
+        return
+    remedy = "pass the frame itself, or replace=True if this is intended"
+    warnings.warn(f"{key} was read into a frame, and this write {effect}; {remedy}", stacklevel=2)
 
 
 def _warn(reason: str) -> None:

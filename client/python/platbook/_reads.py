@@ -13,8 +13,10 @@ import httpx
 from ._errors import BadResponse, Refused
 from ._json import Listing, decode_object, present, segment
 from ._records import MEDIA_TYPE
+from ._token import cluster_of
 from ._transport import NDJSON, Call, Transport
 
+UNASSIGNED_ZIP = "99999"
 IDS_MAX = 100
 # Proxies commonly limit a request line to 8 KiB.
 IDS_BYTES_MAX = 6_000
@@ -43,6 +45,12 @@ def get(router: Transport, listing_id: str, fields: str | None) -> Versioned | N
         if error.code != "listing_not_found":
             raise
         return None
+
+
+def cluster(router: Transport) -> str:
+    """Identifies the cluster, whose URLs may differ between clients. It needs only `read`."""
+    call = Call("GET", f"/v1/zips/{UNASSIGNED_ZIP}/listings", {"limit": 1})
+    return router.read(call, lambda _, headers: cluster_of(headers["Platbook-Token"]))
 
 
 def get_many(router: Transport, ids: Iterable[str], fields: str | None) -> list[Listing | None]:

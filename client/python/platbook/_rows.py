@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 from ._errors import InvalidArgument
 from ._json import Listing
+from ._origins import ATTRIBUTE, Origin
 from ._values import is_frame, is_series, whole
 
 if TYPE_CHECKING:
@@ -18,9 +19,12 @@ ID_FIELD = "ListingKey"
 class Row(dict[str, Any]):
     """A listing from a frame. It says nothing about a field for which the frame had no column."""
 
-    def __init__(self, values: Iterable[Any] = (), columns: Iterable[str] = ()) -> None:
+    def __init__(
+        self, values: Iterable[Any] = (), columns: Iterable[str] = (), origin: object = None
+    ) -> None:
         super().__init__(values)
         self.columns = columns
+        self.origin = origin if isinstance(origin, Origin) else None
 
 
 def from_frame(frame: "pandas.DataFrame") -> Iterator[Listing]:
@@ -28,12 +32,14 @@ def from_frame(frame: "pandas.DataFrame") -> Iterator[Listing]:
     names = _names(frame.columns)
     # `DataFrame.to_json` would round floats to at most 15 digits.
     for values in frame.itertuples(index=False, name=None):
-        yield _row(names, values)
+        yield _row(names, values, frame.attrs.get(ATTRIBUTE))
 
 
 def record(value: Any) -> Any:
     """Converts one row of a frame, and returns any other value as is."""
-    return _row(_names(value.index), value) if is_series(value) else value
+    if not is_series(value):
+        return value
+    return _row(_names(value.index), value, value.attrs.get(ATTRIBUTE))
 
 
 def records(values: Any, id_field: str) -> Iterator[Any]:
@@ -53,8 +59,9 @@ def _names(columns: "pandas.Index[Any]") -> list[str]:
     return [str(name) for name in columns]
 
 
-def _row(names: list[str], values: Iterable[Any]) -> Row:
+def _row(names: list[str], values: Iterable[Any], origin: object) -> Row:
     import pandas
 
     cells = zip(names, values, strict=True)
-    return Row(((name, whole(one)) for name, one in cells if pandas.isna(one) is not True), names)
+    filled = ((name, whole(one)) for name, one in cells if pandas.isna(one) is not True)
+    return Row(filled, names, origin)

@@ -52,6 +52,10 @@ def decode(token: str) -> Position:
     return Position(history, followed, reached)
 
 
+def cluster_of(token: str) -> str:
+    return decode(token).history.partition("-")[0]
+
+
 def has_eras(token: str) -> bool:
     """Returns whether the store can tell that it has lost the changes of `token`."""
     return ".~" in token

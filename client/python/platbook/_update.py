@@ -12,7 +12,7 @@ from typing import Any
 
 import httpx
 
-from . import _values, _write
+from . import _reads, _values, _write
 from ._bulk import BulkError, BulkFailure, BulkReport, Update, count_failure, id_in
 from ._errors import (
     AccessDenied,
@@ -24,9 +24,9 @@ from ._errors import (
 )
 from ._json import Listing, decode_object, segment
 from ._merge import merge
-from ._projections import is_computed
+from ._projections import is_computed, stale
 from ._retry import Failure, Retry
-from ._rows import record
+from ._rows import Row, record
 from ._transport import Call, Transport
 from ._write import Write, Written
 
@@ -39,6 +39,8 @@ def update(router: Transport, change: Update, only_if: object = None) -> Written
     required = _values.plain(only_if)
     if required is not None and type(required) is not int:
         raise InvalidArgument(f"only_if: {only_if!r} is not a revision")
+    row = record(change.fields)
+    origin = row.origin if isinstance(row, Row) else None
     retry = Retry(router.deadline_s)
     while True:
         body, stored, revision = router.read(Call("GET", f"/v1/listings/{segment(key)}"), _parse)
@@ -51,6 +53,10 @@ def update(router: Transport, change: Update, only_if: object = None) -> Written
                 f"the computed values of a search result or summary would overwrite those of {key};"
                 " pass only the fields that you have changed"
             )
+        if origin is not None:
+            named = {name: value for name, value in stored.items() if name in fields}
+            if error := stale(origin, key, fields, named, lambda: _reads.cluster(router)):
+                raise error
         merged = merge(body, fields, remove)
         if merged is None:
             return Written("unchanged", revision)
@@ -137,4 +143,6 @@ def _change(row: Any, id_field: str) -> Update:
     # A summary is recognized by its `id`. Elsewhere, an ID that became a number must not be stored.
     omitted = None if is_computed(row) else id_field
     fields = {name: value for name, value in row.items() if name != omitted}
+    if isinstance(row, Row):
+        fields = Row(fields.items(), row.columns, row.origin)
     return Update(id_in(row, id_field) or "", fields)

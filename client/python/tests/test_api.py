@@ -130,6 +130,10 @@ class Api(unittest.TestCase):
         self.assertEqual(everything["7"], client.get("7"))
         frame = client.export_frame(zips=numpy.array([2136, 2137]), fields="Score")
         self.assertEqual(frame.to_dict("records"), [{"ListingKey": "7", "Score": 2}])
+        frame = client.zip_frame(2137)
+        self.assertEqual(client.write_many(frame.iloc[:, ::-1]).outcomes, {"unchanged": 1})
+        client.delete(7)
+        self.assertRaisesRegex(platbook.BulkError, "was deleted", client.write_many, frame)
 
     def test_a_batch_is_acknowledged_only_after_it_was_handled(self) -> None:
         self.cluster.start()

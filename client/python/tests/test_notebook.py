@@ -3,8 +3,10 @@
 import datetime
 import io
 import json
+import pickle
 import unittest
 from typing import Any
+from unittest import mock
 
 import numpy
 import pandas
@@ -108,6 +110,7 @@ class Projections(Scripted):
         client.write_many([PART])
         client.write_many(platbook.to_frame([PART]), replace=True)
         self.assertEqual([request.path for request in self.requests], ["/v1/listings"] * 2)
+        self.assertEqual([one.headers.get("Prefer") for one in self.requests], [None, "replace"])
 
     def test_a_check_that_cannot_be_made_is_reported(self) -> None:
         frame = platbook.to_frame([PART])
@@ -118,6 +121,46 @@ class Projections(Scripted):
         with self.assertRaisesRegex(platbook.BulkError, "1 failed, 0 unknown, none sent from 1"):
             self.serve(LOST, deadline=0.05).write_many(frame)
         self.assertFalse(any(request.body for request in self.requests))
+
+
+class WritingBack(Scripted):
+    def read(self, stored: object) -> tuple[platbook.Client, pandas.DataFrame]:
+        """Reads a frame of a public listing, which then becomes `stored`."""
+        self.cluster = self.enterContext(mock.patch("platbook._reads.cluster", return_value="1"))
+        client = self.serve((200, stored), DONE)
+        with mock.patch.object(client, "export", return_value={"a": {**STORED, FLAG: True}}):
+            return client, client.export_frame()
+
+    def test_a_later_opt_out_or_delete_stays(self) -> None:
+        for stored, reason in [(STORED, FLAG), (None, "was deleted")]:
+            client, frame = self.read([stored])
+            edited = pickle.loads(pickle.dumps(frame[frame.Beds > 1].astype({FLAG: int})))
+            self.assertRaisesRegex(platbook.BulkError, reason, client.write_many, edited)
+            self.assertEqual(len(self.requests), 1)
+        client, frame = self.read([STORED])
+        self.assertRaises(platbook.StaleRow, client.put, "a", frame.iloc[0])
+        client, frame = self.read(STORED)
+        self.assertRaisesRegex(platbook.BulkError, FLAG, client.update_many, frame)
+
+    def test_a_frame_can_be_edited_again_or_copied_to_another_cluster(self) -> None:
+        for stored, cluster in [({**STORED, FLAG: True, "ListPrice": 4}, "1"), (None, "2")]:
+            client, frame = self.read([stored])
+            self.cluster.return_value = cluster
+            self.assertEqual(client.write_many(frame.assign(ListPrice=3)).outcomes["applied"], 1)
+
+    def test_records_of_unknown_origin_are_written_with_a_warning(self) -> None:
+        for stored, reason in [(STORED, FLAG), (None, "delete")]:
+            client, frame = self.read([stored])
+            with self.assertWarnsRegex(UserWarning, reason):
+                report = client.write_many(pandas.read_csv(io.StringIO(frame.to_csv())))
+            self.assertEqual(report.outcomes["applied"], 1)
+        client, _ = self.read([STORED])
+        self.assertWarnsRegex(UserWarning, "erases PostalCode", client.write_many, [PART])
+
+    def test_an_equal_row_is_not_sent(self) -> None:
+        client, frame = self.read([{**STORED, FLAG: True, "Beds": 3.0}])
+        self.assertEqual(client.write_many(frame.iloc[:, ::-1]).outcomes, {"unchanged": 1})
+        self.assertEqual(len(self.requests), 1)
 
 
 class Reads(Scripted):

@@ -1,0 +1,73 @@
+"""Records what a frame held when it was read, to tell its edits from its outdated values."""
+
+import json
+import secrets
+import zlib
+from array import array
+from collections.abc import Mapping
+from typing import Any, Self
+
+from ._json import Listing, decode_object, encode
+from ._values import whole
+
+ATTRIBUTE = "platbook"
+FLAG_WORDS = frozenset("true false t f yes no y n 1 0".split())
+
+
+class Origin(str):
+    """A checksum of each cell that was read, kept in `DataFrame.attrs`.
+
+    It is a string because pandas compares these attributes, and saves them as JSON in Parquet.
+    """
+
+    cluster: str
+    fields: frozenset[str] | None
+    cells: "dict[str, array[int]]"
+
+    @classmethod
+    def create(cls, cluster: str, listings: Mapping[str, Listing], fields: str | None) -> Self:
+        origin = cls(secrets.token_hex(8))
+        origin.cluster = cluster
+        origin.fields = frozenset(fields.split(",")) if fields else None
+        origin.cells = {
+            key: array("I", map(_checksum, one, one.values())) for key, one in listings.items()
+        }
+        return origin
+
+    def __deepcopy__(self, _: object) -> Self:
+        # pandas copies the attributes in nearly every operation.
+        return self
+
+    def undone(self, key: str, record: Mapping[str, Any], stored: Listing) -> list[str]:
+        """Returns the fields whose change since the read `record` would undo."""
+        read = set(self.cells[key])
+        written = decode_object(encode(record))
+        names = []
+        for name in stored | written:
+            old, new = stored.get(name), written.get(name)
+            if self.fields is not None and name not in self.fields:
+                continue
+            if _checksum(name, old) in read or _checksum(name, old) == _checksum(name, new):
+                continue
+            # `fillna` and `astype` make an outdated flag look edited. An object may hold flags.
+            may_be_flag = isinstance(old, dict) or str(old).lower() in FLAG_WORDS
+            if new is None or may_be_flag or _checksum(name, new) in read:
+                names.append(name)
+        return names
+
+
+def _checksum(name: str, value: object) -> int:
+    return zlib.crc32(repr((name, whole(value))).encode())
+
+
+def is_same(row: Mapping[str, Any], stored: Listing, id_field: str) -> bool:
+    """Compares without what a frame loses: the order of fields, nulls, and `2.0` against `2`."""
+
+    def text(listing: Listing) -> str:
+        cells = {name: whole(value) for name, value in listing.items() if value is not None}
+        # An export adds this column to a listing that lacks it.
+        if id_field not in stored:
+            cells.pop(id_field, None)
+        return json.dumps(cells, sort_keys=True)
+
+    return text(decode_object(encode(row))) == text(stored)
