@@ -20,11 +20,23 @@ TLS_FILES = ("ca.crt", "tls.crt", "tls.key")
 class _Local:
     """What a forked process must not use: the sockets, and a lock that may be held for ever."""
 
-    def __init__(self, context: ssl.SSLContext) -> None:
+    def __init__(self) -> None:
         self.process = Process()
         self.lock = threading.Lock()
         # Streams may still be reading from a pool with earlier certificates.
-        self.pools = [_pool(context)]
+        self.pools: list[httpx.Client] = []
+        self.by_thread: dict[threading.Thread, httpx.Client] = {}
+
+    def pool(self, context: ssl.SSLContext) -> httpx.Client:
+        """Returns the pool of this thread, which takes over that of an ended one if it can."""
+        # A shared pool can close a connection as expired just after another thread has taken it.
+        thread = threading.current_thread()
+        if thread not in self.by_thread:
+            ended = next(iter(self.by_thread.keys() - threading.enumerate()), None)
+            if ended is None:
+                self.pools.append(_pool(context))
+            self.by_thread[thread] = self.pools[-1] if ended is None else self.by_thread.pop(ended)
+        return self.by_thread[thread]
 
 
 class Connections:
@@ -35,7 +47,7 @@ class Connections:
         self._token = _read_token(settings)
         self._modified = _modification_times(settings.tls)
         self._context = _context(settings.tls)
-        self._local = _Local(self._context)
+        self._local = _Local()
         self._is_closed = False
 
     def __reduce__(self) -> tuple[type["Connections"], tuple[Settings]]:
@@ -59,10 +71,10 @@ class Connections:
                 self._modified = modified
                 try:
                     self._context = _context(self.settings.tls)
-                    local.pools.append(_pool(self._context))
+                    local.by_thread.clear()
                 except InvalidArgument as error:
                     log.warning("keeping the previous certificates: %s", error)
-            return local.pools[-1]
+            return local.pool(self._context)
 
     def close(self) -> None:
         local = self._own()
@@ -74,7 +86,7 @@ class Connections:
     def _own(self) -> _Local:
         # If two threads get here at once, one pool serves a single request and is then collected.
         if not self._local.process.is_current():
-            self._local = _Local(self._context)
+            self._local = _Local()
         return self._local
 
 
@@ -113,7 +125,6 @@ def _context(directory: Path | None) -> ssl.SSLContext:
 
 def _pool(context: ssl.SSLContext) -> httpx.Client:
     # Each stream holds a connection, so a limit on their number could block every other call.
-    # Above a limit on idle ones, httpx also closes those that it has just given to another thread.
     limits = httpx.Limits(max_connections=None, max_keepalive_connections=None)
     # Like the `platbook` command, this uses no proxy or `.netrc` and follows no redirect.
     return httpx.Client(verify=context, trust_env=False, follow_redirects=False, limits=limits)
