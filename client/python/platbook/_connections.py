@@ -1,6 +1,8 @@
 """Holds the connection pool and the credentials, and reloads those that are renewed on disk."""
 
+import functools
 import logging
+import os
 import re
 import ssl
 import threading
@@ -112,10 +114,18 @@ def _modification_times(directory: Path | None) -> list[int]:
     return times
 
 
+@functools.lru_cache(maxsize=1)
+def _system_context(_pid: int, _paths: ssl.DefaultVerifyPaths) -> ssl.SSLContext:
+    """Parsing the system's authorities costs more than many requests. The arguments are the key."""
+    return ssl.create_default_context()
+
+
 def _context(directory: Path | None) -> ssl.SSLContext:
+    if directory is None:
+        return _system_context(os.getpid(), ssl.get_default_verify_paths())
     try:
-        context = ssl.create_default_context(cafile=directory and directory / "ca.crt")
-        if directory and any((directory / name).exists() for name in ("tls.crt", "tls.key")):
+        context = ssl.create_default_context(cafile=directory / "ca.crt")
+        if any((directory / name).exists() for name in ("tls.crt", "tls.key")):
             context.load_cert_chain(directory / "tls.crt", directory / "tls.key")
     except OSError as error:
         names = ", ".join(TLS_FILES)
