@@ -106,7 +106,8 @@ class Ways:
         second = [{"ListingKey": key} | (one and one | now) for key, (one, _) in CASES.items()]
         if way == "import":
             self.run("warehouse", "import", self.file(first + second), "--as-of", now[MODIFIED], "--warehouse", "w")
-            rows = self.stage.run("sql", "--warehouse", "w", "SELECT id, price FROM listings_at(now())", "-o", "json")
+            query = "SELECT id, list_price AS price FROM listings_at(now())"
+            rows = self.stage.run("sql", "--warehouse", "w", query, "-o", "json")
             assert rows.returncode == 0, rows.stderr
             return {row["id"]: row["price"] for row in json.loads(rows.stdout)}
         getattr(self, way)(second)
