@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use platbook_protocol::map::{Replica, Shard};
+use platbook_protocol::planted::RepairBug;
 
 use crate::change::{Change, PlannedChange, Reason};
 use crate::measures::Presence;
@@ -33,6 +34,10 @@ fn stuck(model: &Model<'_>, shard: &Shard) -> Option<PlannedChange> {
     let lost = model.staying(shard).find(|replica| {
         coming.contains(&replica.id) && (model.is_lost(replica) || !model.is_usable(replica.node))
     })?;
+    if RepairBug::RebuildStuck.is_planted_for_test() {
+        let change = change(shard, Some(lost), Some(model.target(shard, Some(lost.id))?));
+        return Some(PlannedChange { change, reason: loss(model, lost) });
+    }
     replace(model, shard, lost)
 }
 
