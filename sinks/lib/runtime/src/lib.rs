@@ -25,6 +25,7 @@ mod group;
 pub mod listen;
 mod monitor;
 mod remote;
+mod restorable;
 mod restore;
 mod roster;
 mod sink;
@@ -35,6 +36,7 @@ pub mod verify;
 pub mod internal {
     pub use crate::backoff::outlast;
     pub use crate::monitor::record_partitions;
+    pub use crate::restorable::{Restorable, check_pause};
 }
 
 pub use backoff::{Backoff, retry};
