@@ -10,7 +10,7 @@
 //!    `correction`: the recovery from clocks that were wrong together.
 //!    `late`: the reports from which a consumer replays the history of a listing.
 //! 5. [`map`], [`placement`], [`level`], [`lineage`]: the shard map, placement RPCs, format levels
-//!    and split history.
+//!    and split history. `replication`: whether every replica votes and is current.
 //! 6. [`listing`], [`frame`]: JSON parsing and compression. `forward`: the ingester's batches.
 //! 7. [`token`], [`follow`], [`records`]: resume tokens and the internal and public change stream
 //!    formats. `history`: how a position is recognised after a rewind.
@@ -53,6 +53,7 @@ pub mod read_by_id;
 pub mod records;
 pub mod register;
 pub mod repair;
+mod replication;
 pub mod row;
 pub mod rpc;
 pub mod slot;

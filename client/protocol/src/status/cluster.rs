@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::json::{decimal, decimal_or_null, or_error, or_unknown};
+use crate::replication::ReplicaLag;
 use crate::{NodeId, ReplicaId, ShardId, TimeMs};
 
 /// The response of `GET /v1/cluster`.
@@ -40,6 +41,10 @@ pub struct ClusterStatus {
     pub nodes: Vec<NodeStatus>,
     /// All shards, starting with the system shard.
     pub shards: Vec<ShardStatus>,
+    /// The lag of each replica for which it is known. Older routers omit it.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replication: Vec<ReplicaLag>,
 }
 
 impl ClusterStatus {
