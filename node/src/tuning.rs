@@ -16,6 +16,16 @@ pub struct Tuning {
     /// The pause between two comparisons of a shard's replicas. Zero disables them.
     #[doc(hidden)]
     pub comparison_interval: Duration,
+    /// The combined rate of the snapshots that the node sends.
+    #[doc(hidden)]
+    pub snapshot_bytes_per_second: u64,
+    /// A replica is current if it has every entry that was committed this long ago. The node uses
+    /// at least two election timeouts, because heartbeats carry the evidence.
+    #[doc(hidden)]
+    pub lag_max: Duration,
+    /// Overrides `--away-minutes-max`.
+    #[doc(hidden)]
+    pub away_max: Option<Duration>,
 }
 
 impl Default for Tuning {
@@ -24,6 +34,9 @@ impl Default for Tuning {
             compaction: Compaction::Leveled,
             planner_interval: Duration::from_secs(5),
             comparison_interval: Duration::from_secs(20),
+            snapshot_bytes_per_second: 32 << 20,
+            lag_max: Duration::from_secs(3),
+            away_max: None,
         }
     }
 }
