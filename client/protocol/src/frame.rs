@@ -323,7 +323,10 @@ pub fn is_enough_to_train(samples: usize, sample_bytes: usize) -> bool {
 
 /// Trains a dictionary of at most [`DICTIONARY_BYTES`] from minified listings; takes seconds.
 pub fn train_dictionary<S: AsRef<[u8]>>(samples: &[S]) -> Result<Vec<u8>, FrameError> {
-    zstd::dict::from_samples(samples, DICTIONARY_BYTES)
+    // `zstd::dict::from_samples` would join the samples byte by byte.
+    let samples: Vec<&[u8]> = samples.iter().map(AsRef::as_ref).collect();
+    let sizes: Vec<usize> = samples.iter().map(|sample| sample.len()).collect();
+    zstd::dict::from_continuous(&samples.concat(), &sizes, DICTIONARY_BYTES)
         .map_err(|e| FrameError::Damaged { reason: format!("dictionary training failed: {e}") })
 }
 
