@@ -12,6 +12,16 @@ use serde_json::{Value, json};
 const WRITE_BYTES: usize = 32 << 10;
 /// Number of probe writes.
 const WRITES: u64 = 300;
+/// More than the servers of any system allocate during a quick round.
+const BACKED_BYTES: usize = 1 << 30;
+
+/// Writes to free memory and releases it.
+///
+/// A hypervisor may take back pages that have been free for seconds, and their next use is slow.
+/// Without this, the first system of a round would pay for the pages that the others reuse.
+pub(super) fn touch_free_memory() {
+    drop(std::hint::black_box(vec![1_u8; BACKED_BYTES]));
+}
 
 /// Times synced writes to a new file in `dir` and returns the latencies in ascending order.
 pub(super) fn sync_latencies(dir: &Path) -> anyhow::Result<Vec<Duration>> {

@@ -220,6 +220,7 @@ impl Work<'_> {
         listings: &[Listing],
         work: impl Future<Output = anyhow::Result<Measured>>,
     ) -> anyhow::Result<Round> {
+        tokio::task::spawn_blocking(super::machine::touch_free_memory).await?;
         let servers = self.servers();
         let own = || usage::of(std::process::id());
         let syncs = self.running.syncs().await?;
