@@ -6,4 +6,5 @@ pub use crate::store::capture::{Capture, RangeHash};
 pub use crate::store::checkpoints::{change_checkpoint, checkpoint_names, checkpoint_of};
 pub use crate::store::eras::eras_of;
 pub use crate::store::lists::{standing, suspects};
+pub use crate::store::silent_loss::{count_rows_for_test, lose_zip_for_test};
 pub use crate::store::usage::{SlotUsage, compact_all, compact_slots, slot_usage};

@@ -205,6 +205,9 @@ impl Node {
     /// Makes the storage available, which allows replicas to start.
     fn publish(&self, disk: Disk) {
         let first_map = disk.identity.first_map.clone();
+        if let Some(simulated) = &self.simulated {
+            simulated.observer.opens(self.config.node(), &disk.store);
+        }
         let opened = self.disk.set(disk);
         assert!(opened.is_ok(), "a node belongs to one cluster");
         self.cluster_view.learn(first_map);

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use platbook_engine::log::Record;
-use platbook_engine::store::{Entry, EntryBody};
-use platbook_protocol::{ReplicaId, ShardId, slot};
+use platbook_engine::store::{Entry, EntryBody, Store};
+use platbook_protocol::{NodeId, ReplicaId, ShardId, slot};
 
 /// Receives the Raft events of every replica on a node as they occur.
 pub trait RaftObserver: Send + Sync {
@@ -20,6 +20,9 @@ pub trait RaftObserver: Send + Sync {
     fn applies(&self, shard: ShardId, replica: ReplicaId, term: u64, index: u64, digest: u64);
     /// The replica installed a snapshot that includes the entries up to `index`.
     fn installs(&self, shard: ShardId, replica: ReplicaId, index: u64);
+    /// The node opened its store. A clone keeps the database open.
+    #[doc(hidden)]
+    fn opens(&self, _node: NodeId, _store: &Store) {}
 }
 
 /// Forwards one replica's events to the observer. Does nothing outside simulations.

@@ -41,6 +41,7 @@ mod salvage;
 mod scan;
 mod scrub;
 mod shard;
+pub(crate) mod silent_loss;
 mod snapshot;
 mod split;
 mod stream;

@@ -1,0 +1,42 @@
+//! Lets the simulator remove rows behind a replica's back, and see which stores still have them.
+
+use platbook_protocol::Zip;
+
+use super::db::{Access, Batch};
+use super::key::{self, Key};
+use super::node::Store;
+use crate::error::StoreError;
+
+/// Durably deletes the rows of a ZIP outside the log, as a stray range deletion would. Every
+/// checksum stays valid.
+///
+/// # Errors
+///
+/// Fails if the database cannot be written.
+pub fn lose_zip_for_test(store: &Store, zip: Zip, with_totals: bool) -> Result<(), StoreError> {
+    let mut batch = Batch::default();
+    for range in [key::zip_range(zip), key::zip_metadata_range(zip)] {
+        batch.delete_range(&range.lower, &range.upper);
+    }
+    if with_totals {
+        batch.delete(&Key::Zip(zip).encode());
+    }
+    store.shared.db.write(batch)?;
+    store.flush()
+}
+
+/// Counts the stored rows of a ZIP, whichever shard owns them, without consulting any totals.
+///
+/// # Errors
+///
+/// Fails if the database cannot be read.
+pub fn count_rows_for_test(store: &Store, zip: Zip) -> Result<usize, StoreError> {
+    let range = key::zip_range(zip);
+    let mut cursor = store.shared.db.cursor(&range.lower, &range.upper, Access::Bulk)?;
+    let mut count = 0;
+    while cursor.entry().is_some() {
+        count += 1;
+        cursor.advance()?;
+    }
+    Ok(count)
+}
