@@ -244,6 +244,7 @@ chaos: setup build ## Run the fault-injection scenarios (ROUNDS=20, KILLS=20, CH
 	    "$$platbook" chaos grow --shards 2 --splits 2 --seed $(SEED); \
 	    "$$platbook" chaos grow --shards 2 --splits 2 --kills --seed $(SEED); \
 	    "$$platbook" chaos run --for $(CHAOS_FOR) --seed $(SEED); \
+	    "$$platbook" chaos run --tiny-log --shards 64 --for $(CHAOS_FOR) --seed $(SEED); \
 	    "$$platbook" chaos changes --seed $(SEED); \
 	    "$$platbook" chaos certs --seed $(SEED); \
 	    "$$platbook" chaos encrypt --seed $(SEED)

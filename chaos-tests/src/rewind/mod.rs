@@ -66,6 +66,10 @@ pub trait Machines {
     fn snapshot(&mut self, node: usize) -> impl Future<Output = Result<(), String>>;
     /// Replaces the disk of a killed node with its copy.
     fn restore(&mut self, node: usize) -> impl Future<Output = Result<(), String>>;
+    /// Injects other faults after the disks were copied, and returns once they are repaired.
+    fn meanwhile(&mut self) -> impl Future<Output = Result<(), String>> {
+        async { Ok(()) }
+    }
     /// Kills the routers and starts them again.
     fn restart_routers(&mut self) -> impl Future<Output = Result<(), String>>;
 }
@@ -110,6 +114,7 @@ impl<R: Routers> Rewinds<R> {
             machines.start(*node).await?;
         }
         self.check_intact(&before, incarnation).await?;
+        machines.meanwhile().await?;
 
         self.write(0..WRITES, 2).await?;
         let later = self.store.read(&self.prices(WRITES, 2)).await?;

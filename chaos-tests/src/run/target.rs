@@ -244,7 +244,18 @@ impl ManagedCluster {
     /// # Errors
     /// Fails if a file cannot be created or a process does not become ready.
     pub async fn start(
+        layout: cluster::Layout,
+        faults: &[Fault],
+        watchdog: &Watchdog,
+    ) -> Result<ManagedCluster, Error> {
+        ManagedCluster::start_with(layout, &[], faults, watchdog).await
+    }
+
+    /// Like [`ManagedCluster::start`], but passes `node_flags` to every node.
+    #[doc(hidden)]
+    pub async fn start_with(
         mut layout: cluster::Layout,
+        node_flags: &[&str],
         faults: &[Fault],
         watchdog: &Watchdog,
     ) -> Result<ManagedCluster, Error> {
@@ -259,7 +270,7 @@ impl ManagedCluster {
         if let Some(clocks) = &clocks {
             layout.node_env = (0..=nodes).map(|at| clocks.env(at)).collect();
         }
-        let cluster = Cluster::start(&layout).await?;
+        let cluster = Cluster::start_with(&layout, node_flags).await?;
         Ok(ManagedCluster { cluster, links, disks, clocks, packets: Packets::find() })
     }
 

@@ -36,6 +36,9 @@ pub(super) async fn run(args: &ClusterArgs, length: Duration) -> anyhow::Result<
         violations.extend(rewinds.round(&mut processes, extent).await.err());
         rounds += 1;
     }
+    if violations.is_empty() {
+        violations.extend(cluster.verify().await.err().map(|error| error.to_string()));
+    }
     args.conclude(&mut scratch, Ok(((), violations)))?;
     cluster.stop().await?;
     output::line(&format!("\nfaults     {rounds}"))?;

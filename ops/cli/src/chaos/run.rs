@@ -17,6 +17,9 @@ use crate::output;
 use crate::sales::SalesArgs;
 use crate::scratch::Scratch;
 
+/// The smallest log that a node accepts.
+const TINY_LOG: [&str; 2] = ["--log-segment-bytes=8388608", "--log-bytes-max=8388608"];
+
 /// Inject random faults and check every response.
 #[derive(Debug, clap::Args)]
 pub(crate) struct RunArgs {
@@ -42,6 +45,10 @@ pub(crate) struct RunArgs {
     /// Router of the running cluster (`HOST:PORT`, plain HTTP)
     #[arg(long, value_name = "ADDR", requires = "running")]
     router: Option<String>,
+    /// Keep only the newest 8 MiB segment of each node's log, so that trims and snapshots happen
+    /// beside the writes. Use it with many shards
+    #[arg(long, conflicts_with = "running")]
+    tiny_log: bool,
     #[command(flatten)]
     sales: SalesArgs,
     #[command(flatten)]
@@ -53,6 +60,7 @@ pub(crate) async fn run(args: RunArgs) -> anyhow::Result<()> {
     if args.faults.split(',').any(|fault| fault == "rewind") {
         let is_alone = args.faults == "rewind" && args.router.is_none() && args.report.is_none();
         ensure!(is_alone, "the fault `rewind` excludes other faults, --running and --report");
+        ensure!(!args.tiny_log, "the fault `rewind` writes too little for --tiny-log");
         return Box::pin(super::rewind::run(&args.cluster, args.length)).await;
     }
     let faults = Fault::parse_list(&args.faults).map_err(anyhow::Error::msg)?;
@@ -102,7 +110,8 @@ async fn start(
 ) -> anyhow::Result<(Target, Option<Feed>)> {
     let feed_flags = restart::feed_faults(scratch.path(), args.cluster.seed);
     let layout = args.cluster.layout(scratch, feed_flags, None)?;
-    let own = ManagedCluster::start(layout, faults, watchdog).await?;
+    let flags: &[&str] = if args.tiny_log { &TINY_LOG } else { &[] };
+    let own = ManagedCluster::start_with(layout, flags, faults, watchdog).await?;
     Ok((Target::Own(Box::new(own)), Some(feed_of(args, scratch.path())?)))
 }
 

@@ -110,7 +110,7 @@ fn the_history_stays_linearizable_under_successive_faults() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let page = dir.path().join("report.html");
     let page_arg = page.to_str().expect("the path is UTF-8");
-    let output = chaos(&["run", "--for", "40s", "--seed", "3", "--report", page_arg]);
+    let output = chaos(&["run", "--for=40s", "--seed=3", "--tiny-log", "--report", page_arg]);
     says(&output, &["12 are linearizable", "lost 0", "stale 0", "all replicas are identical"]);
     says(&output, &["feed: ", "match byte for byte", "follower 2: received", "no duplicates"]);
     let page = std::fs::read_to_string(page).expect("a report");
