@@ -39,13 +39,17 @@ unnoticed-rewind        --lib           history::tests::a_point_of_a_lost_histor
 future-kept             --lib           store::tests::repairs::a_future_delete_outranks_the_feed_only_until_it_is_lowered
 resolved-never-falls    --lib           changes::reader_position::tests::the_resolved_timestamp_follows_a_corrected_clock
 drop-late-versions      --test=protocol model::history::any_delivery_gives_the_history_of_ordered_delivery
+false-majority          --lib           store::tests::contents::a_damaged_replica_cannot_send_a_snapshot
+lag-ignored             --lib           replication::tests::a_replica_is_current_only_if_both_it_and_its_leader_say_so
+rebuild-stuck           --lib           plan::tests::a_rebuild_starts_again_when_the_disk_is_lost_again
 END
 )
 
 # The bugs that the simulator must find within `seeds_max` seeds.
 simulated="ack-before-sync volatile-vote stale-read endless-lease sync-error-dropped applied-apart
     apply-ahead-of-sync quorum-off-by-one seq-off-by-one silent-revision own-clock never-reordered
-    early-refusal any-repeat never-confirmed unnoticed-rewind future-kept drop-late-versions"
+    early-refusal any-repeat never-confirmed unnoticed-rewind future-kept drop-late-versions
+    false-majority lag-ignored rebuild-stuck"
 seeds_max=${BITE_SEEDS_MAX:-40}
 
 # Test builds contain the bugs, so this compiles nothing after `make test`.
@@ -85,18 +89,24 @@ while read -r bug target test; do
     printf '%-24s %-9s %7s  %s\n' "$bug" "$result" "$took" "$test"
 done <<<"$checks"
 
+# Every failed run saves its logs in a temporary file.
+logs=$(mktemp -d)
+trap 'rm -r "$logs"' EXIT
 simulation() { # BUG SEED FAULTS: prints the result and fails on a violation
     # shellcheck disable=SC2086 # word splitting is intended
-    PLATBOOK_BUG=$1 RUST_LOG=off timeout "$seconds_max" \
+    PLATBOOK_BUG=$1 RUST_LOG=off TMPDIR=$logs timeout "$seconds_max" \
         "$simulator" run --json --seed "$2" $3 2>/dev/null
 }
-# Restricts the injected faults for bugs that other faults would mask.
+# Restricts the injected faults for bugs that other faults would mask, or that few seeds reach.
 faults_for() {
     case $1 in
     endless-lease) echo "--fault cut-from-nodes" ;;
     unnoticed-rewind) echo "--fault rewind" ;;
     own-clock) echo "--fault clock" ;;
     future-kept) echo "--fault clocks-together" ;;
+    false-majority) echo "--incident damage-in-outage" ;;
+    lag-ignored) echo "--incident outage" ;;
+    rebuild-stuck) echo "--incident wipe-twice" ;;
     esac
 }
 # Prints the first violation, truncated. Prints nothing if the run produced no result.

@@ -13,8 +13,9 @@ use platbook_protocol::codec;
 use platbook_protocol::rpc::{GetStatus, NodeStatus, RpcError};
 use tokio::time::sleep;
 
+use crate::copies::ARCHIVE_ZIP;
 use crate::http::Http;
-use crate::machines::{node_address, router_address};
+use crate::machines::{Machines, node_address, router_address};
 use crate::recorder::Recorder;
 use crate::starvation::check_health;
 use crate::work::clocks::Corrections;
@@ -31,7 +32,7 @@ const POLLS_MAX: u32 = 150;
 /// The inputs to the final checks.
 pub(crate) struct Audit {
     pub(crate) recorder: Recorder,
-    pub(crate) nodes: u64,
+    pub(crate) machines: Rc<Machines>,
     pub(crate) registers: Rc<Registers>,
     pub(crate) feed: Rc<Feed>,
     pub(crate) journal: Rc<Journal>,
@@ -43,14 +44,8 @@ pub(crate) struct Audit {
 type Listings = BTreeMap<(String, String), String>;
 
 impl Audit {
-    /// Runs all checks, and records violations.
-    pub(crate) async fn run(self) {
-        if let Err(what) = self.look().await {
-            self.recorder.violated(what);
-        }
-    }
-
-    async fn look(&self) -> Result<(), String> {
+    /// Runs all checks.
+    pub(crate) async fn run(self) -> Result<(), String> {
         if let Some(corrections) = &self.corrections {
             corrections.check(&self.journal, &self.routers).await?;
         }
@@ -67,9 +62,11 @@ impl Audit {
         for (id, zips) in self.registers.places() {
             self.one_row_at_most(&mut http, &id, &zips, &mut found).await?;
         }
+        let archive = ARCHIVE_ZIP.to_string();
+        gather(&mut found, &archive, &list(&mut http, &archive).await?)?;
         self.registers.verify();
         self.replicas_are_equal().await?;
-        check_health(self.nodes, &self.recorder).await?;
+        check_health(&self.machines, &self.recorder).await?;
         self.check_change_stream(&mut http, found).await
     }
 
@@ -117,7 +114,7 @@ impl Audit {
 
     async fn contents(&self) -> Result<BTreeMap<ShardId, Vec<(u64, u128)>>, String> {
         let mut contents: BTreeMap<ShardId, Vec<(u64, u128)>> = BTreeMap::new();
-        for node in 1..=self.nodes {
+        for node in self.machines.members().into_iter().map(|at| at + 1) {
             let mut http = Http::to(node_address(&format!("node{node}")));
             let ask = codec::encode(&GetStatus { with_hashes: true });
             let version = codec::PROTOCOL_VERSION.to_string();

@@ -11,9 +11,12 @@ use platbook_chaos_tests::ordering::Workloads;
 use turmoil::{Builder, Sim};
 
 use crate::audit::Audit;
-use crate::faults::{Fault, Injector};
+use crate::clients::Clients;
+use crate::faults::Injector;
+use crate::incidents::Administrator;
 use crate::machines::{Machines, router_address};
 use crate::plan::Plan;
+use crate::promise::Monitor;
 use crate::recorder::Recorder;
 use crate::trace_event::TraceEvent;
 use crate::work::Phase;
@@ -23,13 +26,17 @@ use crate::work::follower::{self, Journal};
 use crate::work::ordering::SimulatedRouters;
 use crate::work::registers::{self, Registers};
 use crate::work::{mover, zip_reader};
-use crate::{rewind, world};
+use crate::{rewind, story, world};
 
 /// Timeouts for the cluster to start serving, to finish the workload after faults end, and to pass
 /// the final checks.
 const FORMS_WITHIN_MS: u64 = 30_000;
 const FINISHES_WITHIN_MS: u64 = 60_000;
 const AUDIT_WITHIN_MS: u64 = 120_000;
+/// Each step of a scenario has a shorter timeout of its own.
+const SCENARIO_WITHIN_MS: u64 = 900_000;
+/// A deleted copy does not come back, so the stores need not be read in every step.
+const COPIES_CHECKED_EVERY_MS: u64 = 100;
 /// Keeps the ordering workloads from dominating the cost of a run.
 const ORDERING_PAUSE_MS_MIN: u64 = 150;
 /// Number of TCP segments buffered in each direction of a connection.
@@ -50,8 +57,10 @@ pub(crate) struct Outcome {
 /// Runs `plan` on the current thread, which must be newly spawned.
 pub(crate) fn run(plan: &Plan, root: &Path, trace: Option<File>) -> Outcome {
     world::enter(plan.seed);
-    // While one of five nodes is drained, the system shard has three replicas.
-    let fewest = if plan.has_moves { plan.nodes.min(3) } else { plan.nodes };
+    // While one of five nodes is drained or gone, the system shard has three replicas.
+    let is_fixed =
+        !plan.has_moves && plan.incidents.is_empty() && plan.limits.away_ms > plan.fault_phase_ms;
+    let fewest = if is_fixed { plan.nodes } else { plan.nodes.min(3) };
     let recorder = Recorder::new(fewest, trace);
     let panicked = recorder.clone();
     std::panic::set_hook(Box::new(move |panic| panicked.violated(format!("panic: {panic}"))));
@@ -64,22 +73,25 @@ pub(crate) fn run(plan: &Plan, root: &Path, trace: Option<File>) -> Outcome {
         .max_message_latency(latency)
         .tcp_capacity(TCP_SEGMENTS)
         .build();
-    let machines = Machines::start(&mut sim, plan, root, &recorder);
-    if plan.faults == [Fault::Rewind] {
-        recorder.forget_invariants();
-        rewind::run(&mut sim, plan, &machines, &recorder);
-        let (events, trace, reached) = recorder.end();
-        let violations = recorder.violations();
-        return Outcome { violations, events, trace, took_ms: world::now_ms(), reached };
+    let machines = Rc::new(Machines::start(&mut sim, plan, root, &recorder));
+    let clients = Clients::host(&mut sim);
+    let injector = Injector::new(plan.seed, latency, recorder.clone());
+    let mut run = Run { plan, sim, recorder: recorder.clone(), machines, injector, clients };
+    let mut responded = 0;
+    if plan.rewinds() {
+        run.rewind();
+    } else {
+        let work = Work::start(&run.clients, plan, &recorder);
+        run.all(&work);
+        responded = work.registers.responded.get();
+        story::tell(&format!("(unsent, queued) messages: {:?}", work.feed.left()));
     }
-    let injector = Injector::new(plan.seed, machines.nodes.len(), latency, recorder.clone());
-    let work = Work::start(&mut sim, plan, &recorder);
-    let mut run = Run { plan, sim, recorder: recorder.clone(), machines, injector, work };
-    run.all();
     // Tasks that still run are dropped with their runtimes; they are no longer part of the run.
     let took_ms = world::now_ms();
     let (events, trace, mut reached) = recorder.end();
-    reached.insert("calls answered".to_string(), run.work.registers.responded.get());
+    // The panic hook keeps the recorder, which must not keep the databases open.
+    drop(std::mem::take(&mut *recorder.copies()));
+    reached.insert("calls answered".to_string(), responded);
     Outcome { violations: recorder.violations(), events, trace, took_ms, reached }
 }
 
@@ -95,145 +107,172 @@ struct Work {
 }
 
 impl Work {
-    fn start(sim: &mut Sim<'_>, plan: &Plan, recorder: &Recorder) -> Work {
+    fn start(clients: &Clients, plan: &Plan, recorder: &Recorder) -> Work {
         let phase = Phase::default();
         let registers = Registers::new(plan, phase.clone(), recorder.clone());
         for number in 0..plan.clients {
             let router = router_address(&format!("router{}", 1 + number % plan.routers));
             let client = registers::run(registers.clone(), number, plan.clone(), router);
-            sim.client(format!("client{number}"), ended(client));
+            clients.start(client);
         }
         let feed = Feed::new(plan, recorder.clone());
-        sim.client("operator", ended(feed::send(feed.clone(), plan.clone())));
+        clients.start(feed::send(feed.clone(), plan.clone()));
         for number in 1..=2 {
             let router = router_address(&format!("router{}", 1 + number % plan.routers));
             let ingester = feed::ingest(feed.clone(), phase.clone(), plan.clone(), number, router);
-            sim.client(format!("ingester{number}"), ended(ingester));
+            clients.start(ingester);
         }
         let reader = zip_reader::run(feed.zips(), phase.clone(), plan.seed, recorder.clone());
-        sim.client("zip-reader", ended(reader));
+        clients.start(reader);
         let journal = Rc::new(Journal::default());
         let follower =
             follower::run(journal.clone(), phase.clone(), plan.clone(), recorder.clone());
-        sim.client("follower", ended(follower));
-        sim.client("mover", ended(mover::run(phase.clone(), plan.clone(), recorder.clone())));
+        clients.start(follower);
+        clients.start(mover::run(phase.clone(), plan.clone(), recorder.clone()));
         let pause = Duration::from_millis(plan.pause_ms.max(ORDERING_PAUSE_MS_MIN));
         let ordering = Rc::new(Workloads::new("ordering", plan.seed, pause));
         let routers = SimulatedRouters { count: plan.routers, recorder: recorder.clone() };
         let ordering_has_ended = Rc::new(Cell::new(false));
         let (own, to, has_ended) = (ordering.clone(), routers.clone(), ordering_has_ended.clone());
-        sim.client("ordering", async move {
+        clients.start(async move {
             own.run(&to).await;
             has_ended.set(true);
-            Ok(())
         });
         let corrections = Corrections::of(plan);
         if let Some(corrections) = corrections.clone() {
-            sim.client("clocks", ended(corrections.run(phase.clone(), routers.clone())));
+            clients.start(corrections.run(phase.clone(), routers.clone()));
         }
         Work { corrections, phase, registers, feed, journal, ordering, routers, ordering_has_ended }
     }
-}
-
-async fn ended(work: impl Future<Output = ()>) -> turmoil::Result {
-    work.await;
-    Ok(())
 }
 
 struct Run<'a> {
     plan: &'a Plan,
     sim: Sim<'a>,
     recorder: Recorder,
-    machines: Machines,
+    machines: Rc<Machines>,
     injector: Injector,
-    work: Work,
+    clients: Clients,
 }
 
+/// The methods that return an `Option` return `None` after a violation.
 impl Run<'_> {
-    fn all(&mut self) {
-        let registers = self.work.registers.clone();
-        if !self.until("the cluster forms", FORMS_WITHIN_MS, || registers.responded.get() > 0) {
-            return;
-        }
-        self.inject_faults();
+    fn rewind(&mut self) -> Option<()> {
+        self.recorder.forget_invariants();
+        let rewinds = rewind::run(self.plan.clone(), self.machines.clone(), self.recorder.clone());
+        let is_done = self.start(rewinds);
+        self.until("the rewinds end", SCENARIO_WITHIN_MS, || is_done.get())
+    }
+
+    fn all(&mut self, work: &Work) -> Option<()> {
+        let Work { registers, feed, phase, .. } = work;
+        self.clients.start(Monitor::new(self.plan, &self.recorder).watch());
+        self.until("the cluster forms", FORMS_WITHIN_MS, || registers.responded.get() > 0)?;
+        let are_over = self.start_incidents(work)?;
+        self.inject_faults()?;
         self.injector.heal(&mut self.sim, &self.machines);
-        self.work.phase.heal();
-        let feed = self.work.feed.clone();
-        let through = || registers.are_healed() && feed.is_drained();
-        if !self.until("all work is finished", FINISHES_WITHIN_MS, through) {
-            return;
+        phase.heal();
+        self.until("the incidents are repaired", SCENARIO_WITHIN_MS, || are_over.get())?;
+        let machines = self.machines.clone();
+        let through = || registers.are_healed() && feed.is_drained() && !machines.is_any_stopping();
+        self.until("all work is finished", FINISHES_WITHIN_MS, through)?;
+        phase.finish();
+        work.ordering.stop();
+        let have_ended = || registers.have_ended() && work.ordering_has_ended.get();
+        self.until("clients end", FINISHES_WITHIN_MS, have_ended)?;
+        self.audit(work)?;
+        phase.end();
+        Some(())
+    }
+
+    /// Runs until the first incident can begin. The returned flag is set after the last repair.
+    fn start_incidents(&mut self, work: &Work) -> Option<Rc<Cell<bool>>> {
+        if self.plan.incidents.is_empty() {
+            return Some(Rc::new(Cell::new(true)));
         }
-        self.work.phase.finish();
-        self.work.ordering.stop();
-        let ordering = self.work.ordering_has_ended.clone();
-        let have_ended = || registers.have_ended() && ordering.get();
-        if !self.until("clients end", FINISHES_WITHIN_MS, have_ended) {
-            return;
-        }
-        self.audit();
-        self.work.phase.end();
+        let journal = work.journal.clone();
+        let mut administrator =
+            Administrator::new(self.plan, self.machines.clone(), &self.recorder, journal);
+        let is_prepared = Rc::new(Cell::new(false));
+        let prepared = is_prepared.clone();
+        let are_over = self.start(async move { administrator.run(|| prepared.set(true)).await });
+        self.until("the archive is written", SCENARIO_WITHIN_MS, || is_prepared.get())?;
+        Some(are_over)
     }
 
     /// Runs the fault injection phase.
-    fn inject_faults(&mut self) {
+    fn inject_faults(&mut self) -> Option<()> {
         let ends = world::now_ms() + self.plan.fault_phase_ms;
         let mut next = world::now_ms() + self.injector.pause_ms(self.plan.fault_pause_ms);
-        while world::now_ms() < ends && self.step() {
-            if world::now_ms() >= next && !self.plan.faults.is_empty() {
+        while world::now_ms() < ends {
+            self.step()?;
+            if self.plan.faults.is_empty() {
+                continue;
+            }
+            self.machines.disturbed_ms.set(world::now_ms());
+            if world::now_ms() >= next {
                 self.injector.inject(&mut self.sim, &self.machines, &self.plan.faults);
                 next = world::now_ms() + self.injector.pause_ms(self.plan.fault_pause_ms);
             }
-            self.injector.tend(&mut self.sim, &self.machines);
         }
+        Some(())
     }
 
-    fn audit(&mut self) {
+    fn audit(&mut self, work: &Work) -> Option<()> {
         let audit = Audit {
             recorder: self.recorder.clone(),
-            nodes: self.plan.nodes,
-            registers: self.work.registers.clone(),
-            feed: self.work.feed.clone(),
-            journal: self.work.journal.clone(),
-            ordering: self.work.ordering.clone(),
-            routers: self.work.routers.clone(),
-            corrections: self.work.corrections.clone(),
+            machines: self.machines.clone(),
+            registers: work.registers.clone(),
+            feed: work.feed.clone(),
+            journal: work.journal.clone(),
+            ordering: work.ordering.clone(),
+            routers: work.routers.clone(),
+            corrections: work.corrections.clone(),
         };
+        let is_done = self.start(audit.run());
+        self.until("the final checks complete", AUDIT_WITHIN_MS, || is_done.get())
+    }
+
+    /// Starts a client whose error is a violation. The returned flag is set when it succeeds.
+    fn start(&self, client: impl Future<Output = Result<(), String>> + 'static) -> Rc<Cell<bool>> {
         let is_done = Rc::new(Cell::new(false));
         let done = is_done.clone();
-        self.sim.client("auditor", async move {
-            audit.run().await;
-            done.set(true);
-            Ok(())
+        let recorder = self.recorder.clone();
+        self.clients.start(async move {
+            match client.await {
+                Ok(()) => done.set(true),
+                Err(what) => recorder.violated(what),
+            }
         });
-        self.until("the final checks complete", AUDIT_WITHIN_MS, || is_done.get());
+        is_done
     }
 
     /// Advances time until the condition holds; a timeout is a violation.
-    fn until(&mut self, what: &str, within_ms: u64, holds: impl Fn() -> bool) -> bool {
+    fn until(&mut self, what: &str, within_ms: u64, holds: impl Fn() -> bool) -> Option<()> {
         let deadline = world::now_ms() + within_ms;
         while !holds() {
             if world::now_ms() > deadline {
-                let left = self.work.feed.left();
-                self.recorder.violated(format!(
-                    "timed out after {within_ms} ms: {what}; (unsent, queued) messages: {left:?}"
-                ));
-                return false;
+                self.recorder.violated(format!("timed out after {within_ms} ms: {what}"));
+                return None;
             }
-            if !self.step() {
-                return false;
-            }
-            self.injector.tend(&mut self.sim, &self.machines);
+            self.step()?;
         }
         self.recorder.take(&TraceEvent::Fault { what: format!("reached: {what}") });
-        true
+        Some(())
     }
 
-    /// Advances the simulation by one millisecond. Returns `false` after a violation.
-    fn step(&mut self) -> bool {
+    /// Advances the simulation by one millisecond.
+    fn step(&mut self) -> Option<()> {
         if let Err(error) = self.sim.step() {
             self.recorder.violated(format!("a simulated host failed: {error}"));
         }
         world::set_elapsed(self.sim.elapsed());
-        !self.recorder.is_violated()
+        self.injector.tend(&mut self.sim, &self.machines);
+        if world::now_ms().is_multiple_of(COPIES_CHECKED_EVERY_MS)
+            && let Err(what) = self.recorder.copies().check()
+        {
+            self.recorder.violated(what);
+        }
+        (!self.recorder.is_violated()).then_some(())
     }
 }

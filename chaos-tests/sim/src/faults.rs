@@ -7,7 +7,7 @@ use platbook_chaos_tests::operator::Chance;
 use platbook_engine::log::faults::Faults;
 use turmoil::Sim;
 
-use crate::machines::Machines;
+use crate::machines::{Machines, Order};
 use crate::recorder::Recorder;
 use crate::trace_event::TraceEvent;
 use crate::{starvation, world};
@@ -62,10 +62,12 @@ pub(crate) enum Fault {
     Rewind,
     /// The clocks of most nodes are ahead by the same hours or years, and are then corrected.
     ClocksTogether,
+    /// A node is asked to stop, and is started again.
+    Stop,
 }
 
 impl Fault {
-    pub(crate) const ALL: [Fault; 19] = [
+    pub(crate) const ALL: [Fault; 20] = [
         Fault::Kill,
         Fault::Power,
         Fault::KillAll,
@@ -85,6 +87,7 @@ impl Fault {
         Fault::DiskFull,
         Fault::Clock,
         Fault::ClocksTogether,
+        Fault::Stop,
     ];
 
     /// Returns whether the fault requires more than one node.
@@ -128,23 +131,14 @@ pub(crate) struct Injector {
     /// Pending undo actions, keyed by due time in milliseconds and sequence number.
     undo: BTreeMap<(u64, u64), Undo>,
     done: u64,
-    down: Vec<bool>,
     /// The machine whose clock has a large error.
     far_off: Option<usize>,
 }
 
 impl Injector {
-    pub(crate) fn new(seed: u64, nodes: usize, latency: Duration, recorder: Recorder) -> Injector {
+    pub(crate) fn new(seed: u64, latency: Duration, recorder: Recorder) -> Injector {
         let rng = Chance::new(seed, "faults");
-        Injector {
-            rng,
-            recorder,
-            latency,
-            undo: BTreeMap::new(),
-            done: 0,
-            down: vec![false; nodes],
-            far_off: None,
-        }
+        Injector { rng, recorder, latency, undo: BTreeMap::new(), done: 0, far_off: None }
     }
 
     /// Returns a random delay before the next fault.
@@ -162,6 +156,10 @@ impl Injector {
             Fault::KillAll | Fault::PowerAll => {
                 let all: Vec<usize> = (0..machines.nodes.len()).collect();
                 self.kill(sim, machines, &all, fault == Fault::PowerAll);
+            }
+            Fault::Stop => {
+                self.note("stop", &machines.nodes[node].borrow().name);
+                machines.nodes[node].borrow().stop.cancel();
             }
             Fault::KillRouter => self.kill_router(sim, machines),
             Fault::Cut | Fault::OneWay | Fault::Hold => self.cut(sim, machines, fault),
@@ -192,22 +190,26 @@ impl Injector {
     }
 
     fn kill(&mut self, sim: &mut Sim<'_>, machines: &Machines, nodes: &[usize], power: bool) {
-        for at in nodes.iter().copied().filter(|at| !self.down[*at]).collect::<Vec<_>>() {
-            let mut machine = machines.nodes[at].borrow_mut();
-            if machine.has_ended {
-                continue;
-            }
-            let (whom, power) = (machine.name.clone(), power || machine.needs_power_loss);
-            self.note(if power { "power" } else { "kill" }, &whom);
-            self.recorder.take(&TraceEvent::Dies { node: machine.id, power });
-            let seed = self.rng.below(u64::MAX);
-            machine.leave(power.then_some(seed));
-            drop(machine);
-            sim.crash(whom.as_str());
-            machines.nodes[at].borrow().forget();
-            self.down[at] = true;
+        for at in nodes.iter().copied().filter(|at| !machines.nodes[*at].borrow().is_down) {
+            self.note(if power { "power" } else { "kill" }, &machines.nodes[at].borrow().name);
+            self.take_down(sim, machines, at, power);
             self.later(4_000, Undo::StartNode(at));
         }
+    }
+
+    fn take_down(&mut self, sim: &mut Sim<'_>, machines: &Machines, at: usize, power: bool) {
+        let mut machine = machines.nodes[at].borrow_mut();
+        if std::mem::replace(&mut machine.is_down, true) {
+            return;
+        }
+        // Repairing a disk involves a power cycle.
+        let power = power || machine.needs_power_loss || (machine.has_ended && machine.may_end);
+        self.recorder.take(&TraceEvent::Dies { node: machine.id, power });
+        self.recorder.copies().on_close(machine.id);
+        let seed = self.rng.below(u64::MAX);
+        machine.leave(power.then_some(seed));
+        sim.crash(machine.name.as_str());
+        machine.forget();
     }
 
     fn kill_router(&mut self, sim: &mut Sim<'_>, machines: &Machines) {
@@ -308,7 +310,7 @@ impl Injector {
 
     fn disk(&mut self, machines: &Machines, node: usize, fault: Fault) {
         let mut machine = machines.nodes[node].borrow_mut();
-        if self.down[node] || machine.has_ended {
+        if machine.is_down || machine.has_ended {
             return;
         }
         let (good, rng) = (machines.no_faults(), &mut self.rng);
@@ -365,15 +367,24 @@ impl Injector {
         self.later(15_000, Undo::Clocks);
     }
 
-    /// Schedules restarts for nodes that exited after a disk fault, and runs undo actions that are
-    /// due.
+    /// Carries out orders, schedules restarts for nodes that exited, and runs undo actions that
+    /// are due.
     pub(crate) fn tend(&mut self, sim: &mut Sim<'_>, machines: &Machines) {
-        for at in 0..machines.nodes.len() {
-            if machines.nodes[at].borrow().has_ended && !self.down[at] {
+        for (at, machine) in machines.nodes.iter().enumerate() {
+            if machine.borrow().has_ended && !machine.borrow().is_down {
                 self.recorder.reached("node stopped itself");
-                self.down[at] = true;
+                self.take_down(sim, machines, at, false);
                 self.later(2_000, Undo::StartNode(at));
             }
+            let order = machine.borrow_mut().order.take();
+            match order {
+                Some(Order::Kill) => self.take_down(sim, machines, at, false),
+                Some(Order::Start) => start(sim, machines, at),
+                None => {}
+            }
+        }
+        if machines.must_restart_routers.take() {
+            machines.routers.iter().for_each(|router| sim.bounce(router.as_str()));
         }
         let now = world::now_ms();
         while let Some(entry) = self.undo.first_entry() {
@@ -398,7 +409,7 @@ impl Injector {
     fn end(&mut self, sim: &mut Sim<'_>, machines: &Machines, undo: Undo) {
         self.recorder.take(&TraceEvent::Fault { what: format!("ends: {undo:?}") });
         match undo {
-            Undo::StartNode(at) => self.start(sim, machines, at),
+            Undo::StartNode(at) => start(sim, machines, at),
             Undo::StartRouter(at) => sim.bounce(machines.routers[at].as_str()),
             Undo::Repair(a, b) => sim.repair(a.as_str(), b.as_str()),
             Undo::RepairOneWay(a, b) => sim.repair_oneway(a.as_str(), b.as_str()),
@@ -420,21 +431,18 @@ impl Injector {
             }
         }
     }
+}
 
-    fn start(&mut self, sim: &mut Sim<'_>, machines: &Machines, at: usize) {
-        let name = {
-            let mut machine = machines.nodes[at].borrow_mut();
-            if machine.has_ended {
-                // Repairing a disk involves a power cycle.
-                let seed = self.rng.below(u64::MAX);
-                machine.leave(Some(seed));
-            }
-            machine.files.set_faults(machines.no_faults());
-            machine.name.clone()
-        };
-        self.down[at] = false;
-        sim.bounce(name.as_str());
+fn start(sim: &mut Sim<'_>, machines: &Machines, at: usize) {
+    let mut machine = machines.nodes[at].borrow_mut();
+    if machine.is_held || !machine.is_down {
+        return;
     }
+    machine.is_down = false;
+    machine.files.set_faults(machines.no_faults());
+    let name = machine.name.clone();
+    drop(machine);
+    sim.bounce(name);
 }
 
 /// Returns the links between a node and every other machine.

@@ -1,6 +1,6 @@
 //! Simulated hosts for nodes and routers, including the state that survives a restart.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -10,24 +10,27 @@ use std::time::Duration;
 
 use platbook_chaos_tests::operator::Chance;
 use platbook_engine::log::faults::{Faults, FaultyFiles};
-use platbook_node::{Environment, NodeConfig, Simulated, Tuning};
+use platbook_node::{Environment, NodeConfig, NodeError, Simulated, Tuning};
 use platbook_protocol::NodeId;
 use platbook_server::Clock;
 use tokio_util::sync::CancellationToken;
 use turmoil::Sim;
 
 use crate::disk::Disk;
+use crate::incidents::Incident;
 use crate::plan::Plan;
 use crate::recorder::Recorder;
 use crate::starvation::Timers;
 use crate::trace_event::TraceEvent;
+use crate::{story, world};
 
 const NODE_PORT: u16 = 7001;
 const ROUTER_PORT: u16 = 8080;
 /// A node's memory budget, kept small so that its limits are exercised.
 const MEMORY_BYTES: u64 = 64 << 20;
-/// Short, so that replicas are compared during every kind of fault.
-const COMPARISON_INTERVAL: Duration = Duration::from_secs(1);
+/// Longer than any run, so that a node stops only in its turn.
+const STOP_WAIT_SECONDS: u64 = 3_600;
+const POLL: Duration = Duration::from_millis(5);
 
 /// Maximum clock drift. Two clocks drifting in opposite directions approach the limit that leader
 /// leases tolerate.
@@ -50,6 +53,23 @@ pub(crate) struct Machine {
     pub(crate) may_end: bool,
     /// Whether the disk has halted and requires a power cycle.
     pub(crate) needs_power_loss: bool,
+    /// Cancelling it has the effect of SIGTERM.
+    pub(crate) stop: CancellationToken,
+    pub(crate) has_stopped_cleanly: bool,
+    pub(crate) is_down: bool,
+    /// Whether the node stays down until it is ordered to start.
+    pub(crate) is_held: bool,
+    pub(crate) order: Option<Order>,
+    /// False for a spare machine and for a removed node.
+    pub(crate) is_member: bool,
+    was_wiped: bool,
+}
+
+/// What a scenario asks of a machine. The injector does it between two steps.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Order {
+    Kill,
+    Start,
 }
 
 /// All machines of one run.
@@ -58,6 +78,11 @@ pub(crate) struct Machines {
     pub(crate) routers: Vec<String>,
     router_clocks: Vec<Clock>,
     sync_delay: Duration,
+    pub(crate) must_restart_routers: Cell<bool>,
+    /// The last time at which random faults were being injected or were in effect.
+    pub(crate) disturbed_ms: Cell<u64>,
+    /// Whether a replica has been damaged on purpose.
+    pub(crate) has_damage: Cell<bool>,
 }
 
 /// The address of a router.
@@ -81,7 +106,8 @@ impl Machines {
         let sync_delay = Duration::from_millis(plan.sync_ms);
         let mut rng = Chance::new(plan.seed, "speed of clocks");
         let mut drift = || rng.below(2 * DRIFT_PER_MILLE_MAX + 1) as i64;
-        let nodes: Vec<_> = (1..=plan.nodes)
+        let spares = u64::from(plan.incidents.contains(&Incident::Replace));
+        let nodes: Vec<_> = (1..=plan.nodes + spares)
             .map(|id| {
                 let machine = Machine {
                     id: NodeId(id),
@@ -94,6 +120,13 @@ impl Machines {
                     has_ended: false,
                     may_end: false,
                     needs_power_loss: false,
+                    stop: CancellationToken::new(),
+                    has_stopped_cleanly: false,
+                    is_down: id > plan.nodes,
+                    is_held: id > plan.nodes,
+                    order: None,
+                    is_member: id <= plan.nodes,
+                    was_wiped: false,
                 };
                 machine.files.set_faults(Faults { sync_delay, ..Faults::default() });
                 Rc::new(RefCell::new(machine))
@@ -101,6 +134,9 @@ impl Machines {
             .collect();
         for machine in &nodes {
             host_node(sim, machine.clone(), plan.clone(), recorder.clone());
+            if machine.borrow().is_down {
+                sim.crash(machine.borrow().name.as_str());
+            }
         }
         let routers: Vec<String> = (1..=plan.routers).map(|at| format!("router{at}")).collect();
         let mut clock = |_| Clock::default().with_drift(drift() - DRIFT_PER_MILLE_MAX as i64);
@@ -108,7 +144,67 @@ impl Machines {
         for (router, clock) in routers.iter().zip(&router_clocks) {
             host_router(sim, router.clone(), plan.nodes, clock.clone());
         }
-        Machines { nodes, routers, router_clocks, sync_delay }
+        Machines {
+            nodes,
+            routers,
+            router_clocks,
+            sync_delay,
+            must_restart_routers: Cell::new(false),
+            disturbed_ms: Cell::new(0),
+            has_damage: Cell::new(false),
+        }
+    }
+
+    /// Returns the indexes of the nodes that belong to the cluster.
+    pub(crate) fn members(&self) -> Vec<usize> {
+        (0..self.nodes.len()).filter(|at| self.nodes[*at].borrow().is_member).collect()
+    }
+
+    /// Returns whether a member has been asked to stop, and has not started again.
+    pub(crate) fn is_any_stopping(&self) -> bool {
+        self.nodes.iter().any(|node| node.borrow().is_member && node.borrow().stop.is_cancelled())
+    }
+
+    /// Returns the time since the last random fault ended.
+    pub(crate) fn quiet_ms(&self) -> u64 {
+        world::now_ms() - self.disturbed_ms.get()
+    }
+
+    /// Kills a node, which stays down until it is [restarted](Machines::restart).
+    pub(crate) async fn kill(&self, at: usize) {
+        self.nodes[at].borrow_mut().is_held = true;
+        self.order(at, Order::Kill).await;
+    }
+
+    /// Like [`Machines::kill`], but lets the node shut down.
+    pub(crate) async fn stop(&self, at: usize) {
+        self.nodes[at].borrow_mut().is_held = true;
+        self.nodes[at].borrow().stop.cancel();
+        until(|| self.nodes[at].borrow().is_down).await;
+    }
+
+    pub(crate) async fn restart(&self, at: usize) {
+        self.nodes[at].borrow_mut().is_held = false;
+        self.order(at, Order::Start).await;
+    }
+
+    pub(crate) async fn restart_routers(&self) {
+        self.must_restart_routers.set(true);
+        until(|| !self.must_restart_routers.get()).await;
+    }
+
+    async fn order(&self, at: usize, order: Order) {
+        self.nodes[at].borrow_mut().order = Some(order);
+        until(|| self.nodes[at].borrow().order.is_none()).await;
+    }
+
+    /// Gives a killed node an empty disk.
+    pub(crate) fn wipe(&self, at: usize, recorder: &Recorder) {
+        let mut machine = self.nodes[at].borrow_mut();
+        fs::remove_dir_all(machine.data(machine.life + 1)).expect("the data directory exists");
+        machine.files = FaultyFiles::new();
+        machine.was_wiped = true;
+        recorder.copies().on_disk_lost(machine.id);
     }
 
     /// Returns the name and clock of a machine. The routers are numbered after the nodes.
@@ -122,6 +218,12 @@ impl Machines {
     /// The settings of a disk without faults.
     pub(crate) fn no_faults(&self) -> Faults {
         Faults { sync_delay: self.sync_delay, ..Faults::default() }
+    }
+}
+
+async fn until(holds: impl Fn() -> bool) {
+    while !holds() {
+        tokio::time::sleep(POLL).await;
     }
 }
 
@@ -149,11 +251,11 @@ impl Machine {
     }
 
     /// Returns the disk of a killed node to its [snapshot](Machine::snapshot).
-    pub(crate) fn restore(&mut self, log: FaultyFiles, faults: Faults) {
+    pub(crate) fn restore(&mut self, log: FaultyFiles) {
+        story::tell(&format!("the disk of {} is rewound", self.name));
         let data = self.data(self.life + 1);
         fs::remove_dir_all(&data).expect("the data directory exists");
         fs::rename(self.root.join("snapshot"), data).expect("the snapshot exists");
-        log.set_faults(faults);
         self.files = log;
     }
 
@@ -167,6 +269,10 @@ impl Machine {
         self.life += 1;
         self.has_ended = false;
         self.may_end = false;
+        self.has_stopped_cleanly = false;
+        self.stop = CancellationToken::new();
+        // The process may be killed before its first step.
+        fs::create_dir_all(self.data(self.life)).expect("a directory can be made");
         self.life
     }
 }
@@ -177,28 +283,43 @@ fn host_node(sim: &mut Sim<'_>, machine: Rc<RefCell<Machine>>, plan: Plan, recor
         let (machine, recorder) = (machine.clone(), recorder.clone());
         let config = {
             let mut machine = machine.borrow_mut();
+            story::name_host(&machine.name);
             let (node, life) = (machine.id, machine.begin());
             recorder.take(&TraceEvent::Starts { node, life });
             config(&plan, &machine)
         };
         let environment = environment(&plan, &machine.borrow(), &recorder);
+        let tuning = tuning(&plan);
         async move {
             tokio::task::spawn_local(machine.borrow().timers.clone().run());
-            let mut tuning = Tuning::default();
-            tuning.comparison_interval = COMPARISON_INTERVAL;
-            let stop = CancellationToken::new();
+            let stop = machine.borrow().stop.clone();
             let ended = platbook_node::run_tuned(environment, config, tuning, stop).await;
-            let why = ended.err().map_or("without an error".to_string(), |e| e.to_string());
-            let mut machine = machine.borrow_mut();
-            machine.has_ended = true;
-            recorder.take(&TraceEvent::Ends { node: machine.id, why: why.clone() });
-            if !machine.may_end {
-                recorder
-                    .violated(format!("node {} exited without a disk fault: {why}", machine.id));
-            }
-            Ok(())
+            on_exit(&mut machine.borrow_mut(), ended, &recorder);
+            // Only a host that still runs can be crashed, which closes its connections.
+            std::future::pending().await
         }
     });
+}
+
+fn on_exit(machine: &mut Machine, ended: Result<(), NodeError>, recorder: &Recorder) {
+    machine.has_ended = true;
+    machine.has_stopped_cleanly = ended.is_ok() && machine.stop.is_cancelled();
+    let is_removed = !machine.is_member && matches!(ended, Err(NodeError::Removed { .. }));
+    let why = ended.err().map_or("without an error".to_string(), |e| e.to_string());
+    recorder.take(&TraceEvent::Ends { node: machine.id, why: why.clone() });
+    if !(machine.may_end || machine.has_stopped_cleanly || is_removed) {
+        recorder.violated(format!("node {} exited without a disk fault: {why}", machine.id));
+    }
+}
+
+fn tuning(plan: &Plan) -> Tuning {
+    let mut tuning = Tuning::default();
+    tuning.comparison_interval = Duration::from_millis(plan.limits.comparison_ms);
+    tuning.planner_interval = Duration::from_millis(plan.limits.planner_ms);
+    tuning.lag_max = Duration::from_millis(plan.limits.lag_ms);
+    tuning.away_max = Some(Duration::from_millis(plan.limits.away_ms));
+    tuning.snapshot_bytes_per_second = plan.limits.snapshot_bytes_per_second;
+    tuning
 }
 
 fn environment(plan: &Plan, machine: &Machine, recorder: &Recorder) -> Environment {
@@ -225,6 +346,9 @@ fn config(plan: &Plan, machine: &Machine) -> NodeConfig {
         "advertise": node_address(&machine.name),
         "insecure": true,
         "peers": peers,
+        "join": machine.id.0 > plan.nodes,
+        "rejoin": machine.was_wiped,
+        "stop-wait": if plan.takes_turns() { STOP_WAIT_SECONDS } else { 0 },
         "shards": plan.shards,
         "memory-max": MEMORY_BYTES,
         "log-bytes-max": plan.log_bytes_max,
@@ -248,7 +372,10 @@ fn host_router(sim: &mut Sim<'_>, name: String, nodes: u64, clock: Clock) {
         server.serve(CancellationToken::new()).await;
         Ok(())
     };
-    sim.host(name, move || serve(clock.clone()));
+    sim.host(name.clone(), move || {
+        story::name_host(&name);
+        serve(clock.clone())
+    });
 }
 
 fn copy(from: &Path, to: &Path) {

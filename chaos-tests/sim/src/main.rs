@@ -5,18 +5,28 @@
 //! [`drive`] injects [`faults`] while the workloads in [`work`] run. The [`recorder`] checks every
 //! [`trace_event`] against the [`invariants`], and [`audit`] checks the final state. [`swarm`] runs
 //! many seeds in parallel. Some seeds run the scenario in [`rewind`] instead.
+//!
+//! [`incidents`] wipe, damage and replace nodes. [`promise`] checks each claim of health against
+//! the replicas' true [`progress`], and [`copies`] checks that repairs keep a correct copy. A
+//! failed run saves its [`story`].
 
 mod audit;
+mod clients;
+mod copies;
 mod disk;
 mod drive;
 mod faults;
 mod http;
+mod incidents;
 mod invariants;
 mod machines;
 mod plan;
+mod progress;
+mod promise;
 mod recorder;
 mod rewind;
 mod starvation;
+mod story;
 mod swarm;
 mod trace_event;
 mod work;
@@ -30,6 +40,7 @@ use std::time::Duration;
 
 use clap::{Parser, Subcommand};
 use faults::Fault;
+use incidents::Incident;
 use plan::Plan;
 use serde_json::json;
 
@@ -52,9 +63,12 @@ enum Command {
         /// Seed for all random choices
         #[arg(long)]
         seed: u64,
-        /// Inject only these faults, instead of those of the seed
+        /// Inject only these faults, instead of the seed's faults and incidents
         #[arg(long = "fault", value_name = "FAULT")]
         faults: Vec<Fault>,
+        /// Cause only these incidents, in this order
+        #[arg(long = "incident", value_name = "INCIDENT")]
+        incidents: Vec<Incident>,
         /// Write all events to this file, one per line
         #[arg(long, value_name = "FILE")]
         trace: Option<PathBuf>,
@@ -81,10 +95,10 @@ enum Command {
 
 fn main() -> ExitCode {
     match Cli::parse().command {
-        Command::Run { seed, faults, trace, json } => {
+        Command::Run { seed, faults, incidents, trace, json } => {
             let mut plan = Plan::of(seed);
-            if !faults.is_empty() {
-                plan = plan.with_faults(faults);
+            if !faults.is_empty() || !incidents.is_empty() {
+                plan = plan.with(faults, incidents);
             }
             run(&plan, trace, json)
         }
@@ -110,8 +124,7 @@ fn complain(error: &str) {
 
 #[allow(clippy::print_stdout, reason = "this is a command")]
 fn run(plan: &Plan, trace: Option<PathBuf>, as_json: bool) -> ExitCode {
-    let filter = tracing_subscriber::EnvFilter::from_default_env();
-    tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
+    story::begin();
     let seed = plan.seed;
     if !as_json {
         println!("{plan:#?}");
@@ -128,11 +141,17 @@ fn run(plan: &Plan, trace: Option<PathBuf>, as_json: bool) -> ExitCode {
         Ok(outcome) => outcome,
         Err(error) => {
             complain(&format!("seed {seed}: {error}"));
+            save_story(plan);
             drop(dir);
             exit_immediately()
         }
     };
-    let faults: Vec<String> = plan.faults.iter().map(|fault| format!("{fault:?}")).collect();
+    if !outcome.violations.is_empty() {
+        save_story(plan);
+    }
+    let incidents = plan.incidents.iter().map(|incident| format!("{incident:?}"));
+    let faults = plan.faults.iter().map(|fault| format!("{fault:?}"));
+    let faults: Vec<String> = incidents.chain(faults).collect();
     let result = json!({
         "seed": seed,
         "nodes": plan.nodes,
@@ -149,6 +168,20 @@ fn run(plan: &Plan, trace: Option<PathBuf>, as_json: bool) -> ExitCode {
         false => println!("{result:#}"),
     }
     if outcome.violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Writes the plan and the story of a failed run to a new temporary file.
+fn save_story(plan: &Plan) {
+    let save = || {
+        let prefix = format!("platbook-sim-{}-", plan.seed);
+        let (_, path) =
+            tempfile::Builder::new().prefix(&prefix).suffix(".log").tempfile()?.keep()?;
+        std::fs::write(&path, format!("{plan:?}\n{}", story::text())).map(|()| path)
+    };
+    match save() {
+        Ok(path) => complain(&format!("seed {} failed: see {}", plan.seed, path.display())),
+        Err(error) => complain(&format!("cannot save the logs of seed {}: {error}", plan.seed)),
+    }
 }
 
 /// Runs `plan` on a new thread, the only one with simulated time: the thread that waits for it uses

@@ -1,11 +1,18 @@
 //! Derives a run's cluster size, settings, workload and enabled faults from its seed.
 
+use clap::ValueEnum;
 use platbook_chaos_tests::operator::Chance;
 
 use crate::faults::Fault;
+use crate::incidents::Incident;
 
 /// One seed in this many rewinds disks.
 const REWIND_EVERY: u64 = 20;
+/// One seed in this many has more replicas on a node than the planner would place there.
+const CROWDED_EVERY: u64 = 100;
+const CROWDED_SHARDS: u32 = 50;
+/// The share of the clusters with several nodes that have incidents.
+const INCIDENTS_PER_MILLE: u64 = 450;
 
 /// The parameters of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,12 +48,44 @@ pub(crate) struct Plan {
     pub(crate) faults: Vec<Fault>,
     /// Whether the run also moves replicas.
     pub(crate) has_moves: bool,
+    /// The incidents, in order.
+    pub(crate) incidents: Vec<Incident>,
+    pub(crate) limits: Limits,
+}
+
+/// The nodes' timers and rates, scaled so that a run of seconds crosses them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Limits {
+    pub(crate) comparison_ms: u64,
+    pub(crate) planner_ms: u64,
+    /// How far a current replica may be behind.
+    pub(crate) lag_ms: u64,
+    /// The absence after which a node's replicas are rebuilt elsewhere.
+    pub(crate) away_ms: u64,
+    pub(crate) snapshot_bytes_per_second: u64,
+}
+
+impl Limits {
+    fn of(seed: u64) -> Limits {
+        let mut rng = Chance::new(seed, "limits");
+        Limits {
+            comparison_ms: draw(&mut rng, &[500, 1_000, 2_000]),
+            planner_ms: draw(&mut rng, &[500, 1_000, 5_000]),
+            lag_ms: draw(&mut rng, &[500, 1_000, 2_000]),
+            away_ms: draw(&mut rng, &[2_000, 4_000, 1_800_000]),
+            snapshot_bytes_per_second: draw(&mut rng, &[8 << 10, 32 << 10, 32 << 20]),
+        }
+    }
+}
+
+fn draw<T: Copy>(rng: &mut Chance, choices: &[T]) -> T {
+    choices[rng.below(choices.len() as u64) as usize]
 }
 
 impl Plan {
     pub(crate) fn of(seed: u64) -> Plan {
         let mut rng = Chance::new(seed, "plan");
-        let mut from = |choices: &[u64]| choices[rng.below(choices.len() as u64) as usize];
+        let mut from = |choices: &[u64]| draw(&mut rng, choices);
         let nodes = from(&[1, 3, 3, 3, 3, 5]);
         let heartbeat_ms = from(&[50, 75, 100]);
         let mut plan = Plan {
@@ -71,19 +110,69 @@ impl Plan {
             fault_pause_ms: from(&[400, 1_500, 4_000]),
             faults: Vec::new(),
             has_moves: nodes > 1 && Chance::new(seed, "moves").below(2) == 0,
+            incidents: Vec::new(),
+            limits: Limits::of(seed),
         };
         plan.log_bytes_max = plan.log_bytes_max.max(2 * u64::from(plan.segment_bytes));
         let rewinds = seed % REWIND_EVERY == REWIND_EVERY - 1;
-        plan.with_faults(if rewinds { vec![Fault::Rewind] } else { faults(&mut rng, nodes) })
+        plan.faults = if rewinds { vec![Fault::Rewind] } else { faults(&mut rng, nodes) };
+        let mut rng = Chance::new(seed, "incidents");
+        if nodes > 1 && (rewinds || rng.happens(INCIDENTS_PER_MILLE)) {
+            let count = draw(&mut rng, &[1, 1, 2]);
+            plan.incidents.resize_with(count, || draw(&mut rng, Incident::value_variants()));
+        }
+        if seed.is_multiple_of(CROWDED_EVERY) {
+            plan.incidents = vec![draw(&mut rng, &[Incident::Wipe, Incident::Replace])];
+            // Heartbeats would otherwise take most of the run's CPU time.
+            plan = Plan {
+                nodes: 3,
+                shards: CROWDED_SHARDS,
+                heartbeat_ms: 300,
+                election_ms: 1_500,
+                ..plan
+            };
+        }
+        plan.consistent()
     }
 
-    /// Replaces the enabled faults.
-    pub(crate) fn with_faults(self, faults: Vec<Fault>) -> Plan {
-        if faults.contains(&Fault::Rewind) {
+    /// Replaces the faults and the incidents.
+    pub(crate) fn with(self, faults: Vec<Fault>, incidents: Vec<Incident>) -> Plan {
+        Plan { faults, incidents, ..self }.consistent()
+    }
+
+    pub(crate) fn rewinds(&self) -> bool {
+        self.faults.contains(&Fault::Rewind)
+    }
+
+    /// Returns whether the nodes run with `--stop-wait`.
+    pub(crate) fn takes_turns(&self) -> bool {
+        self.incidents.contains(&Incident::RollingRestart)
+    }
+
+    /// Adapts the other parameters to the faults and the incidents.
+    fn consistent(mut self) -> Plan {
+        // There is one spare machine.
+        let mut has_spare = true;
+        self.incidents.retain(|one| *one != Incident::Replace || std::mem::take(&mut has_spare));
+        if self.rewinds() {
             // With more nodes, a majority of the disks is not a majority of every shard.
-            return Plan { nodes: self.nodes.min(3), faults: vec![Fault::Rewind], ..self };
+            self.nodes = self.nodes.min(3);
+            self.faults = vec![Fault::Rewind];
         }
-        Plan { faults, ..self }
+        if self.takes_turns() {
+            // Such a stop could still be waiting when the faults have ended.
+            self.faults.retain(|fault| *fault != Fault::Stop);
+        }
+        if !self.incidents.is_empty() {
+            self.nodes = self.nodes.max(3);
+            // Only `repair-clock` makes the cluster healthy after this fault.
+            self.faults.retain(|fault| *fault != Fault::ClocksTogether);
+            // Most repairs should need a snapshot. A rewind's workload has only small entries.
+            self.segment_bytes = if self.rewinds() { 32 << 10 } else { 256 << 10 };
+            let segments = draw(&mut Chance::new(self.seed, "log"), &[1, 1, 1, 4]);
+            self.log_bytes_max = segments * u64::from(self.segment_bytes);
+        }
+        self
     }
 }
 
@@ -125,6 +214,8 @@ mod tests {
         assert!((60..140).contains(&calm), "a quarter has no faults: {calm}");
         let drawn: BTreeSet<Fault> = plans.iter().flat_map(|plan| plan.faults.clone()).collect();
         assert_eq!(drawn, Fault::ALL.into_iter().chain([Fault::Rewind]).collect());
+        let drawn: BTreeSet<_> = plans.iter().flat_map(|plan| &plan.incidents).collect();
+        assert_eq!(drawn, Incident::value_variants().iter().collect());
         let shapes: BTreeSet<u64> = plans.iter().map(|plan| plan.nodes).collect();
         assert_eq!(shapes, BTreeSet::from([1, 3, 5]));
     }
@@ -133,7 +224,7 @@ mod tests {
     fn the_configuration_of_a_node_is_valid() {
         for plan in (0..400).map(Plan::of) {
             assert!(plan.heartbeat_ms * 5 <= plan.election_ms);
-            assert!(plan.log_bytes_max >= 2 * u64::from(plan.segment_bytes));
+            assert!(plan.log_bytes_max >= u64::from(plan.segment_bytes));
         }
     }
 }

@@ -2,29 +2,38 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
+use std::hash::Hash;
 use std::io::{BufWriter, Write};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use platbook_engine::store::Store;
 use platbook_node::RaftObserver;
-use platbook_protocol::{ReplicaId, ShardId};
+use platbook_protocol::{NodeId, ReplicaId, ShardId};
 use xxhash_rust::xxh3::Xxh3Default;
 
+use crate::copies::Copies;
 use crate::invariants::{self, Invariant};
-use crate::trace_event::TraceEvent;
-use crate::world;
+use crate::progress::Progress;
+use crate::trace_event::{ReplicaKey, TraceEvent};
+use crate::{story, world};
 
 /// Maximum number of violations to retain. Any violation fails the run.
 const KEPT_MAX: usize = 20;
 
 /// The recorder of one run. Clones share it.
 #[derive(Clone)]
-pub(crate) struct Recorder(Arc<Mutex<Inner>>);
+pub(crate) struct Recorder {
+    inner: Arc<Mutex<Inner>>,
+    copies: Arc<Mutex<Copies>>,
+}
 
 struct Inner {
     trace: Xxh3Default,
     events: u64,
     file: Option<BufWriter<File>>,
     invariants: Vec<Box<dyn Invariant>>,
+    /// `None` if log indexes can repeat.
+    progress: Option<Progress>,
     violations: Vec<String>,
     /// Coverage counters for injected faults and observed conditions.
     reached: BTreeMap<String, u64>,
@@ -33,33 +42,51 @@ struct Inner {
 impl Recorder {
     /// Creates a recorder that checks all invariants and writes each event as a line to `file`.
     pub(crate) fn new(nodes: u64, file: Option<File>) -> Recorder {
-        Recorder(Arc::new(Mutex::new(Inner {
+        let inner = Inner {
             trace: Xxh3Default::new(),
             events: 0,
             file: file.map(BufWriter::new),
             invariants: invariants::all(nodes),
+            progress: Some(Progress::default()),
             violations: Vec::new(),
             reached: BTreeMap::new(),
-        })))
+        };
+        Recorder { inner: Arc::new(Mutex::new(inner)), copies: Arc::default() }
     }
 
     /// Stops checking the invariants, for a run whose faults break their assumptions.
     pub(crate) fn forget_invariants(&self) {
         self.inner().invariants.clear();
+        self.inner().progress = None;
+    }
+
+    pub(crate) fn copies(&self) -> MutexGuard<'_, Copies> {
+        self.copies.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the lag that the trace proves for a replica at `at_ms`.
+    pub(crate) fn lag_ms(&self, who: ReplicaKey, at_ms: u64) -> u64 {
+        self.inner().progress.as_ref().map_or(0, |progress| progress.lag_ms(who, at_ms))
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records an event, and checks every invariant.
     pub(crate) fn take(&self, event: &TraceEvent) {
-        let line = format!("{:>8} {event}\n", world::now_ms());
+        let now_ms = world::now_ms();
+        if event.is_notable() {
+            story::tell(&event.to_string());
+        }
         let mut inner = self.inner();
         inner.events += 1;
-        inner.trace.update(line.as_bytes());
+        (now_ms, event).hash(&mut inner.trace);
         if let Some(file) = &mut inner.file {
-            file.write_all(line.as_bytes()).expect("the trace can be written");
+            writeln!(file, "{now_ms:>8} {event}").expect("the trace can be written");
+        }
+        if let Some(progress) = &mut inner.progress {
+            progress.see(event, now_ms);
         }
         let mut found = Vec::new();
         for invariant in &mut inner.invariants {
@@ -73,6 +100,7 @@ impl Recorder {
 
     /// Records a violation.
     pub(crate) fn violated(&self, what: String) {
+        story::tell(&format!("VIOLATED {what}"));
         let what = format!("at {} ms: {what}", world::now_ms());
         let mut inner = self.inner();
         if let Some(file) = &mut inner.file {
@@ -108,6 +136,10 @@ impl Recorder {
 }
 
 impl RaftObserver for Recorder {
+    fn opens(&self, node: NodeId, store: &Store) {
+        self.copies().on_open(node, store.clone());
+    }
+
     fn leads(&self, shard: ShardId, replica: ReplicaId, term: u64, last: u64) {
         self.take(&TraceEvent::Leads { who: (shard, replica), term, last });
     }

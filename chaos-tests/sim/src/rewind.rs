@@ -1,115 +1,118 @@
 //! Runs the rewind scenario of [`platbook_chaos_tests::internal`] on the simulated machines.
 //!
 //! A rewind breaks the assumptions of Raft and may lose writes, so such a run has neither the usual
-//! workloads nor the invariants.
+//! workloads nor Raft's invariants. Its incidents happen between the copy of the disks and their
+//! restore where possible, so that the disks also forget the repair.
 
-use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::time::Duration;
 
 use platbook_chaos_tests::internal::{self, Extent, Rewinds};
-use turmoil::Sim;
+use platbook_chaos_tests::operator::Chance;
+use platbook_engine::log::faults::FaultyFiles;
 
+use crate::incidents::{Administrator, Incident};
 use crate::machines::Machines;
 use crate::plan::Plan;
 use crate::recorder::Recorder;
-use crate::trace_event::TraceEvent;
+use crate::story;
 use crate::work::ordering::SimulatedRouters;
-use crate::world;
 
-const POLL: Duration = Duration::from_millis(5);
-
-/// What the scenario asks of the machines, which can only be changed between two steps.
-#[derive(Clone, Copy, Debug)]
-enum Action {
-    Kill(usize),
-    Start(usize),
-    Snapshot(usize),
-    Restore(usize),
-    RestartRouters,
+/// The machines as the scenario sees them, numbered without spare or removed ones.
+struct Site {
+    machines: Rc<Machines>,
+    administrator: Administrator,
+    /// The incidents that are due next.
+    due: Vec<Incident>,
+    logs: BTreeMap<usize, FaultyFiles>,
+    stops_cleanly: bool,
 }
 
-/// The action that is due, if any.
-#[derive(Clone, Default)]
-struct Due(Rc<RefCell<Option<Action>>>);
-
-impl Due {
-    async fn perform(&self, action: Action) -> Result<(), String> {
-        self.0.replace(Some(action));
-        while self.0.borrow().is_some() {
-            tokio::time::sleep(POLL).await;
-        }
-        Ok(())
+impl Site {
+    fn member(&self, node: usize) -> usize {
+        self.machines.members()[node]
     }
 }
 
-impl internal::Machines for Due {
+impl internal::Machines for Site {
     async fn kill(&mut self, node: usize) -> Result<(), String> {
-        self.perform(Action::Kill(node)).await
+        self.machines.kill(self.member(node)).await;
+        Ok(())
+    }
+
+    async fn stop(&mut self, node: usize) -> Result<(), String> {
+        if self.stops_cleanly {
+            self.machines.stop(self.member(node)).await;
+        }
+        self.kill(node).await
     }
 
     async fn start(&mut self, node: usize) -> Result<(), String> {
-        self.perform(Action::Start(node)).await
+        self.machines.restart(self.member(node)).await;
+        Ok(())
     }
 
     async fn snapshot(&mut self, node: usize) -> Result<(), String> {
-        self.perform(Action::Snapshot(node)).await
+        self.logs.insert(node, self.machines.nodes[self.member(node)].borrow().snapshot());
+        Ok(())
     }
 
     async fn restore(&mut self, node: usize) -> Result<(), String> {
-        self.perform(Action::Restore(node)).await
+        let log = self.logs.remove(&node).expect("a snapshot precedes its restore");
+        self.machines.nodes[self.member(node)].borrow_mut().restore(log);
+        Ok(())
+    }
+
+    async fn meanwhile(&mut self) -> Result<(), String> {
+        for incident in std::mem::take(&mut self.due) {
+            self.administrator.cause(incident).await?;
+            self.administrator.repaired().await?;
+        }
+        Ok(())
     }
 
     async fn restart_routers(&mut self) -> Result<(), String> {
-        self.perform(Action::RestartRouters).await
+        self.machines.restart_routers().await;
+        Ok(())
     }
 }
 
 /// Rewinds the disks once to each extent, and stops at the first violation.
-pub(crate) fn run(sim: &mut Sim<'_>, plan: &Plan, machines: &Machines, recorder: &Recorder) {
-    let due = Due::default();
-    let has_ended = Rc::new(Cell::new(false));
-    let nodes = machines.nodes.len();
+pub(crate) async fn run(
+    plan: Plan,
+    machines: Rc<Machines>,
+    recorder: Recorder,
+) -> Result<(), String> {
+    let mut rng = Chance::new(plan.seed, "rewinds");
+    let nodes = plan.nodes as usize;
     let routers = SimulatedRouters { count: plan.routers, recorder: recorder.clone() };
     let mut rewinds = Rewinds::new(routers, nodes, plan.seed);
-    let (mut asking, own, ended) = (due.clone(), recorder.clone(), has_ended.clone());
-    sim.client("rewinder", async move {
-        for extent in Extent::all_for(nodes) {
-            own.reached(&format!("fault rewind {extent:?}"));
-            if let Err(violation) = rewinds.round(&mut asking, *extent).await {
-                own.violated(format!("rewind {extent:?}: {violation}"));
-            }
-        }
-        ended.set(true);
-        Ok(())
-    });
-    let mut logs = BTreeMap::new();
-    while !has_ended.get() && !recorder.is_violated() {
-        if let Err(error) = sim.step() {
-            recorder.violated(format!("a simulated host failed: {error}"));
-        }
-        world::set_elapsed(sim.elapsed());
-        let Some(action) = due.0.take() else { continue };
-        recorder.take(&TraceEvent::Fault { what: format!("{action:?}") });
-        let name = |node: usize| machines.nodes[node].borrow().name.clone();
-        match action {
-            Action::Kill(node) => {
-                machines.nodes[node].borrow_mut().leave(None);
-                sim.crash(name(node));
-                machines.nodes[node].borrow().forget();
-            }
-            Action::Start(node) => sim.bounce(name(node)),
-            Action::Snapshot(node) => {
-                logs.insert(node, machines.nodes[node].borrow().snapshot());
-            }
-            Action::Restore(node) => {
-                let log = logs.remove(&node).expect("a snapshot precedes its restore");
-                machines.nodes[node].borrow_mut().restore(log, machines.no_faults());
-            }
-            Action::RestartRouters => {
-                machines.routers.iter().for_each(|router| sim.bounce(router.as_str()));
-            }
-        }
+    let mut site = Site {
+        administrator: Administrator::new(&plan, machines.clone(), &recorder, Rc::default()),
+        machines,
+        due: Vec::new(),
+        logs: BTreeMap::new(),
+        // Two nodes that take turns would never both stop.
+        stops_cleanly: !plan.takes_turns() && rng.below(2) == 0,
+    };
+    if !plan.incidents.is_empty() {
+        site.administrator.write_archive().await?;
     }
+    let extents = Extent::all_for(nodes);
+    let eventful = extents[rng.below(extents.len() as u64) as usize];
+    for extent in extents {
+        if *extent == eventful {
+            // A new node has no earlier disk, and damage resets the consumers as a rewind does.
+            let is_early = |one: &Incident| *one == Incident::Replace || one.damages();
+            let (early, late) = plan.incidents.iter().copied().partition(is_early);
+            site.due = early;
+            internal::Machines::meanwhile(&mut site).await?;
+            site.due = late;
+        }
+        story::tell(&format!("rewind {extent:?}"));
+        recorder.reached(&format!("fault rewind {extent:?}"));
+        let round = rewinds.round(&mut site, *extent).await;
+        round.map_err(|violation| format!("rewind {extent:?}: {violation}"))?;
+    }
+    Ok(())
 }

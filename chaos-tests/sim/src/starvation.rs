@@ -14,7 +14,7 @@ use platbook_chaos_tests::Scrape;
 use tokio::sync::Notify;
 
 use crate::http::Http;
-use crate::machines::node_address;
+use crate::machines::{Machines, node_address};
 use crate::recorder::Recorder;
 
 /// How long a starved node runs between two stalls.
@@ -44,14 +44,17 @@ impl Timers {
     }
 }
 
-/// Fails if the background comparison found a difference, and records what the nodes noticed.
-pub(crate) async fn check_health(nodes: u64, recorder: &Recorder) -> Result<(), String> {
-    for node in 1..=nodes {
+/// Fails if the background comparison found a difference that was not injected, and records what
+/// the nodes noticed.
+pub(crate) async fn check_health(machines: &Machines, recorder: &Recorder) -> Result<(), String> {
+    for node in machines.members().into_iter().map(|at| at + 1) {
         let mut http = Http::to(node_address(&format!("node{node}")));
         let page = http.call(Method::GET, "/metrics", &[], "", REQUEST_TIMEOUT).await?;
         let scrape = Scrape::parse(&page.text());
         let has = |name: &str| scrape.sum(&format!("platbook_node_{name}"), "") > 0.0;
-        if has("replicas_diverged_total") || has("shards_disputed") {
+        let is_alarmed = has("replicas_diverged_total") || has("contents_doubts_total");
+        let is_false_alarm = is_alarmed && !machines.has_damage.get();
+        if is_false_alarm || has("shards_disputed") {
             return Err(format!("node {node} reports replicas that differ"));
         }
         if has("comparison_passes_total") {

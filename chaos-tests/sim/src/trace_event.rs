@@ -8,7 +8,7 @@ use platbook_protocol::{NodeId, ReplicaId, ShardId};
 pub(crate) type ReplicaKey = (ShardId, ReplicaId);
 
 /// One event.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum TraceEvent {
     /// A node starts, for the `life`-th time.
     Starts { node: NodeId, life: u32 },
@@ -34,6 +34,15 @@ pub(crate) enum TraceEvent {
     Fault { what: String },
     /// A client received a response.
     Answered { client: String, what: String },
+}
+
+impl TraceEvent {
+    /// Returns whether the event is rare enough for the [story](crate::story).
+    pub(crate) fn is_notable(&self) -> bool {
+        use TraceEvent::{Dies, Ends, Fault, Installs, Leads, Starts};
+        matches!(self, Starts { .. } | Ends { .. } | Dies { .. } | Fault { .. })
+            || matches!(self, Leads { .. } | Installs { .. })
+    }
 }
 
 impl fmt::Display for TraceEvent {

@@ -38,6 +38,8 @@ pub(crate) struct Journal {
     pub(crate) resolved: Cell<u64>,
     /// `None` if the consumer does not ask for late reports.
     pub(crate) reported: RefCell<Option<Reported>>,
+    /// Makes the consumer start again from the current state.
+    pub(crate) wants_snapshot: Cell<bool>,
 }
 
 impl Journal {
@@ -54,7 +56,7 @@ impl Journal {
     /// Discards the journal and token, so that the stream restarts from the current state.
     fn begin_again(&self, recorder: &Recorder) {
         self.verify(recorder);
-        recorder.reached("changes read again: the log was trimmed");
+        recorder.reached("changes read again from a snapshot");
         self.entries.borrow_mut().clear();
         *self.token.borrow_mut() = None;
     }
@@ -70,6 +72,9 @@ pub(crate) async fn run(journal: Rc<Journal>, phase: Phase, plan: Plan, recorder
         if let Err(status) = follow(&journal, &phase, &plan, &router, &recorder).await
             && status == 410
         {
+            journal.begin_again(&recorder);
+        }
+        if journal.wants_snapshot.take() {
             journal.begin_again(&recorder);
         }
         recorder.reached("consumer reconnected");
@@ -103,7 +108,7 @@ async fn follow(
         return Err(status);
     }
     let (mut body, mut events) = (response.into_body(), SseParser::default());
-    while !phase.is_over() {
+    while !phase.is_over() && !journal.wants_snapshot.get() {
         let Ok(Some(Ok(frame))) = timeout(SILENCE_MAX, body.frame()).await else { return Ok(()) };
         let Ok(chunk) = frame.into_data() else { continue };
         for event in events.push(&chunk) {

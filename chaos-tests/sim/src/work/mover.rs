@@ -13,6 +13,7 @@ use crate::http::Http;
 use crate::machines::router_address;
 use crate::plan::Plan;
 use crate::recorder::Recorder;
+use crate::story;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum delay between commands.
@@ -32,6 +33,13 @@ pub(crate) async fn run(phase: Phase, plan: Plan, recorder: Recorder) {
     let mut drained = None;
     while !phase.is_healed() {
         sleep(Duration::from_millis(100 + rng.below(PAUSE_MS_MAX))).await;
+        // Rebuilding a replica while another is wiped would give up the quorum on purpose.
+        if !plan.incidents.is_empty() {
+            if rng.below(3) == 0 && split(&mut http, &mut rng).await.is_some() {
+                recorder.reached("shard split");
+            }
+            continue;
+        }
         let is_drain = plan.nodes >= NODES_TO_DRAIN && rng.below(3) == 0;
         match drained.take() {
             Some(node) if is_drain => {
@@ -95,8 +103,11 @@ async fn split(http: &mut Http, rng: &mut Chance) -> Option<()> {
     (may_split && order(http, "split", &body).await).then_some(())
 }
 
-async fn order(http: &mut Http, name: &str, body: &Value) -> bool {
+/// Sends a command, and returns whether it was accepted.
+pub(crate) async fn order(http: &mut Http, name: &str, body: &Value) -> bool {
     let path = format!("/v1/cluster/{name}");
     let response = http.call(Method::POST, &path, &[], body.to_string(), REQUEST_TIMEOUT).await;
+    let said = response.as_ref().map(|response| response.text());
+    story::tell(&format!("{name} {body}: {said:?}"));
     response.is_ok_and(|response| response.status == 200)
 }
