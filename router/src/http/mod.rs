@@ -100,7 +100,7 @@ pub(crate) fn routes(app: Arc<App>) -> Router {
         .route("/v1/groups/{name}/ack", post(members::acknowledge))
         .route("/v1/groups/{name}/members/{member}", post(members::attend).delete(members::leave))
         .route("/v1/backup/ordering", post(backup::ordering))
-        .route("/v1/restore", get(restore::status))
+        .route("/v1/restore", get(restore::get))
         .route("/v1/restore/begin", post(restore::begin))
         .route("/v1/restore/batch", post(restore_batch::post))
         .route("/v1/restore/finish", post(restore::finish))

@@ -13,6 +13,8 @@ pub(crate) fn needs(method: &Method, path: &str) -> RequiredAccess {
             return RequiredAccess::Nothing;
         }
         (["metrics"] | ["v1", "openapi.json"], _) if is_read => return RequiredAccess::Identity,
+        // Both consumers and feeds wait for a restore, so the handler checks the caller.
+        (["v1", "restore"], &Method::GET) => return RequiredAccess::Identity,
         // These admit an operator or the group's owner, so their handlers check the caller.
         (["v1", "groups", _, "seek"], &Method::POST) | (["v1", "groups", _], &Method::DELETE) => {
             return RequiredAccess::Identity;
@@ -33,7 +35,6 @@ pub(crate) fn needs(method: &Method, path: &str) -> RequiredAccess {
         }
         (["v1", "changes"], &Method::GET | &Method::POST)
         | (["v1", "backup", "ordering"], &Method::POST)
-        | (["v1", "restore"], &Method::GET)
         | (["v1", "groups"], &Method::GET)
         | (["v1", "groups", _], &Method::GET | &Method::POST)
         | (["v1", "groups", _, "changes"], &Method::GET | &Method::POST)
@@ -67,7 +68,7 @@ mod tests {
             ("GET", "/v1/changes", Follow),
             ("POST", "/v1/changes", Follow),
             ("POST", "/v1/backup/ordering", Follow),
-            ("GET", "/v1/restore", Follow),
+            ("POST", "/v1/restore/finish", Write),
             ("POST", "/v1/restore/begin", Write),
             ("GET", "/v1/export", Follow),
             ("GET", "/v1/cluster", Follow),
@@ -94,6 +95,7 @@ mod tests {
             assert_eq!(needs(&method, path), RequiredAccess::Permission(wanted), "{method} {path}");
         }
         assert_eq!(needs(&Method::GET, "/healthz"), RequiredAccess::Nothing);
+        assert_eq!(needs(&Method::GET, "/v1/restore"), RequiredAccess::Identity);
         assert_eq!(needs(&Method::GET, "/metrics"), RequiredAccess::Identity);
         assert_eq!(needs(&Method::POST, "/v1/groups/a/seek"), RequiredAccess::Identity);
         assert_eq!(needs(&Method::DELETE, "/v1/groups/a"), RequiredAccess::Identity);

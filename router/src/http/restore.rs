@@ -10,10 +10,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
+use futures_util::{StreamExt, stream};
 use http::HeaderMap;
 use platbook_protocol::backup::{
     OrderingCursor, OrderingRecord, RestorePoint, RestoreState, RestoreStatus,
@@ -25,7 +26,8 @@ use platbook_protocol::map::ShardMap;
 use platbook_protocol::problem::Code;
 use platbook_protocol::rpc::{MapPut, PutMap};
 use platbook_protocol::token::TokenError;
-use platbook_protocol::{ShardId, codec};
+use platbook_protocol::{ShardId, SlotRange, codec};
+use platbook_server::{Caller, Grant, Permission};
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -41,6 +43,8 @@ use crate::problem::ApiError;
 
 /// The header that identifies the data of a restore.
 const SOURCE: &str = "platbook-restore-source";
+/// The number of shards that are searched for a listing at once.
+const CONCURRENT_SEARCHES: usize = 4;
 
 /// The response to `GET /v1/restore`.
 #[derive(Serialize)]
@@ -69,7 +73,22 @@ pub(crate) async fn gate(State(app): State<Arc<App>>, request: Request, next: Ne
 }
 
 /// `GET /v1/restore`.
-pub(crate) async fn status(
+pub(crate) async fn get(
+    app: State<Arc<App>>,
+    caller: Option<Extension<Caller>>,
+    deadline: Deadline,
+) -> Result<Json<StatusResponse>, ApiError> {
+    let is_allowed = caller.is_none_or(|caller| {
+        caller.has(Permission::Follow) || caller.has(Permission::Write) || caller.has(Grant::Ingest)
+    });
+    if !is_allowed {
+        let detail = "this requires the `follow` or the `ingest` permission";
+        return Err(ApiError::new(Code::Forbidden, detail));
+    }
+    status(app, deadline).await
+}
+
+async fn status(
     State(app): State<Arc<App>>,
     Deadline(deadline): Deadline,
 ) -> Result<Json<StatusResponse>, ApiError> {
@@ -226,7 +245,24 @@ async fn restore_point(
 
 /// Scans the registers up to the first live one.
 async fn has_listings(app: &App, deadline: Instant) -> Result<bool, Failure> {
-    let mut cursors = vec![OrderingCursor::start(0, u16::MAX)];
+    // One listing is enough, so an unavailable shard must not keep a feed from starting.
+    let map = app.shard_map(deadline).await?;
+    let slots = map.shards.iter().filter_map(|shard| shard.slots);
+    let searches: Vec<_> = slots.map(|slots| has_listings_in(app, slots, deadline)).collect();
+    let mut results = stream::iter(searches).buffer_unordered(CONCURRENT_SEARCHES);
+    let mut verdict = Ok(false);
+    while let Some(result) = results.next().await {
+        match result {
+            Ok(true) => return Ok(true),
+            Ok(false) => {}
+            Err(failure) => verdict = Err(failure),
+        }
+    }
+    verdict
+}
+
+async fn has_listings_in(app: &App, slots: SlotRange, deadline: Instant) -> Result<bool, Failure> {
+    let mut cursors = vec![OrderingCursor::start(slots.first.0, slots.last.0)];
     while let Some(cursor) = cursors.pop() {
         let page = read_page(app, &cursor, deadline).await?;
         for record in &page.records {

@@ -57,6 +57,7 @@ fn expected(policy: &str, credential: &str) -> Outcome {
         "users-all" => is_one_of("users write client operator"),
         "follow" => is_one_of("follow client operator limited limited-client"),
         "follow-all" => is_one_of("follow client operator"),
+        "stream-all" => is_one_of("follow ingest write client operator"),
         "operate-all" => is_one_of("operate operator"),
         "account" => is_one_of("owner external-owner users write client operator"),
         "own-account" => {
