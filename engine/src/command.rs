@@ -14,6 +14,7 @@
 //!   kind 9, operations: as kind 6, with the proposer's era u32 (LE) before the `OpList`
 //!   kind 10, rewind:    an encoded `DeclareRewind`, which `history.rs` decodes
 //!   kind 11, checkpoint: an encoded `CheckpointChange`
+//!   kind 12, operations: as kind 9; from this entry on, the shard keeps a ledger of its contents
 //! ```
 
 use bincode::{Decode, Encode};
@@ -46,6 +47,7 @@ pub(crate) const KIND_OPS_IN_ERA: u8 = 9;
 pub(crate) const REWIND_HEAD: [u8; 2] = [VERSION, 10];
 /// The first bytes of the payload that changes a checkpoint.
 pub(crate) const CHECKPOINT_HEAD: [u8; 2] = [VERSION, 11];
+pub(crate) const KIND_OPS_COUNTED: u8 = 12;
 const RECREATE_BOTH_CLOCKS: u8 = 0;
 const RECREATE_QUEUE_TIME: u8 = 1;
 
@@ -254,6 +256,12 @@ pub(crate) fn is_level_4(payload: &[u8]) -> bool {
 /// Returns whether a payload proves that the cluster has reached format level 5.
 pub(crate) fn is_level_5(payload: &[u8]) -> bool {
     matches!(payload, [VERSION, KIND_OPS_FENCED | KIND_REPAIRS | KIND_OPS_IN_ERA, ..])
+        || is_level_7(payload)
+}
+
+/// Returns whether a payload proves that the cluster has reached format level 7.
+pub(crate) fn is_level_7(payload: &[u8]) -> bool {
+    payload.starts_with(&[VERSION, KIND_OPS_COUNTED])
 }
 
 /// Decodes a payload.
@@ -270,7 +278,7 @@ pub(crate) fn decode_with_retention(payload: &[u8]) -> Result<(Command<'_>, u64)
     }
     let mut marker_retention_ms = MARKER_RETENTION_MS;
     let command = match *kind {
-        KIND_OPS | KIND_OPS_WITH_RETENTION..=KIND_REPAIRS | KIND_OPS_IN_ERA => {
+        KIND_OPS | KIND_OPS_WITH_RETENTION..=KIND_REPAIRS | KIND_OPS_IN_ERA | KIND_OPS_COUNTED => {
             let (head, mut ops) =
                 rest.split_first_chunk::<{ OPS_HEAD_BYTES - 2 }>().ok_or_else(truncated)?;
             if *kind != KIND_OPS {
@@ -278,7 +286,7 @@ pub(crate) fn decode_with_retention(payload: &[u8]) -> Result<(Command<'_>, u64)
                 marker_retention_ms = u64::from_le_bytes(*retention);
                 ops = if *kind == KIND_REPAIRS { &[] } else { rest };
             }
-            if *kind == KIND_OPS_IN_ERA {
+            if matches!(*kind, KIND_OPS_IN_ERA | KIND_OPS_COUNTED) {
                 ops = ops.get(size_of::<u32>()..).ok_or_else(truncated)?;
             }
             Ok(Command::Ops { stamp: decode_stamp(head)?, ops: OpIter::new(ops) })

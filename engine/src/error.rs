@@ -7,6 +7,9 @@ use platbook_protocol::{ReplicaId, ShardId};
 use crate::command::CommandError;
 use crate::store::{DatabaseError, LayoutError, StreamError};
 
+/// What is [corrupt](StoreError::Corrupt) if a replica disagrees with its ledger.
+pub(crate) const CONTENTS: &str = "shard content";
+
 /// An error from the store.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
@@ -115,11 +118,18 @@ impl StoreError {
         }
     }
 
+    /// Returns whether a replica disagrees with its ledger. That is no evidence against the disk,
+    /// so it is not [damage](StoreError::is_damage).
+    #[doc(hidden)]
+    pub fn is_contradiction(&self) -> bool {
+        matches!(self, StoreError::Corrupt { what: CONTENTS, .. })
+    }
+
     /// Returns whether stored data is corrupt or permanently unreadable.
     pub fn is_damage(&self) -> bool {
         match self {
             StoreError::Database { source, .. } => source.is_damage(),
-            StoreError::Corrupt { .. } => true,
+            StoreError::Corrupt { .. } => !self.is_contradiction(),
             _ => false,
         }
     }

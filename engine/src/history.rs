@@ -4,19 +4,33 @@
 use bytes::Bytes;
 use platbook_protocol::codec;
 use platbook_protocol::internal::{DeclareRewind, Era};
+use platbook_protocol::level::Level;
 use platbook_protocol::op::Stamp;
 
-use crate::command::{self, CommandError, KIND_OPS_IN_ERA, OPS_HEAD_BYTES, REWIND_HEAD};
+use crate::command::{
+    self, CommandError, KIND_OPS_COUNTED, KIND_OPS_IN_ERA, OPS_HEAD_BYTES, REWIND_HEAD,
+};
 
 /// Like [`command::ops_fenced`], but the changes of the entry belong to `era`.
 pub fn ops_in_era(stamp: Stamp, marker_retention_ms: u64, era: Era, sections: &[&[u8]]) -> Bytes {
-    let extension = [&marker_retention_ms.to_le_bytes()[..], &era.0.to_le_bytes()].concat();
-    command::encode_ops(KIND_OPS_IN_ERA, stamp, &extension, sections)
+    command::encode_ops(KIND_OPS_IN_ERA, stamp, &extension(marker_retention_ms, era), sections)
+}
+
+/// The format level from which shards keep a ledger of their contents.
+pub const CONTENTS_LEVEL: Level = Level(7);
+
+/// Like [`ops_in_era`], but starts the shard's ledger. Requires [`CONTENTS_LEVEL`].
+pub fn ops_counted(stamp: Stamp, marker_retention_ms: u64, era: Era, sections: &[&[u8]]) -> Bytes {
+    command::encode_ops(KIND_OPS_COUNTED, stamp, &extension(marker_retention_ms, era), sections)
+}
+
+fn extension(marker_retention_ms: u64, era: Era) -> Vec<u8> {
+    [&marker_retention_ms.to_le_bytes()[..], &era.0.to_le_bytes()].concat()
 }
 
 /// Returns the era of a valid payload, if its kind has one.
 pub(crate) fn era_of(payload: &[u8]) -> Option<Era> {
-    let [_, KIND_OPS_IN_ERA, ..] = payload else { return None };
+    let [_, KIND_OPS_IN_ERA | KIND_OPS_COUNTED, ..] = payload else { return None };
     Some(Era(u32::from_le_bytes(*payload.get(OPS_HEAD_BYTES + 8..)?.first_chunk()?)))
 }
 
@@ -43,7 +57,7 @@ mod tests {
     use crate::command::Command;
 
     #[test]
-    fn the_entries_of_level_6_match_their_golden_bytes() {
+    fn the_entries_of_levels_6_and_7_match_their_golden_bytes() {
         let recreate = Recreate::BothClocks;
         let stamp = Stamp { clock: TimeMs(1), skew_ms: 2, recreate, tombstone_retention_ms: 3 };
         let sweep = [2, 0, 0, 0, 4, 9];
@@ -54,6 +68,9 @@ mod tests {
         let Ok(Command::Ops { ops, .. }) = command::decode(&payload) else { panic!("undecodable") };
         assert!(ops.map(|op| op.is_ok()).eq([true]));
         assert!((0..OPS_HEAD_BYTES + 12).all(|cut| command::decode(&payload[..cut]).is_err()));
+        let counted = ops_counted(stamp, 4, Era(0x0605), &[&sweep]);
+        assert_eq!(counted, [&[1, 12], &payload[2..]].concat());
+        assert_eq!(era_of(&counted), Some(Era(0x0605)));
 
         let declared = DeclareRewind { incarnation: 3, epoch: 7 };
         assert_eq!(rewind(declared), [1, 10, 3, 7][..]);

@@ -1,9 +1,12 @@
 //! Items that other Platbook crates need. They are not a stable API.
 
 pub use crate::follow::events::{Event, Events, FollowedReport, read_events};
-pub use crate::history::{ops_in_era, rewind};
+pub use crate::history::{CONTENTS_LEVEL, ops_counted, ops_in_era, rewind};
 pub use crate::store::capture::{Capture, RangeHash};
 pub use crate::store::checkpoints::{change_checkpoint, checkpoint_names, checkpoint_of};
+pub use crate::store::contents::check::{Check, is_counted, is_intact, lose_slots_for_test};
+pub use crate::store::contents::condemned::Condemned;
+pub use crate::store::contents::doubt::{Doubt, doubt_of};
 pub use crate::store::eras::eras_of;
 pub use crate::store::lists::{standing, suspects};
 pub use crate::store::silent_loss::{count_rows_for_test, lose_zip_for_test};

@@ -80,6 +80,8 @@ pub(super) enum Access {
     Serve,
     /// Scans a whole shard without evicting cached blocks.
     Bulk,
+    /// Like `Bulk`, but skips most of the range, so it does not read far ahead.
+    Sparse,
 }
 
 /// An open database. Cheap to clone.
@@ -208,6 +210,12 @@ impl Db {
     /// Makes everything written so far durable.
     pub(super) fn flush(&self) -> Result<(), StoreError> {
         self.inner.db.flush().map_err(failed("flush"))
+    }
+
+    /// Flushes, and creates a copy at `path` that shares the table files.
+    pub(super) fn checkpoint(&self, path: &Path) -> Result<(), StoreError> {
+        let checkpoint = rocksdb::checkpoint::Checkpoint::new(&self.inner.db);
+        checkpoint.and_then(|it| it.create_checkpoint(path)).map_err(failed("create a checkpoint"))
     }
 
     /// Starts a flush without waiting for it.
@@ -565,6 +573,7 @@ fn read_options(lower: &[u8], upper: &[u8], access: Access) -> ReadOptions {
     match access {
         // Trims RocksDB's own readahead at the upper bound.
         Access::Serve => options.set_auto_readahead_size(true),
+        Access::Sparse => options.fill_cache(false),
         Access::Bulk => {
             options.fill_cache(false);
             options.set_readahead_size(BULK_READAHEAD_BYTES);

@@ -5,7 +5,7 @@ use super::layout::LayoutError;
 use super::stream::{self, Frame};
 use super::value::effects::EffectsRecord;
 use super::value::state::{self, Membership, State};
-use super::value::{group, list, map, register, row};
+use super::value::{group, list, map, register, row, tally};
 
 /// Decodes the frames, entries and keys of a snapshot stream, optionally after adding valid
 /// checksums.
@@ -68,7 +68,9 @@ fn walk(bytes: &[u8], value: &[u8]) {
         Key::Checkpoint(..) => super::checkpoints::decode(value).map(|_| ()),
         Key::Map(_) => map::decode(value).map(|_| ()),
         Key::Dictionary(..) | Key::Setting(..) => map::decode_opaque(value).map(|_| ()),
-        Key::Due(..) => Ok(()),
+        Key::Counted(_) => tally::decode_counted(value).map(|_| ()),
+        Key::Tallies(..) => same(value, tally::decode_page(value), tally::encode_page),
+        Key::Due(..) | Key::Witness(..) => Ok(()),
     };
     // A decoding error is acceptable; only a panic is a failure.
     drop(read);

@@ -13,8 +13,10 @@ use bytes::Bytes;
 use platbook_protocol::SlotRange;
 
 use super::Position;
+use super::contents::audit::Audit;
 use super::db::SortedFile;
 use super::key::{self, Key, KeyRange};
+use super::layout::LayoutError;
 use super::node::io;
 use super::shard::ShardStore;
 use super::stream::{self, Frame, StreamError};
@@ -40,6 +42,7 @@ pub struct Installer {
     entries: u64,
     bytes: u64,
     last_key: Vec<u8>,
+    audit: Audit,
     has_state: bool,
     owner_written: bool,
     /// Ranges not yet begun, in order.
@@ -78,6 +81,7 @@ impl ShardStore {
             entries: 0,
             bytes: 0,
             last_key: Vec::new(),
+            audit: Audit::default(),
             has_state: false,
             owner_written: false,
             ranges: Vec::new().into_iter(),
@@ -105,15 +109,22 @@ impl Installer {
         Ok(())
     }
 
-    /// Replaces the shard's state with the snapshot and returns its position and membership. The
-    /// caller must not apply entries concurrently.
-    pub fn finish(mut self) -> Result<Installed, StoreError> {
+    /// Fails unless the whole snapshot has arrived. A sender that finds damage just stops.
+    #[doc(hidden)]
+    pub fn check_complete(&self) -> Result<(), StoreError> {
         if !self.end_seen || !self.buffer.is_empty() {
             return Err(self.refused(StreamError::Truncated));
         }
         if !self.has_state {
             return Err(self.refused(StreamError::NoState));
         }
+        Ok(())
+    }
+
+    /// Replaces the shard's state with the snapshot and returns its position and membership. The
+    /// caller must not apply entries concurrently.
+    pub fn finish(mut self) -> Result<Installed, StoreError> {
+        self.check_complete()?;
         // Ranges without entries must be erased too.
         while self.close_range()? {}
         let files = std::mem::take(&mut self.done);
@@ -150,9 +161,7 @@ impl Installer {
                     );
                 }
                 for entry in stream::entries(payload) {
-                    let frame = self.frames;
-                    let (key, value) = entry
-                        .map_err(|source| self.refused(StreamError::Malformed { frame, source }))?;
+                    let (key, value) = entry.map_err(|source| self.malformed(source))?;
                     self.entry(key, value)?;
                 }
             }
@@ -161,6 +170,7 @@ impl Installer {
                     let found = self.entries;
                     return Err(self.refused(StreamError::Totals { found, said: entries }));
                 }
+                self.audit.finish().map_err(|source| self.malformed(source))?;
                 self.end_seen = true;
             }
         }
@@ -178,6 +188,7 @@ impl Installer {
             self.has_state = true;
         }
         self.put(bytes, value)?;
+        self.audit.pass(bytes, value).map_err(|source| self.malformed(source))?;
         self.last_key.clear();
         self.last_key.extend_from_slice(bytes);
         self.entries += 1;
@@ -271,6 +282,10 @@ impl Installer {
             self.owner_written = true;
         }
         Ok(())
+    }
+
+    fn malformed(&self, source: LayoutError) -> StoreError {
+        self.refused(StreamError::Malformed { frame: self.frames, source })
     }
 
     fn refused(&self, source: StreamError) -> StoreError {

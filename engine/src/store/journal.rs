@@ -15,8 +15,10 @@ use platbook_protocol::TimeMs;
 use platbook_protocol::backup::{OrderingCursor, OrderingPage, OrderingRecord, SavedMessage};
 use platbook_protocol::{Slot, SlotRange};
 
+use super::contents::KEYS_DIFFER;
+use super::contents::ledger::{BUCKETS, Ledger, bucket_range};
 use super::db::{Access, Batch, Snapshot};
-use super::key::{self, Key, SlotList};
+use super::key::{self, Key, KeyRange, SlotList};
 use super::shard::{ShardStore, read_at};
 use super::value::journal;
 use super::value::list::decode_quarantined;
@@ -60,6 +62,11 @@ impl ShardStore {
                 scan(&snapshot, slots, &[], bytes_max, &mut page)?;
             }
         }
+        if page.is_scan {
+            let lower = cursor.scan.clone().filter(|_| retained.is_some()).unwrap_or_default();
+            let upper = page.next.scan.clone().unwrap_or_else(|| key::END.to_vec());
+            self.check_buckets(&snapshot, (&state, slots), &KeyRange { lower, upper })?;
+        }
         if slots.last.0 < cursor.last && (page.is_scan || !page.has_more) {
             page.next.last = slots.last.0;
             // The child's journal continues the parent's, but a scan must be repeated there.
@@ -68,6 +75,25 @@ impl ShardStore {
             page.remainder = Some(OrderingCursor { index, ..remainder });
         }
         Ok(Some(page))
+    }
+
+    /// Recounts the buckets that begin within a page. Their other pages come from later snapshots,
+    /// so the pages themselves cannot be added up.
+    fn check_buckets(
+        &self,
+        snapshot: &Snapshot,
+        (state, slots): (&State, SlotRange),
+        page: &KeyRange,
+    ) -> Result<(), StoreError> {
+        let ledger = Ledger::load(snapshot, self.id())?;
+        self.inner.doubt.unless(ledger.verify(state.contents))?;
+        for at in 0..BUCKETS {
+            if let Some(range) = bucket_range(at, slots).filter(|keys| page.contains(&keys.lower)) {
+                let found = ledger.recount(snapshot, &range)?.buckets[at];
+                self.inner.doubt.require(found == ledger.buckets[at], KEYS_DIFFER)?;
+            }
+        }
+        Ok(())
     }
 
     fn replay(

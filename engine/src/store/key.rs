@@ -13,9 +13,10 @@ mod range;
 use platbook_protocol::{ShardId, Slot, TimeMs, Zip};
 
 pub(super) use self::range::{
-    KeyRange, SlotList, all_shards, checkpoints_range, due_range, effects_range, everything,
-    groups_range, offsets_range, ranges_of, replicated_ranges, shard_of, shard_range, slot_of,
-    slots_range, unconfirmed_range, zip_metadata_range, zip_range,
+    END, KeyRange, SlotList, all_shards, bucket_of, checkpoints_range, counted_range, due_range,
+    effects_range, everything, groups_range, ledger_range, offsets_range, ranges_of,
+    replicated_ranges, shard_of, shard_range, slot_of, slots_range, unconfirmed_range,
+    witnesses_range, zip_metadata_range, zip_range,
 };
 use super::layout::{LayoutError, Reader, read_zip};
 use crate::error::StoreError;
@@ -37,6 +38,9 @@ const JOURNAL_START: u8 = 8;
 const MIGRATION: u8 = 9;
 const UNCONFIRMED: u8 = 10;
 const ERAS: u8 = 11;
+const WITNESS: u8 = 12;
+const COUNTED: u8 = 13;
+const TALLIES: u8 = 14;
 const MAP: u8 = 16;
 const DICTIONARY: u8 = 17;
 const SETTING: u8 = 18;
@@ -80,6 +84,12 @@ pub(super) enum Key<'a> {
     Unconfirmed(ShardId, u64),
     /// The eras of the shard's history.
     Eras(ShardId),
+    /// Proof that a ZIP has totals.
+    Witness(ShardId, Zip),
+    /// The key up to which the ledger extends.
+    Counted(ShardId),
+    /// One page of the ledger.
+    Tallies(ShardId, u8),
     /// A consumer group's offset in the shard.
     Offset(ShardId, &'a str),
     /// The cluster's map (system shard).
@@ -154,6 +164,11 @@ impl Key<'_> {
                 join(shard_key(shard, UNCONFIRMED), &[&index.to_be_bytes()])
             }
             Key::Eras(shard) => shard_key(shard, ERAS),
+            Key::Witness(shard, zip) => {
+                join(witnesses_range(shard, Slot::of_zip(&zip)).lower, &[zip.as_bytes()])
+            }
+            Key::Counted(shard) => shard_key(shard, COUNTED),
+            Key::Tallies(shard, page) => join(shard_key(shard, TALLIES), &[&[page]]),
             Key::Offset(shard, name) => join(shard_key(shard, OFFSET), &[name.as_bytes()]),
             Key::Map(shard) => shard_key(shard, MAP),
             Key::Dictionary(shard, id) => join(shard_key(shard, DICTIONARY), &[&id.to_be_bytes()]),
@@ -208,6 +223,8 @@ impl Key<'_> {
             Key::Migration(_) => "migration cursor",
             Key::Unconfirmed(..) => "unconfirmed decisions",
             Key::Eras(_) => "eras",
+            Key::Witness(..) => "witness",
+            Key::Counted(_) | Key::Tallies(..) => "ledger",
             Key::Offset(..) => "offset of a group",
             Key::Map(_) => "map",
             Key::Dictionary(..) => "dictionary",
@@ -241,6 +258,9 @@ impl Key<'_> {
             | Key::Migration(_)
             | Key::Unconfirmed(..)
             | Key::Eras(_)
+            | Key::Witness(..)
+            | Key::Counted(_)
+            | Key::Tallies(..)
             | Key::Offset(..)
             | Key::Map(_)
             | Key::Dictionary(..)
@@ -285,7 +305,7 @@ pub(super) fn decode_stored(bytes: &[u8]) -> Result<Key<'_>, StoreError> {
     })
 }
 
-fn hex(bytes: &[u8]) -> String {
+pub(super) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
@@ -326,6 +346,16 @@ fn decode_shard_scope(mut reader: Reader<'_>) -> Result<Key<'_>, LayoutError> {
         MIGRATION => Key::Migration(shard),
         UNCONFIRMED => Key::Unconfirmed(shard, u64::from_be_bytes(reader.array()?)),
         ERAS => Key::Eras(shard),
+        WITNESS => {
+            let found = u16::from_be_bytes(reader.array()?);
+            let zip = read_zip(reader.rest())?;
+            if Slot::of_zip(&zip) != Slot(found) {
+                return Err(LayoutError::Slot { found });
+            }
+            Key::Witness(shard, zip)
+        }
+        COUNTED => Key::Counted(shard),
+        TALLIES => Key::Tallies(shard, reader.u8()?),
         OFFSET => Key::Offset(shard, text(reader.rest())?),
         MAP => Key::Map(shard),
         DICTIONARY => Key::Dictionary(shard, u32::from_be_bytes(reader.array()?)),
@@ -416,6 +446,9 @@ mod tests {
             (Key::Row(Zip::Unknown, "A1"), b"\x01\x6c\x59\x02unknown\0A1"),
             (Key::RowMetadata(ZIP_A, "A1"), b"\x01\xa7\x07\x0794110\0A1"),
             (Key::Migration(SHARD), b"\0\0\0\x01\x02\x09"),
+            (Key::Witness(SHARD, ZIP_A), b"\0\0\0\x01\x02\x0c\xa7\x0794110"),
+            (Key::Counted(SHARD), b"\0\0\0\x01\x02\x0d"),
+            (Key::Tallies(SHARD, 3), b"\0\0\0\x01\x02\x0e\x03"),
             (Key::Zip(ZIP_A), b"\x01\xa7\x07\x0394110"),
             (Key::Quarantine("m-1"), b"\x01\x1d\xc7\x04m-1"),
             (Key::Suspect("A1"), b"\x01\xaf\x62\x05A1"),

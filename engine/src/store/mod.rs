@@ -14,6 +14,7 @@
 //! 6. `split`, `salvage`: shard splits, and recovery from quorum loss.
 //! 7. `db`, `compaction`, `prefetch`: the RocksDB wrapper and its tuning.
 //! 8. `capture`, `usage`: hashes for comparing replicas, and the space of deleted listings.
+//! 9. `contents/`: the count and hash by which a replica checks itself.
 
 mod apply;
 pub(crate) mod capture;
@@ -23,6 +24,7 @@ pub(crate) mod checkpoints;
 mod compaction;
 mod config;
 mod consumer_groups;
+pub(crate) mod contents;
 mod db;
 pub(crate) mod eras;
 #[doc(hidden)]

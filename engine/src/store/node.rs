@@ -19,6 +19,7 @@ use crate::error::StoreError;
 
 pub(super) const DB_DIR: &str = "db";
 const INCOMING_DIR: &str = "incoming";
+const CONDEMNED_DIR: &str = "condemned";
 
 /// One RocksDB, shared by all shards of the node. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -31,6 +32,7 @@ pub struct Store {
 pub(super) struct Shared {
     pub(super) db: Db,
     pub(super) incoming: PathBuf,
+    pub(super) condemned: PathBuf,
     pub(super) totals: Totals,
     simulated_flushes: Option<u64>,
     shards: Mutex<BTreeMap<ShardId, Weak<Inner>>>,
@@ -127,7 +129,8 @@ impl Store {
         let (totals, shards) = (Totals::default(), Mutex::default());
         let simulated_flushes = config.simulated_flushes;
         let splits = watch::Sender::new(0);
-        let shared = Shared { db, incoming, totals, simulated_flushes, shards, splits };
+        let condemned = config.path.join(CONDEMNED_DIR);
+        let shared = Shared { db, incoming, condemned, totals, simulated_flushes, shards, splits };
         Ok(Store { shared: Arc::new(shared) })
     }
 

@@ -15,9 +15,9 @@
 
 use platbook_protocol::{Revision, Seq, Slot, Zip};
 
-use super::db::{Access, Cursor};
+use super::contents::cursor::CheckedCursor;
 use super::key::{self, Key, KeyRange};
-use super::shard::{ShardStore, read_at};
+use super::shard::{ShardStore, read_at, zip_state_at};
 use super::value::row::RowRecord;
 use super::value::state::State;
 use crate::error::StoreError;
@@ -50,7 +50,7 @@ pub enum PhaseStart {
 
 /// A scan in key order of all live rows or, for a catch-up, of changed rows and tombstones.
 pub struct StatePhase {
-    cursor: Cursor,
+    cursor: CheckedCursor,
     after: Option<Seq>,
     seq: Seq,
 }
@@ -145,7 +145,14 @@ impl ShardStore {
         if after.is_some_and(|after| after < markers_behind) {
             return Ok(PhaseStart::Forgotten);
         }
-        let cursor = snapshot.cursor(&range.lower, &range.upper, Access::Bulk)?;
+        let cursor = match zip {
+            Some(zip) => {
+                let count = zip_state_at(&snapshot, &self.inner, zip)?.count;
+                let listings = (range == key::zip_range(zip)).then_some(count);
+                CheckedCursor::of_zip(&self.inner, &snapshot, &range, listings)?
+            }
+            None => CheckedCursor::of_shard(&self.inner, &snapshot, Some(slots), &range.lower)?,
+        };
         Ok(PhaseStart::Ready(StatePhase { cursor, after, seq }))
     }
 }

@@ -23,7 +23,7 @@ const KEYS_PER_THREAD: usize = 32;
 /// The number of keys per lookup, which is RocksDB's own batch size.
 const KEYS_PER_CALL: usize = 32;
 /// Larger values are only loaded into the block cache. Registers and row metadata are smaller.
-const VALUE_BYTES_MAX: usize = 1 << 10;
+pub(super) const VALUE_BYTES_MAX: usize = 1 << 10;
 /// Threads are used if a batch read at least one byte from disk per this many entry bytes.
 /// For typical listings, that is about one block per 30 updates.
 const ENTRY_BYTES_PER_READ_BYTE: u64 = 4;

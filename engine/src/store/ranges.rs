@@ -24,6 +24,8 @@ pub(super) struct UnchangedRange {
     pub(super) after: String,
     /// Its last ID, or `None` at the end of the ZIP.
     pub(super) last: Option<String>,
+    /// The listings in it, whether or not the reader wants them.
+    pub(super) listings: u64,
 }
 
 /// Returns the ranges of `known` whose rows that match `keep` still have the known digest. Returns
@@ -42,16 +44,16 @@ pub(super) fn unchanged(
     let mut cursor = snapshot.cursor(&keys.lower, &keys.upper, Access::Serve)?;
     let mut digests = Vec::with_capacity(known.len());
     let mut hasher = RangeHasher::default();
-    let mut live = 0;
+    let mut listings = vec![0; known.len() + 1];
     while let Some((key, value)) = cursor.entry() {
         let id = String::from_utf8_lossy(&key[keys.lower.len()..]);
         let (record, _) = RowRecord::decode_metadata(value)
             .map_err(|source| Key::RowMetadata(zip, &id).corrupt(source))?;
         if let Row::Live { revision, digest } = record.row {
-            live += 1;
             while known.get(digests.len()).is_some_and(|range| range.precedes(&id)) {
                 digests.push(hasher.finish());
             }
+            listings[digests.len()] += 1;
             if digests.len() < known.len() && keep(record.summary) {
                 hasher.add(id.as_bytes(), revision, digest, record.summary);
             }
@@ -59,7 +61,7 @@ pub(super) fn unchanged(
         cursor.advance()?;
     }
     // A metadata key is never out of date, but rows from before format level 4 may lack one.
-    if live != count {
+    if listings.iter().sum::<u64>() != count {
         return Ok(None);
     }
     digests.resize_with(known.len(), || hasher.finish());
@@ -72,7 +74,8 @@ pub(super) fn unchanged(
         }
         if range.digest == Some(digest) {
             let last = range.last.clone();
-            found.push_back(UnchangedRange { index, after: after.to_string(), last });
+            let listings = listings[index];
+            found.push_back(UnchangedRange { index, after: after.to_string(), last, listings });
         }
         let Some(last) = &range.last else { break };
         after = last;

@@ -7,7 +7,10 @@ use platbook_protocol::row::Row;
 use platbook_protocol::rpc::scan::Rescan;
 use platbook_protocol::rpc::{ZipState, scan};
 
-use super::db::{Access, Cursor};
+use super::contents::ZIP_DIFFERS;
+use super::contents::cursor::CheckedCursor;
+use super::contents::doubt::Doubt;
+use super::db::Access;
 use super::key::{self, Key};
 use super::ranges::{self, UnchangedRange};
 use super::shard::{ShardStore, read_at, zip_state_at};
@@ -21,7 +24,11 @@ pub type Keep = Box<dyn Fn(&[u8]) -> bool + Send>;
 /// The live listings of a ZIP in id order, or of a shard in the order of slots, ZIPs and ids, as
 /// they were when the scan began.
 pub struct RowScan {
-    cursor: Cursor,
+    cursor: CheckedCursor,
+    /// The listings that have been passed, whether or not they were sent.
+    listings: u64,
+    /// Set if the scan began at the start of a ZIP, so that it must pass as many as the totals say.
+    doubt: Option<Doubt>,
     state: ZipState,
     keep: Keep,
     left: u64,
@@ -46,14 +53,15 @@ impl ShardStore {
         limit: Option<u64>,
     ) -> Result<RowScan, StoreError> {
         let snapshot = self.inner.db().snapshot();
-        let state = zip_state_at(&snapshot, self.inner.shard, zip)?;
+        let state = zip_state_at(&snapshot, &self.inner, zip)?;
         let mut range = key::zip_range(zip);
         if let Some(after) = after {
             range.lower = [&Key::Row(zip, after).encode()[..], &[0]].concat();
         }
         let cursor = snapshot.cursor(&range.lower, &range.upper, Access::Serve)?;
         let left = limit.unwrap_or(u64::MAX);
-        Ok(RowScan { left, ..RowScan::new(cursor, state, keep) })
+        let doubt = after.is_none().then(|| self.inner.doubt.clone());
+        Ok(RowScan { left, doubt, ..RowScan::new(CheckedCursor::unchecked(cursor), state, keep) })
     }
 
     /// Like [`ShardStore::scan`], but omits the frames and ranges that `request` does not need.
@@ -65,7 +73,7 @@ impl ShardStore {
         } else {
             // The comparison and the rows must come from the same snapshot.
             let snapshot = self.inner.db().snapshot();
-            let state = zip_state_at(&snapshot, self.inner.shard, scan.zip)?;
+            let state = zip_state_at(&snapshot, &self.inner, scan.zip)?;
             let unchanged = ranges::unchanged(&snapshot, (scan.zip, state.count), &keep, known)?;
             let range = match unchanged.is_some() && !with_frames {
                 true => key::zip_metadata_range(scan.zip),
@@ -73,7 +81,9 @@ impl ShardStore {
             };
             let cursor = snapshot.cursor(&range.lower, &range.upper, Access::Serve)?;
             let unchanged = unchanged.unwrap_or_default();
-            RowScan { unchanged, prefix: range.lower, ..RowScan::new(cursor, state, keep) }
+            let rows = RowScan::new(CheckedCursor::unchecked(cursor), state, keep);
+            let doubt = Some(self.inner.doubt.clone());
+            RowScan { unchanged, prefix: range.lower, doubt, ..rows }
         };
         Ok(RowScan { has_digests: true, has_frames: *with_frames, ..rows })
     }
@@ -81,35 +91,35 @@ impl ShardStore {
     /// Starts a scan of all live listings in the shard. There are no per-shard totals, so the
     /// scan's state has a sequence number but no count.
     pub fn scan_all(&self) -> Result<RowScan, StoreError> {
+        self.scan_shard(&[])
+    }
+
+    fn scan_shard(&self, from: &[u8]) -> Result<RowScan, StoreError> {
         let snapshot = self.inner.db().snapshot();
         let shown = read_at(&snapshot, &Key::State(self.inner.shard), State::decode)?;
         let shown = shown.unwrap_or_default();
         let seq = shown.seq;
         let state = ZipState { seq, shard_seq: seq, ..ZipState::default() };
-        let range = match self.inner.slots_in(&shown) {
-            Some(slots) => key::slots_range(slots),
-            // The system shard has no listings.
-            None => key::effects_range(self.inner.shard, 0, 0),
-        };
-        let cursor = snapshot.cursor(&range.lower, &range.upper, Access::Bulk)?;
+        let slots = self.inner.slots_in(&shown);
+        // The system shard has no listings, and its records can only be checked as a whole.
+        let from = if slots.is_some() { from } else { &[] };
+        let cursor = CheckedCursor::of_shard(&self.inner, &snapshot, slots, from)?;
         Ok(RowScan::new(cursor, state, Box::new(|_| true)))
     }
 
     /// Like [`ShardStore::scan_all`], but starts at `cursor` and ends each chunk except the last
     /// with the next cursor. Cursors are keys, so they remain valid in both halves of a split.
     pub fn scan_from(&self, cursor: &[u8]) -> Result<RowScan, StoreError> {
-        let mut scan = RowScan { has_cursors: true, ..self.scan_all()? };
-        if scan.cursor.entry().is_some_and(|(first, _)| first < cursor) {
-            scan.cursor.seek(cursor)?;
-        }
-        Ok(scan)
+        Ok(RowScan { has_cursors: true, ..self.scan_shard(cursor)? })
     }
 }
 
 impl RowScan {
-    fn new(cursor: Cursor, state: ZipState, keep: Keep) -> RowScan {
+    fn new(cursor: CheckedCursor, state: ZipState, keep: Keep) -> RowScan {
         RowScan {
             cursor,
+            listings: 0,
+            doubt: None,
             state,
             keep,
             left: u64::MAX,
@@ -136,6 +146,9 @@ impl RowScan {
         let mut out = Vec::new();
         while out.len() < bytes_max {
             let Some((key, value)) = self.cursor.entry() else {
+                if let Some(doubt) = &self.doubt {
+                    doubt.require(self.listings == self.state.count, ZIP_DIFFERS)?;
+                }
                 self.end(&mut out, false);
                 break;
             };
@@ -165,6 +178,7 @@ impl RowScan {
             }
             let (record, frame) =
                 RowRecord::decode(value).map_err(|source| stored.corrupt(source))?;
+            self.listings += u64::from(record.row.is_live());
             if let Row::Live { revision, digest } = record.row
                 && (self.keep)(record.summary)
             {
@@ -186,8 +200,10 @@ impl RowScan {
     /// Reports `range` and the unchanged ranges that adjoin it, and moves past them in one seek.
     fn skip(&mut self, mut range: UnchangedRange, out: &mut Vec<u8>) -> Result<(), StoreError> {
         scan::push_unchanged(out, range.index);
+        self.listings += range.listings;
         while let Some(next) = self.unchanged.pop_front_if(|next| next.index == range.index + 1) {
             scan::push_unchanged(out, next.index);
+            self.listings += next.listings;
             range = next;
         }
         // IDs are UTF-8, so 0xff follows all of them.

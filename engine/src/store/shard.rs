@@ -16,6 +16,10 @@ use tokio::sync::watch;
 
 use super::apply::ApplyBatch;
 use super::capture::CaptureSlot;
+use super::contents::ZIP_LOST;
+use super::contents::condemned::Condemned;
+use super::contents::doubt::Doubt;
+use super::contents::ledger::{Ledger, is_zip_lost};
 use super::db::{Batch, Db, MayWait, Snapshot};
 use super::key::{self, Key};
 use super::layout::LayoutError;
@@ -47,6 +51,7 @@ pub(super) struct Inner {
     /// A cache of stored ZIP totals for the write path.
     pub(super) totals: Mutex<TotalsByZip>,
     prefetcher: Prefetcher,
+    pub(super) doubt: Doubt,
     pub(super) capture: CaptureSlot,
     /// Publishes the last applied change to waiting consumers.
     newest: watch::Sender<Seq>,
@@ -65,6 +70,7 @@ enum Lifecycle {
 struct VisibleState {
     state: State,
     membership: Option<Membership>,
+    ledger: Arc<Ledger>,
 }
 
 impl Inner {
@@ -88,6 +94,13 @@ impl Inner {
             }
         }
         let shown = load(&shared.db, shard)?;
+        let doubt = Doubt::new(shard);
+        if let Err(LayoutError::Contradiction { what }) = shown.ledger.verify(shown.state.contents)
+        {
+            doubt.raise(what);
+        } else if Condemned::within(&shared, shard, replica).is_damaged()? {
+            doubt.raise("it was found damaged before the node restarted");
+        }
         let newest = watch::Sender::new(shown.state.seq);
         let (shown, writing) = (RwLock::new(shown), Mutex::new(Lifecycle::Alive));
         let totals = Mutex::default();
@@ -101,6 +114,7 @@ impl Inner {
             shown,
             totals,
             prefetcher,
+            doubt,
             capture: CaptureSlot::default(),
             newest,
         })
@@ -185,22 +199,34 @@ impl Inner {
         may_wait: MayWait,
         prefetched: Prefetched,
     ) -> Result<Vec<Applied>, StoreError> {
-        let before = self.shown().state;
+        let VisibleState { state: before, ledger, .. } = self.shown();
         let mut known = self.totals.lock().unwrap_or_else(PoisonError::into_inner);
+        let stored = (&*known, &*ledger);
         let mut applying =
-            ApplyBatch::new((self.shard, self.slots()), self.db(), before, &known, may_wait);
+            ApplyBatch::new((self.shard, self.slots()), self.db(), before, stored, may_wait);
         applying.use_prefetched(prefetched);
         let applied = entries
             .iter()
             .map(|entry| applying.entry(entry))
-            .collect::<Result<Vec<Applied>, StoreError>>()?;
-        let outcome = applying.finish();
+            .collect::<Result<Vec<Applied>, StoreError>>()
+            .inspect_err(|error| {
+                if let StoreError::Corrupt { source: LayoutError::Contradiction { what }, .. } =
+                    error
+                {
+                    self.doubt.raise(what);
+                }
+            })?;
+        let outcome = applying.finish()?;
+        if outcome.has_lost_zip {
+            self.doubt.raise(ZIP_LOST);
+        }
         let batch_bytes = outcome.batch.bytes() as u64;
         self.db().write_with(may_wait, outcome.batch)?;
         known.extend(outcome.totals);
         {
             let mut shown = self.shown.write().unwrap_or_else(PoisonError::into_inner);
             shown.state = outcome.state;
+            shown.ledger = Arc::new(outcome.ledger);
             if let Some(membership) = outcome.membership {
                 shown.membership = Some(membership);
             }
@@ -223,8 +249,15 @@ impl Inner {
     }
 
     /// Publishes the state of a batch that has been written.
-    pub(super) fn show(&self, state: State) {
-        self.shown.write().unwrap_or_else(PoisonError::into_inner).state = state;
+    pub(super) fn show(&self, state: State, ledger: Ledger) {
+        let mut shown = self.shown.write().unwrap_or_else(PoisonError::into_inner);
+        shown.state = state;
+        shown.ledger = Arc::new(ledger);
+    }
+
+    /// The ledger after the last batch.
+    pub(super) fn ledger(&self) -> Arc<Ledger> {
+        self.shown().ledger
     }
 
     fn shown(&self) -> VisibleState {
@@ -240,7 +273,7 @@ impl ShardStore {
 
     /// Returns the shard's metadata as of the last applied entry.
     pub fn applied(&self) -> AppliedState {
-        let VisibleState { state, membership } = self.inner.shown();
+        let VisibleState { state, membership, .. } = self.inner.shown();
         AppliedState {
             position: state.position,
             membership: membership.map(|m| (m.position, m.bytes)),
@@ -346,7 +379,7 @@ impl ShardStore {
 
     /// Reads a ZIP's totals and the shard's sequence number from one snapshot.
     pub fn zip_state(&self, zip: Zip) -> Result<ZipState, StoreError> {
-        zip_state_at(&self.inner.db().snapshot(), self.inner.shard, zip)
+        zip_state_at(&self.inner.db().snapshot(), &self.inner, zip)
     }
 
     /// The cluster's map (system shard); `None` while the cluster is not formed.
@@ -441,12 +474,17 @@ pub(super) fn destroy(db: &Db, shard: ShardId, slots: Option<SlotRange>) -> Resu
 /// The totals of a ZIP in a snapshot.
 pub(super) fn zip_state_at(
     snapshot: &Snapshot,
-    shard: ShardId,
+    inner: &Inner,
     zip: Zip,
 ) -> Result<ZipState, StoreError> {
-    let totals = read_at(snapshot, &Key::Zip(zip), ZipTotals::decode)?.unwrap_or_default();
+    let shard = inner.shard;
+    let totals = read_at(snapshot, &Key::Zip(zip), ZipTotals::decode)?;
     let state = read_at(snapshot, &Key::State(shard), State::decode)?.unwrap_or_default();
-    let ZipTotals { count, bytes, seq } = totals;
+    if totals.is_none() && state.contents.is_some() {
+        let exists = |key: &Key<'_>| Ok(snapshot.get(&key.encode(), |_| ())?.is_some());
+        inner.doubt.require(!is_zip_lost(shard, zip, exists)?, ZIP_LOST)?;
+    }
+    let ZipTotals { count, bytes, seq } = totals.unwrap_or_default();
     Ok(ZipState { count, bytes, seq, shard_seq: state.seq })
 }
 
@@ -474,5 +512,6 @@ fn load(db: &Db, shard: ShardId) -> Result<VisibleState, StoreError> {
     Ok(VisibleState {
         state: read(db, &Key::State(shard), State::decode)?.unwrap_or_default(),
         membership: read(db, &Key::Membership(shard), Membership::decode)?,
+        ledger: Arc::new(Ledger::load(&db.snapshot(), shard)?),
     })
 }

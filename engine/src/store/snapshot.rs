@@ -5,6 +5,8 @@ use platbook_protocol::planted::Bug;
 use platbook_protocol::{ShardId, SlotRange};
 
 use super::Position;
+use super::contents::audit::Audit;
+use super::contents::doubt::Doubt;
 use super::db::{Access, Cursor, KeyValue, Snapshot};
 use super::key::{self, Key, KeyRange};
 use super::shard::{ShardStore, read_at};
@@ -23,6 +25,8 @@ pub struct ShardSnapshot {
     position: Option<Position>,
     membership: Option<(Option<Position>, Bytes)>,
     walk: Walk,
+    audit: Audit,
+    doubt: Doubt,
     stage: Stage,
     entries: u64,
     bytes: u64,
@@ -50,6 +54,8 @@ impl ShardStore {
             position: state.position,
             membership: membership.map(|m| (m.position, m.bytes)),
             walk: Walk::new(snapshot, key::replicated_ranges(shard, slots)),
+            audit: Audit::default(),
+            doubt: self.inner.doubt.clone(),
             stage: Stage::Head,
             entries: 0,
             bytes: 0,
@@ -93,7 +99,8 @@ impl ShardSnapshot {
         self.membership.as_ref()
     }
 
-    /// The next bytes of the stream, about `bytes_max`; `None` after the end.
+    /// The next bytes of the stream, about `bytes_max`; `None` after the end. The stream of a
+    /// replica that contradicts its ledger fails before its end marker.
     pub fn next_chunk(&mut self, bytes_max: usize) -> Result<Option<Vec<u8>>, StoreError> {
         match self.stage {
             Stage::Head => {
@@ -105,6 +112,7 @@ impl ShardSnapshot {
                 match payload.is_empty() {
                     false => Ok(Some(Frame::Entries(&payload).encode())),
                     true => {
+                        self.doubt.unless(self.audit.finish())?;
                         self.stage = Stage::End;
                         self.next_chunk(bytes_max)
                     }
@@ -123,6 +131,7 @@ impl ShardSnapshot {
         let bytes_max = bytes_max.min(CHUNK_BYTES_MAX);
         while payload.is_empty() || payload.len() < bytes_max {
             let Some((key, value)) = self.walk.entry()? else { break };
+            self.doubt.unless(self.audit.pass(key, value))?;
             push_entry(&mut payload, key, value);
             self.entries += 1;
             self.bytes += (key.len() + value.len()) as u64;

@@ -3,7 +3,8 @@
 //! Registers and rows are keyed by slot rather than by shard, so none is rewritten. The child
 //! receives a copy of the parent's metadata, positioned before its first log entry, and the
 //! consumer group offsets. Only the time index entries for the moved slots are rewritten, so that
-//! cost depends on the number of tombstones and of deleted or unsettled listings.
+//! cost depends on the number of tombstones and of deleted or unsettled listings. The ledger and
+//! the witnesses are divided too, which reads at most one bucket without its rows.
 //!
 //! # Invariants
 //!
@@ -19,6 +20,7 @@ use platbook_protocol::lineage::at_birth;
 use platbook_protocol::{ReplicaId, Seq, ShardId, Slot, SlotRange, TimeMs};
 
 use super::apply::ApplyBatch;
+use super::contents::ledger::Ledger;
 use super::db::{Access, Batch, MayWait};
 use super::key::{self, Due, DueKind, Key, SlotList};
 use super::layout::LayoutError;
@@ -38,13 +40,15 @@ impl Inner {
     /// no effect.
     pub(super) fn split(&self, entry: &Entry) -> Result<Applied, StoreError> {
         let (before, known) = (self.shown_state(), TotalsByZip::new());
+        let ledger = self.ledger();
+        let stored = (&known, &*ledger);
         let mut applying =
-            ApplyBatch::new((self.shard, self.slots()), self.db(), before, &known, MayWait::Yes);
+            ApplyBatch::new((self.shard, self.slots()), self.db(), before, stored, MayWait::Yes);
         applying.entry(entry)?;
-        let outcome = applying.finish();
+        let outcome = applying.finish()?;
         let Some((command, slots)) = self.due_split(entry) else {
             self.db().write(outcome.batch)?;
-            self.show(outcome.state);
+            self.show(outcome.state, outcome.ledger);
             return Ok(Applied::Split(false));
         };
         let (mut batch, mut state) = (outcome.batch, outcome.state);
@@ -53,7 +57,7 @@ impl Inner {
             0 => (0, 0),
             _ => self.quarantined_in(command.slots)?,
         };
-        let child = State {
+        let mut child = State {
             position: Some(BIRTH),
             quarantine_count: count,
             quarantine_bytes: bytes,
@@ -65,6 +69,10 @@ impl Inner {
         let kept = SlotRange { last: Slot(command.slots.first.0 - 1), ..slots };
         let earlier = state.split.map_or(Seq(0), |split| split.born);
         state.split = Some(SplitState { slots: kept, born: earlier, parted: born });
+        let (lower, upper) = self.divide_ledger(&command, kept, &mut batch)?;
+        // If a part of the ledger has been lost, both sums must still show it.
+        state.contents = before.contents.map(|sum| sum - ledger.sum() + lower.sum());
+        child.contents = before.contents.map(|sum| sum - ledger.sum() + upper.sum());
         batch.put(&Key::State(self.shard).encode(), &state.encode());
         batch.put(&Key::State(command.child).encode(), &child.encode());
         self.found(&command, &mut batch);
@@ -82,7 +90,7 @@ impl Inner {
         self.db().write(batch)?;
         self.db().flush()?;
         self.forget_totals();
-        self.show(state);
+        self.show(state, lower);
         self.shared.splits.send_modify(|count| *count += 1);
         Ok(Applied::Split(true))
     }
@@ -107,6 +115,36 @@ impl Inner {
         // No replica has ID 0, so any replica placed here later discards this state.
         let owner = own.map_or(ReplicaId(0), |(_, child)| *child);
         batch.put(&Key::Replica(command.child).encode(), &encode_replica(owner));
+    }
+
+    /// Writes and returns the ledgers of the parent and the child, and moves the child's witnesses.
+    fn divide_ledger(
+        &self,
+        command: &SplitShard,
+        kept: SlotRange,
+        batch: &mut Batch,
+    ) -> Result<(Ledger, Ledger), StoreError> {
+        let snapshot = self.db().snapshot();
+        let whole = self.ledger();
+        let lower = whole.part(&snapshot, kept, command.slots)?;
+        let upper = whole.part(&snapshot, command.slots, kept)?;
+        let founded = upper.writes(command.child, &Ledger::default());
+        for (key, value) in lower.writes(self.shard, &whole).into_iter().chain(founded) {
+            match value {
+                Some(value) => batch.put(&key.encode(), &value),
+                None => batch.delete(&key.encode()),
+            }
+        }
+        let range = key::witnesses_range(self.shard, command.slots.first);
+        let mut cursor = snapshot.cursor(&range.lower, &range.upper, Access::Bulk)?;
+        while let Some((bytes, value)) = cursor.entry() {
+            if let Key::Witness(_, zip) = key::decode_stored(bytes)? {
+                batch.put(&Key::Witness(command.child, zip).encode(), value);
+                batch.delete(bytes);
+            }
+            cursor.advance()?;
+        }
+        Ok((lower, upper))
     }
 
     fn move_time_index(&self, command: &SplitShard, batch: &mut Batch) -> Result<(), StoreError> {

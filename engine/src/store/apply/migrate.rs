@@ -3,6 +3,7 @@
 //! Each step is a log entry, so all replicas migrate the same rows while they keep serving. A row
 //! without a metadata key remains valid: lookups fall back to the row itself.
 
+use platbook_protocol::Zip;
 use platbook_protocol::op::OpOutcome;
 
 use super::ApplyBatch;
@@ -26,17 +27,26 @@ impl ApplyBatch<'_> {
             }
             (Some(_) | None, _) => return Ok(OpOutcome::Swept { collected: 0, more: false }),
         };
+        // The ledger follows this cursor, which must then not depend on where the batch began.
+        if self.state.contents.is_some() {
+            self.write_totals();
+        }
         let page = self.overlay.keys(&range, STEP_KEYS)?;
         for bytes in &page {
             let Key::Row(zip, id) = key::decode_stored(bytes)? else { continue };
-            if let Some(known) = self.overlay.row(zip, id)?.filter(|known| !known.has_metadata) {
-                let KnownRow { row, seq, moved_to, summary, frame_bytes, .. } = known;
-                let record = RowRecord { row, seq, moved_to, summary: &summary };
-                self.overlay.put(&Key::RowMetadata(zip, id), record.encode_metadata(frame_bytes));
-            }
+            self.migrate_row(zip, id)?;
         }
         range.lower = page.get(STEP_KEYS - 1).map(|last| behind(last)).unwrap_or_default();
         self.overlay.put(&cursor, encode_migration(&range.lower));
         Ok(OpOutcome::Swept { collected: 0, more: !range.lower.is_empty() })
+    }
+
+    pub(super) fn migrate_row(&mut self, zip: Zip, id: &str) -> Result<(), StoreError> {
+        if let Some(known) = self.overlay.row(zip, id)?.filter(|known| !known.has_metadata) {
+            let KnownRow { row, seq, moved_to, summary, frame_bytes, .. } = known;
+            let record = RowRecord { row, seq, moved_to, summary: &summary };
+            self.overlay.put(&Key::RowMetadata(zip, id), record.encode_metadata(frame_bytes));
+        }
+        Ok(())
     }
 }

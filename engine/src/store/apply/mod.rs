@@ -6,6 +6,7 @@
 
 mod checkpoint;
 mod consumer_group;
+mod count;
 mod deliver;
 mod history;
 mod journal;
@@ -28,6 +29,7 @@ use platbook_protocol::{ShardId, Slot, SlotRange};
 
 use self::overlay::Overlay;
 use self::totals::Totals;
+use super::contents::ledger::Ledger;
 use super::db::{Batch, Db, MayWait};
 use super::key::Key;
 use super::prefetch::Prefetched;
@@ -45,6 +47,9 @@ pub(super) struct ApplyBatch<'a> {
     slots: Option<SlotRange>,
     overlay: Overlay<'a>,
     totals: Totals<'a>,
+    stored_ledger: &'a Ledger,
+    ledger: Ledger,
+    has_lost_zip: bool,
     journal: journal::Journal,
     /// The decisions of the current entry whose rows only their senders can write.
     unconfirmed: Vec<Unconfirmed>,
@@ -63,6 +68,9 @@ pub(super) struct Outcome {
     pub(super) operations: u64,
     /// The ZIP totals that the batch changes.
     pub(super) totals: TotalsByZip,
+    pub(super) ledger: Ledger,
+    /// Whether the batch writes to a ZIP that has vanished.
+    pub(super) has_lost_zip: bool,
 }
 
 /// The context for applying one entry's operations.
@@ -84,7 +92,7 @@ impl<'a> ApplyBatch<'a> {
         (shard, slots): (ShardId, Option<SlotRange>),
         db: &'a Db,
         state: State,
-        known: &'a TotalsByZip,
+        (known, stored_ledger): (&'a TotalsByZip, &'a Ledger),
         may_wait: MayWait,
     ) -> ApplyBatch<'a> {
         ApplyBatch {
@@ -92,6 +100,9 @@ impl<'a> ApplyBatch<'a> {
             slots,
             overlay: Overlay::new(db, may_wait),
             totals: Totals::over(known),
+            stored_ledger,
+            ledger: stored_ledger.clone(),
+            has_lost_zip: false,
             journal: journal::Journal::default(),
             unconfirmed: Vec::new(),
             before: state,
@@ -103,7 +114,7 @@ impl<'a> ApplyBatch<'a> {
 
     /// Supplies values that were read under the same write lock.
     pub(super) fn use_prefetched(&mut self, values: Prefetched) {
-        self.overlay.prefetched = values;
+        self.overlay.prefetched = values.into();
     }
 
     /// Applies the next entry.
@@ -177,6 +188,9 @@ impl<'a> ApplyBatch<'a> {
         mut scope: Scope,
         ops: OpIter<'a>,
     ) -> Result<Vec<OpOutcome>, StoreError> {
+        if command::is_level_7(payload) {
+            self.start_counting()?;
+        }
         let mut outcomes = Vec::new();
         for op in annotated_ops(ops) {
             let ordinal = scope.ordinal;
@@ -202,21 +216,24 @@ impl<'a> ApplyBatch<'a> {
     }
 
     /// Ends the batch.
-    pub(super) fn finish(mut self) -> Outcome {
+    pub(super) fn finish(mut self) -> Result<Outcome, StoreError> {
         let totals = self.finish_totals();
+        self.finish_ledger()?;
         let written =
             if Bug::AppliedApart.is_planted_for_test() { self.before } else { self.state };
         self.overlay.put(&Key::State(self.shard), written.encode());
         if let Some(membership) = &self.membership {
             self.overlay.put(&Key::Membership(self.shard), membership.encode());
         }
-        Outcome {
+        Ok(Outcome {
             batch: self.overlay.into_batch(),
             state: self.state,
             membership: self.membership,
             operations: self.operations,
             totals,
-        }
+            ledger: self.ledger,
+            has_lost_zip: self.has_lost_zip,
+        })
     }
 
     fn op(&mut self, scope: &mut Scope, op: Op<'a>) -> Result<OpOutcome, StoreError> {

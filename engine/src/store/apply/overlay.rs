@@ -1,17 +1,20 @@
 //! Overlays a batch's pending writes on the database, so that each operation sees the writes of
 //! earlier ones.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use platbook_protocol::row::Row;
 use platbook_protocol::{Seq, Zip};
 
 use crate::error::StoreError;
-use crate::store::db::{Access, Batch, Db, MayWait};
-use crate::store::key::{Key, KeyRange};
+use crate::store::contents::ledger::Ledger;
+use crate::store::db::{Access, Batch, Db, MayWait, Snapshot};
+use crate::store::key::{self, Key, KeyRange};
 use crate::store::layout::LayoutError;
-use crate::store::prefetch::Prefetched;
+use crate::store::prefetch::{Prefetched, VALUE_BYTES_MAX};
 use crate::store::value::row::RowRecord;
+use crate::store::value::tally::Tally;
 
 /// Pending writes in key order, so that the batch is the same on every replica.
 pub(super) struct Overlay<'a> {
@@ -19,7 +22,7 @@ pub(super) struct Overlay<'a> {
     may_wait: MayWait,
     pending: BTreeMap<Vec<u8>, Pending<'a>>,
     /// Values from before the batch, which spare a lookup in `db`.
-    pub(super) prefetched: Prefetched,
+    pub(super) prefetched: RefCell<Prefetched>,
 }
 
 enum Pending<'a> {
@@ -63,7 +66,7 @@ impl KnownRow {
 
 impl<'a> Overlay<'a> {
     pub(super) fn new(db: &'a Db, may_wait: MayWait) -> Overlay<'a> {
-        Overlay { db, may_wait, pending: BTreeMap::new(), prefetched: Prefetched::new() }
+        Overlay { db, may_wait, pending: BTreeMap::new(), prefetched: RefCell::default() }
     }
 
     fn stored<T>(
@@ -71,10 +74,44 @@ impl<'a> Overlay<'a> {
         key: &[u8],
         read: impl FnOnce(&[u8]) -> T,
     ) -> Result<Option<T>, StoreError> {
-        match self.prefetched.get(key) {
-            Some(value) => Ok(value.as_deref().map(read)),
-            None => self.db.get_with(self.may_wait, key, read),
+        if let Some(value) = self.prefetched.borrow().get(key) {
+            return Ok(value.as_deref().map(read));
         }
+        if key::bucket_of(key).is_none() {
+            return self.db.get_with(self.may_wait, key, read);
+        }
+        // The ledger needs the value again if the batch replaces it.
+        let value = self.db.get_with(self.may_wait, key, <[u8]>::to_vec)?;
+        let found = value.as_deref().map(read);
+        if value.as_ref().is_none_or(|value| value.len() <= VALUE_BYTES_MAX) {
+            self.prefetched.borrow_mut().insert(key.to_vec(), value);
+        }
+        Ok(found)
+    }
+
+    /// Returns the state before the batch, for a scan.
+    pub(super) fn before(&self) -> Result<Snapshot, StoreError> {
+        match self.may_wait {
+            MayWait::Yes => Ok(self.db.snapshot()),
+            MayWait::No => Err(StoreError::WouldBlock),
+        }
+    }
+
+    /// Enters the pending writes in `ledger`, and returns the change of its sum.
+    pub(super) fn enter_in(&self, ledger: &mut Ledger) -> Result<Tally, StoreError> {
+        let mut sum = Tally::default();
+        for (key, pending) in &self.pending {
+            let Some(at) = ledger.bucket_of(key) else { continue };
+            let new = match pending {
+                Pending::Put(value) => Tally::of(key, value),
+                Pending::Delete => Tally::default(),
+                Pending::PutRow { .. } => unreachable!("a row is counted by its metadata"),
+            };
+            let change = new - self.stored(key, |old| Tally::of(key, old))?.unwrap_or_default();
+            ledger.buckets[at] = ledger.buckets[at] + change;
+            sum = sum + change;
+        }
+        Ok(sum)
     }
 
     /// Decodes the value of `key` with `read`. Use [`Overlay::row`] for rows.

@@ -12,7 +12,7 @@ use crate::error::StoreError;
 use crate::store::key::{Due, Key};
 use crate::store::value::effects::{self, Change};
 use crate::store::value::list::DUE;
-use crate::store::value::row::RowRecord;
+use crate::store::value::row::{RowRecord, ZipTotals};
 
 /// The key of a row.
 #[derive(Clone, Copy)]
@@ -70,7 +70,9 @@ impl<'a> ApplyBatch<'a> {
         let RowKey { zip, id } = place;
         let was = known.as_ref().map(|known| known.row);
         // A new leader may briefly use an earlier level, which must not leave stale metadata.
-        let has_metadata = scope.is_level_4 || known.as_ref().is_some_and(|row| row.has_metadata);
+        let has_metadata = scope.is_level_4
+            || self.state.contents.is_some()
+            || known.as_ref().is_some_and(|row| row.has_metadata);
         let frame_before = known.as_ref().filter(|k| k.row.is_live()).map(|k| k.frame_bytes);
         let (summary, frame, moved_to) = match content {
             Content::Listing(body) => (body.summary, body.frame, None),
@@ -87,6 +89,10 @@ impl<'a> ApplyBatch<'a> {
             moved.seq = seq;
         }
         if moved != totals {
+            if totals == ZipTotals::default() && !self.witness(zip)? {
+                // The new totals must not vouch for a ZIP that lacks its earlier rows.
+                moved.count += 1;
+            }
             self.put_totals(zip, moved);
         }
         self.index_marker(place, was, row);

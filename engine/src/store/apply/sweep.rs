@@ -51,6 +51,7 @@ impl ApplyBatch<'_> {
         let registers = self.state.register_horizon;
         more |= self.collect(DueKind::Dead, registers, clock, &mut allowance)?;
         self.list_half_written(clock)?;
+        more |= self.count_more()?;
         Ok(OpOutcome::Swept { collected: allowance.collected, more })
     }
 

@@ -6,6 +6,7 @@ use platbook_protocol::ordering;
 
 use super::ApplyBatch;
 use crate::error::StoreError;
+use crate::history::CONTENTS_LEVEL;
 use crate::store::key::Key;
 use crate::store::value::map;
 use crate::system::{SystemAnswer, SystemCommand};
@@ -24,7 +25,7 @@ impl ApplyBatch<'_> {
         match command {
             SystemCommand::Form { map } => match self.map()? {
                 Some(present) => Ok(SystemAnswer::Map(present)),
-                None => Ok(self.put_map(map, None)),
+                None => self.put_map(map, None),
             },
             SystemCommand::PutMap { expected_epoch, map } => match self.map()? {
                 Some(present)
@@ -33,7 +34,7 @@ impl ApplyBatch<'_> {
                         && map.level >= present.level
                         && map.cluster == present.cluster =>
                 {
-                    let (before, response) = (present.epoch, self.put_map(map, Some(present)));
+                    let (before, response) = (present.epoch, self.put_map(map, Some(present))?);
                     if let SystemAnswer::Map(map) = &response {
                         self.extend_groups(map, before, index)?;
                     }
@@ -60,12 +61,19 @@ impl ApplyBatch<'_> {
         }
     }
 
-    fn put_map(&mut self, map: ShardMap, present: Option<ShardMap>) -> SystemAnswer {
+    fn put_map(
+        &mut self,
+        map: ShardMap,
+        present: Option<ShardMap>,
+    ) -> Result<SystemAnswer, StoreError> {
         if !map::is_storable(&map) {
-            return SystemAnswer::MapRefused(present);
+            return Ok(SystemAnswer::MapRefused(present));
+        }
+        if map.level >= CONTENTS_LEVEL {
+            self.start_counting()?;
         }
         self.overlay.put(&Key::Map(self.shard), map::encode(&map));
-        SystemAnswer::Map(map)
+        Ok(SystemAnswer::Map(map))
     }
 
     pub(super) fn map(&self) -> Result<Option<ShardMap>, StoreError> {

@@ -36,10 +36,13 @@ impl ApplyBatch<'_> {
 
     /// Adds the changed totals to the batch and returns them for caching.
     pub(super) fn finish_totals(&mut self) -> TotalsByZip {
-        let moved = std::mem::take(&mut self.totals.moved);
-        for (zip, totals) in &moved {
+        self.write_totals();
+        std::mem::take(&mut self.totals.moved)
+    }
+
+    pub(super) fn write_totals(&mut self) {
+        for (zip, totals) in &self.totals.moved {
             self.overlay.put(&Key::Zip(*zip), totals.encode());
         }
-        moved
     }
 }

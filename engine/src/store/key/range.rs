@@ -3,9 +3,13 @@
 use platbook_protocol::{ShardId, Slot, SlotRange, TimeMs, Zip};
 
 use super::{
-    CHECKPOINT, DUE, DueKind, EFFECTS, GROUP, Key, OFFSET, QUARANTINE, ROW, ROW_METADATA,
-    SCOPES_END, SHARD_SCOPE, SLOT_SCOPE, SUSPECT, ZIP, join, shard_key, slot_key,
+    CHECKPOINT, COUNTED, DUE, DueKind, EFFECTS, GROUP, Key, MAP, OFFSET, QUARANTINE, REGISTER, ROW,
+    ROW_METADATA, SCOPES_END, SHARD_SCOPE, SLOT_SCOPE, SUSPECT, TALLIES, WITNESS, ZIP, join,
+    shard_key, slot_key,
 };
+
+/// An upper bound for all keys.
+pub(in crate::store) const END: &[u8] = &[SCOPES_END];
 
 /// A key range with an exclusive upper bound.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -119,6 +123,35 @@ pub(in crate::store) fn checkpoints_range(shard: ShardId) -> KeyRange {
     KeyRange { lower: shard_key(shard, CHECKPOINT), upper: shard_key(shard, CHECKPOINT + 1) }
 }
 
+/// The witnesses of the ZIPs from the slot `first` on.
+pub(in crate::store) fn witnesses_range(shard: ShardId, first: Slot) -> KeyRange {
+    let lower = join(shard_key(shard, WITNESS), &[&first.0.to_be_bytes()]);
+    KeyRange { lower, upper: shard_key(shard, WITNESS + 1) }
+}
+
+/// The keys that store the ledger.
+pub(in crate::store) fn ledger_range(shard: ShardId) -> KeyRange {
+    KeyRange { lower: shard_key(shard, COUNTED), upper: shard_key(shard, TALLIES + 1) }
+}
+
+/// The range that holds the keys which the ledger counts.
+pub(in crate::store) fn counted_range(shard: ShardId, slots: Option<SlotRange>) -> KeyRange {
+    let system = || KeyRange { lower: shard_key(shard, MAP), ..checkpoints_range(shard) };
+    slots.map_or_else(system, slots_range)
+}
+
+/// Returns the bucket of a key whose kind the ledger counts. A write reads such a key before it
+/// replaces it, so the old value is at hand.
+pub(in crate::store) fn bucket_of(key: &[u8]) -> Option<usize> {
+    match *key {
+        [SLOT_SCOPE, high, _, REGISTER | QUARANTINE | SUSPECT | ROW_METADATA, ..] => {
+            Some(high.into())
+        }
+        [SHARD_SCOPE, 0, 0, 0, 0, MAP..=CHECKPOINT, ..] => Some(0),
+        _ => None,
+    }
+}
+
 /// All rows of a ZIP.
 pub(in crate::store) fn zip_range(zip: Zip) -> KeyRange {
     ids_after(Key::Row(zip, "").encode())
@@ -147,6 +180,20 @@ pub(in crate::store) enum SlotList {
 }
 
 impl SlotList {
+    /// Splits a key into its list, its slot and the rest, without validating it.
+    pub(in crate::store) fn of(key: &[u8]) -> Option<(SlotList, Slot, &[u8])> {
+        let ([_, _, _, kind], name) = key.split_first_chunk()?;
+        let list = match *kind {
+            QUARANTINE => SlotList::Quarantine,
+            SUSPECT => SlotList::Suspects,
+            ZIP => SlotList::Zips,
+            ROW => SlotList::Rows,
+            ROW_METADATA => SlotList::RowMetadata,
+            _ => return None,
+        };
+        Some((list, slot_of(key)?, name))
+    }
+
     /// The keys of this list in one slot.
     pub(in crate::store) fn range(self, slot: Slot) -> KeyRange {
         let kind = match self {

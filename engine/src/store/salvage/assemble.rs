@@ -120,6 +120,8 @@ fn initial_state(source: &ShardSource, now: TimeMs) -> State {
         quarantine_bytes: 0,
         markers_behind: old.seq,
         split: None,
+        // The repair bypasses the ledger, so the new cluster counts again.
+        contents: None,
         ..old
     }
 }

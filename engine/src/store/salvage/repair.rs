@@ -7,7 +7,7 @@
 //!
 //! The first scan also rebuilds the time index and drops row tombstones, which only served the
 //! writers and consumers of the old cluster. It also drops row metadata, which the new cluster's
-//! migration recreates.
+//! migration recreates, and recounts the ZIP totals, because a source may be damaged.
 
 use platbook_protocol::frame::FrameHead;
 use platbook_protocol::internal::SuspectReason;
@@ -27,7 +27,7 @@ use crate::store::layout::read_zip;
 use crate::store::shard::read;
 use crate::store::value::list::{DUE, SuspectRecord};
 use crate::store::value::register::{RegisterRecord, decode_held};
-use crate::store::value::row::{RowRecord, ZipTotals};
+use crate::store::value::row::{RowRecord, TotalsByZip, ZipTotals};
 use crate::store::value::state::State;
 
 /// Number of buckets, at eight bytes each.
@@ -43,6 +43,7 @@ pub(super) struct Repair<'a> {
     states: &'a mut [State],
     now: TimeMs,
     buckets: Vec<u64>,
+    totals: TotalsByZip,
     report: SalvageReport,
 }
 
@@ -55,9 +56,15 @@ impl Repair<'_> {
     ) -> Result<SalvageReport, StoreError> {
         let shards = vec![SalvagedShard::default(); map.shards.len()];
         let report = SalvageReport { shards, ..SalvageReport::default() };
-        let mut repair = Repair { db, map, states, now, buckets: vec![0; BUCKETS], report };
+        let totals = TotalsByZip::new();
+        let mut repair = Repair { db, map, states, now, buckets: vec![0; BUCKETS], totals, report };
         let all = key::everything();
         rewrite(&db.snapshot(), &all, db, |key, value, batch| repair.survey(key, value, batch))?;
+        let mut batch = Batch::default();
+        for (zip, totals) in &repair.totals {
+            batch.put(&Key::Zip(*zip).encode(), &totals.encode());
+        }
+        db.write(batch)?;
         if repair.buckets.iter().any(|bucket| *bucket != 0) {
             rewrite(&db.snapshot(), &all, db, |key, _, _| repair.note_pending(key))?;
             let pending = KeyRange { lower: vec![PENDING], upper: vec![PENDING + 1] };
@@ -101,11 +108,18 @@ impl Repair<'_> {
             revision = record.row.revision();
             if record.row.is_live() {
                 self.report.shards[at].listings += 1;
+                let totals = self.totals.entry(zip).or_default();
+                totals.count += 1;
+                totals.bytes += frame.len() as u64;
+                totals.seq = totals.seq.max(record.seq);
                 let readable = self.is_readable(frame).then(|| fingerprint(id, zip, revision));
                 self.buckets[bucket(id)] ^= readable.unwrap_or_else(|| hash(bytes));
             } else {
                 batch.delete(bytes);
             }
+        } else if let Key::Zip(zip) = key {
+            let stored = ZipTotals::decode(value).map_err(|e| key.corrupt(e))?;
+            self.totals.entry(zip).or_default().seq = stored.seq;
         } else if let Key::RowMetadata(..) = key {
             batch.delete(bytes);
         } else if let Key::Quarantine(id) = key {

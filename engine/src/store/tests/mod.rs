@@ -4,6 +4,7 @@ mod apply;
 mod backup;
 mod capture;
 mod checkpoints;
+mod contents;
 mod feed;
 mod groups;
 mod history;
@@ -111,6 +112,7 @@ impl Fixture {
     }
 
     fn hash(&self) -> u128 {
+        contents::assert_sound(&self.shard);
         self.shard.content_hash().unwrap().1
     }
 }

@@ -279,6 +279,7 @@ impl Model {
 
     fn check(&self, f: &Fixture, seed: u64) {
         let shard = &f.shard;
+        contents::assert_sound(shard);
         let applied = shard.applied();
         assert_eq!(applied.seq, Seq(self.changes.len() as u64), "seed {seed}");
         let numbers = (applied.horizon, applied.floor, applied.register_horizon);
@@ -359,7 +360,7 @@ fn batch_boundaries_do_not_affect_the_result() {
     for seed in 100..106 {
         let (mut single, mut rng) = (Fixture::new(), StdRng::seed_from_u64(seed));
         for body in random_entries(seed, 100) {
-            single.push(body);
+            single.push(if seed % 2 == 0 { body } else { contents::counted(body) });
         }
         let whole = Fixture::new();
         whole.shard.apply(single.log.clone()).unwrap();

@@ -130,6 +130,7 @@ impl Sharded {
             assert_eq!(self.owner(Slot::of_zip(&zip)).zip_state(zip).unwrap().count, count);
         }
         for shard in &self.shards {
+            contents::assert_sound(shard);
             assert_eq!(shard.unsettled(TimeMs(u64::MAX), None, 1).unwrap(), []);
         }
         listings

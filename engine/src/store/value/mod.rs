@@ -8,6 +8,7 @@ pub(super) mod map;
 pub(super) mod register;
 pub(super) mod row;
 pub(super) mod state;
+pub(super) mod tally;
 pub(super) mod unconfirmed;
 
 pub use effects::{Change, Effects};

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use platbook_protocol::time::Horizons;
 use platbook_protocol::{ReplicaId, Revision, Seq, Slot, SlotRange, TimeMs};
 
+use super::tally::Tally;
 use crate::store::Position;
 use crate::store::layout::{LayoutError, Reader, Writer};
 
@@ -17,6 +18,9 @@ const STATE_VERSION_1: u8 = 1;
 /// State encoding versions that add the retention clock to versions 2 and 3.
 const STATE_VERSION_CLOCKED: u8 = 4;
 const STATE_VERSION_CLOCKED_SPLIT: u8 = 5;
+/// Versions 6 to 9 add the sum of the ledger to versions 2 to 5.
+const COUNTED_VERSIONS_OFFSET: u8 = 4;
+const STATE_VERSION_MAX: u8 = STATE_VERSION_CLOCKED_SPLIT + COUNTED_VERSIONS_OFFSET;
 
 /// A shard's replicated metadata, written with every batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -44,6 +48,8 @@ pub(in crate::store) struct State {
     pub(in crate::store) split: Option<SplitState>,
     /// The time that decides what expires. The first entry of format level 5 sets it.
     pub(in crate::store) retention_clock: Option<TimeMs>,
+    /// The sum of the ledger, from format level 7 on.
+    pub(in crate::store) contents: Option<Tally>,
 }
 
 /// The state of a shard that was the parent or child of a split.
@@ -77,7 +83,8 @@ impl State {
 
     /// `[version][position][seq][horizon][floor][register horizon][quarantine count, bytes]
     /// [dictionary u32][markers behind]`, all other numbers u64 LE. After a split also `[first slot
-    /// u16][last slot u16][born][parted]`. From format level 5, `[retention clock]` comes last.
+    /// u16][last slot u16][born][parted]`. From format level 5, `[retention clock]` follows,
+    /// and from level 7 `[count][hash]`.
     pub(in crate::store) fn encode(&self) -> Vec<u8> {
         let version = match (self.retention_clock, self.split) {
             (None, None) => STATE_VERSION,
@@ -85,6 +92,7 @@ impl State {
             (Some(_), None) => STATE_VERSION_CLOCKED,
             (Some(_), Some(_)) => STATE_VERSION_CLOCKED_SPLIT,
         };
+        let version = version + self.contents.map_or(0, |_| COUNTED_VERSIONS_OFFSET);
         let mut writer = write_position(Writer::versioned(version), self.position)
             .u64(self.seq.0)
             .u64(self.horizon.0)
@@ -100,16 +108,18 @@ impl State {
         if let Some(clock) = self.retention_clock {
             writer = writer.u64(clock.0);
         }
-        writer.done()
+        self.contents.iter().fold(writer, Tally::write).done()
     }
 
     pub(in crate::store) fn decode(bytes: &[u8]) -> Result<State, LayoutError> {
         let is_old = bytes.first() == Some(&STATE_VERSION_1);
         let known = match bytes.first() {
-            Some(&found @ STATE_VERSION_1..=STATE_VERSION_CLOCKED) => found,
-            _ => STATE_VERSION_CLOCKED_SPLIT,
+            Some(&found @ STATE_VERSION_1..=STATE_VERSION_MAX) => found,
+            _ => STATE_VERSION_MAX,
         };
         let mut reader = Reader::versioned(bytes, known)?;
+        let is_counted = known > STATE_VERSION_CLOCKED_SPLIT;
+        let known = if is_counted { known - COUNTED_VERSIONS_OFFSET } else { known };
         let mut state = State {
             position: read_position(&mut reader)?,
             seq: Seq(reader.u64()?),
@@ -122,6 +132,7 @@ impl State {
             markers_behind: Seq(0),
             split: None,
             retention_clock: None,
+            contents: None,
         };
         // Version 1 does not record which tombstones were collected, so assume that all were.
         state.markers_behind = if is_old { state.seq } else { Seq(reader.u64()?) };
@@ -133,6 +144,7 @@ impl State {
         if known >= STATE_VERSION_CLOCKED {
             state.retention_clock = Some(TimeMs(reader.u64()?));
         }
+        state.contents = is_counted.then(|| Tally::read(&mut reader)).transpose()?;
         reader.end()?;
         Ok(state)
     }
@@ -206,6 +218,7 @@ mod tests {
             markers_behind: Seq(10),
             split: None,
             retention_clock: None,
+            contents: None,
         };
         let mut golden = vec![2, 1];
         for number in 1..=8u64 {
@@ -230,11 +243,17 @@ mod tests {
             let clocked = State { retention_clock: Some(TimeMs(15)), ..earlier };
             let golden = [&[version], &golden[1..], &15u64.to_le_bytes()].concat();
             assert_eq!((clocked.encode(), State::decode(&golden)), (golden.clone(), Ok(clocked)));
+            for (version, plain) in [(version + 2, earlier), (version + 4, clocked)] {
+                let counted = State { contents: Some(Tally { count: 16, hash: 17 }), ..plain };
+                let sum = [16u64.to_le_bytes(), 17u64.to_le_bytes()].concat();
+                let golden = [&[version], &plain.encode()[1..], &sum].concat();
+                assert_eq!((State::decode(&golden), counted.encode()), (Ok(counted), golden));
+            }
         }
         golden.push(0);
         assert_eq!(State::decode(&golden), Err(LayoutError::Trailing { bytes: 1 }));
-        golden[0] = 6;
-        assert_eq!(State::decode(&golden), Err(LayoutError::Version { found: 6, known: 5 }));
+        golden[0] = 10;
+        assert_eq!(State::decode(&golden), Err(LayoutError::Version { found: 10, known: 9 }));
     }
 
     #[test]
