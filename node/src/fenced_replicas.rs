@@ -3,7 +3,8 @@
 //! A fenced replica neither votes nor serves. Its node orders an in-place replacement in the map,
 //! and the shard's leader carries it out like any other move. The old replica's data is deleted
 //! only once it has left the Raft group, which the remaining voters must commit without it. If a
-//! majority is fenced, nothing is therefore deleted.
+//! majority is fenced, nothing is therefore deleted. A copy is kept until the replacement is
+//! verified. A replica whose log can be trusted keeps voting instead: see [`contents`].
 //!
 //! A fence is not stored, because the order in the map is. A node that restarts before it has
 //! placed the order finds the fault again.
@@ -15,10 +16,12 @@ use std::time::Duration;
 use platbook_placement::Change;
 use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
+use platbook_protocol::planted::RepairBug;
 use platbook_protocol::{ReplicaId, ShardId};
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 
+use crate::contents;
 use crate::node::Node;
 use crate::shard::Shard;
 use crate::system::{map_changes, replace};
@@ -96,42 +99,50 @@ pub(crate) async fn watch(node: Arc<Node>, shard: Shard) {
     if reason.is_some() {
         shard.stop().await;
         drop(shard);
-        order_replacement(&node, id, replica).await;
+        let mut has_warned = false;
+        while let Err(error) = order_replacement(&node, id, replica).await {
+            if !std::mem::replace(&mut has_warned, true) {
+                warn!(shard = %id, %replica, %error, "cannot replace the fenced replica yet");
+            }
+            tokio::time::sleep(ORDER_PAUSE).await;
+        }
     }
 }
 
-/// Records the replacement in the map, waiting for any move or split of the shard to finish.
-async fn order_replacement(node: &Node, shard: ShardId, replica: ReplicaId) {
+/// Keeps a copy of a local replica, and records its replacement in the map unless it is leaving
+/// already. Fails while the shard is being moved or split.
+pub(crate) async fn order_replacement(
+    node: &Node,
+    shard: ShardId,
+    replica: ReplicaId,
+) -> Result<(), String> {
     let own = node.config().node();
-    let is_due = |map: &ShardMap| {
-        map.node_of(shard, replica).is_some() && !map.transitions.leaving.contains(&replica)
-    };
-    let mut has_warned = false;
-    while let Some(map) = node.cluster_view().map().filter(|map| is_due(map)) {
-        // The first format level cannot record a move, so an administrator has to run it.
-        if map.level >= Level::TRANSITIONS {
-            let order = map_changes::change(node, |map| {
-                if !is_due(map) {
-                    return Ok((map.clone(), replica));
-                }
-                if !map.transitions.coming.contains(&replica) {
-                    return replace::ordered(map, shard, replica, own);
-                }
-                // The move in progress waits for this very replica, so it would never finish.
-                let mut next = map.clone();
-                Change::Move { shard, from: Some(replica), to: Some(own) }.apply(&mut next);
-                next.epoch += 1;
-                Ok((next, map.next_replica))
-            });
-            match order.await {
-                Ok(_) => return info!(%shard, %replica, "rebuilding the fenced replica"),
-                Err(error) if !has_warned => {
-                    has_warned = true;
-                    warn!(%shard, %replica, %error, "cannot replace the fenced replica yet");
-                }
-                Err(_) => {}
-            }
+    let order = |map: &ShardMap| {
+        if map.node_of(shard, replica).is_none() || map.transitions.leaving.contains(&replica) {
+            return Ok((map.clone(), replica));
         }
-        tokio::time::sleep(ORDER_PAUSE).await;
+        if !map.transitions.coming.contains(&replica) {
+            return replace::ordered(map, shard, replica, own);
+        }
+        // The move in progress waits for this very replica, so it would never finish.
+        let mut next = map.clone();
+        Change::Move { shard, from: Some(replica), to: Some(own) }.apply(&mut next);
+        next.epoch += 1;
+        Ok((next, map.next_replica))
+    };
+    let map = node.cluster_view().map().ok_or("there is no shard map")?;
+    // A copy takes more space the longer it is kept, so it is made only once the order is possible.
+    let (next, _) = order(&map).map_err(|error| error.to_string())?;
+    if next == *map {
+        return Ok(());
     }
+    if map.level < Level::TRANSITIONS {
+        return Err("at format level 1, only an administrator can replace it".into());
+    }
+    if !RepairBug::FalseMajority.is_planted_for_test() {
+        contents::keep_copy(node, shard, replica).await?;
+    }
+    map_changes::change(node, order).await.map_err(|error| error.to_string())?;
+    info!(%shard, %replica, "rebuilding the fenced replica");
+    Ok(())
 }

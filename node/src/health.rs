@@ -12,6 +12,7 @@ use tracing::{error, warn};
 use crate::census::{self, Census};
 use crate::comparison::{self, Comparisons};
 use crate::config::NodeConfig;
+use crate::contents::{self, Contents};
 use crate::error::NodeError;
 use crate::fenced_replicas::FencedReplicas;
 use crate::identity::DataDir;
@@ -35,6 +36,7 @@ pub(crate) struct Health {
     census: Census,
     fenced_replicas: FencedReplicas,
     comparisons: Comparisons,
+    contents: Contents,
     starvation: Starvation,
     reclaim: Reclaim,
     has_no_successor: Arc<AtomicBool>,
@@ -63,6 +65,10 @@ impl Health {
 
     pub(crate) fn comparisons(&self) -> &Comparisons {
         &self.comparisons
+    }
+
+    pub(crate) fn contents(&self) -> &Contents {
+        &self.contents
     }
 
     pub(crate) fn starvation(&self) -> &Starvation {
@@ -204,6 +210,7 @@ pub(crate) fn start(node: &Arc<Node>) {
     node.spawn(slow_disk::watch(node.clone()));
     node.spawn(starvation::watch(node.clone()));
     node.spawn(comparison::leader::run(node.clone()));
+    contents::start(node);
     node.spawn(reclaim::watch(node.clone()));
     node.spawn(memory::watch(node.clone()));
     node.spawn(clocks::watch(node.clone()));

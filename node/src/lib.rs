@@ -17,6 +17,7 @@
 //! 10. `environment`, `observer`, `tuning`: hooks for tests and simulation.
 //! 11. [`recovery`], `fencing`: replacing a cluster that lost its quorum.
 //! 12. `lost_history`, `dictionaries`: protection against disks that return to an earlier state.
+//! 13. `contents`: finding and replacing replicas that have silently lost data.
 //!
 //! The public HTTP API, JSON parsing and queue ingestion belong to other crates.
 
@@ -26,6 +27,7 @@ mod clocks;
 mod cluster_view;
 mod comparison;
 pub mod config;
+mod contents;
 mod dictionaries;
 mod environment;
 pub mod error;

@@ -244,7 +244,7 @@ async fn ask(node: &Node, voter: ReplicaId, request: GetAppliedHistory) -> Optio
 }
 
 /// Declares the rewind through the system shard. Returns `false` if that has to be repeated.
-async fn declare(node: &Node, declared: DeclareRewind) -> bool {
+pub(crate) async fn declare(node: &Node, declared: DeclareRewind) -> bool {
     let view = node.cluster_view();
     let Some(map) = view.map().filter(|map| map.level >= ERAS_LEVEL) else { return true };
     for member in map.shard(ShardId::SYSTEM).into_iter().flat_map(|shard| &shard.replicas) {

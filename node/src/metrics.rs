@@ -52,6 +52,7 @@ fn page(node: &Node) -> Page {
     put("platbook_node_shards_leaderless", "Shards without a known leader.", leaderless as f64);
     put_disk_health(node, &mut put);
     node.health().comparisons().put_metrics(&mut put);
+    crate::contents::put_metrics(node, &mut put);
     node.health().starvation().put_metrics(&mut put);
     node.health().reclaim().put_metrics(&mut put);
     put_capacity(node, &shards, &mut put);

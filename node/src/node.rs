@@ -375,6 +375,9 @@ impl Node {
         if let Some(damage) = self.health.damage() {
             return Some(format!("its disk is damaged: {damage}"));
         }
+        if let Some(id) = crate::contents::withheld(self) {
+            return Some(format!("the contents of shard {id} are in doubt"));
+        }
         if !self.reaches_majority(&map) {
             return Some("a majority of nodes is unreachable".into());
         }
@@ -419,7 +422,9 @@ impl Node {
     /// Returns whether this node should accept leadership transfers.
     pub(crate) fn may_lead(&self) -> bool {
         let map = self.cluster_view.map();
-        self.health.may_lead() && map.is_some_and(|map| self.reaches_majority(&map))
+        self.health.may_lead()
+            && !crate::contents::declines_leadership(self)
+            && map.is_some_and(|map| self.reaches_majority(&map))
     }
 
     fn reaches_majority(&self, map: &ShardMap) -> bool {

@@ -257,6 +257,7 @@ async fn start(
     );
     node.shards().insert(running.clone());
     node.spawn(lost_history::watch(node.clone(), running.clone(), DeclareRewind::of(map)));
+    node.spawn(crate::contents::replica::watch(node.clone(), running.clone()));
     node.spawn(fenced_replicas::watch(node.clone(), running));
     info!(shard = %shard.id, replica = %replica.id, pristine, "replica started");
     if pristine && is_founder(node, shard.id, replica.id) {

@@ -2,11 +2,13 @@
 //!
 //! A pass reads the sealed log segments and every shard's tables. It is paced to finish in half the
 //! scrub period, at no less than [`BYTES_PER_SECOND_MIN`]. A restart begins a new pass. Cached
-//! blocks are not reread; they were verified when they were loaded.
+//! blocks are not reread; they were verified when they were loaded. The same reads compare each
+//! replica with its ledger.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use platbook_engine::internal::Check;
 use platbook_protocol::TimeMs;
 use platbook_server::blocking::blocking;
 use tokio::time::Instant;
@@ -110,25 +112,25 @@ impl Pass<'_> {
     }
 
     async fn tables(&self, shard: &Shard) -> Result<(), String> {
-        let mut from: Option<Vec<u8>> = None;
+        let mut check = Check::scrubbing(shard.store().clone());
         loop {
-            let store = shard.store().clone();
-            let read = blocking(move || store.scrub(from.as_deref(), STEP_BYTES));
-            let Ok(read) = read.await else { return Ok(()) };
-            let step = match read {
+            let read = blocking(move || (check.step(STEP_BYTES), check));
+            let Ok((read, rest)) = read.await else { return Ok(()) };
+            check = rest;
+            let bytes = match read {
                 Err(error) if error.is_damage() => {
                     return Err(format!("tables of shard {}: {error}", shard.id()));
                 }
+                // A contradiction has put the replica in doubt, and is handled there.
                 Err(error) => {
                     debug!(shard = %shard.id(), %error, "failed to scrub shard");
                     return Ok(());
                 }
-                Ok(step) => step,
+                Ok(None) => return Ok(()),
+                Ok(Some(bytes)) => bytes,
             };
-            let goes_on = self.count(step.bytes).await;
-            match (goes_on, step.next) {
-                (Some(()), Some(next)) => from = Some(next),
-                (None, _) | (_, None) => return Ok(()),
+            if self.count(bytes).await.is_none() {
+                return Ok(());
             }
         }
     }

@@ -20,11 +20,11 @@ groups:
       - alert: PlatbookReplicaDiverged
         expr: increase(platbook_node_replicas_diverged_total[1h]) > 0
         labels: {severity: warning}
-        annotations: {summary: "A replica differed from the majority and is rebuilt", runbook: replicas-differ}
+        annotations: {summary: "A replica was found damaged", runbook: replicas-differ}
       - alert: PlatbookReplicasDisputed
         expr: platbook_node_shards_disputed > 0
         labels: {severity: critical}
-        annotations: {summary: "The replicas of a shard differ, and no majority agrees", runbook: replicas-differ}
+        annotations: {summary: "The replicas of a shard differ, and none is provably damaged", runbook: replicas-differ}
       - alert: PlatbookReplicasNotCompared
         expr: platbook_node_comparison_stalled_seconds > 21600
         labels: {severity: warning}

@@ -7,6 +7,7 @@ use bincode::{Decode, Encode};
 use futures_util::future::join_all;
 use platbook_protocol::ShardId;
 use platbook_protocol::map::{Replica, ShardMap};
+use platbook_protocol::planted::RepairBug;
 use tokio::time::Instant;
 use tracing::{debug, error};
 
@@ -14,6 +15,7 @@ use super::Progress;
 use super::replica::{CAPTURE_TIMEOUT, Captured, Diverged, HashRange, Hashed, Target};
 use super::verdict::{Verdict, judge, rest, settled_replicas};
 use crate::client::{self, CallError};
+use crate::contents::{self, Soundness};
 use crate::node::Node;
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
@@ -73,7 +75,13 @@ fn most_overdue(node: &Node, map: &ShardMap) -> Option<(ShardId, Progress)> {
     let mut due = Instant::now();
     let mut fresh = || {
         due += node.tuning().comparison_interval;
-        Progress { due, awaited_since: due, verdict: Verdict::Same, is_confirmed: false }
+        Progress {
+            due,
+            awaited_since: due,
+            verdict: Verdict::Same,
+            verdict_since: due,
+            is_disputed: false,
+        }
     };
     let mut state = node.health().comparisons().state();
     let known = |id| (id, state.led.get(&id).copied().unwrap_or_else(&mut fresh));
@@ -115,10 +123,13 @@ async fn conclude(node: &Node, shard: ShardId, step: Step, progress: &mut Progre
     let Step { index, from, hashes, .. } = step;
     let found: Vec<_> = hashes.iter().map(|(replica, hashed)| (*replica, hashed.hash)).collect();
     let verdict = judge(&found);
-    let was_confirmed = progress.is_confirmed;
-    progress.is_confirmed = std::mem::replace(&mut progress.verdict, verdict) == verdict;
+    let is_confirmed = std::mem::replace(&mut progress.verdict, verdict) == verdict;
+    if !is_confirmed {
+        progress.verdict_since = Instant::now();
+    }
     match verdict {
         Verdict::Same => {
+            progress.is_disputed = false;
             let next = hashes.into_iter().find_map(|(_, hashed)| hashed.next);
             let mut state = node.health().comparisons().state();
             let is_last = next.is_none();
@@ -130,20 +141,28 @@ async fn conclude(node: &Node, shard: ShardId, step: Step, progress: &mut Progre
         }
         // After a difference the cursor stays, so that the next step, or the next leader, hashes
         // the same range again. A fault in memory or in one read is not repeated.
-        Verdict::Minority(_) | Verdict::NoMajority if !progress.is_confirmed => {
+        Verdict::Minority(_) | Verdict::NoMajority if !is_confirmed => {
             return Duration::ZERO;
         }
-        Verdict::Minority(replica) => {
-            error!(%shard, index, ?from, ?found, "a replica differs from the majority: fencing it");
+        Verdict::Minority(replica) if RepairBug::FalseMajority.is_planted_for_test() => {
             let request = Diverged { target: Target { shard, replica: replica.id }, index };
             let told = call::<_, ()>(node, &replica, "/rpc/diverged", request, CAPTURE_TIMEOUT);
             if let Err(error) = told.await {
                 debug!(%shard, %error, "failed to fence the replica; the next step tries again");
             }
         }
-        Verdict::NoMajority if was_confirmed => {}
-        Verdict::NoMajority => {
-            error!(%shard, index, ?from, ?found, "the replicas differ, and no majority agrees");
+        Verdict::Minority(_) | Verdict::NoMajority => {
+            let since = progress.verdict_since;
+            let checks = found.iter().map(|(replica, _)| {
+                let is_outvoted = verdict == Verdict::Minority(*replica);
+                contents::ask_outvoted(node, shard, replica, since, is_outvoted)
+            });
+            // A replica of an earlier release gives no answer.
+            let answers = join_all(checks).await;
+            let is_disputed = answers.iter().flatten().all(|answer| *answer == Soundness::Sound);
+            if !std::mem::replace(&mut progress.is_disputed, is_disputed) && is_disputed {
+                error!(%shard, index, ?from, ?found, "replicas differ; none is provably damaged");
+            }
         }
     }
     node.tuning().comparison_interval

@@ -1,4 +1,4 @@
-//! Compares the replicas of each shard in the background, and has a minority that differs rebuilt.
+//! Compares the replicas of each shard in the background, and has them checked if they differ.
 //!
 //! A shard's leader walks its keys in steps. In each step it asks every replica to start a
 //! [`Capture`], chooses the greatest index that they report, and asks them to hash the next range
@@ -11,8 +11,8 @@
 //!   difference.
 //! - A step counts only if every replica takes part. A node of an earlier release therefore
 //!   suspends the comparison of its shards.
-//! - A replica is fenced only if a majority agrees against it twice in a row. It is rebuilt before
-//!   the next step counts, so a shard loses at most one replica at a time.
+//! - A difference deletes nothing, because a majority may consist of a damaged replica and its
+//!   copy. If it occurs twice in a row, each replica [checks itself](crate::contents).
 
 pub(crate) mod leader;
 pub(crate) mod replica;
@@ -44,7 +44,6 @@ struct State {
     bytes: u64,
     spent: Duration,
     passes: u64,
-    diverged: u64,
 }
 
 /// What a leader knows about the comparison of its shard.
@@ -56,8 +55,10 @@ struct Progress {
     awaited_since: Instant,
     /// The verdict of the last conclusive step.
     verdict: Verdict,
-    /// Whether the step before it had the same verdict.
-    is_confirmed: bool,
+    /// When the first of the steps with that verdict ended.
+    verdict_since: Instant,
+    /// Whether the replicas differ, and their checks have not explained it.
+    is_disputed: bool,
 }
 
 impl Comparisons {
@@ -65,25 +66,19 @@ impl Comparisons {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the shards led here whose replicas differ without a majority.
+    /// Returns the shards led here whose replicas differ, although none is provably damaged.
     pub(crate) fn disputed(&self) -> Vec<ShardId> {
         let state = self.state();
-        let disputed = |one: &Progress| one.is_confirmed && one.verdict == Verdict::NoMajority;
-        state.led.iter().filter(|(_, progress)| disputed(progress)).map(|(id, _)| *id).collect()
+        state.led.iter().filter(|(_, progress)| progress.is_disputed).map(|(id, _)| *id).collect()
     }
 
     pub(crate) fn put_metrics(&self, put: &mut impl FnMut(&str, &str, f64)) {
         put(
             "platbook_node_shards_disputed",
-            "Shards led here whose replicas differ without a majority that agrees.",
+            "Shards led here whose replicas differ, although none is provably damaged.",
             self.disputed().len() as f64,
         );
         let state = self.state();
-        put(
-            "platbook_node_replicas_diverged_total",
-            "Replicas on this node that differed from a majority, and were fenced.",
-            state.diverged as f64,
-        );
         put(
             "platbook_node_comparison_bytes_total",
             "Bytes hashed to compare replicas.",

@@ -6,10 +6,12 @@ use std::time::Duration;
 use bincode::{Decode, Encode};
 use platbook_engine::error::StoreError;
 use platbook_engine::internal::Capture;
+use platbook_protocol::planted::RepairBug;
 use platbook_protocol::rpc::RpcError;
 use platbook_protocol::{ReplicaId, ShardId};
 use tokio::time::Instant;
 
+use crate::contents;
 use crate::node::Node;
 use crate::shard::Shard;
 
@@ -50,7 +52,8 @@ pub(crate) struct Hashed {
     pub(super) spent_us: u64,
 }
 
-/// `POST /rpc/diverged`: tells a replica that a majority disagrees with it at `index`.
+/// `POST /rpc/diverged`: tells a replica that a majority disagrees with it at `index`. Only earlier
+/// releases send it, because their replicas respond by having themselves deleted.
 #[derive(Debug, Encode, Decode)]
 pub(crate) struct Diverged {
     pub(super) target: Target,
@@ -122,6 +125,7 @@ pub(crate) async fn hash_range(node: &Node, request: HashRange) -> Result<Hashed
         Ok(capture.hash(index, &from, STEP_BYTES)?.map(|range| (range, began.elapsed())))
     };
     let (range, spent) = target.read(node, &shard, hash).await?;
+    node.health().contents().on_compared(target.replica);
     let mut state = comparisons.state();
     state.bytes += range.bytes;
     state.spent += spent;
@@ -131,8 +135,11 @@ pub(crate) async fn hash_range(node: &Node, request: HashRange) -> Result<Hashed
 pub(crate) fn diverged(node: &Node, request: Diverged) -> Result<(), RpcError> {
     let Diverged { target, index } = request;
     target.find(node)?;
-    node.health().comparisons().state().diverged += 1;
-    let reason = format!("its data differs from the majority's at log index {index}");
-    node.health().fenced_replicas().fence(target.replica, reason);
+    if RepairBug::FalseMajority.is_planted_for_test() {
+        let reason = format!("its data differs from the majority's at log index {index}");
+        node.health().fenced_replicas().fence(target.replica, reason);
+    } else {
+        contents::on_outvoted(node, target.replica);
+    }
     Ok(())
 }

@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_majority_can_condemn_a_replica() {
+    fn a_minority_needs_a_majority_that_agrees() {
         for (hashes, expected) in [
             (&[7, 7, 7][..], Verdict::Same),
             (&[8, 7, 7], Verdict::Minority(replica(1))),

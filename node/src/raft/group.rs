@@ -10,6 +10,7 @@ use openraft::errors::{ClientWriteError, Fatal, LinearizableReadError, RaftError
 use openraft::raft::{ClientWriteResult, TransferLeaderRequest};
 use openraft::{Raft, ReadPolicy, ServerState, SnapshotPolicy};
 use platbook_engine::error::StoreError;
+use platbook_engine::internal::doubt_of;
 use platbook_engine::log::GroupLog;
 use platbook_engine::store::{Applied, Installer, ShardStore};
 use platbook_protocol::planted::Bug;
@@ -202,6 +203,14 @@ impl RaftGroup {
         }
     }
 
+    /// Fails while the replica contradicts its ledger, so that the caller turns to another.
+    pub(crate) fn check_trusted(&self) -> Result<(), RpcError> {
+        if doubt_of(&self.store).withholds() {
+            return Err(self.unavailable("the contents of this replica are in doubt".into()));
+        }
+        Ok(())
+    }
+
     /// Initialises the Raft group. Does nothing if it is already initialised.
     pub(crate) async fn bootstrap(&self, members: &[(ReplicaId, NodeId)]) -> Result<(), RpcError> {
         let members: std::collections::BTreeMap<_, _> = members.iter().copied().collect();
@@ -215,6 +224,7 @@ impl RaftGroup {
 
     /// Proposes a command in submission order. The result is available once it is applied locally.
     pub(crate) async fn propose(&self, command: Bytes) -> Result<Pending, RpcError> {
+        self.check_trusted()?;
         if self.quorum_timeout.is_over(&self.raft) {
             return Err(self.unavailable(SILENT.into()));
         }
@@ -227,6 +237,7 @@ impl RaftGroup {
     /// Waits until a local read satisfies `consistency`. Except for `Applied`, this means that all
     /// writes acknowledged before the call are visible.
     pub(crate) async fn barrier(&self, consistency: Consistency) -> Result<(), RpcError> {
+        self.check_trusted()?;
         let needs_leader_only = match consistency {
             Consistency::Linearizable | Consistency::Lease => Bug::StaleRead.is_planted_for_test(),
             Consistency::Applied => true,

@@ -2,7 +2,10 @@
 
 use std::path::Path;
 
-use platbook_engine::store::{ForkKind, SalvageReport, ShardSource, Store, StoreConfig};
+use platbook_engine::internal::is_intact;
+use platbook_engine::store::{
+    ForkKind, SalvageReport, ShardSource, ShardStore, Store, StoreConfig,
+};
 use platbook_protocol::map::{Node, Replica, Shard, ShardMap, Transitions};
 use platbook_protocol::{NodeId, ReplicaId, ShardId, SlotRange};
 use platbook_server::Clock;
@@ -71,7 +74,6 @@ impl Salvage {
         let forks = fork_all(survivors, scratch, permanent)?;
         let mut warnings = Vec::new();
         let mut replicas = Vec::new();
-        let mut candidates = Vec::new();
         for (survivor, fork) in survivors.all.iter().zip(&forks) {
             if let Some(successor) = survivor.data.successor()? {
                 warnings.push(format!(
@@ -80,15 +82,17 @@ impl Salvage {
                 ));
             }
             for replica in survivor.replay(fork, &mut warnings)? {
-                let Some(position) = replica.applied().position else { continue };
-                candidates.push(Candidate {
-                    shard: replica.id(),
-                    slots: replica.slots(),
-                    position,
-                });
                 replicas.push((survivor.node.id, replica));
             }
         }
+        replicas.retain(|(_, replica)| replica.applied().position.is_some());
+        let replicas = without_damaged(replicas, &mut warnings);
+        let candidate = |(_, replica): &(NodeId, ShardStore)| Candidate {
+            shard: replica.id(),
+            slots: replica.slots(),
+            position: replica.applied().position.unwrap_or_default(),
+        };
+        let candidates: Vec<Candidate> = replicas.iter().map(candidate).collect();
         let old = survivors.map();
         let chosen = choose(old.shards.iter().filter_map(|shard| shard.slots), &candidates);
         let Some(system) = chosen[0].1.map(|at| &replicas[at].1) else {
@@ -117,6 +121,32 @@ impl Salvage {
         let report = store.assemble(&map, sources, Clock::default().now())?;
         Ok(Salvage { store, plan: Plan { map, shards, report, warnings } })
     }
+}
+
+/// Drops each damaged replica for which an intact one has the same changes. If the intact one is
+/// older, either choice loses data, so the administrator has to make it.
+fn without_damaged(
+    replicas: Vec<(NodeId, ShardStore)>,
+    warnings: &mut Vec<String>,
+) -> Vec<(NodeId, ShardStore)> {
+    let (mut kept, damaged): (Vec<_>, Vec<_>) =
+        replicas.into_iter().partition(|(_, replica)| is_intact(replica).unwrap_or(false));
+    let intact = kept.len();
+    let progress = |replica: &ShardStore| (replica.applied().seq, replica.latest_dictionary());
+    for (node, replica) in damaged {
+        let is_redundant = kept[..intact]
+            .iter()
+            .any(|(_, other)| other.id() == replica.id() && progress(other) >= progress(&replica));
+        if !is_redundant {
+            warnings.push(format!(
+                "the replica of shard {} on node {node} is damaged, and no intact one is as \
+                 recent; omit its directory to use an older one",
+                replica.id()
+            ));
+            kept.push((node, replica));
+        }
+    }
+    kept
 }
 
 /// Forks every survivor's store. The first fork receives the result.

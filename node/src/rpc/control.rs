@@ -359,5 +359,7 @@ async fn receive(node: &Node, group: &RaftGroup, mut parts: Parts) -> Result<Byt
         written?;
         installer = back;
     }
+    // Raft treats a failed installation as fatal.
+    installer.check_complete()?;
     Ok(group.on_snapshot(&head, installer).await?)
 }

@@ -39,7 +39,9 @@ pub(super) fn shard_of(node: &Node, id: ShardId) -> Result<Shard, RpcError> {
     let epoch = node.cluster_view().map().map_or(0, |map| map.epoch);
     // A fenced replica stays registered, so that it is reported, but must not serve.
     let running = node.shards().get(id).filter(|shard| !shard.stopped().is_cancelled());
-    running.ok_or(RpcError::WrongShard { shard: id, epoch })
+    let shard = running.ok_or(RpcError::WrongShard { shard: id, epoch })?;
+    shard.group().check_trusted()?;
+    Ok(shard)
 }
 
 /// Runs a store read on the blocking pool.
@@ -58,7 +60,7 @@ pub(super) async fn read<T: Send + 'static>(
 pub(super) fn if_present<T>(shard: &Shard, found: T) -> Result<T, RpcError> {
     match shard.stopped().is_cancelled() {
         true => Err(RpcError::WrongShard { shard: shard.id(), epoch: 0 }),
-        false => Ok(found),
+        false => shard.group().check_trusted().map(|()| found),
     }
 }
 

@@ -296,6 +296,7 @@ impl Reader {
         let stopped = self.shard.stopped().clone();
         let mut out = Vec::new();
         let goes_on = stopped.run_until_cancelled(self.fill(&mut out)).await?.ok()?;
+        self.shard.group().check_trusted().ok()?;
         if self.names_eras {
             // The era is read after the chunk and sent before it, so it covers the whole chunk.
             let era = history::eras(&self.shard).ok()?.current();

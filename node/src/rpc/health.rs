@@ -7,6 +7,7 @@ use platbook_protocol::rpc::RpcError;
 
 use super::service::bad_request;
 use crate::comparison::replica::{self, Captured, Hashed};
+use crate::contents::{self, Soundness};
 use crate::node::Node;
 use crate::starvation::{self, Lateness};
 
@@ -26,6 +27,10 @@ pub(super) fn diverged(node: &Node, body: Bytes) -> Result<(), RpcError> {
     replica::diverged(node, decode(&body)?)
 }
 
+pub(super) fn check_contents(node: &Node, body: Bytes) -> Result<Option<Soundness>, RpcError> {
+    Ok(contents::answer(node, &decode(&body)?))
+}
+
 pub(super) fn lateness(node: &Node, body: Bytes) -> Result<Lateness, RpcError> {
     decode(&body).map(|()| starvation::lateness(node))
 }
@@ -35,8 +40,9 @@ pub(super) fn problems(node: &Node, body: Bytes) -> Result<Vec<String>, RpcError
     decode::<()>(&body)?;
     let disputed = node.health().comparisons().disputed().into_iter();
     let mut problems: Vec<String> = disputed
-        .map(|shard| format!("the replicas of shard {shard} differ, and no majority agrees"))
+        .map(|shard| format!("the replicas of shard {shard} differ, and none is provably damaged"))
         .collect();
+    problems.extend(contents::problems(node));
     if node.health().starvation().is_starved() {
         let config = node.config();
         problems.push(format!(

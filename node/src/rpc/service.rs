@@ -201,6 +201,7 @@ impl Service {
             "replace-replica" => self.encoded(caller, control::replace_replica(node, body).await),
             "capture" => self.encoded(caller, health::capture(node, body).await),
             "hash-range" => self.encoded(caller, health::hash_range(node, body).await),
+            "check-contents" => self.encoded(caller, health::check_contents(node, body)),
             "diverged" => self.encoded(caller, health::diverged(node, body)),
             "lateness" => self.encoded(caller, health::lateness(node, body)),
             "problems" => self.encoded(caller, health::problems(node, body)),

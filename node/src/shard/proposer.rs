@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use platbook_engine::command;
-use platbook_engine::internal::ops_in_era;
+use platbook_engine::internal::{CONTENTS_LEVEL, ops_counted, ops_in_era};
 use platbook_engine::store::Applied;
 use platbook_protocol::internal::{ERAS_LEVEL, Era};
 use platbook_protocol::level::Level;
@@ -107,7 +107,9 @@ pub(super) async fn run(
 
 /// Encodes an entry that every replica of a cluster at `level` can apply.
 fn payload(level: Level, stamp: Stamp, era: Era, sections: &[&[u8]]) -> Bytes {
-    if level >= ERAS_LEVEL {
+    if level >= CONTENTS_LEVEL {
+        ops_counted(stamp, CATCH_UP_RETENTION_MS, era, sections)
+    } else if level >= ERAS_LEVEL {
         ops_in_era(stamp, CATCH_UP_RETENTION_MS, era, sections)
     } else if level >= Level::FENCED_ROWS {
         command::ops_fenced(stamp, CATCH_UP_RETENTION_MS, sections)
@@ -201,6 +203,7 @@ mod tests {
         let stamp = Stamp { clock: TimeMs(1), skew_ms: 2, recreate, tombstone_retention_ms: 3 };
         let payload = |level, stamp, sections: &[&[u8]]| payload(level, stamp, Era(4), sections);
         assert_eq!(payload(Level(6), stamp, &[]), ops_in_era(stamp, 604_800_000, Era(4), &[]));
+        assert_eq!(payload(Level(7), stamp, &[]), ops_counted(stamp, 604_800_000, Era(4), &[]));
         for level in [Level(1), Level(2)] {
             assert_eq!(payload(level, stamp, &[]), command::ops(stamp, &[]));
         }

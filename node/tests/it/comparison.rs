@@ -7,8 +7,10 @@ use platbook_engine::store::{Entry, EntryBody, Position, Store, StoreConfig};
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::op::{OpList, Stamp};
 use platbook_protocol::register::Recreate;
-use platbook_protocol::{NodeId, Revision, ShardId, TimeMs, Zip};
+use platbook_protocol::rpc::ReplaceReplica;
+use platbook_protocol::{NodeId, ReplicaId, Revision, ShardId, TimeMs, Zip};
 
+use crate::contents::reports;
 use crate::harness::{Cluster, now_ms, write_op};
 
 const ZIP: Zip = Zip::Code(*b"98103");
@@ -66,13 +68,19 @@ async fn filled() -> (Cluster, ShardId, ShardMap) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replica_that_differs_is_rebuilt_from_the_majority_even_if_it_leads() {
+async fn an_outvoted_replica_gives_up_leading_and_stays_until_an_operator_replaces_it() {
     let (mut cluster, shard, map) = filled().await;
     // The first replica is the preferred leader.
     let wrong = map.shard(shard).expect("it is in the map").replicas[0];
     falsify(&cluster, &map, (wrong.node, shard), b"{}");
     cluster.start_all().await;
-    cluster.until(wrong.node, DIVERGED, |count| count == 1.0).await;
+    reports(&cluster, wrong.node, "is in the minority").await;
+    cluster.leads_no_more(wrong.node, shard).await;
+    let (leader, _) = cluster.placement(shard).await;
+    cluster.until(leader, DISPUTED, |count| count == 1.0).await;
+    assert_eq!(cluster.learn_map().await.next_replica, map.next_replica);
+    let request = ReplaceReplica { shard, replica: wrong.id, on: wrong.node };
+    let _: ReplicaId = cluster.call_leader(shard, "/rpc/replace-replica", &request).await;
     cluster.map_becomes(|map| map.node_of(shard, wrong.id).is_none()).await;
     cluster.settled().await;
     cluster.ready().await;
@@ -80,7 +88,8 @@ async fn a_replica_that_differs_is_rebuilt_from_the_majority_even_if_it_leads() 
     cluster.put("after", ZIP, b"{}").await;
     assert_eq!(cluster.count(ZIP).await, 2);
     for node in NODES {
-        assert_eq!(cluster.metric(node, DIVERGED).await, f64::from(node == wrong.node));
+        assert_eq!(cluster.metric(node, DIVERGED).await, 0.0);
+        cluster.until(node, DISPUTED, |count| count == 0.0).await;
     }
     cluster.stop_all().await;
 }
@@ -104,7 +113,7 @@ async fn replicas_that_differ_without_a_majority_are_reported_and_kept() {
         }
     };
     let problems = tokio::time::timeout(Duration::from_secs(30), reported).await;
-    let expected = format!("the replicas of shard {shard} differ, and no majority agrees");
+    let expected = format!("the replicas of shard {shard} differ, and none is provably damaged");
     assert_eq!(problems, Ok(vec![expected]));
     assert_eq!(cluster.learn_map().await.next_replica, map.next_replica);
     for node in NODES {

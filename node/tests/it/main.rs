@@ -3,6 +3,7 @@
 mod clock;
 mod cluster;
 mod comparison;
+mod contents;
 mod cut_off;
 mod fenced;
 mod follow;

@@ -14,6 +14,8 @@ const RESTORE_REPLICAS: &str =
     "Start the stopped nodes. `platbook cluster status` shows the state of each replica.";
 const FEED_NODE: &str =
     "Raise its CPU or memory limit, or move other work off its machine. No restart is needed.";
+const AWAIT_REPAIR: &str = "Keep every node running: the repair is automatic. If no intact replica \
+                            is left, restore a backup.";
 const CHOOSE_REPLICA: &str = "Transfer the shard's leadership to the replica that you trust, and \
                               rebuild the others with `platbook cluster replace-replica`.";
 
@@ -116,6 +118,8 @@ fn reported(sentence: &str) -> Finding {
         Problem.of(Check::Clocks, cause, CORRECT_CLOCK)
     } else if sentence.contains(" is starved ") {
         Problem.of(Check::Processes, cause, FEED_NODE)
+    } else if sentence.contains(" damaged contents") {
+        Problem.of(Check::Disks, cause, AWAIT_REPAIR)
     } else if sentence.contains(" differ, ") {
         Problem.of(Check::Disks, cause, CHOOSE_REPLICA)
     } else {
@@ -179,7 +183,8 @@ mod tests {
     fn starvation_and_replicas_that_differ_have_their_own_remedies() {
         for (problem, remedy) in [
             ("node 2 (a:1) is starved of CPU time", FEED_NODE),
-            ("the replicas of shard 1 differ, and no majority agrees", CHOOSE_REPLICA),
+            ("the replicas of shard 1 differ, and none is provably damaged", CHOOSE_REPLICA),
+            ("node 2 has damaged contents in shard 1", AWAIT_REPAIR),
         ] {
             let mut status = ClusterStatus::default();
             status.problems.push(problem.to_string());
