@@ -6,6 +6,7 @@
 # The node flushes a late report, and a register that withholds a repeat. After a restart it logs the
 # late version that releases the repeat, a move and a delete, and is killed. With two shards, the
 # log has the dated form of every operation. Both parts also have sketches, suspects and a checkpoint.
+# Every shard has a ledger.
 set -euo pipefail
 
 platbook=$(realpath "$1")
