@@ -14,8 +14,8 @@ use platbook_protocol::{ReplicaId, ShardId};
 use tokio::time::Instant;
 use tracing::{error, info, warn};
 
-use super::check::{ask, ask_all};
-use super::{RETRY_PAUSE, Soundness, state};
+use super::check::ask_all;
+use super::{RETRY_PAUSE, Soundness, ask, state};
 use crate::lost_history;
 use crate::node::Node;
 use crate::system::map_changes;
