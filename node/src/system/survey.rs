@@ -32,9 +32,11 @@ pub(crate) struct Survey(Mutex<SurveyState>);
 
 #[derive(Default)]
 struct SurveyState {
-    nodes: BTreeMap<NodeId, (Instant, NodeReport)>,
-    /// The time of the first survey, from which nodes that never responded count as unreachable.
-    began: Option<Instant>,
+    nodes: BTreeMap<NodeId, NodeReport>,
+    /// The term of the system shard in which the last survey was taken.
+    term: u64,
+    /// For each silent node, the first of the consecutive surveys that it has missed in that term.
+    silent_since: BTreeMap<NodeId, Instant>,
     changes: BTreeMap<ShardId, ChangeRate>,
 }
 
@@ -79,12 +81,22 @@ impl Survey {
             (other.id, response)
         });
         let responses = join_all(asked).await;
+        let system = node.shards().get(ShardId::SYSTEM);
+        let away_max = node.tuning().away_max.unwrap_or(node.config().away_max());
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        known.on_responses(map, responses, node.config().away_max(), Instant::now())
+        known.on_term(system.map_or(0, |system| system.group().raft_state().term));
+        known.on_responses(map, responses, away_max, Instant::now())
     }
 }
 
 impl SurveyState {
+    /// Only the leader surveys, so a node may have been back for all the time between two terms.
+    fn on_term(&mut self, term: u64) {
+        if std::mem::replace(&mut self.term, term) != term {
+            self.silent_since.clear();
+        }
+    }
+
     fn on_responses(
         &mut self,
         map: &ShardMap,
@@ -92,22 +104,21 @@ impl SurveyState {
         away_max: Duration,
         now: Instant,
     ) -> Measures {
-        let began = *self.began.get_or_insert(now);
+        self.silent_since.retain(|id, _| map.node(*id).is_some());
         self.nodes.retain(|id, _| map.node(*id).is_some());
         self.changes.retain(|id, _| map.shard(*id).is_some());
         let mut measures = Measures::default();
         for (id, response) in responses {
-            let is_here = response.is_some();
-            if let Some(report) = response {
-                self.nodes.insert(id, (now, report));
-            }
-            let heard = self.nodes.get(&id).map_or(began, |(at, _)| *at);
-            let presence = match now.duration_since(heard) {
-                _ if is_here => Presence::Here,
-                away if away < away_max => Presence::Away,
-                _ => Presence::Gone,
+            let presence = if let Some(report) = response {
+                self.nodes.insert(id, report);
+                self.silent_since.remove(&id);
+                Presence::Here
+            } else if now - *self.silent_since.entry(id).or_insert(now) < away_max {
+                Presence::Away
+            } else {
+                Presence::Gone
             };
-            let report = self.nodes.get(&id).map(|(_, report)| report);
+            let report = self.nodes.get(&id);
             measures.nodes.insert(
                 id,
                 NodeMeasures {
@@ -120,7 +131,7 @@ impl SurveyState {
                 },
             );
         }
-        for replica in self.nodes.values().flat_map(|(_, report)| &report.replicas) {
+        for replica in self.nodes.values().flat_map(|report| &report.replicas) {
             let shard = measures.shards.entry(replica.shard).or_default();
             shard.bytes = shard.bytes.max(replica.bytes);
             shard.oldest.insert(replica.replica, replica.oldest);
@@ -180,6 +191,23 @@ mod tests {
     use platbook_protocol::map::{ClusterId, Node as MapNode};
 
     use super::*;
+
+    #[test]
+    fn two_short_absences_in_different_terms_are_not_one_long_absence() {
+        let node = MapNode { id: NodeId(1), address: String::new(), zone: String::new() };
+        let map = ShardMap::initial(ClusterId(1), vec![node], 1);
+        let mut known = SurveyState::default();
+        let start = Instant::now();
+        for (term, second, expected) in
+            [(2, 0, Presence::Away), (4, 100, Presence::Away), (4, 160, Presence::Gone)]
+        {
+            known.on_term(term);
+            let now = start + Duration::from_secs(second);
+            let silent = vec![(NodeId(1), None)];
+            let measures = known.on_responses(&map, silent, Duration::from_secs(60), now);
+            assert_eq!(measures.nodes[&NodeId(1)].presence, expected, "{second}");
+        }
+    }
 
     #[test]
     fn a_node_is_gone_after_a_long_time_without_responding() {
