@@ -61,8 +61,8 @@ pub struct NodeConfig {
     #[arg(long, env = "PLATBOOK_JOIN")]
     #[serde(default)]
     pub join: bool,
-    /// After SIGTERM, keep serving for up to this many seconds while other nodes are stopping or
-    /// not ready
+    /// After SIGTERM, keep serving for up to this many seconds while other nodes are stopping,
+    /// not ready or behind
     #[arg(long, env = "PLATBOOK_STOP_WAIT", value_name = "SECONDS", default_value_t = 0)]
     #[arg(value_parser = clap::value_parser!(u64).range(0..=3_600))]
     #[serde(default)]

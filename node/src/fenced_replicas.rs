@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use platbook_placement::Change;
 use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::planted::RepairBug;
@@ -121,14 +120,7 @@ pub(crate) async fn order_replacement(
         if map.node_of(shard, replica).is_none() || map.transitions.leaving.contains(&replica) {
             return Ok((map.clone(), replica));
         }
-        if !map.transitions.coming.contains(&replica) {
-            return replace::ordered(map, shard, replica, own);
-        }
-        // The move in progress waits for this very replica, so it would never finish.
-        let mut next = map.clone();
-        Change::Move { shard, from: Some(replica), to: Some(own) }.apply(&mut next);
-        next.epoch += 1;
-        Ok((next, map.next_replica))
+        replace::in_place(map, shard, replica, own)
     };
     let map = node.cluster_view().map().ok_or("there is no shard map")?;
     // A copy takes more space the longer it is kept, so it is made only once the order is possible.

@@ -12,7 +12,7 @@
 //! 7. `health`, `clocks`, `memory`, `space`, `slow_disk`, `scrub`: monitoring of clocks, memory,
 //!    disk space, disk latency and corruption. `comparison`, `starvation`, `reclaim`: replicas
 //!    that differ, a process that gets too little CPU time, and the space of deleted listings.
-//! 8. `stopping`: coordinated shutdown, one node at a time.
+//! 8. `catch_up`, `stopping`: lag, readiness and room for snapshots, and coordinated shutdown.
 //! 9. `rejections`: rate-limited logging of rejected requests.
 //! 10. `environment`, `observer`, `tuning`: hooks for tests and simulation.
 //! 11. [`recovery`], `fencing`: replacing a cluster that lost its quorum.
@@ -21,6 +21,7 @@
 //!
 //! The public HTTP API, JSON parsing and queue ingestion belong to other crates.
 
+mod catch_up;
 mod census;
 mod client;
 mod clocks;

@@ -3,6 +3,7 @@
 use platbook_server::metrics::Page;
 use platbook_server::{FullResponse, Status};
 
+use crate::catch_up::report;
 use crate::health::disk_space;
 use crate::node::{Disk, Node};
 use crate::raft::Role;
@@ -50,6 +51,7 @@ fn page(node: &Node) -> Page {
         node.replicas_lost() as f64,
     );
     put("platbook_node_shards_leaderless", "Shards without a known leader.", leaderless as f64);
+    report::put_metrics(node, &mut put);
     put_disk_health(node, &mut put);
     node.health().comparisons().put_metrics(&mut put);
     crate::contents::put_metrics(node, &mut put);

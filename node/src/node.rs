@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{error, info, warn};
 
+use crate::catch_up::{CatchUp, readiness};
 use crate::clocks::Clocks;
 use crate::cluster_view::ClusterView;
 use crate::config::NodeConfig;
@@ -57,6 +58,7 @@ pub(crate) struct Node {
     groups: RaftGroups,
     shards: Shards,
     health: Health,
+    catch_up: CatchUp,
     scrub: Scrub,
     sweeper_turns: Turns,
     disk: OnceLock<Disk>,
@@ -98,7 +100,8 @@ impl Node {
         let memory = Memory::divide(config.memory_max);
         let cluster_view = ClusterView::new(config.node(), security.dialer());
         let shutdown = CancellationToken::new();
-        let peers = Peers::new(cluster_view.clone(), shutdown.child_token());
+        let peers = Peers::new(cluster_view.clone(), shutdown.child_token())
+            .with_snapshots(tuning.snapshot_bytes_per_second, environment.simulated.is_none());
         let node = Arc::new(Node {
             clocks: Clocks::new(environment.clock),
             log_files: environment.log_files,
@@ -109,6 +112,7 @@ impl Node {
             groups: RaftGroups::default(),
             shards: Shards::default(),
             health,
+            catch_up: CatchUp::default(),
             scrub: Scrub::default(),
             sweeper_turns: Turns::default(),
             disk: OnceLock::new(),
@@ -353,14 +357,9 @@ impl Node {
         if self.health.is_stopping() {
             return Some("about to stop".into());
         }
-        if self.disk.get().is_none() {
+        let Some(map) = self.cluster_view.map().filter(|_| self.disk.get().is_some()) else {
             return Some("cluster is not formed".into());
-        }
-        let map = self.cluster_view.map()?;
-        let missing = self.replicas_missing();
-        if missing > 0 {
-            return Some(format!("{missing} replicas do not run"));
-        }
+        };
         let lost = self.replicas_lost();
         if lost > 0 {
             return Some(format!("{lost} replicas were lost with an earlier disk: replace them"));
@@ -378,19 +377,7 @@ impl Node {
         if let Some(id) = crate::contents::withheld(self) {
             return Some(format!("the contents of shard {id} are in doubt"));
         }
-        if !self.reaches_majority(&map) {
-            return Some("a majority of nodes is unreachable".into());
-        }
-        let system = self.shards.get(ShardId::SYSTEM);
-        if system.is_some_and(|system| matches!(system.store().map(), Ok(None))) {
-            return Some("the initial shard map is not stored yet".into());
-        }
-        let leaderless = raft_states.iter().find(|(_, raft_state)| raft_state.leader.is_none());
-        if let Some((id, _)) = leaderless {
-            return Some(format!("shard {id} has no leader"));
-        }
-        let replaying = shards.iter().find(|shard| !shard.group().has_recovered());
-        replaying.map(|shard| format!("shard {} is replaying its log", shard.id()))
+        readiness::behind(self, &map)
     }
 
     /// Counts the replicas assigned to this node that have not started or failed to start.
@@ -427,7 +414,7 @@ impl Node {
             && map.is_some_and(|map| self.reaches_majority(&map))
     }
 
-    fn reaches_majority(&self, map: &ShardMap) -> bool {
+    pub(crate) fn reaches_majority(&self, map: &ShardMap) -> bool {
         let nodes = map.nodes.iter().map(|node| node.id);
         self.peers.reach_majority(self.config.node(), nodes)
     }
@@ -499,6 +486,9 @@ impl Node {
     }
     pub(crate) fn health(&self) -> &Health {
         &self.health
+    }
+    pub(crate) fn catch_up(&self) -> &CatchUp {
+        &self.catch_up
     }
     pub(crate) fn scrub(&self) -> &Scrub {
         &self.scrub

@@ -19,11 +19,12 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
 
+use crate::catch_up::Obstacle;
 use crate::error::NodeError;
 use crate::node::Node;
-use crate::raft::{Lease, LocalReplica, RaftGroup, Role};
+use crate::raft::{Commits, Lease, LocalReplica, RaftGroup, Role};
 use crate::shard::{Shard, ShardClient};
-use crate::{client, fenced_replicas, lost_history};
+use crate::{client, fenced_replicas, lost_history, space};
 
 /// Interval between attempts to rebalance leadership.
 const SPREAD_INTERVAL: Duration = Duration::from_secs(5);
@@ -244,7 +245,9 @@ async fn start(
     let lease = Lease::start(node.clocks().cluster().local().clone(), log.state().vote.is_some());
     let is_newborn = log.state().last.is_none() && store.last_split().is_some();
     let is_split = map.is_split(shard.id);
-    let own = LocalReplica { log, store, health: node.health().clone(), lease, is_split };
+    let elections = Duration::from_millis(node.config().election_ms) * 2;
+    let commits = Commits::new(node.tuning().lag_max.max(elections));
+    let own = LocalReplica { log, store, health: node.health().clone(), lease, commits, is_split };
     let (timing, peers) = (node.config().timing(), node.peers().clone());
     let group = RaftGroup::start(ids, timing, peers, own, node.observer(ids)).await?;
     node.raft_groups().insert(group.clone());
@@ -356,7 +359,7 @@ pub(crate) async fn purge(node: &Node, held_back: &[HeldBack]) {
             Ok::<_, StoreError>(flushed.map(|at| purge_to(&held_too, at.index, wanted)))
         });
         let to = match decided.await {
-            Ok(Ok(Some(to))) => to,
+            Ok(Ok(Some(to))) => spare_followers(node, shard.group(), to),
             Ok(Ok(None)) => continue,
             Ok(Err(error)) => {
                 warn!(shard = %held.shard, %error, "failed to compute the log purge index");
@@ -379,6 +382,22 @@ pub(crate) async fn purge(node: &Node, held_back: &[HeldBack]) {
             Err(_) => return,
         }
     }
+}
+
+/// Lowers a purge index to keep the entries with which followers catch up, if the disk has room.
+fn spare_followers(node: &Node, group: &RaftGroup, to: u64) -> u64 {
+    let Some(limit) = group.purge_limit().filter(|limit| *limit < to) else { return to };
+    let rate = node.health().log_bytes_per_second();
+    if space::measure(node).is_none_or(|disk| disk.can_keep_log(rate)) {
+        return limit;
+    }
+    let reason = format!(
+        "node {} has no room to keep its log until a follower has caught up; add disk space, or \
+         raise --snapshot-bytes-per-second",
+        node.config().id
+    );
+    node.catch_up().blocked.note(group.shard(), Obstacle::LogSpace, reason);
+    to
 }
 
 /// Returns the last index to purge. Unflushed entries are always retained. Entries from

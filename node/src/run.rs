@@ -7,6 +7,7 @@ use platbook_engine::store::Compaction;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
+use crate::catch_up::readiness;
 use crate::config::NodeConfig;
 use crate::environment::Environment;
 use crate::error::NodeError;
@@ -106,6 +107,7 @@ async fn start(node: &Arc<Node>) -> Result<(), NodeError> {
     node.spawn(system::members::run(node.clone()));
     node.spawn(system::planner::run(node.clone()));
     node.spawn(system::splits::run(node.clone()));
+    node.spawn(readiness::watch(node.clone()));
     health::start(node);
     node.spawn(scrub::run(node.clone()));
     Ok(())

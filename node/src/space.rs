@@ -43,6 +43,8 @@ const COMPACTION_BYTES: u64 = GIB;
 const GRACE_BYTES_MAX: u64 = 16 * MIB;
 /// The approximate size of the keys that one step of the row migration adds.
 const MIGRATION_STEP_BYTES: usize = 64 << 10;
+/// The time within which the log is purged and its segments are removed.
+const TRIM_SECONDS: u64 = 6;
 
 /// The storage sizes of a node, scaled down on a small disk.
 #[derive(Clone, Copy, Debug)]
@@ -173,6 +175,34 @@ fn least_free(total: u64, percent: u8, is_read_only: bool) -> u64 {
     if is_read_only { least + more } else { least }
 }
 
+/// The free space and its thresholds, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Measured {
+    pub(crate) free: u64,
+    pub(crate) reserve: u64,
+    /// The free space below which the node becomes read-only.
+    pub(crate) writable_from: u64,
+}
+
+impl Measured {
+    /// Returns whether the log may exceed its limit for a follower. It must shrink again before
+    /// the leader becomes read-only, and both the log and the tables grow until then.
+    pub(crate) fn can_keep_log(self, log_bytes_per_second: u64) -> bool {
+        self.free >= self.writable_from + self.reserve + 2 * log_bytes_per_second * TRIM_SECONDS
+    }
+}
+
+/// Measures the disk. Returns `None` if its size is unknown, or the node is simulated.
+pub(crate) fn measure(node: &Node) -> Option<Measured> {
+    if node.is_simulated() {
+        return None;
+    }
+    let (free, total) = disk_space(node.data().path()).filter(|(_, total)| *total > 0)?;
+    let reserve = node.disk().budget.reserve();
+    let least = least_free(total, node.config().disk_free_percent_min, false);
+    Some(Measured { free, reserve, writable_from: least.max(2 * reserve) })
+}
+
 /// Updates the restrictions until the task is cancelled. A percentage of 0 disables them.
 pub(crate) async fn watch(node: Arc<Node>) {
     let percent = node.config().disk_free_percent_min;
@@ -234,6 +264,14 @@ mod tests {
         let universal = large.with_compaction(Compaction::Universal);
         assert!(universal.starts_paused && !universal.must_pause(60 * GIB, 30 * GIB));
         assert!(universal.must_pause(30 * GIB, 60 * GIB) && !large.must_pause(30 * GIB, 60 * GIB));
+    }
+
+    #[test]
+    fn a_leader_releases_the_log_before_it_becomes_read_only() {
+        let disk = |free| Measured { free, reserve: 128 * MIB, writable_from: 5 * GIB };
+        assert!(disk(6 * GIB).can_keep_log(10 * MIB));
+        assert!(!disk(6 * GIB).can_keep_log(100 * MIB));
+        assert!(!disk(5 * GIB + MIB).can_keep_log(0));
     }
 
     #[test]

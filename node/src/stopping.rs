@@ -2,17 +2,19 @@
 //!
 //! An orchestrator may send SIGTERM to several nodes concurrently, or while another node is down,
 //! and losing two of three replicas costs a shard its quorum. A node therefore keeps serving until
-//! all others are ready, and announces its intent to stop through `/readyz`. This is Lamport's
-//! one-bit mutual exclusion algorithm: if two nodes announce, the later one sees the other, and the
-//! node with the higher ID yields.
+//! all others are ready and their replicas vote and are current. It announces its intent to stop
+//! through `/readyz`. This is Lamport's one-bit mutual exclusion algorithm: if two nodes announce,
+//! the later one sees the other, and the node with the higher ID yields.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use platbook_protocol::NodeId;
+use platbook_protocol::internal::{assess_replicas, broken_links};
 use tracing::{info, warn};
 
+use crate::catch_up::report::{self, Reports};
 use crate::client;
 use crate::node::Node;
 
@@ -74,7 +76,8 @@ pub(crate) async fn await_turn(node: &Arc<Node>) {
     }
 }
 
-/// Returns the other nodes that do not report ready.
+/// Returns the other nodes that could not carry on without this one. Readiness alone does not
+/// tell, because a node stays ready while it is cut off or briefly behind.
 async fn unready(node: &Node) -> Vec<NodeId> {
     let Some(map) = node.cluster_view().map() else { return Vec::new() };
     let own = node.config().node();
@@ -84,7 +87,14 @@ async fn unready(node: &Node) -> Vec<NodeId> {
             client::is_ready(node.cluster_view(), &other.address, RESPONSE_TIMEOUT).await;
         (!is_ready).then_some(other.id)
     });
-    join_all(asked).await.into_iter().flatten().collect()
+    let (unready, reports) = join(join_all(asked), report::collect(node, &map)).await;
+    let Reports { by_node, silent: mut found } = reports;
+    found.extend(unready.into_iter().flatten());
+    let short = assess_replicas(&map, &by_node).into_iter().filter(|one| one.falls_short);
+    found.extend(short.map(|one| one.replica.node));
+    let broken = broken_links(&by_node).into_iter().filter(|(_, to)| *to != own);
+    found.extend(broken.map(|(from, _)| from));
+    found.into_iter().filter(|id| *id != own).collect()
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@
 //! 6. [`mod@split`]: shard splits.
 
 mod balance;
+mod blocked;
 mod change;
 mod growth;
 mod measures;
@@ -28,3 +29,8 @@ pub use members::{MemberStep, Members, next_step};
 pub use order::{OrderError, carry_out};
 pub use plan::{due, forecast};
 pub use split::{SplitError, next_shard, publish, split};
+
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::blocked::blocked_repairs;
+}

@@ -12,7 +12,7 @@ use crate::change::Change;
 use crate::measures::{Measures, NodeMeasures, Presence};
 
 /// Maximum disk usage of a node after it receives a replica, in percent.
-const DISK_USED_PERCENT_MAX: u64 = 80;
+pub(crate) const DISK_USED_PERCENT_MAX: u64 = 80;
 /// Maximum replicas per node, unless the cluster was created with more. Each replica adds
 /// heartbeats and log entries.
 const REPLICAS_PER_NODE_MAX: usize = 48;
@@ -216,17 +216,26 @@ impl<'a> Model<'a> {
 
     /// Returns whether a node can currently accept an additional replica of `shard`.
     pub(crate) fn can_receive(&self, id: NodeId, shard: ShardId) -> bool {
-        let (Some(node), Some(carried)) = (self.node(id), self.nodes.get(&id)) else {
-            return false;
-        };
-        let used = node.disk_bytes.saturating_sub(node.free_bytes);
-        let used = used + carried.incoming_bytes + self.bytes(shard);
+        let Some(carried) = self.nodes.get(&id) else { return false };
         // A cluster that exceeds the maximum must still be able to replace a disk or a node.
         let even_share = (self.map.shards.len() * REPLICAS_WANTED).div_ceil(self.usable());
         let has_room = carried.shards.len() < even_share || carried.shards.contains(&shard);
         self.receivers.contains(&id)
             && (has_room || self.has_capacity(id))
-            && used <= node.disk_bytes / 100 * DISK_USED_PERCENT_MAX
+            && self.has_space(id, carried.incoming_bytes + self.bytes(shard))
+    }
+
+    /// Returns whether a node's disk may take `bytes` more.
+    pub(crate) fn has_space(&self, id: NodeId, bytes: u64) -> bool {
+        self.node(id).is_some_and(|node| {
+            let used = node.disk_bytes.saturating_sub(node.free_bytes);
+            used + bytes <= node.disk_bytes / 100 * DISK_USED_PERCENT_MAX
+        })
+    }
+
+    /// Returns whether replicas are being copied to a node.
+    pub(crate) fn is_receiving(&self, id: NodeId) -> bool {
+        self.nodes.get(&id).is_some_and(|node| node.incoming_bytes > 0)
     }
 
     /// Chooses the node for a new replica of `shard`, assuming that `without` is removed. Prefers a

@@ -19,6 +19,7 @@ use platbook_protocol::NodeId;
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster_view::ClusterView;
+use crate::tuning::Tuning;
 use link::Link;
 use pace::Pace;
 
@@ -33,13 +34,21 @@ pub(crate) struct Peers {
     /// The number of incoming links from each peer.
     incoming: Arc<Mutex<HashMap<NodeId, usize>>>,
     snapshot_pace: Arc<Pace>,
+    /// Whether snapshots announce their size, which is not deterministic enough for a simulation.
+    announces_sizes: bool,
     shutdown: CancellationToken,
 }
 
 impl Peers {
     pub(crate) fn new(cluster_view: ClusterView, shutdown: CancellationToken) -> Peers {
-        let (links, incoming, snapshot_pace) = Default::default();
-        Peers { cluster_view, links, incoming, snapshot_pace, shutdown }
+        let (links, incoming) = Default::default();
+        let snapshot_pace = Arc::new(Pace::new(Tuning::default().snapshot_bytes_per_second));
+        Peers { cluster_view, links, incoming, snapshot_pace, announces_sizes: true, shutdown }
+    }
+
+    /// Sets how snapshots are sent.
+    pub(crate) fn with_snapshots(self, bytes_per_second: u64, announces_sizes: bool) -> Peers {
+        Peers { snapshot_pace: Arc::new(Pace::new(bytes_per_second)), announces_sizes, ..self }
     }
 
     /// The link to `node`; it connects in the background.

@@ -11,7 +11,9 @@ use bytes::{Bytes, BytesMut};
 use http_body_util::{BodyExt, Limited, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use platbook_engine::store::ShardSnapshot;
+use platbook_engine::error::StoreError;
+use platbook_engine::internal::slot_usage;
+use platbook_engine::store::{ShardSnapshot, ShardStore};
 use platbook_protocol::{NodeId, ReplicaId, ShardId};
 use platbook_server::blocking::blocking;
 use tokio::sync::{Notify, mpsc};
@@ -19,10 +21,13 @@ use tokio::sync::{Notify, mpsc};
 use super::Peers;
 use super::link::LinkError;
 
-/// The HTTP path for snapshots. The query string identifies the shard and replica.
+/// The HTTP path for snapshots. The query string identifies the shard and replica, and estimates
+/// the size, so that the receiver can refuse at once what would not fit.
 pub(crate) const SNAPSHOT_PATH: &str = "/raft/snapshot";
 
-const CHUNK_BYTES: usize = 1 << 20;
+/// The pause before a snapshot is offered again to a receiver that had no room for it.
+pub(crate) const NO_ROOM_PAUSE: Duration = Duration::from_secs(2);
+
 const CHUNKS_AHEAD: usize = 2;
 const PART_BYTES_MAX: usize = 64 << 20;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -36,13 +41,28 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 /// An error from a snapshot transfer.
 pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
 
+/// A snapshot to send, and the replica from which it was taken.
+pub(crate) struct Source {
+    pub(crate) snapshot: ShardSnapshot,
+    pub(crate) store: ShardStore,
+}
+
+/// Estimates a snapshot's size on the receiver's disk. The tables alone would include the old
+/// versions of rows, and lack the rows that are still in memory.
+fn estimate_bytes(store: &ShardStore) -> Result<u64, StoreError> {
+    let usage = store.slots().map(|slots| slot_usage(store, slots)).transpose()?;
+    let stored: u64 = usage.iter().flatten().map(|slot| slot.stored_bytes).sum();
+    let live: u64 = usage.iter().flatten().map(|slot| slot.live_bytes).sum();
+    Ok(store.file_bytes().saturating_sub(stored) + live)
+}
+
 /// Sends a snapshot, waits until it is installed and returns the receiver's vote.
 pub(crate) async fn send(
     peers: &Peers,
     peer: NodeId,
     (shard, replica): (ShardId, ReplicaId),
     head: Bytes,
-    snapshot: ShardSnapshot,
+    Source { snapshot, store }: Source,
 ) -> Result<Bytes, Failure> {
     let cluster_view = peers.cluster_view();
     let address = cluster_view.address(peer).ok_or(LinkError::Down { peer })?;
@@ -56,9 +76,13 @@ pub(crate) async fn send(
         .await?;
     let driver = tokio::spawn(connection);
     let _stop = AbortOnDrop(driver.abort_handle());
-    let path = format!("{SNAPSHOT_PATH}?shard={shard}&replica={replica}");
+    let mut path = format!("{SNAPSHOT_PATH}?shard={shard}&replica={replica}");
+    if peers.announces_sizes {
+        let bytes = blocking(move || estimate_bytes(&store)).await??;
+        path = format!("{path}&bytes={bytes}");
+    }
     let (chunks, queue) = mpsc::channel(CHUNKS_AHEAD);
-    let reader = tokio::spawn(scan(snapshot, head, chunks));
+    let reader = tokio::spawn(scan(snapshot, head, peers.snapshot_pace().chunk_bytes(), chunks));
     let source = (queue, peers.clone());
     let frames = futures_util::stream::unfold(source, |(mut queue, peers)| async move {
         let chunk: Bytes = queue.recv().await?;
@@ -70,7 +94,13 @@ pub(crate) async fn send(
     let frames = futures_util::StreamExt::inspect(frames, move |_| sent.notify_one());
     let request = cluster_view.request(&address, &path).body(StreamBody::new(Box::pin(frames)))?;
     let exchange = async {
-        let vote = read_vote(client.send_request(request).await?).await?;
+        let response = client.send_request(request).await?;
+        if response.status() == http::StatusCode::INSUFFICIENT_STORAGE {
+            // Further chunks would only take the turns of other transfers.
+            reader.abort();
+            tokio::time::sleep(NO_ROOM_PAUSE).await;
+        }
+        let vote = read_vote(response).await?;
         reader.await??;
         Ok(vote)
     };
@@ -116,6 +146,7 @@ impl Drop for AbortOnDrop {
 async fn scan(
     mut snapshot: ShardSnapshot,
     head: Bytes,
+    chunk_bytes: usize,
     chunks: mpsc::Sender<Bytes>,
 ) -> Result<(), Failure> {
     let mut next = Some(head.to_vec());
@@ -127,7 +158,12 @@ async fn scan(
             return Err("the snapshot receiver disconnected".into());
         }
         let read;
-        (read, snapshot) = blocking(move || (snapshot.next_chunk(CHUNK_BYTES), snapshot)).await?;
+        (read, snapshot) = blocking(move || (snapshot.next_chunk(chunk_bytes), snapshot)).await?;
+        if read.is_err() {
+            // End the body inside a part. An earlier release passes one that ends cleanly to Raft,
+            // where the failed installation would stop its replica.
+            let _ = chunks.send(Bytes::from_static(&[0])).await;
+        }
         next = read?;
     }
     Ok(())

@@ -11,6 +11,7 @@ use tokio::sync::mpsc;
 use tracing::warn;
 
 use super::acked::{self, End};
+use super::commits::Commits;
 use super::lease::Lease;
 use super::machine::Machine;
 use super::types::Types;
@@ -25,6 +26,7 @@ pub(crate) struct LocalReplica {
     pub(crate) store: ShardStore,
     pub(crate) health: Health,
     pub(crate) lease: Lease,
+    pub(crate) commits: Commits,
     /// Whether the shard took part in a split, so that its log alone cannot rebuild its state.
     pub(crate) is_split: bool,
 }
@@ -102,6 +104,12 @@ pub(super) fn requests(
         }
         if own.is_contradicted_by(&request) {
             return None;
+        }
+        // A deposed leader does not know the commit index.
+        let vote = state.vote.as_deref().and_then(|vote| wire::decode_vote(vote).ok());
+        if vote.is_none_or(|vote| vote.leader_id().term <= request.vote.leader_id().term) {
+            own.commits.note(&request);
+            own.commits.note_applied(|| own.store.applied().position.map_or(0, |at| at.index));
         }
         if request.prev_log_id.is_none() && !request.entries.is_empty() && own.needs_state() {
             return None; // The leader sends the state first.

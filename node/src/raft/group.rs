@@ -20,6 +20,8 @@ use platbook_server::trace::Span;
 use tokio::sync::mpsc;
 
 use super::appends::{self, LocalReplica};
+use super::commits::Commits;
+use super::holds::LogHolds;
 use super::lease::{Lease, PROMISED};
 use super::log::RaftLog;
 use super::machine::{Machine, SnapshotData};
@@ -37,8 +39,6 @@ use crate::peer::pieces::Pieces;
 
 /// Maximum entries per append request. The log reader limits their total size.
 const APPEND_ENTRIES_MAX: u64 = 64;
-/// Maximum number of entries by which the target of a leadership transfer may lag.
-pub(super) const SUCCESSOR_LAG_MAX: u64 = 1000;
 /// How long one snapshot may take to send and install.
 const SNAPSHOT_TIMEOUT_MS: u64 = 30 * 60 * 1000;
 
@@ -56,6 +56,8 @@ pub(crate) struct RaftGroup {
     pub(super) peers: Peers,
     pub(super) announced: AnnouncedCommit,
     pub(super) lease: Lease,
+    pub(super) commits: Commits,
+    pub(super) holds: LogHolds,
     pub(super) observer: ObservedReplica,
     syncs: Syncs,
     is_split: bool,
@@ -94,7 +96,7 @@ impl RaftGroup {
         (shard, replica): (ShardId, ReplicaId),
         timing: Timing,
         peers: Peers,
-        LocalReplica { log, store, health, lease, is_split }: LocalReplica,
+        LocalReplica { log, store, health, lease, commits, is_split }: LocalReplica,
         observer: ObservedReplica,
     ) -> Result<RaftGroup, String> {
         super::timer_steps::serve(timing.heartbeat_ms);
@@ -118,11 +120,14 @@ impl RaftGroup {
         let recovery = Arc::new(Recovery { last, is_over: AtomicBool::new(false) });
         let machine = Machine::new(store.clone(), Some(log.clone()), observer.clone());
         let announced = AnnouncedCommit::default();
+        let holds = LogHolds::default();
         let network = Network {
             peers: peers.clone(),
             shard,
             announced: announced.clone(),
             lease: lease.clone(),
+            commits: commits.clone(),
+            holds: holds.clone(),
         };
         observer.synced(log.state().last.map_or(0, |(_, index)| index));
         let syncs = Syncs::default();
@@ -146,6 +151,8 @@ impl RaftGroup {
             peers,
             announced,
             lease,
+            commits,
+            holds,
             observer,
             syncs,
             is_split,
@@ -326,14 +333,13 @@ impl RaftGroup {
     /// empty on a follower.
     fn successors(&self) -> Vec<(ReplicaId, u64)> {
         let metrics = self.raft.metrics().borrow_watched().clone();
-        let last = metrics.last_log_index.unwrap_or(0);
         let voters: Vec<ReplicaId> = metrics.membership_config.membership().voter_ids().collect();
         let replication = metrics.replication.unwrap_or_default();
         replication
             .into_iter()
             .filter(|(id, _)| *id != self.replica && voters.contains(id))
             .filter_map(|(id, matched)| Some((id, matched?.index)))
-            .filter(|(_, matched)| matched + SUCCESSOR_LAG_MAX >= last)
+            .filter(|(id, _)| self.has_state(*id))
             .collect()
     }
 
@@ -417,7 +423,8 @@ impl RaftGroup {
     ) -> BoxStream<'static, Result<Bytes, String>> {
         let (log, store, health) = (self.log.clone(), self.store.clone(), self.health.clone());
         let (lease, is_split) = (self.lease.clone(), self.is_split);
-        let own = LocalReplica { log, store, health, lease, is_split };
+        let own =
+            LocalReplica { log, store, health, lease, commits: self.commits.clone(), is_split };
         appends::responses(&self.raft, own, queue)
     }
 

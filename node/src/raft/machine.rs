@@ -11,9 +11,7 @@ use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
 use platbook_engine::error::StoreError;
 use platbook_engine::log::GroupLog;
-use platbook_engine::store::{
-    self, Applied, EntryBody, Installer, Position, ShardSnapshot, ShardStore,
-};
+use platbook_engine::store::{self, Applied, EntryBody, Installer, Position, ShardStore};
 use platbook_protocol::planted::Bug;
 use platbook_server::blocking::blocking;
 use platbook_server::internal::catch_panic;
@@ -22,6 +20,7 @@ use super::types::{self, Entry, LogId, RaftResponse, SnapshotMeta, StoredMembers
 use super::wire;
 
 use crate::observer::ObservedReplica;
+use crate::peer::snapshot::Source;
 
 /// Maximum entries per RocksDB batch.
 const APPLY_ENTRIES_MAX: usize = 64;
@@ -36,7 +35,7 @@ type Responder = openraft::storage::ApplyResponder<Types>;
 /// An outgoing snapshot, which is scanned lazily, or an incoming one that awaits installation.
 pub(crate) enum SnapshotData {
     /// To be streamed to a follower.
-    Outgoing(Box<ShardSnapshot>),
+    Outgoing(Box<Source>),
     /// Fully received and verified.
     Incoming(Box<Installer>),
 }
@@ -96,7 +95,8 @@ impl Machine {
             last_log_id: snapshot.position().map(log_id_of),
             last_membership: membership_of(snapshot.membership().cloned())?,
         };
-        Ok(Snapshot { meta, snapshot: SnapshotData::Outgoing(Box::new(snapshot)) })
+        let source = Source { snapshot, store: self.shard.clone() };
+        Ok(Snapshot { meta, snapshot: SnapshotData::Outgoing(Box::new(source)) })
     }
 }
 

@@ -10,7 +10,7 @@ use platbook_placement::Members;
 use platbook_protocol::rpc::RpcError;
 use platbook_protocol::{NodeId, ReplicaId};
 
-use super::group::{RaftGroup, SUCCESSOR_LAG_MAX};
+use super::group::RaftGroup;
 use super::machine::SnapshotData;
 use super::types::{LogId, Membership};
 use super::wire;
@@ -36,14 +36,6 @@ impl RaftGroup {
             learners: membership.learner_ids().collect(),
         };
         KnownMembers { members, since: *stored.log_id() }
-    }
-
-    /// Returns whether `other` has nearly caught up with this leader.
-    pub(crate) fn has_state(&self, other: ReplicaId) -> bool {
-        let metrics = self.raft.metrics().borrow_watched().clone();
-        let last = metrics.last_log_index.unwrap_or(0);
-        let matched = metrics.replication.as_ref().and_then(|known| known.get(&other).cloned());
-        matched.flatten().is_some_and(|matched| matched.index + SUCCESSOR_LAG_MAX >= last)
     }
 
     /// Returns the members that have not accepted any entry from this leader.
@@ -77,7 +69,9 @@ impl RaftGroup {
             return Err(failed("this replica is no longer the leader".into()));
         }
         let head = wire::encode_snapshot_head(&vote, &snapshot.meta);
-        let sent = snapshot::send(&self.peers, node, (self.shard, to), head, *data).await;
+        let index = snapshot.meta.last_log_id.map_or(0, |id| id.index);
+        let sending = snapshot::send(&self.peers, node, (self.shard, to), head, *data);
+        let sent = self.holds.during(to, index, sending).await;
         sent.map(drop).map_err(|e| failed(e.to_string()))
     }
 

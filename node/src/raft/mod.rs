@@ -30,19 +30,23 @@
 //! - [`reads`] and [`lease`] make reads linearizable.
 //! - [`acked`] detects lost entries, and [`quorum`] detects an isolated leader.
 //! - [`contradiction`] detects applied entries that the leader does not have.
+//! - [`commits`] and [`progress`] measure lag, and [`holds`] keeps the log for followers.
 //! - [`timing`] derives the timeouts, and [`timer_steps`] aligns the timers.
 
 mod acked;
 mod appends;
+mod commits;
 mod contradiction;
 mod flow;
 mod group;
 mod groups;
+mod holds;
 mod lease;
 mod log;
 mod machine;
 mod members;
 mod network;
+mod progress;
 mod quorum;
 mod reads;
 pub(crate) mod serve;
@@ -55,6 +59,7 @@ mod types;
 pub(crate) mod wire;
 
 pub(crate) use appends::LocalReplica;
+pub(crate) use commits::Commits;
 pub(crate) use contradiction::are_incompatible;
 pub(crate) use group::{Pending, RaftGroup, Role};
 pub(crate) use groups::RaftGroups;

@@ -22,7 +22,9 @@ use platbook_protocol::{NodeId, ReplicaId, ShardId};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use super::commits::Commits;
 use super::flow::{Flow, Sent};
+use super::holds::LogHolds;
 use super::lease::{Lease, PROMISED};
 use super::machine::SnapshotData;
 use super::reads::AnnouncedCommit;
@@ -47,6 +49,8 @@ pub(crate) struct Network {
     pub(crate) shard: ShardId,
     pub(crate) announced: AnnouncedCommit,
     pub(crate) lease: Lease,
+    pub(crate) commits: Commits,
+    pub(crate) holds: LogHolds,
 }
 
 /// The RPC client for one member of a group.
@@ -55,6 +59,7 @@ pub(crate) struct Client {
     link: Link,
     shard: ShardId,
     target: Follower,
+    holds: LogHolds,
     /// A reusable channel for requests without entries, which are sent one at a time.
     single: Option<Channel>,
 }
@@ -64,11 +69,13 @@ impl RaftNetworkFactory<Types> for Network {
 
     async fn new_client(&mut self, target: ReplicaId, node: &NodeId) -> Client {
         let (announced, lease) = (self.announced.clone(), self.lease.clone());
+        let commits = self.commits.clone();
         Client {
             peers: self.peers.clone(),
             link: self.peers.link(*node),
             shard: self.shard,
-            target: Follower { node: *node, replica: target, announced, lease },
+            target: Follower { node: *node, replica: target, announced, lease, commits },
+            holds: self.holds.clone(),
             single: None,
         }
     }
@@ -261,6 +268,8 @@ impl RaftNetworkV2<Types> for Client {
         };
         let (peer, to) = (self.target.node, self.to());
         let sending = snapshot::send(&self.peers, peer, to, head, *data);
+        let index = snapshot.meta.last_log_id.map_or(0, |id| id.index);
+        let sending = self.holds.during(self.target.replica, index, sending);
         let sent = tokio::select! {
             biased;
             closed = cancel => return Err(closed.into()),
@@ -302,6 +311,7 @@ struct Follower {
     replica: ReplicaId,
     announced: AnnouncedCommit,
     lease: Lease,
+    commits: Commits,
 }
 
 impl Follower {
@@ -321,6 +331,7 @@ impl Follower {
     fn message(&self, request: AppendEntriesRequest<Types>) -> Vec<bytes::Bytes> {
         let acked = self.lease.acked_end(request.vote.leader_id().term, self.replica);
         self.announced.note(request.leader_commit.map_or(0, |committed| committed.index));
+        self.commits.note(&request);
         wire::encode_append(request, acked)
     }
 
@@ -425,6 +436,8 @@ mod tests {
             shard: ShardId(1),
             announced: AnnouncedCommit::default(),
             lease: Lease::start(Clock::system(), false),
+            commits: Commits::new(Duration::ZERO),
+            holds: LogHolds::default(),
         };
         let mut client = network.new_client(ReplicaId(2), &NodeId(2)).await;
         let taken = Arc::new(AtomicUsize::new(0));

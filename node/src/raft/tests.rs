@@ -86,7 +86,7 @@ impl RaftStateMachine<Types> for Gapless {
             return self.0.install_snapshot(meta, snapshot).await;
         };
         let mut installer = self.1.install().map_err(io::Error::other)?;
-        while let Some(chunk) = sent.next_chunk(1 << 20).map_err(io::Error::other)? {
+        while let Some(chunk) = sent.snapshot.next_chunk(1 << 20).map_err(io::Error::other)? {
             installer.write(&chunk).map_err(io::Error::other)?;
         }
         self.0.install_snapshot(meta, SnapshotData::Incoming(Box::new(installer))).await
@@ -176,8 +176,15 @@ async fn entries_are_lost_only_if_missing_from_both_log_and_state() {
     let takes = async |acked| {
         let health = Health::default();
         let (log, store) = (log.clone(), state.clone());
-        let own =
-            LocalReplica { log, store, health: health.clone(), lease: lease(), is_split: false };
+        let commits = super::Commits::new(std::time::Duration::ZERO);
+        let own = LocalReplica {
+            log,
+            store,
+            health: health.clone(),
+            lease: lease(),
+            commits,
+            is_split: false,
+        };
         let (sender, queue) = tokio::sync::mpsc::channel(1);
         let request = AppendEntriesRequest {
             vote: Vote::new_committed(1, ReplicaId(1)),

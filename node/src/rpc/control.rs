@@ -4,9 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Request, StatusCode};
-use hyper::body::Incoming;
-use platbook_engine::store::Installer;
 use platbook_engine::system::{SystemAnswer, SystemCommand};
 use platbook_protocol::codec;
 use platbook_protocol::level::{GetLevels, Levels, PrepareLevel, RaiseLevel};
@@ -19,12 +16,11 @@ use platbook_protocol::rpc::{
 use platbook_protocol::{NodeId, ReplicaId, ShardId};
 use platbook_server::blocking::blocking;
 use tokio::time::Instant;
-use tracing::{info, warn};
+use tracing::warn;
 
 use super::data::{read, shard_of};
-use super::service::{RpcResponse, bad_request, bytes, text};
+use super::service::bad_request;
 use crate::node::Node;
-use crate::peer::snapshot::{Failure, Parts};
 use crate::raft::{RaftGroup, Role};
 use crate::shard::Shard;
 use crate::system::replace;
@@ -33,9 +29,6 @@ use crate::system::replace;
 const MAP_WAIT_MS_MAX: u32 = 30_000;
 /// Time allowed for a command to commit in the system shard.
 const SYSTEM_TIMEOUT: Duration = Duration::from_secs(5);
-const DISK_FULL: &str = "the receiver's disk is full";
-/// Delays the rejection of a snapshot, because the leader retries almost immediately.
-const DISK_FULL_PAUSE: Duration = Duration::from_secs(2);
 
 /// Returns the shard map at a format level that the caller supports.
 pub(super) async fn map(
@@ -312,54 +305,4 @@ pub(super) async fn transfer(node: &Arc<Node>, body: Bytes) -> Result<(), RpcErr
 pub(super) async fn replace_replica(node: &Arc<Node>, body: Bytes) -> Result<ReplicaId, RpcError> {
     let request: ReplaceReplica = codec::decode(&body).map_err(bad_request)?;
     replace::replace(node, request).await
-}
-
-/// Receives a snapshot into a separate file and passes it to the group once it is complete.
-pub(super) async fn receive_snapshot(node: &Arc<Node>, request: Request<Incoming>) -> RpcResponse {
-    let query = request.uri().query().unwrap_or_default().to_string();
-    let number = |name: &str| {
-        let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
-        pairs.into_iter().find(|(found, _)| *found == name).and_then(|(_, v)| v.parse::<u64>().ok())
-    };
-    let (Some(shard), Some(replica)) = (number("shard"), number("replica")) else {
-        return text(StatusCode::BAD_REQUEST, "shard and replica are missing");
-    };
-    let group = u32::try_from(shard)
-        .ok()
-        .and_then(|shard| node.raft_groups().get(ShardId(shard), ReplicaId(replica)));
-    let Some(group) = group else {
-        return text(StatusCode::NOT_FOUND, "replica not found on this node");
-    };
-    if node.health().space().is_exhausted() {
-        tokio::time::sleep(DISK_FULL_PAUSE).await;
-        return text(StatusCode::INSUFFICIENT_STORAGE, DISK_FULL);
-    }
-    match receive(node, &group, Parts::new(request.into_body())).await {
-        Ok(vote) => {
-            info!(shard, replica, "snapshot installed");
-            bytes(StatusCode::OK, vote)
-        }
-        Err(error) => {
-            warn!(shard, replica, %error, "failed to install snapshot");
-            text(StatusCode::UNPROCESSABLE_ENTITY, error.to_string())
-        }
-    }
-}
-
-async fn receive(node: &Node, group: &RaftGroup, mut parts: Parts) -> Result<Bytes, Failure> {
-    let head = parts.next().await?.ok_or("the body is empty")?;
-    let store = group.store().clone();
-    let mut installer = blocking(move || store.install()).await??;
-    while let Some(part) = parts.next().await? {
-        if node.health().space().is_exhausted() {
-            return Err(DISK_FULL.into());
-        }
-        let (written, back): (Result<(), _>, Installer) =
-            blocking(move || (installer.write(&part), installer)).await?;
-        written?;
-        installer = back;
-    }
-    // Raft treats a failed installation as fatal.
-    installer.check_complete()?;
-    Ok(group.on_snapshot(&head, installer).await?)
 }

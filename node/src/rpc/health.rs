@@ -3,9 +3,11 @@
 use bincode::Decode;
 use bytes::Bytes;
 use platbook_protocol::codec;
+use platbook_protocol::internal::NodeProgress;
 use platbook_protocol::rpc::RpcError;
 
 use super::service::bad_request;
+use crate::catch_up::report;
 use crate::comparison::replica::{self, Captured, Hashed};
 use crate::contents::{self, Soundness};
 use crate::node::Node;
@@ -35,6 +37,10 @@ pub(super) fn lateness(node: &Node, body: Bytes) -> Result<Lateness, RpcError> {
     decode(&body).map(|()| starvation::lateness(node))
 }
 
+pub(super) fn progress(node: &Node, body: Bytes) -> Result<NodeProgress, RpcError> {
+    decode(&body).map(|()| report::own(node))
+}
+
 /// `POST /rpc/problems`: returns one sentence per fault, for the cluster's status.
 pub(super) fn problems(node: &Node, body: Bytes) -> Result<Vec<String>, RpcError> {
     decode::<()>(&body)?;
@@ -51,5 +57,10 @@ pub(super) fn problems(node: &Node, body: Bytes) -> Result<Vec<String>, RpcError
             config.advertised()
         ));
     }
+    let is_leaving = node.is_draining() || node.health().is_stopping();
+    if is_leaving && !node.shards().all().is_empty() {
+        problems.push(format!("node {} is about to stop", node.config().id));
+    }
+    problems.extend(node.catch_up().blocked.problems());
     Ok(problems)
 }

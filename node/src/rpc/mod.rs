@@ -7,7 +7,8 @@
 //! replica placement. [`backup`] serves backups and restores, and [`repair`] the cluster time
 //! and repair commands. [`lookup`] has the point reads for administrators, and [`history`] detects
 //! rewinds. [`health`] compares replicas and reports faults, and [`sessions`] ends group sessions
-//! that a wrong clock has extended. [`checkpoints`] keeps the progress of feeds.
+//! that a wrong clock has extended. [`checkpoints`] keeps the progress of feeds, and [`snapshot`]
+//! receives a shard from its leader.
 
 mod backup;
 mod checkpoints;
@@ -26,6 +27,7 @@ mod rows;
 mod scan;
 mod service;
 mod sessions;
+mod snapshot;
 mod trimming;
 
 pub(crate) use service::Service;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::lookup::look_up;
+use super::snapshot::receive_snapshot;
 use super::{
     backup, checkpoints, consumer_groups, control, data, follow, health, history, listings,
     ordering, placement, repair, scan,
@@ -113,7 +114,7 @@ impl Service {
                     serve::serve(caller, body, groups.clone(), rejections.clone(), held);
                 Response::new(link::body_of(responses))
             }
-            snapshot::SNAPSHOT_PATH => control::receive_snapshot(&self.node, request).await,
+            snapshot::SNAPSHOT_PATH => receive_snapshot(&self.node, request).await,
             _ => self.call(caller, &path, request).await,
         }
     }
@@ -205,6 +206,7 @@ impl Service {
             "diverged" => self.encoded(caller, health::diverged(node, body)),
             "lateness" => self.encoded(caller, health::lateness(node, body)),
             "problems" => self.encoded(caller, health::problems(node, body)),
+            "progress" => self.encoded(caller, health::progress(node, body)),
             "measures" => self.encoded(caller, placement::measures(node, body).await),
             "order" => self.encoded(caller, placement::order(node, body).await),
             "prepare-split" => self.encoded(caller, placement::prepare_split(node, body).await),

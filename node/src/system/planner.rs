@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use platbook_placement::internal::blocked_repairs;
 use platbook_placement::{
     Change, Measures, OrderError, PlannedChange, Presence, SplitError, carry_out, due, forecast,
 };
@@ -36,10 +37,12 @@ pub(crate) async fn run(node: Arc<Node>) {
         }
         pause = interval;
         let Some(map) = planned_here(&node) else {
+            node.catch_up().blocked.set_placements(Vec::new());
             uneven_looks = 0;
             continue;
         };
         let measures = node.survey().take(&node, &map).await;
+        node.catch_up().blocked.set_placements(blocked_repairs(&map, &measures));
         let changes = due(&map, &measures);
         let transitions = &map.transitions;
         if !transitions.coming.is_empty() || !transitions.leaving.is_empty() {

@@ -119,6 +119,23 @@ pub(crate) fn ordered(
     Ok((next, map.next_replica))
 }
 
+/// Like [`ordered`], for a replica that its own node gives up. It may still be joining.
+pub(crate) fn in_place(
+    map: &ShardMap,
+    shard: ShardId,
+    old: ReplicaId,
+    on: NodeId,
+) -> Result<(ShardMap, ReplicaId), RpcError> {
+    if !map.transitions.coming.contains(&old) {
+        return ordered(map, shard, old, on);
+    }
+    // The move in progress waits for this very replica, so it would never finish.
+    let mut next = map.clone();
+    Change::Move { shard, from: Some(old), to: Some(on) }.apply(&mut next);
+    next.epoch += 1;
+    Ok((next, map.next_replica))
+}
+
 /// Validates the IDs in a replacement request and returns the shard.
 fn placed(map: &ShardMap, id: ShardId, old: ReplicaId, on: NodeId) -> Result<&MapShard, RpcError> {
     if map.node(on).is_none() {

@@ -1,5 +1,6 @@
 //! The integration tests of `platbook-node`.
 
+mod catch_up;
 mod clock;
 mod cluster;
 mod comparison;

@@ -88,6 +88,11 @@ pub(crate) struct NodeArgs {
     #[arg(long, env = "PLATBOOK_COMPARE_SECONDS", value_name = "SECONDS")]
     #[arg(default_value_t = Tuning::default().comparison_interval.as_secs() as u32)]
     compare_seconds: u32,
+    /// Combined rate at which this node sends snapshots to replicas that are new or far behind
+    #[arg(long, env = "PLATBOOK_SNAPSHOT_BYTES_PER_SECOND", value_name = "BYTES")]
+    #[arg(default_value_t = Tuning::default().snapshot_bytes_per_second)]
+    #[arg(value_parser = clap::value_parser!(u64).range(1 << 20..))]
+    snapshot_bytes_per_second: u64,
     /// Also run a router in this process, at this address; it calls the local node directly, which
     /// lowers latency for the shards that the node leads
     #[arg(long, env = "PLATBOOK_NODE_ROUTER", value_name = "ADDR")]
@@ -114,9 +119,11 @@ pub(crate) enum Strategy {
 
 /// Runs `platbook node`.
 pub(crate) fn run_node(args: NodeArgs, file: &File) -> anyhow::Result<()> {
-    let NodeArgs { node, compaction, compare_seconds, router, ordering, time_zone, audit } = args;
+    let NodeArgs { node, compaction, compare_seconds, router, ordering, time_zone, audit, .. } =
+        args;
     let mut tuning = Tuning::default();
     tuning.comparison_interval = Duration::from_secs(compare_seconds.into());
+    tuning.snapshot_bytes_per_second = args.snapshot_bytes_per_second;
     tuning.compaction = match compaction {
         Strategy::Leveled => Compaction::Leveled,
         Strategy::Universal => Compaction::Universal,

@@ -53,7 +53,8 @@ pub(crate) struct Cluster {
     addresses: BTreeMap<NodeId, SocketAddr>,
     shards: u32,
     /// Overrides of the default test settings.
-    settings: serde_json::Value,
+    pub(crate) settings: serde_json::Value,
+    pub(crate) tuning: Tuning,
     clocks: BTreeMap<NodeId, Clock>,
     running: BTreeMap<NodeId, Running>,
     map: Option<ShardMap>,
@@ -72,7 +73,7 @@ impl Cluster {
         cluster
     }
 
-    fn lay_out(nodes: u64, shards: u32, settings: serde_json::Value) -> Cluster {
+    pub(crate) fn lay_out(nodes: u64, shards: u32, settings: serde_json::Value) -> Cluster {
         // `RUST_LOG=debug` shows the node logs. Another test may have set the subscriber already.
         let filter = tracing_subscriber::EnvFilter::from_default_env();
         let _ = tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init();
@@ -80,7 +81,10 @@ impl Cluster {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let (clocks, running) = (BTreeMap::new(), BTreeMap::new());
         let (map, power) = (None, power::Power::default());
-        Cluster { dir, addresses, shards, settings, clocks, running, map, power }
+        let mut tuning = Tuning::default();
+        tuning.planner_interval = PLANNER_INTERVAL;
+        tuning.comparison_interval = COMPARISON_INTERVAL;
+        Cluster { dir, addresses, shards, settings, tuning, clocks, running, map, power }
     }
 
     pub(crate) async fn start_all(&mut self) {
@@ -119,10 +123,7 @@ impl Cluster {
         let stopped = stop.clone();
         let (clock, log_files) = (self.clock(id), self.power.files(id));
         let environment = Environment { clock, log_files, ..Environment::default() };
-        let mut tuning = Tuning::default();
-        tuning.planner_interval = PLANNER_INTERVAL;
-        tuning.comparison_interval = COMPARISON_INTERVAL;
-        let node = platbook_node::run_tuned(environment, config, tuning, stopped);
+        let node = platbook_node::run_tuned(environment, config, self.tuning, stopped);
         let run = async move { node.await.map_err(|e| e.to_string()) };
         let machine = self.power.machine();
         let task = match &machine {

@@ -36,10 +36,14 @@ impl Disks {
 
     /// Reduces free space below the node's 5% threshold.
     fn fill(&self, at: usize) {
+        self.leave_free(at, 3);
+    }
+
+    fn leave_free(&self, at: usize, percent: u64) {
         let found = nix::sys::statvfs::statvfs(&self.0[at]).expect("it is mounted");
         let block = found.fragment_size();
         let (free, all) = (found.blocks_available() * block, found.blocks() * block);
-        let filler = free.saturating_sub(all * 3 / 100);
+        let filler = free.saturating_sub(all * percent / 100);
         let file = std::fs::File::create(self.0[at].join("filler")).expect("a file");
         nix::fcntl::fallocate(&file, nix::fcntl::FallocateFlags::empty(), 0, filler as i64)
             .expect("the filler file is allocated");
@@ -185,6 +189,44 @@ async fn fill_disks_with_writes(node_flags: &[&str]) {
     cluster.kill_all_nodes().expect("the nodes are killed");
     cluster.restart_all_nodes().await.expect("the nodes restart on full disks");
     assert_eq!(count(&cluster).await, 8);
+    cluster.stop().await.expect("no node has crashed");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs permission to mount file systems: run `make test-privileged`"]
+async fn a_follower_without_room_gives_up_its_copy_only_to_a_current_majority() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let disks = Disks::mount(dir.path()).expect("permission to mount file systems");
+    let flags = ["--log-bytes-max", "8388608", "--memory-max", "134217728"];
+    let mut cluster = cluster_with(dir.path(), &flags).await;
+    for batch in 0..55 {
+        if batch == 30 {
+            cluster.nodes[0].terminate(TIMEOUT).await.expect("the node stops");
+        }
+        assert_eq!(put_noise(&cluster, batch).await, (200, 16));
+    }
+    for at in [1, 2] {
+        let trimmed = wait::until("the log is trimmed", TIMEOUT, async || {
+            let bytes = metric(&cluster, at, "platbook_log_disk_bytes").await?;
+            if bytes < 45e6 { Ok(()) } else { Err(format!("it has {bytes} bytes")) }
+        });
+        trimmed.await.expect("the stopped node needs a snapshot");
+    }
+    disks.leave_free(0, 30);
+
+    cluster.nodes[1].terminate(TIMEOUT).await.expect("the node stops");
+    cluster.start_node(0).expect("the node starts");
+    let explained = wait::until("the status explains", TIMEOUT, async || {
+        let status = http::get(&cluster.router_address, "/v1/cluster", &[]).await;
+        let problems = status.map_err(|error| error.to_string())?.json()["problems"].to_string();
+        if problems.contains("no current majority without it") { Ok(()) } else { Err(problems) }
+    });
+    explained.await.expect("the node keeps its copy");
+
+    cluster.start_node(1).expect("the node starts");
+    cluster.ready().await.expect("the follower catches up");
+    until(&cluster, 0, "platbook_node_repairs_blocked", 0.0).await;
+    cluster.verify().await.expect("all replicas are identical");
     cluster.stop().await.expect("no node has crashed");
 }
 
