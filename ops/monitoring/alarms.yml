@@ -7,6 +7,16 @@ groups:
         expr: platbook_node_replicas_fenced > 0
         labels: {severity: critical}
         annotations: {summary: "A fault stopped a replica", runbook: a-replica-is-fenced}
+      - alert: PlatbookReplicaBehind
+        expr: platbook_node_replicas_behind > 0 or platbook_node_peers_unreachable > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "A replica is behind or cut off: stop no other node", runbook: a-replica-is-behind}
+      - alert: PlatbookRepairBlocked
+        expr: platbook_node_repairs_blocked > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "A repair lacks disk space or a node", runbook: a-repair-is-blocked}
       - alert: PlatbookReplicaMissing
         expr: platbook_node_replicas_missing > 0
         for: 60s
@@ -86,7 +96,7 @@ groups:
         expr: platbook_log_disk_bytes / platbook_log_disk_bytes_max > 1
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "Flushes do not keep up, or fail"}
+        annotations: {summary: "Flushes do not keep up, or a follower is catching up"}
       - alert: PlatbookGroupLate
         expr: platbook_node_group_lag_seconds > 3600
         for: 10m

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{bail, ensure};
 use platbook_client::ClientFlags;
 use platbook_client::admin::Admin;
+use platbook_protocol::internal::ReplicaLag;
 use platbook_protocol::level::Level;
 use platbook_protocol::problem::Code;
 use platbook_protocol::status::{ClusterStatus, NodeStatus, ReplicaStatus};
@@ -242,7 +243,7 @@ const NODES: [Column; 7] = [
     table::number("CLOCK MS", 8),
     table::text("DAMAGE", 40),
 ];
-const REPLICAS: [Column; 9] = [
+const REPLICAS: [Column; 11] = [
     table::number("SHARD", 6),
     table::number("REPLICA", 7),
     table::number("NODE", 6),
@@ -251,6 +252,8 @@ const REPLICAS: [Column; 9] = [
     table::number("TERM", 6),
     table::number("APPLIED", 10),
     table::number("LOG", 10),
+    table::text("STATE", 12),
+    table::number("LAG MS", 8),
     table::text("FAULT", 40),
 ];
 
@@ -273,7 +276,8 @@ fn show(status: &ClusterStatus) -> anyhow::Result<()> {
     output::line(&format!("\n{}", table::head(&REPLICAS)))?;
     for shard in &status.shards {
         for replica in &shard.replicas {
-            output::line(&replica_row(shard.id, replica))?;
+            let lag = status.replication.iter().find(|lag| lag.replica == replica.replica);
+            output::line(&replica_row(shard.id, replica, lag))?;
         }
     }
     Ok(())
@@ -293,7 +297,7 @@ fn node_row(node: &NodeStatus) -> String {
     table::row(&NODES, cells)
 }
 
-fn replica_row(shard: ShardId, replica: &ReplicaStatus) -> String {
+fn replica_row(shard: ShardId, replica: &ReplicaStatus, lag: Option<&ReplicaLag>) -> String {
     let report = replica.report.as_ref();
     let cells = [
         shard.to_string(),
@@ -304,6 +308,8 @@ fn replica_row(shard: ShardId, replica: &ReplicaStatus) -> String {
         table::optional(report.map(|report| report.term)),
         table::optional(report.map(|report| report.applied)),
         table::optional(report.map(|report| report.last_log)),
+        table::optional(lag.map(|lag| &lag.state)),
+        table::optional(lag.and_then(|lag| lag.lag_ms)),
         table::optional(report.and_then(|report| report.fault.as_ref())),
     ];
     table::row(&REPLICAS, cells)

@@ -20,7 +20,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::cluster_health::{Health, NodeReports, has_quorum};
-use super::node_problems::node_problems;
+use super::node_problems::{node_problems, node_progress};
 use super::repairs::clock_reports;
 use crate::app::App;
 use crate::error::Failure;
@@ -64,12 +64,15 @@ pub(crate) async fn status(
     };
     let until = if with_hashes { deadline } else { deadline.min(Instant::now() + STATUS_TIMEOUT) };
     let reports = node_reports(&app, &map, name, request.into(), until);
-    let (reports, clocks, problems) =
-        tokio::join!(reports, clock_reports(&app, &map), node_problems(&app, &map, until));
+    let problems = node_problems(&app, &map, until);
+    let progress = node_progress(&app, &map, until);
+    let (reports, clocks, problems, progress) =
+        tokio::join!(reports, clock_reports(&app, &map), problems, progress);
     let reports = reports?;
     let mut health = Health::assess(&map, &reports);
     health.assess_clocks(&map, &reports, &clocks);
     health.problems.extend(problems);
+    let replication = health.assess_progress(&map, &reports, progress);
     // Once the cluster is reported as available, this router must not use a lost history.
     let is_available = health.unavailable.is_empty();
     let incarnation =
@@ -78,6 +81,7 @@ pub(crate) async fn status(
     let mut response = ClusterStatus::default();
     response.shards = shards.collect();
     response.nodes = map.nodes.iter().map(|node| of_node(&map, node, &reports)).collect();
+    response.replication = replication;
     response.cluster = map.cluster.to_string();
     response.incarnation = incarnation;
     response.epoch = map.epoch;

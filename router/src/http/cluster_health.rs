@@ -2,6 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use platbook_protocol::internal::{
+    AssessedReplica, NodeProgress, ReplicaLag, ReplicaProgress, ReplicaState, Voting,
+    assess_replicas, broken_links,
+};
 use platbook_protocol::map::{REPLICAS_WANTED, Replica, Shard, ShardMap};
 use platbook_protocol::rpc::{NodeStatus, ReplicaStatus};
 use platbook_protocol::time::{CLOCK_ERROR_MS_MAX, TimeAnswer};
@@ -9,6 +13,18 @@ use platbook_protocol::{NodeId, ReplicaId};
 
 /// The status of each node, or the error of the call.
 pub(super) type NodeReports = BTreeMap<NodeId, Result<NodeStatus, String>>;
+
+/// A node of an earlier release reports only indexes. Statuses are not simultaneous, so this many
+/// entries do not count as lag.
+const UNTIMED_LAG_ENTRIES_MAX: u64 = 256;
+
+/// The progress of the replicas, as their nodes report it.
+#[derive(Debug, Default)]
+pub(super) struct ProgressReports {
+    pub(super) by_node: BTreeMap<NodeId, NodeProgress>,
+    /// The nodes that do not know the call.
+    pub(super) earlier_releases: BTreeSet<NodeId>,
+}
 
 /// The faults of a cluster.
 #[derive(Debug, Default)]
@@ -36,6 +52,36 @@ impl Health {
             health.assess_shard(map, shard, reports);
         }
         health
+    }
+
+    /// Names each replica that does not vote or is not current, and returns the lag of all.
+    pub(super) fn assess_progress(
+        &mut self,
+        map: &ShardMap,
+        reports: &NodeReports,
+        ProgressReports { mut by_node, earlier_releases }: ProgressReports,
+    ) -> Vec<ReplicaLag> {
+        for (id, status) in reports.iter().filter_map(|(id, it)| Some((*id, it.as_ref().ok()?))) {
+            if earlier_releases.contains(&id) {
+                by_node.insert(id, progress_by_indexes(status, reports));
+            } else if !by_node.contains_key(&id) {
+                self.problems.push(format!("node {id} did not report the lag of its replicas"));
+            }
+        }
+        let assessed = assess_replicas(map, &by_node);
+        // An unreachable node or an unavailable shard is reported once, not for each replica.
+        let is_unexplained = |one: &&AssessedReplica| {
+            by_node.contains_key(&one.replica.node) && !self.unavailable.contains(&one.shard.0)
+        };
+        for problem in assessed.iter().filter(is_unexplained).filter_map(AssessedReplica::problem) {
+            if !self.problems.contains(&problem) {
+                self.problems.push(problem);
+            }
+        }
+        for (from, to) in broken_links(&by_node) {
+            self.problems.push(format!("node {from} cannot reach node {to}"));
+        }
+        assessed.iter().map(AssessedReplica::lag).collect()
     }
 
     /// Names each process whose clock is wrong, and the shards that a wrong clock has damaged.
@@ -105,6 +151,27 @@ impl Health {
     }
 }
 
+/// Infers the progress of a node of an earlier release from the applied indexes of all nodes.
+fn progress_by_indexes(node: &NodeStatus, reports: &NodeReports) -> NodeProgress {
+    let infer = |own: &ReplicaStatus| {
+        let all = reports.values().flatten().flat_map(|other| &other.replicas);
+        let applied = all.filter(|other| other.shard == own.shard).map(|other| other.applied);
+        let lag_entries = applied.max().map(|newest| newest.saturating_sub(own.applied));
+        let state = if own.fault.is_some() {
+            ReplicaState::Stopped
+        } else if own.leader.is_none() {
+            ReplicaState::Disconnected
+        } else if lag_entries > Some(UNTIMED_LAG_ENTRIES_MAX) {
+            ReplicaState::Behind
+        } else {
+            ReplicaState::Current
+        };
+        let voting = if own.role == "learner" { Voting::No } else { Voting::Yes };
+        (own.replica, ReplicaProgress { state, voting, lag_entries, lag_ms: None })
+    };
+    NodeProgress { own: node.replicas.iter().map(infer).collect(), ..NodeProgress::default() }
+}
+
 /// Describes the error of a clock in the largest unit that gives at least two.
 fn shown(offset_ms: i64) -> String {
     let units = [(86_400_000, "days"), (3_600_000, "hours"), (60_000, "minutes")];
@@ -130,4 +197,56 @@ fn without<'a>(shard: &'a Shard, excluded: &BTreeSet<ReplicaId>) -> Vec<&'a Repl
 fn running<'a>(replica: &Replica, reports: &'a NodeReports) -> Option<&'a ReplicaStatus> {
     let node = reports.get(&replica.node)?.as_ref().ok()?;
     node.replicas.iter().find(|status| status.replica == replica.id && status.fault.is_none())
+}
+
+#[cfg(test)]
+mod tests {
+    use platbook_protocol::Seq;
+    use platbook_protocol::map::{ClusterId, Node};
+
+    use super::*;
+
+    /// Assesses three nodes that report no progress. Shard 1 on node 3 is at `applied`, of 586.
+    fn problems(applied: u64, earlier_releases: &[u64]) -> Vec<String> {
+        let node = |id| Node { id: NodeId(id), address: id.to_string(), zone: String::new() };
+        let map = ShardMap::initial(ClusterId(1), (1..=3).map(node).collect(), 1);
+        let replica = |shard: &Shard, node: NodeId| ReplicaStatus {
+            shard: shard.id,
+            replica: map.replica_on(shard.id, node).unwrap().id,
+            role: if node.0 == 1 { "leader" } else { "follower" }.to_string(),
+            term: 1,
+            leader: Some(NodeId(1)),
+            last_log: 586,
+            applied: if (shard.id.0, node.0) == (1, 3) { applied } else { 586 },
+            seq: Seq(0),
+            fault: None,
+            content: None,
+        };
+        let status = |node| NodeStatus {
+            node,
+            replicas: map.shards.iter().map(|shard| replica(shard, node)).collect(),
+            clock_offset_ms: 0,
+            read_only: false,
+            fsyncs: 0,
+            scrubbed: None,
+            damage: None,
+        };
+        let reports = (1..=3).map(NodeId).map(|id| (id, Ok(status(id)))).collect();
+        let earlier_releases = earlier_releases.iter().copied().map(NodeId).collect();
+        let progress = ProgressReports { earlier_releases, ..ProgressReports::default() };
+        let mut health = Health::assess(&map, &reports);
+        health.assess_progress(&map, &reports, progress);
+        health.problems
+    }
+
+    #[test]
+    fn nodes_of_earlier_releases_are_judged_by_their_indexes() {
+        assert!(problems(580, &[1, 2, 3]).is_empty());
+        assert_eq!(problems(1, &[1, 2, 3]), ["shard 1 is behind on node 3: it lacks 585 entries"]);
+    }
+
+    #[test]
+    fn unknown_lag_is_not_healthy() {
+        assert_eq!(problems(586, &[1, 2]), ["node 3 did not report the lag of its replicas"]);
+    }
 }

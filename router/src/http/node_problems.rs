@@ -1,4 +1,4 @@
-//! Collects the faults that nodes describe themselves, such as starvation and replicas that differ.
+//! Collects what a node's status cannot hold: its replicas' progress, and faults such as starvation.
 
 use std::collections::BTreeSet;
 
@@ -8,8 +8,9 @@ use platbook_protocol::codec;
 use platbook_protocol::map::ShardMap;
 use tokio::time::Instant;
 
+use super::cluster_health::ProgressReports;
 use crate::app::App;
-use crate::nodes::call::call;
+use crate::nodes::call::{CallError, call};
 
 /// Returns one sentence per fault. A node that fails to respond adds none: either its status shows
 /// it as unreachable, or it runs an earlier release.
@@ -20,4 +21,22 @@ pub(super) async fn node_problems(app: &App, map: &ShardMap, until: Instant) -> 
         call::<Vec<String>>(&link, "problems", Some(map.cluster), request, until).await.ok()
     });
     join_all(asked).await.into_iter().flatten().flatten().collect()
+}
+
+/// Asks each node for the progress of its replicas.
+pub(super) async fn node_progress(app: &App, map: &ShardMap, until: Instant) -> ProgressReports {
+    let asked = map.nodes.iter().map(|node| async move {
+        let link = app.cluster_view.link(node.id)?;
+        let request = Bytes::from(codec::encode(&()));
+        Some((node.id, call(&link, "progress", Some(map.cluster), request, until).await))
+    });
+    let mut reports = ProgressReports::default();
+    for (id, response) in join_all(asked).await.into_iter().flatten() {
+        match response {
+            Ok(report) => _ = reports.by_node.insert(id, report),
+            Err(CallError::NoSuchCall(_)) => _ = reports.earlier_releases.insert(id),
+            Err(_) => {}
+        }
+    }
+    reports
 }

@@ -182,7 +182,7 @@ async fn respond(
         if shared.away.contains(&me) {
             return Err(Broken);
         }
-        if matches!(name.as_str(), "rescan" | "quarantined" | "explain" | "problems") {
+        if matches!(name.as_str(), "rescan" | "quarantined" | "explain" | "problems" | "progress") {
             // Like an earlier release, so that the router falls back to a full scan if it can.
             let mut response = encoded(&Ok(()));
             *response.status_mut() = http::StatusCode::NOT_FOUND;

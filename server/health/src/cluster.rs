@@ -12,6 +12,10 @@ const START_NODES: &str = "Start the stopped nodes or repair the network. If a m
                            permanently, follow the disaster recovery guide.";
 const RESTORE_REPLICAS: &str =
     "Start the stopped nodes. `platbook cluster status` shows the state of each replica.";
+const AWAIT_REPLICAS: &str = "Stop no other node until `platbook cluster status` says healthy. \
+                              If the lag grows, check the node's disk, CPU and network.";
+const UNBLOCK_REPAIR: &str = "Add disk space or a node. The repair then continues by itself.";
+const REPAIR_LINK: &str = "Repair the network or the firewall between the two nodes.";
 const FEED_NODE: &str =
     "Raise its CPU or memory limit, or move other work off its machine. No restart is needed.";
 const AWAIT_REPAIR: &str = "Keep every node running: the repair is automatic. If no intact replica \
@@ -114,7 +118,13 @@ fn reported(sentence: &str) -> Finding {
     if let Some(first) = cause.get_mut(..1) {
         first.make_ascii_uppercase();
     }
-    if sentence.contains("clock ") {
+    if sentence.contains(" is blocked: ") {
+        Problem.of(Check::Disks, cause, UNBLOCK_REPAIR)
+    } else if sentence.contains(" is behind on ") || sentence.ends_with(" about to stop") {
+        Problem.of(Check::Cluster, cause, AWAIT_REPLICAS)
+    } else if sentence.contains(" cannot reach ") {
+        Problem.of(Check::Cluster, cause, REPAIR_LINK)
+    } else if sentence.contains("clock ") {
         Problem.of(Check::Clocks, cause, CORRECT_CLOCK)
     } else if sentence.contains(" is starved ") {
         Problem.of(Check::Processes, cause, FEED_NODE)
@@ -180,11 +190,14 @@ mod tests {
     }
 
     #[test]
-    fn starvation_and_replicas_that_differ_have_their_own_remedies() {
+    fn each_kind_of_reported_problem_has_its_own_remedy() {
         for (problem, remedy) in [
             ("node 2 (a:1) is starved of CPU time", FEED_NODE),
             ("the replicas of shard 1 differ, and none is provably damaged", CHOOSE_REPLICA),
             ("node 2 has damaged contents in shard 1", AWAIT_REPAIR),
+            ("shard 1 is behind on node 3: it lacks 585 entries", AWAIT_REPLICAS),
+            ("the repair of shard 1 is blocked: node 4 is unreachable", UNBLOCK_REPAIR),
+            ("node 2 cannot reach node 3", REPAIR_LINK),
         ] {
             let mut status = ClusterStatus::default();
             status.problems.push(problem.to_string());

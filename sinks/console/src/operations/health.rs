@@ -40,8 +40,13 @@ struct ShardView {
 
 /// Returns the status with the quorum of each shard.
 pub(super) fn annotated(mut status: ClusterStatus) -> Value {
+    let behind = status.replication.iter().filter(|lag| lag.votes && lag.state != "current");
+    let behind: Vec<_> = behind.map(|lag| lag.shard).collect();
     let view = |mut status: ShardStatus| {
-        let quorum = Quorum::of(&status);
+        let mut quorum = Quorum::of(&status);
+        if quorum.state == ShardState::Healthy && behind.contains(&status.id) {
+            quorum.state = ShardState::UnderReplicated;
+        }
         // The router reports the last leader that it knew.
         if matches!(quorum.state, ShardState::NoQuorum | ShardState::NoLeader) {
             status.leader = None;
