@@ -7,6 +7,7 @@
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 
 use anyhow::{Context, ensure};
@@ -39,8 +40,22 @@ fn writer_path(writer: u64) -> Path {
 pub(crate) struct Series {
     /// The valid files in order. Empty if the first file is missing.
     pub(crate) files: Vec<Name>,
-    /// The number of the first missing file, if later files exist.
-    pub(crate) missing: Option<u32>,
+    /// The first missing file, if later files exist.
+    pub(crate) missing: Option<Hole>,
+}
+
+/// A missing file, which makes the rest of its series useless.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Hole {
+    pub(crate) number: u32,
+    /// The last file of the series.
+    pub(crate) last: Name,
+}
+
+impl fmt::Display for Hole {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "file {:08} of series {:08} is missing", self.number, self.last.series)
+    }
 }
 
 impl Series {
@@ -58,7 +73,7 @@ impl Series {
                 break;
             }
             if name.number != number + 1 {
-                missing = Some(number + 1);
+                missing = Some(Hole { number: number + 1, last: left.last().unwrap_or(name) });
                 break;
             }
             files.push(name);
@@ -71,10 +86,9 @@ impl Series {
         Timeline::of(&self.files).right.first().map(|(_, at)| *at)
     }
 
-    /// Describes the first missing file, if any.
-    pub(crate) fn lacks(&self) -> Option<String> {
-        let series = self.files.first().map_or(0, |file| file.series);
-        self.missing.map(|number| format!("file {number:08} of series {series:08} is missing"))
+    /// Returns the last file, even if it follows a missing one.
+    pub(crate) fn last(&self) -> Option<Name> {
+        self.missing.map(|hole| hole.last).or(self.files.last().copied())
     }
 
     /// Returns the latest restorable time. Every change acknowledged before it is included.
@@ -139,6 +153,16 @@ impl Archive {
             }
         }
         Ok(series)
+    }
+
+    /// Lists the series of `last`, and returns the first missing file up to that one. Later files
+    /// are ignored, because a listing may skip those that are written while it runs.
+    pub(crate) async fn find_hole(&self, last: Name) -> anyhow::Result<Option<Hole>> {
+        let files = Series::of(&self.names(last.series).await?).files;
+        let (number, writer) = files.last().map_or((0, 0), |file| (file.number, file.writer));
+        // A newer writer may have superseded the last files. It checks the series itself.
+        let is_intact = number >= last.number || writer > last.writer;
+        Ok((!is_intact).then_some(Hole { number: number + 1, last }))
     }
 
     async fn names(&self, series: u32) -> anyhow::Result<Vec<Name>> {
@@ -243,11 +267,22 @@ pub(crate) fn newest(series: &BTreeMap<u32, Series>) -> Option<&Series> {
         |series: &Series| series.files.last().is_some_and(|f| f.kind != Kind::Whole);
     whole.reduce(|earlier, later| {
         let is_newer = match writer(later).cmp(&writer(earlier)) {
+            Ordering::Equal if earlier.missing.is_some() => true,
             Ordering::Equal => has_taken_over(later) || later.until() >= earlier.until(),
             order => order.is_gt(),
         };
         if is_newer { later } else { earlier }
     })
+}
+
+/// Returns the missing file that keeps a restore from reaching the latest changes, if any.
+pub(crate) fn latest_hole(series: &BTreeMap<u32, Series>) -> Option<Hole> {
+    let newest = newest(series);
+    let number = newest.and_then(Series::last).map_or(0, |file| file.series);
+    let until = newest.and_then(Series::until).unwrap_or_default();
+    // A series that has lost part of its snapshot looks unfinished, but its files have times.
+    let mut holes = series.range(number..).rev().filter_map(|(_, series)| series.missing);
+    holes.find(|hole| hole.last.series == number || hole.last.at > until)
 }
 
 /// Selects the files needed to restore to `at`, or to the latest restorable time if it is `None`.
@@ -256,6 +291,15 @@ pub(crate) fn choose(
     at: Option<TimeMs>,
 ) -> anyhow::Result<&[Name]> {
     let whole = || series.values().filter(|series| series.from().is_some());
+    if let Some(hole) = latest_hole(series) {
+        let until = newest(series).and_then(Series::until);
+        let until = until.with_context(|| format!("the backup cannot be restored: {hole}"))?;
+        ensure!(
+            at.is_some(),
+            "{hole}, but later files exist; use `--at {}` to restore up to the gap",
+            shown(until)
+        );
+    }
     ensure!(whole().next().is_some(), NO_SNAPSHOT);
     let found = match at {
         None => newest(series),
@@ -272,15 +316,7 @@ pub(crate) fn choose(
             spans.join(", ")
         );
     };
-    let Some(at) = at else {
-        ensure!(
-            found.missing.is_none(),
-            "{}, but later files exist; use `--at {}` to restore up to the gap",
-            found.lacks().unwrap_or_default(),
-            shown(found.until().unwrap_or_default())
-        );
-        return Ok(&found.files);
-    };
+    let Some(at) = at else { return Ok(&found.files) };
     files_until(&found.files, at)
 }
 
@@ -325,8 +361,8 @@ mod tests {
         let later = name(1, 3, 5, 30, Changes);
         assert_eq!(Series::of(&[first, old, later]).files, [first, old, later]);
         assert_eq!(Series::of(&[first, old, new, later]).files, [first, new]);
-        assert_eq!(Series::of(&[first, later]).missing, Some(2));
-        assert_eq!(Series::of(&[old]).missing, Some(1));
+        assert_eq!(Series::of(&[first, later]).missing, Some(Hole { number: 2, last: later }));
+        assert_eq!(Series::of(&[old]).missing, Some(Hole { number: 1, last: old }));
     }
 
     #[test]
@@ -376,7 +412,20 @@ mod tests {
         }
         assert!(choose(&BTreeMap::from([series(&unfinished)]), None).is_err());
         let (number, mut series) = series(&second);
-        series.missing = Some(3);
+        series.missing = Some(Hole { number: 3, last: name(2, 4, 5, 70, Changes) });
         assert!(choose(&BTreeMap::from([(number, series)]), None).is_err());
+    }
+
+    #[test]
+    fn an_older_series_does_not_silently_replace_one_that_lost_its_snapshot() {
+        let old = [name(1, 1, 5, 10, Kind::Whole)];
+        let pruned = [name(2, 2, 5, 90, Kind::Changes)];
+        let renewed = [name(3, 1, 5, 95, Kind::Whole)];
+        let mut all = BTreeMap::from([(1, Series::of(&old)), (2, Series::of(&pruned))]);
+        let error = choose(&all, None).unwrap_err().to_string();
+        assert!(error.starts_with("file 00000001 of series 00000002 is missing"), "{error}");
+        assert_eq!(choose(&all, Some(TimeMs(10))).unwrap(), old);
+        all.insert(3, Series::of(&renewed));
+        assert_eq!(choose(&all, None).unwrap(), renewed);
     }
 }

@@ -28,9 +28,11 @@ fn expired(catalog: &Catalog, cutoff: TimeMs) -> Vec<(Partition, u32)> {
     for (partition, all) in catalog {
         let newest = archive::newest(all).and_then(|series| series.files.first());
         for (number, series) in all {
-            // An incomplete snapshot is abandoned once a later one has completed.
-            let is_abandoned = series.missing.is_none() && Some(*number) < newest.map(|f| f.series);
-            if series.until().map_or(is_abandoned, |until| until < cutoff) {
+            let is_replaced = Some(*number) < newest.map(|file| file.series);
+            // The files after a missing one stay as long as usual, because it may be put back.
+            let end = series.until().max(series.missing.map(|hole| hole.last.at));
+            // A series without a complete snapshot is abandoned once a later one has completed.
+            if (is_replaced || series.until().is_some()) && end < Some(cutoff) {
                 expired.push((*partition, *number));
             }
         }
@@ -66,6 +68,22 @@ mod tests {
             root.append(None, name, Bytes::new()).await.unwrap();
         }
         for (cutoff, kept) in [(41, vec![1, 2, 3, 4, 5]), (30, vec![3, 4, 5]), (40, vec![4, 5])] {
+            expire(&root, TimeMs(cutoff)).await.unwrap();
+            assert_eq!(root.series().await.unwrap().into_keys().collect::<Vec<_>>(), kept);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_broken_series_expires_by_its_last_file() {
+        use Kind::{Changes, Whole};
+        let root = Archive::new(Arc::new(InMemory::new()));
+        for (series, number, at, kind) in
+            [(1, 2, 20, Changes), (2, 1, 20, Whole), (2, 3, 30, Changes), (3, 1, 40, Whole)]
+        {
+            let name = Name { series, number, writer: 1, at: TimeMs(at), lines: 0, kind };
+            root.append(None, name, Bytes::new()).await.unwrap();
+        }
+        for (cutoff, kept) in [(20, vec![1, 2, 3]), (30, vec![2, 3]), (31, vec![3])] {
             expire(&root, TimeMs(cutoff)).await.unwrap();
             assert_eq!(root.series().await.unwrap().into_keys().collect::<Vec<_>>(), kept);
         }

@@ -4,6 +4,7 @@
 //! crash, the next process continues after the last file.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
@@ -18,7 +19,8 @@ use platbook_storage::internal::is_outage;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::archive::{Archive, Series, newest, shown};
+use crate::archive::{Archive, Series, latest_hole, newest, shown};
+use crate::chain::{Auditor, Chain};
 use crate::goal::Until;
 use crate::growth::next_base;
 use crate::partition::Partition;
@@ -86,15 +88,22 @@ impl ListenDefaults for Defaults {
 pub async fn run(args: FollowArgs, stop: CancellationToken) -> anyhow::Result<()> {
     let every = Duration::from_secs(if args.until_now { 1 } else { args.every });
     let monitor = Monitor::new("backup", Clock::system(), every);
-    let _probes = args.probes.serve(&args.client, &monitor, args.until_now).await?;
+    let auditor = Auditor::new(monitor.clone());
+    let _probes =
+        args.probes.serve_with(&args.client, &monitor, args.until_now, auditor.clone()).await?;
     let waits = |error: &anyhow::Error| !args.until_now && is_outage(error.as_ref());
-    outlast(&monitor, &stop, waits, || back_up(&args, every, &monitor, &stop)).await
+    let attempt = || back_up(&args, every, &monitor, &auditor, &stop);
+    tokio::select! {
+        ended = outlast(&monitor, &stop, waits, attempt) => ended,
+        never = auditor.run(every) => match never {},
+    }
 }
 
 async fn back_up(
     args: &FollowArgs,
     every: Duration,
     monitor: &Monitor,
+    auditor: &Arc<Auditor>,
     stop: &CancellationToken,
 ) -> anyhow::Result<()> {
     let location = args.to.as_ref().context("--to is missing")?;
@@ -102,8 +111,10 @@ async fn back_up(
         ensure!(!args.until_now, INTERRUPTED);
         return Ok(());
     };
+    let root = Archive::new(storage?);
     let job = Job {
-        root: Archive::new(storage?),
+        chain: Chain::new(root.clone(), auditor),
+        root,
         partition: Partition::ALL,
         client: args.client.connect()?,
         every,
@@ -120,6 +131,9 @@ async fn back_up(
         return Ok(());
     };
     tracing::info!(backup = %location, "backing up");
+    if args.group.is_none() {
+        job.chain.watch();
+    }
     match &args.group {
         Some(name) => group::run(job, name, args.member.clone(), cluster).await,
         None if args.until_now => until_now(job, cluster).await,
@@ -134,8 +148,8 @@ async fn identify(job: &Job) -> anyhow::Result<ClusterIdentity> {
     for partition in job.root.partitions().await? {
         let archive = job.root.partition(partition);
         let series = archive.series().await?;
-        let Some(last) = series.values().rev().find_map(|one| one.files.last()) else { continue };
-        if ClusterIdentity::of_token(&archive.trailer(last).await?.token.into()) == Some(cluster) {
+        let Some(last) = series.values().rev().find_map(Series::last) else { continue };
+        if ClusterIdentity::of_token(&archive.trailer(&last).await?.token.into()) == Some(cluster) {
             break;
         }
         job.monitor.record_gap(Gap::ClusterReplaced);
@@ -146,7 +160,16 @@ async fn identify(job: &Job) -> anyhow::Result<ClusterIdentity> {
 
 /// Returns the snapshot that an earlier process did not finish.
 fn partial(found: &BTreeMap<u32, Series>) -> Option<&Series> {
-    found.values().next_back().filter(|series| !series.files.is_empty() && series.from().is_none())
+    found.values().next_back().filter(|series| series.missing.is_none() && series.from().is_none())
+}
+
+/// Returns the series to continue, unless a missing file calls for a new snapshot. Filling the hole
+/// would supersede the later files, which are useful again if the missing one is put back.
+fn intact<'a>(job: &Job, found: &'a BTreeMap<u32, Series>) -> Option<&'a Series> {
+    let Some(hole) = latest_hole(found) else { return newest(found) };
+    job.chain.record_hole(hole);
+    job.monitor.record_gap(Gap::RolledBack);
+    None
 }
 
 fn time_to_next_base(job: &Job, series: &Series) -> Duration {
@@ -156,7 +179,7 @@ fn time_to_next_base(job: &Job, series: &Series) -> Duration {
 
 async fn until_now(job: Job, cluster: ClusterIdentity) -> anyhow::Result<()> {
     let (backup, found) = Backup::open(job.clone(), cluster).await?;
-    let recent = newest(&found).filter(|series| !time_to_next_base(&job, series).is_zero());
+    let recent = intact(&job, &found).filter(|series| !time_to_next_base(&job, series).is_zero());
     let mut writer = open(&backup, partial(&found).or(recent)).await?;
     writer.follow(Until::now()).await?;
     if writer.growth.borrow().is_outgrown() && !job.stop.is_cancelled() {
@@ -194,7 +217,7 @@ pub(crate) async fn continuously(job: Job, cluster: ClusterIdentity) -> anyhow::
 async fn write_series(job: &Job, cluster: ClusterIdentity) -> anyhow::Result<()> {
     let stop = &job.stop;
     let (backup, found) = Backup::open(job.clone(), cluster).await?;
-    let complete = newest(&found);
+    let complete = intact(job, &found);
     let mut current = open(&backup, complete.or(partial(&found))).await?;
     let mut next = complete.and(partial(&found));
     let mut delay = complete.map_or(job.base, |series| time_to_next_base(job, series));
@@ -219,7 +242,10 @@ async fn write_series(job: &Job, cluster: ClusterIdentity) -> anyhow::Result<()>
         };
         let ((), successor) = tokio::try_join!(current.follow(until.clone()), successor)?;
         let Some(successor) = successor else { break };
-        current = successor;
+        // The current writer may have started anew meanwhile, and a restore prefers that series.
+        if successor.series > current.series {
+            current = successor;
+        }
         delay = job.base;
     }
     Ok(())

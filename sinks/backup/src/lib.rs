@@ -5,6 +5,7 @@
 //! the state at a chosen time into another cluster, and [`verify`] checks the files.
 
 mod archive;
+mod chain;
 mod expiry;
 pub mod follow;
 mod forget;

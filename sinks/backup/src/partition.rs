@@ -84,7 +84,10 @@ pub(crate) fn choose(catalog: &Catalog, at: Option<TimeMs>) -> anyhow::Result<Se
     for (&partition, series) in catalog.iter().rev() {
         // A missing file in the most recent partition is reported instead of restoring older data.
         let until = match at {
-            None => archive::newest(series).and_then(Series::until),
+            None => {
+                let lost = archive::latest_hole(series).map(|hole| hole.last.at);
+                archive::newest(series).and_then(Series::until).max(lost)
+            }
             Some(_) => files(partition).ok().and(at),
         };
         let rest = match partition.last.checked_add(1) {
@@ -148,7 +151,12 @@ mod tests {
         assert_eq!(chosen(&catalog, Some(16)), Some((16, vec![Partition::ALL])));
         assert_eq!(chosen(&catalog, Some(25)), Some((25, vec![LOW, HIGH])));
         assert_eq!(chosen(&catalog, Some(35)), None);
-        catalog.get_mut(&HIGH).unwrap().get_mut(&1).unwrap().missing = Some(3);
-        assert_eq!(chosen(&catalog, None), None);
+        let last = Name { number: 4, ..catalog[&HIGH][&1].files[1] };
+        for number in [3, 1] {
+            let damaged = catalog.get_mut(&HIGH).unwrap().get_mut(&1).unwrap();
+            damaged.files.truncate(number as usize - 1);
+            damaged.missing = Some(archive::Hole { number, last });
+            assert_eq!(chosen(&catalog, None), None);
+        }
     }
 }

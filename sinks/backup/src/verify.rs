@@ -41,7 +41,7 @@ pub async fn run(args: VerifyArgs) -> anyhow::Result<()> {
     let all = catalog.iter().flat_map(|(slots, all)| all.iter().map(move |one| (*slots, one)));
     for (slots, (number, series)) in all {
         let (bytes, mut found) = read(&archive.partition(slots), series).await;
-        found.extend(series.lacks());
+        found.extend(series.missing.map(|hole| hole.to_string()));
         // An older series cannot be continued, and a restore does not prefer it for its time.
         let is_newest = archive::newest(&catalog[&slots]) == Some(series);
         if let Some(until) = series.until().filter(|until| is_newest && is_future(*until, now)) {

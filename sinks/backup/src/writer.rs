@@ -23,7 +23,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::archive::{Appended, Archive, Series, shown};
+use crate::archive::{Appended, Archive, Hole, Series, shown};
+use crate::chain::Chain;
 use crate::goal::{Newest, Replaced, Until};
 use crate::growth::Growth;
 use crate::lines::{FileEncoder, OrderingPosition};
@@ -73,6 +74,7 @@ pub(crate) struct Job {
     pub(crate) monitor: Monitor,
     pub(crate) stop: CancellationToken,
     pub(crate) durable: watch::Sender<Durable>,
+    pub(crate) chain: Arc<Chain>,
     pub(crate) clock: Clock,
 }
 
@@ -83,6 +85,7 @@ impl Job {
             monitor: self.monitor.partition(),
             stop: self.stop.child_token(),
             durable: watch::Sender::default(),
+            chain: self.chain.sibling(self.root.partition(partition)),
             ..self.clone()
         }
     }
@@ -148,7 +151,7 @@ pub(crate) struct Writer {
     until: Until,
     encoder: FileEncoder,
     pub(crate) growth: watch::Sender<Growth>,
-    series: u32,
+    pub(crate) series: u32,
     /// The last file and the resume token at its end.
     last: Option<(Name, Token)>,
     last_written_at: Instant,
@@ -244,6 +247,20 @@ impl Writer {
         *self = Writer { until: self.until.clone(), growth, shards: self.shards.clone(), ..next };
         tracing::warn!(series = self.series, "starting a new series");
         Ok(())
+    }
+
+    /// Leaves a series that has lost a file. The returned error restarts the stream.
+    fn abandon_series(&mut self, hole: Hole) -> SinkError {
+        self.backup.job.monitor.record_gap(Gap::RolledBack);
+        self.start_new_series().err().unwrap_or_else(|| SinkError::Transient(anyhow!(hole)))
+    }
+
+    /// Publishes how far the files reach. No change may be buffered.
+    fn extend_chain(&self) {
+        if let Some((last, _)) = self.last.as_ref().filter(|_| self.is_complete) {
+            let until = if self.replaced == Replaced::No { self.resolved } else { last.at };
+            self.backup.job.chain.extend(*last, until);
+        }
     }
 
     /// Appends the ordering state up to the present, writing files as they fill up. Returns the
@@ -369,11 +386,12 @@ impl Writer {
                 )));
             }
             Appended::PredecessorMissing => {
-                monitor.record_gap(Gap::RolledBack);
-                self.start_new_series()?;
-                return Err(SinkError::Transient(anyhow!(
-                    "the file before {name} has disappeared"
-                )));
+                let hole = Hole { number: name.number - 1, last: name };
+                // An unfinished snapshot is not what a restore would read.
+                if self.is_complete {
+                    self.backup.job.chain.record_hole(hole);
+                }
+                return Err(self.abandon_series(hole));
             }
         }
         tracing::debug!(file = %name, bytes = content.len(), "wrote a file");
@@ -436,6 +454,9 @@ impl Sink for Writer {
         if ClusterIdentity::of_token(&progress.token) != Some(self.backup.cluster) {
             return Err(SinkError::Fatal(anyhow!(OTHER_CLUSTER)));
         }
+        if let Some(hole) = self.backup.job.chain.hole_in(self.series) {
+            return Err(self.abandon_series(hole));
+        }
         // The store detects a missed split only in a resume token, which a new series lacks.
         if self.last.is_none() && self.shards != self.backup.shards().await? {
             return Err(SinkError::Transient(anyhow!("a shard was split as the snapshot began")));
@@ -451,6 +472,7 @@ impl Sink for Writer {
         if let Some(error) = failure {
             return Err(SinkError::Transient(error.context("cannot read the ordering state")));
         }
+        self.extend_chain();
         self.backup.job.durable.send_modify(|durable| {
             durable.token = decode_token(&progress.token);
             if self.is_complete {
@@ -472,7 +494,10 @@ impl Sink for Writer {
     async fn on_gap(&mut self, gap: Gap) -> Result<GapPolicy, SinkError> {
         match gap {
             Gap::CatchUp => self.replaced = Replaced::Recently,
-            Gap::Expired | Gap::RolledBack => self.start_new_series()?,
+            Gap::Expired | Gap::RolledBack => {
+                self.backup.job.chain.distrust(self.series);
+                self.start_new_series()?;
+            }
             // A series of an empty replacement cluster would become the default for a restore.
             Gap::ClusterReplaced => return Ok(GapPolicy::Stop),
         }

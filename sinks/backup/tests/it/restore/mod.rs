@@ -3,6 +3,7 @@
 
 mod disaster;
 mod forgotten;
+mod pruned;
 
 use std::process::Command;
 

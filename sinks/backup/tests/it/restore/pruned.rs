@@ -1,0 +1,73 @@
+//! A backup that has lost a file takes a new snapshot.
+
+use std::path::Path;
+use std::time::Duration;
+
+use platbook_chaos_tests::{Process, Program, wait};
+
+use crate::backup::{Backup, empty_cluster, listings, report};
+use crate::store::{client, program, put};
+
+const WITHIN: Duration = Duration::from_secs(90);
+
+/// Deletes the first of several files.
+fn prune(series: &Path) {
+    let files = series.read_dir().expect("it exists").map(|file| file.expect("a file").path());
+    std::fs::remove_file(files.min().expect("a file")).expect("it exists");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pruned_backup_still_belongs_to_its_cluster_and_the_next_run_renews_it() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let cluster = empty_cluster(&dir.path().join("store"), 1, &[]).await;
+    let backup = Backup::of(&cluster, &dir.path().join("backup"), &[]);
+    for number in 0..2 {
+        put(&client(&cluster), number, 1).await;
+        backup.catch_up();
+    }
+    prune(&backup.place.join("00000001"));
+    let other = empty_cluster(&dir.path().join("other"), 1, &[]).await;
+    let mut foreign = backup.command("platbook-backup");
+    foreign.args(["--until-now", &format!("--router=http://{}", other.router_address), "--to"]);
+    for (output, cause) in [
+        (foreign.arg(&backup.place).output().expect("it runs"), "belongs to another cluster"),
+        (backup.restore(&other, &[]), "file 00000001 of series 00000001 is missing"),
+    ] {
+        assert!(String::from_utf8_lossy(&output.stderr).contains(cause), "{output:?}");
+    }
+    backup.catch_up();
+    assert_eq!(report(&backup.restore(&other, &[]))["listings"], 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_member_of_a_group_renews_only_the_pruned_partition() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let cluster = empty_cluster(&dir.path().join("store"), 1, &[]).await;
+    let backup = Backup::of(&cluster, &dir.path().join("backup"), &[]);
+    for number in 0..9 {
+        put(&client(&cluster), number, 1).await;
+    }
+    let router = format!("--router=http://{}", cluster.router_address);
+    let to = format!("--to={}", backup.place.display());
+    let args = ["--every=1", "--group=backup", "--listen=127.0.0.1:0", &router, &to];
+    let member = Process::start(Program {
+        name: "backup".to_string(),
+        binary: program("platbook-backup"),
+        args: args.map(Into::into).into(),
+        env: Vec::new(),
+        logs: dir.path().to_owned(),
+    });
+    let _member = member.expect("it starts");
+    backup.reaches(0).await;
+    prune(&backup.place.join("slots/00000-32767/00000001"));
+    let renewed = wait::until("the partition has a new snapshot", WITHIN, async || {
+        let rows = backup.verify().1;
+        let complete = rows.iter().filter(|row| row["until"].is_string());
+        let series: Vec<_> = complete.filter_map(|row| row["series"].as_u64()).collect();
+        if series == [2, 1] { Ok(()) } else { Err(format!("{rows:?}")) }
+    });
+    renewed.await.expect("it has");
+    let restored = empty_cluster(&dir.path().join("restored"), 1, &[]).await;
+    report(&backup.restore(&restored, &[]));
+    assert_eq!(listings(&client(&restored)).await, listings(&client(&cluster)).await);
+}
