@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use platbook_client::Client;
+use platbook_runtime::internal::Restorable;
 use platbook_runtime::{Assignment, Monitor};
 use platbook_server::Clock;
 use platbook_server::internal::LastError;
@@ -11,7 +12,7 @@ use platbook_server::metrics::{Counter, Gauge};
 use tokio::sync::{Semaphore, watch};
 
 use crate::backend::Database;
-use crate::backup::directory::ScheduleArgs;
+use crate::backup::schedule::ScheduleArgs;
 use crate::comps::Comps;
 use crate::database::transitions::Due;
 use crate::database::{Result, StateError};
@@ -69,6 +70,8 @@ pub(crate) struct App {
     pub(crate) last_backup: Gauge,
     pub(crate) backup_failures: Counter,
     pub(crate) backup_error: LastError,
+    /// The state of the newest copy, while this process leads.
+    pub(crate) restorable: watch::Sender<Restorable>,
 }
 
 impl App {

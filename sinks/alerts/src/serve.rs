@@ -9,6 +9,7 @@ use lettre::message::Mailbox;
 use platbook_client::ClientFlags;
 use platbook_http::SecretUrl;
 use platbook_listing::warnings;
+use platbook_runtime::internal::Restorable;
 use platbook_runtime::listen::{ListenArgs, ListenDefaults, ServiceStatus};
 use platbook_runtime::{Monitor, Remote};
 use platbook_server::internal::LastError;
@@ -21,7 +22,7 @@ use tracing::{info, warn};
 
 use crate::app::App;
 use crate::backend::Database;
-use crate::backup::directory::ScheduleArgs;
+use crate::backup::schedule::{self, ScheduleArgs};
 use crate::comps::Comps;
 use crate::database::POSITION;
 use crate::database::outbox::LOG_DAYS;
@@ -298,6 +299,7 @@ async fn open(args: ServeArgs, listen_url: &str) -> anyhow::Result<App> {
         last_backup: Gauge::default(),
         backup_failures: Counter::default(),
         backup_error: LastError::default(),
+        restorable: watch::Sender::new(Restorable::Unconfirmed(None)),
     })
 }
 
@@ -327,6 +329,7 @@ impl ServiceStatus for App {
             self.backup_error.clear();
         }
         self.backup_error.write(page, "platbook_alerts_backup_failing");
+        schedule::write_metrics(self, page);
         let comps_errors = self.comps.as_ref().map_or(0, |comps| comps.errors.get());
         page.put("platbook_alerts_comps_errors_total", comps_errors);
         page.help(warnings::METRIC, warnings::HELP);

@@ -48,6 +48,15 @@ impl fmt::Display for Counts {
 
 /// Writes a backup from one snapshot. Must be called on a blocking thread.
 pub(crate) fn write(database: &Database, at: u64, out: impl Write) -> database::Result<()> {
+    write_records(at, out, |emit| database.export(emit))
+}
+
+/// Writes a backup of the records that `export` emits.
+pub(super) fn write_records(
+    at: u64,
+    out: impl Write,
+    export: impl FnOnce(&mut dyn FnMut(Record) -> database::Result<()>) -> database::Result<()>,
+) -> database::Result<()> {
     let mut out = BufWriter::with_capacity(64 << 10, out);
     let mut hasher = blake3::Hasher::new();
     let mut write_line = |line: String| {
@@ -55,7 +64,7 @@ pub(crate) fn write(database: &Database, at: u64, out: impl Write) -> database::
         writeln!(out, "{line}")
     };
     write_line(serde_json::to_string(&Header { platbook_alerts_backup: FORMAT, at })?)?;
-    database.export(|record| Ok(write_line(serde_json::to_string(&record)?)?))?;
+    export(&mut |record| Ok(write_line(serde_json::to_string(&record)?)?))?;
     let trailer = Trailer { checksum: hasher.finalize().to_string() };
     writeln!(out, "{}", serde_json::to_string(&trailer)?)?;
     Ok(out.flush()?)

@@ -3,8 +3,10 @@
 //! A backup omits the position in the change stream and all queued work. A restored service starts
 //! at the present, so it repeats no email and works with any cluster.
 
-pub(crate) mod directory;
+mod copier;
+mod directory;
 pub(crate) mod format;
+pub(crate) mod schedule;
 
 use std::fs::File;
 use std::io::{Seek, Write};
@@ -95,7 +97,7 @@ pub async fn restore(RestoreArgs { mut from, data, database }: RestoreArgs) -> a
     if from.is_dir() {
         let newest = directory::list(&from)?.pop();
         let empty = || format!("{} has no scheduled backup; name a backup file", from.display());
-        from = newest.with_context(empty)?.1;
+        from = newest.with_context(empty)?.path;
     }
     let (target, counts) = match database {
         Some(url) => ("PostgreSQL".to_string(), import_postgres(&from, &url).await),

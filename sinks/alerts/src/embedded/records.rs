@@ -1,7 +1,10 @@
 //! Exports and imports the data that cannot be rebuilt from the store, and lists all rows for a
 //! migration.
 
-use redb::{ReadTransaction, ReadableTable, ReadableTableMetadata, WriteTransaction};
+use redb::{
+    Key, ReadTransaction, ReadableTable, ReadableTableMetadata, TableDefinition, Value,
+    WriteTransaction,
+};
 
 use super::{
     ACCOUNTS, DIGESTS, ENTRIES, FAVOURITES, HISTORIES, METADATA, NOTIFICATIONS, OUTBOX, PROFILES,
@@ -40,6 +43,34 @@ pub(crate) fn export(
         let (address, reason) = row?;
         let reason = serde_json::from_slice(reason.value())?;
         emit(Record::Suppression { address: address.value().into(), reason })?;
+    }
+    Ok(())
+}
+
+/// Hashes the tables that [`export`] reads, without decoding their JSON.
+pub(crate) fn fingerprint(read: &ReadTransaction) -> Result<blake3::Hash> {
+    let mut hasher = blake3::Hasher::new();
+    hash_table(read, SEARCHES, &mut hasher)?;
+    hash_table(read, REPORTED, &mut hasher)?;
+    hash_table(read, ACCOUNTS, &mut hasher)?;
+    hash_table(read, FAVOURITES, &mut hasher)?;
+    hash_table(read, ENTRIES, &mut hasher)?;
+    hash_table(read, SUPPRESSIONS, &mut hasher)?;
+    Ok(hasher.finalize())
+}
+
+fn hash_table<K: Key + 'static, V: Value + 'static>(
+    read: &ReadTransaction,
+    table: TableDefinition<'_, K, V>,
+    hasher: &mut blake3::Hasher,
+) -> Result<()> {
+    let table = read.open_table(table)?;
+    hasher.update(&table.len()?.to_le_bytes());
+    for row in table.iter()? {
+        let (key, value) = row?;
+        for bytes in [K::as_bytes(&key.value()).as_ref(), V::as_bytes(&value.value()).as_ref()] {
+            hasher.update(&bytes.len().to_le_bytes()).update(bytes);
+        }
     }
     Ok(())
 }
