@@ -29,6 +29,7 @@ use crate::metrics::{Metrics, log_warnings};
 use crate::position::TablePosition;
 use crate::progress::{self, Replacement, cluster_number};
 use crate::source::Source;
+use crate::survival::Survival;
 use crate::table::Table;
 use crate::writer::Writer;
 use crate::{cutover, housekeeping, ranges};
@@ -54,6 +55,10 @@ pub struct FollowArgs {
     #[arg(long = "warehouse", alias = "to", required = true)]
     #[arg(value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_WAREHOUSE")]
     to: Option<Location>,
+    /// Declare that the directory survives the loss of this host, as a network file system does.
+    /// The history then counts as backed up while its files are complete. Implied for a bucket
+    #[arg(long)]
+    off_host: bool,
     /// Exit once the tables contain every change that was acknowledged before the start
     #[arg(long)]
     until_now: bool,
@@ -81,7 +86,8 @@ pub struct FollowArgs {
 /// storage that is unavailable is waited for.
 pub async fn run(args: FollowArgs, stop: CancellationToken) -> anyhow::Result<()> {
     let monitor = Monitor::new("warehouse", Clock::system(), Duration::from_secs(args.every));
-    let metrics = Arc::new(Metrics::default());
+    let survival = Survival::new(args.off_host || matches!(args.to, Some(Location::Bucket { .. })));
+    let metrics = Arc::new(Metrics { survival, ..Metrics::default() });
     let _probes =
         args.probes.serve_with(&args.client, &monitor, args.until_now, metrics.clone()).await?;
     let waits = |error: &anyhow::Error| !args.until_now && is_outage(error.as_ref());

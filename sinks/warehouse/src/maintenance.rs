@@ -87,6 +87,7 @@ impl Maintenance {
             never = self.keep_deriving(slots.clone()) => never,
             never = self.keep_confirming(slots.clone()) => never,
             never = self.keep_logs(slots) => never,
+            never = self.metrics.survival.run(&self.changes, &self.source, self.every) => never,
         }
     }
 
@@ -97,11 +98,13 @@ impl Maintenance {
     async fn keep_sharing(&self, slots: watch::Sender<Vec<SlotRange>>) -> Infallible {
         let mut changes = self.changes.clone();
         loop {
+            let asked_at = changes.clock().wall();
             // The consumer reports an unreachable store.
             let share = self.source.share().await.unwrap_or_else(|error| {
                 tracing::debug!(?error, "the members of the group are unknown");
                 Share::default()
             });
+            self.metrics.survival.observe(&share, asked_at);
             if share.has_peers && ranges::any_contains(&share.slots, ranges::ALL.first) {
                 let refined = async {
                     changes.refresh().await?;

@@ -4,9 +4,12 @@ use platbook_listing::warnings::{METRIC, counts};
 use platbook_runtime::listen::ServiceStatus;
 use platbook_server::metrics::{Counter, Gauge, Page};
 
+use crate::survival::Survival;
+
 /// The metrics of this process.
 #[derive(Debug, Default)]
 pub(crate) struct Metrics {
+    pub(crate) survival: Survival,
     /// The files that this member is due to merge, including those it is merging.
     pub(crate) backlog_files: Gauge,
     pub(crate) backlog_bytes: Gauge,
@@ -23,6 +26,7 @@ impl ServiceStatus for Metrics {
         page.put("platbook_warehouse_compacted_files_total", self.compacted_files.get());
         page.put("platbook_warehouse_derived_rows_total", self.derived_rows.get());
         page.put("platbook_warehouse_derived_timestamp_seconds", self.derived_at.get());
+        self.survival.restorable().write_metrics(page, "history");
         for (field, count) in counts() {
             page.put_labelled(METRIC, &[("field", field)], count);
         }

@@ -9,7 +9,7 @@ use platbook_client::group::Group;
 use platbook_client::{Client, Error, Event, Token, WriteError};
 use platbook_delta::snapshot::Snapshot;
 use platbook_protocol::problem::Code;
-use platbook_protocol::status::{Progress, Slots};
+use platbook_protocol::status::{GroupShard, Progress, Slots};
 use platbook_protocol::token::Position;
 use platbook_protocol::{Seq, ShardId, Slot, SlotRange};
 use platbook_runtime::SinkError;
@@ -64,13 +64,17 @@ pub(crate) struct Share {
     pub(crate) has_peers: bool,
     /// The slots of every shard.
     pub(crate) shards: Vec<SlotRange>,
+    /// The offsets of the whole group.
+    pub(crate) offsets: BTreeMap<u32, Option<Offset>>,
+    /// The age of its oldest unacknowledged change, rounded down, if that is known.
+    pub(crate) lag_seconds: Option<u64>,
 }
 
 /// The group's acknowledged position in one shard.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Offset {
     seq: u64,
-    is_in_snapshot: bool,
+    pub(crate) is_in_snapshot: bool,
     /// The shard's latest sequence number.
     pub(crate) newest: u64,
 }
@@ -113,17 +117,15 @@ impl Source {
                 }
             }
         }
-        Ok(share)
+        let lag_seconds = status.summary.lag_seconds;
+        Ok(Share { offsets: offsets_of(status.shards), lag_seconds, ..share })
     }
 
     /// Returns the offset in each shard, or `None` for a shard that is unavailable. The map is
     /// empty if the group does not exist.
     pub(crate) async fn offsets(&self) -> Result<BTreeMap<u32, Option<Offset>>, SinkError> {
         let status = self.group().status().await?.unwrap_or_default();
-        let offset =
-            |Progress { seq, is_in_snapshot, newest, .. }| Offset { seq, is_in_snapshot, newest };
-        let shards = status.shards.into_iter();
-        Ok(shards.map(|shard| (shard.shard.0, shard.progress.ok().map(offset))).collect())
+        Ok(offsets_of(status.shards))
     }
 
     /// Returns whether the group has acknowledged changes that the table lacks. The table must have
@@ -216,6 +218,12 @@ impl Source {
             self.group_name
         )))
     }
+}
+
+fn offsets_of(shards: Vec<GroupShard>) -> BTreeMap<u32, Option<Offset>> {
+    let offset =
+        |Progress { seq, is_in_snapshot, newest, .. }| Offset { seq, is_in_snapshot, newest };
+    shards.into_iter().map(|shard| (shard.shard.0, shard.progress.ok().map(offset))).collect()
 }
 
 fn is_one_of(error: &WriteError, codes: &[Code]) -> bool {
