@@ -5,6 +5,7 @@
 //! those to one [`Verdict`]. A [`CopyQuery`] judges one service's copy of one listing.
 
 mod alarms;
+mod backups;
 mod causes;
 mod cluster;
 mod copies;
@@ -12,6 +13,7 @@ mod finding;
 mod groups;
 mod identities;
 mod process;
+mod recovery;
 mod rules;
 mod scrape;
 
@@ -25,8 +27,10 @@ pub use scrape::{READS, Scrape, WRITES};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::alarms::{alarms_file, alarms_table};
+    pub use crate::backups::Backups;
     pub use crate::causes::merge_by_cause;
     pub use crate::identities::check_identities;
+    pub use crate::recovery::advise_recovery;
 }
 
 /// The default limit on the lag of services, backups and groups, as in the alerting rules.

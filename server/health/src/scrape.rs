@@ -39,7 +39,8 @@ impl Scrape {
     }
 
     pub(crate) fn last_error(&self, metric: &str) -> Option<&str> {
-        self.errors.get(metric).map(String::as_str)
+        // An error belongs to the whole metric, whichever series a rule selects.
+        self.errors.get(metric.split('{').next()?).map(String::as_str)
     }
 
     /// Returns the labels and values of a metric, whose name omits the `platbook_` prefix.

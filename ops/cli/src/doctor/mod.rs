@@ -33,13 +33,17 @@ pub(crate) struct DoctorArgs {
 #[derive(Debug, clap::Args)]
 struct InstallationArgs {
     /// A router, ingester or service to check; repeatable. NAME is its command, such as `ingest`,
-    /// optionally followed by `-SUFFIX`. Nodes are found through the router
+    /// optionally followed by `-SUFFIX`. Nodes are found through the router. The URL of
+    /// `sql` is `postgresql://HOST:PORT`
     #[arg(long, value_name = "NAME=URL", env = "PLATBOOK_MONITOR", value_delimiter = ',')]
     #[arg(hide_env_values = true, hide_default_value = true)]
     monitor: Vec<SecretUrl>,
     /// Report a backup, service or consumer group that is further behind the store
     #[arg(long, value_name = "SECONDS", default_value_t = LAG_SECONDS_MAX)]
     lag_seconds_max: u64,
+    /// Expect the feed and the services to be stopped, because the store is being restored
+    #[arg(long)]
+    restoring: bool,
     #[command(flatten)]
     client: ClientFlags,
 }

@@ -11,14 +11,22 @@ use platbook_http::{Client, Endpoint, ErrorKind, Limits};
 use platbook_protocol::loopback::is_loopback;
 use platbook_server::Clock;
 use platbook_tls::{Identity, IdentityUsage};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 const LIMITS: Limits = Limits { timeout: Duration::from_secs(5), response_bytes: 4 << 20 };
 const REASON_CHARS_MAX: usize = 300;
+const SQL_SCHEME: &str = "postgresql://";
+const SQL_PORT: u16 = 5433;
+/// PostgreSQL's `SSLRequest`, which a server answers with one byte before any authentication.
+const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
 
 /// A process to examine.
 pub(crate) struct Target {
     pub(crate) name: String,
     pub(super) endpoint: Endpoint,
+    /// The address of a server that speaks PostgreSQL's protocol instead of HTTP.
+    sql_address: Option<String>,
 }
 
 impl Target {
@@ -30,8 +38,14 @@ impl Target {
             .split_once('=')
             .filter(|(name, _)| !name.is_empty() && name.chars().all(is_plain))
             .context("expected NAME=URL, such as ingest=http://127.0.0.1:8081")?;
-        let endpoint = Endpoint::parse(url.trim_end_matches("/metrics"))?;
-        Ok(Target { name: name.to_string(), endpoint })
+        let as_http = url.replacen(SQL_SCHEME, "http://", 1);
+        let endpoint = Endpoint::parse(as_http.trim_end_matches("/metrics"))?;
+        let request = endpoint.request(Method::GET, "/");
+        let sql_address =
+            request.uri_ref().filter(|_| url.starts_with(SQL_SCHEME)).and_then(|uri| {
+                Some(format!("{}:{}", uri.host()?, uri.port_u16().unwrap_or(SQL_PORT)))
+            });
+        Ok(Target { name: name.to_string(), endpoint, sql_address })
     }
 
     pub(super) fn runs(&self, command: &str) -> bool {
@@ -70,6 +84,13 @@ impl Prober {
     }
 
     pub(super) async fn probe(&self, target: &Target) -> Probed {
+        if let Some(address) = &target.sql_address {
+            // The server has no metrics, and an empty page would be taken for a wrong URL.
+            let metrics = greet_sql(address).await.map(|()| Scrape::parse("platbook_up 1"));
+            let process =
+                Process::new(target.name.clone(), format!("{SQL_SCHEME}{address}"), metrics);
+            return Probed { process, samples: String::new(), ahead_seconds: None };
+        }
         let (page, ready) = tokio::join!(self.get(target, "/metrics"), self.get(target, "/readyz"));
         let ahead_seconds = page.as_ref().ok().and_then(ahead_seconds);
         let samples = page.and_then(|page| samples(&page));
@@ -112,6 +133,22 @@ impl Prober {
             }
             Ok(Err(_)) | Err(_) => Err(ScrapeError::Timeout),
         }
+    }
+}
+
+/// Checks that `sql serve` answers. Connecting is not enough, because the kernel also accepts
+/// connections for a process that hangs.
+async fn greet_sql(address: &str) -> Result<(), ScrapeError> {
+    let exchange = async {
+        let mut stream = TcpStream::connect(address).await?;
+        stream.write_all(&SSL_REQUEST).await?;
+        stream.read_u8().await
+    };
+    match tokio::time::timeout(LIMITS.timeout, exchange).await {
+        Ok(Ok(b'S' | b'N')) => Ok(()),
+        Ok(Ok(_)) => Err(ScrapeError::Unreachable(format!("{address} is not an SQL server"))),
+        Ok(Err(error)) => Err(ScrapeError::Unreachable(format!("{address}: {error}"))),
+        Err(_) => Err(ScrapeError::Timeout),
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use platbook_client::TimeMs;
 use platbook_health::Severity::{Unchecked, Warning};
-use platbook_health::internal::{check_identities, merge_by_cause};
+use platbook_health::internal::{Backups, advise_recovery, check_identities, merge_by_cause};
 use platbook_health::{Check, Diagnosis, Finding, Process};
 use platbook_health::{check_cluster, check_groups, check_process};
 use serde::Serialize;
@@ -25,7 +25,7 @@ const CHECKS: [Check; 8] = [
     Check::Disks,
 ];
 const CHECK_COLUMNS: [Column; 3] =
-    [table::text("CHECK", 12), table::text("RESULT", 9), table::text("MEASURED", 75)];
+    [table::text("CHECK", 12), table::text("RESULT", 9), table::text("MEASURED", 90)];
 /// Findings quote other processes. Printing them as cells removes control characters.
 const FINDING_COLUMNS: [Column; 2] = [table::text("", 9), table::text("", 1_000)];
 
@@ -35,6 +35,7 @@ pub(super) struct Report<'a> {
     #[serde(flatten)]
     diagnosis: Diagnosis,
     checks: [Outcome; CHECKS.len()],
+    backups: &'a Backups,
     processes: Vec<Examined<'a>>,
 }
 
@@ -63,6 +64,7 @@ impl<'a> Report<'a> {
         findings.extend(check_lists(survey));
         findings.extend(check_versions(survey));
         findings.extend(check_identities(survey.processes()));
+        findings.extend(survey.backups.check(at, lag_seconds_max));
         for check in CHECKS {
             let is_explained =
                 findings.iter().any(|one| one.check == check && one.severity != Warning);
@@ -78,15 +80,21 @@ impl<'a> Report<'a> {
             Outcome { check, result, measured: measured(survey, check) }
         });
         let all: Vec<&Process> = survey.processes().collect();
+        let cluster = survey.cluster.as_ref().ok();
+        let findings = advise_recovery(findings, cluster, &all, survey.is_held_back);
+        // A host whose services are all held back is silent, but not lost.
+        let expected = all.iter().copied().filter(|process| {
+            !survey.is_held_back || matches!(process.command(), "node" | "router")
+        });
         let diagnosis =
-            Diagnosis::new(merge_by_cause(findings, survey.cluster.as_ref().ok(), &all));
+            Diagnosis::new(merge_by_cause(findings, cluster, &Vec::from_iter(expected)));
         let processes = survey.processes().map(|process| Examined {
             name: &process.name,
             url: &process.url,
             responds: process.metrics.is_ok(),
             version: version(process),
         });
-        Report { at, diagnosis, checks, processes: processes.collect() }
+        Report { at, diagnosis, checks, backups: &survey.backups, processes: processes.collect() }
     }
 
     pub(super) fn failures(&self) -> usize {
@@ -155,16 +163,12 @@ fn check_lists(survey: &Survey) -> impl Iterator<Item = Finding> {
 fn unchecked(check: Check) -> Finding {
     let (cause, remedy) = match check {
         Check::Feed => ("No ingester was checked", "Name each one with --monitor ingest=URL."),
-        Check::Backups => (
-            "No backup was checked",
-            "Run a continuous backup, and name it with --monitor backup=URL.",
-        ),
         Check::Certificates => {
             ("No process reported a certificate", "None is needed on loopback addresses.")
         }
         Check::Clocks => ("The clocks were not compared", "This needs the cluster's status."),
         Check::Disks => ("No node reported its free space", "This needs the nodes' metrics."),
-        Check::Cluster | Check::Processes | Check::Lag => {
+        Check::Cluster | Check::Processes | Check::Lag | Check::Backups => {
             ("Nothing was measured", "Repair the cluster first.")
         }
     };
@@ -209,9 +213,7 @@ fn measured(survey: &Survey, check: Check) -> Option<String> {
             let lag = most("sink_lag_seconds").map(|lag| format!(" at most {lag:.0} s behind"));
             format!("{groups}, {services}{}", lag.unwrap_or_default())
         }
-        Check::Backups => {
-            backup_progress(survey.processes().filter(|one| one.command() == "backup"))?
-        }
+        Check::Backups => survey.backups.summary(survey.at)?,
         Check::Certificates => {
             let days = least("tls_certificate_ends_seconds")?.max(0.0) / 86_400.0;
             format!("valid for at least {days:.1} days")
@@ -227,42 +229,4 @@ fn measured(survey: &Survey, check: Check) -> Option<String> {
             format!("at least {:.1} GB free on each node", least("node_disk_free_bytes")? / 1e9)
         }
     })
-}
-
-/// Describes the backup process that is furthest behind.
-fn backup_progress<'a>(backups: impl Iterator<Item = &'a Process>) -> Option<String> {
-    let (mut lag, mut has_positions) = (None, true);
-    for backup in backups {
-        lag = lag.into_iter().chain(backup.metric("sink_lag_seconds")).reduce(f64::max);
-        has_positions &= backup.metric("sink_position_timestamp_seconds") != Some(0.0);
-    }
-    let lag = lag?;
-    // Without a position, the lag is only the age of the process, and nothing may be restorable.
-    Some(if has_positions {
-        format!("{lag:.0} s behind")
-    } else {
-        format!("no complete copy reported yet, at least {lag:.0} s behind")
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use platbook_health::Scrape;
-
-    use super::*;
-
-    #[test]
-    fn a_backup_without_a_position_is_not_described_as_nearly_current() {
-        let backup = |lag: u32, position: u32| {
-            let page = format!(
-                "platbook_sink_lag_seconds {lag}\n\
-                 platbook_sink_position_timestamp_seconds {position}"
-            );
-            Process::new("backup".into(), String::new(), Ok(Scrape::parse(&page)))
-        };
-        let progress = |backups: &[Process]| backup_progress(backups.iter());
-        assert_eq!(progress(&[]), None);
-        assert_eq!(progress(&[backup(3, 100), backup(7, 96)]).unwrap(), "7 s behind");
-        assert!(progress(&[backup(3, 0), backup(7, 96)]).unwrap().starts_with("no complete"));
-    }
 }

@@ -11,6 +11,7 @@ use platbook_client::admin::{Admin, Page};
 use platbook_client::status::{ClusterStatus, GroupSummary};
 use platbook_client::{ClientFlags, Error, TimeMs};
 use platbook_health::Process;
+use platbook_health::internal::Backups;
 use platbook_server::Clock;
 
 use super::InstallationArgs;
@@ -28,6 +29,9 @@ pub(super) struct Survey {
     pub(super) has_quarantined: Result<bool, String>,
     pub(super) has_suspects: Result<bool, String>,
     pub(super) probed: Vec<Probed>,
+    pub(super) backups: Backups,
+    /// Whether the services are stopped on purpose.
+    pub(super) is_held_back: bool,
 }
 
 impl Survey {
@@ -60,6 +64,8 @@ impl Survey {
             groups: groups.map_err(text),
             has_quarantined: quarantined.map(has_items).map_err(text),
             has_suspects: suspects.map(has_items).map_err(text),
+            backups: Backups::of(&Vec::from_iter(probed.iter().map(|one| &one.process))),
+            is_held_back: args.restoring,
             probed,
         })
     }

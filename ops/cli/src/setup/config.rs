@@ -194,11 +194,15 @@ fn monitors(site: &Site, except: &[String]) -> Vec<String> {
     for (service, host) in site.processes() {
         let url = site.url(service, host);
         if service != Service::Node && service.has_metrics() && !except.contains(&url) {
-            let suffix = if site.count(service) > 1 { format!("-{host}") } else { String::new() };
-            pairs.push(format!("{service}{suffix}={url}"));
+            pairs.push(monitor(site, service, host, &url));
         }
     }
     pairs
+}
+
+fn monitor(site: &Site, service: Service, host: &str, url: &str) -> String {
+    let suffix = if site.count(service) > 1 { format!("-{host}") } else { String::new() };
+    format!("{service}{suffix}={url}")
 }
 
 /// Returns the configuration of the administrator, whose certificate is in `tls`.
@@ -206,7 +210,15 @@ pub(super) fn administrator(site: &Site, tls: &str) -> Table {
     let mut file = site.common.clone();
     set(&mut file, &["client", "router"], urls(site, Service::Router, ""));
     set(&mut file, &["client", "tls"], tls);
-    set(&mut file, &["client", "monitor"], monitors(site, &[]));
+    let mut monitored = monitors(site, &[]);
+    for host in site.hosts_of(Service::Sql) {
+        let url = format!("postgresql://{}", site.address(Service::Sql, host));
+        monitored.push(monitor(site, Service::Sql, host, &url));
+    }
+    set(&mut file, &["client", "monitor"], monitored);
+    if site.restore.is_some() {
+        set(&mut file, &["doctor", "restoring"], true);
+    }
     for service in [Service::Comps, Service::Alerts] {
         if let Some(url) = urls(site, service, "").first() {
             set(&mut file, &[service.name(), service.name()], url.as_str());

@@ -125,6 +125,20 @@ fn warn(site: &Site, file: &Path, text: &str) -> Result<()> {
     if site.count(Service::Backup) == 0 {
         output::line("Warning: no host runs a backup.")?;
     }
+    let is_on_disk =
+        |service| site.count(service) > 0 && site.irreplaceable_directory(service).is_some();
+    if is_on_disk(Service::Alerts) && site.text(Service::Alerts, "backup_dir").is_none() {
+        output::line(
+            "Warning: a lost disk would destroy the accounts, notes and saved searches; set \
+             `backup_dir` in [alerts].",
+        )?;
+    }
+    if is_on_disk(Service::Warehouse) && !site.is_enabled(Service::Warehouse, "off_host") {
+        output::line(
+            "Warning: the history may be lost with its host; in [warehouse], set `to` to a bucket, \
+             or to a network file system with `off_host = true`.",
+        )?;
+    }
     let is_shared = fs::metadata(file)?.mode() & 0o044 != 0;
     if is_shared && let Some(key) = secrets::find(&Value::Table(text.parse()?)) {
         let file = file.display();

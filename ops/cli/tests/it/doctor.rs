@@ -133,6 +133,8 @@ async fn dead_and_hung_processes_are_named() {
     doctor.names("cluster", "Quorum lost on 5 of 5 shards").await;
     second.pause().unwrap();
     doctor.names("cluster", "Cannot read the cluster's status").await;
+    let remedy = doctor.names("cluster", "No node is known to have the listings").await;
+    assert!(remedy.contains("restore the backup"), "{remedy}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -198,6 +200,40 @@ async fn a_backup_that_runs_but_cannot_write_is_named() {
     post(&cluster, "/v1/listings", upsert(1)).await;
     let remedy = doctor.names("backups", "seconds behind").await;
     assert!(remedy.contains("repair its destination"), "{remedy}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopped_sql_server_and_a_history_without_its_last_commits_are_named() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = cluster(dir.path()).await;
+    let mut doctor = Doctor::of(&cluster);
+    let tables = format!("--warehouse={}", dir.path().join("tables").display());
+    let catch_up = || succeeded(run(&cluster, &["warehouse", &tables, "--until-now"]));
+    let commits = || {
+        let log = fs::read_dir(dir.path().join("tables/listing_changes/_delta_log")).unwrap();
+        Vec::from_iter(log.map(|file| file.unwrap().path()))
+    };
+    post(&cluster, "/v1/listings", upsert(1)).await;
+    catch_up();
+    let earlier = commits();
+    post(&cluster, "/v1/listings", upsert(1).replace("Quiet", "Calm")).await;
+    catch_up();
+    let (mut sql, url) = start(dir.path(), &["sql", "serve", &tables]);
+    doctor.flags.push(format!("--monitor=sql={}", url.replace("http:", "postgresql:")));
+    let (_warehouse, url) =
+        start(dir.path(), &["warehouse", &tables, "--off-host", "--every=1", &doctor.flags[0]]);
+    doctor.flags.push(format!("--monitor=warehouse={url}"));
+    let checked = wait::until("the history is restorable", RECOVERED_WITHIN, async || {
+        let report = doctor.passes().await;
+        if report["backups"][0]["state"] == "restorable" { Ok(()) } else { Err(report) }
+    });
+    checked.await.unwrap();
+    sql.kill().unwrap();
+    doctor.names("processes", "The sql service is unreachable").await;
+    for commit in commits().iter().filter(|commit| !earlier.contains(commit)) {
+        fs::remove_file(commit).unwrap();
+    }
+    doctor.names("backups", "has lost a file of the history").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -204,3 +204,31 @@ fn one_file_configures_the_servers_and_their_administrator() {
     assert!(help("get", "router = 'a'\n[router]").unwrap_err().contains("`routers`"));
     assert!(help("get", "[client]\nspeed = 1").unwrap_err().contains("`client.speed`"));
 }
+
+#[test]
+fn setup_names_what_a_lost_disk_would_destroy() {
+    let dir = tempfile::tempdir().unwrap();
+    let host = "b = { run = ['alerts', 'warehouse'] }\n[alerts]\nsmtp = 'maildir:/mail'\n";
+    for (keys, expected) in [
+        ("", [true, true]),
+        ("backup_dir = '/mnt/a'\n[warehouse]\nto = '/mnt/w'", [false, true]),
+        ("[warehouse]\nto = '/mnt/w'\noff_host = true", [true, false]),
+    ] {
+        let printed = setup(dir.path(), &format!("{host}{keys}")).unwrap();
+        let warns = ["saved searches", "the history"].map(|part| printed.contains(part));
+        assert_eq!(warns, expected, "{printed}");
+    }
+}
+
+#[test]
+fn the_doctor_learns_of_the_sql_server_and_of_a_restore() {
+    let dir = tempfile::tempdir().unwrap();
+    let more = "b = { run = ['backup', 'warehouse', 'sql'] }\n\
+                [backup]\nto = '/new'\n[restore]\nfrom = '/old'";
+    setup(dir.path(), more).unwrap();
+    let admin = fs::read_to_string(dir.path().join("site/admin.toml")).unwrap();
+    for setting in ["sql=postgresql://b:5433", "[doctor]\nrestoring = true"] {
+        assert!(admin.contains(setting), "{admin}");
+    }
+    platbook(dir.path(), "doctor --help", &admin).unwrap();
+}

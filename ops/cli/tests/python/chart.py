@@ -165,6 +165,11 @@ def sql(values: str) -> None:
     assert "platbook-sql.default.svc" in certificate(documents, pod)["dnsNames"]
     assert named(documents, "ServiceAccount", pod["serviceAccountName"])["metadata"]["name"] == "platbook-sql"
     assert permissions(documents)["sql"] == set()
+    documents = render("--set", f"{values},sql.enabled=true,admin.enabled=true,restore.from=s3://bucket/old")
+    admin = named(documents, "Deployment", "platbook-admin")["spec"]["template"]["spec"]
+    settings = mounted_file(documents, admin, "PLATBOOK_CONFIG")
+    assert settings["client"]["monitor"] == [*settings["monitor"], "sql=postgresql://platbook-sql.default.svc:5433"]
+    assert settings["doctor"] == {"restoring": True}
 
 
 def restore(values: str) -> None:

@@ -169,6 +169,8 @@ def lose_everything_and_restore() -> None:
     assert '"already_complete":true' in shell("site/restore.sh")
     assert systemd.services() == {"node", "router"}
     assert listings() == originals
+    diagnosis = shell("platbook doctor -o table || true")
+    assert "held back for a restore" in diagnosis and "is unreachable" not in diagnosis, diagnosis
 
     shell(f"cp -r site/hosts/{hosts_of('backup')[0]}/restore restorer")
     edit(r"^\[restore\]\n.*\n", "")

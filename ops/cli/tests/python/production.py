@@ -35,6 +35,8 @@ def prepare(brokers: str) -> None:
         edit(rf"^{key} = .*", f'{key} = "{local}"')
     edit(r"^\[warehouse\]", "[warehouse]\nevery = 3")
     edit(r"^\[alerts\]", "[alerts]\nbackup_interval = 3\nwait = 0")
+    if RELEASED:
+        edit(r"^off_host = .*\n", "")
     prepare_hosts(RELEASED or BINARY)
     systemd.spawn("", "feed", [str(BINARY), "feed", "serve", "--listen", f"{NET}99:9324", "--data", "queue"], {})
     (DIR / "listing.ndjson").write_text(json.dumps(LISTING))

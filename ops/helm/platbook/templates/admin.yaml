@@ -27,10 +27,23 @@ so it runs a console that only `kubectl port-forward` can reach. */}}
 {{- end }}
 {{- range include "platbook.comps.members" . | fromYamlArray }}
 {{- $processes = append $processes (dict "component" . "port" 8088) }}
+{{- end }}
+{{- $monitors := list }}
+{{- range $processes }}
+{{- $monitors = append $monitors (printf "%s=https://%s-%s.%s.svc:%d" (.name | default .component) (include "platbook.fullname" $) .component $.Release.Namespace (int .port)) }}
 {{- end -}}
 monitor = [
-{{- range $processes }}
-  "{{ .name | default .component }}=https://{{ include "platbook.fullname" $ }}-{{ .component }}.{{ $.Release.Namespace }}.svc:{{ .port }}",
+{{- range $monitors }}
+  "{{ . }}",
 {{- end }}
 ]
+{{- /* The pod's console reads the list above too, and speaks only HTTP. */}}
+{{- if (.Values.sql).enabled }}
+[client]
+monitor = {{ append $monitors (printf "sql=postgresql://%s-sql.%s.svc:5433" (include "platbook.fullname" .) .Release.Namespace) | toJson }}
+{{- end }}
+{{- if (.Values.restore).from }}
+[doctor]
+restoring = true
+{{- end }}
 {{ end }}
