@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from launcher import until
 
 from . import oracle, present, shapes
+from .backups import Rehearsal
 from .delivery import Message
 from .listing import DAY, MINUTE, Listing, now, timestamp
 from .market import DAYS, Change, Market
@@ -59,12 +60,18 @@ class DailyScenario:
         for day in range(sound_days):
             self.report.stage = f"day {day + 1}"
             self.publish(self.changes_of(day))
-            self.check_store(is_swept=False)
+            self.check_store(self.site.router, is_swept=False)
             if day % 7 == 6:
                 self.restart_and_check()
         self.report.compare("feed watch", [], shapes.warnings(self.site, self.source.server))
         if self.shape:
             self.change_shape(self.shape, range(sound_days, DAYS))
+        self.report.stage = "restored backup"
+        rehearsal = Rehearsal(self.site, self.report, self.seed)
+        rehearsal.restore(self.check_store)
+        self.report.stage = "restored backup, after files were removed"
+        rehearsal.remove_files()
+        rehearsal.restore(self.check_store)
 
     def change_shape(self, shape: Shape, days: range) -> None:
         """Resends all listings in a shape that makes answers wrong, and continues the market in it."""
@@ -109,8 +116,8 @@ class DailyScenario:
                 self.records[key] = shape.apply(record) if shape else record
         self.source.publish({key: self.records[key] if one.listing else None for key, one in latest.items()})
 
-    def check_store(self, is_swept: bool) -> None:
-        urls = [f"{self.site.router}/v1/zips/{code}/listings" for code in self.market.zips]
+    def check_store(self, router: str, is_swept: bool = True) -> None:
+        urls = [f"{router}/v1/zips/{code}/listings" for code in self.market.zips]
         found = [json.loads(body) for url in urls for body in present.read(url)]
         if self.is_pulled and not is_swept:
             # A listing that has left the filter may stay until the sweep, but not as an offer.
@@ -120,7 +127,7 @@ class DailyScenario:
 
     def restart_and_check(self) -> None:
         self.source.restart()
-        self.check_store(is_swept=True)
+        self.check_store(self.site.router)
         present.check_search(self.report, self.site.url("search"), self.market.zips, self.selected(), now())
         self.check_findings(())
 

@@ -25,11 +25,11 @@ VALIDITY = [f"CAST({name} AS VARCHAR)" for name in ("version_from", "valid_from"
 OPEN = "open"
 
 
-def platbook_sql(site: Site) -> Engine:
+def platbook_sql(site: Site, tables: tuple[str, str] = WAREHOUSE) -> Engine:
     def select(columns: Iterable[str], source: str) -> list[tuple[Any, ...]]:
         named = {f"c{number}": column for number, column in enumerate(columns)}
         query = f"SELECT {', '.join(f'{column} AS {name}' for name, column in named.items())} FROM {source}"
-        return [tuple(map(json.loads(line).get, named)) for line in site.run("sql", *WAREHOUSE, query).splitlines()]
+        return [tuple(map(json.loads(line).get, named)) for line in site.run("sql", *tables, query).splitlines()]
 
     return select
 

@@ -5,13 +5,14 @@ from contextlib import contextmanager
 from random import Random
 
 from . import feed, history, oracle, present, shapes
+from .backups import Rehearsal
 from .delivery import OLD_EXPORT_AGE, Message, Schedule, export
 from .emails import Subscriber
 from .listing import DAY, MINUTE, Listing, now
 from .market import Change, Market
 from .news import News
 from .report import Report
-from .site import BACKUP, TIMEOUT_S, WAREHOUSE, WRITER, Site
+from .site import TIMEOUT_S, WAREHOUSE, WRITER, Site
 
 HTTP_SHARE = 0.05
 # After this many unchanged listings, the ingester forwards digests instead of bodies. The late
@@ -55,9 +56,9 @@ class Scenario:
         self.deliver_stragglers()
         self.reload_and_forget()
         self.report.compare("feed watch", [], shapes.warnings(self.site, "ingest"))
-        self.restore()
         self.report.stage = "backtest"
         history.check_function(self.report, self.select, "listings_known_at", self.stored)
+        self.restore()
 
     def trade(self, stage: str, batches: range, victims: dict[str, int]) -> None:
         """Delivers some batches. `victims` has the batch during which each process is killed."""
@@ -124,18 +125,33 @@ class Scenario:
 
     def restore(self) -> None:
         self.report.stage = "restored backup"
-        self.site.kill("backup")
-        self.site.run(*BACKUP, "--until-now", *self.site.store)
-        self.site.kill(*self.site.servers.keys() - {"backup", "search", "alerts", *self.writers})
-        router = self.site.start_store("restored-", nodes=1, shards=1)
-        self.site.run("restore", "--from", "backup", "--router", router)
+        self.site.restart("alerts")
+        self.site.serve("warehouse", *WRITER, "--off-host", "--every", "1", *self.site.store)
+        for name in ("alerts", "warehouse"):
+            self.site.servers[name].wait_ready()
+        rehearsal = Rehearsal(self.site, self.report, self.seed)
+        # A promise that comes too early shows only if every part has just changed.
+        marker = self.market.list_today(now() - 1_000)
+        rehearsal.save_user("buyer", self.market.zips[0], marker.id)
+        self.deliver([Message(marker, marker.sent)])
+        copies = rehearsal.restore(self.check_restored)
+        tables = ("--warehouse", str(copies / "history"))
+        self.site.run("warehouse", "compact", *tables)
+        history.Tables(self.report, history.platbook_sql(self.site, tables), self.market.changes).check_intervals()
+        self.report.stage = "restored backup, after files were removed"
+        rehearsal.remove_files()
+        rehearsal.restore(self.check_restored)
+
+    def check_restored(self, router: str) -> None:
         listings = oracle.listings(self.market.changes)
         present.check_store(self.report, router, self.market.zips, listings)
         # Only the restored ordering state keeps these from replacing or reviving listings.
-        self.report.stage = "restored backup, old messages"
+        stage = self.report.stage
+        self.report.stage = f"{stage}, old messages"
         last = oracle.latest(self.known())
         feed.post(router, [one for one in dict.fromkeys(self.received) if one.change is not last[one.change.id]])
         present.check_store(self.report, router, self.market.zips, listings)
+        self.report.stage = stage
 
     def known(self) -> list[Change]:
         return [message.change for message in self.received]

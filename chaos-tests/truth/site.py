@@ -57,10 +57,11 @@ class Site:
         return router
 
     def start_present(self, nodes: int, shards: int) -> None:
-        """Starts the store and search."""
+        """Starts the store, search and the backup."""
         self.router = self.start_store("", nodes, shards)
         self.store = ("--router", self.router, "--deadline-ms", "60000")
         self.serve("search", "search", *self.store)
+        self.serve("backup", *BACKUP, "--every", "2", *self.store)
 
     def start_queue(self, faults: list[str]) -> None:
         self.queue_url = self.serve("queue", "feed", "serve", *faults) + "/000000000000/listings"
@@ -69,9 +70,8 @@ class Site:
 
     def start(self, nodes: int, shards: int, commit_seconds: int, queue_faults: list[str]) -> None:
         self.start_present(nodes, shards)
-        self.serve("alerts", "alerts", "--smtp", "maildir:mailbox", "--wait", "0",
+        self.serve("alerts", "alerts", "--smtp", "maildir:mailbox", "--wait", "0", "--backup-dir", "users",
                    "--listing-page", "https://homes.example.com/listing/{id}", *self.store)
-        self.serve("backup", *BACKUP, "--every", "2", *self.store)
         self.start_queue(queue_faults)
         # History starts with the tables' first snapshot, so that must precede the first message.
         self.run(*WRITER, "--until-now", *self.store)
