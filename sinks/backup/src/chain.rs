@@ -98,8 +98,7 @@ impl Chain {
         }
     }
 
-    /// Withdraws the promise for a series whose position the store has rejected. The store also
-    /// does that to consumers that may have read a damaged replica.
+    /// Withdraws the promise for a series whose position the store has rejected.
     pub(crate) fn distrust(&self, series: u32) {
         lock(&self.tip).take_if(|tip| tip.last.series == series);
     }

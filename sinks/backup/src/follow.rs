@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use platbook_client::ClientFlags;
 use platbook_protocol::TimeMs;
 use platbook_runtime::internal::outlast;
 use platbook_runtime::listen::{ListenDefaults, ProbeArgs};
-use platbook_runtime::{ClusterIdentity, Gap, Monitor, retry};
+use platbook_runtime::{ClusterIdentity, Flow, Gap, Monitor};
 use platbook_server::Clock;
 use platbook_storage::Location;
 use platbook_storage::internal::is_outage;
@@ -23,8 +23,9 @@ use crate::archive::{Archive, Series, latest_hole, newest, shown};
 use crate::chain::{Auditor, Chain};
 use crate::goal::Until;
 use crate::growth::next_base;
+use crate::lineage::{identify, own_series};
 use crate::partition::Partition;
-use crate::writer::{Backup, Job, OTHER_CLUSTER, Writer};
+use crate::writer::{Backup, Job, Writer};
 use crate::{expiry, group};
 
 const DAY_SECONDS: u64 = 24 * 60 * 60;
@@ -92,24 +93,28 @@ pub async fn run(args: FollowArgs, stop: CancellationToken) -> anyhow::Result<()
     let _probes =
         args.probes.serve_with(&args.client, &monitor, args.until_now, auditor.clone()).await?;
     let waits = |error: &anyhow::Error| !args.until_now && is_outage(error.as_ref());
-    let attempt = || back_up(&args, every, &monitor, &auditor, &stop);
+    let attempt = || async {
+        while back_up(&args, every, &monitor, &auditor, &stop).await? == Flow::Continue {}
+        Ok(())
+    };
     tokio::select! {
         ended = outlast(&monitor, &stop, waits, attempt) => ended,
         never = auditor.run(every) => match never {},
     }
 }
 
+/// Backs up one incarnation of the cluster. Returns [`Flow::Continue`] if another has begun.
 async fn back_up(
     args: &FollowArgs,
     every: Duration,
     monitor: &Monitor,
     auditor: &Arc<Auditor>,
     stop: &CancellationToken,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Flow> {
     let location = args.to.as_ref().context("--to is missing")?;
     let Some(storage) = stop.run_until_cancelled(location.open_or_create()).await else {
         ensure!(!args.until_now, INTERRUPTED);
-        return Ok(());
+        return Ok(Flow::Done);
     };
     let root = Archive::new(storage?);
     let job = Job {
@@ -128,34 +133,32 @@ async fn back_up(
     let cluster = stop.run_until_cancelled(identify(&job)).await;
     let Some(cluster) = cluster.filter(|_| !stop.is_cancelled()).transpose()? else {
         ensure!(!args.until_now, INTERRUPTED);
-        return Ok(());
+        return Ok(Flow::Done);
     };
     tracing::info!(backup = %location, "backing up");
     if args.group.is_none() {
         job.chain.watch();
     }
-    match &args.group {
+    let client = job.client.clone();
+    let ended = match &args.group {
         Some(name) => group::run(job, name, args.member.clone(), cluster).await,
         None if args.until_now => until_now(job, cluster).await,
         None => continuously(job, cluster).await,
+    };
+    let Err(error) = ended else { return Ok(Flow::Done) };
+    match stop.run_until_cancelled(ClusterIdentity::fetch(&client)).await {
+        Some(Ok(current)) if current != cluster => Ok(Flow::Continue),
+        _ => Err(error),
     }
 }
 
-/// Returns the cluster's identity, and fails if the location has files of another cluster. A new
-/// series has no resume token for the store to reject, so it needs this check.
-async fn identify(job: &Job) -> anyhow::Result<ClusterIdentity> {
-    let cluster = retry(&job.monitor, &job.stop, || ClusterIdentity::fetch(&job.client)).await?;
-    for partition in job.root.partitions().await? {
-        let archive = job.root.partition(partition);
-        let series = archive.series().await?;
-        let Some(last) = series.values().rev().find_map(Series::last) else { continue };
-        if ClusterIdentity::of_token(&archive.trailer(&last).await?.token.into()) == Some(cluster) {
-            break;
-        }
-        job.monitor.record_gap(Gap::ClusterReplaced);
-        bail!(OTHER_CLUSTER);
-    }
-    Ok(cluster)
+/// Registers the partition's writer, and returns the series that it may continue.
+async fn claim(
+    job: &Job,
+    cluster: ClusterIdentity,
+) -> anyhow::Result<(Backup, BTreeMap<u32, Series>)> {
+    let (backup, found) = Backup::open(job.clone(), cluster).await?;
+    Ok((backup, own_series(&job.root.partition(job.partition), found, cluster).await?))
 }
 
 /// Returns the snapshot that an earlier process did not finish.
@@ -178,7 +181,7 @@ fn time_to_next_base(job: &Job, series: &Series) -> Duration {
 }
 
 async fn until_now(job: Job, cluster: ClusterIdentity) -> anyhow::Result<()> {
-    let (backup, found) = Backup::open(job.clone(), cluster).await?;
+    let (backup, found) = claim(&job, cluster).await?;
     let recent = intact(&job, &found).filter(|series| !time_to_next_base(&job, series).is_zero());
     let mut writer = open(&backup, partial(&found).or(recent)).await?;
     writer.follow(Until::now()).await?;
@@ -216,7 +219,7 @@ pub(crate) async fn continuously(job: Job, cluster: ClusterIdentity) -> anyhow::
 
 async fn write_series(job: &Job, cluster: ClusterIdentity) -> anyhow::Result<()> {
     let stop = &job.stop;
-    let (backup, found) = Backup::open(job.clone(), cluster).await?;
+    let (backup, found) = claim(job, cluster).await?;
     let complete = intact(job, &found);
     let mut current = open(&backup, complete.or(partial(&found))).await?;
     let mut next = complete.and(partial(&found));

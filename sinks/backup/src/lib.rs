@@ -12,6 +12,7 @@ mod forget;
 mod goal;
 mod group;
 mod growth;
+mod lineage;
 mod lines;
 mod name;
 mod partition;

@@ -1,13 +1,19 @@
-//! A group member meets a store whose disk was restored without a declaration.
+//! A backup meets a store whose disk was restored, or that has only declared a rewind.
 
 use std::process::Stdio;
 use std::time::Duration;
 
 use platbook_chaos_tests::internal::{Machines, Processes};
-use platbook_chaos_tests::wait;
+use platbook_chaos_tests::{Cluster, Process, Program, wait};
 
-use crate::backup::{Backup, empty_cluster};
-use crate::store::{client, put, quiet_moment};
+use crate::backup::{Backup, empty_cluster, report};
+use crate::store::{client, program, put, quiet_moment, succeeded};
+
+fn declare_rewind(backup: &Backup, cluster: &Cluster) {
+    let mut command = backup.command("platbook");
+    command.args(["cluster", "declare-rewind", "--router", &cluster.router_address]);
+    succeeded(&command.output().expect("it runs"));
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_exits_when_the_store_has_lost_what_it_has_backed_up() {
@@ -42,4 +48,49 @@ async fn a_member_exits_when_the_store_has_lost_what_it_has_backed_up() {
     let output = member.wait_with_output().expect("its log");
     assert_eq!(ended.expect("it does not retry").code(), Some(1));
     assert!(String::from_utf8_lossy(&output.stderr).contains("disks were restored"), "{output:?}");
+
+    // The new history reaches the same sequence numbers, so only the eras reveal the loss.
+    for price in 2..5 {
+        put(&client(&cluster), 0, price).await;
+    }
+    declare_rewind(&backup, &cluster);
+    let mut command = backup.command("platbook-backup");
+    command.args(["--until-now", "--router", &cluster.router_address, "--to"]).arg(&place);
+    let output = command.output().expect("it runs");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("disks were restored"), "{output:?}");
+}
+
+/// A store declares such a rewind after it has repaired a replica.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_backup_takes_a_new_snapshot_after_a_rewind_that_lost_nothing() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let cluster = empty_cluster(&dir.path().join("store"), 1, &[]).await;
+    put(&client(&cluster), 0, 1).await;
+    let running = [("alone", None), ("member", Some("--group=g"))].map(|(name, group)| {
+        let backup = Backup::of(&cluster, &dir.path().join(name), &[]);
+        let to = format!("--to={}", backup.place.display());
+        let args = ["--every=1", "--listen=127.0.0.1:0", "--router", &cluster.router_address, &to];
+        let process = Process::start(Program {
+            name: name.to_string(),
+            binary: program("platbook-backup"),
+            args: args.into_iter().chain(group).map(Into::into).collect(),
+            env: Vec::new(),
+            logs: dir.path().to_owned(),
+        });
+        (backup, process.expect("it starts"))
+    });
+    for (backup, _) in &running {
+        backup.reaches(0).await;
+    }
+    declare_rewind(&running[0].0, &cluster);
+    for (backup, _) in &running {
+        let renewed = wait::until("a second series", Duration::from_secs(90), async || {
+            let rows = backup.verify().1;
+            let new = rows.iter().filter(|row| row["series"] == 2 && row["until"].is_string());
+            if 2 * new.count() == rows.len() { Ok(()) } else { Err(format!("{rows:?}")) }
+        });
+        renewed.await.expect("every partition has one");
+    }
+    let restored = empty_cluster(&dir.path().join("restored"), 1, &[]).await;
+    assert_eq!(report(&running[1].0.restore(&restored, &[]))["listings"], 1);
 }
