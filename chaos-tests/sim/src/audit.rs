@@ -15,6 +15,7 @@ use tokio::time::sleep;
 
 use crate::copies::ARCHIVE_ZIP;
 use crate::http::Http;
+use crate::incidents::BULKY_ZIP;
 use crate::machines::{Machines, node_address, router_address};
 use crate::recorder::Recorder;
 use crate::starvation::check_health;
@@ -62,8 +63,9 @@ impl Audit {
         for (id, zips) in self.registers.places() {
             self.one_row_at_most(&mut http, &id, &zips, &mut found).await?;
         }
-        let archive = ARCHIVE_ZIP.to_string();
-        gather(&mut found, &archive, &list(&mut http, &archive).await?)?;
+        for zip in [&ARCHIVE_ZIP.to_string(), BULKY_ZIP] {
+            gather(&mut found, zip, &list(&mut http, zip).await?)?;
+        }
         self.registers.verify();
         self.replicas_are_equal().await?;
         check_health(&self.machines, &self.recorder).await?;

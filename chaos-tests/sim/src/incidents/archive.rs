@@ -1,21 +1,18 @@
 //! Writes, damages and reads the [archive](crate::copies).
 
-use std::time::Duration;
-
 use http::Method;
 use platbook_protocol::Slot;
 use platbook_protocol::map::REPLICAS_WANTED;
 use platbook_protocol::status::{ClusterStatus, ShardStatus, Slots};
 use tokio::time::sleep;
 
-use super::{Administrator, POLL};
+use super::{Administrator, POLL, REQUEST_TIMEOUT};
 use crate::copies::{ARCHIVE_LISTINGS, ARCHIVE_ZIP};
 use crate::http::Http;
 use crate::machines::router_address;
 use crate::promise;
 use crate::recorder::Recorder;
 
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of reads that follow damage.
 const READS: u64 = 8;
 

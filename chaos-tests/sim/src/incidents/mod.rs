@@ -22,6 +22,9 @@ use crate::trace_event::TraceEvent;
 use crate::work::follower::Journal;
 use crate::{story, world};
 
+/// The ZIP of the large listing that is written during an outage.
+pub(crate) const BULKY_ZIP: &str = "80001";
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(250);
 /// Time allowed for a repair, counted from the end of the other faults.
 const REPAIRS_WITHIN_MS: u64 = 60_000;

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use http::Method;
 use platbook_protocol::NodeId;
 use platbook_protocol::status::ClusterStatus;
 use serde_json::json;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use super::{Administrator, Incident, POLL, archive};
+use super::{Administrator, BULKY_ZIP, Incident, POLL, REQUEST_TIMEOUT, archive};
 use crate::http::Http;
 use crate::machines::router_address;
 use crate::work::mover;
@@ -15,6 +16,8 @@ use crate::{promise, world};
 
 /// The longest random pause between two steps.
 const PAUSE_MS_MAX: u64 = 2_000;
+/// A log record can fill at most a quarter of a segment, and may hold other writes too.
+const BULKY_PER_SEGMENT: u32 = 16;
 
 fn index_of(node: NodeId) -> usize {
     node.0 as usize - 1
@@ -76,8 +79,26 @@ impl Administrator {
     async fn outage(&mut self, node: usize) {
         self.note("outage", node);
         self.machines.kill(node).await;
-        sleep(Duration::from_millis(promise::lag_ms_max(&self.plan))).await;
+        let lag = Duration::from_millis(promise::lag_ms_max(&self.plan));
+        // Other faults may keep the writes from finishing.
+        let _ = tokio::join!(timeout(lag, self.fill_segment()), sleep(lag));
         self.pause().await;
+    }
+
+    /// Overwrites a large listing until the logs have grown by a segment. A short log is then
+    /// trimmed past a node that is down.
+    async fn fill_segment(&mut self) {
+        let mut http = Http::to(router_address("router1"));
+        let bytes = self.plan.segment_bytes / BULKY_PER_SEGMENT;
+        // Compression nearly halves random letters.
+        for _ in 0..2 * BULKY_PER_SEGMENT {
+            let text: String =
+                (0..bytes).map(|_| char::from(b'a' + self.rng.below(26) as u8)).collect();
+            let body = json!({"ListingKey": "bulky", "PostalCode": BULKY_ZIP, "Filler": text});
+            let _ = http
+                .call(Method::PUT, "/v1/listings/bulky", &[], body.to_string(), REQUEST_TIMEOUT)
+                .await;
+        }
     }
 
     /// Damages the leader from which a returning node has to catch up.
