@@ -159,6 +159,7 @@ fn conflicts(scanned: &Snapshot, now: &Snapshot) -> bool {
 #[cfg(test)]
 mod tests {
     use futures_util::StreamExt;
+    use object_store::ObjectStoreExt;
 
     use super::*;
     use crate::changes::Reason;
@@ -181,6 +182,25 @@ mod tests {
         let files = table.storage().list(None).collect::<Vec<_>>().await;
         let files = files.iter().flatten().filter(|f| f.location.extension() == Some("parquet"));
         assert_eq!(files.count(), 3);
+    }
+
+    #[tokio::test]
+    async fn assumed_deletions_match_their_stored_sample() {
+        let sample = include_str!("../tests/stored/assumed-deletions-1.ndjson");
+        let at = TimeMs(1_797_490_048_537);
+        let mut stored = Snapshot::default();
+        stored.apply(serde_json::from_str(sample).unwrap());
+        assert_eq!(imports_assumed_until(&stored), Some(at));
+
+        let mut table = table().await;
+        let complete = [domain(COMPLETE, Some(at.0.to_string()))];
+        table.commit("SET COMPLETE", &complete, |_| true).await.unwrap();
+        import(&mut table, "a").await;
+        close_imported(&mut table).await.unwrap();
+        let path = format!("{}/_delta_log/{:020}.json", table.name(), table.snapshot().version);
+        let commit = table.storage().get(&path.into()).await.unwrap().bytes().await.unwrap();
+        let commit = String::from_utf8_lossy(&commit);
+        assert!(commit.lines().any(|line| line == sample.trim_end()), "{commit}");
     }
 
     #[tokio::test]
