@@ -12,6 +12,7 @@ use platbook_client::ClientFlags;
 use platbook_client::group::Group;
 use platbook_delta::scope::Scope;
 use platbook_delta::snapshot::Snapshot;
+use platbook_protocol::backup::RestoreState;
 use platbook_runtime::internal::outlast;
 use platbook_runtime::listen::{ListenDefaults, ProbeArgs};
 use platbook_runtime::{ClusterIdentity, Gap, GroupSink, Monitor, SinkError, Until, consume_group};
@@ -29,6 +30,7 @@ use crate::metrics::{Metrics, log_warnings};
 use crate::position::TablePosition;
 use crate::progress::{self, Replacement, cluster_number};
 use crate::source::Source;
+use crate::succession::Succession;
 use crate::survival::Survival;
 use crate::table::Table;
 use crate::writer::Writer;
@@ -70,6 +72,10 @@ pub struct FollowArgs {
     /// Unique name among the processes that write the same tables; default: the host name
     #[arg(long, value_name = "NAME")]
     member: Option<String>,
+    /// Continue the tables with the new cluster that has this ID, and record every listing that it
+    /// lacks as deleted
+    #[arg(long, value_name = "ID")]
+    accept_cluster: Option<String>,
     #[command(flatten)]
     zone: ZoneArgs,
     #[command(flatten)]
@@ -134,6 +140,7 @@ async fn follow(
         pace,
         monitor: monitor.clone(),
         followed: None,
+        succession: Succession::new(client.clone(), args.accept_cluster.clone(), metrics.clone()),
         opened: opened.clone(),
     };
     if args.until_now {
@@ -172,6 +179,7 @@ struct Warehouse {
     monitor: Monitor,
     /// The cluster of the previous session, and its number in the table.
     followed: Option<(ClusterIdentity, usize)>,
+    succession: Succession,
     /// Cancelled once the group's offsets are known to match the table.
     opened: CancellationToken,
 }
@@ -192,6 +200,7 @@ impl GroupSink for Warehouse {
             return Err(SinkError::Fatal(error));
         }
         self.adopt(cluster).await?;
+        self.succession.release();
         let position = TablePosition::of(self.table.snapshot()).map_err(SinkError::Fatal)?;
         if self.source.is_ahead(&offsets, &position).await? {
             self.monitor.record_gap(Gap::RolledBack);
@@ -216,7 +225,13 @@ impl Warehouse {
                 // before the new cluster's first commit must report it again.
                 let is_switching = number > 1 && progress::tokens(table).is_empty();
                 if is_switching && self.followed != Some((cluster, number)) {
-                    self.monitor.record_gap(Gap::ClusterReplaced);
+                    // An earlier release switched without asking. Once an empty cluster is
+                    // admitted, nothing may wait for its listings: the feed waits for this process.
+                    let own = cluster.to_string();
+                    let state = self.succession.admit(&self.table, &own, cluster).await?;
+                    if state != RestoreState::Empty {
+                        self.monitor.record_gap(Gap::ClusterReplaced);
+                    }
                 }
                 self.followed = Some((cluster, number));
                 return Ok(());
@@ -229,6 +244,7 @@ impl Warehouse {
                      give all members the same --router"
                 )));
             }
+            self.succession.admit(&self.table, &other, cluster).await?;
             let at = self.table.clock().wall().0;
             let replacement = Replacement { cluster: cluster.to_string(), at };
             let actions = [progress::replace_cluster(table, &replacement)];

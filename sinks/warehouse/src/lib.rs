@@ -58,6 +58,7 @@ mod scan;
 mod source;
 pub mod status;
 mod stored;
+mod succession;
 mod survival;
 pub mod table;
 mod vacuum;

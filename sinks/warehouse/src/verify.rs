@@ -122,11 +122,11 @@ async fn select(client: &Client, Part(part): Part) -> anyhow::Result<(Filter, Ve
     Ok((filter, shards.values().map(|shard| shard.slots).collect()))
 }
 
-fn key(zip: &str, id: &str) -> String {
+pub(crate) fn key(zip: &str, id: &str) -> String {
     format!("{zip}/{id}")
 }
 
-async fn scan_table(table: &Table, slots: &[SlotRange]) -> anyhow::Result<Versions> {
+pub(crate) async fn scan_table(table: &Table, slots: &[SlotRange]) -> anyhow::Result<Versions> {
     let mut writer = VersionWriter::create()?;
     let mut result = Ok(());
     visit(table, |row| {

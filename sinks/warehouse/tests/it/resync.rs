@@ -1,6 +1,7 @@
 //! The warehouse recovers when its tables and its consumer group no longer match.
 
-use crate::store::{Warehouse, client, cluster, id, put};
+use crate::store::{Warehouse, client, cluster, id, put, succeeded};
+use platbook_chaos_tests::beside;
 use platbook_conformance::replace_dir;
 use serde_json::json;
 
@@ -99,4 +100,33 @@ async fn repair_removes_false_deletions_from_all_tables() {
     assert_eq!(warehouse.query(live), json!([[5, 5]]));
     assert_eq!(repair(&[]), 0);
     assert_eq!(warehouse.verify()["listings"], 5);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_cluster_without_the_listings_is_followed_only_with_consent() {
+    let dirs = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+    let lost = beside::store(dirs[0].path(), 1).await.expect("a store starts");
+    for number in 0..5 {
+        put(&client(&lost), number, 1_000).await;
+    }
+    Warehouse::of(&lost, dirs[0].path()).catch_up();
+    drop(lost);
+
+    let new = beside::store(dirs[1].path(), 1).await.expect("a store starts");
+    let warehouse = Warehouse::of(&new, dirs[0].path());
+    let version = warehouse.version();
+    let run = |id: &str| {
+        warehouse.command(&["--until-now", "--accept-cluster", id]).output().expect("it runs")
+    };
+    let mut log = String::new();
+    for expected in ["lacks 5 of their 5", "lacks 4 of their 5"] {
+        let refused = run("another");
+        log = String::from_utf8_lossy(&refused.stderr).into_owned();
+        assert!(!refused.status.success() && log.contains(expected), "{log}");
+        put(&client(&new), 0, 900).await;
+    }
+    assert_eq!(warehouse.version(), version);
+    let (_, suggested) = log.split_once("--accept-cluster ").expect("the flag is named");
+    succeeded(&run(&suggested[..32]));
+    assert_eq!(warehouse.verify(), json!({"listings": 1, "missing": 0, "outdated": 0, "gone": 0}));
 }
