@@ -150,6 +150,16 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations: {summary: "An ingester cannot read the queue", runbook: the-feed-is-behind}
+      - alert: PlatbookFeedHeldBack
+        expr: platbook_ingest_held_back > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "A feed waits for the backup or the warehouse to accept a new cluster", runbook: a-service-is-held-back}
+      - alert: PlatbookWarehouseHeldBack
+        expr: platbook_warehouse_held_back > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "The warehouse has listings that a new cluster lacks", runbook: a-service-is-held-back}
       - alert: PlatbookFeedSilent
         expr: sum(increase(platbook_ingest_messages_total[6h])) == 0 and sum(platbook_ingest_messages_total) > 0
         for: 5m

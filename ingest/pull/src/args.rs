@@ -104,6 +104,11 @@ pub(crate) struct PullArgs {
     /// continues without waiting for its old session to expire [default: random]
     #[arg(long, value_name = "NAME", env = "PLATBOOK_PULL_MEMBER")]
     pub(crate) member: Option<String>,
+    /// If the cluster is empty, start only once the backup and the warehouse at these URLs are
+    /// ready, which they are not while they hold the data of a lost cluster
+    #[arg(long, value_name = "URL,URL", env = "PLATBOOK_WAIT_FOR", value_delimiter = ',')]
+    #[arg(hide_env_values = true, hide_default_value = true)]
+    pub(crate) wait_for: Vec<SecretUrl>,
     /// Exit after one poll, and after the sweep and the photos that are due
     #[arg(long)]
     pub(crate) until_now: bool,

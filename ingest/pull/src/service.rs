@@ -13,7 +13,7 @@ use platbook_protocol::backoff::Backoff;
 use platbook_protocol::group::is_name;
 use platbook_runtime::{Assignment, Monitor, Roster};
 use platbook_server::Clock;
-use platbook_watch::internal::Watch;
+use platbook_watch::internal::{Awaited, Watch};
 use serde::Serialize;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -77,6 +77,13 @@ pub(crate) async fn run(args: PullArgs, stop: CancellationToken) -> Result<()> {
     let monitor = Monitor::new("pull", Clock::system(), Duration::from_secs(1));
     let _probes = args.probes.serve_with(&args.client, &monitor, args.until_now, status).await?;
     info!(source = settings.source, url = settings.url, "starting");
+    if let Some(awaited) = Awaited::new(&args.wait_for, args.client.tls.as_ref())? {
+        let released = puller.status.hold.wait(&awaited, &puller.client);
+        if stop.run_until_cancelled(released).await.is_none() {
+            ensure!(!args.until_now, INTERRUPTED);
+            return Ok(());
+        }
+    }
 
     let (sender, mut assignment) = watch::channel(Assignment::default());
     let roster = Roster::new(&puller.client, &settings.group(), &member);

@@ -8,7 +8,7 @@ use platbook_runtime::Monitor;
 use platbook_runtime::listen::ServiceStatus;
 use platbook_server::Clock;
 use platbook_server::metrics::{Counter, Page};
-use platbook_watch::internal::Watch;
+use platbook_watch::internal::{Hold, Watch};
 
 use crate::position::Position;
 
@@ -27,6 +27,7 @@ pub(crate) struct Status {
     pub(crate) photos_failed: Counter,
     /// Watches the values of the written listings. A dry run has none.
     pub(crate) watch: OnceLock<Watch>,
+    pub(crate) hold: Hold,
     waited_ms: Counter,
     state: Mutex<State>,
 }
@@ -71,6 +72,9 @@ impl Status {
 impl ServiceStatus for Status {
     /// A provider's outage does not count, because it must not hold up a rollout.
     fn unready(&self, _: &Monitor) -> Option<String> {
+        if let Some(reason) = self.hold.unready() {
+            return Some(reason);
+        }
         (!self.state().is_member).then(|| "not yet connected to the store".to_string())
     }
 
@@ -104,6 +108,7 @@ impl ServiceStatus for Status {
         ] {
             page.put(name, counter.get());
         }
+        self.hold.write_metrics(page);
         if let Some(watch) = self.watch.get() {
             watch.write_metrics(page);
         }

@@ -11,7 +11,7 @@ use platbook_client::{ArgumentError, Client, ClientBuilder};
 use platbook_protocol::listing::{ListingError, Parser};
 use platbook_server::{Clock, Security, SecurityFlags, Server};
 use platbook_source::SourceMapping;
-use platbook_watch::internal::{Watch, queue_source};
+use platbook_watch::internal::{Awaited, Hold, Watch, queue_source};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -58,6 +58,7 @@ pub(super) struct Shared {
     pub(super) applied_objects: AppliedObjects,
     pub(super) stats: Stats,
     pub(super) watch: Watch,
+    pub(super) hold: Hold,
     /// Cancelled when polling must stop.
     pub(super) stopping: CancellationToken,
 }
@@ -98,6 +99,7 @@ impl Deref for Ingest {
 pub struct Ingester {
     ingest: Ingest,
     server: Server,
+    awaited: Option<Awaited>,
 }
 
 /// Moves messages from the queue to the router until `shutdown`, then drains within 10 s.
@@ -136,6 +138,7 @@ impl Ingester {
             QueueClient::connect_with_bodies(&config.queue, s3_endpoint, clock.clone()).await;
         let shared = Shared {
             watch: Watch::new(&queue_source(&config.queue.queue_url), router.clone()),
+            hold: Hold::default(),
             queue,
             bodies,
             router,
@@ -152,7 +155,14 @@ impl Ingester {
             stopping: CancellationToken::new(),
             config,
         };
-        Ok(Ingester { ingest: Ingest(Arc::new(shared)), server })
+        Ok(Ingester { ingest: Ingest(Arc::new(shared)), server, awaited: None })
+    }
+
+    /// Leaves the queue alone until these services have accepted the cluster, if it is empty.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn waiting_for(self, awaited: Option<Awaited>) -> Ingester {
+        Ingester { awaited, ..self }
     }
 
     /// Returns the address of the health and metrics server.
@@ -167,7 +177,7 @@ impl Ingester {
     }
 
     async fn run_until(self, shutdown: CancellationToken) -> Result<(), IngestError> {
-        let Ingester { ingest, server } = self;
+        let Ingester { ingest, server, awaited } = self;
         let (address, consumers) = (server.address(), ingest.config.consumers);
         info!(%address, consumers, "ingester is running");
         let mut beside = JoinSet::new();
@@ -175,6 +185,12 @@ impl Ingester {
         beside.spawn(status::watch_queue(ingest.clone()));
         beside.spawn(ingest.watch.clone().run());
         beside.spawn(status::serve(ingest.clone(), server));
+        if let Some(awaited) = &awaited {
+            let released = ingest.hold.wait(awaited, &ingest.router);
+            if shutdown.run_until_cancelled(released).await.is_none() {
+                return Ok(());
+            }
+        }
         let mut stages = start(&ingest);
         let ended = tokio::select! {
             ended = stages.join_next() => ended,

@@ -71,6 +71,9 @@ async fn check_redrive_policy(ingest: &Ingest) -> bool {
 
 impl Status for Ingest {
     fn unready(&self) -> Option<String> {
+        if let Some(reason) = self.hold.unready() {
+            return Some(reason);
+        }
         match (self.stopping.is_cancelled(), self.stats.is_ready()) {
             (true, _) => Some("stopping".to_string()),
             (false, false) => Some("the queue or the router is unavailable".to_string()),
@@ -80,6 +83,7 @@ impl Status for Ingest {
 
     fn metrics(&self) -> FullResponse {
         let mut page = self.stats.page(&self.in_flight, self.retries.len(), self.clock.steady());
+        self.hold.write_metrics(&mut page);
         self.watch.write_metrics(&mut page);
         self.security.write_metrics(&mut page);
         page.put_build_info();

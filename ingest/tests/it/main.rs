@@ -3,6 +3,7 @@
 mod credentials;
 mod failover;
 mod feed;
+mod hold;
 mod ingest;
 mod objects;
 mod outage;

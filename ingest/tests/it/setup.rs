@@ -10,6 +10,7 @@ use platbook_ingest::config::{IngestConfig, QueueConfig, ServeConfig};
 use platbook_ingest::error::{IngestError, ServeError};
 use platbook_ingest::feed::Server;
 use platbook_ingest::queue::{Depth, QueueClient};
+use platbook_watch::internal::Awaited;
 use serde_json::{Value, json as value};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -52,6 +53,14 @@ impl Setup {
     }
 
     pub(crate) async fn ingest(&self, change: impl FnOnce(&mut IngestConfig)) -> Running {
+        self.ingest_after(None, change).await
+    }
+
+    pub(crate) async fn ingest_after(
+        &self,
+        awaited: Option<Awaited>,
+        change: impl FnOnce(&mut IngestConfig),
+    ) -> Running {
         let mut config = IngestConfig {
             router: self.router.url.clone(),
             queue: queue_config(&self.queue_url),
@@ -60,7 +69,7 @@ impl Setup {
             ..IngestConfig::default()
         };
         change(&mut config);
-        let ingester = Ingester::bind(config).await.expect("binds");
+        let ingester = Ingester::bind(config).await.expect("binds").waiting_for(awaited);
         let address = ingester.local_addr();
         let stop = CancellationToken::new();
         Running { address, task: tokio::spawn(ingester.run(stop.clone())), stop }

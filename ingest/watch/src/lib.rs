@@ -9,11 +9,14 @@
 //! - `allowance` limits how much is sampled.
 //!
 //! `watch` connects them to the clock, the log and the metrics, and `stored` to the store.
+//!
+//! Independently of that, `hold` delays the start of either program in a new, empty cluster.
 
 #![deny(missing_docs)]
 
 mod allowance;
 mod check;
+mod hold;
 mod replica;
 mod sample;
 mod shape;
@@ -26,6 +29,7 @@ mod watch;
 /// Items for Platbook's own crates. They may change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::hold::{Awaited, Hold, HoldError};
     pub use crate::sample::Effect;
     pub use crate::stored::{WatchError, accept, forget};
     pub use crate::watch::{Watch, queue_source};

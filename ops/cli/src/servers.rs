@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::Context;
+use platbook_http::SecretUrl;
 use platbook_ingest::feed;
 use platbook_ingest::{IngestConfig, Ingester, SendConfig, ServeConfig};
 use platbook_listing::mapping;
@@ -14,6 +15,7 @@ use platbook_router::config::{Audit, Ordering};
 use platbook_router::{Config as RouterConfig, LocalNode, RouterError, Server};
 use platbook_server::Clock;
 use platbook_source::SourceMapping;
+use platbook_watch::internal::Awaited;
 use tokio_util::sync::CancellationToken;
 
 use crate::settings::File;
@@ -190,6 +192,11 @@ pub(crate) struct IngestArgs {
     /// writes one from a file of messages
     #[arg(long, value_name = "FILE", env = "PLATBOOK_INGEST_MAPPING")]
     mapping: Option<std::path::PathBuf>,
+    /// If the cluster is empty, start only once the backup and the warehouse at these URLs are
+    /// ready, which they are not while they hold the data of a lost cluster
+    #[arg(long, value_name = "URL,URL", env = "PLATBOOK_WAIT_FOR", value_delimiter = ',')]
+    #[arg(hide_env_values = true, hide_default_value = true)]
+    wait_for: Vec<SecretUrl>,
 }
 
 /// Runs `platbook ingest`.
@@ -199,7 +206,8 @@ pub(crate) fn run_ingest(args: IngestArgs, file: &File) -> anyhow::Result<()> {
     let overrides: BTreeMap<String, String> = file.table("ingest.fields")?;
     config.fields = mapping().clone().with(overrides)?.keys().clone();
     shutdown::serve(|stop| async {
+        let awaited = Awaited::new(&args.wait_for, config.tls.as_ref())?;
         let ingester = Ingester::bind_with_mapping(config, source).await.context("ingest")?;
-        ingester.run(stop).await.context("ingest")
+        ingester.waiting_for(awaited).run(stop).await.context("ingest")
     })
 }

@@ -157,7 +157,11 @@ impl Process {
 /// Checks a process. Every cause starts with its [subject](Process::subject).
 pub fn check_process(process: &Process, now: TimeMs, lag_seconds_max: u64) -> Vec<Finding> {
     let mut found: Vec<_> = RULES.iter().filter_map(|rule| rule.check(process, now)).collect();
-    found.extend(process.lag(lag_seconds_max));
+    // A service that is held back stalls on purpose, and has nothing to repair.
+    let is_set = |metric| process.metric(metric) > Some(0.0);
+    if !is_set("ingest_held_back") && !is_set("warehouse_held_back") {
+        found.extend(process.lag(lag_seconds_max));
+    }
     // Most failures already explain why a process is not ready.
     if !found.iter().any(|finding| finding.is_failure() && finding.check != Certificates) {
         found.extend(process.liveness());
@@ -189,6 +193,10 @@ mod tests {
             ("sink_lag_seconds 900,sink_last_gap_timestamp_seconds 0", None),
             ("sink_lag_seconds 901", Some("is 15 minutes behind")),
             ("sink_lag_seconds 90,sink_stalled 1", Some("is stalled and is 90 seconds behind")),
+            (
+                "warehouse_held_back 1,sink_lag_seconds 90,sink_stalled 1",
+                Some("is held back, because its tables belong to another cluster"),
+            ),
             ("ingest_lag_seconds 61", Some("is 61 seconds behind")),
             ("sink_last_gap_timestamp_seconds 1", Some("missed changes within the last hour")),
             ("tls_certificate_ends_seconds 864000", None),

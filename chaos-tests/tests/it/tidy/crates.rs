@@ -28,7 +28,7 @@ const MAY_USE: &[(&str, &str)] = &[
     ("ingest", "protocol client input source server tls http aws watch"),
     ("pull", "protocol client source listing storage http server program runtime watch"),
     ("source", "protocol input listing"),
-    ("watch", "protocol client listing server"),
+    ("watch", "protocol client listing server http tls"),
     ("listing", "protocol"),
     ("runtime", "protocol client server program http tls"),
     ("delta", ""),

@@ -94,6 +94,15 @@ fn specific(site: &Site, service: Service, host: &str) -> Table {
     if service == Service::Node || CONSOLE_BACK_ENDS.contains(&service) {
         set(&mut own, &["data"], service.state_dir());
     }
+    if matches!(service, Service::Ingest | Service::Pull) {
+        // The replicas of a service share their location, so one answers for all.
+        let first = |keeper| urls(site, keeper, host).into_iter().next();
+        let keepers = [Service::Warehouse, Service::Backup];
+        let awaited: Vec<_> = keepers.into_iter().filter_map(first).collect();
+        if !awaited.is_empty() {
+            set(&mut own, &["wait_for"], awaited.join(","));
+        }
+    }
     match service {
         Service::Node => {
             let machine = &site.hosts[host];

@@ -100,6 +100,16 @@ fn units_wait_for_their_mounts_and_only_readers_can_enter_the_tables() {
 }
 
 #[test]
+fn the_feed_of_a_new_cluster_waits_for_the_warehouse_and_the_backup() {
+    let dir = tempfile::tempdir().unwrap();
+    let more = "b = { run = ['warehouse', 'backup', 'ingest'] }\n[backup]\nto = '/mnt/b'\n\
+                [ingest]\nqueue_url = 'http://127.0.0.1:9/1/q'";
+    setup(dir.path(), more).unwrap();
+    let file = generated(dir.path(), "hosts/b/ingest/platbook.toml");
+    assert!(file.contains("\nwait_for = \"https://b:8084,https://b:8085\"\n"), "{file}");
+}
+
+#[test]
 fn a_password_that_others_can_read_causes_a_warning() {
     let dir = tempfile::tempdir().unwrap();
     let more = "[common]\notlp = 'http://user:hunter2@127.0.0.1:9'";

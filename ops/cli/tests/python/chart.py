@@ -172,7 +172,21 @@ def sql(values: str) -> None:
     assert settings["doctor"] == {"restoring": True}
 
 
+def check_feeds_wait(values: str) -> None:
+    for choice in ("perService", "shared"):
+        documents = render("--set", f"{values},console.monitor=false,tls.identities={choice}")
+        pods = {labels["app.kubernetes.io/component"]: pod for _, labels, pod in workloads(documents)}
+        urls = []
+        for name in ("warehouse", "backup"):
+            host = f"platbook-{name}.default.svc"
+            assert host in certificate(documents, pods[name])["dnsNames"], choice
+            urls.append(f"https://{host}:{named(documents, 'Service', f'platbook-{name}')['spec']['ports'][0]['port']}")
+        for feed in ("ingest", "pull"):
+            assert {"name": "PLATBOOK_WAIT_FOR", "value": ",".join(urls)} in pods[feed]["containers"][0]["env"], feed
+
+
 def restore(values: str) -> None:
+    check_feeds_wait(values)
     documents = render("--set", values, "--set", "backup.envFrom[0].secretRef.name=s3,restore.from=s3://bucket/old",
                        "--set", "restore.at=2026-12-17T09:00:00Z,restore.parts=3,restore.exchange=s3://bucket/exchange")
     job = named(documents, "Job", "platbook-restore-1")["spec"]

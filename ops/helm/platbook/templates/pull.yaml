@@ -1,6 +1,6 @@
 {{- /* One Deployment per source. One of its replicas is active, and the others stand by. */}}
 {{- $pull := .Values.pull | default dict }}
-{{- $base := dict "root" . "component" "pull" "port" 8089 }}
+{{- $base := dict "root" . "component" "pull" "port" 8089 "env" (include "platbook.waitFor" .) }}
 {{- if $pull.sources }}{{ include "platbook.budget" $base }}{{ end }}
 {{- range $name, $source := $pull.sources }}
 {{- $args := list "pull" "--listen" "[::]:8089" "--source" $name }}

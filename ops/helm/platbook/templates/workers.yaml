@@ -1,8 +1,29 @@
-{{- /* These components have no clients, so they have a Service only if something monitors them. */}}
-{{- if or (.Values.admin).enabled (and .Values.console.enabled .Values.console.monitor) }}
+{{- /* These components have no clients, so they have a Service only if something calls their probes. */}}
+{{- $isMonitored := or (.Values.admin).enabled (and .Values.console.enabled .Values.console.monitor) }}
+{{- $awaited := include "platbook.awaited" . | fromYamlArray }}
 {{- range include "platbook.workers" . | fromYamlArray }}
+{{- if or $isMonitored (has . $awaited) }}
 {{- include "platbook.endpoint" (merge (dict "root" $ "monitored" true) .) }}
 {{- end }}
+{{- end }}
+
+{{- /* The workers that must accept an empty cluster before a feed writes to it. Certificates from
+Secrets may lack their names, which would hold the feed back for good. */}}
+{{- define "platbook.awaited" }}
+{{- if and (eq .Values.tls.source "certManager") (or .Values.ingesters.queueUrl (.Values.pull).sources) }}
+{{- range include "platbook.workers" . | fromYamlArray }}
+{{ if has .component (list "warehouse" "backup") }}- {{ toJson . }}{{ end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- /* The environment of a feed. Unlike a flag, an earlier image ignores it. */}}
+{{- define "platbook.waitFor" }}
+{{- $urls := list }}
+{{- range include "platbook.awaited" . | fromYamlArray }}
+{{- $urls = append $urls (printf "https://%s-%s.%s.svc:%d" (include "platbook.fullname" $) .component $.Release.Namespace (int .port)) }}
+{{- end }}
+{{- with $urls }}- {name: PLATBOOK_WAIT_FOR, value: {{ join "," . | quote }}}{{ end }}
 {{- end }}
 
 {{- define "platbook.workers" }}

@@ -34,7 +34,8 @@ put_identity() {
 
 # Prints a file without the settings that do not affect a running server.
 effective() {
-    sed '/^\[client\]$/,/^$/d; /^join = /d; /^peers = \[.*\]$/d; /^peers = \[$/,/^\]$/d' "$1"
+    sed -e '/^\[client\]$/,/^$/d; /^join = /d; /^wait_for = "/d' \
+        -e '/^peers = \[.*\]$/d; /^peers = \[$/,/^\]$/d' "$1"
 }
 
 differs() {
@@ -74,8 +75,8 @@ if ! system test -x /usr/bin/platbook; then
     echo "install the Platbook package on this host first" >&2
     exit 1
 fi
-# An earlier release does not know the permission `ingest`, and would not start with these files.
-if [ -z "$root" ] && ! /usr/bin/platbook certs token --help | grep -qw ingest; then
+# An earlier release does not know the key `wait_for`, and would not start with these files.
+if [ -z "$root" ] && ! /usr/bin/platbook ingest --help | grep -q -e --wait-for; then
     echo "upgrade the Platbook package on this host first" >&2
     exit 1
 fi
