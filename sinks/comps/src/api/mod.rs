@@ -174,7 +174,9 @@ impl App {
         let listings = state.position.listings;
         let is_elsewhere = |id| self.group.as_ref().is_some_and(|group| group.expects(id));
         let missing = state.known.iter().filter(|id| !state.held.contains_key(id));
-        let markets = missing.filter(|id| !is_elsewhere(**id)).count();
+        // Otherwise the first request would have to fit every market that changed during the stop.
+        let unscored = state.held.keys().filter(|id| state.has_unscored(**id));
+        let markets = missing.filter(|id| !is_elsewhere(**id)).chain(unscored).count();
         let is_ready = state.is_current() && markets == 0;
         self.is_ready.fetch_or(is_ready, Ordering::Relaxed);
         (!is_ready).then(|| {

@@ -88,7 +88,10 @@ pub(super) async fn verify(State(app): State<Arc<App>>, reader: Reader) -> Resul
 
 impl ServiceStatus for App {
     fn unready(&self, monitor: &Monitor) -> Option<String> {
-        monitor.pending_restore().or_else(|| self.startup_progress()).or_else(|| monitor.unready())
+        // A failed database suspends the engine. Any other stall comes from the store, and would
+        // take all replicas out of service at once.
+        let own_stall = || monitor.unready().filter(|_| !self.engine.state().is_current());
+        monitor.pending_restore().or_else(|| self.startup_progress()).or_else(own_stall)
     }
 
     fn write_metrics(&self, page: &mut Page) {

@@ -96,7 +96,15 @@ impl Engine {
 
     /// Returns the market of a home. One that is not in memory is fitted for the occasion.
     pub(crate) fn market(&self, tenure: Tenure, home: &Home, today: i32) -> Result<Arc<Fitted>> {
-        let id = self.market_of(tenure, home)?;
+        self.market_by_id(tenure, self.market_of(tenure, home)?, today)
+    }
+
+    pub(super) fn market_by_id(
+        &self,
+        tenure: Tenure,
+        id: MarketId,
+        today: i32,
+    ) -> Result<Arc<Fitted>> {
         let state = self.state();
         let loaded = state.layer(tenure).markets.get(&id).cloned();
         if loaded.is_some() || !state.known.contains(&id) {

@@ -75,6 +75,11 @@ impl State {
         self.position.is_complete && self.resolved_ms > 0
     }
 
+    /// Returns whether changed rows wait for the model of a market.
+    pub(crate) fn has_unscored(&self, id: MarketId) -> bool {
+        self.unscored.get(&id).is_some_and(|keys| !keys.is_empty())
+    }
+
     pub(crate) fn pending(&self) -> BTreeSet<MarketId> {
         let stale = self.sales.stale_markets.iter().chain(&self.leases.stale_markets);
         stale.chain(self.unscored.keys()).copied().chain(self.refitting).collect()
@@ -166,7 +171,8 @@ impl Engine {
         self.committing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reads the flags of a market, or returns `None` if it is not held.
+    /// Reads the flags of a market, or returns `None` if it is not held. Rows that wait for the
+    /// market's model are scored first, because the flags would be incomplete without them.
     pub(crate) fn with_board<T>(
         &self,
         id: MarketId,
@@ -177,8 +183,30 @@ impl Engine {
             let _committing = self.exclude_commits();
             is_held().then(|| self.load_board(id)).transpose()?;
         }
-        let state = self.state();
+        let mut state = self.state();
+        if state.held.contains_key(&id) && state.has_unscored(id) {
+            let day = state.day;
+            drop(state);
+            let fitted = self.market_by_id(Tenure::Sale, id, day)?;
+            // No commit may add a waiting row before the state is locked again.
+            let _committing = self.exclude_commits();
+            self.score_waiting(id, &fitted)?;
+            self.save_flags()?;
+            state = self.state();
+        }
         Ok(state.held.get(&id).and(state.boards.get(&id)).map(read))
+    }
+
+    /// Scores the rows that wait for a market's model. The caller excludes commits.
+    fn score_waiting(&self, id: MarketId, fitted: &Fitted) -> Result<()> {
+        let waiting = self.state().unscored.get(&id).cloned();
+        for key in waiting.into_iter().flatten() {
+            let opportunity = self.database.row(key)?.and_then(|row| fitted.assess(&row));
+            self.state_mut().set(id, key, opportunity, 0);
+        }
+        // Until here, readers must see that the board is incomplete.
+        self.state_mut().unscored.entry(id).and_modify(BTreeSet::clear);
+        Ok(())
     }
 
     /// The caller excludes commits.
@@ -193,7 +221,12 @@ impl Engine {
                 opportunity.into_iter().for_each(|one| board.insert(key, one));
             }
         }
-        self.state_mut().boards.insert(id, board);
+        let mut state = self.state_mut();
+        // These rows were stored after their flags, by the running commit or before a crash.
+        for key in board.flagged_at.keys().filter(|key| !board.opportunities.contains_key(key)) {
+            state.unscored.entry(id).or_default().insert(*key);
+        }
+        state.boards.insert(id, board);
         Ok(())
     }
 

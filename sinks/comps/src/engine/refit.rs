@@ -123,11 +123,8 @@ impl Engine {
         self.state_mut().layer_mut(tenure).insert(id, fitted.clone(), blocks);
         self.state_mut().rescored.clear();
         if tenure == Tenure::Sale {
-            let waiting = self.state_mut().unscored.remove(&id);
-            for key in waiting.into_iter().flatten() {
-                let opportunity = self.database.row(key)?.and_then(|row| fitted.assess(&row));
-                self.state_mut().set(id, key, opportunity, 0);
-            }
+            self.score_waiting(id, &fitted)?;
+            self.state_mut().unscored.remove(&id);
         }
         Ok(fitted)
     }

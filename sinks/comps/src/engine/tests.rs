@@ -214,6 +214,31 @@ fn a_restart_keeps_the_flags_and_refits_only_after_a_crash() {
 }
 
 #[test]
+fn a_further_cut_stays_listed_before_the_model_is_loaded_and_after_a_crash() {
+    let dir = tempfile::tempdir().unwrap();
+    let offer = |revision: u64| {
+        let mut offer = update(&mut StdRng::seed_from_u64(7), 999, revision, "Active", 0.01);
+        let sale = &mut offer.row.as_mut().unwrap().sale;
+        sale.price = (200 - revision as u32) * u32::from(sale.home.area);
+        offer
+    };
+    let assert_listed = |engine: &Engine, revision| {
+        let prices = Vec::from_iter(flags(engine).iter().map(|(_, one)| one.price));
+        assert_eq!(prices, [u64::from(offer(revision).row.unwrap().sale.price)]);
+    };
+    let (engine, position) = open(dir.path());
+    engine.commit([feed(300, 1, &["Closed"]), vec![offer(1)]].concat(), position).unwrap();
+    engine.refit_pending(TODAY).unwrap();
+    drop(engine);
+    let (engine, position) = open(dir.path());
+    engine.commit(vec![offer(2)], position.clone()).unwrap();
+    assert_listed(&engine, 2);
+    engine.commit(vec![offer(3)], position).unwrap();
+    drop(engine);
+    assert_listed(&open(dir.path()).0, 3);
+}
+
+#[test]
 fn a_market_is_kept_until_others_hold_it_and_is_current_when_it_returns() {
     let dir = tempfile::tempdir().unwrap();
     let (engine, position) = fitted(dir.path());
