@@ -27,6 +27,11 @@ impl Freshness {
         }
     }
 
+    /// Returns whether the console has caught up with the store since it started.
+    pub(crate) fn was_confirmed(&self) -> bool {
+        self.0.borrow().0.is_some()
+    }
+
     /// Returns the age of the data, if it is stale.
     pub(crate) fn stale_for(&self) -> Option<Duration> {
         Some(self.0.borrow().1.elapsed()).filter(|age| *age >= STALE_AFTER)
@@ -56,10 +61,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_a_new_position_makes_the_data_fresh() {
         let freshness = Freshness::new();
+        assert!(!freshness.was_confirmed());
         freshness.confirm(Some(TimeMs(1)));
         assert_eq!(freshness.became_stale().await, STALE_AFTER);
         freshness.confirm(Some(TimeMs(1)));
-        assert!(freshness.stale_for().is_some());
+        assert!(freshness.stale_for().is_some() && freshness.was_confirmed());
         tokio::join!(freshness.became_fresh(), async { freshness.confirm(Some(TimeMs(2))) });
         assert_eq!(freshness.stale_for(), None);
     }

@@ -204,6 +204,13 @@ fn service(name: &str, url: &str, flags: &ClientFlags) -> anyhow::Result<Service
 }
 
 impl ServiceStatus for App {
+    /// During an outage of the store, pages say that they are stale. Failing the probe would remove
+    /// every replica, including the page that explains the outage.
+    fn unready(&self, monitor: &Monitor) -> Option<String> {
+        let starting = || monitor.unready().filter(|_| !self.freshness.was_confirmed());
+        monitor.pending_restore().or_else(starting)
+    }
+
     fn write_metrics(&self, page: &mut Page) {
         page.put("platbook_console_up", 1);
         self.streams.write_metrics(page);
