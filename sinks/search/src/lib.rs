@@ -46,6 +46,7 @@ pub mod serve;
 mod service;
 mod serving;
 mod sink;
+mod startup;
 mod suggest;
 mod suggestion;
 mod text;

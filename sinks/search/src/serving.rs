@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::engine::Index;
+use crate::startup::Startup;
 
 const UNREADABLE: &str = "cannot read the indexes in the search engine; see the service log";
 
@@ -24,6 +25,7 @@ struct State {
     indexes: [Option<Index>; 2],
     is_unreadable: bool,
     awaits_restore: bool,
+    startup: Startup,
 }
 
 impl Serving {
@@ -33,6 +35,11 @@ impl Serving {
 
     pub(crate) fn set(&self, role: Role, index: Option<Index>) {
         self.state().indexes[role as usize] = index;
+    }
+
+    /// Records the progress of an embedded index since the process started.
+    pub(crate) fn note(&self, event: fn(&mut Startup)) {
+        event(&mut self.state().startup);
     }
 
     /// Records whether the latest poll of an external engine succeeded.
@@ -57,12 +64,13 @@ impl Serving {
         self.state().awaits_restore.then(|| reason.to_string())
     }
 
-    /// Returns the reason why searches fail, if they do. An index that only lags is still ready,
-    /// because each response states the time up to which it is complete.
+    /// Returns the reason why searches should go elsewhere. An index that has caught up once stays
+    /// ready when it lags, because each response states the time up to which it is complete.
     pub(crate) fn unready(&self) -> Option<String> {
         let state = self.state();
         let reason = match &state.indexes {
             _ if state.is_unreadable => UNREADABLE,
+            [Some(_), _] if state.startup.is_replaying() => "the index is catching up",
             [Some(_), _] => return None,
             [None, Some(_)] => "the index is being built",
             [None, None] => "there is no index yet; check that an indexer runs, and see its log",

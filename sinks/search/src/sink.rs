@@ -6,6 +6,7 @@ use platbook_client::{Event, Token};
 use platbook_protocol::TimeMs;
 use platbook_protocol::internal::follow_time;
 use platbook_runtime::{Flow, Gap, GapPolicy, Progress, Sink, SinkError};
+use platbook_server::Clock;
 use platbook_server::blocking::blocking;
 use tokio::time::Instant;
 
@@ -17,6 +18,7 @@ use crate::index::Writer;
 use crate::progress::Position;
 use crate::schema;
 use crate::serving::{Role, Serving};
+use crate::startup::{Startup, is_backlog};
 
 /// Minimum time between commits, each of which creates a segment.
 pub(crate) const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
@@ -89,6 +91,9 @@ impl Sink for IndexSink<'_> {
             self.position.at = follow_time(TimeMs(self.position.at), TimeMs(served.at)).0;
             index.progress().resolve(self.position.at);
         }
+        if self.role == Role::Live {
+            self.serving.note(Startup::on_open);
+        }
         self.serving.set(self.role, Some(index));
         self.writer = Some(writer);
         Ok(self.position.token.clone().map(Token::from))
@@ -102,6 +107,11 @@ impl Sink for IndexSink<'_> {
                 Event::StateEnd { .. } => self.position.is_complete = true,
                 _ => {}
             }
+        }
+        let oldest = changes.iter().map(|change| change.revision.time().0).min();
+        let age_ms = oldest.map(|at| Clock::system().wall().0.saturating_sub(at));
+        if self.role == Role::Live && age_ms.is_some_and(is_backlog) {
+            self.serving.note(Startup::on_backlog);
         }
         if !changes.is_empty() {
             // While two indexes consume the stream, only the live one counts warnings.
@@ -133,6 +143,9 @@ impl Sink for IndexSink<'_> {
             self.stored_at = Some(Instant::now());
         } else if let Some(writer) = &self.writer {
             writer.index().progress.resolve(self.position.at);
+        }
+        if is_done || (self.role == Role::Live && progress.resolved.is_some()) {
+            self.serving.note(Startup::on_resolved);
         }
         if !is_done {
             return Ok(Flow::Continue);

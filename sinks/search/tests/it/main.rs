@@ -3,5 +3,6 @@
 mod conformance;
 mod interface;
 mod kills;
+mod restart;
 mod same_ids;
 mod service;
