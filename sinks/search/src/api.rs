@@ -172,10 +172,11 @@ impl App {
             if matches!(error, EngineError::TooComplex) {
                 return bad(error.to_string());
             }
-            let is_remote = matches!(error, EngineError::Remote(_));
+            // Clients and load balancers retry a 503, which helps only during an outage.
+            let is_outage = matches!(&error, EngineError::Remote(error) if !error.is_refusal());
             let error = format!("{:#}", anyhow::Error::from(error));
             tracing::error!(%error, "a search failed");
-            let code = if is_remote { Code::NotReady } else { Code::Internal };
+            let code = if is_outage { Code::NotReady } else { Code::Internal };
             ApiError::new(code, "the search engine failed to run the query; see the service log")
         })
     }

@@ -139,14 +139,15 @@ async fn maintain(
     let supervise = async {
         if role == ProcessRole::Api {
             stop.cancelled().await;
+            Ok(())
         } else {
-            Supervisor::new(&observer, engine_shards, stop.clone()).run().await;
+            Supervisor::new(&observer, engine_shards, stop.clone()).run().await
         }
     };
     tokio::select! {
         // The supervisor must subscribe before the first poll starts.
         biased;
-        () = supervise => Ok(()),
+        result = supervise => result,
         result = observer.run() => result,
     }
 }

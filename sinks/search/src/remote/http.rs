@@ -16,6 +16,8 @@ use super::auth::Auth;
 const LIMITS: Limits = Limits { timeout: Duration::from_secs(30), response_bytes: 64 << 20 };
 /// How often a throttled request is repeated before it fails and the sink replays its batch.
 pub(super) const THROTTLE_RETRIES: usize = 3;
+/// How Elastic Cloud Serverless refuses a setting or a route.
+const SERVERLESS: &str = "not available when running in serverless mode";
 
 /// A connection pool for one engine. Clones share it.
 #[derive(Clone)]
@@ -49,6 +51,11 @@ pub(crate) enum RemoteError {
     Contended(String),
     #[error("`{0}` refers to an index that this service did not create; change --engine-index")]
     NameInUse(String),
+    #[error(
+        "Elastic Cloud Serverless is not supported, because it lacks the index settings that keep \
+         writes and deletes safe; use a hosted deployment or OpenSearch: {0}"
+    )]
+    Serverless(String),
 }
 
 impl RemoteError {
@@ -60,7 +67,20 @@ impl RemoteError {
         // AWS explains a denied request in `Message`. Its lowercase `message` is omitted, because
         // for a wrong signature it repeats the session token.
         let reason = reason.or(body["Message"].as_str());
-        RemoteError::Rejected { call, status, kind, reason: reason.unwrap_or_default().to_string() }
+        let reason = reason.unwrap_or_default().to_string();
+        RemoteError::Rejected { call, status, kind, reason }
+    }
+
+    /// Returns whether the service cannot work with this engine until its flags are changed.
+    pub(super) fn is_fatal(&self) -> bool {
+        matches!(self, RemoteError::NameInUse(_) | RemoteError::Serverless(_))
+    }
+
+    /// Returns whether the engine works but refuses this request, so that a retry is futile.
+    pub(crate) fn is_refusal(&self) -> bool {
+        // An index is closed while a snapshot is restored into it.
+        matches!(self.status(), Some(StatusCode::BAD_REQUEST | StatusCode::PAYLOAD_TOO_LARGE))
+            && !self.is("index_closed_exception")
     }
 
     pub(super) fn status(&self) -> Option<StatusCode> {
@@ -183,7 +203,12 @@ fn interpret(call: String, status: StatusCode, body: &[u8]) -> Result<Value, Rem
     let body: Value = serde_json::from_slice(body).unwrap_or_default();
     let is_missing_document = body["found"] == false || body["result"] == "not_found";
     if !status.is_success() && !is_missing_document {
-        return Err(RemoteError::rejected(call, status, &body));
+        return Err(match RemoteError::rejected(call, status, &body) {
+            RemoteError::Rejected { reason, .. } if reason.ends_with(SERVERLESS) => {
+                RemoteError::Serverless(reason)
+            }
+            error => error,
+        });
     }
     if !body.is_object() || has_failures(&body) {
         return Err(RemoteError::Incomplete(call));

@@ -16,6 +16,7 @@
 //! - A [`checkpoint`] is stored before each acknowledgement, and identifies the history of the
 //!   index. A deleted or restored index is therefore rebuilt instead of resumed.
 
+mod area;
 mod auth;
 mod bulk;
 mod checkpoint;

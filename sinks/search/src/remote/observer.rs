@@ -144,13 +144,13 @@ impl Observer {
     ///
     /// # Errors
     ///
-    /// Fails if another application uses the index name. Other failures are retried.
+    /// Fails if the index name is taken or the engine is unsupported. Other failures are retried.
     pub(crate) async fn run(&self) -> anyhow::Result<()> {
         let mut memory = Memory::default();
         loop {
             match self.poll(&mut memory).await {
                 Ok(view) => self.publish(Arc::new(view), &mut memory),
-                Err(error) if matches!(error.downcast_ref(), Some(RemoteError::NameInUse(_))) => {
+                Err(error) if error.downcast_ref().is_some_and(RemoteError::is_fatal) => {
                     return Err(error);
                 }
                 Err(error) => {

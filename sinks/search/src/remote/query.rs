@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use platbook_criteria::Range;
-use platbook_criteria::place::{Area, Bounds};
+use platbook_criteria::place::Bounds;
 use serde_json::{Number, Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::area::within;
 use super::http::RemoteError;
 use super::reader::Index;
 use super::response::{Cell, Corners, Search, Term};
@@ -53,8 +54,9 @@ impl Index {
             }
         }
         // The copies of a shard score slightly differently, so all pages must use the same ones.
-        let preference = xxh3_64(body["query"].to_string().as_bytes());
-        let path = self.path(&format!("/_search?preference={preference:x}"));
+        let copies = format!("{:x}", xxh3_64(body["query"].to_string().as_bytes()));
+        let preference = self.preference().unwrap_or(&copies);
+        let path = self.path(&format!("/_search?preference={preference}"));
         let Search::<Term> { hits, mut aggregations, .. } = self.read(&path, &body).await?;
         let shown = &hits.hits[..hits.hits.len().min(plan.limit)];
         let last = shown.last().filter(|_| hits.hits.len() > shown.len());
@@ -170,21 +172,4 @@ fn range(Range { of, min, max }: &Range) -> Value {
     bound(min).into_iter().for_each(|min| range["gte"] = min.into());
     bound(max).into_iter().for_each(|max| range["lte"] = max.into());
     json!({"range": {of.name(): range}})
-}
-
-fn within(area: &Area) -> Value {
-    match area {
-        Area::Bounds(Bounds { south, west, north, east }) => json!({"geo_bounding_box": {"place": {
-            "top_left": {"lat": north, "lon": west}, "bottom_right": {"lat": south, "lon": east},
-        }}}),
-        Area::Circle { centre, km } => json!({"geo_distance": {
-            "distance": format!("{km}km"), "place": {"lat": centre.lat, "lon": centre.lon},
-        }}),
-        Area::Polygon(corners) => {
-            let closed = corners.iter().chain(corners.first());
-            let ring: Vec<[f64; 2]> = closed.map(|corner| [corner.lon, corner.lat]).collect();
-            let shape = json!({"type": "polygon", "coordinates": [ring]});
-            json!({"geo_shape": {"place": {"shape": shape, "relation": "intersects"}}})
-        }
-    }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use http::{Method, StatusCode};
 use platbook_protocol::Zip;
@@ -25,6 +26,8 @@ pub(crate) struct Index {
     pub(crate) progress: Arc<IndexProgress>,
     /// The consumer group that fills the index, if it is known.
     pub(super) group: Option<Arc<GroupTracker>>,
+    /// Whether the index uses segment replication, as of the last read of its metadata.
+    copies_segments: Arc<AtomicBool>,
 }
 
 /// The size and identity of an index.
@@ -50,7 +53,7 @@ impl Inspection {
 impl Index {
     pub(super) fn new(engine: Engine, name: &str) -> Index {
         let progress = Arc::new(IndexProgress::new(name, Position::default(), 0));
-        Index { engine, progress, group: None }
+        Index { engine, progress, group: None, copies_segments: Arc::default() }
     }
 
     pub(super) fn with_group(self, name: Option<&str>) -> Index {
@@ -66,8 +69,21 @@ impl Index {
         format!("/{}{suffix}", platbook_http::encode(&self.progress.name))
     }
 
+    /// Returns the copies that a read must use. A replica that copies segments receives them only
+    /// after a refresh has returned, so it may lack changes that were acknowledged to the store.
+    pub(super) fn preference(&self) -> Option<&'static str> {
+        self.copies_segments.load(Ordering::Relaxed).then_some("_primary")
+    }
+
+    /// Like [`Index::path`], for a request that reads documents.
+    fn read_path(&self, suffix: &str) -> String {
+        let Some(preference) = self.preference() else { return self.path(suffix) };
+        let separator = if suffix.contains('?') { '&' } else { '?' };
+        self.path(&format!("{suffix}{separator}preference={preference}"))
+    }
+
     pub(super) async fn search<T: DeserializeOwned>(&self, body: &Value) -> Result<T, RemoteError> {
-        self.read(&self.path("/_search"), body).await
+        self.read(&self.read_path("/_search"), body).await
     }
 
     /// Runs several searches in one request, and returns the number of matches of each.
@@ -75,12 +91,16 @@ impl Index {
         if searches.is_empty() {
             return Ok(Vec::new());
         }
-        let body: String = searches.iter().map(|search| format!("{{}}\n{search}\n")).collect();
+        let header = self.preference().map_or(json!({}), |copies| json!({"preference": copies}));
+        let body: String = searches.iter().map(|search| format!("{header}\n{search}\n")).collect();
         let path = self.path("/_msearch");
         let response =
             self.engine.send(Method::POST, &path, "application/x-ndjson", body.into()).await?;
         let total = |position: usize| {
             let result = &response["responses"][position];
+            if result["status"] == StatusCode::BAD_REQUEST.as_u16() {
+                return Err(RemoteError::rejected(path.clone(), StatusCode::BAD_REQUEST, result));
+            }
             let total = result["hits"]["total"]["value"].as_u64().filter(|_| !is_partial(result));
             total.ok_or_else(|| RemoteError::Incomplete(path.clone()))
         };
@@ -91,7 +111,11 @@ impl Index {
     pub(super) async fn metadata(&self) -> Result<Value, RemoteError> {
         let mut response = self.engine.get(&self.path("")).await?;
         let metadata = response.get_mut(&self.progress.name).map(Value::take);
-        metadata.ok_or_else(|| RemoteError::Incomplete(self.path("")))
+        let metadata = metadata.ok_or_else(|| RemoteError::Incomplete(self.path("")))?;
+        let replication = metadata["settings"]["index"]["replication"]["type"].as_str();
+        let copies_segments = replication.is_some_and(|name| name.eq_ignore_ascii_case("segment"));
+        self.copies_segments.store(copies_segments, Ordering::Relaxed);
+        Ok(metadata)
     }
 
     /// Reads the size and identity of the index. The shard statistics are omitted if the service's
@@ -123,7 +147,7 @@ impl Index {
 
     /// Returns the number of documents as of the last refresh.
     pub(super) async fn count(&self) -> Result<u64, RemoteError> {
-        let Count { count } = self.read(&self.path("/_count"), &Value::Null).await?;
+        let Count { count } = self.read(&self.read_path("/_count"), &Value::Null).await?;
         Ok(count)
     }
 
@@ -133,6 +157,8 @@ impl Index {
         zip: Option<Zip>,
         mut visit: impl FnMut(&str, u64) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
+        // The `verify` command has no observer that would have read the type of replication.
+        self.metadata().await?;
         let query = match zip {
             Some(zip) => json!({"term": {"zip": zip.as_str()}}),
             None => json!({"match_all": {}}),
@@ -140,7 +166,7 @@ impl Index {
         let first =
             json!({"size": SCAN_PAGE, "query": query, "sort": ["_doc"], "_source": ["version"]});
         let mut page: Search<IgnoredAny, Versioned> =
-            self.read(&self.path("/_search?scroll=2m"), &first).await?;
+            self.read(&self.read_path("/_search?scroll=2m"), &first).await?;
         while !page.hits.hits.is_empty() {
             versions(&page.hits.hits).try_for_each(|(id, version)| visit(id, version))?;
             let next = json!({"scroll": "2m", "scroll_id": page.scroll_id});
@@ -158,7 +184,7 @@ impl Index {
         &self,
         ids: &[String],
     ) -> Result<HashMap<String, u64>, RemoteError> {
-        let path = self.path("/_mget?_source_includes=version");
+        let path = self.read_path("/_mget?_source_includes=version");
         let Documents { docs } = self.read(&path, &json!({"ids": ids})).await?;
         if docs.len() < ids.len() || docs.iter().any(|document| document.found.is_none()) {
             return Err(RemoteError::Incomplete(path));

@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
 use super::checkpoint::{Checkpoint, Source};
+use super::http::RemoteError;
 use super::member::Member;
 use super::observer::{Health, Observed, Observer, View};
 use super::offsets::{GroupProgress, StallDetector};
@@ -136,18 +137,20 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    /// Runs until shutdown, then waits for the members to leave their groups.
-    pub(crate) async fn run(mut self) {
+    /// Runs until shutdown, then waits for the members to leave their groups. Fails if the engine
+    /// can never hold the index.
+    pub(crate) async fn run(mut self) -> anyhow::Result<()> {
         let stop = self.stop.clone();
-        stop.run_until_cancelled(self.supervise()).await;
+        stop.run_until_cancelled(self.supervise()).await.transpose()?;
         for worker in self.workers {
             if let Err(error) = worker.task.await {
                 error!(%error, "a group member failed");
             }
         }
+        Ok(())
     }
 
-    async fn supervise(&mut self) {
+    async fn supervise(&mut self) -> anyhow::Result<()> {
         let mut views = self.observer.views.subscribe();
         while views.changed().await.is_ok() {
             let view = views.borrow_and_update().clone();
@@ -157,9 +160,13 @@ impl<'a> Supervisor<'a> {
             let stepped = self.take_step(&view).await;
             let pruned = self.prune_when_due(&view).await;
             for error in [stepped, pruned].into_iter().filter_map(Result::err) {
+                if error.downcast_ref().is_some_and(RemoteError::is_fatal) {
+                    return Err(error);
+                }
                 self.observer.monitor.record_error(&error);
             }
         }
+        Ok(())
     }
 
     /// Keeps exactly one member running for each index that this process can update.

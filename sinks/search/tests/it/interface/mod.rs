@@ -1,5 +1,6 @@
 //! End-to-end tests of the HTTP API.
 
+mod areas;
 mod provenance;
 mod typed;
 

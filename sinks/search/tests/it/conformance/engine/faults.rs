@@ -17,7 +17,7 @@ use tempfile::TempDir;
 use super::TestEngine;
 use crate::service::{Service, client};
 
-const TIMEOUT: Duration = Duration::from_secs(90);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(90);
 
 pub(super) struct Site {
     pub(super) engine: TestEngine,
@@ -32,7 +32,7 @@ impl Site {
         Site { engine: TestEngine::start().await, cluster, dir }
     }
 
-    fn spawn(&self, user_info: &str) -> Service {
+    pub(super) fn spawn(&self, user_info: &str) -> Service {
         let flags = self.engine.flags(&format!("{user_info}{}", self.engine.address));
         Service::with_engine(&self.cluster, self.dir.path(), flags, &[])
     }

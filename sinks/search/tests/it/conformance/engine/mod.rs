@@ -6,6 +6,7 @@
 mod auth;
 mod faults;
 mod model;
+mod refusals;
 mod replicas;
 mod scale;
 

@@ -11,6 +11,8 @@ use super::Reply;
 pub(super) struct Model {
     indexes: BTreeMap<String, Index>,
     snapshot: Index,
+    /// The replication settings of an index template.
+    replication: Value,
 }
 
 #[derive(Clone, Default)]
@@ -49,6 +51,9 @@ impl Model {
                 self.snapshot.metadata["settings"]["index"]["history"]["uuid"] = "restored".into();
                 self.indexes.insert(text(&body["indices"]).to_string(), self.snapshot.clone());
             }
+            (_, ["_index_template", _]) => {
+                self.replication = body["template"]["settings"]["replication"].clone();
+            }
             (_, ["_aliases"]) => self.update_aliases(body["actions"].as_array().unwrap()),
             (_, [target, "_bulk"]) => return self.bulk(target, query, raw),
             ("GET", [pattern]) if pattern.ends_with('*') => {
@@ -76,6 +81,7 @@ impl Model {
 
     fn create(&mut self, name: &str, mut metadata: Value) {
         metadata["settings"]["index"]["uuid"] = rand::random::<u64>().to_string().into();
+        metadata["settings"]["index"]["replication"] = self.replication.clone();
         self.indexes.insert(name.to_string(), Index { metadata, ..Index::default() });
     }
 
