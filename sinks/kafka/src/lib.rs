@@ -10,6 +10,7 @@
 //! partitions (`layout`), and a process fences all earlier writers of its partitions with Kafka
 //! transactions before it reads anything (`publisher`). A fenced process stands by (`peers`).
 
+mod batch_limit;
 mod bridge;
 pub mod broker;
 pub mod follow;

@@ -14,6 +14,7 @@ use platbook_runtime::SinkError;
 use platbook_server::blocking::blocking;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::batch_limit::BatchLimit;
 use crate::broker::{BrokerError, Producer, Properties};
 use crate::layout::{self, Layout, Part};
 use crate::message::{ListingUpdate, Message, key, messages};
@@ -69,6 +70,7 @@ pub(crate) struct Publisher {
     /// Whether a partition has lost messages since this field was last cleared.
     pub(crate) is_rolled_back: bool,
     producer: Producer,
+    batch_limit: BatchLimit,
     /// The last offset written to each partition.
     offsets: HashMap<i32, i64>,
     has_fenced_rivals: bool,
@@ -92,8 +94,11 @@ impl Publisher {
         let (mut layout, mut tail) = inspect(&topic, part, partitions).await?;
         let session = topic.peers().keep_active(part);
         let is_required = fencing == Fencing::Required || layout.is_fenced;
-        let fenced =
-            if fencing == Fencing::Off { None } else { fence(&topic, part, is_required).await? };
+        let fenced = if fencing == Fencing::Off {
+            None
+        } else {
+            fence(&topic, &plain, part, is_required).await?
+        };
         // A predecessor that was still running may have written more in the meantime.
         if fenced.is_some() && tail.is_some() {
             (layout, tail) = inspect(&topic, part, partitions).await?;
@@ -111,6 +116,7 @@ impl Publisher {
             recent: recent.unwrap_or_default(),
             is_rolled_back: false,
             producer: fenced.unwrap_or(plain),
+            batch_limit: BatchLimit::default(),
             offsets: HashMap::new(),
             has_fenced_rivals: false,
             is_broken: false,
@@ -154,14 +160,31 @@ impl Publisher {
         }
         let messages = self.encode(updates, token);
         self.recent.record(updates, Delivery::Unknown);
-        let result = self.transact(&messages).await;
-        // After a fatal error, librdkafka only permits destroying the producer.
-        if result.is_err() && self.layout.is_fenced && self.producer.fatal().is_none() {
-            self.is_broken |= self.producer.abort().await.is_err();
-        }
-        self.is_rolled_back |= record_offsets(&mut self.offsets, result?);
+        let written = loop {
+            match self.transact(&messages).await {
+                Ok(written) => break written,
+                Err(error) => self.recover(error).await?,
+            }
+        };
+        self.is_rolled_back |= record_offsets(&mut self.offsets, written);
         self.recent.record(updates, Delivery::Committed);
         Ok(())
+    }
+
+    /// Aborts a failed transaction. Returns its error, unless smaller batches may avoid it.
+    async fn recover(&mut self, error: BrokerError) -> Result<(), BrokerError> {
+        // After a fatal error, librdkafka only permits destroying the producer.
+        if self.layout.is_fenced && self.producer.fatal().is_none() {
+            self.is_broken |= self.producer.abort().await.is_err();
+        }
+        if let BrokerError::TooLarge { bytes, .. } = error
+            && self.failure().is_none()
+            && let Some(bytes_max) = self.batch_limit.reduce(bytes)
+        {
+            tracing::info!(bytes_max, "the topic refused a batch; sending smaller ones");
+            return Ok(());
+        }
+        Err(error)
     }
 
     async fn transact(&self, messages: &[Message]) -> Result<Vec<(i32, i64)>, BrokerError> {
@@ -169,7 +192,12 @@ impl Publisher {
         if layout.is_fenced {
             self.producer.begin().await?;
         }
-        let written = self.producer.append(messages, |key| Some(layout.partition(key))).await?;
+        let mut written = Vec::new();
+        while written.len() < messages.len() {
+            let rest = &messages[written.len()..];
+            let next = &rest[..self.batch_limit.fitting(rest, |key| layout.partition(key))];
+            written.extend(self.producer.append(next, |key| Some(layout.partition(key))).await?);
+        }
         if layout.is_fenced {
             self.producer.commit().await?;
         }
@@ -229,11 +257,17 @@ pub(crate) async fn inspect(
 /// Returns a producer that has fenced its predecessors, or `None` to continue without fencing.
 async fn fence(
     topic: &Topic,
+    plain: &Producer,
     part: Part,
     is_required: bool,
 ) -> Result<Option<Producer>, SinkError> {
     let producer = Producer::connect(&topic.args, Some(part)).await.map_err(classify)?;
     let Err(error) = producer.fence().await else { return Ok(Some(producer)) };
+    // Only a refusal may turn fencing off, because the process then stays unfenced.
+    if error.is_coordinator_outage() || plain.partition_count().await.is_err() {
+        let error = anyhow!(error).context("cannot reach the coordinator of transactions");
+        return Err(SinkError::Transient(error));
+    }
     let error = anyhow!(error).context(
         "cannot start a transaction to fence other processes; allow the transactional id on the \
          brokers, or run only one process per part with `--fencing off`",

@@ -8,7 +8,8 @@ certificate to DIR/ca.pem. It accepts tokens of its own OAuth endpoint, and MSK 
 signature botocore reproduces.
 
 It prints its state as a line of JSON at the start and after each command on standard input:
-`state`, `hold`, `release` or `deny-transactions`. It exits when that input is closed.
+`state`, `hold`, `release`, `deny-transactions` or `limit-batches`.
+It exits when that input is closed.
 """
 
 import base64
@@ -35,14 +36,16 @@ VERSIONS = {PRODUCE: 7, FETCH: 11, METADATA: 4, HANDSHAKE: 1, CREATE_TOPICS: 4, 
 NULL = struct.pack(">h", -1)
 HOST = "127.0.0.1"
 TOKEN_SECONDS = 5
+BATCH_BYTES_MAX = 128 << 10
+MESSAGE_TOO_LARGE = 10
 
 upstream_port = int(sys.argv[1].split(":")[1])
-state: dict[str, Any] = {"held": False, "created": [], "codecs": [], "secrets": [], "msk_tokens": 0}
+state: dict[str, Any] = {"held": False, "created": [], "codecs": [], "secrets": [], "msk_tokens": 0, "refused": 0}
 producers: dict[bytes, bytes] = {}
 fenced: set[bytes] = set()
 tokens: dict[str, float] = {}
 transactions = threading.Lock()
-hold, release, answered, deny_transactions = (threading.Event() for _ in range(4))
+hold, release, answered, deny_transactions, limit_batches = (threading.Event() for _ in range(5))
 
 
 def string(text: bytes) -> bytes:
@@ -161,8 +164,14 @@ class Connection(socketserver.BaseRequestHandler):
         return bytes(4) + array([string(topic) + bytes(2) + NULL])
 
     def produce(self, request: bytes, body: Cursor) -> bytes:
-        body.text(), body.take("hii"), body.text()
-        state["codecs"] = sorted({*state["codecs"], body.take("iii21xh")[3] & 7})
+        body.text(), body.take("hii")
+        topic = body.text()
+        _, partition, size, attributes = body.take("iii21xh")
+        state["codecs"] = sorted({*state["codecs"], attributes & 7})
+        if limit_batches.is_set() and size > BATCH_BYTES_MAX:
+            state["refused"] += 1
+            refusal = struct.pack(">ihqqq", partition, MESSAGE_TOO_LARGE, -1, -1, -1)
+            return array([string(topic) + array([refusal])]) + bytes(4)
         with transactions:
             is_held = hold.is_set()
             hold.clear()
@@ -242,7 +251,8 @@ state["token_url"] = f"http://{HOST}:{issuer.server_address[1]}/token/"
 print(json.dumps(state), flush=True)
 for command in map(str.strip, sys.stdin):
     if command != "state":
-        {"hold": hold, "release": release, "deny-transactions": deny_transactions}[command].set()
+        {"hold": hold, "release": release, "deny-transactions": deny_transactions,
+         "limit-batches": limit_batches}[command].set()
     if command == "release":
         assert answered.wait(60), "no request was held"
     print(json.dumps(state), flush=True)

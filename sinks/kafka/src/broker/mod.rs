@@ -3,6 +3,7 @@
 mod admin;
 mod client;
 mod oauth;
+mod outage;
 mod producer;
 mod properties;
 mod reader;
@@ -88,6 +89,15 @@ impl BrokerError {
     /// Whether the error is in the local configuration, so that a retry cannot succeed.
     pub(crate) fn is_configuration(&self) -> bool {
         matches!(self, Self::Read { .. } | Self::Line { .. } | Self::Settings(_))
+    }
+
+    /// Whether a transaction failed to start because its coordinator is restarting or moving.
+    /// Brokers that are too few for their transaction log never have one, which is a refusal.
+    pub(crate) fn is_coordinator_outage(&self) -> bool {
+        use RDKafkaErrorCode::{CoordinatorNotAvailable, OperationTimedOut};
+        let Self::Topic { source: KafkaError::Transaction(error), .. } = self else { return false };
+        outage::is_outage(error.code())
+            && !matches!(error.code(), CoordinatorNotAvailable | OperationTimedOut)
     }
 
     /// Whether this client cannot consume the topic: it lacks the permission or a codec.

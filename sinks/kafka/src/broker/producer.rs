@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
+use futures_util::future::join_all;
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
 use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer as _};
@@ -83,7 +83,8 @@ impl Producer {
         Err(self.args.failed()(KafkaError::MetadataFetch(RDKafkaErrorCode::UnknownTopic)))
     }
 
-    async fn partition_count(&self) -> Result<Option<i32>, BrokerError> {
+    /// Returns `None` if the brokers respond, but do not have the topic.
+    pub(crate) async fn partition_count(&self) -> Result<Option<i32>, BrokerError> {
         let name = self.args.topic.clone();
         self.run(move |client| {
             let metadata = client.client().fetch_metadata(Some(&name), REQUEST_TIMEOUT)?;
@@ -147,12 +148,20 @@ impl Producer {
                 }
             }
         });
-        try_join_all(deliveries.collect::<Vec<_>>()).await
+        let mut results = join_all(deliveries.collect::<Vec<_>>()).await;
+        // A refused batch also fails the rest of its transaction, with errors that hide the cause.
+        if let Some(cause) =
+            results.iter().position(|one| matches!(one, Err(BrokerError::TooLarge { .. })))
+        {
+            results.swap(0, cause);
+        }
+        results.into_iter().collect()
     }
 
     fn send_error(&self, message: &Message, error: KafkaError) -> BrokerError {
+        use RDKafkaErrorCode::{MessageBatchTooLarge, MessageSizeTooLarge};
         match error.rdkafka_error_code() {
-            Some(RDKafkaErrorCode::MessageSizeTooLarge) => BrokerError::TooLarge {
+            Some(MessageSizeTooLarge | MessageBatchTooLarge) => BrokerError::TooLarge {
                 topic: self.args.topic.clone(),
                 key: String::from_utf8_lossy(&message.key).into_owned(),
                 bytes: message.value.as_ref().map_or(0, Vec::len),

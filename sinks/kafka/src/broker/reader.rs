@@ -9,6 +9,7 @@ use rdkafka::message::{BorrowedMessage, Headers, Message as _};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
 use super::client::{self, Context};
+use super::outage::{is_outage, outlast};
 use super::{BrokerError, Properties, REQUEST_TIMEOUT, TopicArgs, call};
 use crate::message::REVISION;
 
@@ -104,19 +105,22 @@ impl Reader {
 
     /// Returns the current offsets of all partitions. A topic that does not exist has none.
     pub(crate) fn spans(&self) -> Result<Vec<Span>, BrokerError> {
+        outlast(|| self.fetch_spans()).map_err(self.args.failed())
+    }
+
+    fn fetch_spans(&self) -> Result<Vec<Span>, KafkaError> {
         let topic = self.args.topic.as_str();
-        let failed = self.args.failed();
-        let metadata = self.consumer.fetch_metadata(Some(topic), REQUEST_TIMEOUT);
+        let metadata = self.consumer.fetch_metadata(Some(topic), REQUEST_TIMEOUT)?;
         let mut spans = Vec::new();
-        for found in metadata.map_err(&failed)?.topics() {
+        for found in metadata.topics() {
             // No other error may look like an empty topic.
             match found.error().map(RDKafkaErrorCode::from) {
                 None | Some(RDKafkaErrorCode::UnknownTopicOrPartition) => {}
-                Some(code) => return Err(failed(KafkaError::MetadataFetch(code))),
+                Some(code) => return Err(KafkaError::MetadataFetch(code)),
             }
             for partition in found.partitions().iter().map(|partition| partition.id()) {
                 let offsets = self.consumer.fetch_watermarks(topic, partition, REQUEST_TIMEOUT);
-                let (first, end) = offsets.map_err(&failed)?;
+                let (first, end) = offsets?;
                 spans.push(Span { partition, first, end });
             }
         }
@@ -134,15 +138,22 @@ impl Reader {
         self.assign(spans).map_err(self.args.failed())?;
         let mut ends: HashMap<_, _> = spans.iter().map(|span| (span.partition, span.end)).collect();
         let mut deadline = Instant::now() + FETCH_TIMEOUT;
-        let mut cause = OperationTimedOut;
+        let mut cause = None;
         while !ends.is_empty() {
             match self.consumer.poll(deadline.saturating_duration_since(Instant::now())) {
                 None => {
+                    let cause = cause.unwrap_or(OperationTimedOut);
                     return Err(self.args.failed()(KafkaError::MessageConsumption(cause)).into());
                 }
                 // Fetching from explicit offsets does not need the group.
                 Some(Err(KafkaError::MessageConsumption(GroupAuthorizationFailed))) => {
-                    cause = GroupAuthorizationFailed;
+                    // An outage must not pass for a missing permission, which skips the repair.
+                    cause.get_or_insert(GroupAuthorizationFailed);
+                    continue;
+                }
+                // The library reconnects, and the broker may not even lead one of the partitions.
+                Some(Err(KafkaError::MessageConsumption(code))) if is_outage(code) => {
+                    cause = Some(code);
                     continue;
                 }
                 Some(Err(KafkaError::PartitionEOF(partition))) => {

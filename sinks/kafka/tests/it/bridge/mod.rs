@@ -1,6 +1,7 @@
 //! End-to-end tests of the bridge, whose messages are read with an independent Kafka client.
 
 mod fencing;
+mod outages;
 mod parts;
 mod proxy;
 mod security;
