@@ -19,14 +19,17 @@ async fn retained(cluster: &Cluster, node: NodeId) -> ReplicaReport {
     report.replicas.into_iter().find(|replica| replica.shard == SHARD).expect("it has a replica")
 }
 
-/// Writes until `node` has trimmed the change after `seq` from its log.
-async fn write_until_trimmed(cluster: &mut Cluster, node: NodeId, seq: Seq) {
+/// Writes until `node` has trimmed the change after `seq`, and then once more. The log entries can
+/// outlive their changes by one round, and the other nodes have their rounds at other times.
+async fn write_until_trimmed(cluster: &mut Cluster, node: NodeId, mut seq: Seq) {
     let deadline = Instant::now() + TIMEOUT;
-    let mut ticks = tokio::time::interval(Duration::from_millis(60));
-    loop {
+    let mut ticks = tokio::time::interval(Duration::from_millis(80));
+    let mut trims = 0;
+    while trims < 2 {
         let ReplicaReport { oldest, newest, .. } = retained(cluster, node).await;
-        if oldest.0 > seq.0 + 2 {
-            return;
+        if oldest.0 > seq.0 + 1 {
+            seq = oldest;
+            trims += 1;
         }
         assert!(ticks.tick().await < deadline, "node {node} keeps its log from {oldest}");
         cluster.put(&format!("listing-{newest}"), ZIP, &vec![7; 512 << 10]).await;
@@ -43,13 +46,13 @@ async fn a_node_that_needs_a_snapshot_is_unready_holds_the_log_and_delays_the_ne
     let settings = json!({"memory-max": 128 << 20, "log-bytes-max": 8 << 20, "election-ms": 2_000});
     let mut cluster = Cluster::lay_out(3, 1, settings);
     // At this rate, the transfer lasts until the leader is restarted with another.
-    let usual_rate = std::mem::replace(&mut cluster.tuning.snapshot_bytes_per_second, 16 << 10);
+    cluster.tuning.snapshot_bytes_per_second = 16 << 10;
     cluster.start_all().await;
     cluster.ready().await;
     let [(_, leader), (_, next), (_, behind)] = cluster.placement(SHARD).await.1[..] else {
         panic!("the shard has three replicas")
     };
-    cluster.tuning.snapshot_bytes_per_second = usual_rate;
+    cluster.tuning.snapshot_bytes_per_second = 1 << 30;
     cluster.stop(next).await;
     cluster.settings["stop-wait"] = json!(600);
     cluster.start_node(next);
@@ -72,9 +75,6 @@ async fn a_node_that_needs_a_snapshot_is_unready_holds_the_log_and_delays_the_ne
 
     cluster.ask_to_stop(next);
     write_until_trimmed(&mut cluster, next, sent).await;
-    // The second trim of the other node shows that the leader has had its turn as well.
-    let trimmed = retained(&cluster, next).await.oldest;
-    write_until_trimmed(&mut cluster, next, trimmed).await;
     assert!(retained(&cluster, leader).await.oldest.0 <= sent.0 + 1);
     assert_eq!(readiness(&cluster, leader).await, "ready\n");
     for node in [leader, behind] {
