@@ -73,7 +73,7 @@ pub(crate) async fn run(node: Arc<Node>) {
             progress.passes += 1;
             progress.finished = Some(node.clocks().cluster().estimate());
         });
-        info!(took_s = begun.elapsed().as_secs(), "scrub found no corruption");
+        info!(took_s = begun.elapsed().as_secs(), "scrub found no checksum error");
         let rest = tokio::time::sleep_until(begun + period);
         node.shutdown().run_until_cancelled(rest).await;
     }
