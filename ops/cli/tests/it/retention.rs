@@ -417,6 +417,9 @@ async fn replay_sample(format: u32) -> [usize; 2] {
         let read = async |path| http::get(router, path, &[]).await.expect("a response").text();
         assert_eq!(read("/v1/suspects").await.matches("key_conflict").count(), 2);
         assert!(read("/v1/checkpoints/sample").await.contains(r#""value":"F""#));
+        // A snapshot is checked against the stored ledger.
+        let snapshot = read("/v1/changes?live=false&from=beginning").await;
+        assert_eq!(snapshot.matches(r#""op":"upsert""#).count(), 2, "{snapshot}");
     }
 
     node.terminate(TIMEOUT).await.expect("the node stops");
