@@ -1,4 +1,4 @@
-//! Collects what a node's status cannot hold: its replicas' progress, and faults such as starvation.
+//! Collects what a node's status cannot hold: its replicas' lag, and faults such as starvation.
 
 use std::collections::BTreeSet;
 
