@@ -74,7 +74,6 @@ pub use tuning::Tuning;
 #[deprecated(note = "use `platbook_server::Clock`")]
 #[doc(hidden)]
 pub type Clock = platbook_server::Clock;
-
 #[deprecated(note = "use `Environment`")]
 #[doc(hidden)]
 pub type Seams = Environment;
