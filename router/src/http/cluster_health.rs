@@ -73,7 +73,14 @@ impl Health {
         let is_unexplained = |one: &&AssessedReplica| {
             by_node.contains_key(&one.replica.node) && !self.unavailable.contains(&one.shard.0)
         };
-        for problem in assessed.iter().filter(is_unexplained).filter_map(AssessedReplica::problem) {
+        let describe = |one: &AssessedReplica| {
+            let leads = running(&one.replica, reports).is_some_and(|it| it.role == "leader");
+            if leads && one.falls_short && one.progress.state == ReplicaState::Disconnected {
+                return Some(format!("the leader of shard {} lacks a current majority", one.shard));
+            }
+            one.problem()
+        };
+        for problem in assessed.iter().filter(is_unexplained).filter_map(describe) {
             if !self.problems.contains(&problem) {
                 self.problems.push(problem);
             }
