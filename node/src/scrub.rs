@@ -114,6 +114,14 @@ impl Pass<'_> {
     async fn tables(&self, shard: &Shard) -> Result<(), String> {
         let mut check = Check::scrubbing(shard.store().clone());
         loop {
+            // The check's view of the tables would keep a repair from freeing a deleted copy.
+            while self.node.catch_up().blocked.awaits_room() {
+                check = Check::scrubbing(shard.store().clone());
+                tokio::time::sleep(LOOK_INTERVAL).await;
+            }
+            if shard.stopped().is_cancelled() {
+                return Ok(());
+            }
             let read = blocking(move || (check.step(STEP_BYTES), check));
             let Ok((read, rest)) = read.await else { return Ok(()) };
             check = rest;

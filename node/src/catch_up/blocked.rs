@@ -49,6 +49,11 @@ impl BlockedRepairs {
         self.state().transfers.contains_key(&(shard, obstacle))
     }
 
+    /// Returns whether any snapshot waits for space on this node.
+    pub(crate) fn awaits_room(&self) -> bool {
+        self.state().transfers.keys().any(|(_, obstacle)| *obstacle == Obstacle::SnapshotSpace)
+    }
+
     pub(super) fn clear(&self, shard: ShardId, obstacle: Obstacle) {
         self.state().transfers.remove(&(shard, obstacle));
     }

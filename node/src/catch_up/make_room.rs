@@ -33,6 +33,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const MISSES_MAX: u32 = 5;
 /// The time allowed for the other replicas to read their contents.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(60 * 60);
+/// The time allowed for reads that began before a copy was deleted.
+const READERS_TIMEOUT: Duration = Duration::from_secs(5);
+/// RocksDB allocates a compaction's output file in advance, a tenth larger than its input or a
+/// full table, however little it then writes.
+const PREALLOCATED_BYTES_MAX: u64 = 71 << 20;
 
 /// The node's attempts to make room.
 pub(super) struct Attempts {
@@ -66,9 +71,10 @@ impl Attempts {
 pub(super) fn reclaimable_bytes(node: &Node, group: &RaftGroup) -> u64 {
     let own = group.store().slots().map_or(0, |_| group.store().file_bytes());
     // On a full disk, assume that all other data shares these tables and is written again.
-    let others = node.disk().store.counters().file_bytes.saturating_sub(own);
+    let all = node.disk().store.counters().file_bytes;
+    let output = all.saturating_sub(own) + (all + all / 10).min(PREALLOCATED_BYTES_MAX);
     let fits = !node.health().space().are_compactions_paused()
-        || space::measure(node).is_none_or(|disk| others + disk.reserve <= disk.free);
+        || space::measure(node).is_none_or(|disk| output + disk.reserve <= disk.free);
     if fits { own } else { 0 }
 }
 
@@ -100,8 +106,13 @@ async fn compact(node: &Node, group: &RaftGroup) -> Result<(), String> {
     let Some(slots) = group.store().slots() else { return Ok(()) };
     let store = node.disk().store.clone();
     // For a reader that still sees the copy, the compaction would write all of it again.
-    if node.health().space().are_compactions_paused() && store.oldest_snapshot().is_some() {
-        return Err("an export or another long read may still use it".into());
+    let deleted_by = node.clocks().cluster().local().wall();
+    let deadline = Instant::now() + READERS_TIMEOUT;
+    while store.oldest_snapshot().is_some_and(|taken| taken <= deleted_by) {
+        if Instant::now() >= deadline {
+            return Err("an export or another long read may still use it".into());
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     let before = group.store().file_bytes();
     node.write(move || compact_slots(&store, slots)).await.map_err(|lost| lost.to_string())?;

@@ -199,7 +199,7 @@ async fn a_follower_without_room_gives_up_its_copy_only_to_a_current_majority() 
     let disks = Disks::mount(dir.path()).expect("permission to mount file systems");
     let flags = ["--log-bytes-max", "8388608", "--memory-max", "134217728"];
     let mut cluster = cluster_with(dir.path(), &flags).await;
-    for batch in 0..55 {
+    for batch in 0..62 {
         if batch == 30 {
             cluster.nodes[0].terminate(TIMEOUT).await.expect("the node stops");
         }
@@ -212,7 +212,7 @@ async fn a_follower_without_room_gives_up_its_copy_only_to_a_current_majority() 
         });
         trimmed.await.expect("the stopped node needs a snapshot");
     }
-    disks.leave_free(0, 30);
+    disks.leave_free(0, 33);
 
     cluster.nodes[1].terminate(TIMEOUT).await.expect("the node stops");
     cluster.start_node(0).expect("the node starts");
