@@ -196,8 +196,11 @@ async fn fill_disks_with_writes(node_flags: &[&str]) {
 #[ignore = "needs permission to mount file systems: run `make test-privileged`"]
 async fn a_follower_without_room_gives_up_its_copy_only_to_a_current_majority() {
     let dir = tempfile::tempdir().expect("a directory");
-    let disks = Disks::mount(dir.path()).expect("permission to mount file systems");
-    let flags = ["--log-bytes-max", "8388608", "--memory-max", "134217728"];
+    let mut disks = Disks::mount(dir.path()).expect("permission to mount file systems");
+    // Only the first node has a small disk.
+    drop(Disks(disks.0.split_off(1)));
+    let flags =
+        ["--log-bytes-max=8388608", "--log-segment-bytes=8388608", "--memory-max=134217728"];
     let mut cluster = cluster_with(dir.path(), &flags).await;
     for batch in 0..62 {
         if batch == 30 {
