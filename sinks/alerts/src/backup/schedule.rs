@@ -80,7 +80,8 @@ fn run_round(copier: &mut Copier, app: &App) {
         Ok(()) => app.backup_error.clear(),
         Err(error) => {
             let error = format!("{error:#}");
-            tracing::error!(error, dir = %copier.dir.display(), "scheduled backup failed; retrying");
+            let dir = copier.dir.display();
+            tracing::error!(error, %dir, "scheduled backup failed; retrying");
             app.backup_failures.add(1);
             app.backup_error.set(&error);
         }
