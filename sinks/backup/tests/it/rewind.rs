@@ -9,9 +9,13 @@ use platbook_chaos_tests::{Cluster, Process, Program, wait};
 use crate::backup::{Backup, empty_cluster, report};
 use crate::store::{client, program, put, quiet_moment, succeeded};
 
+fn router_flag(cluster: &Cluster) -> String {
+    format!("--router=http://{}", cluster.router_address)
+}
+
 fn declare_rewind(backup: &Backup, cluster: &Cluster) {
     let mut command = backup.command("platbook");
-    command.args(["cluster", "declare-rewind", "--router", &cluster.router_address]);
+    command.args(["cluster", "declare-rewind", &router_flag(cluster)]);
     succeeded(&command.output().expect("it runs"));
 }
 
@@ -23,7 +27,7 @@ async fn a_member_exits_when_the_store_has_lost_what_it_has_backed_up() {
     let backup = Backup::of(&cluster, &place, &[]);
     let mut command = backup.command("platbook-backup");
     command.args(["--group", "g", "--member", "m", "--every", "1", "--to"]).arg(&place);
-    command.arg(format!("--router=http://{}", cluster.router_address));
+    command.arg(router_flag(&cluster));
     for is_rewound in [false, true] {
         if is_rewound {
             let mut member = command.spawn().expect("the member starts");
@@ -55,7 +59,7 @@ async fn a_member_exits_when_the_store_has_lost_what_it_has_backed_up() {
     }
     declare_rewind(&backup, &cluster);
     let mut command = backup.command("platbook-backup");
-    command.args(["--until-now", "--router", &cluster.router_address, "--to"]).arg(&place);
+    command.args(["--until-now", &router_flag(&cluster), "--to"]).arg(&place);
     let output = command.output().expect("it runs");
     assert!(String::from_utf8_lossy(&output.stderr).contains("disks were restored"), "{output:?}");
 }
@@ -69,7 +73,7 @@ async fn a_running_backup_takes_a_new_snapshot_after_a_rewind_that_lost_nothing(
     let running = [("alone", None), ("member", Some("--group=g"))].map(|(name, group)| {
         let backup = Backup::of(&cluster, &dir.path().join(name), &[]);
         let to = format!("--to={}", backup.place.display());
-        let args = ["--every=1", "--listen=127.0.0.1:0", "--router", &cluster.router_address, &to];
+        let args = ["--every=1", "--listen=127.0.0.1:0", &router_flag(&cluster), &to];
         let process = Process::start(Program {
             name: name.to_string(),
             binary: program("platbook-backup"),
