@@ -277,3 +277,33 @@ groups:
         for: 15m
         labels: {severity: critical}
         annotations: {summary: "Saved searches are not being backed up: check --backup-dir"}
+      - alert: PlatbookSearchBackupOverdue
+        expr: platbook_alerts_backup_overdue > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "The copy of users' data is older than promised", runbook: a-backup-cannot-be-restored}
+      - alert: PlatbookBackupBroken
+        expr: platbook_backup_broken{part="listings"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "The backup of the listings has lost a file", runbook: a-backup-cannot-be-restored}
+      - alert: PlatbookHistoryBroken
+        expr: platbook_backup_broken{part="history"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "The history has lost a file", runbook: a-backup-cannot-be-restored}
+      - alert: PlatbookBackupUnconfirmed
+        expr: platbook_backup_unconfirmed > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations: {summary: "A part of the data has no complete, checked copy", runbook: a-backup-cannot-be-restored}
+      - alert: PlatbookUsersUnprotected
+        expr: platbook_backup_absent{part="users"} > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations: {summary: "Users' data has no copy", runbook: a-backup-cannot-be-restored}
+      - alert: PlatbookHistoryUnprotected
+        expr: platbook_backup_absent{part="history"} > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations: {summary: "The history has no copy off its host", runbook: a-backup-cannot-be-restored}
