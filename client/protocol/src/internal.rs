@@ -20,6 +20,7 @@ pub use crate::listing::bookkeeping::is_bookkeeping;
 pub use crate::listing::model::display::{DisplayFlag, IGNORE_FLAGS, Subject, Verdict};
 pub use crate::listing::operation::{KNOWN_OPERATION, Marker, Operation};
 use crate::listing::{Listing, Parser, message, model};
+pub use crate::planted::repair::RepairBug;
 pub use crate::replication::*;
 pub use crate::vetting::op::{annotated_ops, dated_ops, has_dated_ops, push_vetted};
 pub use crate::vetting::sketch::{Sketch, is_stub};

@@ -5,6 +5,8 @@
 //! enable it, so that `make bite` needs no build of its own. `PLATBOOK_BUG` selects one bug at run
 //! time. In any other build, every check is the constant `false`.
 
+pub(crate) mod repair;
+
 /// A bug that can be injected. Most have occurred in other systems.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
@@ -162,44 +164,10 @@ impl OrderingBug {
     }
 }
 
-/// An injectable bug in the health checks or the repair of replicas.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
-#[non_exhaustive]
-pub enum RepairBug {
-    /// Snapshots are not checked, and a majority of equal replicas condemns the others.
-    FalseMajority,
-    /// A replica counts as current however far behind it is.
-    LagIgnored,
-    /// An incoming replica whose disk is lost can only be rebuilt on another node.
-    RebuildStuck,
-}
-
-impl RepairBug {
-    /// Every bug.
-    pub const ALL: &[RepairBug] =
-        &[RepairBug::FalseMajority, RepairBug::LagIgnored, RepairBug::RebuildStuck];
-
-    /// Returns the value of `PLATBOOK_BUG` that selects this bug.
-    pub fn name(self) -> &'static str {
-        match self {
-            RepairBug::FalseMajority => "false-majority",
-            RepairBug::LagIgnored => "lag-ignored",
-            RepairBug::RebuildStuck => "rebuild-stuck",
-        }
-    }
-
-    /// Whether this process has the bug.
-    #[inline]
-    pub fn is_planted_for_test(self) -> bool {
-        chosen().is_some_and(|name| name == self.name())
-    }
-}
-
 #[cfg(any(test, all(feature = "planted-bugs", debug_assertions)))]
 fn names() -> impl Iterator<Item = &'static str> {
     let ordering = OrderingBug::ALL.iter().map(|bug| bug.name());
-    let repair = RepairBug::ALL.iter().map(|bug| bug.name());
+    let repair = repair::RepairBug::ALL.iter().map(|bug| bug.name());
     Bug::ALL.into_iter().map(Bug::name).chain(ordering).chain(repair)
 }
 

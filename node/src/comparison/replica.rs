@@ -6,7 +6,7 @@ use std::time::Duration;
 use bincode::{Decode, Encode};
 use platbook_engine::error::StoreError;
 use platbook_engine::internal::Capture;
-use platbook_protocol::planted::RepairBug;
+use platbook_protocol::internal::RepairBug;
 use platbook_protocol::rpc::RpcError;
 use platbook_protocol::{ReplicaId, ShardId};
 use tokio::time::Instant;

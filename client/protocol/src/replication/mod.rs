@@ -12,7 +12,7 @@ use bincode::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
 use crate::map::{Replica, Shard, ShardMap};
-use crate::planted::RepairBug;
+use crate::planted::repair::RepairBug;
 use crate::{NodeId, ReplicaId, ShardId};
 
 /// The response to `POST /rpc/progress`, whose request is `()`.

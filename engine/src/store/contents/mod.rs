@@ -23,7 +23,7 @@ pub(super) mod cursor;
 pub(crate) mod doubt;
 pub(super) mod ledger;
 
-use platbook_protocol::planted::RepairBug;
+use platbook_protocol::internal::RepairBug;
 
 use super::layout::LayoutError;
 
