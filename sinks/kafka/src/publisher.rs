@@ -160,10 +160,11 @@ impl Publisher {
         }
         let messages = self.encode(updates, token);
         self.recent.record(updates, Delivery::Unknown);
+        let mut was_refused = false;
         let written = loop {
             match self.transact(&messages).await {
                 Ok(written) => break written,
-                Err(error) => self.recover(error).await?,
+                Err(error) => was_refused = self.recover(error, was_refused).await?,
             }
         };
         self.is_rolled_back |= record_offsets(&mut self.offsets, written);
@@ -171,8 +172,13 @@ impl Publisher {
         Ok(())
     }
 
-    /// Aborts a failed transaction. Returns its error, unless smaller batches may avoid it.
-    async fn recover(&mut self, error: BrokerError) -> Result<(), BrokerError> {
+    /// Aborts a failed transaction. Returns its error unless another attempt should follow, and
+    /// otherwise whether a batch was refused.
+    async fn recover(
+        &mut self,
+        error: BrokerError,
+        was_refused: bool,
+    ) -> Result<bool, BrokerError> {
         // After a fatal error, librdkafka only permits destroying the producer.
         if self.layout.is_fenced && self.producer.fatal().is_none() {
             self.is_broken |= self.producer.abort().await.is_err();
@@ -182,9 +188,11 @@ impl Publisher {
             && let Some(bytes_max) = self.batch_limit.reduce(bytes)
         {
             tracing::info!(bytes_max, "the topic refused a batch; sending smaller ones");
-            return Ok(());
+            return Ok(true);
         }
-        Err(error)
+        // A refused batch leaves a gap in the sequence numbers, which fails one more transaction.
+        let is_aftermath = was_refused && matches!(error, BrokerError::Topic { .. });
+        if is_aftermath && self.failure().is_none() { Ok(false) } else { Err(error) }
     }
 
     async fn transact(&self, messages: &[Message]) -> Result<Vec<(i32, i64)>, BrokerError> {

@@ -69,6 +69,14 @@ async fn a_limit_of_128_kib_blocks_only_a_listing_that_exceeds_it() {
         assert!(proxy.command("state")["refused"].as_u64() > refused, "no batch was too large");
         assert!(setting.run(&["verify"], topic, &[]).status.success());
     }
+    // Unlike the bridge, a repair does not retry its errors.
+    let brokers = Some(setting.address.clone());
+    let args = TopicArgs { brokers, topic: TOPIC.into(), properties: None };
+    let erase = |at| Message { key: format!("home-{at}").into(), value: None, headers: Vec::new() };
+    let foreign: Vec<_> = (0..12).map(erase).collect();
+    Producer::open(&args).await.expect("it connects").send(&foreign).await.expect("it is sent");
+    setting.succeed(&["verify"], &["--apply"]);
+    setting.succeed(&["verify"], &[]);
     put_incompressible(&setting, "mansion", 200_000).await;
     logged(&mut setting.start("bridge", &[]), "mansion has 2000").await;
 }
