@@ -1,9 +1,10 @@
-{{- /* These components have no clients, so they have a Service only if something calls their probes. */}}
+{{- /* These components have no clients, so they have a Service only if something calls their probes.
+Only a monitor needs to reach the pods that are not ready. */}}
 {{- $isMonitored := or (.Values.admin).enabled (and .Values.console.enabled .Values.console.monitor) }}
 {{- $awaited := include "platbook.awaited" . | fromYamlArray }}
 {{- range include "platbook.workers" . | fromYamlArray }}
 {{- if or $isMonitored (has . $awaited) }}
-{{- include "platbook.endpoint" (merge (dict "root" $ "monitored" true) .) }}
+{{- include "platbook.endpoint" (merge (dict "root" $ "monitored" $isMonitored) .) }}
 {{- end }}
 {{- end }}
 
