@@ -16,9 +16,8 @@ use tracing::{error, info, warn};
 
 use super::check::ask_all;
 use super::{RETRY_PAUSE, Soundness, ask, state};
-use crate::lost_history;
 use crate::node::Node;
-use crate::system::map_changes;
+use crate::system::{map_changes, rewinds};
 
 #[derive(Clone)]
 pub(super) struct Case {
@@ -113,7 +112,7 @@ async fn tell_consumers(
         let begun = Instant::now();
         // A stale map would name an incarnation that has ended, and the declaration do nothing.
         let Ok(map) = map_changes::newest(node).await else { return Ok(()) };
-        if !lost_history::declare(node, DeclareRewind::of(&map)).await {
+        if !rewinds::declare(node, DeclareRewind::of(&map)).await {
             return Ok(());
         }
         *declared = Some(begun);

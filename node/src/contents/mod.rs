@@ -115,6 +115,12 @@ pub(crate) fn on_outvoted(node: &Node, replica: ReplicaId) {
     }
 }
 
+/// Returns whether a majority differs from a replica whose own ledger does not explain that.
+pub(crate) fn is_outvoted(node: &Node, replica: ReplicaId) -> bool {
+    let state = state(node);
+    state.outvoted.contains_key(&replica) && !state.condemned.contains_key(&replica)
+}
+
 /// Returns whether the node asks not to lead. Its sound replicas still accept leadership from a
 /// damaged one, because every node may have damage in another shard.
 pub(crate) fn declines_leadership(node: &Node) -> bool {

@@ -23,7 +23,7 @@ use super::appends::{self, LocalReplica};
 use super::commits::Commits;
 use super::holds::LogHolds;
 use super::lease::{Lease, PROMISED};
-use super::log::RaftLog;
+use super::log::{RaftLog, Truncation};
 use super::machine::{Machine, SnapshotData};
 use super::network::Network;
 use super::quorum::{QuorumTimeout, SILENT};
@@ -60,6 +60,7 @@ pub(crate) struct RaftGroup {
     pub(super) holds: LogHolds,
     pub(super) observer: ObservedReplica,
     syncs: Syncs,
+    truncation: Truncation,
     is_split: bool,
 }
 
@@ -132,6 +133,7 @@ impl RaftGroup {
         observer.synced(log.state().last.map_or(0, |(_, index)| index));
         let syncs = Syncs::default();
         let raft_log = RaftLog::new(log.clone(), observer.clone(), lease.clone(), syncs.clone());
+        let truncation = raft_log.truncation.clone();
         let raft = Raft::new(replica, config, network, raft_log, machine)
             .await
             .map_err(|e| e.to_string())?;
@@ -155,6 +157,7 @@ impl RaftGroup {
             holds,
             observer,
             syncs,
+            truncation,
             is_split,
         };
         Ok(group)
@@ -196,6 +199,11 @@ impl RaftGroup {
     /// Returns the index of the last entry that was in the log at startup.
     pub(crate) fn last_index_at_start(&self) -> u64 {
         self.recovery.last
+    }
+
+    /// Returns the lowest index after which the log has been truncated since the last call.
+    pub(crate) fn take_truncation(&self) -> Option<u64> {
+        self.truncation.take()
     }
 
     /// Returns how often a leader has been heard after a silence.

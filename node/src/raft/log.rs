@@ -6,6 +6,7 @@
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_util::{Stream, StreamExt};
 use openraft::OptionalSend;
@@ -27,6 +28,21 @@ const READ_BYTES_MAX: usize = 4 << 20;
 /// last entry, and the follower discards the entries of each failed probe.
 const PROBE_BYTES_MAX: usize = 16 << 10;
 
+/// The lowest index after which the log has been truncated. Clones share the same state.
+#[derive(Clone, Default)]
+pub(super) struct Truncation(Arc<Mutex<Option<u64>>>);
+
+impl Truncation {
+    fn note(&self, kept: u64) {
+        let mut lowest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        *lowest = Some(lowest.map_or(kept, |lowest| lowest.min(kept)));
+    }
+
+    pub(super) fn take(&self) -> Option<u64> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+}
+
 /// One group's log; clones share it.
 #[derive(Clone)]
 pub(crate) struct RaftLog {
@@ -36,6 +52,7 @@ pub(crate) struct RaftLog {
     observer: ObservedReplica,
     lease: Lease,
     syncs: Syncs,
+    pub(super) truncation: Truncation,
 }
 
 impl RaftLog {
@@ -45,7 +62,7 @@ impl RaftLog {
         lease: Lease,
         syncs: Syncs,
     ) -> RaftLog {
-        RaftLog { group, sent_end: None, observer, lease, syncs }
+        RaftLog { group, sent_end: None, observer, lease, syncs, truncation: Truncation::default() }
     }
 
     async fn read(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<Entry>, io::Error> {
@@ -192,7 +209,9 @@ impl RaftLogStorage<Types> for RaftLog {
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
-        self.group.truncate_after(last_log_id.map(|id| id.index)).await.map_err(io_error)
+        let kept = last_log_id.map(|id| id.index);
+        self.truncation.note(kept.unwrap_or(0));
+        self.group.truncate_after(kept).await.map_err(io_error)
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {

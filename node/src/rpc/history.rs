@@ -6,7 +6,7 @@ use bytes::Bytes;
 use platbook_engine::internal::{eras_of, rewind};
 use platbook_engine::system::SystemAnswer;
 use platbook_protocol::internal::{
-    AppliedHistory, CheckHistory, CheckSystemHistory, DeclareRewind, ERAS_LEVEL, Eras,
+    AppliedHistory, CheckHistory, CheckSystemHistory, DeclareRewind, ERAS_LEVEL, EntryDigest, Eras,
     GetAppliedHistory, Point, ZipEras,
 };
 use platbook_protocol::map::ShardMap;
@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::data::{if_present, read, shard_of};
 use super::service::{bad_request, deadline};
-use crate::lost_history;
+use crate::lost_history::{self, logs};
 use crate::node::Node;
 use crate::shard::Shard;
 
@@ -110,4 +110,11 @@ pub(super) async fn applied(node: &Node, body: Bytes) -> Result<AppliedHistory, 
     let shard = shard_of(node, request.shard)?;
     let described = lost_history::describe(&shard, request).await;
     described.ok_or_else(|| unavailable(&shard, "the replica cannot be read"))
+}
+
+pub(super) async fn entries(node: &Node, body: Bytes) -> Result<Vec<EntryDigest>, RpcError> {
+    let request: logs::GetAppliedEntries = codec::decode(&body).map_err(bad_request)?;
+    let shard = shard_of(node, request.shard)?;
+    let entries = logs::applied_entries(&shard, request.from).await;
+    entries.ok_or_else(|| unavailable(&shard, "the log cannot be read"))
 }

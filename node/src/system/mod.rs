@@ -6,5 +6,6 @@ pub(crate) mod map_watcher;
 pub(crate) mod members;
 pub(crate) mod planner;
 pub(crate) mod replace;
+pub(crate) mod rewinds;
 pub(crate) mod splits;
 pub(crate) mod survey;

@@ -11,6 +11,7 @@ mod follow;
 mod garbage;
 mod grow;
 mod harness;
+mod lost_history;
 mod power;
 mod reclaim;
 mod scrub;

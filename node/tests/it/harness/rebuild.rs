@@ -11,14 +11,19 @@ use platbook_protocol::{NodeId, ReplicaId, ShardId};
 use super::{Cluster, POLL, TIMEOUT};
 
 impl Cluster {
-    /// Simulates a crash of a stopped node before its replicas received their first entries.
-    pub(crate) async fn forget_entries(&self, id: NodeId) {
+    /// Opens the log of a stopped node.
+    pub(crate) fn open_log(&self, id: NodeId) -> SharedLog {
         let log = self.path(id).join("log");
         let first = std::fs::read(log.join("0000000001.log")).expect("the log has a segment");
         let identity = first[8..16].try_into().expect("8 bytes");
         let config = LogConfig { identity: u64::from_le_bytes(identity), ..LogConfig::default() };
         let files = Arc::new(OsFiles::try_new(&log).expect("the log's directory"));
-        let log = SharedLog::open(config, files).expect("the log of a stopped node opens");
+        SharedLog::open(config, files).expect("the log of a stopped node opens")
+    }
+
+    /// Simulates a crash of a stopped node before its replicas received their first entries.
+    pub(crate) async fn forget_entries(&self, id: NodeId) {
+        let log = self.open_log(id);
         for (replica, _) in log.groups() {
             log.remove_group(replica).expect("removed");
         }

@@ -12,30 +12,34 @@
 //! The two histories can also have different leaders for one term. A replica that has lost nothing
 //! but its leader starts an election, after which it can follow again.
 //!
+//! A leader may cut off the end of the lost history and leave the rest, so the comparison is
+//! repeated after every truncation. A replica whose contents differ from a majority's compares
+//! whole [`logs`].
+//!
 //! Only a majority can condemn a replica. A leader alone cannot, because it may itself be the one
 //! that was cut off while the others were rewound.
 //!
 //! A fenced replica proves that consumers may have seen lost changes, so it declares the rewind.
+
+pub(crate) mod logs;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use platbook_engine::internal::eras_of;
+use platbook_engine::log::Record;
 use platbook_engine::store::Position;
-use platbook_protocol::internal::{
-    AppliedHistory, DeclareRewind, ERAS_LEVEL, EntryDigest, GetAppliedHistory,
-};
-use platbook_protocol::map::ShardMap;
-use platbook_protocol::{ReplicaId, ShardId, slot};
+use platbook_protocol::internal::{AppliedHistory, DeclareRewind, EntryDigest, GetAppliedHistory};
+use platbook_protocol::{ReplicaId, slot};
 use platbook_server::blocking::blocking;
-use tracing::warn;
 
-use crate::client;
 use crate::fenced_replicas::Contradiction;
 use crate::node::Node;
 use crate::raft::are_incompatible;
 use crate::shard::Shard;
+use crate::system::rewinds;
+use crate::{client, contents};
 
 /// Interval between checks for a new leader, and between attempts.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -72,15 +76,15 @@ pub(crate) async fn describe(shard: &Shard, other: GetAppliedHistory) -> Option<
         let common = applied.seq.min(other.seq);
         let era = eras_of(&store).ok()?.era_of(common);
         let at = log.state().last.map_or(0, |(_, last)| last.min(other.index));
-        let entry = log.read(at..at + 1, 0).unwrap_or_default().pop().map(|record| EntryDigest {
-            term: record.term,
-            index: record.index,
-            hash: slot::hash(&record.payload),
-        });
+        let entry = log.read(at..at + 1, 0).unwrap_or_default().last().map(digest);
         Some(AppliedHistory { term, index, common, era, entry })
     });
     // The state of a stopped replica may have been deleted in the meantime.
     described.await.ok()?.filter(|_| !shard.stopped().is_cancelled())
+}
+
+fn digest(record: &Record) -> EntryDigest {
+    EntryDigest { term: record.term, index: record.index, hash: slot::hash(&record.payload) }
 }
 
 fn position(history: &AppliedHistory) -> Position {
@@ -128,7 +132,7 @@ pub(crate) async fn watch(node: Arc<Node>, shard: Shard, mut map: DeclareRewind)
     let reason = node.health().fenced_replicas().reason(shard.group().replica());
     drop(shard);
     if reason.is_some_and(|reason| reason.starts_with(REASON)) {
-        while !declare(&node, map).await {
+        while !rewinds::declare(&node, map).await {
             tokio::time::sleep(INTERVAL).await;
         }
     }
@@ -145,6 +149,7 @@ async fn keep_comparing(node: &Node, shard: &Shard, shared: &mut DeclareRewind) 
     let mut applied_before = u64::MAX;
     let mut map_before = *shared;
     let mut incomplete_rounds = 0;
+    let mut cursors = logs::Cursors::default();
     loop {
         incomplete_rounds =
             if is_incomplete_leader(node, shard).await { incomplete_rounds + 1 } else { 0 };
@@ -154,6 +159,14 @@ async fn keep_comparing(node: &Node, shard: &Shard, shared: &mut DeclareRewind) 
         }
         let map = node.cluster_view().map();
         let state = group.raft_state();
+        if contents::is_outvoted(node, group.replica()) {
+            let differing = cursors.step(node, shard, &state.voters).await;
+            fence_if_outnumbered(node, shard, differing, state.voters.len());
+        }
+        // The entries after this one are now the leader's, and would agree in any history.
+        if let Some(kept) = group.take_truncation() {
+            (index, compared) = (index.min(kept), None);
+        }
         // A rewound leader can be elected for the same term again, but not without a silence.
         let leadership = Some((state.term, state.leader, group.leader_silences()));
         let contradiction = node.health().fenced_replicas().take_contradiction(group.replica());
@@ -191,11 +204,15 @@ async fn compare(node: &Node, shard: &Shard, voters: &[ReplicaId], occasion: Occ
     let others = voters.iter().filter(|voter| **voter != own);
     let findings = join_all(others.map(|voter| compare_with(node, shard, *voter, occasion))).await;
     let differing = findings.iter().filter(|found| **found == Some(Finding::Different)).count();
-    if differing > voters.len() / 2 {
-        let reason = format!("{REASON}: {differing} of {} voters have other entries", voters.len());
-        node.health().fenced_replicas().fence(own, reason);
-    }
+    fence_if_outnumbered(node, shard, differing, voters.len());
     differing == 0 && (findings.is_empty() || findings.contains(&Some(Finding::Same)))
+}
+
+fn fence_if_outnumbered(node: &Node, shard: &Shard, differing: usize, voters: usize) {
+    if differing > voters / 2 {
+        let reason = format!("{REASON}: {differing} of {voters} voters have other entries");
+        node.health().fenced_replicas().fence(shard.group().replica(), reason);
+    }
 }
 
 /// Compares the replica with a voter. Returns `None` if either cannot be read.
@@ -241,23 +258,6 @@ async fn ask(node: &Node, voter: ReplicaId, request: GetAppliedHistory) -> Optio
     let view = node.cluster_view();
     let address = view.address(view.node_of(request.shard, voter)?)?;
     client::call_pooled(view, &address, "/rpc/applied-history", &request, CALL_TIMEOUT).await.ok()
-}
-
-/// Declares the rewind through the system shard. Returns `false` if that has to be repeated.
-pub(crate) async fn declare(node: &Node, declared: DeclareRewind) -> bool {
-    let view = node.cluster_view();
-    let Some(map) = view.map().filter(|map| map.level >= ERAS_LEVEL) else { return true };
-    for member in map.shard(ShardId::SYSTEM).into_iter().flat_map(|shard| &shard.replicas) {
-        let Some(address) = view.address(member.node) else { continue };
-        let asked = client::call(view, &address, "/rpc/declare-rewind", &declared, CALL_TIMEOUT);
-        let response: Result<ShardMap, _> = asked.await;
-        if let Ok(map) = response {
-            warn!(incarnation = map.incarnation, "declared that the store was rewound");
-            view.learn(map);
-            return true;
-        }
-    }
-    false
 }
 
 #[cfg(test)]
