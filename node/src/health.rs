@@ -42,6 +42,7 @@ pub(crate) struct Health {
     has_no_successor: Arc<AtomicBool>,
     draining: Arc<AtomicBool>,
     stopping: Arc<AtomicBool>,
+    awaits_stop: Arc<AtomicBool>,
     clock_offset_ms: Arc<AtomicI64>,
     leaderships_received: Arc<AtomicU64>,
     damage: Arc<SetOnce<String>>,
@@ -132,6 +133,16 @@ impl Health {
 
     pub(crate) fn set_stopping(&self, is_stopping: bool) {
         self.stopping.store(is_stopping, Ordering::SeqCst);
+    }
+
+    /// Returns whether this node will stop as soon as the others allow it. Unlike the announcement,
+    /// this is never withdrawn.
+    pub(crate) fn awaits_stop(&self) -> bool {
+        self.awaits_stop.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn on_stop_requested(&self) {
+        self.awaits_stop.store(true, Ordering::SeqCst);
     }
 
     /// Records a leadership transfer to a replica on this node.

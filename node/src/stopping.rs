@@ -52,6 +52,8 @@ pub(crate) async fn await_turn(node: &Arc<Node>) {
     if wait_max.is_zero() {
         return;
     }
+    // The moment at which the cluster would be healthy again is the one at which this node stops.
+    node.health().on_stop_requested();
     let turn = async {
         let mut was_said = false;
         loop {

@@ -57,7 +57,7 @@ pub(super) fn problems(node: &Node, body: Bytes) -> Result<Vec<String>, RpcError
             config.advertised()
         ));
     }
-    let is_leaving = node.is_draining() || node.health().is_stopping();
+    let is_leaving = node.is_draining() || node.health().awaits_stop();
     if is_leaving && !node.shards().all().is_empty() {
         problems.push(format!("node {} is about to stop", node.config().id));
     }

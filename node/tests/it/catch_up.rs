@@ -108,3 +108,19 @@ async fn a_wiped_node_is_ready_only_once_it_votes_and_then_stays_ready_alone() {
     assert_eq!(readiness(&cluster, wiped).await, "ready\n");
     cluster.stop_all().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_waits_for_its_turn_to_stop_reports_that_before_announcing_it() {
+    let mut cluster = Cluster::start_as(3, 1, json!({"stop-wait": 600})).await;
+    cluster.ready().await;
+    cluster.stop(NodeId(1)).await;
+    cluster.ask_to_stop(NodeId(2));
+    crate::contents::reports(&cluster, NodeId(2), "node 2 is about to stop").await;
+    assert_eq!(readiness(&cluster, NodeId(2)).await, "ready\n");
+    cluster.settings["stop-wait"] = json!(0);
+    cluster.start_node(NodeId(1));
+    cluster.ended(NodeId(2)).await.expect("it stops once the others are current");
+    cluster.start_node(NodeId(2));
+    cluster.stop(NodeId(3)).await;
+    cluster.stop_all().await;
+}
