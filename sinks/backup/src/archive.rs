@@ -44,7 +44,7 @@ pub(crate) struct Series {
     pub(crate) missing: Option<Hole>,
 }
 
-/// A missing file, which makes the rest of its series useless.
+/// A missing or empty file, which makes the rest of its series useless.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Hole {
     pub(crate) number: u32,
@@ -54,7 +54,7 @@ pub(crate) struct Hole {
 
 impl fmt::Display for Hole {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "file {:08} of series {:08} is missing", self.number, self.last.series)
+        write!(f, "file {:08} of series {:08} is missing or empty", self.number, self.last.series)
     }
 }
 
@@ -79,6 +79,17 @@ impl Series {
             files.push(name);
         }
         Series { files, missing }
+    }
+
+    /// Like [`Series::of`], but ends before an empty file. Every intact file has a trailer.
+    fn of_sizes(sizes: &BTreeMap<Name, u64>) -> Series {
+        let mut series = Series::of(&sizes.keys().copied().collect::<Vec<_>>());
+        if let Some(at) = series.files.iter().position(|name| sizes[name] == 0) {
+            series.missing =
+                series.last().map(|last| Hole { number: series.files[at].number, last });
+            series.files.truncate(at);
+        }
+        series
     }
 
     /// Returns the earliest restorable time, or `None` if the snapshot is incomplete.
@@ -147,9 +158,9 @@ impl Archive {
     pub(crate) async fn series(&self) -> anyhow::Result<BTreeMap<u32, Series>> {
         let mut series = BTreeMap::new();
         for number in self.directories(None, |name| name.parse().ok()).await? {
-            let names = self.names(number).await?;
-            if !names.is_empty() {
-                series.insert(number, Series::of(&names));
+            let sizes = self.sizes(number).await?;
+            if !sizes.is_empty() {
+                series.insert(number, Series::of_sizes(&sizes));
             }
         }
         Ok(series)
@@ -158,26 +169,25 @@ impl Archive {
     /// Lists the series of `last`, and returns the first missing file up to that one. Later files
     /// are ignored, because a listing may skip those that are written while it runs.
     pub(crate) async fn find_hole(&self, last: Name) -> anyhow::Result<Option<Hole>> {
-        let files = Series::of(&self.names(last.series).await?).files;
+        let files = Series::of_sizes(&self.sizes(last.series).await?).files;
         let (number, writer) = files.last().map_or((0, 0), |file| (file.number, file.writer));
         // A newer writer may have superseded the last files. It checks the series itself.
         let is_intact = number >= last.number || writer > last.writer;
         Ok((!is_intact).then_some(Hole { number: number + 1, last }))
     }
 
-    async fn names(&self, series: u32) -> anyhow::Result<Vec<Name>> {
-        let mut names: Vec<Name> = Vec::new();
+    async fn sizes(&self, series: u32) -> anyhow::Result<BTreeMap<Name, u64>> {
+        let mut sizes = BTreeMap::new();
         let mut files = self.storage.list(Some(&format!("{series:08}").into()));
         while let Some(file) = files.try_next().await.context(CANNOT_LIST)? {
-            names.extend(file.location.as_ref().parse::<Name>().ok());
+            sizes.extend(file.location.as_ref().parse::<Name>().map(|name| (name, file.size)));
         }
-        names.sort_unstable();
-        Ok(names)
+        Ok(sizes)
     }
 
     /// Deletes a series from its end, so that an interruption leaves a valid, shorter series.
     pub(crate) async fn delete_series(&self, series: u32) -> anyhow::Result<()> {
-        for name in self.names(series).await?.into_iter().rev() {
+        for name in self.sizes(series).await?.into_keys().rev() {
             match self.storage.delete(&name.to_string().into()).await {
                 Ok(()) | Err(object_store::Error::NotFound { .. }) => {}
                 Err(error) => return Err(error).with_context(|| format!("cannot delete {name}")),

@@ -226,7 +226,7 @@ mod tests {
 
     async fn write(chain: &Chain, names: &[Name]) {
         for name in names {
-            chain.archive.append(None, *name, Bytes::new()).await.unwrap();
+            chain.archive.append(None, *name, Bytes::from("data")).await.unwrap();
             chain.extend(*name, name.at);
         }
     }

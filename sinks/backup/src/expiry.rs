@@ -65,7 +65,7 @@ mod tests {
             (5, 1, 0, State),
         ] {
             let name = Name { series, number, writer: 1, at: TimeMs(at), lines: 0, kind };
-            root.append(None, name, Bytes::new()).await.unwrap();
+            root.append(None, name, Bytes::from("data")).await.unwrap();
         }
         for (cutoff, kept) in [(41, vec![1, 2, 3, 4, 5]), (30, vec![3, 4, 5]), (40, vec![4, 5])] {
             expire(&root, TimeMs(cutoff)).await.unwrap();
@@ -81,7 +81,7 @@ mod tests {
             [(1, 2, 20, Changes), (2, 1, 20, Whole), (2, 3, 30, Changes), (3, 1, 40, Whole)]
         {
             let name = Name { series, number, writer: 1, at: TimeMs(at), lines: 0, kind };
-            root.append(None, name, Bytes::new()).await.unwrap();
+            root.append(None, name, Bytes::from("data")).await.unwrap();
         }
         for (cutoff, kept) in [(20, vec![1, 2, 3]), (30, vec![2, 3]), (31, vec![3])] {
             expire(&root, TimeMs(cutoff)).await.unwrap();

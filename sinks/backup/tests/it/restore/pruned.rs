@@ -1,6 +1,6 @@
 //! A backup that has lost a file takes a new snapshot.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use platbook_chaos_tests::{Process, Program, wait};
@@ -10,10 +10,14 @@ use crate::store::{client, program, put};
 
 const WITHIN: Duration = Duration::from_secs(90);
 
+fn first_file(series: &Path) -> PathBuf {
+    let files = series.read_dir().expect("it exists").map(|file| file.expect("a file").path());
+    files.min().expect("a file")
+}
+
 /// Deletes the first of several files.
 fn prune(series: &Path) {
-    let files = series.read_dir().expect("it exists").map(|file| file.expect("a file").path());
-    std::fs::remove_file(files.min().expect("a file")).expect("it exists");
+    std::fs::remove_file(first_file(series)).expect("it exists");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -35,6 +39,12 @@ async fn a_pruned_backup_still_belongs_to_its_cluster_and_the_next_run_renews_it
     ] {
         assert!(String::from_utf8_lossy(&output.stderr).contains(cause), "{output:?}");
     }
+    backup.catch_up();
+
+    // An emptied file is as useless as a deleted one.
+    put(&client(&cluster), 0, 2).await;
+    backup.catch_up();
+    std::fs::write(first_file(&backup.place.join("00000002")), "").expect("it is emptied");
     backup.catch_up();
     assert_eq!(report(&backup.restore(&other, &[]))["listings"], 2);
 }
