@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use http::{Method, StatusCode};
 use platbook_protocol::Zip;
+use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
 use tracing::debug;
@@ -14,7 +15,7 @@ use super::checkpoint::Checkpoint;
 use super::definition::Origin;
 use super::http::{Engine, RemoteError, has_failures};
 use super::offsets::GroupTracker;
-use super::response::{Count, Documents, Hit, Search, Versioned};
+use super::response::{Count, Documents, Failure, Hit, Metadata, Search, Versioned};
 use crate::progress::{IndexProgress, Position};
 
 const SCAN_PAGE: usize = 5_000;
@@ -98,7 +99,7 @@ impl Index {
             self.engine.send(Method::POST, &path, "application/x-ndjson", body.into()).await?;
         let total = |position: usize| {
             let result = &response["responses"][position];
-            if result["status"] == StatusCode::BAD_REQUEST.as_u16() {
+            if Failure::deserialize(result).is_ok_and(|it| it.status == StatusCode::BAD_REQUEST) {
                 return Err(RemoteError::rejected(path.clone(), StatusCode::BAD_REQUEST, result));
             }
             let total = result["hits"]["total"]["value"].as_u64().filter(|_| !is_partial(result));
@@ -112,8 +113,8 @@ impl Index {
         let mut response = self.engine.get(&self.path("")).await?;
         let metadata = response.get_mut(&self.progress.name).map(Value::take);
         let metadata = metadata.ok_or_else(|| RemoteError::Incomplete(self.path("")))?;
-        let replication = metadata["settings"]["index"]["replication"]["type"].as_str();
-        let copies_segments = replication.is_some_and(|name| name.eq_ignore_ascii_case("segment"));
+        // Elasticsearch and early versions of OpenSearch have no such setting.
+        let copies_segments = Metadata::deserialize(&metadata).is_ok_and(|it| it.copies_segments());
         self.copies_segments.store(copies_segments, Ordering::Relaxed);
         Ok(metadata)
     }

@@ -40,6 +40,39 @@ pub(super) struct Hit<S> {
     pub(super) found: Option<bool>,
 }
 
+/// One failed search of an `_msearch`.
+#[derive(Deserialize)]
+pub(super) struct Failure {
+    pub(super) status: u16,
+}
+
+/// The part of an index's metadata that says how it is replicated.
+#[derive(Deserialize)]
+pub(super) struct Metadata {
+    settings: Settings,
+}
+
+#[derive(Deserialize)]
+struct Settings {
+    index: IndexSettings,
+}
+
+#[derive(Deserialize)]
+struct IndexSettings {
+    replication: Replication,
+}
+
+#[derive(Deserialize)]
+struct Replication {
+    r#type: String,
+}
+
+impl Metadata {
+    pub(super) fn copies_segments(&self) -> bool {
+        self.settings.index.replication.r#type.eq_ignore_ascii_case("segment")
+    }
+}
+
 /// The response to `_mget`.
 #[derive(Deserialize)]
 pub(super) struct Documents {
