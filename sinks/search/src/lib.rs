@@ -46,7 +46,6 @@ pub mod serve;
 mod service;
 mod serving;
 mod sink;
-mod startup;
 mod suggest;
 mod suggestion;
 mod text;

@@ -3,7 +3,6 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::engine::Index;
-use crate::startup::Startup;
 
 const UNREADABLE: &str = "cannot read the indexes in the search engine; see the service log";
 
@@ -28,6 +27,17 @@ struct State {
     startup: Startup,
 }
 
+/// How far an embedded index has come since the process started.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Startup {
+    /// No embedded index is being updated.
+    #[default]
+    Idle,
+    Replaying,
+    /// The store has sent a resolved time, so the index has every change that it had missed.
+    CaughtUp,
+}
+
 impl Serving {
     pub(crate) fn get(&self, role: Role) -> Option<Index> {
         self.state().indexes[role as usize].clone()
@@ -37,9 +47,10 @@ impl Serving {
         self.state().indexes[role as usize] = index;
     }
 
-    /// Records the progress of an embedded index since the process started.
-    pub(crate) fn note(&self, event: fn(&mut Startup)) {
-        event(&mut self.state().startup);
+    /// Records the progress of an embedded index. Reopening it after an error is no setback.
+    pub(crate) fn note(&self, reached: Startup) {
+        let mut state = self.state();
+        state.startup = state.startup.max(reached);
     }
 
     /// Records whether the latest poll of an external engine succeeded.
@@ -70,7 +81,7 @@ impl Serving {
         let state = self.state();
         let reason = match &state.indexes {
             _ if state.is_unreadable => UNREADABLE,
-            [Some(_), _] if state.startup.is_replaying() => "the index is catching up",
+            [Some(_), _] if state.startup == Startup::Replaying => "the index is catching up",
             [Some(_), _] => return None,
             [None, Some(_)] => "the index is being built",
             [None, None] => "there is no index yet; check that an indexer runs, and see its log",

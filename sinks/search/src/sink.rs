@@ -6,7 +6,6 @@ use platbook_client::{Event, Token};
 use platbook_protocol::TimeMs;
 use platbook_protocol::internal::follow_time;
 use platbook_runtime::{Flow, Gap, GapPolicy, Progress, Sink, SinkError};
-use platbook_server::Clock;
 use platbook_server::blocking::blocking;
 use tokio::time::Instant;
 
@@ -17,8 +16,7 @@ use crate::error::EngineError;
 use crate::index::Writer;
 use crate::progress::Position;
 use crate::schema;
-use crate::serving::{Role, Serving};
-use crate::startup::{Startup, is_backlog};
+use crate::serving::{Role, Serving, Startup};
 
 /// Minimum time between commits, each of which creates a segment.
 pub(crate) const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
@@ -92,7 +90,7 @@ impl Sink for IndexSink<'_> {
             index.progress().resolve(self.position.at);
         }
         if self.role == Role::Live {
-            self.serving.note(Startup::on_open);
+            self.serving.note(Startup::Replaying);
         }
         self.serving.set(self.role, Some(index));
         self.writer = Some(writer);
@@ -107,11 +105,6 @@ impl Sink for IndexSink<'_> {
                 Event::StateEnd { .. } => self.position.is_complete = true,
                 _ => {}
             }
-        }
-        let oldest = changes.iter().map(|change| change.revision.time().0).min();
-        let age_ms = oldest.map(|at| Clock::system().wall().0.saturating_sub(at));
-        if self.role == Role::Live && age_ms.is_some_and(is_backlog) {
-            self.serving.note(Startup::on_backlog);
         }
         if !changes.is_empty() {
             // While two indexes consume the stream, only the live one counts warnings.
@@ -145,7 +138,7 @@ impl Sink for IndexSink<'_> {
             writer.index().progress.resolve(self.position.at);
         }
         if is_done || (self.role == Role::Live && progress.resolved.is_some()) {
-            self.serving.note(Startup::on_resolved);
+            self.serving.note(Startup::CaughtUp);
         }
         if !is_done {
             return Ok(Flow::Continue);
