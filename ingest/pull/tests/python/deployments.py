@@ -2,8 +2,6 @@
 
 import json
 import ssl
-import subprocess
-import sys
 import urllib.request
 import zipfile
 from pathlib import Path
@@ -15,11 +13,12 @@ from stage import Stage, free_address, get, wait_until
 
 
 def bucket(stage: Stage) -> None:
-    address = free_address()
-    host, port = address.split(":")
-    server = [sys.executable, "-m", "moto.server", "-H", host, "-p", port]
-    stage.processes.append(subprocess.Popen(server, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
-    wait_until("the bucket's server responds", lambda: get(f"http://{address}/")[0] == 200)
+    # The import takes seconds, and no other scenario needs it.
+    from moto.server import ThreadedMotoServer
+
+    server = ThreadedMotoServer(ip_address="127.0.0.1", port=0, verbose=False)
+    server.start()
+    address = f"127.0.0.1:{server.get_host_and_port()[1]}"
     urllib.request.urlopen(urllib.request.Request(f"http://{address}/media", method="PUT")).close()
     stage.env |= {"AWS_ENDPOINT_URL": f"http://{address}", "AWS_REGION": "us-east-1"}
     stage.env |= {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test"}

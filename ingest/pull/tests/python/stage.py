@@ -8,7 +8,8 @@ import subprocess
 import time
 import urllib.error
 import urllib.request
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -18,9 +19,23 @@ from provider import SECRET, Provider
 TIMEOUT_S = 180
 
 
+def claimed_ports() -> Iterator[int]:
+    """Yields ports that no other test or outgoing connection can take before their server starts."""
+    for first in range(10_000, 20_000, 100):
+        # As in the Rust harness, a UDP socket claims a hundred ports.
+        with socket.socket(type=socket.SOCK_DGRAM) as claim, suppress(OSError):
+            claim.bind(("127.0.0.1", first))
+            for port in range(first, first + 100):
+                with suppress(OSError):
+                    socket.create_server(("127.0.0.1", port)).close()
+                    yield port
+
+
+PORTS = claimed_ports()
+
+
 def free_address() -> str:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return f"127.0.0.1:{listener.getsockname()[1]}"
+    return f"127.0.0.1:{next(PORTS)}"
 
 
 def wait_until(what: str, condition: Callable[[], object]) -> None:
