@@ -105,8 +105,15 @@ pub async fn run(
         tokio::time::sleep(pause).await;
         run.round(target, &clients, fault, progress).await?;
     }
+    progress("checking the results");
+    ordering.workloads.stop();
+    // There is a client for each shard. Beside many of them, the checks would miss their deadlines.
+    let stopped = run.stop_clients(load, clients).await;
     ids.extend(ordering.end(&mut run.report).await);
-    let report = run.verify(target, Workload { load, clients, feed, zips }, progress).await;
+    let report = match stopped {
+        Ok(()) => run.verify(target, feed, zips).await,
+        Err(error) => Err(error),
+    };
     if let Target::Running(_) = target {
         clear(&router, &ids).await?;
     }
@@ -151,15 +158,6 @@ async fn clear(router: &str, ids: &[String]) -> Result<(), Error> {
     Ok(())
 }
 
-/// The workloads that run during fault injection.
-struct Workload {
-    load: Load,
-    clients: Registers,
-    feed: Option<FeedTask>,
-    /// ZIPs with listings of `load` and `clients`.
-    zips: Vec<String>,
-}
-
 /// The running [`ordering`] workloads, which are aborted on drop.
 struct OrderingTask {
     workloads: Arc<Workloads>,
@@ -175,9 +173,8 @@ impl OrderingTask {
         OrderingTask { workloads, routers, task: tokio::spawn(async move { own.run(&to).await }) }
     }
 
-    /// Stops the workloads, reports their findings and returns their listing IDs.
+    /// Waits for the stopped workloads, reports their findings and returns their listing IDs.
     async fn end(mut self, report: &mut Report) -> BTreeSet<String> {
-        self.workloads.stop();
         report.violations.extend((&mut self.task).await.err().map(|panic| panic.to_string()));
         let found = self.workloads.check(&self.routers).await;
         report.violations.extend(found.violations);
@@ -254,15 +251,8 @@ impl Run {
         self.began.elapsed().as_millis() as u64
     }
 
-    /// Stops the workloads and checks their results.
-    async fn verify(
-        mut self,
-        target: &mut Target,
-        workload: Workload,
-        progress: &mut dyn FnMut(&str),
-    ) -> Result<Report, Error> {
-        let Workload { load, clients, feed, mut zips } = workload;
-        progress("checking the results");
+    /// Stops the clients and checks their responses.
+    async fn stop_clients(&mut self, load: Load, clients: Registers) -> Result<(), Error> {
         let (check, records) = clients.end().await?;
         let tally = load.end().await?;
         self.report.length_ms = self.now_ms();
@@ -280,6 +270,16 @@ impl Run {
             tally.reads,
             tally.reads_back.count
         ));
+        Ok(())
+    }
+
+    /// Checks the feed, the consumers and the replicas. `zips` are those that the clients wrote to.
+    async fn verify(
+        mut self,
+        target: &mut Target,
+        feed: Option<FeedTask>,
+        mut zips: Vec<String>,
+    ) -> Result<Report, Error> {
         if let (Some(feed), Target::Own(own)) = (feed, &mut *target) {
             zips.extend(feed.zips().iter().cloned());
             let fed = feed.end(&mut own.cluster).await;
