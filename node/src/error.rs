@@ -74,8 +74,8 @@ pub enum NodeError {
     },
     /// The data directory is empty, but the cluster already exists.
     #[error(
-        "node {peer} already belongs to cluster {cluster} and this data directory is empty: a \
-         wiped node needs --rejoin to reuse its ID"
+        "this data directory is empty, but its peer, node {peer}, already belongs to cluster \
+         {cluster}: a wiped node needs --rejoin to reuse its ID"
     )]
     Wiped {
         /// The peer that reported the cluster.

@@ -362,7 +362,7 @@ impl Node {
         };
         let lost = self.replicas_lost();
         if lost > 0 {
-            return Some(format!("{lost} replicas were lost with an earlier disk: replace them"));
+            return Some(format!("{lost} replicas of an earlier disk are not rebuilt yet"));
         }
         let shards = self.shards.all();
         let raft_states: Vec<_> = shards.iter().map(|s| (s.id(), s.group().raft_state())).collect();

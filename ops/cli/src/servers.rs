@@ -90,7 +90,8 @@ pub(crate) struct NodeArgs {
     #[arg(long, env = "PLATBOOK_COMPARE_SECONDS", value_name = "SECONDS")]
     #[arg(default_value_t = Tuning::default().comparison_interval.as_secs() as u32)]
     compare_seconds: u32,
-    /// Combined rate at which this node sends snapshots to replicas that are new or far behind
+    /// Combined rate at which this node sends snapshots to replicas that are new or far behind; at
+    /// least 1048576
     #[arg(long, env = "PLATBOOK_SNAPSHOT_BYTES_PER_SECOND", value_name = "BYTES")]
     #[arg(default_value_t = Tuning::default().snapshot_bytes_per_second)]
     #[arg(value_parser = clap::value_parser!(u64).range(1 << 20..))]

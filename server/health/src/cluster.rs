@@ -10,8 +10,8 @@ pub(crate) const CORRECT_CLOCK: &str = "Correct the clock and check NTP. No rest
 pub(crate) const REPLICAS_MISSING: &str = "Replicas missing";
 const START_NODES: &str = "Start the stopped nodes or repair the network. If a majority is lost \
                            permanently, follow the disaster recovery guide.";
-const RESTORE_REPLICAS: &str =
-    "Start the stopped nodes. `platbook cluster status` shows the state of each replica.";
+const RESTORE_REPLICAS: &str = "Start any stopped node, and let a rebuild finish. \
+                                `platbook cluster status` shows the state of each replica.";
 const AWAIT_REPLICAS: &str = "Stop no other node until `platbook cluster status` says healthy. \
                               If the lag grows, check the node's disk, CPU and network.";
 const UNBLOCK_REPAIR: &str = "Add disk space or a node. The repair then continues by itself.";

@@ -44,7 +44,9 @@ const SNAPSHOT_QUICK_FILES: u32 = 30;
 /// How often an idle series writes an empty file to extend its restorable range.
 const IDLE: Duration = Duration::from_secs(300);
 pub(crate) const OTHER_CLUSTER: &str = "the backup belongs to another cluster, or to this one \
-    before its disks were restored, and was left unchanged; back up to a new location with --to";
+    before its disks were restored, and was left unchanged; if this cluster replaces a lost one, \
+    first fill it from this backup with `platbook restore`; then back up to a new location with \
+    --to";
 
 /// The position up to which a partition's files are complete.
 #[derive(Clone, Debug, Default)]
