@@ -20,7 +20,7 @@ export CLIPPY_ARGS := --cap-lints=warn
 export CLIPPY_CONF_DIR := $(PLATBOOK_CACHE)/clippy
 
 # These targets build optimised programs. They omit clippy, which disables some optimisations.
-OPTIMISED := build-dist build-bench sim fuzz
+OPTIMISED := build-dist build-bench bench-paired sim fuzz
 $(OPTIMISED): export RUSTC_WORKSPACE_WRAPPER :=
 $(OPTIMISED): export PLATBOOK_BUILD ?= $(or $(PLATBOOK_COMMIT),release)
 # Unless the caller supplies its own RocksDB, packages and benchmarks link the one built from source.
@@ -62,6 +62,8 @@ RECORD ?=
 # `make scale`: the size of the run, and the directory of its results.
 LISTINGS ?= 10M
 RESULTS ?= $(DIST)/scale-$(LISTINGS)
+# `make bench-paired`: a commit, or the path of an optimised `platbook`.
+BASELINE ?= $(lastword $(RELEASES))
 # The benchmark driver and the program under test.
 BENCH_PROGRAMS := --bin platbook --bin platbook-bench
 # The output directory of `make package` and `make report`.
@@ -325,6 +327,11 @@ bench: setup build-bench ## Compare with etcd, NATS and PostgreSQL; update docs/
 bench-feed: setup build-bench ## Measure updates from a queue against PostgreSQL; update docs/benchmarks (ARGS=...)
 	@report=$$("$(CARGO_TARGET_DIR)/dist/platbook" bench feed --postgres "$$(ops/setup/postgresql.sh)" -o json $(ARGS)); \
 	    tee docs/benchmarks/feed.json <<<"$$report"
+
+bench-paired: build-bench ## Compare the CPU time of this checkout and another build (BASELINE=COMMIT or FILE, ARGS=...)
+	@baseline="$(BASELINE)"; \
+	    [ -f "$$baseline" ] || baseline=$$(ops/setup/released.sh --optimised "$$baseline"); \
+	    "$(CARGO_TARGET_DIR)/dist/platbook" bench paired --baseline "$$baseline" $(ARGS)
 
 bench-compaction: setup ## Measure write amplification in a scale model of a 59 GB node
 	@$(TEST) --lib -- --ignored --nocapture compaction_benchmark

@@ -42,6 +42,7 @@ impl Puller {
             self.fetch_departed(outdated).await?;
         }
         self.status.note_position(&self.journal.position);
+        self.status.polls.add(1);
         self.poll_photo_changes().await?;
         // Counting from the end leaves time for a sweep even if polls are slow.
         self.next_poll = Instant::now() + self.settings.poll_every;

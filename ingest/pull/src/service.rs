@@ -209,6 +209,7 @@ async fn work(puller: &mut Puller, monitor: &Monitor, until_now: bool) -> Result
             return Err(error);
         }
         monitor.record_error(&error);
+        puller.status.last_error.set(&format!("{error:#}"));
         puller.status.state().failing_since.get_or_insert(puller.journal.now());
         sleep(backoff.next_delay(rand::random())).await;
     }

@@ -7,6 +7,7 @@ use platbook_protocol::TimeMs;
 use platbook_runtime::Monitor;
 use platbook_runtime::listen::ServiceStatus;
 use platbook_server::Clock;
+use platbook_server::internal::LastError;
 use platbook_server::metrics::{Counter, Page};
 use platbook_watch::internal::{Hold, Watch};
 
@@ -17,6 +18,7 @@ const LONG_WAIT: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 pub(crate) struct Status {
+    pub(crate) polls: Counter,
     pub(crate) requests: Counter,
     pub(crate) bytes: Counter,
     pub(crate) throttled: Counter,
@@ -28,6 +30,8 @@ pub(crate) struct Status {
     /// Watches the values of the written listings. A dry run has none.
     pub(crate) watch: OnceLock<Watch>,
     pub(crate) hold: Hold,
+    /// Why a round last failed. The monitor forgets its own copy whenever the group is renewed.
+    pub(crate) last_error: LastError,
     waited_ms: Counter,
     state: Mutex<State>,
 }
@@ -86,17 +90,23 @@ impl ServiceStatus for Status {
             |time: Option<TimeMs>| time.map_or(0, |time| now.0.saturating_sub(time.0) / 1_000);
         let seconds = |time: Option<TimeMs>| time.map_or(0.0, |time| time.0 as f64 / 1e3);
         let overdue = age(state.polled_at).saturating_sub(state.poll_every.as_secs());
-        let failing = age(state.failing_since).max(age(state.sweep_failing_since));
+        let since = state.failing_since.into_iter().chain(state.sweep_failing_since).min();
+        // Zero means that nothing fails, so the first second is rounded up.
+        let failing = age(since).max(u64::from(since.is_some()));
         page.put("platbook_pull_active", u8::from(state.is_active));
         page.put("platbook_pull_copying", u8::from(state.is_active && state.polled_at.is_none()));
         page.put("platbook_pull_overdue_seconds", overdue);
         page.put("platbook_pull_failing_seconds", failing);
+        if failing > 0 {
+            self.last_error.explain(page, "platbook_pull_failing_seconds");
+        }
         page.put("platbook_pull_polled_timestamp_seconds", seconds(state.polled_at));
         page.put("platbook_pull_swept_timestamp_seconds", seconds(state.swept_at));
         page.put("platbook_pull_deletes_withheld", state.withheld_deletes);
         page.put("platbook_pull_photo_backlog", u8::from(state.has_photo_backlog));
         page.put("platbook_pull_waited_seconds_total", self.waited_ms.get() as f64 / 1e3);
         for (name, counter) in [
+            ("platbook_pull_polls_total", &self.polls),
             ("platbook_pull_requests_total", &self.requests),
             ("platbook_pull_received_bytes_total", &self.bytes),
             ("platbook_pull_throttled_total", &self.throttled),

@@ -30,6 +30,10 @@ SALE_SHARE = 0.65
 KINDS = {"zip": 0.55, "city": 0.20, "area": 0.25}
 DAILY_SHARE = 0.45
 WEEKLY_SHARE = 0.05
+# The kinds of market event, in about their national shares. The first four include each kind.
+EVENTS = ["sale", "cut", "new", "contract", "new", "contract", "sale", "contract", "cut", "contract", "new", "contract"]
+# In the production mix, ordinary instant searches require this lot size.
+LOT_MIN = 3_000
 CHUNK_ROWS = 50_000
 SYLLABLES = ["ba", "del", "fen", "gor", "ha", "kin", "lo", "mar", "nor", "pe", "ros", "tu"]
 STREETS = pl.Series([f" {word.title()} Street" for word in workload.WORDS])
@@ -56,6 +60,10 @@ def multiple(value: pl.Expr, step: int) -> pl.Expr:
 
 def key(number: int) -> str:
     return f"MLS{number:09}"
+
+
+def event_of(number: int) -> str:
+    return EVENTS[number % len(EVENTS)]
 
 
 def places(regions: int) -> pl.DataFrame:
@@ -88,6 +96,14 @@ class Country:
         self.today = pl.lit(int(time.time()) // 86_400, pl.Int32)
         self.bounds = self.places["weight"].cum_sum() / self.places["weight"].sum()
         self.offers = self.homes(0, round(settings.listings * OFFER_SHARE))
+        # The offers are, in this order: probes, those that are cut before the peak, those that have
+        # one market event each, and those that are edited in turn.
+        self.cut_earlier = range(settings.probes, settings.probes + settings.earlier_cuts)
+        events = settings.total(settings.events) + len(EVENTS) if settings.events else 0
+        self.eventful = range(self.cut_earlier.stop, self.cut_earlier.stop + events)
+        # Probes are far more frequent than real events, and the earlier cuts stand for a whole day.
+        # Lots just below the minimum keep both from flooding the instant searches.
+        self.small_lots = self.cut_earlier.stop if settings.is_production else 0
         self.searches = pl.concat(
             self.wishes(first, min(first + 10 * CHUNK_ROWS, settings.searches))
             for first in range(0, settings.searches, 10 * CHUNK_ROWS))
@@ -109,8 +125,7 @@ class Country:
             price=multiple(col("level") * 1_800 * (col("area") / 1_800) ** 0.8
                            * (0.002 * (col("year") - 1977)).exp(), 1_000))
 
-    @staticmethod
-    def facts(homes: pl.DataFrame) -> pl.DataFrame:
+    def facts(self, homes: pl.DataFrame) -> pl.DataFrame:
         """Returns the fields of listings that never change."""
         return homes.select(
             ListingKey="MLS" + col("number").cast(pl.String).str.zfill(9),
@@ -120,7 +135,8 @@ class Country:
             Latitude="latitude", Longitude="longitude", PropertyType=pl.lit("Residential"),
             PropertySubType=pl.lit("Single Family Residence"), LivingArea="area", BedroomsTotal="beds",
             BathroomsTotalInteger=col("area") // 1_000 + 1, YearBuilt="year",
-            LotSizeSquareFeet=integer(7, 3_000, 12_000),
+            LotSizeSquareFeet=pl.when(col("number") < self.small_lots).then(LOT_MIN - 1)
+            .otherwise(integer(7, LOT_MIN, 12_000)),
             PublicRemarks=pl.lit(REMARKS).gather(integer(8, 0, len(REMARKS))))
 
     def offered(self, homes: pl.DataFrame) -> pl.DataFrame:
@@ -132,6 +148,8 @@ class Country:
         """Yields the first listings as bodies of NDJSON."""
         modified = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
         is_offer = col("number") < len(self.offers)
+        # A new offer replaces an expired listing, so that a reused store has the same keys.
+        is_awaited = col("number").is_in([number for number in self.eventful if event_of(number) == "new"])
         is_sale = ~is_offer & (uniform(9) < SALE_SHARE / (1 - OFFER_SHARE))
         age = pl.when(is_offer).then(0).otherwise(integer(10, 2, 3_650))
         listed = (self.today - age - integer(12, 1, 60)).cast(pl.Date)
@@ -140,7 +158,7 @@ class Country:
         for first in range(0, end, CHUNK_ROWS):
             homes = self.homes(first, min(first + CHUNK_ROWS, end))
             rows = self.facts(homes).hstack(homes.select(
-                StandardStatus=pl.when(is_offer).then(pl.lit("Active"))
+                StandardStatus=pl.when(is_offer & ~is_awaited).then(pl.lit("Active"))
                 .when(is_sale).then(pl.lit("Closed")).otherwise(pl.lit("Expired")),
                 ListPrice=pl.when(is_offer).then("price").otherwise(paid),
                 OnMarketDate=listed, StatusChangeTimestamp=pl.when(is_offer).then(listed),
@@ -182,12 +200,13 @@ class Country:
 
 def covering(searches: pl.DataFrame, homes: pl.DataFrame) -> Iterator[pl.DataFrame]:
     """Yields each pair of a search and a home in its place, with whether the search `accepts` it.
-    This is the rig's own matcher, from which it counts matches and checks the digests."""
+    This is the rig's own matcher, from which it counts matches and checks the emails."""
     def cell(north: str, east: str) -> list[pl.Expr]:
         return [(col(north) * 20).floor().cast(pl.Int32), (col(east) * 20).floor().cast(pl.Int32)]
 
     row, column = cell("latitude", "longitude")
-    homes = homes.select("zip", "town", "latitude", "longitude", "beds", "price", row=row, column=column)
+    homes = homes.select("zip", "town", "latitude", "longitude", "beds", "price",
+                         home="number", row=row, column=column)
     (bottom, left), (top, right) = cell("south", "west"), cell("north", "east")
     is_inside = (col("latitude").is_between("south", "north") & col("longitude").is_between("west", "east"))
     accepts = col("price").is_between("min_price", "max_price") & (col("beds") >= col("min_beds"))
@@ -198,4 +217,4 @@ def covering(searches: pl.DataFrame, homes: pl.DataFrame) -> Iterator[pl.DataFra
         areas = areas.with_columns(column=pl.int_ranges(left, right + 1, dtype=pl.Int32)).explode("column")
         for pairs in (zips.join(homes, on="zip"), cities.join(homes, on="town"),
                       areas.join(homes, on=["row", "column"]).filter(is_inside)):
-            yield pairs.select("number", "when", accepts=accepts)
+            yield pairs.select("number", "when", "home", accepts=accepts)

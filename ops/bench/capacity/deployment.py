@@ -73,7 +73,7 @@ client = Client(TIMEOUT_S)
 
 
 class Relay(socketserver.ThreadingTCPServer):
-    """Accepts email, and passes only the recipient on."""
+    """Accepts email, and passes the recipient and the message on."""
 
     daemon_threads = True
     request_queue_size = 128
@@ -89,15 +89,15 @@ class Relay(socketserver.ThreadingTCPServer):
                     recipient = line.partition(b"<")[2].partition(b"@")[0].decode()
                 elif line == b"DATA\r\n":
                     self.wfile.write(b"354 continue\r\n")
-                    tail = b""
-                    while tail != b"\r\n.\r\n":
+                    message = b""
+                    while not message.endswith(b"\r\n.\r\n"):
                         if not (chunk := self.connection.recv(1 << 16)):
                             return
-                        tail = (tail + chunk[-5:])[-5:]
-                    self.server.receive(recipient)
+                        message += chunk
+                    self.server.receive(recipient, message)
                 self.wfile.write(b"250 ok\r\n")
 
-    def __init__(self, receive: Callable[[str], object]) -> None:
+    def __init__(self, receive: Callable[[str, bytes], object]) -> None:
         super().__init__(("127.0.0.1", 0), Relay.Session)
         self.receive = receive
         self.url = f"smtp://127.0.0.1:{self.server_address[1]}"

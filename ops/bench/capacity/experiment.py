@@ -4,6 +4,7 @@ import contextlib
 import math
 import threading
 import time
+from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
@@ -11,11 +12,13 @@ import fitting
 import seeds
 from country import Country, covering
 from deployment import Relay, client
+from mailboxes import Mailboxes
 from morning import Batch, Morning
 from polars import col
 from results import Check, Cut, Delays, Kill, Phase, Usage, Usages, Work
+from settings import TRIAL_S
 from supervision import ARCHIVES, SINKS, Abort, Installation
-from traffic import DESTINATIONS, TRIAL_S, Traffic
+from traffic import DESTINATIONS, Traffic
 from verification import Verification
 
 LOAD_THREADS = 4
@@ -25,6 +28,8 @@ BURST_SHARE = 0.25
 # A trial may use this share of the limit on delays.
 TRIAL_DELAY_SHARE = 0.6
 TRIAL_STEP = 0.7
+# The longest time for which comps postpones a refit.
+REFIT_INTERVAL_S = 900
 PROMPT = [name for name in SINKS if name not in ARCHIVES]
 
 
@@ -38,6 +43,7 @@ class Experiment:
         self.traffic = Traffic(site, self.country)
         self.morning = Morning(self.traffic)
         self.sent_until: float | None = None
+        self.loaded_sales = 0.0
 
     def run(self) -> None:
         self.measure_acceptance()
@@ -45,6 +51,7 @@ class Experiment:
         self.site.is_sampling_lag = True
         self.traffic.observe()
         self.measure_units()
+        self.fill_digests()
         self.find_rate()
         self.run_peak()
         self.run_faults()
@@ -53,9 +60,11 @@ class Experiment:
         for name, component in self.results.components.items():
             component.disk_bytes = self.site.disk_bytes(name)
         self.check_emails()
+        self.check_mailboxes()
         verification = Verification(self.site, self.traffic, self.check)
         with self.phase("verify"):
             verification.verify_services()
+            self.check_sales()
         with self.phase("restore"):
             verification.restore()
         self.check_memory()
@@ -86,7 +95,7 @@ class Experiment:
         yield work
         ended, after = self.site.now(), self.usage()
         self.traffic.work = Work()
-        work.matches = round(work.cuts * self.results.matches_per_cut)
+        work.matches = round(work.events * self.results.matches_per_cut)
         work.first_matches = max(self.waiting_searches() - waiting, 0)
         usage = {part: used.plus(before.get(part, Usage()), -1) for part, used in after.items()}
         self.results.phases[name] = Phase(
@@ -139,6 +148,7 @@ class Experiment:
             self.load_services()
         with self.phase("finish loading"):
             self.settle()
+        self.loaded_sales = client.metrics(site["comps"])["comps_sales"]
         with self.phase("add a comps replica"):
             moment, replica = time.time(), site.add_comps()
             late = site.wait(lambda: [] if site.has_reached(replica, moment) else [replica.name],
@@ -226,13 +236,15 @@ class Experiment:
             # It must be large, or the idle time until the archives commit would drown its cost.
             traffic.change(round(rate * seconds * (1 if settings.is_test else 8)))
             drain("burst", SINKS)
-        # These phases have as many changes per second as `changes`, so that only the matches differ.
-        with self.phase("first matches"):
-            traffic.send_changes(rate, seconds, cuts=50)
-            drain("first matches", ["alerts"])
-        with self.phase("matches"):
-            traffic.cut_again(rate, seconds, sorted(traffic.reduced))
-            drain("matches", ["alerts"])
+        # The cost of a match can be told from that of its email only while the searches are asleep.
+        if not settings.is_production:
+            # These phases have as many changes per second as `changes`, so that only the matches differ.
+            with self.phase("first matches"):
+                traffic.send_changes(rate, seconds, cuts=50)
+                drain("first matches", ["alerts"])
+            with self.phase("matches"):
+                traffic.cut_again(rate, seconds, sorted(traffic.reduced))
+                drain("matches", ["alerts"])
         with self.phase("emails"):
             for probe in traffic.crowded:
                 traffic.cut(probe)
@@ -240,6 +252,18 @@ class Experiment:
         with self.phase("sales"):
             traffic.change(3, closings=100)
             drain("sales", ["comps"])
+            if not settings.is_test:
+                self.wait_for_refits()
+
+    def wait_for_refits(self) -> list[str]:
+        return self.site.wait(lambda: self.site.behind(["comps"], 0),
+                              REFIT_INTERVAL_S * (not self.settings.is_test) + self.settings.drain_seconds_max)
+
+    def fill_digests(self) -> None:
+        if self.country.cut_earlier:
+            with self.phase("earlier cuts"):
+                self.traffic.publish(dict.fromkeys(self.country.cut_earlier, "cut"))
+                self.drain("earlier cuts", [] if self.settings.is_test else PROMPT)
 
     def wait_for_probes(self) -> None:
         self.site.wait(lambda: [name for name in DESTINATIONS if self.traffic.awaited(name)],
@@ -250,12 +274,13 @@ class Experiment:
         traffic, settings, factor = self.traffic, self.settings, self.results.rate_factor
         traffic.together(
             lambda: traffic.send_changes(settings.rate * factor, seconds, settings.cuts, settings.closings),
+            lambda: traffic.send_events(seconds),
             lambda: traffic.send_requests(settings.requests * factor, seconds),
             # The last cuts must not meet an idle store, which is slower to confirm its time.
             lambda: traffic.send_probes(max(seconds - 10, seconds / 2)), *(thread.join for thread in others))
 
     def find_rate(self) -> None:
-        """Lowers all rates by one factor until this machine delivers price cuts promptly. The share of
+        """Lowers all rates but the market's by one factor until price cuts arrive promptly. The share of
         busy cores says little, because batches shrink until they use most of what is available."""
         settings, results = self.settings, self.results
         if settings.trials:
@@ -285,17 +310,27 @@ class Experiment:
         """The second half of the peak is in the morning."""
         seconds = self.settings.peak_seconds
         self.site.say("schedule the morning")
-        batch = self.morning.schedule(self.settings.digests * self.results.rate_factor, 0.4 * seconds, seconds / 2)
-        self.site.pause(batch.start - seconds / 2 - time.time())
+        # A restarted warehouse begins its round after its first commit.
+        lead_s = seconds / 2 + self.settings.rounds * self.settings.commit_seconds
+        batch = self.morning.schedule(self.settings.digests * self.results.rate_factor, 0.4 * seconds, lead_s)
+        self.site.pause(batch.start - lead_s - time.time())
+        if self.settings.rounds:
+            self.site.say("start a round of the warehouse")
+            self.site.start_round()
+        self.traffic.rewind_events()
         with self.phase("peak") as work:
+            started = time.time()
             self.send(seconds)
+            if self.settings.rounds:
+                self.check_round(started, batch)
             self.drain("peak", PROMPT)
             self.wait_for_probes()
         work.digests = len(batch.numbers)
         phase = self.results.phases["peak"]
         sending = phase.seconds - phase.drain_seconds
         self.check("the peak is sent on time", sending <= 1.1 * seconds + self.settings.delay_seconds_max,
-                   f"{work.changes / sending:.0f} changes and {work.requests / sending:.1f} requests per second")
+                   f"{work.changes / sending:.0f} changes and {work.requests / sending:.1f} requests per second; "
+                   f"{work.events} events, {work.sales} sales and {work.emails} emails in all")
         failed = sum(one.work.failed_requests for one in self.results.phases.values())
         self.check("no request fails outside the faults", not failed,
                    "; ".join([f"{failed} failed", *list(self.traffic.errors)[:2]]))
@@ -311,6 +346,15 @@ class Experiment:
             worst = max((one.seconds[name] for one in samples if name in one.seconds), default=None)
             self.check(f"the lag of {name} stays within {bound:g} s", worst is not None and worst <= bound,
                        f"at most {worst} s")
+
+    def check_round(self, started: float, batch: Batch) -> None:
+        times = self.site.values("warehouse", "warehouse_derived_timestamp_seconds")
+        during = [at - int(started) for at in times if at >= int(started)]
+        self.check("the peak includes a round of the warehouse", bool(during),
+                   f"a range was last derived after {max(during):.0f} s" if during else "no range was derived")
+        if batch.start < started:
+            self.results.notes.append(
+                f"The round delayed the peak until {started - batch.start:.0f} s after the first digests.")
 
     def record_delays(self, phase: str) -> dict[str, Delays]:
         probes = [probe for probe in self.traffic.probes if probe.phase == phase]
@@ -383,6 +427,36 @@ class Experiment:
         self.check("verify alerts", not missing and not stray,
                    f"{sum(probe.watchers for probe in sent)} instant emails were due; {missing} are missing, "
                    f"{stray} had no cause, and {twice} arrived twice")
+
+    def check_mailboxes(self) -> None:
+        mailboxes = Mailboxes(self.traffic)
+        if self.settings.awake:
+            self.site.wait(lambda: mailboxes.unreported()[:3], 6 * self.settings.delay_seconds_max)
+            due, missing = sum(map(len, mailboxes.due.values())), mailboxes.unreported()
+            held = len(mailboxes.unreported(is_limited=True))
+            self.check("every event reaches the searches that it matches", due > held and not missing, "; ".join(
+                [f"of {due} matches, {len(missing)} are missing and {held} exceed a search's limits", *missing[:3]]))
+        causeless = mailboxes.causeless(self.morning.scheduled)
+        shown = sum(map(len, list(self.traffic.shown.values())))
+        self.check("emails show only what happened and matches", bool(shown) and not causeless,
+                   "; ".join([f"{len(causeless)} of {shown} listings had no cause", *causeless[:3]]))
+
+    def check_sales(self) -> None:
+        late = self.wait_for_refits()
+        prices = Counter(self.traffic.prices[number] for number in self.traffic.sold)
+        # Comps may take sales with the same price and date for one deed, which is no comparable.
+        certain = sum(count == 1 for count in prices.values())
+        gains: list[float] = []
+
+        def differing() -> list[str]:
+            gains[:] = (count - self.loaded_sales for count in self.site.values("comps", "comps_sales"))
+            return [] if all(certain <= gain <= prices.total() for gain in gains) else ["comps"]
+
+        # A replica learns the counts of the others by polling them.
+        wrong = self.site.wait(differing, 6 * self.settings.delay_seconds_max)
+        self.check("every sale reaches its market's model", not late and not wrong,
+                   f"{prices.total()} closed, and the replicas count {', '.join(f'{gain:.0f}' for gain in gains)}"
+                   + ("; refits are still pending" if late else ""))
 
     def check_memory(self) -> None:
         over = [f"{name} used {one.peak_memory_bytes / 1e9:.2f} of {one.memory_bytes_max / 1e9:.2f} GB"

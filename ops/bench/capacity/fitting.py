@@ -82,8 +82,8 @@ def plan_inputs(results: Results, recorded: dict[str, float]) -> dict[str, float
         return results.costs[unit][component].written_bytes
 
     def email(name: str) -> float:
-        """Half of the plan's emails are digests, which show more listings."""
-        return (cpu("email", name) + cpu("digest email", name)) / 2
+        """Includes the first match, which only the mix of cuts measures apart, and one listing."""
+        return cpu("email", name) + (0 if results.settings.is_production else cpu("first match", name))
 
     def change(name: str) -> float:
         """At a national rate, batches are as large as in a burst."""
@@ -110,19 +110,22 @@ def plan_inputs(results: Results, recorded: dict[str, float]) -> dict[str, float
         "store_us_per_batch": batching(*STORE),
         "matches_per_cut": results.matches_per_cut * SEARCHES_PER_ZIP * results.zips / settings.searches,
         "alerts_us_per_change": change("alerts"),
-        "alerts_us_per_instant_match": cpu("match", "alerts"),
         "alerts_us_per_email": email("alerts"),
         "alerts_us_per_digest": cpu("empty digest", "alerts"),
         "postgresql_us_per_change": change("PostgreSQL"),
-        "postgresql_us_per_match": cpu("match", "PostgreSQL"),
         "postgresql_us_per_email": email("PostgreSQL"),
         "postgresql_us_per_digest": cpu("empty digest", "PostgreSQL"),
         "postgresql_written_bytes_per_change": written("change in a burst", "PostgreSQL"),
-        "postgresql_written_bytes_per_match": written("match", "PostgreSQL"),
         "postgresql_written_bytes_per_email": written("email", "PostgreSQL"),
         "postgresql_bytes_per_search": results.phases["load the searches"].database_bytes / settings.searches,
         "postgresql_bytes_per_listing": results.phases["load the services"].database_bytes / settings.listings,
     }
+    if not settings.is_production:
+        inputs |= {
+            "alerts_us_per_instant_match": cpu("match", "alerts"),
+            "postgresql_us_per_match": cpu("match", "PostgreSQL"),
+            "postgresql_written_bytes_per_match": written("match", "PostgreSQL"),
+        }
     for name in BATCHING:
         # PostgreSQL's batches are those of the alerts replicas.
         replicas = parts["alerts" if name == "PostgreSQL" else name].replicas
@@ -166,21 +169,27 @@ def predict(platbook: str, fitted: Results, other: Results) -> dict[str, Predict
         "compaction_us": 0, "snapshot_rows_per_change": 0, "idle_cores_per_node": 0,
         "comps_refit_us_per_listing": recorded["comps_refit_us_per_listing"] * bool(work.sales),
         "flagged_share": min(other.delays["peak"]["valued"].count / work.changes, 1),
-        "email_peak_factor": 1, "morning_share": 0, "cut_share": work.cuts / work.changes,
-        "digest_share": 1, "zips_per_search": 0,
+        "email_peak_factor": 1, "morning_share": 0, "cut_share": (work.events or work.cuts) / work.changes,
+        "digest_share": 0.5, "zips_per_search": 0,
+        "alerts_us_per_listing_shown": 0, "postgresql_us_per_listing_shown": 0, "store_us_per_listing_shown": 0,
         "listings_per_request": work.listings_read / work.requests,
     }
     # A short morning can have more digests per second than one daily digest for every search gives.
     for name in "alerts_us_per_digest", "postgresql_us_per_digest":
-        costs[name] *= work.digests / seconds * 86_400 / settings.searches
+        costs[name] *= work.digests / seconds * 86_400 / (settings.searches * known["digest_share"])
+    # A run does not count the listings that it shows, so their cost stays part of its emails.
+    for name in ALERTS:
+        both = (fitted.costs[unit][name].cpu_us for unit in ("email", "digest email"))
+        costs[f"{name.lower()}_us_per_email"] = sum(both) / 2
     # The plan counts a search's first match towards its email, which a quiet search does not send.
     for name, component in ("alerts_us_per_instant_match", "alerts"), ("postgresql_us_per_match", "PostgreSQL"):
-        costs[name] += fitted.costs["first match"][component].cpu_us * work.first_matches / work.matches
+        if not settings.is_production:
+            costs[name] += fitted.costs["first match"][component].cpu_us * work.first_matches / work.matches
     for name in {"embedded_query_us", "search_api_us", "opensearch_us_per_query"} & costs.keys():
         costs[name] *= work.searches / work.requests
     found = plan(platbook, costs | known, listings=settings.listings, bytes=settings.change_bytes, rate=rate,
                  zips=other.zips, users=settings.searches, requests=work.requests / seconds, zip_reads=0,
-                 emails=work.emails / seconds * 86_400 / settings.searches)
+                 events=0, emails=work.emails / seconds * 86_400 / settings.searches)
     rows = {row["name"]: row for row in found["components"]}
     cores = {name: row["cores"] for name, row in rows.items()}
     # Without the Kafka bridge, nothing reads each changed listing.
@@ -210,7 +219,7 @@ def floor_note(floor: float, *figures: float) -> str:
 
 
 def compare(platbook: str, smaller: Results, larger: Results) -> list[Check]:
-    for name in "unit_rate", "change_bytes":
+    for name in "mix", "unit_rate", "change_bytes":
         if getattr(smaller.settings, name) != getattr(larger.settings, name):
             raise ValueError(f"the runs differ in --{name.replace('_', '-')}, so their costs cannot be compared")
     if not all("peak" in run.delays for run in (smaller, larger)):

@@ -34,6 +34,10 @@ OFFERS = 16_000
 DIGESTS = 1_200
 SALES = range(100_000, 104_900)
 KB = len(home(0, FIRST_ZIP)) / 1e3
+# The most listings that an email shows.
+SHOWN_MAX = 20
+# The request headers of each format, by the prefix of its inputs.
+ZIP_FORMATS = {"zip": {}, "gzip": {"accept-encoding": "gzip"}, "frames": {"accept": "application/vnd.platbook.changes"}}
 Costs = dict[str, float]
 changes = itertools.count()
 
@@ -154,7 +158,8 @@ def database_costs(site: Bench, postgres: Path) -> Costs:
     site.start(nodes=1)
     recipients: set[str] = set()
     alerts = site.serve("alerts", "alerts", "--database", site.start_postgres(postgres, 1 << 30), "--wait", "0",
-                        "--smtp", Relay(recipients.add).url, "--listing-page", "https://example.com/homes/{id}")
+                        "--smtp", Relay(lambda recipient, _: recipients.add(recipient)).url,
+                        "--listing-page", "https://example.com/homes/{id}")
     site.settle()
     for number in range(SEARCHES_PER_ZIP):
         save(number)
@@ -168,7 +173,7 @@ def database_costs(site: Bench, postgres: Path) -> Costs:
     path = "/v1/users/ada/account"
     client.call(alerts, "PUT", path)
     check = site.cost(3_000, lambda: [client.call(alerts, "GET", path) for _ in range(3_000)], settle=False)
-    # Every listing of a full ZIP changes seven times, as in a day at the design peak.
+    # Every listing of a full ZIP changes seven times.
     for number in range(DIGESTS):
         # A quarter of the digests are for map areas, which differ but all contain the ZIP.
         margin = number * 1e-5
@@ -194,6 +199,55 @@ def database_costs(site: Bench, postgres: Path) -> Costs:
         "postgresql_bytes_per_email_text": text,
         "postgresql_us_per_request": check["PostgreSQL"],
         "postgresql_bytes_per_history": site.table_bytes("histor.*") / LISTINGS_PER_ZIP,
+    }
+
+
+def event_costs(site: Bench, postgres: Path) -> Costs:
+    """Measures what a digest elsewhere adds to a price cut, and what a further listing adds to an email."""
+    def cut_prices(turn: int) -> Costs:
+        """Each turn has its own listings, because few have two events in a week."""
+        numbers = range(turn * 4_000, (turn + 1) * 4_000)
+        site.write(home(n, FIRST_ZIP + 1 + n % ZIPS, False, ListPrice=100_000) for n in numbers)
+        site.settle()
+        if turn:
+            save(0)
+        before = site.usage()["PostgreSQL"].written_bytes
+        used = site.cost(len(numbers), lambda: site.write(
+            home(n, FIRST_ZIP + 1 + n % ZIPS, False, ListPrice=90_000) for n in numbers))
+        return used | {"written": (site.usage()["PostgreSQL"].written_bytes - before) / len(numbers)}
+
+    def save(number: int) -> None:
+        body = json.dumps(workload.search(number) | {"when": "daily"}).encode()
+        client.call(alerts, "PUT", f"/v1/users/email-{number:032}/searches/home", body)
+
+    def send_digests(shown: int) -> Costs:
+        def send() -> None:
+            site.query("UPDATE platbook_alerts.digests SET due = 0")
+            until("every digest is sent", lambda: len(recipients) == DIGESTS, TIMEOUT_S)
+
+        site.write(home(shown * 100_000 + at, FIRST_ZIP, ListPrice=250_000 + at % workload.BANDS * 100_000,
+                        LotSizeSquareFeet=30_000) for at in range(workload.BANDS * shown))
+        site.settle()
+        site.query("ANALYZE")
+        recipients.clear()
+        return site.cost(DIGESTS, send)
+
+    site.start(nodes=1)
+    recipients: set[str] = set()
+    alerts = site.serve("alerts", "alerts", "--database", site.start_postgres(postgres, 1 << 30), "--wait", "0",
+                        "--smtp", Relay(lambda recipient, _: recipients.add(recipient)).url, "--listing-page", "https://example.com/homes/{id}")
+    site.settle()
+    dropped, kept = cut_prices(0), cut_prices(1)
+    assert site.query("SELECT count(*) FROM platbook_alerts.histories") == 4_000
+    for number in range(1, DIGESTS):
+        save(number)
+    short, full = send_digests(1), send_digests(SHOWN_MAX)
+    print(f"microseconds per digest with one listing: {short}", file=sys.stderr)
+    return {
+        **{f"{name.lower()}_us_per_history": max(kept[name] - dropped[name], 0) for name in fitting.ALERTS},
+        "postgresql_written_bytes_per_history": max(kept["written"] - dropped["written"], 0),
+        **{f"{name.lower()}_us_per_listing_shown": max(full[name] - short[name], 0) / (SHOWN_MAX - 1)
+           for name in [*fitting.ALERTS, "store"]},
     }
 
 
@@ -225,25 +279,31 @@ def unwatched_changes(site: Bench) -> None:
     assert costs[1] <= 2 * costs[0]
 
 
-def read_costs(site: Bench) -> Costs:
-    """Reads the full ZIP of sales, and opens live streams."""
-    def read_zip(is_cached: bool) -> float:
-        def read() -> int:
-            site.write([home(200_000, 20_020, ListPrice=random.randrange(10**6))])
-            query = "" if is_cached else f"?max_price={random.randrange(10**8, 10**9)}"
-            return len(client.call(site["routers"], "GET", f"/v1/zips/20020/listings{query}"))
+def zip_costs(site: Bench) -> Costs:
+    """Reads a full ZIP of sales in each format, after one write to it."""
+    def read(headers: dict[str, str], is_cached: bool) -> int:
+        site.write([home(200_000, 20_020, ListPrice=random.randrange(10**6))])
+        query = "" if is_cached else f"?max_price={random.randrange(10**8, 10**9)}"
+        return len(client.call(site["routers"], "GET", f"/v1/zips/20020/listings{query}", None, headers))
 
-        return site.cost(read() / 100, lambda: [read() for _ in range(10)], settle=False)["store"]
+    site.start(nodes=3)
+    site.write(workload.sales(range(20 * LISTINGS_PER_ZIP, 21 * LISTINGS_PER_ZIP)))
+    size = read({}, is_cached=False)
+    costs = {"gzip_bytes_per_raw_byte": read(ZIP_FORMATS["gzip"], is_cached=False) / size}
+    for name, headers in ZIP_FORMATS.items():
+        for state, is_cached in ("cached", True), ("uncached", False):
+            read(headers, is_cached)
+            used = site.cost(size / 100, lambda: [read(headers, is_cached) for _ in range(10)], settle=False)
+            costs[f"{name}_{state}_us_per_kb"] = used["store"]
+    return costs
 
+
+def stream_costs(site: Bench) -> Costs:
     console = site.serve("console", "console")
     console.wait_ready()
     before = memory(console)
     pages = open_pages(console, range(900))
-    return {
-        "zip_cached_us_per_kb": read_zip(is_cached=True),
-        "zip_uncached_us_per_kb": read_zip(is_cached=False),
-        "console_bytes_per_stream": (memory(console) - before) / len(pages),
-    }
+    return {"console_bytes_per_stream": (memory(console) - before) / len(pages)}
 
 
 def opensearch_costs(site: Bench) -> Costs:
@@ -314,7 +374,8 @@ def main() -> None:
     parser.add_argument("--platbook", required=True, help="path of an optimised platbook command")
     parser.add_argument("--postgres", required=True, type=Path, help="PostgreSQL's bin directory")
     parser.add_argument("--costs", required=True, type=Path, help="the file of costs to update")
-    parser.add_argument("--only", nargs="+", default=["warehouse", "market", "streams", "database", "services"])
+    parser.add_argument("--only", nargs="+",
+                        default=["warehouse", "market", "streams", "database", "events", "zips", "services"])
     options = parser.parse_args()
     isolate_environment()
 
@@ -324,7 +385,7 @@ def main() -> None:
 
     def services(site: Bench) -> None:
         record(change_costs(site))
-        record(read_costs(site))
+        record(stream_costs(site))
         record(opensearch_costs(site))
 
     steps: dict[str, Callable[[Bench], None]] = {
@@ -332,6 +393,8 @@ def main() -> None:
         "market": lambda site: record(market_costs(site)),
         "streams": unwatched_changes,
         "database": lambda site: record(database_costs(site, options.postgres)),
+        "events": lambda site: record(event_costs(site, options.postgres)),
+        "zips": lambda site: record(zip_costs(site)),
         "services": services,
     }
     for step in options.only:

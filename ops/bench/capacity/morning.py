@@ -63,6 +63,8 @@ class Morning:
         surveyed = areas.head(max(SURVEYED_MIN, round(len(areas) * SURVEYED_SHARE)))
         self.groups += [Group("area", [number]) for number in surveyed]
         self.edit_s = 0.0
+        # The digests that have been made due and can match.
+        self.scheduled: list[int] = []
 
     def survey(self) -> None:
         def look_up(group: Group) -> None:
@@ -95,7 +97,7 @@ class Morning:
         self.edit_s = (time.monotonic() - started) / len(hours)
         return saved
 
-    def choose(self, start: float, seconds: float, count: float) -> list[Group]:
+    def choose(self, start: float, seconds: float, count: float, must_send: bool) -> list[Group]:
         """Returns about `count` digests in the usual mix of kinds, and at least one."""
         chosen = []
         for kind, share in KINDS.items():
@@ -108,7 +110,7 @@ class Morning:
                 if left > 0 and len(group.numbers) <= max(2 * left, count):
                     chosen.append(group)
                     left -= len(group.numbers)
-        if self.country.settings.is_test:
+        if must_send:
             # So few digests might all be empty. Add the next one that is not.
             sending = self.expected([number for group in self.groups for number in group.numbers])
             groups = [group for group in self.groups if sending.intersection(group.numbers)]
@@ -118,12 +120,15 @@ class Morning:
     def schedule(self, rate: float, seconds: float, after_s: float = 0, matches_nothing: bool = False) -> Batch:
         """Makes digests due for `seconds`, from at least `after_s` after this function returns."""
         start = time.time() + 1.3 * rate * seconds * self.edit_s + 1 + after_s
-        groups = sorted(self.choose(start, seconds, rate * seconds), key=lambda group: group.due(start))
+        must_send = self.country.settings.is_test and not matches_nothing
+        groups = sorted(self.choose(start, seconds, rate * seconds, must_send), key=lambda group: group.due(start))
         used = set(groups)
         self.groups = [group for group in self.groups if group not in used]
         dues = {number: group.due(start) for group in groups for number in group.numbers}
         hours = {number: (int((due + ZONES[zone]) // HOUR_S % 24), zone) for number, (due, zone) in dues.items()}
         saved = self.edit(hours, matches_nothing)
+        if not matches_nothing:
+            self.scheduled += hours
         # A digest that was saved after its minute is due tomorrow.
         numbers = [number for number, (due, _) in dues.items() if saved[number] < due - 0.2]
         return Batch(numbers, groups[0].due(start)[0], groups[-1].due(start)[0])

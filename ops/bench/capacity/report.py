@@ -37,7 +37,7 @@ def summary(results: Results) -> str:
     names = [name for name in [*results.components, "rig"] if name != "restored"]
     parts = [
         f"{settings.listings:,} listings in {settings.shards} shards and {results.zips:,} ZIPs, "
-        f"{settings.searches:,} saved searches\n"
+        f"{settings.searches:,} saved searches, --mix {settings.mix}\n"
         f"Platbook {results.version}; {results.cores} cores, {results.memory_bytes / 1e9:.0f} GB of memory",
         "\n".join(f"Note: {note}" for note in results.notes),
         table(["COMPONENT", "REPLICAS", "MEMORY EACH", "CAP", "WITH FILES", "DISK LOADED", "AT THE END", "LOAD S"], (

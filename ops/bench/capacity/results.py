@@ -35,7 +35,9 @@ class Work:
     changes: int = 0
     cuts: int = 0
     sales: int = 0
-    # The instant searches that accept the cuts, estimated from a sample of the offers.
+    # The cuts, sales and other changes of status that ordinary instant searches can match.
+    events: int = 0
+    # The instant searches that accept the events, estimated from a sample of the offers.
     matches: int = 0
     # The searches that had no match waiting before the phase, and have one after it.
     first_matches: int = 0

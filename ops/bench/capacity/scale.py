@@ -1,6 +1,6 @@
 """Runs the whole system at a share of the national size, and fits `platbook plan` to it.
 
-`make scale` runs this script. docs/scale.md describes the experiment."""
+`make scale` runs this script. docs/scale-run.md describes the experiment."""
 
 import argparse
 import dataclasses
@@ -52,8 +52,11 @@ def parser() -> argparse.ArgumentParser:
     run.add_argument("--opensearch", metavar="URL", default=os.environ.get("SEARCH_ENGINE"),
                      help="search with this OpenSearch on the same machine (default: SEARCH_ENGINE)")
     run.add_argument("--kafka", metavar="BROKERS", help="also publish to these brokers, or to `mock`")
-    sizes = run.add_argument_group("settings, whose defaults follow from --listings (default: 10M)")
+    sizes = run.add_argument_group("settings, whose defaults follow from --listings (default: 10M) and --mix")
     for field in dataclasses.fields(settings.Settings):
+        if field.name == "mix":
+            sizes.add_argument("--mix", choices=settings.MIXES, default=settings.MIXES[0], help=field.metadata["help"])
+            continue
         sizes.add_argument(f"--{field.name.replace('_', '-')}", metavar="N", help=field.metadata["help"],
                            type=settings.count if field.type is int else settings.amount)
     compare = commands.add_parser("compare", parents=[programs],
@@ -97,7 +100,11 @@ def omissions(options: argparse.Namespace, results: Results) -> list[str]:
         (not options.opensearch, "Search uses its embedded index. OpenSearch was left out."),
         (not options.kafka, "The Kafka bridge was left out."),
         (options.kafka == "mock", "The mock Kafka broker drops old messages, so its topic was not verified."),
-        (not results.settings.closings, "No sale closes during the peak, so comps refits nothing then."),
+        (not results.settings.is_production and not results.settings.is_test,
+         "Raft's timers are about ten times as slow as by default."),
+        (not results.settings.closings and not results.settings.events,
+         "No sale closes during the peak, so comps refits nothing then."),
+        (not results.settings.rounds, "The peak includes a round of the warehouse only by chance."),
         (results.settings.awake < 100, f"{100 - results.settings.awake:g}% of the ordinary instant searches are "
                                        "in their quiet hours: their matches are stored, but not emailed."),
         (options.reuse, "The store was loaded by an earlier run."),
@@ -108,7 +115,8 @@ def omissions(options: argparse.Namespace, results: Results) -> list[str]:
 def run_experiment(options: argparse.Namespace, platbook: str) -> bool:
     given = {field.name: value for field in dataclasses.fields(settings.Settings)
              if (value := getattr(options, field.name)) is not None}
-    chosen = dataclasses.replace(settings.for_size(given.get("listings", 10**7), options.searches), **given)
+    defaults = settings.for_size(given.get("listings", 10**7), options.searches, options.mix)
+    chosen = dataclasses.replace(defaults, **given)
     settings.check(chosen)
     postgres = options.postgres or Path(subprocess.check_output([ROOT / "ops/setup/postgresql.sh"], text=True).strip())
     version = "{version}, commit {commit}, build {build}".format_map(

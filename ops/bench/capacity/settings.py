@@ -18,6 +18,12 @@ MORNING_SHARE = 0.45
 # The instant emails of `platbook plan`: half of one email per user and day, at 2.5 times the mean.
 INSTANT_EMAILS_PER_SEARCH_S = 0.5 * 2.5 / 86_400
 PROBES_PER_S = 2
+TRIAL_S = 30
+# New listings, price cuts and changes of status in the United States; see docs/scale-run.md.
+MISSION_EVENTS_PER_DAY = 70_000
+EVENT_SPEEDUP = 10
+# The first is the default.
+MIXES = ["production", "cuts"]
 
 
 def described(text: str) -> dict[str, str]:
@@ -33,7 +39,7 @@ class Settings:
     shards: int = field(metadata=described("shards of the store"))
     rate: float = field(metadata=described("changes per second at the peak"))
     requests: float = field(metadata=described("user requests per second at the peak"))
-    emails: float = field(metadata=described("instant emails per second at the peak"))
+    emails: float = field(metadata=described("emails per second about the price cuts that are followed"))
     digests: float = field(metadata=described("digests per second in the morning"))
     cuts: float = field(metadata=described("percentage of the changes that are price cuts"))
     closings: float = field(metadata=described("percentage of the changes that are sales"))
@@ -50,6 +56,17 @@ class Settings:
     drain_seconds_max: float = field(metadata=described("limit on the time to catch up after a phase"))
     load_seconds_max: float = field(metadata=described("limit on each first load and verification"))
     disk_bytes: int = field(metadata=described("free disk space that the run requires"))
+    # These defaults describe the results that were written without the fields.
+    mix: str = field(default="cuts", metadata=described(
+        "production (default) has a real market and real settings; cuts has many price cuts, sleeping "
+        "searches and slow Raft timers, and measures the cost of a match"))
+    events: float = field(default=0, metadata=described("market events per second, whatever the rate of changes"))
+    earlier_cuts: int = field(default=0, metadata=described("price cuts before the peak, which fill the digests"))
+    rounds: int = field(default=0, metadata=described("1 starts a round of the warehouse with the peak; 0 does not"))
+
+    @property
+    def is_production(self) -> bool:
+        return self.mix == "production"
 
     @property
     def is_test(self) -> bool:
@@ -60,8 +77,22 @@ class Settings:
         """Allows for a kill of each of up to ten components."""
         return 9 * self.kill_gap_seconds + 2 * self.down_seconds
 
+    def total(self, rate: float) -> int:
+        """Returns the most that the trials, the peak and the faults send at this rate."""
+        seconds = self.peak_seconds + self.faults_seconds + self.trials * TRIAL_S
+        return math.ceil(rate * seconds) + self.trials + 2
 
-def for_size(listings: int, searches: int | None = None) -> Settings:
+    @property
+    def crowded_probes(self) -> int:
+        return max(2, round(self.unit_seconds * 1.5))
+
+    @property
+    def probes(self) -> int:
+        """Includes spares for the offers that comps cannot value."""
+        return self.crowded_probes + 2 * self.total(PROBES_PER_S)
+
+
+def for_size(listings: int, searches: int | None = None, mix: str = MIXES[0]) -> Settings:
     share = listings / MISSION_LISTINGS
     searches = searches or max(listings // 2, SEARCHES_MIN)
     settings = Settings(
@@ -74,7 +105,14 @@ def for_size(listings: int, searches: int | None = None) -> Settings:
         peak_seconds=round(max(120, 420 * math.sqrt(share * 20))), trials=3,
         down_seconds=15, kill_gap_seconds=15, commit_seconds=30,
         delay_seconds_max=10, drain_seconds_max=600, load_seconds_max=600 + listings / 2_000,
-        disk_bytes=5 * 10**9 + 5_000 * listings)
+        disk_bytes=5 * 10**9 + 5_000 * listings, mix=mix)
+    if settings.is_production:
+        daily = share * MISSION_EVENTS_PER_DAY
+        settings = replace(settings, cuts=0, awake=100, emails=PROBES_PER_S, rounds=1,
+                           events=EVENT_SPEEDUP * daily / 86_400, earlier_cuts=round(daily))
+        if settings.is_test:
+            # A test needs an event of each kind within seconds, and has frequent rounds anyway.
+            settings = replace(settings, events=1, earlier_cuts=40, rounds=0)
     if not settings.is_test:
         return settings
     return replace(
@@ -105,8 +143,12 @@ def check(settings: Settings) -> None:
         raise ValueError("--searches must be at least 1k")
     if settings.change_bytes not in range(2_500, 20_001):
         raise ValueError("--change-bytes must be between 2500 and 20k")
-    if not 0 < settings.cuts <= 100 - settings.closings or settings.awake > 100:
-        raise ValueError("--cuts must be above 0, and neither --cuts plus --closings nor --awake above 100")
+    if settings.cuts + settings.closings > 100 or settings.awake > 100:
+        raise ValueError("neither --cuts plus --closings nor --awake may be above 100")
+    if not settings.cuts and not settings.events:
+        raise ValueError("--cuts or --events must be above 0")
+    if settings.rounds > 1:
+        raise ValueError("--rounds must be 0 or 1")
     for name in ("shards", "rate", "requests", "digests", "unit_rate", "unit_seconds", "peak_seconds",
                  "commit_seconds"):
         if not getattr(settings, name):

@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import math
 import os
 import shutil
 import subprocess
@@ -148,8 +149,8 @@ class Installation(Site):
     def node_flags(self) -> list[str]:
         # The nodes fill their budget with cache, and share the machine with everything else.
         budget = min(self.caps["nodes"] * 3 // 4, self.results.memory_bytes // 10)
-        # The timers of all national shards run on this one machine, and by default take most of a core.
-        timers = ["--heartbeat-ms", "800", "--election-ms", "4000"]
+        # The timers of all national shards run on this one machine, which the cuts mix compensates for.
+        timers = [] if self.settings.is_production else ["--heartbeat-ms", "800", "--election-ms", "4000"]
         return ["--shards", str(self.settings.shards), "--memory-max", str(budget),
                 "--log-bytes-max", str(2 << 30), "--disk-free-percent-min", "0",
                 *(["--log-segment-bytes", str(8 << 20)] if self.settings.is_test else timers)]
@@ -232,26 +233,51 @@ class Installation(Site):
         except CALL_ERRORS:
             return False
 
-    def has_reached(self, server: Server, moment: float) -> bool:
+    def has_reached(self, server: Server, moment: float, with_refits: bool = True) -> bool:
         """Returns whether a service has processed everything that the store had at `moment`."""
         try:
             found = monitor.metrics(server)
         except CALL_ERRORS:
             return False
-        return (found["sink_position_timestamp_seconds"] >= moment and not found["comps_pending_markets"]
+        return (found["sink_position_timestamp_seconds"] >= moment
+                and not (with_refits and found["comps_pending_markets"])
                 and found.get("alerts_baseline_complete", 1) == 1 and self.is_ready(server))
 
-    def behind(self, components: list[str], moment: float) -> list[str]:
+    def behind(self, components: list[str], moment: float, with_refits: bool = True) -> list[str]:
         return [name for name in components if name != "search" or not self.environment.opensearch
-                if not all(self.has_reached(one, moment) for one in self.servers.get(name, []))]
+                if not all(self.has_reached(one, moment, with_refits) for one in self.servers.get(name, []))]
 
     def drain(self, components: list[str]) -> list[str]:
         """Waits until the components have processed the queue. Returns those that have not in time."""
         seconds_max = self.settings.drain_seconds_max
         late = self.wait(lambda: ["ingesters"] if self.queued() else [], seconds_max)
         moment = time.time()
-        late += self.wait(lambda: self.behind(components, moment), seconds_max)
+        # Comps postpones the refits of large markets by design.
+        late += self.wait(lambda: self.behind(components, moment, with_refits=False), seconds_max)
         return late + self.wait(self.alerts_at_work(), seconds_max)
+
+    def values(self, component: str, metric: str) -> list[float]:
+        """Returns a metric of each member, or NaN for one that does not respond."""
+        def read(server: Server) -> float:
+            try:
+                return monitor.metrics(server)[metric]
+            except CALL_ERRORS:
+                return math.nan
+
+        return list(map(read, self.servers[component]))
+
+    def start_round(self) -> None:
+        """Restarts the warehouse, whose members begin with a round, and waits for its first range."""
+        for server in self.servers["warehouse"]:
+            self.kill(server)
+            self.restart(server)
+
+        def pending() -> list[str]:
+            has_begun = any(at > 0 for at in self.values("warehouse", "warehouse_derived_timestamp_seconds"))
+            return [] if has_begun else ["warehouse"]
+
+        if self.wait(pending, self.settings.drain_seconds_max):
+            raise Abort("the warehouse has not begun a round since its restart")
 
     def alerts_at_work(self) -> Callable[[], list[str]]:
         """The position of alerts advances before it matches the changes, so watch its counters. They

@@ -1,13 +1,14 @@
-"""Sends changes, price cuts that are followed to their destinations, and the requests of users."""
+"""Sends edits, market events, price cuts that are followed to their destinations, and the requests of users."""
 
 import functools
 import itertools
 import json
 import math
 import random
+import re
 import threading
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from urllib.parse import quote
@@ -15,7 +16,7 @@ from urllib.parse import quote
 import polars as pl
 import seeds
 import workload
-from country import Country, key
+from country import EVENTS, Country, event_of, key
 from deployment import CALL_ERRORS, Client
 from polars import col
 from results import Work
@@ -30,7 +31,7 @@ DESTINATIONS = ["searchable", "valued", "emailed"]
 USER_THREADS = 6
 # The watchers of each listing whose cut measures the cost of an email.
 CROWD = 100
-TRIAL_S = 30
+LISTING_LINK = re.compile(rb"/homes/MLS(\d{9})")
 browser = Client(timeout_s=30)
 
 
@@ -86,12 +87,9 @@ class Traffic:
         self.work = Work()
         self.lock = threading.Lock()
         self.rng = random.Random(1)
-        # The first offers are probes, and the others are changed in turn.
-        crowded = max(2, round(settings.unit_seconds * 1.5))
-        seconds = settings.peak_seconds + settings.faults_seconds + settings.trials * TRIAL_S
-        self.probes_needed = math.ceil(PROBES_PER_S * seconds) + settings.trials + 2
-        count = crowded + 2 * self.probes_needed
-        if count > len(country.offers) // 2:
+        crowded, count = settings.crowded_probes, settings.probes
+        self.probes_needed = settings.total(PROBES_PER_S)
+        if country.eventful.stop > len(country.offers) // 2:
             raise ValueError("too few listings for so long a run; raise --listings")
         watchers = max(1, round(settings.emails / PROBES_PER_S))
         # Other prices are multiples of 500. That of a probe is unique in its ZIP, so only its own cut
@@ -106,8 +104,14 @@ class Traffic:
         self.editions: Counter[int] = Counter()
         self.reduced: set[int] = set()
         self.sold: set[int] = set()
+        self.under_contract: set[int] = set()
+        # The offer and the resulting price of every change that can match a search.
+        self.history: list[tuple[int, int]] = []
+        self.eventful: Iterator[int] = iter(country.eventful)
         self.turns: Iterator[tuple[int, str]] = self.offers_in_turn()
         self.recipients: Counter[str] = Counter()
+        # The offers in the emails of each ordinary search.
+        self.shown: dict[str, set[int]] = defaultdict(set)
         self.errors: Counter[str] = Counter()
 
     def facts(self, offers: pl.DataFrame) -> list[str]:
@@ -115,7 +119,7 @@ class Traffic:
         return [line[:-1] for line in quoted(self.country.offered(offers).write_ndjson()).splitlines()]
 
     def offers_in_turn(self) -> Iterator[tuple[int, str]]:
-        for first in itertools.cycle(range(len(self.probes), len(self.prices), 2_000)):
+        for first in itertools.cycle(range(self.country.eventful.stop, len(self.prices), 2_000)):
             if len(self.sold) > len(self.prices) // 3:
                 raise RuntimeError("a third of the offers are sold; lower --closings")
             facts = self.facts(self.country.offers.slice(first, 2_000))
@@ -149,24 +153,51 @@ class Traffic:
         stamp = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(now)) + f".{int(now % 1 * 1e3):03}Z"
         price = self.prices[number]
         status = (f'"Closed","ClosePrice":{price},"CloseDate":"{workload.day(1)}"'
-                  if number in self.sold else '"Active"')
+                  if number in self.sold else '"Pending"' if number in self.under_contract else '"Active"')
         self.editions[number] += 1
         own = quoted(f',"ListPrice":{price},"ModificationTimestamp":"{stamp}","StandardStatus":{status}'
                      f',"Edition":{self.editions[number]}')
         rest = ["}"] if is_short else details(self.settings.change_bytes - 550)
         return facts + own + rest[number % len(rest)]
 
+    def record(self, number: int) -> None:
+        self.history.append((number, self.prices[number]))
+        self.count(events=number >= self.country.small_lots)
+
+    def apply(self, event: str, number: int) -> None:
+        """Changes an offer for its next message, which by itself makes a `new` one active."""
+        if event == "cut":
+            self.prices[number] -= self.prices[number] // 100_000 * 1_000 + 1_000
+            self.reduced.add(number)
+        elif event == "sale":
+            self.sold.add(number)
+        elif event == "contract":
+            self.under_contract.add(number)
+        self.count(cuts=event == "cut", sales=event == "sale")
+        self.record(number)
+
+    def publish(self, events: dict[int, str]) -> None:
+        for number, event in events.items():
+            self.apply(event, number)
+        self.count(changes=len(events))
+        self.site.enqueue(list(map(self.message, events, self.facts(self.country.offers[list(events)]))))
+
+    def send_events(self, seconds: float) -> None:
+        for due in paced(self.settings.events, seconds, self.site):
+            self.publish({number: event_of(number) for number in itertools.islice(self.eventful, due)})
+
+    def rewind_events(self) -> None:
+        """Skips to the start of `EVENTS`, so that even a short phase has a sale."""
+        self.eventful = itertools.dropwhile(lambda number: number % len(EVENTS), self.eventful)
+
     def change(self, count: int, cuts: float = 0, closings: float = 0, is_short: bool = False) -> None:
         """Changes the next offers. Apart from cuts and closings, no field that searches test changes."""
         messages = []
         for number, facts in itertools.islice(self.turns, count):
             draw = self.rng.random() * 100
-            if draw < cuts:
-                self.prices[number] -= self.prices[number] // 100_000 * 1_000 + 1_000
-                self.reduced.add(number)
-            elif draw < cuts + closings:
-                self.sold.add(number)
-            self.count(changes=1, cuts=draw < cuts, sales=number in self.sold)
+            if draw < cuts + closings:
+                self.apply("cut" if draw < cuts else "sale", number)
+            self.count(changes=1)
             messages.append(self.message(number, facts, is_short))
         self.site.enqueue(messages)
 
@@ -185,6 +216,7 @@ class Traffic:
     def cut(self, probe: Probe) -> None:
         self.prices[probe.number] = probe.price
         self.reduced.add(probe.number)
+        self.record(probe.number)
         probe.phase, probe.sent = self.phase, time.monotonic()
         self.site.enqueue([self.message(probe.number, probe.facts)])
         self.count(changes=1, cuts=1)
@@ -194,7 +226,7 @@ class Traffic:
             for probe in itertools.islice(self.unsent, due):
                 self.cut(probe)
 
-    def receive(self, recipient: str) -> None:
+    def receive(self, recipient: str, message: bytes) -> None:
         with self.lock:
             self.work.emails += 1
             self.recipients[recipient] += 1
@@ -203,6 +235,9 @@ class Traffic:
                 probe.emailed.add(recipient)
                 if len(probe.emailed) == probe.watchers:
                     probe.delays.setdefault("emailed", time.monotonic() - probe.sent)
+            else:
+                # Quoted-printable text can break a line anywhere.
+                self.shown[recipient].update(map(int, LISTING_LINK.findall(message.replace(b"=\r\n", b""))))
 
     def awaited(self, destination: str) -> list[Probe]:
         probes = self.probes if destination == "emailed" else self.probes[len(self.crowded):]

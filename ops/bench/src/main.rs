@@ -56,6 +56,8 @@ struct Cli {
 enum Action {
     /// Measure updates and reloads through a queue, into a store larger than memory
     Feed(feed::FeedArgs),
+    /// Compare the CPU time of two builds that do the same work at the same time
+    Paired(feed::paired::PairedArgs),
     /// Compare Platbook with etcd, NATS and PostgreSQL on the same workload
     Compare(compare::CompareArgs),
     /// Print or merge saved `compare` reports
@@ -92,6 +94,7 @@ fn measure(invocation: Invocation<Cli>) -> anyhow::Result<()> {
 async fn act(action: Action) -> anyhow::Result<()> {
     match action {
         Action::Feed(args) => feed::run(args).await,
+        Action::Paired(args) => feed::paired::run(args).await,
         Action::Compare(args) => compare::run(args).await,
         Action::Report(args) => compare::show(&args),
         Action::Ingest(args) => ingest::run(args).await,

@@ -68,7 +68,8 @@ impl Store {
         shards: u32,
     ) -> anyhow::Result<Store> {
         let tls = certificates::make(dir, nodes)?;
-        Store::start_as(RouterPlace::Separate, dir, nodes, shards, Some(tls), &[]).await
+        Store::start_as(&platbook()?, RouterPlace::Separate, dir, nodes, shards, Some(tls), &[])
+            .await
     }
 
     /// Starts a new cluster with the given router placement.
@@ -78,7 +79,7 @@ impl Store {
         nodes: usize,
         shards: u32,
     ) -> anyhow::Result<Store> {
-        Store::start_as(place, dir, nodes, shards, None, &[]).await
+        Store::start_as(&platbook()?, place, dir, nodes, shards, None, &[]).await
     }
 
     /// Starts a new cluster of three nodes with these environment variables.
@@ -87,10 +88,21 @@ impl Store {
         shards: u32,
         env: &[(&str, &str)],
     ) -> anyhow::Result<Store> {
-        Store::start_as(RouterPlace::Separate, dir, 3, shards, None, env).await
+        Store::start_build(&platbook()?, dir, shards, env).await
+    }
+
+    /// Like [`Store::start_with_env`], with any build of `platbook`.
+    pub(super) async fn start_build(
+        binary: &Path,
+        dir: &Path,
+        shards: u32,
+        env: &[(&str, &str)],
+    ) -> anyhow::Result<Store> {
+        Store::start_as(binary, RouterPlace::Separate, dir, 3, shards, None, env).await
     }
 
     async fn start_as(
+        binary: &Path,
         place: RouterPlace,
         dir: &Path,
         nodes: usize,
@@ -108,7 +120,7 @@ impl Store {
             all.map(|(name, value)| (name.to_string(), value.to_string())).collect()
         };
         let layout = Layout {
-            binary: platbook()?,
+            binary: binary.to_owned(),
             dir: dir.to_owned(),
             nodes,
             shards: Some(shards),

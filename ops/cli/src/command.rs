@@ -114,7 +114,10 @@ pub(crate) enum Command {
     #[command(after_help = examples(&["status", "status --check"]))]
     Status(cluster::StatusArgs),
     /// Size the store and its services for a workload
-    #[command(after_help = examples(&["plan --listings 200M --rate 16667/s --users 100M"]))]
+    #[command(after_help = examples(&[
+        "plan --serve --listings 500k --users 1000",
+        "plan --listings 200M --rate 16667/s --users 100M --emails auto",
+    ]))]
     Plan(plan::PlanArgs),
     /// Inspect, retry or drop messages that could not be applied
     #[command(after_help = examples(&[

@@ -6,7 +6,7 @@
 use platbook_protocol::TimeMs;
 use serde::Serialize;
 
-use crate::Severity::{Unchecked, Warning};
+use crate::Severity::{Problem, Unchecked, Warning};
 use crate::finding::duration;
 use crate::{Check, Finding, Process};
 
@@ -29,6 +29,13 @@ const HISTORY: Part = Part { label: "history", noun: "history", command: "wareho
 /// Only the backup of `platbook serve` has this part.
 const CONFIGURATION: Part =
     Part { label: "configuration", noun: "configuration", command: "backup" };
+
+/// The configuration is broken only while the location of all four parts is gone.
+const LOCATION_LOST: &str = "backup_broken{part=\"configuration\"}";
+const LOST_CAUSE: &str = "The backup location is unavailable, so nothing is backed up";
+const LOST_REMEDY: &str = "Mount it again; the services then catch up without a restart. If it is \
+                           mounted or gone for good, see \"If the mount drops\" in \
+                           docs/serve-backup.md.";
 
 /// The state of a part's copy, worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -70,7 +77,13 @@ struct PartBackup {
 
 /// The state of each part whose service was examined.
 #[derive(Debug, Serialize)]
-pub struct Backups(Vec<PartBackup>);
+#[serde(transparent)]
+pub struct Backups {
+    parts: Vec<PartBackup>,
+    /// Why the location of `platbook serve` is unavailable, if it is.
+    #[serde(skip)]
+    lost: Option<String>,
+}
 
 impl Backups {
     /// Gives each part the worst state that any process reports.
@@ -82,7 +95,26 @@ impl Backups {
         };
         let mut parts: Vec<_> = [LISTINGS, USERS, HISTORY].into_iter().filter_map(assess).collect();
         parts.extend(assess(CONFIGURATION).filter(|backup| backup.state != State::Unknown));
-        Backups(parts)
+        let witness = processes.iter().find(|process| process.metric(LOCATION_LOST) > Some(0.0));
+        let lost = witness.map(|one| one.last_error("backup_broken").unwrap_or(one.url.clone()));
+        if lost.is_some() {
+            // The other parts would notice only at their next checks, up to an hour later.
+            for backup in &mut parts {
+                backup.state = State::Unconfirmed;
+            }
+        }
+        Backups { parts, lost }
+    }
+
+    /// Removes the findings that a lost location explains, because their remedies would mislead.
+    pub fn remove_consequences(&self, findings: &mut Vec<Finding>) {
+        let Some(error) = &self.lost else { return };
+        findings.retain(|finding| {
+            let is_explained = finding.check == Check::Backups
+                || finding.cause.starts_with("Group warehouse-")
+                || finding.detail.as_ref().is_some_and(|detail| detail.contains(error));
+            finding.cause == LOST_CAUSE || !is_explained
+        });
     }
 
     /// Describes all parts in one line, or returns `None` if there are none.
@@ -94,17 +126,21 @@ impl Backups {
             State::Unconfirmed => format!("{noun} unconfirmed"),
             State::Restorable(until) => format!("{noun} {} s behind", age_seconds(*until, now)),
         };
-        (!self.0.is_empty()).then(|| self.0.iter().map(describe).collect::<Vec<_>>().join(", "))
+        (!self.parts.is_empty())
+            .then(|| self.parts.iter().map(describe).collect::<Vec<_>>().join(", "))
     }
 
     /// Returns the findings that keep the check from passing although no rule is broken.
     pub fn check(&self, now: TimeMs, lag_seconds_max: u64) -> Vec<Finding> {
+        if let Some(error) = &self.lost {
+            return vec![Problem.of(Check::Backups, LOST_CAUSE, LOST_REMEDY).with_detail(error)];
+        }
         let mut found = Vec::new();
-        if self.0.iter().all(|backup| backup.part != LISTINGS) {
+        if self.parts.iter().all(|backup| backup.part != LISTINGS) {
             let remedy = "Run a continuous backup, and name it with --monitor backup=URL.";
             found.push(Unchecked.of(Check::Backups, "No backup was checked", remedy));
         }
-        for PartBackup { part, state } in &self.0 {
+        for PartBackup { part, state } in &self.parts {
             let Part { noun, command, .. } = part;
             match *state {
                 State::Unknown => {
@@ -181,6 +217,20 @@ mod tests {
     fn the_configuration_is_listed_if_a_process_reports_it() {
         let backups = Backups::of(&[&process(&CONFIGURATION, "unconfirmed", 1)]);
         assert_eq!(backups.summary(NOW).unwrap(), "listings unknown, configuration unconfirmed");
+    }
+
+    #[test]
+    fn a_lost_location_withdraws_every_time_and_is_one_finding() {
+        let backups =
+            Backups::of(&[&process(&CONFIGURATION, "broken", 1), &process(&HISTORY, UNTIL, 99)]);
+        let summary = "listings unconfirmed, history unconfirmed, configuration unconfirmed";
+        assert_eq!(backups.summary(NOW).unwrap(), summary);
+        let mut found = backups.check(NOW, 900);
+        found.extend(["Group warehouse-1", "Group other"].map(|it| Warning.of(Check::Lag, it, "")));
+        backups.remove_consequences(&mut found);
+        let [lost, other] = &found[..] else { panic!("{found:?}") };
+        assert_eq!((lost.severity, lost.detail.as_deref()), (Problem, Some("why")));
+        assert_eq!(other.cause, "Group other");
     }
 
     #[test]

@@ -34,8 +34,24 @@ fn check_group(group: &GroupSummary, now: TimeMs, limit: u64) -> Option<Finding>
     if name.starts_with("pull-") && name.contains('.') && group.query.contains_key("status") {
         return None;
     }
-    let start =
-        format!("Start its consumers. If it is unused, run `platbook group delete {name}`.");
+    let start = match name.strip_prefix("pull-") {
+        // Deleting this group would only hide that the source's listings are abandoned.
+        Some(source) => format!(
+            "The listings of this source are no longer kept current. Start its process; if its \
+             URL or client ID has changed, adopt them with --source {source}. If a source with \
+             another name has already copied the feed, delete those left behind with \
+             `platbook pull --source {source} --retire delete`."
+        ),
+        None => {
+            // A running warehouse leaves its group while it cannot reach its tables.
+            let advice = if name.starts_with("warehouse-") {
+                "Start the warehouse, or check its storage. Only if its tables are gone for good"
+            } else {
+                "Start its consumers. If it is unused"
+            };
+            format!("{advice}, run `platbook group delete {name}`.")
+        }
+    };
     let is_attended = group.members.iter().any(|member| member.until >= now);
     let (severity, problem, remedy) = if group.state == "paused" {
         (Problem, "is paused".to_string(), format!("Run `platbook group resume {name}`."))
@@ -79,5 +95,14 @@ mod tests {
             let found = check_groups(&Ok(vec![group]), TimeMs(5), 1);
             assert_eq!(found.first().map(|finding| finding.cause.as_str()), expected);
         }
+    }
+
+    #[test]
+    fn an_abandoned_source_is_to_be_adopted_instead_of_hidden() {
+        let mut group = GroupSummary::default();
+        group.name = "pull-reso-1".to_string();
+        let remedy = check_group(&group, TimeMs(5), 1).unwrap().remedy;
+        assert!(remedy.contains("adopt them with --source reso-1"), "{remedy}");
+        assert!(!remedy.contains("group delete"), "{remedy}");
     }
 }

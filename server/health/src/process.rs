@@ -3,7 +3,7 @@
 use platbook_protocol::TimeMs;
 
 use crate::Check::{Backups, Certificates, Clocks, Disks, Feed, Lag, Processes};
-use crate::Severity::{Problem, Unchecked};
+use crate::Severity::{Problem, Unchecked, Warning};
 use crate::cluster::CORRECT_CLOCK;
 use crate::finding::duration;
 use crate::rules::RULES;
@@ -145,6 +145,22 @@ impl Process {
         (lag > seconds_max as f64).then(|| Problem.of(Lag, behind(lag), remedy))
     }
 
+    /// Reports a pulled source that is not known to be current, before any alarm is due.
+    fn polling(&self) -> Option<Finding> {
+        const FAILING: &str = "pull_failing_seconds";
+        self.metric("pull_active").filter(|active| *active > 0.0)?;
+        if self.metric(FAILING) > Some(0.0) {
+            let remedy = "It is retrying. If this lasts, check the provider and the credentials.";
+            let finding = Warning.of(Feed, "cannot replicate its source", remedy);
+            return Some(Finding { detail: self.last_error(FAILING), ..finding });
+        }
+        // The saved time of a poll does not show that the provider accepts this process.
+        let is_unproven =
+            self.metric("pull_copying") > Some(0.0) || self.metric("pull_polls_total") == Some(0.0);
+        let remedy = "Wait if it has just started or is copying; its log shows the progress.";
+        is_unproven.then(|| Unchecked.of(Feed, "has not finished its first poll", remedy))
+    }
+
     fn clock(&self) -> Option<Finding> {
         let offset = self.clock_offset_seconds?;
         let seconds = offset.unsigned_abs();
@@ -164,7 +180,7 @@ pub fn check_process(process: &Process, now: TimeMs, lag_seconds_max: u64) -> Ve
     }
     // Most failures already explain why a process is not ready.
     if !found.iter().any(|finding| finding.is_failure() && finding.check != Certificates) {
-        found.extend(process.liveness());
+        found.extend(process.liveness().or_else(|| process.polling()));
     }
     found.extend(process.clock());
     for finding in &mut found {
@@ -213,6 +229,27 @@ mod tests {
             let process = Process::new("x".into(), String::new(), Ok(Scrape::parse(&page)));
             let cause = check_process(&process, TimeMs(9_000), 900).pop().map(|one| one.cause);
             assert_eq!(cause, expected.map(|problem| format!("The x service {problem}")));
+        }
+    }
+
+    #[test]
+    fn a_pulled_source_is_in_order_only_while_its_polls_succeed() {
+        for (samples, expected) in [
+            ("active 1,polls_total 1,failing_seconds 0", None),
+            ("active 0,polls_total 0", None),
+            ("active 1,polls_total 0", Some(Unchecked)),
+            ("active 1,copying 1", Some(Unchecked)),
+            ("active 1,polls_total 1,failing_seconds 1", Some(Warning)),
+            ("active 1,polls_total 1,failing_seconds 301", Some(Problem)),
+        ] {
+            let help = "# HELP platbook_pull_failing_seconds Last error: 401";
+            let page = format!("{help},{samples}").replace(',', "\nplatbook_pull_");
+            let process = Process::new("pull".into(), String::new(), Ok(Scrape::parse(&page)));
+            let found = check_process(&process, TimeMs(0), 900).pop();
+            assert_eq!(found.as_ref().map(|one| one.severity), expected, "{samples}");
+            if let Some(failure) = found.filter(|one| one.severity != Unchecked) {
+                assert!(failure.detail.unwrap().ends_with("401"));
+            }
         }
     }
 }

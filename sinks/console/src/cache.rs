@@ -15,6 +15,7 @@ struct Entries<K, V> {
     /// The values with their sizes.
     values: LruCache<K, (usize, Arc<Mutex<V>>)>,
     bytes: usize,
+    has_evicted: bool,
 }
 
 /// Evicts the least recently used entries when it is full. It always keeps one, however large.
@@ -37,7 +38,7 @@ pub(crate) struct Entry<'a, K: Eq + Hash, V> {
 impl<K: Eq + Hash, V> Drop for Entry<'_, K, V> {
     fn drop(&mut self) {
         let size = ENTRY_BYTES + (self.cache.heap_bytes)(&self.value);
-        let Entries { values, bytes } = &mut *self.cache.entries();
+        let Entries { values, bytes, has_evicted } = &mut *self.cache.entries();
         // The entry may have been evicted and replaced while it was in use.
         if let Some((charged, value)) = values.get_mut(&self.key)
             && Arc::ptr_eq(value, OwnedMutexGuard::mutex(&self.value))
@@ -46,11 +47,17 @@ impl<K: Eq + Hash, V> Drop for Entry<'_, K, V> {
         }
         while *bytes > self.cache.bytes_max && values.len() > 1 {
             *bytes -= values.pop_lru().map_or(0, |(_, (charged, _))| charged);
+            *has_evicted = true;
         }
     }
 }
 
 impl<K, V> Cache<K, V> {
+    /// Returns whether the cache has ever been full.
+    pub(crate) fn has_evicted(&self) -> bool {
+        self.entries().has_evicted
+    }
+
     fn entries(&self) -> MutexGuard<'_, Entries<K, V>> {
         self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -61,7 +68,8 @@ impl<K: Clone + Eq + Hash, V: Default> Cache<K, V> {
         bytes_max: usize,
         heap_bytes: impl Fn(&V) -> usize + Send + Sync + 'static,
     ) -> Self {
-        let entries = Entries { values: LruCache::unbounded(), bytes: 0 }.into();
+        let entries =
+            Entries { values: LruCache::unbounded(), bytes: 0, has_evicted: false }.into();
         Cache { bytes_max, heap_bytes: Box::new(heap_bytes), entries }
     }
 
@@ -118,7 +126,9 @@ mod tests {
             drop(cache.entry(key).await);
         }
         assert_eq!(*cache.entry(0).await.value, 600_000);
+        assert!(!cache.has_evicted());
         *cache.entry(1).await.value = 600_000;
+        assert!(cache.has_evicted());
         assert_eq!(cache.entries().bytes, 600_000 + ENTRY_BYTES);
         assert_eq!(*cache.entry(0).await.value, 0);
     }

@@ -54,4 +54,9 @@ mod warehouse;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::members::invite::{InviteArgs, invite};
+
+    /// Fails if the settings would prevent a start.
+    pub async fn probe(args: crate::serve::ServeArgs) -> anyhow::Result<()> {
+        crate::serve::probe(args).await
+    }
 }

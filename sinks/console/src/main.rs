@@ -1,7 +1,7 @@
 //! The `platbook-console` binary, which `platbook console` runs.
 
 use clap::{Parser, Subcommand};
-use platbook_console::internal::{InviteArgs, invite};
+use platbook_console::internal::{InviteArgs, invite, probe};
 use platbook_console::serve::{self, ServeArgs};
 use platbook_program::logging::{self, LoggingArgs};
 use platbook_program::run::{self, EXIT_FAILURE};
@@ -26,7 +26,10 @@ struct Cli {
 #[derive(Debug, Subcommand)]
 enum Action {
     /// Print a one-time link that makes its holder an administrator of a console with --members
-    Invite(InviteArgs),
+    Invite(Box<InviteArgs>),
+    /// Check the settings and the certificate, without serving
+    #[command(hide = true)]
+    Probe(Box<ServeArgs>),
 }
 
 /// The keys of `[console]` that the flags cannot check.
@@ -51,7 +54,8 @@ fn start(invocation: Invocation<Cli>) -> anyhow::Result<()> {
     logging::start(&logging)?;
     match action {
         None => shutdown::serve(|stop| serve::run(args.with_config(settings.config), stop)),
-        Some(Action::Invite(args)) => shutdown::interruptible(invite(args), true),
+        Some(Action::Invite(args)) => shutdown::interruptible(invite(*args), true),
+        Some(Action::Probe(args)) => shutdown::interruptible(probe(*args), true),
     }
 }
 

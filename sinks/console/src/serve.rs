@@ -34,7 +34,6 @@ use crate::service::Service;
 use crate::warehouse::Warehouse;
 use crate::{api, files, market, sink};
 
-const MARKETS_CACHE_BYTES: usize = 128 << 20;
 const LABELS_CACHE_BYTES: usize = 2 << 20;
 const ZIP_READS_MAX: usize = 16;
 
@@ -160,6 +159,14 @@ pub async fn run(args: ServeArgs, stop: CancellationToken) -> anyhow::Result<()>
     Ok(())
 }
 
+/// Fails if the settings would prevent a start. It binds no port, since that may need privileges.
+pub(crate) async fn probe(args: ServeArgs) -> anyhow::Result<()> {
+    let public = args.public.clone();
+    let url = format!("http://{}", Defaults::ADDRESS);
+    let app = open(args, &url, Streams::new(1, CancellationToken::new()))?;
+    public.open(app.sign_in.as_ref().map(SignIn::site), &app.certificates).await.map(drop)
+}
+
 fn open(args: ServeArgs, url: &str, streams: Streams) -> anyhow::Result<App> {
     let client = args.client.connect()?;
     let optional = |name: &str, url: Option<SecretUrl>| {
@@ -208,7 +215,7 @@ fn open(args: ServeArgs, url: &str, streams: Streams) -> anyhow::Result<App> {
         policy: files::policy(&basemap.tile_origin()).context("invalid --tiles")?,
         certificates: Arc::default(),
         basemap,
-        markets: Cache::new(MARKETS_CACHE_BYTES, Mirror::heap_bytes),
+        markets: Cache::new(market::MIRRORS_CACHE_BYTES, Mirror::heap_bytes),
         zip_reads: Semaphore::new(ZIP_READS_MAX),
         centres: Cache::expiring(LABELS_CACHE_BYTES, |_| 0),
         tools: args.tools.open(&args.client, &checked, args.operator)?,

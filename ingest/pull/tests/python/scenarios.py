@@ -111,6 +111,7 @@ def slow_sweeps(stage: Stage) -> None:
     provider.intercept = lambda path: Response(403) if is_key_list(path) else None
     _, url = stage.start_pull(provider, "--sweep-every", "2")
     wait_until("the failure shows", lambda: re.search(rb"pull_failing_seconds [3-9]", get(f"{url}/metrics")[1]))
+    assert b"pull_failing_seconds Last error: " in get(f"{url}/metrics")[1]
 
 
 def sweeps(stage: Stage) -> None:

@@ -8,6 +8,7 @@
 
 mod consumer;
 mod meter;
+pub(crate) mod paired;
 mod queue;
 mod read_cases;
 mod workload;
@@ -31,14 +32,13 @@ use self::read_cases::Comparison;
 use self::workload::{Traffic, Workload};
 use crate::ingest::shown;
 use crate::postgres::{Ordering, Postgres, Wal};
-use crate::store::{Store, platbook, usual_shards};
+use crate::store::{Store, usual_shards};
 use crate::usage;
 
 const LATENCY: Duration = Duration::from_millis(20);
 const HIGH_LATENCY: Duration = Duration::from_millis(50);
 /// Each node gets as much memory in total as each PostgreSQL server has for shared buffers.
-const NODE_ENV: [(&str, &str); 2] =
-    [("PLATBOOK_MEMORY_MAX", "536870912"), ("PLATBOOK_COMPACTION", "universal")];
+const MEMORY: (&str, &str) = ("PLATBOOK_MEMORY_MAX", "536870912");
 const CACHE_MIB: f64 = 512.0;
 
 /// Arguments of `platbook bench feed`.
@@ -66,6 +66,9 @@ pub(crate) struct FeedArgs {
     /// Measure only this part
     #[arg(long, value_enum, value_name = "PART")]
     only: Option<Part>,
+    /// Memory budget and compaction strategy of the nodes
+    #[arg(long, value_enum, value_name = "SETTINGS", default_value_t = NodeSettings::Tuned)]
+    node_settings: NodeSettings,
     /// Random seed for the generated listings
     #[arg(long, value_name = "N", default_value_t = 1)]
     seed: u64,
@@ -82,6 +85,27 @@ enum Part {
     Feed,
     /// Reads of a ZIP and by ID, from at most 20,000 listings
     Reads,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, serde::Serialize)]
+#[serde(rename_all = "kebab-case")]
+enum NodeSettings {
+    /// 512 MiB of memory, like PostgreSQL, and universal compaction
+    Tuned,
+    /// The defaults, except for 512 MiB of memory
+    EqualMemory,
+    /// The defaults, which let each node use half of the machine's memory
+    Default,
+}
+
+impl NodeSettings {
+    fn env(self) -> &'static [(&'static str, &'static str)] {
+        match self {
+            NodeSettings::Tuned => &[MEMORY, ("PLATBOOK_COMPACTION", "universal")],
+            NodeSettings::EqualMemory => &[MEMORY],
+            NodeSettings::Default => &[],
+        }
+    }
 }
 
 /// The named results of one system, in the order of measurement.
@@ -125,7 +149,12 @@ pub(crate) async fn run(args: FeedArgs) -> anyhow::Result<()> {
     if args.only != Some(Part::Feed) {
         reads = read_cases::measure(&args, args.scratch("reads")?.path()).await?;
     }
-    if own.iter().any(|(name, mib)| name == "table_mib" && *mib < CACHE_MIB) {
+    if args.node_settings == NodeSettings::Default {
+        tracing::warn!(
+            "the nodes may cache all data; to compare with PostgreSQL, use --node-settings \
+             equal-memory"
+        );
+    } else if own.iter().any(|(name, mib)| name == "table_mib" && *mib < CACHE_MIB) {
         tracing::warn!("the data fits in memory, unlike production data; raise --listings");
     }
     publish(&args, &own, &peers, &reads)
@@ -154,8 +183,8 @@ async fn measure_platbook(
     tracing::info!("measuring Platbook");
     let rows = workload.large_zip_listings();
     let queue = Queue::start(workload).await?;
-    let store = Store::start_with_env(dir, usual_shards(), &NODE_ENV).await?;
-    let ingester = start_ingester(&store, &queue, dir)?;
+    let store = Store::start_with_env(dir, usual_shards(), args.node_settings.env()).await?;
+    let ingester = start_ingester(&store, &queue, dir, &free_addresses(1)?[0])?;
     let meter =
         Meter { queue: &queue, servers: store.servers(dir), consumer: Some(ingester.pid()) };
     let mut figures = Figures::new();
@@ -204,9 +233,13 @@ async fn measure_platbook(
     Ok(figures)
 }
 
-fn start_ingester(store: &Store, queue: &Queue, dir: &Path) -> anyhow::Result<Process> {
-    let (router, listen) =
-        (format!("http://{}", store.router_address), free_addresses(1)?.remove(0));
+fn start_ingester(
+    store: &Store,
+    queue: &Queue,
+    dir: &Path,
+    listen: &str,
+) -> anyhow::Result<Process> {
+    let router = format!("http://{}", store.router_address);
     let args = [
         "ingest",
         "--router",
@@ -214,12 +247,12 @@ fn start_ingester(store: &Store, queue: &Queue, dir: &Path) -> anyhow::Result<Pr
         "--queue-url",
         &queue.url,
         "--listen",
-        &listen,
+        listen,
         "--no-sign-request",
     ];
     Ok(Process::start(Program {
         name: "bench-ingest".to_string(),
-        binary: platbook()?,
+        binary: store.cluster.router.binary().to_owned(),
         args: args.map(Into::into).to_vec(),
         env: Vec::new(),
         logs: dir.join("logs"),
@@ -326,6 +359,7 @@ fn publish(
         "listings": args.listings, "listing_bytes": args.bytes, "seconds": args.seconds,
         "changed_percent": args.changed, "platbook": object(own), "postgresql": object(peer),
         "postgresql_same_job": object(same_job), "reads": reads,
+        "node_settings": args.node_settings,
     });
     match args.output.format() {
         Format::Json => output::line(&serde_json::to_string_pretty(&report)?),

@@ -167,11 +167,37 @@ impl Queue {
 
     /// Delivers the messages of a phase, and returns their number once all have been deleted.
     pub(super) async fn run(&self, phase: Phase) -> anyhow::Result<u64> {
-        {
-            let mut state = self.shared.state();
-            (state.first, state.phase) = (state.delivered, Some((phase, Instant::now())));
-        }
+        self.begin(phase);
         self.shared.started.notify_waiters();
+        self.drained().await
+    }
+
+    /// Like [`Queue::run`], but releases one message per `interval`, however slow the consumer is.
+    pub(super) async fn trickle(&self, phase: Phase, interval: Duration) -> anyhow::Result<u64> {
+        self.begin(Phase { messages_max: 0, ..phase });
+        let mut ticks = tokio::time::interval(interval);
+        for _ in 0..phase.messages_max {
+            ticks.tick().await;
+            if let Some((released, _)) = &mut self.shared.state().phase {
+                released.messages_max += 1;
+            }
+            // Waking every poll would charge the consumer for empty responses.
+            self.shared.started.notify_one();
+        }
+        self.drained().await
+    }
+
+    /// Returns the number of messages so far that had a new version of their listing.
+    pub(super) fn changes(&self) -> u64 {
+        self.shared.state().workload.changes()
+    }
+
+    fn begin(&self, phase: Phase) {
+        let mut state = self.shared.state();
+        (state.first, state.phase) = (state.delivered, Some((phase, Instant::now())));
+    }
+
+    async fn drained(&self) -> anyhow::Result<u64> {
         let mut progress = (0, Instant::now());
         loop {
             sleep(CHECK_INTERVAL).await;

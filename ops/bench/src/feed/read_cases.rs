@@ -11,8 +11,8 @@ use anyhow::ensure;
 use http::{StatusCode, header};
 use serde::Serialize;
 
+use super::FeedArgs;
 use super::workload::{self, Workload};
-use super::{FeedArgs, NODE_ENV};
 use crate::drive::{Listing, Sink};
 use crate::postgres::{Documents, Gateway, Postgres, Wal};
 use crate::reads::{HttpReader, ReadProgress, read_for};
@@ -61,6 +61,34 @@ enum Case {
     ManyReaders,
 }
 
+impl Case {
+    /// Returns the simplest case that is the same work for a [`Gateway`].
+    fn in_gateway(self) -> Case {
+        self.map_view(|view| match view {
+            View::Whole | View::Client => View::Whole,
+            View::Compressed => View::Compressed,
+            View::Fields | View::NewFields | View::Summary => View::Fields,
+        })
+    }
+
+    /// Returns the simplest case that sends the same statements to PostgreSQL.
+    fn in_postgres(self) -> Case {
+        self.in_gateway().map_view(|view| if view == View::Compressed { View::Whole } else { view })
+    }
+
+    fn map_view(self, map: fn(View) -> View) -> Case {
+        match self {
+            Case::AfterWrite(view) => Case::AfterWrite(map(view)),
+            Case::Uncached(view) => Case::Uncached(map(view)),
+            Case::OneReader | Case::ManyReaders => self,
+        }
+    }
+}
+
+/// The samples of Platbook, and of each column type without and with a gateway.
+type Samples = [Vec<f64>; 5];
+
+/// Cases that are the same to PostgreSQL must be adjacent to be pooled.
 const CASES: [(&str, Case); 11] = [
     ("zip_after_write_cpu_us", Case::AfterWrite(View::Whole)),
     ("zip_browser_after_write_cpu_us", Case::AfterWrite(View::Compressed)),
@@ -133,7 +161,7 @@ pub(super) async fn measure(args: &FeedArgs, dir: &Path) -> anyhow::Result<Vec<C
     let listings = workload::LARGE_ZIPS * workload::LARGE_ZIP_LISTINGS_MAX;
     let listings = listings.min(args.listings as usize);
     let workload = Workload::try_new(args.seed, listings, args.bytes as usize)?;
-    let store = Store::start_with_env(dir, usual_shards(), &NODE_ENV).await?;
+    let store = Store::start_with_env(dir, usual_shards(), args.node_settings.env()).await?;
     let own = Reader::Platbook(HttpReader::new(&store.router_address, READERS));
     let turn = Duration::from_secs(args.seconds) / 60;
     let mut run = Run { store: &store, workload, turn, requests: 0 };
@@ -160,15 +188,21 @@ pub(super) async fn measure(args: &FeedArgs, dir: &Path) -> anyhow::Result<Vec<C
         postgres.query("CHECKPOINT").await?;
     }
     let mut comparisons = Vec::new();
-    for (name, case) in CASES {
-        let mut samples: [Vec<f64>; 5] = Default::default();
+    // Cases that share samples also take turns, so that all their samples cover the same period.
+    for cases in CASES.chunk_by(|a, b| a.1.in_postgres() == b.1.in_postgres()) {
+        let mut measured: Vec<_> =
+            cases.iter().map(|(_, case)| (*case, Samples::default())).collect();
         for _ in 0..ROUNDS {
-            for (system, samples) in systems.iter().zip(&mut samples) {
-                samples.extend(run.sample(case, system).await?);
+            for (case, samples) in &mut measured {
+                for (system, samples) in systems.iter().zip(samples) {
+                    samples.extend(run.sample(*case, system).await?);
+                }
             }
         }
-        tracing::info!(case = name, "measured");
-        comparisons.push(compare(name, case, samples));
+        for (name, case) in cases {
+            tracing::info!(case = name, "measured");
+            comparisons.push(compare(name, *case, pool(*case, &measured)));
+        }
     }
     drop(systems);
     if let Some(postgres) = postgres {
@@ -178,12 +212,24 @@ pub(super) async fn measure(args: &FeedArgs, dir: &Path) -> anyhow::Result<Vec<C
     Ok(comparisons)
 }
 
-/// `samples` are those of Platbook, and of each column type without and with a gateway.
-fn compare(name: &'static str, case: Case, samples: [Vec<f64>; 5]) -> Comparison {
+/// Returns each system's samples from all cases that are the same work for it as `case`.
+fn pool(case: Case, measured: &[(Case, Samples)]) -> Samples {
+    let work = |case: Case| {
+        [case, case.in_postgres(), case.in_gateway(), case.in_postgres(), case.in_gateway()]
+    };
+    std::array::from_fn(|system| {
+        let same = measured.iter().filter(|(other, _)| work(*other)[system] == work(case)[system]);
+        same.flat_map(|(_, samples)| &samples[system]).copied().collect()
+    })
+}
+
+fn compare(name: &'static str, case: Case, samples: Samples) -> Comparison {
     let rounded = |value: f64| (value * 1e3).round() / 1e3;
     let [platbook, json, served_json, jsonb, served_jsonb] = samples.map(|mut samples| {
         samples.sort_by(f64::total_cmp);
-        samples.get(samples.len() / 2).copied().map(rounded)
+        // A pool can have an even size, where the upper sample alone would favour Platbook.
+        let upper = samples.get(samples.len() / 2)?;
+        Some(rounded(upper.midpoint(samples[(samples.len() - 1) / 2])))
     });
     let is_rate = case == Case::ManyReaders;
     let better =
@@ -301,6 +347,20 @@ impl Run<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_system_has_one_figure_for_cases_that_are_the_same_work() {
+        let costs = [(View::Whole, 30.0), (View::Client, 20.0), (View::Compressed, 28.0)];
+        let measured =
+            costs.map(|(view, cost)| (Case::Uncached(view), [cost; 5].map(|one| vec![one])));
+        let figures = measured.each_ref().map(|(case, _)| {
+            let compared = compare("", *case, pool(*case, &measured));
+            [compared.platbook, compared.json, compared.same_job].map(Option::unwrap)
+        });
+        assert_eq!(figures, [[30.0, 28.0, 25.0], [20.0, 28.0, 25.0], [28.0, 28.0, 28.0]]);
+        let pools = CASES.chunk_by(|a, b| a.1.in_postgres() == b.1.in_postgres());
+        assert_eq!(pools.map(<[_]>::len).collect::<Vec<_>>(), [2, 3, 1, 3, 1, 1]);
+    }
 
     #[test]
     fn the_ratio_is_against_the_better_peer_and_above_one_for_a_win() {

@@ -26,6 +26,8 @@ pub(super) const LARGE_ZIP_LISTINGS_MAX: usize = 5_000;
 const OTHER_ZIPS: usize = 2_000;
 /// The modification time of version 0, in seconds since 1970.
 const MODIFIED_FROM: u64 = 1_760_000_000;
+/// A prime, so that its multiples visit each of any smaller number of listings once.
+const STRIDE: usize = 2_654_435_761;
 const OWN_FIELDS: [&str; 4] = ["ListingKey", "PostalCode", "ModificationTimestamp", "ListPrice"];
 
 /// The kind of traffic in a phase.
@@ -33,6 +35,9 @@ const OWN_FIELDS: [&str; 4] = ["ListingKey", "PostalCode", "ModificationTimestam
 pub(super) enum Traffic {
     /// New versions of random listings.
     Updates,
+    /// A new version of every listing, in a scattered order. No message can overtake another for
+    /// the same listing, so the number of changes does not depend on timing.
+    DistinctUpdates,
     /// All listings in order, of which this share has changed.
     Reload(f64),
 }
@@ -46,6 +51,7 @@ pub(super) struct Workload {
     /// The next listing of a reload.
     cursor: usize,
     random: StdRng,
+    large_zips: usize,
 }
 
 impl Workload {
@@ -72,7 +78,26 @@ impl Workload {
             let escaped = serde_json::to_string(&Value::Object(template).to_string())?;
             templates.push(escaped[2..escaped.len() - 1].to_string());
         }
-        Ok(Workload { templates, versions: vec![0; listings], cursor: 0, random })
+        Ok(Workload {
+            templates,
+            versions: vec![0; listings],
+            cursor: 0,
+            random,
+            large_zips: LARGE_ZIPS,
+        })
+    }
+
+    /// Returns a new provider with the same templates, which are slow to generate. It has no large
+    /// ZIPs, because they would put all changes of a small store into four shards.
+    pub(super) fn restarted(&self, seed: u64, listings: usize) -> Workload {
+        let templates = self.templates.clone();
+        let random = StdRng::seed_from_u64(seed);
+        Workload { templates, versions: vec![0; listings], cursor: 0, random, large_zips: 0 }
+    }
+
+    /// Returns the number of new versions so far.
+    pub(super) fn changes(&self) -> u64 {
+        self.versions.iter().copied().map(u64::from).sum()
     }
 
     pub(super) fn listings(&self) -> usize {
@@ -86,7 +111,7 @@ impl Workload {
 
     pub(super) fn zip(&self, number: usize) -> usize {
         match number / self.large_zip_listings() {
-            large if large < LARGE_ZIPS => large_zip(large),
+            large if large < self.large_zips => large_zip(large),
             _ => 10_000 + number % OTHER_ZIPS * 37,
         }
     }
@@ -95,6 +120,10 @@ impl Workload {
     pub(super) fn write_next(&mut self, traffic: Traffic, out: &mut Vec<u8>) {
         let (number, is_changed) = match traffic {
             Traffic::Updates => (self.random.random_range(0..self.listings()), true),
+            Traffic::DistinctUpdates => {
+                self.cursor = (self.cursor + STRIDE) % self.listings();
+                (self.cursor, true)
+            }
             Traffic::Reload(changed) => {
                 let next = (self.cursor + 1) % self.listings();
                 (std::mem::replace(&mut self.cursor, next), self.random.random_bool(changed))
@@ -163,6 +192,20 @@ mod tests {
         workload.write_next(traffic, &mut quoted);
         quoted.push(b'"');
         serde_json::from_slice(&quoted).unwrap()
+    }
+
+    #[test]
+    fn distinct_updates_change_each_listing_once_and_are_repeatable() {
+        let templates = Workload::try_new(1, 3, 900).unwrap();
+        let [first, second] = [(); 2].map(|()| {
+            let mut workload = templates.restarted(7, 60);
+            let sent = [(); 60].map(|()| next(&mut workload, Traffic::DistinctUpdates));
+            assert_eq!(workload.versions, [1; 60]);
+            assert_eq!(workload.changes(), 60);
+            assert!((1..60).all(|number| workload.zip(number) > workload.zip(number - 1)));
+            sent
+        });
+        assert_eq!(first, second);
     }
 
     #[test]

@@ -50,6 +50,7 @@ fn feed_drains_the_queue_in_every_phase() {
     let bin = String::from_utf8_lossy(&bin);
     let small = ["--listings", "200", "--bytes", "2000", "--seconds", "1"];
     let (_, report) = bench(&[&["feed", "--postgres", bin.trim()], &small[..]].concat());
+    assert_eq!(report["node_settings"], "tuned");
     for system in ["platbook", "postgresql", "postgresql_same_job"] {
         let rate = |name: &str| report[system][name].as_f64().expect(name);
         let settled = rate("reload_settled_per_second");
@@ -66,10 +67,28 @@ fn feed_drains_the_queue_in_every_phase() {
 }
 
 #[test]
+fn paired_measures_every_phase_of_both_builds() {
+    let platbook = Path::new(BINARY).with_file_name("platbook").display().to_string();
+    let small = ["--listings", "200", "--shards", "2", "--idle-shards", "2"];
+    let short = ["--rounds", "1", "--seconds", "1"];
+    let (_, report) = bench(&[&["paired", "--baseline", &platbook], &small[..], &short].concat());
+    let phases = report["phases"].as_array().expect("the phases");
+    let names: Vec<_> = phases.iter().map(|phase| &phase["phase"]).collect();
+    assert_eq!(names, ["load", "update", "reload", "idle_2", "trickle"]);
+    for phase in phases {
+        let figures = phase["figures"].as_array().expect("the figures");
+        let nodes = figures.iter().find(|figure| figure["figure"] == "nodes").expect("the nodes");
+        assert!(nodes["ratio"].as_f64() > Some(0.0), "{phase}");
+        assert!(nodes["error"].is_null(), "one round cannot show its error: {phase}");
+    }
+}
+
+#[test]
 fn the_paths_of_peers_are_checked_before_any_measurement() {
     let dir = tempfile::tempdir().expect("a directory");
     for (name, flag, message) in [
         ("feed", "--postgres", "has no initdb"),
+        ("paired", "--baseline", "--baseline:"),
         ("warehouse", "--postgres", "has no initdb"),
         ("compare", "--postgres", "has no initdb"),
         ("compare", "--etcd", "--etcd:"),

@@ -28,7 +28,14 @@ fn the_whole_system_passes_and_its_results_can_be_compared_and_fitted() {
     std::fs::set_permissions(dir, PermissionsExt::from_mode(0o755)).expect("the mode is set");
     let (code, text) = rig(dir, "run --listings 5k --scratch . --to .");
     assert_eq!(code, Some(0), "{text}");
-    for check in ["verify comps", "verify alerts", "a restore in 2 parts equals the store: 5,000"] {
+    for check in [
+        "verify comps",
+        "verify alerts",
+        "every event reaches the searches",
+        "emails show only what happened",
+        "every sale reaches its market's model",
+        "a restore in 2 parts equals the store: 5,000",
+    ] {
         assert!(text.contains(&format!("ok      {check}")), "{check}: {text}");
     }
     let plot = std::fs::read_to_string(dir.join("lag.svg")).expect("the plot");

@@ -5,6 +5,7 @@
 //! [`bundle`] saves the evidence for support.
 
 pub(crate) mod bundle;
+mod feed;
 pub(crate) mod probe;
 mod redaction;
 mod report;

@@ -10,6 +10,7 @@ use platbook_health::{check_cluster, check_groups, check_process};
 use serde::Serialize;
 use serde_json::json;
 
+use super::feed;
 use super::survey::Survey;
 use crate::screen::counted;
 use crate::table::{self, Column};
@@ -61,6 +62,7 @@ impl<'a> Report<'a> {
         let mut findings = check_cluster(&survey.cluster);
         findings.extend(survey.processes().flat_map(|one| check_process(one, at, lag_seconds_max)));
         findings.extend(check_groups(&survey.groups, at, lag_seconds_max));
+        findings.extend(feed::check_standbys(survey.processes()));
         findings.extend(check_lists(survey));
         findings.extend(check_versions(survey));
         findings.extend(check_identities(survey.processes()));
@@ -79,6 +81,7 @@ impl<'a> Report<'a> {
             let result = worst.map_or_else(|| "ok".to_string(), label);
             Outcome { check, result, measured: measured(survey, check) }
         });
+        survey.backups.remove_consequences(&mut findings);
         let all: Vec<&Process> = survey.processes().collect();
         let cluster = survey.cluster.as_ref().ok();
         let findings = advise_recovery(findings, cluster, &all, survey.is_held_back);
@@ -162,7 +165,10 @@ fn check_lists(survey: &Survey) -> impl Iterator<Item = Finding> {
 /// Explains why a check had nothing to measure.
 fn unchecked(check: Check) -> Finding {
     let (cause, remedy) = match check {
-        Check::Feed => ("No ingester was checked", "Name each one with --monitor ingest=URL."),
+        Check::Feed => (
+            "No ingester was checked",
+            "Name each one with --monitor ingest=URL, and each pulled source with pull=URL.",
+        ),
         Check::Certificates => {
             ("No process reported a certificate", "None is needed on loopback addresses.")
         }
@@ -199,14 +205,7 @@ fn measured(survey: &Survey, check: Check) -> Option<String> {
             let responding = all.iter().filter(|one| one.metrics.is_ok()).count();
             format!("{responding} of {} responded, besides nodes, ingesters and backups", all.len())
         }
-        Check::Feed if least("ingest_queue_unavailable") > Some(0.0) => {
-            "the queue is unreadable, so its backlog is unknown".to_string()
-        }
-        Check::Feed => {
-            let waiting = most("ingest_queue_messages_waiting")? as usize;
-            let lag = most("ingest_lag_seconds")?;
-            format!("{} waiting, {lag:.0} s behind", counted(waiting, "message", "messages"))
-        }
+        Check::Feed => feed::summary(&Vec::from_iter(survey.processes()), survey.at)?,
         Check::Lag => {
             let groups = counted(survey.groups.as_ref().ok()?.len(), "group", "groups");
             let services = counted(values("sink_lag_seconds").count(), "service", "services");

@@ -3,9 +3,8 @@
 use serde::Serialize;
 
 use super::model::{COMPRESSED_RATIO, COPIES, UTILIZATION};
-use super::system::{Component, DAY_SECONDS, System, ZONES, streams};
+use super::system::{Component, DAY_SECONDS, MONTH_DAYS, System, ZONES, streams};
 
-const MONTH_DAYS: f64 = 30.0;
 /// A message is received and deleted in batches of ten. The provider pays for sending it.
 const QUEUE_BATCH: f64 = 10.0;
 /// The queue bills each started part of this size as a request.
@@ -34,18 +33,17 @@ pub(crate) fn items(
     components: &[Component],
     prices: Prices,
 ) -> Vec<Item> {
-    let System { workload, audience, cost, .. } = system;
+    let System { workload, cost, .. } = system;
     let busy_seconds = MONTH_DAYS * DAY_SECONDS * cost.average_share_of_peak;
-    let emails = audience.users * audience.emails_per_user_day * MONTH_DAYS;
+    let emails = system.emails_per_day() * MONTH_DAYS;
     let receives = (QUEUE_BATCH * workload.bytes / QUEUE_REQUEST_BYTES).ceil();
     let queue_requests = workload.rate / QUEUE_BATCH * (receives + 1.0) * busy_seconds;
-    let rows = workload.listings * cost.backup_series * (1.0 + cost.snapshot_rows_per_change);
     let crossing_gb = crossing_bytes_per_second(system, components) * busy_seconds / 1e9;
     let mut all = vec![("nodes", nodes as f64 * prices.machine)];
     all.extend(components.iter().map(|one| (one.name, machines(system, one) * prices.machine)));
     all.extend([
         ("warehouse storage", system.warehouse_bytes / 1e9 * prices.stored_gb),
-        ("backup storage", rows * workload.bytes * COMPRESSED_RATIO / 1e9 * prices.stored_gb),
+        ("backup storage", system.backup_bytes() / 1e9 * prices.stored_gb),
         ("queue requests", queue_requests / 1e6 * cost.dollars_per_million_queue_requests),
         ("cross-zone traffic", crossing_gb * cost.dollars_per_gb_across_zones),
         ("email", emails / 1e3 * cost.dollars_per_thousand_emails),
@@ -70,11 +68,19 @@ fn machines(system: &System, component: &Component) -> f64 {
 /// Returns the traffic between zones at the peak. Replication always crosses them, and any other
 /// call does unless it happens to reach its own zone. Responses to users are not included.
 fn crossing_bytes_per_second(system: &System, components: &[Component]) -> f64 {
-    let System { workload, zip_reads, .. } = system;
+    let System { workload, zip_reads, audience, cost, .. } = system;
     let frames = workload.log_rate() / COPIES;
+    let frame_bytes = workload.bytes * COMPRESSED_RATIO;
+    // Consoles follow the changes without their bodies.
+    let console = components.iter().find(|one| one.name == "console");
+    let consoles = console.map_or(0.0, |console| console.replicas as f64);
+    let change_bytes =
+        (streams(components) - consoles) * frame_bytes + consoles * cost.summary_bytes_per_change;
     // A stream goes from a node to a router, and from there to the service.
-    let streamed = 2.0 * workload.changes() * workload.bytes * COMPRESSED_RATIO;
-    let rows = zip_reads.bytes_per_second(workload) * (1.0 - zip_reads.cached) * COMPRESSED_RATIO;
-    let calls = workload.rate * workload.bytes + frames + streams(components) * streamed + rows;
+    let streamed = 2.0 * workload.changes() * change_bytes;
+    // A listing that is read by its ID reaches the router as stored, and the service as JSON.
+    let by_id = audience.requests * cost.listings_per_request + system.listings_shown();
+    let read = zip_reads.row_bytes_per_second(workload) + by_id * (frame_bytes + workload.bytes);
+    let calls = workload.rate * workload.bytes + frames + streamed + read;
     (COPIES - 1.0) * frames + calls * (1.0 - 1.0 / ZONES as f64)
 }

@@ -7,7 +7,8 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 /// The inputs by which the model divides.
-const DIVISORS: [&str; 4] = [
+const DIVISORS: [&str; 5] = [
+    "burst_seconds",
     "users_per_request_per_second",
     "users_per_stream",
     "opensearch_shard_bytes",
@@ -51,10 +52,18 @@ inputs! {
         ingest_us_per_kb,
         /// CPU time of the store per listing of a search result.
         read_us,
-        /// Server CPU time to read a ZIP that is not cached, per KB of listings.
+        /// Server CPU time to read an uncached ZIP as JSON, per KB of listings.
         zip_uncached_us_per_kb,
         /// The same after one write to a cached ZIP.
         zip_cached_us_per_kb,
+        /// The same two for stored frames, still per KB of JSON.
+        frames_uncached_us_per_kb,
+        frames_cached_us_per_kb,
+        /// The same two with gzip.
+        gzip_uncached_us_per_kb,
+        gzip_cached_us_per_kb,
+        /// The size of such a response.
+        gzip_bytes_per_raw_byte,
         /// CPU time of the store to stream a change to one consumer.
         stream_us,
         /// CPU time to write changes to the warehouse.
@@ -85,12 +94,24 @@ inputs! {
         console_bytes_per_stream,
         /// CPU time of alerts for a change of no field that searches test.
         alerts_us_per_change,
-        /// CPU time to render and send an email.
+        /// CPU time to render and send an email with one listing.
         alerts_us_per_email,
         /// PostgreSQL's CPU time for such a change.
         postgresql_us_per_change,
         /// PostgreSQL's CPU time for an email.
         postgresql_us_per_email,
+        /// CPU time of alerts for each further listing that an email shows.
+        alerts_us_per_listing_shown,
+        /// PostgreSQL's CPU time for the same.
+        postgresql_us_per_listing_shown,
+        /// CPU time of the store for every listing shown. Emails that leave together share reads.
+        store_us_per_listing_shown,
+        /// CPU time of alerts to keep an event for digests.
+        alerts_us_per_history,
+        /// PostgreSQL's CPU time for the same.
+        postgresql_us_per_history,
+        /// What PostgreSQL writes to its disk for the same.
+        postgresql_written_bytes_per_history,
         /// The size of a saved search in PostgreSQL, including indexes.
         postgresql_bytes_per_search,
         /// The size of a listing's filter values in PostgreSQL.
@@ -133,7 +154,7 @@ inputs! {
         postgresql_bytes_per_email_text,
         /// The size of the changes that digests still need, per changed listing.
         postgresql_bytes_per_history,
-        /// The instant searches that accept a price cut, at `searches_per_zip`.
+        /// The instant searches that accept an event, if half of `searches_per_zip` are instant.
         matches_per_cut,
         /// CPU time of alerts to find and store one such match.
         alerts_us_per_instant_match,
@@ -179,7 +200,7 @@ inputs! {
         users_per_request_per_second = 40_000.0,
         /// The number of users for each open live stream.
         users_per_stream = 1_000.0,
-        /// The peak rate of emails as a multiple of the average.
+        /// The peak rate of a given number of emails as a multiple of the average.
         email_peak_factor = 2.5,
         /// The share of the daily digests that are due in the busiest hour: 08:00 in the most
         /// populous time zone.
@@ -199,8 +220,18 @@ inputs! {
         homes_bytes_per_search = 1_600.0,
         /// The share of the searches that are daily digests, as in the measurement.
         digest_share = 0.5,
-        /// The share of the changes that are events for saved searches, such as price cuts.
-        cut_share = 0.2,
+        /// The peak rate of market events as a multiple of their average.
+        event_peak_factor = 10.0,
+        /// The duration of a burst at `--rate`.
+        burst_seconds = 1_200.0,
+        /// The share of the changes in one burst a day that are events, beyond the market's.
+        cut_share = 0.0,
+        /// The size of a change in a stream without bodies.
+        summary_bytes_per_change = 250.0,
+        /// The cores that one server uses without any load.
+        serve_idle_cores = 0.05,
+        /// The memory of its services apart from their indexes, models and live streams.
+        serve_services_bytes = 1_073_741_824.0,
         /// The time for which a busy shard collects changes into one batch.
         batch_seconds = 0.01,
         /// The share of the changes that concern an opportunity.
@@ -242,6 +273,7 @@ impl Costs {
             ensure!(!is_divisor || *value > 0.0, "--costs: {name} must be above 0");
         }
         let costs = Costs::take(&mut values)?;
+        ensure!(costs.burst_seconds <= 86_400.0, "--costs: burst_seconds must be at most a day");
         let unknown = Vec::from_iter(values.into_keys()).join(", ");
         ensure!(
             unknown.is_empty(),

@@ -5,6 +5,8 @@ mod bill;
 mod inputs;
 mod model;
 mod quantity;
+mod report;
+mod sources;
 mod system;
 
 use std::path::PathBuf;
@@ -16,11 +18,9 @@ use serde_json::{Value, json};
 use self::bill::Prices;
 use self::inputs::Costs;
 use self::model::{Bottleneck, Machine, Workload};
-use self::quantity::short;
-use self::system::{Audience, Component, System, ZipReads};
+use self::system::{Audience, Component, Emails, System, ZipFormat, ZipReads};
 use crate::output::{self, Format, OutputArgs};
 use crate::servers::Strategy;
-use crate::table::{self, Column};
 
 const HOUR_SECONDS: f64 = 3_600.0;
 /// The default of a node's `--log-retention-hours`.
@@ -31,6 +31,8 @@ const ZIPS_MAX: f64 = 41_000.0;
 const LISTINGS_PER_ZIP: f64 = 4_878.0;
 /// The design target is 1,000 ZIP reads per second with 200 million listings.
 const LISTINGS_PER_ZIP_READ: f64 = 200_000.0;
+/// The United States has an estimated 70,000 market events a day; see `docs/reference/plan.md`.
+const EVENTS_PER_MILLION_LISTINGS: f64 = 350.0;
 
 /// Arguments of `platbook plan`.
 #[derive(Debug, clap::Args)]
@@ -39,17 +41,25 @@ pub(crate) struct PlanArgs {
     /// Number of listings, such as 200M
     #[arg(long, value_name = "N", value_parser = quantity::count, group = "load")]
     listings: Option<f64>,
-    /// Messages per second, such as 16667/s
+    /// Size one server that runs everything, instead of a cluster
+    #[arg(long, conflicts_with_all = ["nodes", "log_hours"])]
+    serve: bool,
+    /// Messages per second in a burst, such as 16667/s
     #[arg(long, value_name = "N/s", value_parser = quantity::rate, default_value = "1/s")]
     rate: f64,
     /// Percentage of the messages that change their listing; use about 2 to size for a reload
     #[arg(long, value_name = "PERCENT", default_value_t = 100)]
     #[arg(value_parser = quantity::percent)]
     rate_changed: u32,
-    /// Peak reads of a whole ZIP per second, as uncompressed JSON [default: one per 200,000 of
-    /// --listings]
+    /// New listings and changes of price or status per day [default: 350 per million listings]
+    #[arg(long, value_name = "N", value_parser = quantity::count)]
+    events: Option<f64>,
+    /// Peak reads of a whole ZIP per second [default: one per 200,000 of --listings]
     #[arg(long, value_name = "N/s", value_parser = quantity::rate)]
     zip_reads: Option<f64>,
+    /// Format in which ZIPs are read [default: frames, or json with --zip-reads]
+    #[arg(long, value_enum, value_name = "FORMAT")]
+    zip_format: Option<ZipFormat>,
     /// Average number of listings in a ZIP that is read
     #[arg(long, value_name = "N", value_parser = quantity::count, default_value = "5000")]
     zip_listings: f64,
@@ -70,9 +80,9 @@ pub(crate) struct PlanArgs {
     /// to 41,000]
     #[arg(long, value_name = "N", value_parser = quantity::count)]
     zips: Option<f64>,
-    /// Average number of emails per user and day
-    #[arg(long, value_name = "N", value_parser = quantity::count, default_value = "1")]
-    emails: f64,
+    /// Average number of emails per user and day, or `auto` to derive them from --events
+    #[arg(long, value_name = "N", value_parser = parse_emails, default_value = "1")]
+    emails: Emails,
     /// Total JSON size of historical snapshots to import into the warehouse, such as 800TB
     #[arg(long, value_name = "BYTES", value_parser = quantity::bytes)]
     history: Option<f64>,
@@ -131,30 +141,12 @@ pub(crate) struct PlanArgs {
     output: OutputArgs,
 }
 
-/// The fields shown in table output, in order.
-const ROWS: [&str; 21] = [
-    "listings",
-    "messages_per_second",
-    "changes_per_second",
-    "users",
-    "requests_per_second",
-    "emails_per_second",
-    "matches_per_second",
-    "searches_per_zip",
-    "alerts_log_text_days",
-    "nodes",
-    "limited_by",
-    "routers",
-    "shards",
-    "disk_bytes_per_node",
-    "log_bytes_per_node",
-    "log_window_seconds",
-    "memory_bytes_per_node",
-    "network_bytes_per_second",
-    "cpu_us_per_change",
-    "full_load_seconds",
-    "dollars_a_month",
-];
+fn parse_emails(text: &str) -> Result<Emails, String> {
+    if text == "auto" {
+        return Ok(Emails::FromEvents);
+    }
+    quantity::count(text).map(Emails::PerDay).map_err(|error| format!("{error} (or give `auto`)"))
+}
 
 /// Prints the estimate with the measurements and assumptions behind it.
 pub(crate) fn run(args: &PlanArgs) -> anyhow::Result<()> {
@@ -173,14 +165,15 @@ pub(crate) fn run(args: &PlanArgs) -> anyhow::Result<()> {
         "--price must be a finite, non-negative number"
     );
     let cost = Costs::load(args.costs.as_deref())?;
-    let mut plan = plan(args, &cost);
-    if !matches!(args.output.format(), Format::Table) {
+    let mut plan = if args.serve { server_plan(args, &cost) } else { cluster_plan(args, &cost) };
+    if !args.serve && !matches!(args.output.format(), Format::Table) {
         cost.add_deprecated(&mut plan);
     }
     match args.output.format() {
         Format::Json => output::line(&serde_json::to_string_pretty(&plan)?),
         Format::Ndjson => output::line(&plan.to_string()),
-        Format::Table => print(&plan),
+        Format::Table if args.serve => report::server(&plan),
+        Format::Table => report::cluster(&plan),
     }
 }
 
@@ -196,53 +189,69 @@ fn machine(args: &PlanArgs) -> Machine {
     }
 }
 
-fn plan(args: &PlanArgs, cost: &Costs) -> Value {
+fn workload(args: &PlanArgs) -> Workload {
+    Workload {
+        listings: args.listings.unwrap_or_default(),
+        rate: args.rate,
+        changed: f64::from(args.rate_changed) / 100.0,
+        bytes: args.bytes,
+        log_seconds: f64::from(args.log_hours.unwrap_or(0)) * HOUR_SECONDS,
+    }
+}
+
+fn system(args: &PlanArgs, cost: &Costs, workload: Workload, nodes: u64) -> System {
     let machine = machine(args);
-    let zip_reads = zip_reads(args);
-    let changed = f64::from(args.rate_changed) / 100.0;
-    let (workload, nodes, limit) = match (args.nodes, args.listings) {
-        (Some(nodes), _) => {
-            let (workload, limit) = Workload::capacity(args.bytes, changed, nodes.into(), &machine);
-            (workload, nodes.into(), limit)
-        }
-        (None, listings) => {
-            let (listings, rate) = (listings.unwrap_or_default(), args.rate);
-            let log_seconds = f64::from(args.log_hours.unwrap_or(0)) * HOUR_SECONDS;
-            let workload = Workload { listings, rate, changed, bytes: args.bytes, log_seconds };
-            let (nodes, limit) = workload.nodes(&machine);
-            match zip_reads.nodes(&workload, &machine) {
-                more if more > nodes => (workload, more, Bottleneck::Network),
-                _ => (workload, nodes, limit),
-            }
-        }
-    };
-    let shards = workload.shards(machine.cores * nodes as f64);
-    let warehouse_bytes = warehouse_bytes(args, &workload);
-    let audience = audience(args, cost);
-    let zips = args.zips.unwrap_or((workload.listings / LISTINGS_PER_ZIP).min(ZIPS_MAX)).max(1.0);
-    let system = System {
+    let usual_events = workload.listings / 1e6 * EVENTS_PER_MILLION_LISTINGS;
+    System {
         workload,
-        audience,
-        zip_reads,
+        audience: audience(args, cost),
+        zip_reads: zip_reads(args),
         machine,
         cost: *cost,
-        shards: shards as f64,
-        zips,
-        warehouse_bytes,
-    };
+        shards: workload.shards(machine.cores * nodes as f64) as f64,
+        zips: args.zips.unwrap_or((workload.listings / LISTINGS_PER_ZIP).min(ZIPS_MAX)).max(1.0),
+        market_events_per_day: args.events.unwrap_or(usual_events),
+        warehouse_bytes: warehouse_bytes(args, &workload),
+    }
+}
+
+/// Returns the workload, the number of nodes and what limits them. The user gives one of the two.
+fn store(args: &PlanArgs) -> (Workload, u64, Bottleneck) {
+    let machine = machine(args);
+    let given = workload(args);
+    if let Some(nodes) = args.nodes {
+        let (most, limit) = Workload::capacity(given.bytes, given.changed, nodes.into(), &machine);
+        return (most, nodes.into(), limit);
+    }
+    let (nodes, limit) = given.nodes(&machine);
+    match zip_reads(args).nodes(&given, &machine) {
+        more if more > nodes => (given, more, Bottleneck::Network),
+        _ => (given, nodes, limit),
+    }
+}
+
+fn server_plan(args: &PlanArgs, cost: &Costs) -> Value {
+    let system = system(args, cost, workload(args), 1);
+    let mut plan = json!(system.server());
+    describe(args, &system, &mut plan);
+    plan
+}
+
+fn cluster_plan(args: &PlanArgs, cost: &Costs) -> Value {
+    let (workload, nodes, limit) = store(args);
+    let system = system(args, cost, workload, nodes);
+    let System { machine, zip_reads, .. } = system;
+    let idle_cores = nodes as f64 * cost.idle_cores_per_node;
     let components = system.components();
     let routers = components[0].replicas;
     let listings_per_node = workload.listings * model::COPIES / nodes as f64;
     let table_bytes = workload.copy_bytes() * model::COPIES * machine.space_factor();
     let (log_bytes, log_seconds) = log_size(&workload, nodes, &machine);
     let mut plan = json!({
-        "listings": workload.listings.round(),
-        "messages_per_second": workload.rate.round(),
-        "changes_per_second": workload.changes().round(),
         "nodes": nodes,
         "limited_by": limit.name(),
         "routers": routers,
-        "shards": shards,
+        "shards": system.shards as u64,
         "disk_bytes_per_node": (table_bytes / nodes as f64).round(),
         "log_bytes_per_node": log_bytes,
         "log_window_seconds": log_seconds.round(),
@@ -250,15 +259,18 @@ fn plan(args: &PlanArgs, cost: &Costs) -> Value {
             (model::NODE_BYTES + listings_per_node * model::MEMORY_PER_LISTING).round(),
         "dollars_a_month": nodes.saturating_add(routers).saturating_mul(args.node_price.into()),
         "network_bytes_per_second": (workload.rate * workload.bytes + workload.log_rate()
-            + zip_reads.bytes_per_second(&workload)).round(),
+            + zip_reads.bytes_per_second(&workload, cost)).round(),
         "cpu_us_per_change": workload.change_us(),
         "full_load_seconds": workload.load_seconds(nodes as f64, &machine).round(),
-        "measured": measured(&machine),
-        "assumed": assumed(args, &machine),
+        "node_cores": workload.node_cores() + system.batch_cores() + idle_cores,
+        "alerts_log_text_days": system.log_text_days(),
+        "smtp_connections": system.smtp_connections(),
+        "alerts_smtp_connections": system.smtp_connections_each(system.alerts().replicas),
+        "limits": system.limits(),
     });
     plan["components"] = json!(components);
     add_bill(args, &system, nodes, &components, &mut plan);
-    describe(&system, nodes, &mut plan);
+    describe(args, &system, &mut plan);
     plan
 }
 
@@ -292,7 +304,10 @@ fn warehouse_bytes(args: &PlanArgs, workload: &Workload) -> f64 {
 
 fn zip_reads(args: &PlanArgs) -> ZipReads {
     let usual = args.listings.unwrap_or_default() / LISTINGS_PER_ZIP_READ;
+    // In released versions, a rate that the user gives is one of uncompressed reads.
+    let format = if args.zip_reads.is_some() { ZipFormat::Json } else { ZipFormat::Frames };
     ZipReads {
+        format: args.zip_format.unwrap_or(format),
         per_second: args.zip_reads.unwrap_or(usual),
         listings: args.zip_listings.min(args.listings.unwrap_or(f64::MAX)),
         cached: f64::from(args.zip_cached) / 100.0,
@@ -304,34 +319,53 @@ fn audience(args: &PlanArgs, cost: &Costs) -> Audience {
         users: args.users,
         requests: args.requests.unwrap_or(args.users / cost.users_per_request_per_second),
         searches_per_user: args.searches,
-        emails_per_user_day: args.emails,
+        emails: args.emails,
     }
 }
 
-/// Adds the demand of the users, the limits and the inputs of the services to `plan`.
-fn describe(system: &System, nodes: u64, plan: &mut Value) {
-    let limits = system.limits();
-    plan["users"] = system.audience.users.round().into();
-    plan["requests_per_second"] = system.audience.requests.round().into();
-    plan["emails_per_second"] = system.emails().round().into();
-    plan["matches_per_second"] = system.matches().round().into();
-    plan["searches_per_zip"] = system.searches_per_zip().round().into();
-    plan["alerts_log_text_days"] = system.log_text_days().into();
-    let idle_cores = nodes as f64 * system.cost.idle_cores_per_node;
-    plan["node_cores"] = (system.workload.node_cores() + system.batch_cores() + idle_cores).into();
-    let ZipReads { per_second, listings, cached } = system.zip_reads;
+/// Adds the demand at the peak and in a day, and the inputs, to a `plan` that has its limits.
+fn describe(args: &PlanArgs, system: &System, plan: &mut Value) {
+    for (name, value) in [
+        ("listings", system.workload.listings),
+        ("messages_per_second", system.workload.rate),
+        ("changes_per_second", system.workload.changes()),
+        ("users", system.audience.users),
+        ("requests_per_second", system.audience.requests),
+        ("events_per_second", system.events()),
+        ("matches_per_second", system.matches()),
+        ("emails_per_second", system.emails()),
+        ("listings_shown_per_second", system.listings_shown()),
+        ("searches_per_zip", system.searches_per_zip()),
+    ] {
+        plan[name] = value.round().into();
+    }
+    plan["day"] = json!({
+        "changes": system.changes_per_day().round(),
+        "events": system.events_per_day().round(),
+        "emails": system.emails_per_day().round(),
+        "emails_from_events": system.emails_from_events().round(),
+    });
+    let ZipReads { per_second, listings, cached, format } = system.zip_reads;
     if per_second > 0.0 {
-        let links =
-            system.zip_reads.bytes_per_second(&system.workload) / system.machine.network_rate;
+        let response_bytes = system.zip_reads.response_bytes(&system.workload, &system.cost);
         plan["zip_reads"] = json!({
             "per_second": per_second,
             "listings": listings,
+            "format": format,
+            "response_bytes": response_bytes.round(),
             "cached_percent": (cached * 100.0).round(),
-            "router_links_filled": (links * 10.0).round() / 10.0,
+            // Any router can get any ZIP, so with even reads each must hold that share of all.
+            "cache_bytes_per_router": (cached * system.zips * response_bytes).round(),
+            "router_links_filled": (system.router_links() * 10.0).round() / 10.0,
         });
     }
-    plan["first_bottleneck"] = json!(limits.first());
-    plan["limits"] = json!(limits);
+    plan["first_bottleneck"] = plan["limits"][0].clone();
+    plan["measured"] = measured(&system.machine);
+    plan["assumed"] = assumed(args, system);
+    plan["sources"] = sources::by_input();
+    if matches!(args.emails, Emails::FromEvents) {
+        plan["sources"]["emails_per_user_and_day"] = "derived from the events".into();
+    }
     system.cost.describe(plan);
 }
 
@@ -346,7 +380,7 @@ fn log_size(workload: &Workload, nodes: u64, machine: &Machine) -> (u64, f64) {
     (bytes, (bytes as f64 / rate).min(DEFAULT_LOG_SECONDS))
 }
 
-/// Returns the measured inputs of the model, which `docs/scale.md` explains.
+/// Returns the measured inputs of the model, which `docs/reference/plan.md` explains.
 fn measured(machine: &Machine) -> Value {
     json!({
         "router_us_per_listing": model::ROUTER_US.0,
@@ -367,7 +401,7 @@ fn measured(machine: &Machine) -> Value {
     })
 }
 
-fn assumed(args: &PlanArgs, machine: &Machine) -> Value {
+fn assumed(args: &PlanArgs, system: &System) -> Value {
     json!({
         "listing_bytes": args.bytes,
         "cores": args.cores,
@@ -380,83 +414,18 @@ fn assumed(args: &PlanArgs, machine: &Machine) -> Value {
         "changed_percent_of_a_copy": args.changed,
         "dollars_a_month_per_gb": args.price,
         "saved_searches_per_user": args.searches,
-        "emails_per_user_and_day": args.emails,
+        "emails_per_user_and_day": system.emails_per_user_day(),
+        "market_events_per_day": system.market_events_per_day,
+        "zips": system.zips.round(),
+        "zip_reads_per_second": system.zip_reads.per_second,
+        "zip_listings": system.zip_reads.listings,
+        "zip_cached_percent": args.zip_cached,
         "bytes_per_unchanged_message": model::UNCHANGED_BYTES,
         "metadata_bytes_per_listing": model::METADATA_BYTES,
         "copies": model::COPIES,
         "index_bytes_per_listing": model::INDEX_BYTES,
         "dollars_a_month_per_machine": args.node_price,
         "used_share_of_a_machine": model::UTILIZATION,
-        "times_that_tables_are_written_again": machine.rewrites(),
+        "times_that_tables_are_written_again": system.machine.rewrites(),
     })
-}
-
-const COLUMNS: [Column; 2] = [table::text("", 38), table::text("", 24)];
-const COMPONENT_COLUMNS: [Column; 6] = [
-    table::text("COMPONENT", 12),
-    table::number("REPLICAS", 8),
-    table::number("BUSY CORES", 10),
-    table::number("DISK EACH", 10),
-    table::number("MEMORY EACH", 11),
-    table::number("SHARDS", 6),
-];
-const LIMIT_COLUMNS: [Column; 3] =
-    [table::text("LIMIT", 20), table::number("LOAD", 7), table::text("REASON", 80)];
-
-const BILL_COLUMNS: [Column; 2] = [table::text("ITEM", 20), table::number("DOLLARS A MONTH", 15)];
-
-fn shown(value: &Value) -> String {
-    value.as_f64().map_or_else(|| table::shown(value), short)
-}
-
-fn percent(limit: &Value) -> String {
-    format!("{:.0}%", limit["load"].as_f64().unwrap_or_default() * 100.0)
-}
-
-/// Prints the components, the limits and the first bottleneck.
-fn print_system(plan: &Value) -> anyhow::Result<()> {
-    output::line(&format!("\n{}", table::head(&COMPONENT_COLUMNS)))?;
-    for row in plan["components"].as_array().into_iter().flatten() {
-        let fields = ["name", "replicas", "cores", "disk_bytes", "memory_bytes", "shards"];
-        output::line(&table::row(&COMPONENT_COLUMNS, fields.map(|field| shown(&row[field]))))?;
-    }
-    output::line(&format!("\n{}", table::head(&LIMIT_COLUMNS)))?;
-    for row in plan["limits"].as_array().into_iter().flatten() {
-        let cells = [shown(&row["name"]), percent(row), shown(&row["reason"])];
-        output::line(&table::row(&LIMIT_COLUMNS, cells))?;
-    }
-    let first = &plan["first_bottleneck"];
-    let name = shown(&first["name"]);
-    output::line(&format!("\nfirst bottleneck: {name}, at {} of its capacity", percent(first)))
-}
-
-fn print_bill(plan: &Value) -> anyhow::Result<()> {
-    let line = |name: String, dollars: &Value| {
-        let dollars = format!("{:.0}", dollars.as_f64().unwrap_or_default());
-        output::line(&table::row(&BILL_COLUMNS, [name, dollars]))
-    };
-    output::line(&format!("\n{}", table::head(&BILL_COLUMNS)))?;
-    for item in plan["bill"].as_array().into_iter().flatten() {
-        line(shown(&item["name"]), &item["dollars_a_month"])?;
-    }
-    line("total".to_string(), &plan["total_dollars_a_month"])
-}
-
-/// Prints the estimate as a table, followed by its inputs.
-fn print(plan: &Value) -> anyhow::Result<()> {
-    let line = |name: &str, value: &Value| {
-        output::line(&table::row(&COLUMNS, [name.replace('_', " "), shown(value)]))
-    };
-    for name in ROWS {
-        line(name, &plan[name])?;
-    }
-    print_system(plan)?;
-    print_bill(plan)?;
-    for group in ["zip_reads", "history", "measured", "assumed"] {
-        if let Some(values) = plan[group].as_object() {
-            output::line(&format!("\n{}", group.replace('_', " ")))?;
-            values.iter().try_for_each(|(name, value)| line(name, value))?;
-        }
-    }
-    Ok(())
 }

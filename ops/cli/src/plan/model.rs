@@ -203,6 +203,12 @@ impl Workload {
         ]
     }
 
+    /// Returns the demand of all replicas for one resource, in machines.
+    pub(crate) fn share(&self, resource: Bottleneck, machine: &Machine) -> f64 {
+        let found = self.shares(machine).into_iter().find(|(one, _)| *one == resource);
+        found.map_or(0.0, |(_, share)| share)
+    }
+
     /// Returns the required number of nodes and the limiting resource.
     pub(crate) fn nodes(&self, machine: &Machine) -> (u64, Bottleneck) {
         let busiest = self.shares(machine).into_iter().max_by(|a, b| a.1.total_cmp(&b.1));
@@ -251,7 +257,7 @@ mod tests {
     use super::*;
 
     /// Listing size, node count and median listings per second on two cores, measured by `platbook
-    /// bench growth` (see `docs/scale.md`).
+    /// bench growth` (see `docs/reference/plan.md`).
     const MEASURED: [(f64, f64, f64); 6] = [
         (3_500.0, 1.0, 28_801.0),
         (3_500.0, 3.0, 16_764.0),

@@ -13,7 +13,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::directory;
+use super::installation::GENERATION_VARIABLE;
+use super::{backup, directory};
 use crate::screen::Screen;
 
 /// Names the data directory, for the server and its clients alike.
@@ -70,6 +71,8 @@ pub(crate) fn connect(changes_files: bool) -> Result<()> {
     }
     let Some(dir) = find()? else { return Ok(()) };
     let config = dir.join(CONFIG);
+    // A damaged record must not keep `doctor` from running.
+    let generation = backup::generation(&dir).ok().flatten();
     let dir = dir.display();
     let text = match fs::read_to_string(&config) {
         Err(error) if error.kind() == ErrorKind::PermissionDenied => {
@@ -82,6 +85,7 @@ pub(crate) fn connect(changes_files: bool) -> Result<()> {
     }
     let program = std::env::current_exe().context("cannot locate this program")?;
     let mut command = std::process::Command::new(&program);
+    command.envs(generation.map(|path| (GENERATION_VARIABLE, path)));
     // After `sudo`, files of root would block the service. A bucket needs the caller's credentials.
     let owner = config.metadata()?;
     if changes_files && !text.contains("s3://") && fs::metadata("/proc/self")?.uid() != owner.uid()

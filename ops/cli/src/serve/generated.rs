@@ -139,6 +139,22 @@ mod tests {
         assert!(tables["console"]["monitor"].to_string().contains("ingest-west=https://"));
     }
 
+    #[test]
+    fn a_pulled_source_is_named_after_its_table_here_and_in_a_cluster() {
+        for (text, process, source) in [
+            ("serve.pull = 'a'", "pull", "main"),
+            ("pull.url = 'b'", "pull", "main"),
+            ("pull = { url = 'b', source = 'own' }", "pull", "own"),
+            ("serve.sources.east.url = 'a'", "pull-east", "east"),
+        ] {
+            assert_eq!(tables(text)[process]["source"].as_str(), Some(source));
+            let installation = Installation::example(text).unwrap();
+            let handover = handover::describe(&installation, describe(&installation)).unwrap();
+            assert_eq!(handover["tables"]["pull"]["source"].as_str(), Some(source));
+            assert_eq!(handover["pulled"], Value::from(vec![source]));
+        }
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_running_server_replaces_only_the_certificates_that_need_it() {
         let dir = tempfile::tempdir().unwrap();

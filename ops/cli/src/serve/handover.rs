@@ -7,7 +7,7 @@ use toml::{Table, Value};
 
 use super::installation::Installation;
 use super::settings::InvalidSettings;
-use crate::setup::{Handover, set};
+use crate::setup::{Handover, Service, set};
 
 /// Keys that `setup` derives from its own hosts, or that only this supervisor can honour.
 const OWN_KEYS: [&str; 5] = ["configuration_plan", "data", "keys", "monitor", "readdress"];
@@ -25,9 +25,11 @@ pub(super) fn describe(installation: &Installation, mut tables: Table) -> Result
         }
     }
     tables.retain(|_, keys| *keys != Value::Table(Table::new()));
+    let pullers = installation.processes.iter().filter(|one| one.service == Service::Pull);
+    let pulled = pullers.filter_map(|one| one.keys["source"].as_str().map(String::from)).collect();
     let dir = installation.dir.clone();
     let generation = installation.generation.clone();
-    Ok(Table::try_from(Handover { dir, generation, services, tables })?)
+    Ok(Table::try_from(Handover { dir, generation, services, pulled, tables })?)
 }
 
 /// Fails once the data has begun to move, because a start would create an empty store.

@@ -1,5 +1,6 @@
 //! The processes of a server, with their addresses and commands.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
@@ -15,6 +16,14 @@ use super::settings::{self, InvalidSettings, Settings};
 use crate::program::{ALERTS, BACKUP, COMPS, CONSOLE, PULL, SEARCH, SQL, WAREHOUSE};
 use crate::screen::Screen;
 use crate::setup::{HOST, Service};
+
+/// The default name of the source in `[pull]`. It is stored in the listings, so it cannot change.
+const MAIN_SOURCE: &str = "main";
+/// The limit of `platbook pull --source`.
+const SOURCE_BYTES_MAX: usize = 32;
+
+/// Names the directory that `platbook_storage` must not recreate if its mount drops.
+pub(super) const GENERATION_VARIABLE: &str = "PLATBOOK_SERVE_GENERATION";
 
 /// A server's directory and settings.
 pub(super) struct Installation {
@@ -38,7 +47,7 @@ pub(super) struct Process {
     /// The name of the service, followed by `-NAME` for a named source.
     pub(super) name: String,
     pub(super) service: Service,
-    /// The keys that the user has set.
+    /// The keys that the user has set, and the name of a pulled source.
     pub(super) keys: Table,
 }
 
@@ -148,6 +157,7 @@ impl Installation {
     pub(super) fn command(&self, words: &[&str]) -> Command {
         let mut command = isolated(&self.program, &self.dir, words);
         command.env("PLATBOOK_CONFIG", self.path("run/admin.toml"));
+        command.envs(self.generation.iter().map(|path| (GENERATION_VARIABLE, path)));
         command
     }
 
@@ -253,7 +263,25 @@ fn processes(settings: &Settings, file: &Table) -> Result<Vec<Process>> {
     let mut photos: Vec<_> = sources.filter_map(|one| one.keys.get("photos")).collect();
     photos.dedup();
     ensure!(photos.len() <= 1, "give all sources the same `photos`; the console serves one place");
+    name_pulled_sources(&mut all)?;
     Ok(all)
+}
+
+/// Names each source after its table. The default of `pull` depends on the URL, so a new URL would
+/// leave the listings of the old name behind, where no sweep deletes them.
+fn name_pulled_sources(all: &mut [Process]) -> Result<()> {
+    let mut taken = BTreeSet::new();
+    for Process { name, keys, .. } in all.iter_mut().filter(|one| one.service == Service::Pull) {
+        let default = name.strip_prefix("pull-").unwrap_or(MAIN_SOURCE);
+        let source = keys.entry("source").or_insert(default.into()).as_str();
+        let source =
+            source.filter(|source| source.len() <= SOURCE_BYTES_MAX).with_context(|| {
+                format!("give {name} a `source` of up to {SOURCE_BYTES_MAX} characters, in quotes")
+            })?;
+        // One of the two would stand by for the other, and never read its own provider.
+        ensure!(taken.insert(source), "two sources have the name {source:?}; rename the new one");
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -265,6 +293,8 @@ mod tests {
         for (text, expected) in [
             ("[serve.sources]\na = {url='a', photos='a'}\nb = {url='b', photos='b'}", "`photos`"),
             ("[pull]\ntoken = 'a'", "the source pull needs"),
+            ("pull.url = 'a'\nserve.sources.main.url = 'b'", "two sources have the name"),
+            ("serve.sources.a23456789012345678901234567890123.url = 'a'", "up to 32"),
             ("[serve.sources.'../a']\nurl = 'a'", "letters and digits"),
             ("[serve.sources.a]\nurl = 'a'\ntls = 'b'", "remove `tls`"),
         ] {

@@ -10,7 +10,9 @@ use toml::Table;
 use super::installation::Installation;
 use crate::setup::{Service, set};
 
-pub(super) const DEFAULT_MIB: u32 = 4_096;
+/// The node gets one of this many parts of the budget.
+pub(crate) const NODE_DIVISOR: i64 = 4;
+pub(crate) const DEFAULT_MIB: u32 = 4_096;
 pub(super) const MIB_MIN: u32 = 2_048;
 pub(super) const WATCH_INTERVAL: Duration = Duration::from_secs(60);
 /// Lets an ingester hold a few batches of the largest messages.
@@ -19,7 +21,7 @@ const QUEUE_BYTES_MIN: i64 = 64 << 20;
 pub(super) fn configure(installation: &Installation, tables: &mut Table) {
     let mib = installation.settings.memory_mib();
     let bytes = i64::from(mib) << 20;
-    set(tables, &["node", "memory_max"], bytes / 4);
+    set(tables, &["node", "memory_max"], bytes / NODE_DIVISOR);
     set(tables, &["sql", "memory_mib"], mib / 8);
     set(tables, &["router", "limits", "request_bytes_in_flight_max"], bytes / 32);
     set(tables, &["router", "limits", "cache_bytes_max"], bytes / 32);

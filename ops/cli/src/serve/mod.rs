@@ -15,7 +15,7 @@ mod handover;
 mod https;
 mod installation;
 mod invitation;
-mod memory;
+pub(crate) mod memory;
 mod ports;
 mod settings;
 mod summary;
@@ -90,6 +90,9 @@ async fn serve(
     installation.generation = backup::generation(dir)?;
     // This also checks the settings, which must be valid before the history moves.
     generated::write(&installation)?;
+    if args.prepare {
+        trials::console(&installation).await?;
+    }
     trials::relay(&installation).await?;
     if backup::begin(&mut installation).await? {
         generated::write(&installation)?;

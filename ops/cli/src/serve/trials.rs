@@ -53,6 +53,13 @@ pub(super) async fn backup(installation: &Installation, location: &str) -> Resul
     }
 }
 
+/// Checks what only the console can judge, such as the certificate files and the members. A start
+/// finds the same faults by running it.
+pub(super) async fn console(installation: &Installation) -> Result<()> {
+    let refusal = |lack: Lack| Err(anyhow!(lack.reason).context(InvalidSettings));
+    probe(installation, "console", &[]).await.map_or(Ok(()), refusal)
+}
+
 /// Tries the relay, unless the last start had the same one. It must run before the settings are
 /// saved.
 pub(super) async fn relay(installation: &Installation) -> Result<()> {

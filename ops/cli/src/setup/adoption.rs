@@ -30,6 +30,9 @@ pub(crate) struct Handover {
     pub(crate) generation: Option<String>,
     /// One entry for each process.
     pub(crate) services: Vec<Service>,
+    /// The names of the pulled sources.
+    #[serde(default)]
+    pub(crate) pulled: Vec<String>,
     pub(crate) tables: Table,
 }
 
@@ -54,7 +57,8 @@ impl Adoption {
     /// Points the service's paths to its own directory, because it will have its own user.
     fn relocate(&mut self, service: Service) {
         let Some(Value::Table(keys)) = self.server.tables.get_mut(service.name()) else { return };
-        for (key, value) in keys.iter_mut() {
+        // The name of a source is no path, even if a file has the same name.
+        for (key, value) in keys.iter_mut().filter(|(key, _)| *key != "source") {
             edit_strings(value, &mut |text| {
                 let scheme = if text.starts_with("maildir:") { "maildir:" } else { "" };
                 let path = Path::new(&text[scheme.len()..]);
@@ -95,6 +99,7 @@ impl Adoption {
                 output::line(&format!("Warning: {limit}; only the described one will run."))?;
             }
         }
+        check_source_name(&self.server.pulled, &own)?;
         let mut tables = self.server.tables.clone();
         let public = tables.get("console").and_then(|keys| keys.get("public_listen")?.as_str());
         if public.is_some_and(|it| it.ends_with(&format!(":{}", Service::Console.default_port()))) {
@@ -161,5 +166,35 @@ impl Adoption {
             .replace("\"@SERVER@\"", &quote_path(&self.server.dir))
             .replace("\"@GENERATION@\"", &quote(generation.unwrap_or_default()))
             .replace("    # @NAMED@\n", &named)
+    }
+}
+
+/// Fails if the description would pull under a new name, which abandons the stored listings.
+fn check_source_name(pulled: &[String], description: &Table) -> Result<()> {
+    let is_kept = match description.get("pull").and_then(|keys| keys.get("source")?.as_str()) {
+        Some(name) => pulled.is_empty() || pulled.iter().any(|known| known == name),
+        None => pulled.len() <= 1,
+    };
+    ensure!(is_kept, "set `source` in [pull] to its name on the server, one of {pulled:?}");
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_adopted_source_must_keep_its_name() {
+        let pulled = ["main", "east"].map(String::from);
+        for (count, text, is_accepted) in [
+            (0, "pull.source = 'new'", true),
+            (1, "pull.url = 'a'", true),
+            (1, "pull.source = 'new'", false),
+            (2, "pull.url = 'a'", false),
+            (2, "pull.source = 'east'", true),
+        ] {
+            let result = check_source_name(&pulled[..count], &text.parse().unwrap());
+            assert_eq!(result.is_ok(), is_accepted, "{count}: {text}");
+        }
     }
 }

@@ -1,11 +1,16 @@
 //! Runs `platbook plan` on whole systems.
 
+use std::collections::BTreeSet;
 use std::process::Command;
 
 use platbook_chaos_tests::beside::package_file;
 use serde_json::Value;
 
 const MISSION: &str = "--listings 200M --rate 16667/s --users 100M --history 800TB --changed 100";
+/// 100 million searches, each of which accepts one in 100,000 events.
+const SEARCHES: &str = "--listings 200M --users 100M --zips 10k --emails auto";
+const SELECTIVITY: &str = r#""searches_per_zip": 2000, "matches_per_cut": 100"#;
+const SERVER: &str = "--serve --listings 500k --users 1000";
 
 fn text(flags: &str, format: &str) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_platbook"));
@@ -17,6 +22,23 @@ fn text(flags: &str, format: &str) -> String {
 
 fn plan(flags: &str) -> Value {
     serde_json::from_str(&text(flags, "json")).expect("JSON")
+}
+
+fn with_costs(flags: &str, costs: &str) -> Value {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, costs).expect("the file is written");
+    plan(&format!("{flags} --costs {}", file.path().display()))
+}
+
+fn figure(value: &Value) -> f64 {
+    value.as_f64().expect("a number")
+}
+
+fn assert_guide_has(table: &str) {
+    let guide = std::fs::read_to_string(package_file("../../docs/scale.md")).expect("the guide");
+    for line in table.lines() {
+        assert!(guide.contains(line.trim_end()), "docs/scale.md lacks: {line}");
+    }
 }
 
 fn rows<'a>(plan: &'a Value, list: &str) -> &'a [Value] {
@@ -43,14 +65,10 @@ fn a_small_system_has_two_replicas_of_everything_and_embedded_search() {
 
 #[test]
 fn the_guide_shows_the_plan_for_100_million_users() {
-    let table = text(MISSION, "table");
-    let path = &package_file("../../docs/scale.md");
-    let guide = std::fs::read_to_string(path).expect("the guide");
+    let table = text(&format!("{MISSION} --emails auto"), "table");
     let start = table.find("COMPONENT").expect("the components");
     let end = table.find("\nmeasured\n").expect("the inputs");
-    for line in table[start..end].lines() {
-        assert!(guide.contains(line.trim_end()), "docs/scale.md lacks: {line}");
-    }
+    assert_guide_has(&table[start..end]);
 
     let plan = plan(MISSION);
     assert_eq!(plan["requests_per_second"], 2_500.0);
@@ -61,15 +79,136 @@ fn the_guide_shows_the_plan_for_100_million_users() {
 }
 
 #[test]
-fn the_readme_names_the_only_machine_that_must_be_larger_than_the_default() {
-    let usual = plan(MISSION);
-    let exceeded = rows(&usual, "limits").iter().filter(|limit| limit["load"].as_f64() > Some(1.0));
-    let names: Vec<&str> = exceeded.filter_map(|limit| limit["name"].as_str()).collect();
-    assert_eq!(names, ["PostgreSQL CPU"]);
-    let readme = std::fs::read_to_string(package_file("../../README.md")).expect("the README");
-    assert!(readme.contains("its PostgreSQL primary needs 32 cores"));
-    let larger = plan(&format!("{MISSION} --cores 32"));
-    assert!(larger["first_bottleneck"]["load"].as_f64() <= Some(1.0), "{larger}");
+fn no_limit_is_exceeded_at_the_national_size() {
+    for emails in ["1", "auto"] {
+        let first = &plan(&format!("{MISSION} --emails {emails}"))["first_bottleneck"];
+        assert!(figure(&first["load"]) <= 1.0, "{first}");
+    }
+}
+
+#[test]
+fn every_assumption_names_its_source() {
+    let plan = plan(SERVER);
+    let names = |group: &str| BTreeSet::from_iter(plan[group].as_object().expect(group).keys());
+    assert_eq!(names("assumed"), names("sources"));
+}
+
+#[test]
+fn emails_follow_the_events_of_a_day_and_not_the_rate_of_a_burst() {
+    for rate in [1, 16_667] {
+        let flags = format!("{SEARCHES} --events 100k --rate {rate}");
+        let plan = with_costs(&flags, &format!("{{{SELECTIVITY}}}"));
+        // With one match a day on average, 1/e of the 50 million digests are empty.
+        assert_eq!(plan["day"]["emails"], 50e6 + 31_606_028.0);
+        assert_eq!(plan["emails_per_second"], 5_787.0 + 3_951.0);
+        assert_eq!(plan["listings_shown_per_second"], 5_787.0 + 6_250.0);
+        assert_eq!(number(&plan, "bill", "email", "dollars_a_month"), 244_818.0);
+    }
+    assert_eq!(plan(&format!("{SEARCHES} --events 0"))["emails_per_second"], 0.0);
+}
+
+#[test]
+fn a_burst_of_cuts_lasts_20_minutes_and_is_held_to_the_limits_of_a_search() {
+    let costs = format!(r#"{{{SELECTIVITY}, "cut_share": 1}}"#);
+    let plan = with_costs(&format!("{SEARCHES} --events 0 --rate 20k/s"), &costs);
+    assert_eq!(plan["day"]["events"], 24e6);
+    // Each search has 240 matches, but sends six emails or one digest, with 20 listings each.
+    assert_eq!(plan["day"]["emails"], 50e6 * 7.0);
+    assert_eq!(plan["emails_per_second"], 256_250.0);
+    assert_eq!(plan["listings_shown_per_second"], 256_250.0 * 20.0);
+}
+
+#[test]
+fn each_listing_shown_costs_alerts_its_database_and_the_store() {
+    for (component, input, listings) in [
+        ("alerts", "alerts", 2_299.0),
+        ("PostgreSQL", "postgresql", 2_299.0),
+        ("routers", "store", 12_037.0),
+    ] {
+        let cores = |us: u32| {
+            let costs = format!(r#"{{{SELECTIVITY}, "{input}_us_per_listing_shown": {us}}}"#);
+            let plan = with_costs(&format!("{SEARCHES} --events 100k"), &costs);
+            number(&plan, "components", component, "cores")
+        };
+        assert!((cores(1_000) - cores(0) - listings / 1e3).abs() < 0.02, "{component}");
+    }
+}
+
+#[test]
+fn one_digest_makes_the_database_keep_the_events_of_every_place() {
+    let costs = r#"{"postgresql_bytes_per_history": 1000, "postgresql_us_per_history": 1000}"#;
+    let [none, one] = [0, 2]
+        .map(|users| with_costs(&format!("--listings 200M --events 8.64M --users {users}"), costs));
+    let added = |field| {
+        number(&one, "components", "PostgreSQL", field)
+            - number(&none, "components", "PostgreSQL", field)
+    };
+    assert!((added("disk_bytes") - 8.0 * 8.64e9).abs() < 1e6);
+    assert!((added("cores") - 1.0).abs() < 0.02);
+}
+
+#[test]
+fn a_slow_relay_needs_more_connections_and_only_then_more_replicas() {
+    let sized = |seconds: f64| {
+        let plan = with_costs(MISSION, &format!(r#"{{"smtp_seconds": {seconds}}}"#));
+        let replicas = number(&plan, "components", "alerts", "replicas");
+        let each = figure(&plan["alerts_smtp_connections"]);
+        assert!(each <= 1_024.0);
+        assert!(each * replicas * 0.6 >= figure(&plan["emails_per_second"]) * seconds);
+        replicas
+    };
+    assert_eq!(sized(0.05), sized(0.5));
+    assert!(sized(10.0) > sized(0.5));
+}
+
+#[test]
+fn compression_spares_the_routers_links_and_the_cache_spares_the_nodes() {
+    let reads = |flags: &str| plan(&format!("--listings 200M {flags}"));
+    let json = reads("--zip-reads 1000");
+    let frames = reads("--zip-cached 0");
+    let cached = reads("--zip-cached 50");
+    assert_eq!(json["zip_reads"]["router_links_filled"], 40.0);
+    assert_eq!(frames["zip_reads"]["router_links_filled"], 8.4);
+    assert_eq!(frames, reads("--zip-reads 1000 --zip-format frames"));
+    assert_eq!(frames["nodes"], json["nodes"]);
+    assert!(figure(&cached["nodes"]) < figure(&frames["nodes"]));
+    assert_eq!(cached["zip_reads"]["cache_bytes_per_router"], 20_500.0 * 10.5e6);
+    let cores = |plan: &Value| number(plan, "components", "routers", "cores");
+    assert!(cores(&reads("--zip-format gzip")) > cores(&json));
+}
+
+#[test]
+fn consoles_are_not_billed_for_bodies() {
+    let dollars = |users_per_stream: u32| {
+        let costs =
+            format!(r#"{{"summary_bytes_per_change": 0, "users_per_stream": {users_per_stream}}}"#);
+        let plan = with_costs(MISSION, &costs);
+        ["console", "cross-zone traffic"].map(|item| number(&plan, "bill", item, "dollars_a_month"))
+    };
+    let [few, many] = [1_000, 100].map(dollars);
+    assert!(many[0] > few[0]);
+    assert_eq!(many[1], few[1]);
+}
+
+#[test]
+fn one_server_grows_with_its_workload_until_it_does_not_fit() {
+    let table = text(SERVER, "table");
+    assert_guide_has(table.split_once("LIMIT").expect("the limits").0);
+    assert_eq!(plan(SERVER)["fits"], true);
+    assert_eq!(plan("--serve --listings 0")["memory_mib"], 4_096);
+    // The node gets a quarter of the budget, and needs 650 bytes for each listing.
+    assert_eq!(plan("--serve --listings 1,00,00,000")["memory_mib"], 25 * 1_024);
+    for (flags, limit) in [
+        ("--memory 2GB", "memory"),
+        ("--disk 2GB", "disk space"),
+        ("--requests 1000/s", "CPU"),
+        ("--zip-reads 100/s --cores 64", "network"),
+    ] {
+        let plan = plan(&format!("{SERVER} {flags}"));
+        assert!(plan["fits"] == false && plan["first_bottleneck"]["name"] == limit, "{flags}");
+    }
+    let huge = "--serve --listings 200M --cores 4096 --memory 1PB --disk 1PB --zip-reads 0";
+    assert!(text(huge, "table").contains("does not fit this server"));
 }
 
 #[test]
@@ -81,7 +220,8 @@ fn the_first_bottleneck_depends_on_the_workload_and_the_machine() {
         ("--listings 1M --users 100M --rate 2k/s --disk-writes 1T --cores 4096", "alerts matching"),
         ("--listings 10M --bytes 2MB", "store shards"),
     ] {
-        assert_eq!(plan(flags)["first_bottleneck"]["name"], expected, "{flags}");
+        let plan = with_costs(flags, r#"{"cut_share": 0.2}"#);
+        assert_eq!(plan["first_bottleneck"]["name"], expected, "{flags}");
     }
 }
 
@@ -176,12 +316,8 @@ fn the_bill_has_every_component_and_the_email() {
 
 #[test]
 fn matches_and_disk_writes_are_limits() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let load = |costs: &str, limit: &str| {
-        let file = dir.path().join("costs.json");
-        std::fs::write(&file, costs).expect("the file is written");
-        number(&plan(&format!("{MISSION} --costs {}", file.display())), "limits", limit, "load")
-    };
+    let load =
+        |costs: &str, limit: &str| number(&with_costs(MISSION, costs), "limits", limit, "load");
     let matching = |share| {
         let costs = format!(r#"{{"cut_share": {share}, "postgresql_us_per_match": 10}}"#);
         load(&costs, "PostgreSQL CPU")
@@ -205,7 +341,10 @@ fn comps_has_enough_replicas_to_fit_on_small_machines() {
 #[test]
 fn inputs_that_would_be_misread_are_refused() {
     let dir = tempfile::tempdir().expect("a directory");
-    let cases: [(&str, &[u8], &str); 9] = [
+    let cases: [(&str, &[u8], &str); 12] = [
+        ("--emails many", b"{}", "or give `auto`"),
+        ("--serve --log-hours 24", b"{}", "cannot be used with"),
+        ("", br#"{"burst_seconds": 0}"#, "burst_seconds must be above 0"),
         ("--users 2,5M", b"{}", "a comma can only separate thousands"),
         ("--memory 128", b"{}", "give a unit"),
         ("--network 10Gbps", b"{}", "not bits"),

@@ -9,8 +9,8 @@ from served import Server, stat
 from launcher import Process, free_port, until
 
 
-def refusal(server: Server, status: int) -> str:
-    command = ["platbook", "serve", f"--data={server.data}"]
+def refusal(server: Server, status: int, *flags: str) -> str:
+    command = ["platbook", "serve", f"--data={server.data}", *flags]
     done = subprocess.run(command, env=server.env, capture_output=True, text=True, timeout=120)
     assert done.returncode == status, done
     return done.stderr
@@ -26,12 +26,16 @@ def main() -> None:
     server.sign_in("admin@example.com")
     assert server.run("console", "invite").startswith(f"{server.url}/sign-in#")
     assert "another server" in refusal(server, 1)
+    assert "restarted" not in server.output(), server.output()
     children = server.children()
     server.stop()
     assert children and not any(map(stat, children.values()))
 
     settings = server.data / "serve.toml"
     saved = settings.read_text()
+    assert "example.com" in refusal(server, 2, "--prepare", "--members=example.com")
+    assert "absent.pem" in refusal(server, 2, "--prepare", "--domain=homes.example.com", "--certificate=absent.pem")
+    assert settings.read_text() == saved
     settings.write_text(f"{saved}[search]\nspeed = 1\n")
     assert "unknown key `search.speed`" in refusal(server, 2)
 

@@ -145,7 +145,7 @@ class Journey:
         assert "open this link" not in server.output(), "a second administrator was invited"
 
     def restore(self) -> None:
-        restore(self.server, self.backup, lose(self.server), COLLEAGUE,
+        restore(self.server, self.backup, lose(self.server, self.backup), COLLEAGUE,
                 lambda: "\n".join(text for to, text in self.relay.emails if to == COLLEAGUE))
         self.shows("/api/account/searches", "Nearby")
         self.shows(f"/api/trends/{ZIP}", "512000")

@@ -1,12 +1,15 @@
 """Follows docs/serve-backup.md and docs/serve-grow.md with a running server."""
 
 import json
+import os
 import re
 import shlex
 import shutil
+import signal
 import subprocess
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, nullcontext
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -38,7 +41,24 @@ def contents(server: Server) -> dict[str, Any]:
     return {"listings": sorted(server.run("zip", "98103", "-o", "ndjson").splitlines()), "notes": server.request(NOTES)}
 
 
-def lose(server: Server) -> tuple[dict[str, Any], set[str]]:
+@contextmanager
+def unmounted(server: Server, mount: Path) -> Iterator[None]:
+    """Leaves an empty mount point, which the doctor must report and not even a restarted service may write to."""
+    aside = mount.rename(mount.with_suffix(".off"))
+    mount.mkdir()
+    until("the doctor names the cause", lambda: "backup location is unavailable" in attempt(server, "doctor").stdout)
+    assert not any(backups(attempt(server, "doctor", "-o", "json").stdout).values())
+    logs = [server.data / f"logs/{name}.log" for name in ("alerts", "backup", "warehouse")]
+    for log in logs:
+        os.kill(server.children()[log.stem], signal.SIGKILL)
+        log.rename(log.with_suffix(".killed"))
+    until("the restarted services wait", lambda: all("check the backup's mount" in log.read_text() for log in logs))
+    yield
+    # This fails unless the mount point is still empty.
+    aside.rename(mount)
+
+
+def lose(server: Server, mount: Path | None = None) -> tuple[dict[str, Any], set[str]]:
     """Destroys the server as soon as the doctor reports a last change as backed up. Returns what it had."""
     key = json.loads(contents(server)["listings"][0])["ListingKey"]
     assert server.request(f"{NOTES}/{key}", "PUT", {"text": f"start {server.starts}"})[0] < 300
@@ -52,9 +72,10 @@ def lose(server: Server) -> tuple[dict[str, Any], set[str]]:
     until("every part is backed up", is_backed_up)
     had = contents(server), history(server)
     assert len(had[1]) > len(had[0]["listings"]), "the history lacks listings"
-    children = server.children().values()
-    server.kill()
-    until("its processes have ended", lambda: not any(map(stat, children)))
+    with unmounted(server, mount) if mount else nullcontext():
+        children = server.children().values()
+        server.kill()
+        until("its processes have ended", lambda: not any(map(stat, children)))
     if (server.data / "recovery.key").exists():
         (server.data / "recovery.key").rename(server.work / "recovery.key")
     shutil.rmtree(server.data)

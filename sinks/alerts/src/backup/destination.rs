@@ -10,6 +10,7 @@ use futures_util::TryStreamExt;
 use object_store::buffered::BufWriter;
 use object_store::{ObjectStore, ObjectStoreExt};
 use platbook_storage::Location;
+use platbook_storage::internal::Mount;
 use tempfile::NamedTempFile;
 use tokio::io::AsyncWriteExt;
 
@@ -31,8 +32,15 @@ impl Destination {
         })
     }
 
+    /// Fails if the directory belongs to `platbook serve`, and is not mounted.
+    pub(super) fn check_mount(&self) -> Result<()> {
+        let Destination::Directory(dir) = self else { return Ok(()) };
+        Ok(Mount::of(dir).iter().try_for_each(Mount::check_blocking)?)
+    }
+
     /// Returns the backups that the service has written, oldest first.
     pub(super) fn list(&self) -> Result<Vec<Backup>> {
+        self.check_mount()?;
         let mut found = match self.clone() {
             Destination::Directory(dir) => directory::list(&dir)?,
             Destination::Bucket(bucket) => {

@@ -52,6 +52,10 @@ impl ScheduleArgs {
         let path = dir.clone();
         let list = move || {
             let to = Destination::open(&path)?;
+            if let Err(error) = to.check_mount() {
+                // Users can sign in meanwhile, and each round reports the error.
+                return if has_data { Ok(Vec::new()) } else { Err(error) };
+            }
             match &to {
                 Destination::Directory(dir) => fs::create_dir_all(dir)?,
                 // An outage of the bucket must not keep users from signing in.
@@ -102,7 +106,7 @@ fn run_round(copier: &mut Copier, dir: &Path, app: &App) {
             let dir = dir.display();
             tracing::error!(error, %dir, "scheduled backup failed; retrying");
             app.backup_failures.add(1);
-            app.backup_error.set(&error);
+            app.backup_error.set(&format!("{dir}: {error}"));
         }
     }
     app.last_backup.set((copier.scheduled_at / 1_000) as i64);

@@ -18,6 +18,7 @@ use std::time::Duration;
 use anyhow::Context;
 use lettre::Address;
 use mail_send::Error as SmtpError;
+use rustls::InvalidMessage;
 use rustls::pki_types::ServerName;
 use smtp_proto::{AUTH_LOGIN, AUTH_PLAIN, EXT_START_TLS};
 use tokio::io::{AsyncRead, AsyncWrite, BufWriter};
@@ -123,6 +124,11 @@ impl Stage {
                     "the relay offers neither PLAIN nor LOGIN, so it has disabled password logins"
                         .to_string()
                 }
+                SmtpError::Io(error) if self == Stage::Connect && is_plain_text(error) => {
+                    "the relay does not start with TLS on this port; use smtps:// with its TLS \
+                     port, usually 465, or smtp:// with ?tls=required for STARTTLS"
+                        .to_string()
+                }
                 other => other.to_string(),
             }
         };
@@ -133,6 +139,12 @@ impl Stage {
         failure.is_in_doubt = self == Stage::Message && reply.is_none_or(|reply| reply.code < 400);
         failure
     }
+}
+
+/// Returns whether a handshake failed because the peer sent something other than TLS.
+fn is_plain_text(error: &io::Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
+    matches!(cause, Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)))
 }
 
 /// A client for one relay. It opens one connection per concurrent [`Transaction`].
@@ -425,6 +437,20 @@ mod tests {
         let replies = "220 ready\r\n250 AUTH PLAIN\r\n235 ok\r\n250 ok\r\n250 ok\r\n";
         let failure = send(&client(2, Fault::Reply(replies), "?tls=required").await).await;
         assert!(failure.unwrap_err().reason.starts_with("SMTP STARTTLS failed"));
+    }
+
+    #[tokio::test]
+    async fn smtps_to_a_plain_relay_suggests_the_other_scheme() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("smtps://{}", listener.local_addr().unwrap());
+        let client = SmtpClient::new(url.parse().unwrap(), Duration::from_secs(600)).unwrap();
+        let greet = async {
+            let mut stream = listener.accept().await.unwrap().0;
+            stream.write_all(b"220 relay\r\n").await.unwrap();
+            stream
+        };
+        let (sent, _open) = tokio::join!(send(&client), greet);
+        assert!(sent.unwrap_err().reason.contains("smtp:// with ?tls=required"));
     }
 
     #[tokio::test]

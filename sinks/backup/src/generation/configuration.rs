@@ -1,7 +1,8 @@
 //! Keeps an encrypted copy of a server's settings and secrets, and reports on it.
 //!
 //! Each round decrypts the stored copy and compares it with the files, so a copy that was deleted
-//! or damaged is replaced like an outdated one.
+//! or damaged is replaced like an outdated one. The part is therefore broken only while the whole
+//! generation is gone, from which `platbook doctor` concludes that no part has a copy.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -19,6 +20,7 @@ use platbook_runtime::listen::ServiceStatus;
 use platbook_server::Clock;
 use platbook_server::metrics::Page;
 use platbook_storage::Location;
+use platbook_storage::internal::Mount;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -26,6 +28,7 @@ use super::{Store, sealing};
 
 const FILE: &str = "configuration";
 const PAUSE: Duration = Duration::from_secs(20);
+const MOUNT_PAUSE: Duration = Duration::from_secs(1);
 pub(super) const SEALED_BYTES_MAX: u64 = 32 << 20;
 
 /// What to copy, as `platbook serve` describes it.
@@ -107,6 +110,31 @@ impl Copier {
     /// Runs until the future is dropped.
     pub(crate) async fn run(&self) -> Infallible {
         let Some(plan) = &self.plan else { return std::future::pending().await };
+        let Some(mount) = Mount::of(Path::new(&plan.generation)) else {
+            return self.copy(plan).await;
+        };
+        loop {
+            let lost = async {
+                loop {
+                    if let Err(error) = mount.clone().check().await {
+                        return error;
+                    }
+                    tokio::time::sleep(MOUNT_PAUSE).await;
+                }
+            };
+            let error = tokio::select! {
+                error = lost => error,
+                never = self.copy(plan) => match never {},
+            };
+            tracing::error!(%error, "nothing is backed up");
+            self.state.send_replace(Restorable::Broken(error.to_string()));
+            while mount.clone().check().await.is_err() {
+                tokio::time::sleep(MOUNT_PAUSE).await;
+            }
+        }
+    }
+
+    async fn copy(&self, plan: &Plan) -> Infallible {
         let mut opened = None;
         loop {
             let now = Clock::system().wall();

@@ -76,6 +76,10 @@ impl Catalog {
         market.blocks().all(|block| self.has(block))
     }
 
+    pub(crate) fn listings_read_by(&self, market: MarketId) -> u64 {
+        market.blocks().filter_map(|block| self.blocks.get(&block)).map(|it| it.listings).sum()
+    }
+
     pub(crate) fn has_everything(&self) -> bool {
         self.blocks.values().all(|state| state.standing == Standing::Stored)
     }

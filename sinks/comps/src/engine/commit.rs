@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use anyhow::Result;
 use platbook_valuation::{BlockId, MarketId, Sale};
 
-use super::{Engine, State, Tenure};
+use super::{Engine, Pace, State, Tenure};
 use crate::database::{Origin, Position, Replacement};
 use crate::row::{Row, Source, Update, key};
 
@@ -46,6 +46,7 @@ impl State {
             let ignores_offers = self.held.get(&id).is_some_and(|held| held.is_based_on_sales);
             if self.owns(id) && !(is_offer && ignores_offers) {
                 self.layer_mut(tenure).stale_markets.insert(id);
+                self.paces.entry(id).and_modify(Pace::count_change);
             }
         }
     }

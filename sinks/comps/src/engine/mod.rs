@@ -14,6 +14,7 @@ mod layer;
 mod lookup;
 mod memo;
 mod offers;
+mod pace;
 mod refit;
 mod scorecard;
 mod share;
@@ -34,6 +35,7 @@ pub(crate) use self::fitted::Fitted;
 use self::layer::Layer;
 pub(crate) use self::lookup::Holders;
 pub(crate) use self::offers::Markets;
+use self::pace::Pace;
 pub(crate) use self::scorecard::RunningAccuracy;
 use self::scorecard::Scorecard;
 pub(crate) use self::share::Summary;
@@ -68,6 +70,8 @@ pub(crate) struct State {
     sales: Layer,
     leases: Layer,
     refitting: Option<MarketId>,
+    /// A market without an entry may be refitted at once.
+    paces: BTreeMap<MarketId, Pace>,
     /// The rows that commits have scored since the running refit published its model.
     rescored: BTreeSet<Key>,
 }

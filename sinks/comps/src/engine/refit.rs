@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Instant;
 
 use anyhow::Result;
 use platbook_valuation::{BlockId, MarketId};
@@ -33,9 +34,10 @@ impl Engine {
         let own: Vec<_> = state.known.iter().copied().filter(|id| state.owns(*id)).collect();
         state.sales.invalidate(&own);
         state.leases.invalidate(&own);
+        state.paces.clear();
     }
 
-    /// Refits each queued market once, ignoring sales after `today`.
+    /// Refits each queued market once if its pace permits, ignoring sales after `today`.
     pub(crate) fn refit_pending(&self, today: i32) -> Result<()> {
         // Sales that were dated in the future may have become usable.
         if self.state().day != today {
@@ -44,6 +46,11 @@ impl Engine {
         }
         let mut pending = Vec::from_iter(self.state().pending());
         pending.retain(|id| self.database.catalog().has_market(*id));
+        let now = Instant::now();
+        pending.retain(|id| {
+            let state = self.state();
+            state.unscored.contains_key(id) || state.paces.get(id).is_none_or(|it| it.permits(now))
+        });
         pending.sort_by_cached_key(|id| self.state().held.contains_key(id));
         for id in &pending {
             self.load_models(today)?;
@@ -79,11 +86,14 @@ impl Engine {
         if result.is_err() {
             state.sales.invalidate(&[id]);
             state.leases.invalidate(&[id]);
+            state.paces.remove(&id);
         }
         result
     }
 
     fn refit(&self, id: MarketId, today: i32) -> Result<()> {
+        let listings = self.database.catalog().listings_read_by(id);
+        self.state_mut().paces.entry(id).or_default().begin(listings, Instant::now());
         if self.state_mut().leases.take_stale(id) {
             self.publish(Tenure::Lease, id, today, Offers::First)?;
         }

@@ -42,6 +42,7 @@ impl State {
         self.held.remove(&id);
         self.boards.remove(&id);
         self.unscored.remove(&id);
+        self.paces.remove(&id);
         self.sales.release(id);
         self.leases.release(id);
     }

@@ -3,6 +3,7 @@
 mod bench;
 mod division;
 mod formats;
+mod postponement;
 mod relistings;
 
 use std::path::Path;

@@ -37,6 +37,8 @@ use crate::app::App;
 use crate::card::abridge;
 use crate::listings::{IDS_MAX, read_cards};
 
+/// Holds about half a million listings. A ranking whose ZIPs do not fit reads all of them again.
+pub(crate) const MIRRORS_CACHE_BYTES: usize = 320 << 20;
 const MARKETS: [Market; 3] = [Market::Sale, Market::Lease, Market::Land];
 const PAGE_SIZE: usize = 12;
 const CUTS_LISTED: usize = 5;

@@ -42,9 +42,9 @@ const AGE_MAX: Duration = Duration::from_secs(300);
 const READ_TIME: Duration = Duration::from_secs(5);
 /// Half of the console's limit, so that a ranking does not hold up the pages of single ZIPs.
 const CONCURRENT_READS: usize = 8;
-/// The pauses before each round of [`prefetch`]. The later ones serve an installation whose search
-/// service was not ready, or whose listings were still being loaded.
-const PREFETCH_PAUSES_S: [u64; 5] = [2, 8, 30, 120, 480];
+/// The pauses before the first rounds of [`prefetch`], while the search service may not be ready.
+const PREFETCH_PAUSES_S: [u64; 3] = [2, 8, 30];
+const PREFETCH_INTERVAL_S: u64 = 120;
 const YEAR_DAYS: i32 = 365;
 const QUARTER_DAYS: i32 = 91;
 
@@ -194,14 +194,18 @@ async fn read_recent(app: &App, zip: Zip, deadline: Instant) -> ApiResult<Option
     app.rankings.rows.get_or_load(zip, AGE_MAX, load).await.map(Some)
 }
 
-/// Reads the ZIPs of the default ranking after startup, so that its first visitor waits only for
-/// the changes since then. It caches no figures, which could be out of date by that time.
+/// Keeps the ZIPs of the default ranking current, so that a visitor waits only for the latest
+/// changes, even after a load. It caches no figures, which could be out of date by that time.
 pub(crate) async fn prefetch(app: &App) {
-    for seconds in PREFETCH_PAUSES_S {
+    for seconds in PREFETCH_PAUSES_S.into_iter().chain(std::iter::repeat(PREFETCH_INTERVAL_S)) {
         tokio::time::sleep(Duration::from_secs(seconds)).await;
         // The services log their failures, and a visitor's request tries again.
         let Ok((zips, _)) = find_region(app, "", false).await else { continue };
         for zip in zips {
+            // In a full cache, every round would read whole ZIPs again, and evict visitors' own.
+            if app.markets.has_evicted() {
+                return;
+            }
             if with_rows(app, zip, |_| ()).await.is_err() {
                 break;
             }

@@ -34,6 +34,13 @@ pub(crate) struct PublicArgs {
     sql_server: Option<SocketAddr>,
 }
 
+/// A public port whose settings are valid.
+pub(crate) struct Checked {
+    address: SocketAddr,
+    origin: String,
+    source: Option<Source>,
+}
+
 impl PublicArgs {
     /// Binds the port, if there is one. `site` has the origin of a console with sign-in, and
     /// whether it is behind a proxy.
@@ -42,6 +49,22 @@ impl PublicArgs {
         site: Option<(&str, bool)>,
         certificates: Arc<Certificates>,
     ) -> Result<Option<PublicPort>> {
+        let sql_server = self.sql_server;
+        let Some(Checked { address, origin, source }) = self.open(site, &certificates).await?
+        else {
+            return Ok(None);
+        };
+        let listener = listen(address).await?;
+        tracing::info!(address = %listener.local_addr()?, "public port listens");
+        Ok(Some(PublicPort { listener, origin, source, certificates, sql_server }))
+    }
+
+    /// Checks the settings and reads the certificate, without binding the port.
+    pub(crate) async fn open(
+        self,
+        site: Option<(&str, bool)>,
+        certificates: &Certificates,
+    ) -> Result<Option<Checked>> {
         let Some(address) = self.public_listen else {
             ensure!(
                 !self.is_encrypted() && self.sql_server.is_none(),
@@ -53,19 +76,16 @@ impl PublicArgs {
             site.context("--public-listen requires --members or --sign-in")?;
         let host = self.check(address, origin, is_behind_proxy)?;
         let source = if let Some(data) = &self.acme_data {
-            Some(Source::Acme(Box::new(Acme::open(self.authority, data, host, &certificates)?)))
+            Some(Source::Acme(Box::new(Acme::open(self.authority, data, host, certificates)?)))
         } else if let Some(chain) = self.certificate {
             let key = self.certificate_key.unwrap_or_else(|| chain.clone());
             let files = Files { chain, key, host };
-            files.load(&certificates).await?;
+            files.load(certificates).await?;
             Some(Source::Files(files))
         } else {
             None
         };
-        let listener = listen(address).await?;
-        tracing::info!(address = %listener.local_addr()?, "public port listens");
-        let origin = origin.to_string();
-        Ok(Some(PublicPort { listener, origin, source, certificates, sql_server: self.sql_server }))
+        Ok(Some(Checked { address, origin: origin.to_string(), source }))
     }
 
     fn is_encrypted(&self) -> bool {

@@ -6,6 +6,7 @@
 mod bucket;
 mod forgotten;
 mod location;
+mod mount;
 mod outage;
 mod photos;
 mod transport;
@@ -15,6 +16,7 @@ pub use location::{Location, LocationError};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::forgotten::{Erasure, ErasureError, Forgotten, check_backup};
+    pub use crate::mount::Mount;
     pub use crate::outage::is_outage;
     pub use crate::photos::{image_type, photo_directory};
 }

@@ -9,6 +9,7 @@ use object_store::ObjectStore;
 use object_store::local::LocalFileSystem;
 
 use crate::bucket;
+use crate::mount::Mount;
 
 /// `DIR` or `s3://BUCKET/PREFIX`, as written on the command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,8 +91,14 @@ impl Location {
         match self {
             Location::Directory(path) => {
                 let directory = |source| LocationError::Directory { path: path.clone(), source };
+                let mount = Mount::of(path);
+                mount.iter().try_for_each(Mount::check_blocking).map_err(directory)?;
                 let path = path.canonicalize().map_err(directory)?;
-                Ok(Arc::new(LocalFileSystem::new_with_prefix(path)?.with_fsync(true)))
+                let store = Arc::new(LocalFileSystem::new_with_prefix(path)?.with_fsync(true));
+                Ok(match mount {
+                    Some(mount) => mount.guard(store),
+                    None => store,
+                })
             }
             Location::Bucket { name, prefix } => Ok(bucket::open(name, prefix)?),
         }
@@ -105,6 +112,7 @@ impl Location {
     pub async fn open_or_create(&self) -> Result<Arc<dyn ObjectStore>, LocationError> {
         if let Location::Directory(path) = self {
             let directory = |source| LocationError::Directory { path: path.clone(), source };
+            Mount::of(path).iter().try_for_each(Mount::check_blocking).map_err(directory)?;
             std::fs::create_dir_all(path).map_err(directory)?;
             return self.open();
         }

@@ -74,6 +74,10 @@ impl Credentials {
         if let Some(secret) = self.token.as_deref().filter(|token| is_key(token)) {
             return server.keys.admit(secret).await.map(Client::Key);
         }
+        if server.keys.is_enabled() && self.token.as_deref().is_some_and(|it| !it.contains('.')) {
+            let reason = "the password is neither a key, which begins with pbk_, nor a token";
+            return Err(Denial::Rejected(reason.to_string()));
+        }
         let now = Clock::system().wall().0 / 1_000;
         if self.peer.certificate.as_ref().is_some_and(|certificate| certificate.ends < now) {
             return Err(Denial::Rejected("the certificate has expired".to_string()));

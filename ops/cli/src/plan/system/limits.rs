@@ -25,6 +25,14 @@ pub(crate) struct Limit {
     pub(crate) reason: &'static str,
 }
 
+/// Turns names, loads and reasons into limits, starting with the highest load.
+pub(super) fn ranked(mut all: Vec<(&'static str, f64, &'static str)>) -> Vec<Limit> {
+    all.sort_by(|a, b| b.1.total_cmp(&a.1));
+    all.into_iter()
+        .map(|(name, load, reason)| Limit { name, load: rounded(load), reason })
+        .collect()
+}
+
 impl System {
     fn warehouse_limits(&self) -> [(&'static str, f64, &'static str); 5] {
         let members = (needed(self.warehouse_cores()).max(REPLICAS_MIN) as f64).min(self.shards);
@@ -67,13 +75,10 @@ impl System {
 
     fn disk_limits(&self, held: f64) -> [(&'static str, f64, &'static str); 2] {
         let changes = self.workload.changes();
-        let database = changes * self.cost.postgresql_written_bytes_per_change
-            + self.matches() * self.cost.postgresql_written_bytes_per_match
-            + self.emails() * self.cost.postgresql_written_bytes_per_email;
         [
             (
                 "PostgreSQL writes",
-                database / self.machine.disk_rate,
+                self.database_writes() / self.machine.disk_rate,
                 "one primary writes all changes, matches and emails; give it a faster disk",
             ),
             (
@@ -116,12 +121,12 @@ impl System {
             ),
             (
                 "PostgreSQL CPU",
-                self.postgresql_cores() / self.machine.cores,
+                self.postgresql().cores / self.machine.cores,
                 "one primary takes all writes; give it more cores",
             ),
             (
                 "PostgreSQL disk",
-                self.postgresql_bytes() / self.machine.disk_bytes,
+                self.database_bytes(self.log_text_days()) / self.machine.disk_bytes,
                 "one primary stores all searches and the delivery log; give it a larger disk",
             ),
             (
@@ -132,9 +137,6 @@ impl System {
         ];
         all.extend(self.warehouse_limits());
         all.extend(self.disk_limits(held));
-        all.sort_by(|a, b| b.1.total_cmp(&a.1));
-        all.into_iter()
-            .map(|(name, load, reason)| Limit { name, load: rounded(load), reason })
-            .collect()
+        ranked(all)
     }
 }

@@ -4,29 +4,28 @@
 //! of a replica. The rest is done by a single process, or repeated by every replica; see
 //! [`limits`].
 
+mod alerts;
 mod limits;
+mod reads;
+mod server;
 
 use serde::Serialize;
 
+pub(crate) use self::alerts::Emails;
+pub(crate) use self::reads::{ZipFormat, ZipReads};
 use super::inputs::Costs;
 use super::model::{COMPRESSED_RATIO, Machine, UTILIZATION, Workload};
 
+pub(crate) const MONTH_DAYS: f64 = 30.0;
 pub(crate) const DAY_SECONDS: f64 = 86_400.0;
 /// The interval of the warehouse's derivation rounds, and the time allowed to refit all markets.
 const HOUR_SECONDS: f64 = 3_600.0;
-/// How long alerts keeps its delivery log.
-const LOG_DAYS: f64 = 30.0;
-/// The log expires in periods of this length.
-const LOG_PERIOD_DAYS: f64 = 3.0;
-/// How long the changes for a weekly digest are kept.
-const HISTORY_DAYS: f64 = 8.0;
 /// The number of comps replicas that hold each market.
 const HOLDERS: f64 = 2.0;
 /// The disk space that comps needs during a compaction, as a multiple of its rows.
 const COMPS_COMPACTION_FACTOR: f64 = 3.0;
-/// The console's default limit on live streams, and alerts' default of `--smtp-connections`.
+/// The console's default limit on live streams.
 const CONSOLE_STREAMS_MAX: f64 = 12_000.0;
-const SMTP_CONNECTIONS: f64 = 16.0;
 /// The changes per second from which a service works in every one of its intervals.
 const STEADY_RATE: f64 = 100.0;
 /// Every component has at least this many replicas, so that one can fail.
@@ -42,35 +41,7 @@ pub(crate) struct Audience {
     /// Requests per second at the peak.
     pub(crate) requests: f64,
     pub(crate) searches_per_user: f64,
-    pub(crate) emails_per_user_day: f64,
-}
-
-/// Reads of whole ZIPs as uncompressed JSON.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ZipReads {
-    pub(crate) per_second: f64,
-    /// The number of listings in a response.
-    pub(crate) listings: f64,
-    /// The share of the reads that find the ZIP in the router's cache.
-    pub(crate) cached: f64,
-}
-
-impl ZipReads {
-    pub(crate) fn bytes_per_second(&self, workload: &Workload) -> f64 {
-        self.per_second * self.listings * workload.bytes
-    }
-
-    /// Returns the number of nodes whose links carry the log and the rows of uncached reads.
-    pub(crate) fn nodes(&self, workload: &Workload, machine: &Machine) -> u64 {
-        let rows = self.bytes_per_second(workload) * (1.0 - self.cached) * COMPRESSED_RATIO;
-        needed((rows + workload.log_rate()) / machine.network_rate)
-    }
-
-    fn cores(&self, workload: &Workload, cost: &Costs) -> f64 {
-        let cost_us = self.cached * cost.zip_cached_us_per_kb
-            + (1.0 - self.cached) * cost.zip_uncached_us_per_kb;
-        cores(self.bytes_per_second(workload) / 1e3, cost_us)
-    }
+    pub(crate) emails: Emails,
 }
 
 /// The size of one component.
@@ -110,6 +81,8 @@ pub(crate) struct System {
     pub(crate) cost: Costs,
     pub(crate) shards: f64,
     pub(crate) zips: f64,
+    /// New listings, and changes of price or status.
+    pub(crate) market_events_per_day: f64,
     /// The stored size of `listing_changes`.
     pub(crate) warehouse_bytes: f64,
 }
@@ -143,17 +116,8 @@ pub(crate) fn streams(components: &[Component]) -> f64 {
 }
 
 impl System {
-    /// Returns the emails per second at the peak, when the morning's digests are due.
-    pub(crate) fn emails(&self) -> f64 {
-        let daily = self.audience.users * self.audience.emails_per_user_day;
-        let Costs { digest_share, email_peak_factor, .. } = self.cost;
-        let factor = email_peak_factor + digest_share * (self.morning_factor() - email_peak_factor);
-        daily / DAY_SECONDS * factor
-    }
-
-    /// Returns the peak rate of digests as a multiple of their average.
-    fn morning_factor(&self) -> f64 {
-        (self.cost.morning_share * DAY_SECONDS / HOUR_SECONDS).max(self.cost.email_peak_factor)
+    pub(crate) fn changes_per_day(&self) -> f64 {
+        self.workload.changes() * DAY_SECONDS * self.cost.average_share_of_peak
     }
 
     fn per_kb(&self, cost_us: f64) -> f64 {
@@ -175,40 +139,70 @@ impl System {
 
     /// Returns all components except the storage nodes. The routers come first.
     pub(crate) fn components(&self) -> Vec<Component> {
-        let Workload { rate, bytes, .. } = self.workload;
-        let ingest = cores(rate, self.cost.ingest_us_per_kb * bytes / 1e3);
-        let mut all = vec![Component::divided("ingesters", ingest)];
-        let rows = 1.0 + self.cost.snapshot_rows_per_change;
+        let mut all = vec![Component::divided("ingesters", self.ingest_cores())];
         all.extend(self.search());
         all.extend([self.alerts(), self.postgresql(), self.comps(), self.console()]);
         all.extend([
             Component::divided("warehouse", self.warehouse_cores()),
-            Component::divided("backup", rows * self.per_kb(self.cost.backup_us_per_kb)),
+            Component::divided("backup", self.backup_cores()),
             self.kafka(),
         ]);
         // The Kafka bridge also reads each changed listing.
         let busy = self.workload.router_cores()
-            + self.zip_reads.cores(&self.workload, &self.cost)
+            + self.reading_cores()
             + self.per_change(self.cost.read_us)
-            + self.per_change(self.cost.stream_us * streams(&all))
-            + self.per_request(self.cost.read_us * self.cost.listings_per_request);
+            + self.per_change(self.cost.stream_us * streams(&all));
         // Large responses fill a router's network link before they occupy its cores.
-        let links = self.zip_reads.bytes_per_second(&self.workload) / self.machine.network_rate;
+        let links = self.router_links();
         all.insert(
             0,
             Component::new("routers", needed(links.max(busy / self.machine.cores)), busy),
         );
         for component in &mut all {
-            let busy = component.cores + self.batching(component);
+            let busy = component.cores + self.batching(component.name) * component.replicas as f64;
             component.cores = if busy < 1.0 { (busy * 1e3).round() / 1e3 } else { rounded(busy) };
         }
         all
     }
 
-    /// Returns the cores that a component spends on batches. Under a steady flow, their number
+    /// Returns the network links that the responses to ZIP reads fill.
+    pub(crate) fn router_links(&self) -> f64 {
+        self.zip_reads.bytes_per_second(&self.workload, &self.cost) / self.machine.network_rate
+    }
+
+    /// Returns the cores with which the store reads ZIPs, search results and emailed listings.
+    fn reading_cores(&self) -> f64 {
+        self.zip_reads.cores(&self.workload, &self.cost)
+            + self.per_request(self.cost.read_us * self.cost.listings_per_request)
+            + cores(self.listings_shown(), self.cost.store_us_per_listing_shown)
+    }
+
+    fn ingest_cores(&self) -> f64 {
+        cores(self.workload.rate, self.cost.ingest_us_per_kb * self.workload.bytes / 1e3)
+    }
+
+    fn backup_cores(&self) -> f64 {
+        (1.0 + self.cost.snapshot_rows_per_change) * self.per_kb(self.cost.backup_us_per_kb)
+    }
+
+    pub(crate) fn backup_bytes(&self) -> f64 {
+        let copies = self.cost.backup_series * (1.0 + self.cost.snapshot_rows_per_change);
+        copies * self.workload.listings * self.workload.bytes * COMPRESSED_RATIO
+    }
+
+    /// A rebuild needs space for a second index.
+    fn index_disk_bytes(&self) -> f64 {
+        2.0 * self.workload.listings * self.cost.index_bytes_per_searchable_listing
+    }
+
+    fn live_streams(&self) -> f64 {
+        self.audience.users / self.cost.users_per_stream
+    }
+
+    /// Returns the cores that a replica spends on batches. Under a steady flow, their number
     /// depends on the replicas rather than on the rate.
-    fn batching(&self, component: &Component) -> f64 {
-        let each = match component.name {
+    fn batching(&self, component: &str) -> f64 {
+        let each = match component {
             "ingesters" => self.cost.ingest_batch_cores,
             "search" => self.cost.search_batch_cores,
             "alerts" => self.cost.alerts_batch_cores,
@@ -218,7 +212,7 @@ impl System {
             "backup" => self.cost.backup_batch_cores,
             _ => 0.0,
         };
-        self.while_steady(each) * component.replicas as f64
+        self.while_steady(each)
     }
 
     fn while_steady(&self, cores: f64) -> f64 {
@@ -234,10 +228,8 @@ impl System {
             let queries = self.per_request(self.cost.embedded_query_us);
             let replicas = needed(queries / self.machine.cores).max(REPLICAS_MIN);
             let busy = queries + indexing * replicas as f64;
-            // A rebuild needs space for a second index.
-            let bytes = 2.0 * self.workload.listings * self.cost.index_bytes_per_searchable_listing;
             let search = Component::new("search", replicas, busy);
-            return vec![Component { disk_bytes: Some(bytes as u64), ..search }];
+            return vec![Component { disk_bytes: Some(self.index_disk_bytes() as u64), ..search }];
         }
         let queries = self.per_request(self.cost.opensearch_us_per_query);
         let primary_bytes = self.workload.listings * self.cost.opensearch_bytes_per_listing;
@@ -258,93 +250,11 @@ impl System {
         vec![api, indexers, engine]
     }
 
-    pub(crate) fn searches_per_zip(&self) -> f64 {
-        self.audience.users * self.audience.searches_per_user / self.zips
-    }
-
-    /// Returns the listings that have had an event for saved searches.
-    fn changed_within(&self, days: f64) -> f64 {
-        let events = self.workload.changes() * self.cost.cut_share;
-        self.workload.listings.min(events * days * DAY_SECONDS)
-    }
-
-    /// Returns the cores that compare due digests with a day of changes in their places.
-    fn digesting(&self, digest_us: f64, listing_us: f64) -> f64 {
-        let digests =
-            self.audience.users * self.audience.searches_per_user * self.cost.digest_share;
-        let listings = self.changed_within(1.0) / self.zips * self.cost.zips_per_search;
-        cores(digests / DAY_SECONDS * self.morning_factor(), digest_us + listings * listing_us)
-    }
-
-    /// Returns the matches of instant searches per second.
-    pub(crate) fn matches(&self) -> f64 {
-        let density = self.searches_per_zip() / self.cost.searches_per_zip;
-        self.workload.changes() * self.cost.cut_share * self.cost.matches_per_cut * density
-    }
-
     /// Returns the cores that the store spends per batch. Under a trickle, each change is one.
     pub(crate) fn batch_cores(&self) -> f64 {
         let changes = self.workload.changes();
         let batch = 1.0 + changes / self.shards * self.cost.batch_seconds;
         cores(changes / batch, self.cost.store_us_per_batch)
-    }
-
-    /// Matching waits for PostgreSQL, so a member is occupied for the CPU time of both.
-    fn matching_cores(&self) -> f64 {
-        let match_us = self.cost.alerts_us_per_instant_match + self.cost.postgresql_us_per_match;
-        self.per_change(self.cost.alerts_us_per_change + self.cost.postgresql_us_per_change)
-            + cores(self.matches(), match_us)
-    }
-
-    fn alerts(&self) -> Component {
-        let emails = self.emails();
-        let busy = self.per_change(self.cost.alerts_us_per_change)
-            + cores(self.matches(), self.cost.alerts_us_per_instant_match)
-            + self.digesting(self.cost.alerts_us_per_digest, self.cost.digest_us_per_listing)
-            + cores(emails, self.cost.alerts_us_per_email);
-        let replicas = needed(
-            busy.max(self.matching_cores()).max(emails * self.cost.smtp_seconds / SMTP_CONNECTIONS),
-        );
-        Component::new("alerts", replicas, busy)
-    }
-
-    fn postgresql_cores(&self) -> f64 {
-        self.per_change(self.cost.postgresql_us_per_change)
-            + cores(self.matches(), self.cost.postgresql_us_per_match)
-            + self.digesting(
-                self.cost.postgresql_us_per_digest,
-                self.cost.postgresql_us_per_digest_listing,
-            )
-            + self.per_request(self.cost.postgresql_us_per_request)
-            + cores(self.emails(), self.cost.postgresql_us_per_email)
-            + self.while_steady(self.cost.postgresql_batch_cores) * self.alerts().replicas as f64
-    }
-
-    fn postgresql_bytes_with(&self, text_days: u8) -> f64 {
-        let Audience { users, searches_per_user, emails_per_user_day, .. } = self.audience;
-        let log = (LOG_DAYS + LOG_PERIOD_DAYS) * self.cost.postgresql_bytes_per_email
-            + (f64::from(text_days) + LOG_PERIOD_DAYS) * self.cost.postgresql_bytes_per_email_text;
-        let search = self.cost.postgresql_bytes_per_search + self.cost.homes_bytes_per_search;
-        users * searches_per_user * search
-            + users * emails_per_user_day * log
-            + self.workload.listings * self.cost.postgresql_bytes_per_listing
-            + self.changed_within(HISTORY_DAYS) * self.cost.postgresql_bytes_per_history
-    }
-
-    /// Returns the largest `--log-text-days` of alerts that keeps its disk at the target.
-    pub(crate) fn log_text_days(&self) -> u8 {
-        let room = UTILIZATION * self.machine.disk_bytes;
-        (1..=LOG_DAYS as u8).rfind(|days| self.postgresql_bytes_with(*days) <= room).unwrap_or(1)
-    }
-
-    fn postgresql_bytes(&self) -> f64 {
-        self.postgresql_bytes_with(self.log_text_days())
-    }
-
-    /// A primary and a synchronous standby.
-    fn postgresql(&self) -> Component {
-        let servers = Component::new("PostgreSQL", REPLICAS_MIN, self.postgresql_cores());
-        Component { disk_bytes: Some(self.postgresql_bytes() as u64), ..servers }
     }
 
     fn feed_cores(&self) -> f64 {
@@ -375,7 +285,7 @@ impl System {
     }
 
     fn console(&self) -> Component {
-        let streams = self.audience.users / self.cost.users_per_stream;
+        let streams = self.live_streams();
         let busy = self.per_request(self.cost.console_us_per_request);
         let replicas = needed(busy.max(streams / CONSOLE_STREAMS_MAX)).max(REPLICAS_MIN);
         let repeated = self.per_change(self.cost.console_us_per_change) * replicas as f64;

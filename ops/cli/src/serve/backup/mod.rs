@@ -60,12 +60,7 @@ pub(super) async fn begin(installation: &mut Installation) -> Result<bool> {
     check(installation, location.as_deref()).context(InvalidSettings)?;
     let Some(location) = location else { return Ok(false) };
     if let Some(claim) = record.claim.as_ref().filter(|claim| claim.location == location) {
-        // Without the mount, the services would start a new backup on the server's own disk.
-        let path = claim.path();
-        ensure!(
-            path.contains("://") || Path::new(&path).is_dir(),
-            "{path} is missing; mount it, or see \"Changing the location\" in docs/serve-backup.md"
-        );
+        check_mount(&claim.path(), &record.server)?;
         return Ok(false);
     }
     trials::backup(installation, &location).await?;
@@ -83,6 +78,40 @@ pub(super) async fn begin(installation: &mut Installation) -> Result<bool> {
     record.claim = Some(claim);
     record.write(dir)?;
     Ok(true)
+}
+
+/// Fails unless a directory is the server's real generation. Its existence proves nothing, because
+/// it may have been created in an empty mount point.
+fn check_mount(generation: &str, server: &str) -> Result<()> {
+    const ADVICE: &str = "mount the backup, or see \"If the mount drops\" in docs/serve-backup.md";
+    #[derive(serde::Deserialize)]
+    struct State {
+        server: String,
+    }
+    if generation.contains("://") {
+        return Ok(());
+    }
+    let path = format!("{generation}/state");
+    let state =
+        std::fs::read(&path).map_err(|error| anyhow!("cannot read {path}: {error}; {ADVICE}"))?;
+    // The operator may replace a deleted file with an empty one.
+    let is_foreign = serde_json::from_slice(&state).is_ok_and(|it: State| it.server != server);
+    ensure!(!is_foreign, "{generation} belongs to another server; {ADVICE}");
+    Ok(())
+}
+
+/// Creates the directory of the history, because `sql` may open it before the warehouse has run.
+fn create_history(dir: &Path, generation: Option<&str>) -> Result<()> {
+    let path = match generation {
+        Some(bucket) if bucket.contains("://") => return Ok(()),
+        Some(generation) => Path::new(generation).join("history"),
+        None => dir.join(TABLES),
+    };
+    if path.is_dir() {
+        return Ok(());
+    }
+    // Its parents are not created, because they are missing only without the mount.
+    std::fs::create_dir(&path).with_context(|| format!("cannot create {}", path.display()))
 }
 
 fn check(installation: &Installation, location: Option<&str>) -> Result<()> {
@@ -124,6 +153,7 @@ async fn claim(dir: &Path, record: &Record, location: &str) -> Result<Claim> {
 pub(super) async fn finish(installation: &Installation) -> Result<()> {
     let dir = &installation.dir;
     let mut record = Record::read(dir)?;
+    create_history(dir, installation.generation.as_deref())?;
     let Some(claim) = &mut record.claim else { return Ok(()) };
     let files = files::select(dir, &installation.file);
     let plan = json!({"generation": claim.path(), "key": record.key, "dir": dir, "files": files});
@@ -161,4 +191,33 @@ pub(super) fn gaps(installation: &Installation) -> String {
         gaps.push(format!("the photos in {dir} are not part of the backup"));
     }
     gaps.iter().map(|gap| format!("  {gap}\n")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_start_needs_the_state_of_its_own_generation() {
+        let dir = tempfile::tempdir().unwrap();
+        let is_accepted = || check_mount(dir.path().to_str().unwrap(), "a").is_ok();
+        assert!(!is_accepted());
+        for (state, expected) in
+            [(r#"{"server":"a"}"#, true), (r#"{"server":"b"}"#, false), ("", true)]
+        {
+            std::fs::write(dir.path().join("state"), state).unwrap();
+            assert_eq!(is_accepted(), expected, "{state}");
+        }
+    }
+
+    #[test]
+    fn the_history_gets_a_directory_unless_its_generation_has_vanished() {
+        let scratch = tempfile::tempdir().unwrap();
+        let dir = scratch.path();
+        for generation in [None, None, dir.to_str(), Some("s3://b/generation-1")] {
+            create_history(dir, generation).unwrap();
+        }
+        assert!(dir.join(TABLES).is_dir() && dir.join("history").is_dir());
+        assert!(create_history(dir, dir.join("vanished").to_str()).is_err());
+    }
 }

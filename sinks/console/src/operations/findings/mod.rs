@@ -31,8 +31,10 @@ use crate::members::administrators;
 
 /// The doctor's own deadlines add up to 20 seconds.
 const DOCTOR_TIMEOUT: Duration = Duration::from_secs(45);
-/// The pause between checks while someone has the page open.
+/// The pause between checks while someone has the page open, or the server is starting.
 const WATCHED_PAUSE: Duration = Duration::from_secs(5);
+/// For this long, a failure may only mean that another service has not finished starting.
+const STARTUP: Duration = Duration::from_secs(120);
 
 #[derive(Clone)]
 struct Checked {
@@ -61,6 +63,11 @@ pub(super) struct Doctor {
 pub(super) struct Status {
     checked: Option<u64>,
     recipients: Vec<String>,
+}
+
+/// Returns whether a report will soon be outdated, and must not await the page's first visitor.
+fn may_be_starting(report: &Report, uptime: Duration) -> bool {
+    uptime < STARTUP && report.findings.iter().any(|one| one.severity <= Severity::Problem)
 }
 
 impl Doctor {
@@ -112,19 +119,26 @@ impl Doctor {
     }
 
     async fn keep_checking(&self, app: &App) {
-        // The first check does not count, because the other services may be starting too.
-        let mut next_regular = Instant::now() + self.every;
+        let opened = Instant::now();
+        // The first checks do not count, because the other services may be starting too.
+        let mut next_regular = opened + self.every;
         loop {
             let started = Instant::now();
             let report = self.check().await;
             let report = report.unwrap_or_else(|error| Report::failed(format!("{error:#}")));
+            let is_starting = may_be_starting(&report, started - opened);
             let checked = Some(Checked { report, at: app.unix_seconds() });
             if started >= next_regular {
                 next_regular = started + self.every;
                 self.regular.send_replace(checked.clone());
             }
             self.latest.send_replace(checked);
-            let wanted = async { tokio::join!(sleep(WATCHED_PAUSE), self.is_watched.notified()) };
+            let wanted = async {
+                sleep(WATCHED_PAUSE).await;
+                if !is_starting {
+                    self.is_watched.notified().await;
+                }
+            };
             // Either outcome calls for a check.
             let _ = timeout_at(next_regular, wanted).await;
         }

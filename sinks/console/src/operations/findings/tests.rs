@@ -189,3 +189,11 @@ fn a_single_server_is_not_told_to_run_three_nodes() {
     let mut firm = Firm::new();
     assert_eq!([1, 2, 1].map(|nodes| firm.see(&of(nodes), 10).len()), [0, 1, 0]);
 }
+
+#[test]
+fn only_a_failure_soon_after_the_start_hastens_the_next_check() {
+    let mut report = report(&[DOWN]);
+    assert!(may_be_starting(&report, Duration::ZERO) && !may_be_starting(&report, STARTUP));
+    report.findings[0].severity = Severity::Warning;
+    assert!(!may_be_starting(&report, Duration::ZERO));
+}

@@ -1,0 +1,151 @@
+//! Prints a plan as tables.
+
+use serde_json::Value;
+
+use super::quantity::short;
+use crate::output;
+use crate::table::{self, Column};
+
+/// The fields shown in table output, in order.
+const ROWS: [&str; 25] = [
+    "listings",
+    "messages_per_second",
+    "changes_per_second",
+    "users",
+    "requests_per_second",
+    "events_per_second",
+    "matches_per_second",
+    "emails_per_second",
+    "listings_shown_per_second",
+    "searches_per_zip",
+    "smtp_connections",
+    "alerts_smtp_connections",
+    "alerts_log_text_days",
+    "nodes",
+    "limited_by",
+    "routers",
+    "shards",
+    "disk_bytes_per_node",
+    "log_bytes_per_node",
+    "log_window_seconds",
+    "memory_bytes_per_node",
+    "network_bytes_per_second",
+    "cpu_us_per_change",
+    "full_load_seconds",
+    "dollars_a_month",
+];
+
+/// The same for one server.
+const SERVER_ROWS: [&str; 13] = [
+    "listings",
+    "changes_per_second",
+    "users",
+    "requests_per_second",
+    "emails_per_second",
+    "cores",
+    "busy_cores",
+    "memory_mib",
+    "disk_bytes",
+    "backup_bytes",
+    "warehouse_bytes_per_month",
+    "full_load_cpu_seconds",
+    "alerts_smtp_connections",
+];
+
+const SOURCE_COLUMNS: [Column; 3] =
+    [table::text("assumed", 38), table::text("", 10), table::text("source of the default", 60)];
+const COLUMNS: [Column; 2] = [table::text("", 38), table::text("", 24)];
+const COMPONENT_COLUMNS: [Column; 6] = [
+    table::text("COMPONENT", 12),
+    table::number("REPLICAS", 8),
+    table::number("BUSY CORES", 10),
+    table::number("DISK EACH", 10),
+    table::number("MEMORY EACH", 11),
+    table::number("SHARDS", 6),
+];
+const LIMIT_COLUMNS: [Column; 3] =
+    [table::text("LIMIT", 20), table::number("LOAD", 7), table::text("REASON", 80)];
+
+const BILL_COLUMNS: [Column; 2] = [table::text("ITEM", 20), table::number("DOLLARS A MONTH", 15)];
+
+fn shown(value: &Value) -> String {
+    value.as_f64().map_or_else(|| table::shown(value), short)
+}
+
+fn percent(limit: &Value) -> String {
+    format!("{:.0}%", limit["load"].as_f64().unwrap_or_default() * 100.0)
+}
+
+fn print_components(plan: &Value) -> anyhow::Result<()> {
+    output::line(&format!("\n{}", table::head(&COMPONENT_COLUMNS)))?;
+    for row in plan["components"].as_array().into_iter().flatten() {
+        let fields = ["name", "replicas", "cores", "disk_bytes", "memory_bytes", "shards"];
+        output::line(&table::row(&COMPONENT_COLUMNS, fields.map(|field| shown(&row[field]))))?;
+    }
+    Ok(())
+}
+
+fn print_limits(plan: &Value) -> anyhow::Result<()> {
+    output::line(&format!("\n{}", table::head(&LIMIT_COLUMNS)))?;
+    for row in plan["limits"].as_array().into_iter().flatten() {
+        let cells = [shown(&row["name"]), percent(row), shown(&row["reason"])];
+        output::line(&table::row(&LIMIT_COLUMNS, cells))?;
+    }
+    let first = &plan["first_bottleneck"];
+    let name = shown(&first["name"]);
+    output::line(&format!("\nfirst bottleneck: {name}, at {} of its capacity", percent(first)))
+}
+
+fn print_bill(plan: &Value) -> anyhow::Result<()> {
+    let line = |name: String, dollars: &Value| {
+        let dollars = format!("{:.0}", dollars.as_f64().unwrap_or_default());
+        output::line(&table::row(&BILL_COLUMNS, [name, dollars]))
+    };
+    output::line(&format!("\n{}", table::head(&BILL_COLUMNS)))?;
+    for item in plan["bill"].as_array().into_iter().flatten() {
+        line(shown(&item["name"]), &item["dollars_a_month"])?;
+    }
+    line("total".to_string(), &plan["total_dollars_a_month"])
+}
+
+fn print_row(name: &str, value: &Value) -> anyhow::Result<()> {
+    output::line(&table::row(&COLUMNS, [name.replace('_', " "), shown(value)]))
+}
+
+fn print_inputs(plan: &Value) -> anyhow::Result<()> {
+    for group in ["day", "zip_reads", "history", "measured"] {
+        if let Some(values) = plan[group].as_object() {
+            output::line(&format!("\n{}", group.replace('_', " ")))?;
+            values.iter().try_for_each(|(name, value)| print_row(name, value))?;
+        }
+    }
+    output::line(&format!("\n{}", table::head(&SOURCE_COLUMNS)))?;
+    for (name, value) in plan["assumed"].as_object().into_iter().flatten() {
+        let cells = [name.replace('_', " "), shown(value), shown(&plan["sources"][name])];
+        output::line(&table::row(&SOURCE_COLUMNS, cells))?;
+    }
+    Ok(())
+}
+
+/// Prints the estimate for a cluster, followed by its inputs.
+pub(super) fn cluster(plan: &Value) -> anyhow::Result<()> {
+    ROWS.iter().try_for_each(|name| print_row(name, &plan[name]))?;
+    print_components(plan)?;
+    print_limits(plan)?;
+    print_bill(plan)?;
+    print_inputs(plan)
+}
+
+/// Prints the estimate for one server, followed by its inputs.
+pub(super) fn server(plan: &Value) -> anyhow::Result<()> {
+    for name in SERVER_ROWS {
+        // Whole numbers are copied into flags, which take no unit.
+        let whole = plan[name].as_u64().map(|number| Value::from(number.to_string()));
+        print_row(name, whole.as_ref().unwrap_or(&plan[name]))?;
+    }
+    print_limits(plan)?;
+    if plan["fits"] == false {
+        output::line("the workload does not fit this server; omit --serve to size a cluster")?;
+    }
+    print_inputs(plan)
+}

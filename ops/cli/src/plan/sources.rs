@@ -1,0 +1,46 @@
+//! Names the origin of each default that is not measured. `docs/reference/plan.md` has the details.
+
+use serde_json::Value;
+
+/// Each source, with the names of its inputs.
+const SOURCES: [(&str, &str); 12] = [
+    ("estimate from Realtor.com's listing counts and NAR's sales", "market_events_per_day"),
+    ("estimate from the US population in Eastern time", "morning_share"),
+    ("estimate: a burst has no events beyond the market's", "cut_share"),
+    ("estimate: half of the smallest memory budget", "serve_services_bytes"),
+    (
+        "design target",
+        "burst_seconds listing_bytes zip_reads_per_second \
+         users_per_request_per_second used_share_of_a_machine serve_idle_cores",
+    ),
+    ("worst case", "changed_percent_of_messages zip_cached_percent homes_bytes_per_search"),
+    ("estimate, as in the scale run", "searches_per_zip zips_per_search digest_share"),
+    ("Platbook's behaviour", "copies snapshot_rows_per_change"),
+    ("compaction benchmark", "times_that_tables_are_written_again"),
+    (
+        "example machine",
+        "cores memory_bytes disk_bytes disk_bytes_per_second disk_operations_per_second \
+         network_bytes_per_second",
+    ),
+    (
+        "estimate of cloud prices",
+        "dollars_a_month_per_gb dollars_a_month_per_machine dollars_per_thousand_emails \
+         dollars_per_million_queue_requests dollars_per_gb_across_zones",
+    ),
+    (
+        "estimate",
+        "saved_searches_per_user emails_per_user_and_day email_peak_factor listings_per_request \
+         users_per_stream flagged_share average_share_of_peak changed_percent_of_a_copy zips \
+         smtp_seconds warehouse_commit_seconds batch_seconds backup_series opensearch_shard_bytes \
+         summary_bytes_per_change bytes_per_unchanged_message metadata_bytes_per_listing \
+         index_bytes_per_listing event_peak_factor zip_listings",
+    ),
+];
+
+/// Returns an object with the source of each input.
+pub(super) fn by_input() -> Value {
+    let pairs = SOURCES
+        .iter()
+        .flat_map(|(source, names)| names.split(' ').map(move |name| (name, *source)));
+    pairs.collect()
+}
