@@ -1,5 +1,7 @@
 //! Derives a run's cluster size, settings, workload and enabled faults from its seed.
 
+use std::time::Duration;
+
 use clap::ValueEnum;
 use platbook_chaos_tests::operator::Chance;
 
@@ -26,6 +28,8 @@ pub(crate) struct Plan {
     pub(crate) listings: u64,
     /// Maximum delay between a client's requests.
     pub(crate) pause_ms: u64,
+    /// Whether the writers pause together, so that faults also meet quiet groups.
+    pub(crate) has_lulls: bool,
     /// The number of feed messages, and of the listings they update.
     pub(crate) messages: u64,
     pub(crate) feed_listings: u64,
@@ -96,6 +100,7 @@ impl Plan {
             clients: from(&[2, 3, 4, 5]),
             listings: from(&[1, 2, 4, 8]),
             pause_ms: from(&[40, 100, 300]),
+            has_lulls: Chance::new(seed, "lulls").below(3) == 0,
             messages: from(&[60, 200, 400]),
             feed_listings: from(&[5, 20, 60]),
             batch_max: from(&[1, 10, 40]),
@@ -138,6 +143,14 @@ impl Plan {
     /// Replaces the faults and the incidents.
     pub(crate) fn with(self, faults: Vec<Fault>, incidents: Vec<Incident>) -> Plan {
         Plan { faults, incidents, ..self }.consistent()
+    }
+
+    /// Returns how long the writers still pause at this time of the run. A lull outlasts openraft's
+    /// lease and its longest election timeout.
+    pub(crate) fn lull_after(&self, elapsed: Duration) -> Duration {
+        let length = if self.has_lulls { 2 * self.election_ms } else { 0 };
+        let phase = elapsed.as_millis() as u64 % (5 * self.election_ms);
+        Duration::from_millis(length.saturating_sub(phase))
     }
 
     pub(crate) fn rewinds(&self) -> bool {

@@ -162,6 +162,7 @@ pub(crate) async fn send(feed: Rc<Feed>, plan: Plan) {
     let mut rng = Chance::new(plan.seed, "operator");
     let pause = (plan.fault_phase_ms / plan.messages).max(1);
     while feed.to_send.get() > 0 {
+        sleep(plan.lull_after(turmoil::sim_elapsed().unwrap_or_default())).await;
         feed.send(&mut rng);
         sleep(Duration::from_millis(1 + rng.below(2 * pause))).await;
     }

@@ -120,6 +120,7 @@ pub(crate) async fn run(shared: Rc<Registers>, number: u64, plan: Plan, router: 
     let mut responded_since = 0;
     while !shared.phase.is_finished() {
         sleep(Duration::from_millis(1 + client.rng.below(plan.pause_ms))).await;
+        sleep(plan.lull_after(turmoil::sim_elapsed().unwrap_or_default())).await;
         let healed = shared.phase.is_healed();
         let has_response = client.call().await;
         if has_response {
