@@ -1,9 +1,11 @@
 //! Fuzz targets for the bytes that a node receives from a peer.
 
 use bytes::Bytes;
+use platbook_protocol::codec;
 
 use crate::peer::confirm;
 use crate::peer::message::{Kind, Reassembler};
+use crate::raft::beats::Beat;
 use crate::raft::wire;
 
 /// Reassembles and decodes the messages of a link. The first input byte sets the chunk size.
@@ -27,8 +29,15 @@ pub fn link(input: &[u8]) {
 /// framing, which a fuzzer rarely gets right.
 pub fn message(input: &[u8]) {
     let Some((kind, rest)) = input.split_first() else { return };
-    let kinds =
-        [Kind::Append, Kind::Vote, Kind::PreVote, Kind::Transfer, Kind::Answer, Kind::Confirm];
+    let kinds = [
+        Kind::Append,
+        Kind::Vote,
+        Kind::PreVote,
+        Kind::Transfer,
+        Kind::Answer,
+        Kind::Confirm,
+        Kind::Beats,
+    ];
     let kind = kinds[usize::from(*kind) % kinds.len()];
     body(kind, Bytes::copy_from_slice(rest));
 }
@@ -46,6 +55,7 @@ fn body(kind: Kind, bytes: Bytes) {
         }
         Kind::Transfer => drop(wire::decode_transfer(&bytes)),
         Kind::Confirm => drop(confirm::decode(&bytes)),
+        Kind::Beats => drop(codec::decode::<Vec<Beat>>(&bytes)),
         Kind::Answer => {
             drop(wire::decode_append_response(&bytes));
             drop(wire::decode_vote_response(&bytes));

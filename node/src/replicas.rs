@@ -22,7 +22,7 @@ use tracing::{error, info, warn};
 use crate::catch_up::Obstacle;
 use crate::error::NodeError;
 use crate::node::Node;
-use crate::raft::{Commits, Lease, LocalReplica, RaftGroup, Role};
+use crate::raft::{Commits, Lease, Liveness, LocalReplica, RaftGroup, Role};
 use crate::shard::{Shard, ShardClient};
 use crate::{client, fenced_replicas, lost_history, space};
 
@@ -247,8 +247,9 @@ async fn start(
     let is_split = map.is_split(shard.id);
     let elections = Duration::from_millis(node.config().election_ms) * 2;
     let commits = Commits::new(node.tuning().lag_max.max(elections));
-    let own = LocalReplica { log, store, health: node.health().clone(), lease, commits, is_split };
     let (timing, peers) = (node.config().timing(), node.peers().clone());
+    let (health, liveness) = (node.health().clone(), Liveness::new(timing));
+    let own = LocalReplica { log, store, health, lease, liveness, commits, is_split };
     let group = RaftGroup::start(ids, timing, peers, own, node.observer(ids)).await?;
     node.raft_groups().insert(group.clone());
     let running = Shard::start(

@@ -102,6 +102,8 @@ async fn start(node: &Arc<Node>) -> Result<(), NodeError> {
         let first_map = identity.first_map.clone();
         node.spawn(system::formation::announce(node.clone(), first_map));
     }
+    let (groups, peers) = (node.raft_groups().clone(), node.peers().clone());
+    node.spawn(crate::raft::timer::run(groups, peers, node.config().timing()));
     node.spawn(replicas::run(node.clone()));
     node.spawn(system::map_watcher::run(node.clone()));
     node.spawn(system::members::run(node.clone()));

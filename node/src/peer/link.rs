@@ -118,6 +118,8 @@ pub(crate) struct ChannelSender {
     replica: ReplicaId,
     peer: NodeId,
     connection: Connection,
+    /// Whether the channel carries a single call, for which the peer keeps no state.
+    is_call: bool,
 }
 
 impl Link {
@@ -175,7 +177,7 @@ impl Link {
         let id = self.shared.next_channel.fetch_add(1, Ordering::Relaxed);
         let (tx, responses) = mpsc::channel(RESPONSES_MAX);
         connection.channels.lock().expect("never poisoned").insert(id, tx);
-        let sender = ChannelSender { id, shard, replica, peer, connection };
+        let sender = ChannelSender { id, shard, replica, peer, connection, is_call: false };
         Ok(Channel { sender, responses })
     }
 
@@ -189,6 +191,7 @@ impl Link {
     ) -> Result<Bytes, LinkError> {
         let peer = self.shared.peer;
         let mut channel = self.open(shard, replica)?;
+        channel.sender.is_call = true;
         let response = async {
             channel.sender.send(kind, vec![body]).await?;
             response_of(channel.responses.recv().await, peer)
@@ -340,6 +343,9 @@ impl ChannelSender {
 impl Drop for ChannelSender {
     fn drop(&mut self) {
         self.connection.channels.lock().expect("never poisoned").remove(&self.id);
+        if self.is_call {
+            return;
+        }
         // The message is lost if the queue is full, but the peer also drops channels when the link
         // ends.
         let _ = self.connection.outgoing.try_send(self.message(Kind::Close, Vec::new()));

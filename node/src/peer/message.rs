@@ -30,6 +30,8 @@ pub(crate) enum Kind {
     Transfer = 5,
     /// A batch of leadership queries for any number of shards.
     Confirm = 6,
+    /// The heartbeats of any number of quiet groups, from format level 7.
+    Beats = 7,
     /// The response to a request.
     Answer = 16,
     /// The replica is absent or has stopped. This closes the channel.
@@ -45,6 +47,7 @@ impl Kind {
             Kind::PreVote,
             Kind::Transfer,
             Kind::Confirm,
+            Kind::Beats,
             Kind::Answer,
             Kind::Refused,
         ]

@@ -13,6 +13,7 @@ use tracing::warn;
 use super::acked::{self, End};
 use super::commits::Commits;
 use super::lease::Lease;
+use super::liveness::Liveness;
 use super::machine::Machine;
 use super::types::Types;
 use super::{contradiction, wire};
@@ -26,6 +27,7 @@ pub(crate) struct LocalReplica {
     pub(crate) store: ShardStore,
     pub(crate) health: Health,
     pub(crate) lease: Lease,
+    pub(crate) liveness: Liveness,
     pub(crate) commits: Commits,
     /// Whether the shard took part in a split, so that its log alone cannot rebuild its state.
     pub(crate) is_split: bool,
@@ -107,7 +109,9 @@ pub(super) fn requests(
         }
         // A deposed leader does not know the commit index.
         let vote = state.vote.as_deref().and_then(|vote| wire::decode_vote(vote).ok());
-        if vote.is_none_or(|vote| vote.leader_id().term <= request.vote.leader_id().term) {
+        let term = request.vote.leader_id().term;
+        let is_current = vote.is_none_or(|vote| vote.leader_id().term <= term);
+        if is_current {
             own.commits.note(&request);
             own.commits.note_applied(|| own.store.applied().position.map_or(0, |at| at.index));
         }
@@ -122,6 +126,9 @@ pub(super) fn requests(
             return None; // The leader retries, as after a lost message.
         }
         own.lease.on_leader_heard();
+        if is_current {
+            own.liveness.contacts().on_append(openraft::Instant::now());
+        }
         Some((request, (own, queue)))
     })
 }

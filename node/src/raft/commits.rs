@@ -159,8 +159,13 @@ impl Commits {
         if let Some((term, index)) = request.leader_commit.as_ref().map(types::parts)
             && term == request.vote.leader_id().term
         {
-            self.timeline().announce(term, index, Instant::now());
+            self.note_index(term, index);
         }
+    }
+
+    /// Records that the leader of `term` has committed its own entry at `index`.
+    pub(super) fn note_index(&self, term: u64, index: u64) {
+        self.timeline().announce(term, index, Instant::now());
     }
 
     /// Ends a snapshot's catch-up on time even if nobody asks for the replica's state. A later

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
 use openraft::base::BoxStream;
 use openraft::errors::{ClientWriteError, Fatal, LinearizableReadError, RaftError};
-use openraft::raft::{ClientWriteResult, TransferLeaderRequest};
-use openraft::{Raft, ReadPolicy, ServerState, SnapshotPolicy};
+use openraft::raft::ClientWriteResult;
+use openraft::{Raft, RaftMetrics, ReadPolicy, ServerState, SnapshotPolicy};
 use platbook_engine::error::StoreError;
 use platbook_engine::internal::doubt_of;
 use platbook_engine::log::GroupLog;
@@ -22,7 +22,8 @@ use tokio::sync::mpsc;
 use super::appends::{self, LocalReplica};
 use super::commits::Commits;
 use super::holds::LogHolds;
-use super::lease::{Lease, PROMISED};
+use super::lease::Lease;
+use super::liveness::Liveness;
 use super::log::{RaftLog, Truncation};
 use super::machine::{Machine, SnapshotData};
 use super::network::Network;
@@ -50,7 +51,9 @@ pub(crate) struct RaftGroup {
     pub(super) raft: Raft<Types, Machine>,
     pub(super) log: GroupLog,
     pub(super) store: ShardStore,
-    health: Health,
+    pub(super) health: Health,
+    pub(super) timing: Timing,
+    pub(super) liveness: Liveness,
     recovery: Arc<Recovery>,
     quorum_timeout: QuorumTimeout,
     pub(super) peers: Peers,
@@ -97,10 +100,9 @@ impl RaftGroup {
         (shard, replica): (ShardId, ReplicaId),
         timing: Timing,
         peers: Peers,
-        LocalReplica { log, store, health, lease, commits, is_split }: LocalReplica,
+        LocalReplica { log, store, health, lease, liveness, commits, is_split }: LocalReplica,
         observer: ObservedReplica,
     ) -> Result<RaftGroup, String> {
-        super::timer_steps::serve(timing.heartbeat_ms);
         let config = openraft::Config {
             cluster_name: format!("shard-{shard}"),
             heartbeat_interval: timing.heartbeat_ms,
@@ -148,6 +150,8 @@ impl RaftGroup {
             log,
             store,
             health,
+            timing,
+            liveness,
             recovery,
             quorum_timeout,
             peers,
@@ -240,9 +244,10 @@ impl RaftGroup {
     /// Proposes a command in submission order. The result is available once it is applied locally.
     pub(crate) async fn propose(&self, command: Bytes) -> Result<Pending, RpcError> {
         self.check_trusted()?;
-        if self.quorum_timeout.is_over(&self.raft) {
+        if self.is_isolated(&self.raft.metrics().borrow_watched()) {
             return Err(self.unavailable(SILENT.into()));
         }
+        self.wake().await;
         let (responder, response) = openraft::impls::ProgressResponder::complete_only();
         let submitted = self.raft.client_write_ff(Command(command), Some(responder)).await;
         submitted.map_err(|e| self.unavailable(e.to_string()))?;
@@ -270,6 +275,7 @@ impl RaftGroup {
 
     /// Like a linearizable [`RaftGroup::barrier`], but never relies on a lease.
     pub(crate) async fn read_index(&self) -> Result<(), RpcError> {
+        self.end_quiet();
         match self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await {
             Ok(_) => Ok(()),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => {
@@ -280,8 +286,15 @@ impl RaftGroup {
         }
     }
 
+    /// Returns whether this replica is a leader that has lost contact with its quorum.
+    fn is_isolated(&self, metrics: &RaftMetrics<Types>) -> bool {
+        self.quorum_timeout.is_over(metrics, self.last_beat(metrics))
+    }
+
     pub(crate) fn raft_state(&self) -> RaftState {
-        let metrics = self.raft.metrics().borrow_watched().clone();
+        let fenced = self.health.fenced_replicas().reason(self.replica);
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
         let role = match metrics.state {
             ServerState::Leader => Role::Leader,
             ServerState::Candidate => Role::Candidate,
@@ -293,9 +306,9 @@ impl RaftGroup {
         let leader =
             metrics.current_leader.and_then(|id| membership.get_node(&id).map(|node| (id, *node)));
         // A leader that has lost its quorum must not report itself as leader.
-        let leader = leader.filter(|_| !self.quorum_timeout.is_over(&self.raft));
+        let leader = leader.filter(|_| !self.is_isolated(&metrics));
         let fault = metrics.running_state.as_ref().err().map(ToString::to_string);
-        let fault = self.health.fenced_replicas().reason(self.replica).or(fault);
+        let fault = fenced.or(fault);
         RaftState {
             role: if fault.is_some() { Role::Stopped } else { role },
             term: metrics.current_term,
@@ -382,48 +395,6 @@ impl RaftGroup {
         }
     }
 
-    pub(crate) async fn on_vote(&self, body: &[u8]) -> Result<Bytes, String> {
-        let request = wire::decode_vote_request(body).map_err(|e| e.to_string())?;
-        let is_handed_over = request.leadership_transfer;
-        if !is_handed_over && !self.lease.may_vote() {
-            return Err(PROMISED.into());
-        }
-        let response = self.raft.vote(request).await.map_err(|e| e.to_string())?;
-        // A leader's message may have arrived in the meantime. Withholding the response keeps the
-        // promise, because the candidate cannot count a vote that it does not receive.
-        if !is_handed_over && !self.lease.may_vote() {
-            return Err(PROMISED.into());
-        }
-        Ok(wire::encode_vote_response(&response))
-    }
-
-    pub(crate) async fn on_pre_vote(&self, body: &[u8]) -> Result<Bytes, String> {
-        let request = wire::decode_vote_request(body).map_err(|e| e.to_string())?;
-        if !self.lease.may_vote() {
-            return Err(PROMISED.into());
-        }
-        let response = self.raft.pre_vote(request).await.map_err(|e| e.to_string())?;
-        Ok(wire::encode_vote_response(&response))
-    }
-
-    pub(crate) async fn on_transfer(&self, body: &[u8]) -> Result<Bytes, String> {
-        let (vote, to, last) = wire::decode_transfer(body).map_err(|e| e.to_string())?;
-        if to == self.replica && !self.health.may_lead() {
-            return Err("this node is currently ineligible for leadership".into());
-        }
-        let request = TransferLeaderRequest::new(vote, to, last);
-        match self.raft.handle_transfer_leader(request).await {
-            Ok(Ok(())) => {
-                if to == self.replica {
-                    self.health.on_leadership_received();
-                }
-                Ok(Bytes::new())
-            }
-            Ok(Err(e)) => Err(e.to_string()),
-            Err(e) => Err(e.to_string()),
-        }
-    }
-
     /// Processes appends and yields their responses in order. The first rejection ends the stream.
     pub(crate) fn on_appends(
         &self,
@@ -431,8 +402,8 @@ impl RaftGroup {
     ) -> BoxStream<'static, Result<Bytes, String>> {
         let (log, store, health) = (self.log.clone(), self.store.clone(), self.health.clone());
         let (lease, is_split) = (self.lease.clone(), self.is_split);
-        let own =
-            LocalReplica { log, store, health, lease, commits: self.commits.clone(), is_split };
+        let (liveness, commits) = (self.liveness.clone(), self.commits.clone());
+        let own = LocalReplica { log, store, health, lease, liveness, commits, is_split };
         appends::responses(&self.raft, own, queue)
     }
 

@@ -1,16 +1,17 @@
 //! The registry of Raft replicas on this node.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::{Arc, RwLock};
 
 use platbook_protocol::{ReplicaId, ShardId};
 
 use super::RaftGroup;
+use super::beats::Beat;
 
 /// The running replicas by shard. Clones share the same state.
 #[derive(Clone, Default)]
 pub(crate) struct RaftGroups {
-    by_shard: Arc<RwLock<HashMap<ShardId, RaftGroup>>>,
+    by_shard: Arc<RwLock<BTreeMap<ShardId, RaftGroup>>>,
 }
 
 impl RaftGroups {
@@ -34,6 +35,20 @@ impl RaftGroups {
     pub(crate) fn get(&self, shard: ShardId, replica: ReplicaId) -> Option<RaftGroup> {
         let groups = self.by_shard.read().expect("never poisoned");
         groups.get(&shard).filter(|group| group.replica() == replica).cloned()
+    }
+
+    pub(super) fn for_each(&self, visit: impl FnMut(&RaftGroup)) {
+        self.by_shard.read().expect("never poisoned").values().for_each(visit);
+    }
+
+    /// Returns for each beat whether its replica is here and accepts it.
+    pub(super) fn on_beats(&self, beats: &[Beat]) -> Vec<bool> {
+        let groups = self.by_shard.read().expect("never poisoned");
+        let accepts = |beat: &Beat| {
+            let group = groups.get(&beat.shard).filter(|group| group.replica() == beat.follower);
+            group.is_some_and(|group| group.on_beat(beat))
+        };
+        beats.iter().map(accepts).collect()
     }
 
     /// The latest term in which this replica has voted; `None` if it is not here.

@@ -14,6 +14,7 @@
 //! | A machine is suspended | The clock keeps counting during suspension |
 //! | A leadership transfer bypasses promises | The leader releases its lease first |
 //! | The first release makes no promises | Leases require a newer format level |
+//! | A beat is accepted while the replica votes | The vote is read again after promising |
 //! | The voters change | The majority is taken from the newest membership in the log |
 //!
 //! A pause between the lease check and the response is harmless. The state was current at the time
@@ -109,6 +110,19 @@ impl Lease {
         }
     }
 
+    /// Renews the promise if `follows` says that the replica's vote is still for the leader, and
+    /// returns whether the leader may rely on it.
+    pub(super) fn promise_if(&self, follows: impl Fn() -> bool) -> bool {
+        // A deposed leader must not delay elections.
+        if !follows() {
+            return false;
+        }
+        self.on_leader_heard();
+        // A vote is stored before the promise is checked for the last time. So either that check
+        // sees this promise, or this one sees the vote.
+        follows()
+    }
+
     pub(super) fn silences(&self) -> u64 {
         self.silences.load(Ordering::SeqCst)
     }
@@ -148,6 +162,10 @@ impl Lease {
     pub(super) fn forgo(&self, term: u64) {
         let mut led = self.led(term);
         led.is_handed_over |= led.term == term;
+    }
+
+    pub(super) fn is_handed_over(&self, term: u64) -> bool {
+        self.led(term).is_handed_over
     }
 
     /// Records a membership entry at `index`. Must be called before the membership takes effect.
@@ -191,6 +209,7 @@ impl Lease {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
     use std::collections::HashSet;
 
     use super::*;
@@ -279,6 +298,30 @@ mod tests {
             Mistake::LeaseBeginsWithTheResponse,
         ] {
             assert!(explore(mistake).1, "{mistake:?} does no harm");
+        }
+    }
+
+    #[test]
+    fn a_beat_and_a_concurrent_vote_never_both_succeed() {
+        // The voter stores its vote and then checks its promise. Each of these happens before or
+        // after one of the beat's two reads of the vote.
+        for (stores, checks) in (0..4).flat_map(|first| (first..4).map(move |last| (first, last))) {
+            let lease = Lease::start(Clock::from_fn(|| platbook_protocol::TimeMs(9_000)), false);
+            let (step, is_sent) = (Cell::new(0), Cell::new(None));
+            let advance = || {
+                if step.replace(step.get() + 1) == checks {
+                    is_sent.set(Some(lease.may_vote()));
+                }
+            };
+            let is_accepted = lease.promise_if(|| {
+                advance();
+                let follows = step.get() <= stores;
+                advance();
+                follows
+            });
+            let is_sent = is_sent.get().unwrap_or_else(|| lease.may_vote());
+            assert!(!(is_accepted && is_sent), "{stores}, {checks}");
+            assert_eq!(is_accepted, stores == 3);
         }
     }
 

@@ -28,7 +28,8 @@ pub(crate) struct KnownMembers {
 
 impl RaftGroup {
     pub(crate) fn members(&self) -> KnownMembers {
-        let metrics = self.raft.metrics().borrow_watched().clone();
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
         let stored = &metrics.membership_config;
         let membership = stored.membership();
         let members = Members {
@@ -113,6 +114,7 @@ impl RaftGroup {
     /// Applies a membership change, provided that the membership is still `known`.
     async fn change(&self, known: &KnownMembers, change: Change) -> Result<(), RpcError> {
         let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: known.since };
+        self.wake().await;
         match self.raft.change_membership_if(change, false, [unchanged]).await {
             Ok(_) => Ok(()),
             Err(RaftError::APIError(e)) => Err(self.refusal_of(e)),

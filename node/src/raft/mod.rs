@@ -4,7 +4,7 @@
 //!
 //! Each shard is an independent Raft group, and a node hosts replicas of many shards. To keep a
 //! group cheap, all groups on a node share one log, one RocksDB instance, one connection per peer
-//! and aligned timers. One fsync or network write can therefore serve many groups.
+//! and one timer. One fsync or network write can therefore serve many groups.
 //!
 //! The leader appends a batch of operations to its log and pipelines it to the followers. Once a
 //! majority has synced the entry, each replica applies it, and the leader returns the result. Reads
@@ -26,22 +26,26 @@
 //! - [`group`] is the interface for the rest of the node, and [`members`] changes the membership.
 //! - [`log`] and [`machine`] implement openraft's storage traits; [`syncs`] traces log syncs.
 //! - [`types`] and [`wire`] define the type configuration and the encodings.
-//! - [`network`] and [`flow`] send requests; [`serve`] and [`appends`] handle them.
+//! - [`network`] and [`flow`] send requests; [`serve`], [`appends`] and [`elections`] handle them.
 //! - [`reads`] and [`lease`] make reads linearizable.
 //! - [`acked`] detects lost entries, and [`quorum`] detects an isolated leader.
 //! - [`contradiction`] detects applied entries that the leader does not have.
 //! - [`commits`] and [`progress`] measure lag, and [`holds`] keeps the log for followers.
-//! - [`timing`] derives the timeouts, and [`timer_steps`] aligns the timers.
+//! - [`timing`] derives the timeouts, and [`timer`] drives all groups.
+//! - [`beats`] and [`liveness`] keep a quiet group's leader in place without waking the group.
 
 mod acked;
 mod appends;
+pub(crate) mod beats;
 mod commits;
 mod contradiction;
+mod elections;
 mod flow;
 mod group;
 mod groups;
 mod holds;
 mod lease;
+mod liveness;
 mod log;
 mod machine;
 mod members;
@@ -53,7 +57,7 @@ pub(crate) mod serve;
 mod syncs;
 #[cfg(test)]
 mod tests;
-mod timer_steps;
+pub(crate) mod timer;
 mod timing;
 mod types;
 pub(crate) mod wire;
@@ -64,6 +68,7 @@ pub(crate) use contradiction::are_incompatible;
 pub(crate) use group::{Pending, RaftGroup, Role};
 pub(crate) use groups::RaftGroups;
 pub(crate) use lease::Lease;
+pub(crate) use liveness::Liveness;
 pub(crate) use machine::engine_entry;
 pub(crate) use members::KnownMembers;
 pub(crate) use timing::Timing;

@@ -252,6 +252,8 @@ impl RaftNetworkV2<Types> for Client {
     ) -> Result<VoteResponse<Types>, RaftRpcError> {
         self.target.check_promise()?;
         let response = self.call(Kind::PreVote, wire::encode_vote_request(&rpc), &option).await?;
+        // A heartbeat would have cancelled the campaign in the meantime, but a beat cannot.
+        self.target.check_promise()?;
         wire::decode_vote_response(&response).map_err(malformed)
     }
 

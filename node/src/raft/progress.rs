@@ -86,6 +86,8 @@ impl RaftGroup {
             if id == self.replica || (matched.is_none() && !is_established) {
                 continue;
             }
+            let beat = self.liveness.contacts().accepted_at(metrics.current_term, id);
+            let acknowledged = acknowledged.map(|at| at.into_inner()).max(beat);
             let is_silent =
                 acknowledged.map_or(is_established, |at| at.elapsed() > timeline.tolerance());
             let state = match matched {

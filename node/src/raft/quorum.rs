@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use openraft::async_runtime::{Instant, WatchReceiver};
-use openraft::{Raft, ServerState};
+use openraft::{Raft, RaftMetrics, ServerState};
+use openraft_rt_tokio::TokioInstant;
 use platbook_protocol::ReplicaId;
 
 use super::machine::Machine;
@@ -38,17 +39,20 @@ impl QuorumTimeout {
         QuorumTimeout(Duration::from_millis(election_ms) * ELECTIONS)
     }
 
-    /// Returns whether this replica is a leader whose quorum timeout has expired.
-    pub(super) fn is_over(self, raft: &Raft<Types, Machine>) -> bool {
-        silence(raft, Duration::ZERO).is_some_and(|silence| silence >= self.0)
+    /// Returns whether this replica is a leader whose quorum timeout has expired. `beat` is the
+    /// send time of the last beat that a quorum accepted.
+    pub(super) fn is_over(self, metrics: &RaftMetrics<Types>, beat: Option<TokioInstant>) -> bool {
+        silence(metrics, Duration::ZERO).is_some_and(|silence| silence >= self.0)
+            && beat.is_none_or(|at| at.elapsed() >= self.0)
     }
 
-    /// Completes when the quorum timeout expires, but no sooner than one timeout from now.
+    /// Completes when the quorum timeout expires, but no sooner than one timeout from now. Beats
+    /// need not be considered, because a group with a pending write sends none.
     pub(super) async fn over(self, raft: &Raft<Types, Machine>) {
         let (began, mut left) = (tokio::time::Instant::now(), self.0);
         loop {
             tokio::time::sleep(left).await;
-            left = match silence(raft, began.elapsed()) {
+            left = match silence(&raft.metrics().borrow_watched(), began.elapsed()) {
                 Some(silence) if silence >= self.0 => return,
                 Some(silence) => self.0 - silence,
                 None => self.0,
@@ -59,9 +63,7 @@ impl QuorumTimeout {
 
 /// Returns the time since the last quorum acknowledgement, or `at_least` if there has been none
 /// since the election. Returns `None` if this replica is not the leader or is the only voter.
-fn silence(raft: &Raft<Types, Machine>, at_least: Duration) -> Option<Duration> {
-    let metrics = raft.metrics();
-    let metrics = metrics.borrow_watched();
+fn silence(metrics: &RaftMetrics<Types>, at_least: Duration) -> Option<Duration> {
     let is_alone = metrics.membership_config.membership().voter_ids().count() <= 1;
     if metrics.state != ServerState::Leader || is_alone {
         return None;

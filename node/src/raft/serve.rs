@@ -10,6 +10,7 @@ use platbook_protocol::codec::{self, CodecError};
 use tokio::sync::{Semaphore, mpsc};
 use tracing::debug;
 
+use super::beats::Beat;
 use super::{RaftGroup, RaftGroups};
 use crate::peer::message::{Kind, Message, Outgoing, Reassembler};
 use crate::peer::pieces::Pieces;
@@ -89,6 +90,12 @@ impl Session {
                 let response = confirmed(&self.groups, &message.body.into_bytes());
                 back.send(response.map_err(|error| error.to_string())).await;
             }
+            Kind::Beats => {
+                let back = ReplySender { responses: self.responses.clone(), to: head_of(&message) };
+                let response = codec::decode::<Vec<Beat>>(&message.body.into_bytes())
+                    .map(|beats| codec::encode(&self.groups.on_beats(&beats)).into());
+                back.send(response.map_err(|error| error.to_string())).await;
+            }
             // Only the server side sends responses, so ignore these.
             Kind::Answer | Kind::Refused => {}
         }
@@ -127,7 +134,12 @@ impl Session {
                 Kind::Vote => group.on_vote(&body).await,
                 Kind::PreVote => group.on_pre_vote(&body).await,
                 Kind::Transfer => group.on_transfer(&body).await,
-                Kind::Append | Kind::Close | Kind::Confirm | Kind::Answer | Kind::Refused => {
+                Kind::Append
+                | Kind::Close
+                | Kind::Confirm
+                | Kind::Beats
+                | Kind::Answer
+                | Kind::Refused => {
                     unreachable!("only calls are handled here")
                 }
             };

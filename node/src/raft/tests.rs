@@ -178,6 +178,7 @@ async fn entries_are_lost_only_if_missing_from_both_log_and_state() {
         let (log, store) = (log.clone(), state.clone());
         let commits = super::Commits::new(std::time::Duration::ZERO);
         let own = LocalReplica {
+            liveness: super::Liveness::new(super::Timing::new(75, 500)),
             log,
             store,
             health: health.clone(),

@@ -1,5 +1,7 @@
 //! Heartbeat intervals and election timeouts.
 
+use std::time::Duration;
+
 /// Timeouts of all groups of a node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timing {
@@ -23,6 +25,17 @@ impl Timing {
         // Leave the margin that openraft requires, as it checks five times per heartbeat interval.
         let heartbeat_ms_min = election_ms_min.saturating_sub(heartbeat_ms + heartbeat_ms / 4);
         Timing { heartbeat_ms, heartbeat_ms_min, election_ms, election_ms_min, election_ms_max }
+    }
+
+    /// How long after a heartbeat openraft refuses votes, and its leader accepts writes.
+    pub(super) fn raft_lease(self) -> Duration {
+        Duration::from_millis(self.election_ms_max)
+    }
+
+    /// Returns a silence after which a follower campaigns. The last fifth of the range is left for
+    /// the delays of the node's timer and of openraft's next tick.
+    pub(super) fn patience(self, random: u64) -> Duration {
+        Duration::from_millis(self.election_ms + random % (self.election_ms * 2 / 5 + 1))
     }
 }
 

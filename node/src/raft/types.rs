@@ -20,7 +20,7 @@ openraft::declare_raft_types!(
         // Allow at most one leader per term, as in the Raft paper. openraft's default allows
         // several.
         LeaderId = leader_id_std::LeaderId<u64, ReplicaId>,
-        AsyncRuntime = super::timer_steps::SteppedRuntime,
+        AsyncRuntime = openraft_rt_tokio::TokioRuntime,
 );
 
 pub(crate) type Entry = openraft::alias::EntryOf<Types>;

@@ -13,6 +13,7 @@ mod grow;
 mod harness;
 mod lost_history;
 mod power;
+mod quiet;
 mod reclaim;
 mod scrub;
 mod slow_disk;

@@ -1,0 +1,53 @@
+//! Handles vote requests and leadership transfers.
+
+use bytes::Bytes;
+use openraft::raft::TransferLeaderRequest;
+
+use super::group::RaftGroup;
+use super::lease::PROMISED;
+use super::wire;
+
+impl RaftGroup {
+    pub(crate) async fn on_vote(&self, body: &[u8]) -> Result<Bytes, String> {
+        let request = wire::decode_vote_request(body).map_err(|e| e.to_string())?;
+        let is_handed_over = request.leadership_transfer;
+        if !is_handed_over && (!self.lease.may_vote() || self.is_led_quietly()) {
+            return Err(PROMISED.into());
+        }
+        let response = self.raft.vote(request).await.map_err(|e| e.to_string())?;
+        // A leader's message may have arrived in the meantime. Withholding the response keeps the
+        // promise, because the candidate cannot count a vote that it does not receive.
+        if !is_handed_over && !self.lease.may_vote() {
+            return Err(PROMISED.into());
+        }
+        Ok(wire::encode_vote_response(&response))
+    }
+
+    pub(crate) async fn on_pre_vote(&self, body: &[u8]) -> Result<Bytes, String> {
+        let request = wire::decode_vote_request(body).map_err(|e| e.to_string())?;
+        if !self.lease.may_vote() || self.is_led_quietly() {
+            return Err(PROMISED.into());
+        }
+        let response = self.raft.pre_vote(request).await.map_err(|e| e.to_string())?;
+        Ok(wire::encode_vote_response(&response))
+    }
+
+    pub(crate) async fn on_transfer(&self, body: &[u8]) -> Result<Bytes, String> {
+        let (vote, to, last) = wire::decode_transfer(body).map_err(|e| e.to_string())?;
+        if to == self.replica && !self.health.may_lead() {
+            return Err("this node is currently ineligible for leadership".into());
+        }
+        let request = TransferLeaderRequest::new(vote, to, last);
+        match self.raft.handle_transfer_leader(request).await {
+            Ok(Ok(())) => {
+                self.liveness.contacts().release();
+                if to == self.replica {
+                    self.health.on_leadership_received();
+                }
+                Ok(Bytes::new())
+            }
+            Ok(Err(e)) => Err(e.to_string()),
+            Err(e) => Err(e.to_string()),
+        }
+    }
+}
