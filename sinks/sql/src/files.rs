@@ -105,7 +105,8 @@ impl TableProvider for Files {
                 Some(zips) => files_of_zips(&table, &zips),
                 None => table.files().collect(),
             };
-        let mut source = ParquetSource::new(self.schema.clone())
+        // The optimiser gives this source the filters.
+        let source = ParquetSource::new(self.schema.clone())
             .with_table_parquet_options(state.default_table_options().parquet);
         let mut pruning = None;
         if let Some(filter) = conjunction(filters.iter().cloned()) {
@@ -114,8 +115,7 @@ impl TableProvider for Files {
             pruning = PruningPredicateBuilder::new()
                 .with_file_schema(self.schema())
                 .with_max_in_list_size(IN_LIST_MAX)
-                .build(predicate.clone());
-            source = source.with_predicate(predicate);
+                .build(predicate);
         }
         // A filter that cannot be evaluated on the bounds, such as a failing cast, prunes nothing.
         let matching = pruning.and_then(|pruning| prune::matching(&candidates, &pruning).ok());

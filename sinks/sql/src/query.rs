@@ -72,6 +72,8 @@ FROM listing_history WHERE id IN ($1) AND valid_from = version_from ORDER BY val
         name: "trends",
         values: "ZIP [MARKET]",
         description: "New listings, closings, prices and inventory, by month",
+        // It joins on `max(month)`. With the plain column, DataFusion would pass the list of all
+        // months down as a filter, and evaluate it for every file.
         sql: include_str!("queries/trends.sql"),
     },
     Predefined {
