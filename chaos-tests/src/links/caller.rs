@@ -1,9 +1,36 @@
 //! Finds the process at the other end of a loopback connection: the kernel's table of connections
 //! has the inode of its socket, and `/proc` lists the sockets of each process.
 
+use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::time::Instant;
+
+use tokio::sync::Mutex;
+use tokio::task::spawn_blocking;
+
+/// The width of a line's two addresses, which are followed by its state.
+const ADDRESSES_BYTES: usize = " 0100007F:1F90 0100007F:C350 ".len();
+const TIME_WAIT: &str = "06";
+
+/// The inodes of open sockets, by their local and remote addresses as the kernel prints them.
+type Inodes = HashMap<String, u64>;
+
+/// Like [`of`], but concurrent calls share one reading of the table. Otherwise, callers that time
+/// out and reconnect would lengthen both the table and the queue, and never get through again.
+pub(super) async fn find(local: SocketAddr, remote: SocketAddr, pids: Vec<u32>) -> Option<u32> {
+    static LATEST: Mutex<Option<(Instant, Inodes)>> = Mutex::const_new(None);
+    let asked = Instant::now();
+    let mut latest = LATEST.lock().await;
+    if latest.as_ref().is_none_or(|(began, _)| *began < asked) {
+        let read = || std::fs::read_to_string("/proc/net/tcp").map(|table| inodes(&table));
+        *latest = Some((Instant::now(), spawn_blocking(read).await.ok()?.ok()?));
+    }
+    let inode = *latest.as_ref()?.1.get(&key(local, remote)?)?;
+    drop(latest);
+    spawn_blocking(move || pids.into_iter().find(|pid| holds(*pid, inode))).await.ok()?
+}
 
 /// The first of `pids` that holds the socket bound to `local` and connected to `remote`.
 pub fn of(local: SocketAddr, remote: SocketAddr, pids: &[u32]) -> Option<u32> {
@@ -23,11 +50,26 @@ pub fn listener(address: SocketAddr) -> Option<u32> {
     pids.find(|pid| holds(*pid, inode))
 }
 
-/// Finds a socket's inode in the text of `/proc/net/tcp`. The table can have thousands of lines and
-/// is read for every connection, so only the matching line is parsed.
 fn inode_of(table: &str, local: SocketAddr, remote: SocketAddr) -> Option<u64> {
-    let (_, rest) = table.split_once(&format!(": {} {} ", hex(local)?, hex(remote)?))?;
-    rest.lines().next()?.split_whitespace().nth(6)?.parse().ok()
+    inodes(table).remove(&key(local, remote)?)
+}
+
+/// Parses the text of `/proc/net/tcp`.
+fn inodes(table: &str) -> Inodes {
+    let parse = |line: &str| {
+        let (addresses, rest) = line.split_once(':')?.1.split_at_checked(ADDRESSES_BYTES)?;
+        // Thousands of lines can belong to closed connections, which are not worth parsing.
+        if rest.starts_with(TIME_WAIT) {
+            return None;
+        }
+        let inode = rest.split_whitespace().nth(6)?.parse().ok().filter(|inode| *inode != 0)?;
+        Some((addresses.trim().to_string(), inode))
+    };
+    table.lines().filter_map(parse).collect()
+}
+
+fn key(local: SocketAddr, remote: SocketAddr) -> Option<String> {
+    Some(format!("{} {}", hex(local)?, hex(remote)?))
 }
 
 /// Formats an IPv4 address as the kernel does, as a native-endian hexadecimal number.

@@ -67,7 +67,7 @@ async fn serve(listener: TcpListener, links: Links, node: usize, target: String)
 /// Identifies the connecting process, if it belongs to the cluster.
 async fn caller_of(links: &Links, from: SocketAddr, at: SocketAddr) -> Option<Endpoint> {
     let pids: Vec<u32> = links.pids().keys().copied().collect();
-    let found = tokio::task::spawn_blocking(move || caller::of(from, at, &pids)).await.ok()??;
+    let found = caller::find(from, at, pids).await?;
     links.pids().get(&found).copied()
 }
 
