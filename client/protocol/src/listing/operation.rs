@@ -3,6 +3,8 @@
 //! Stored as a listing, such a message would replace the home that it was meant to delete. Its
 //! meaning is only a guess, so it is rejected with the line of a mapping that would state it.
 
+use std::sync::LazyLock;
+
 use super::ListingError;
 use super::extract::{Fields, shown};
 use super::model::{Field, Mapping, Status, json, names, value};
@@ -54,8 +56,54 @@ enum Role {
     Header,
 }
 
+/// The names of markers, without case or punctuation.
+const NAMES: [(Role, &[&str]); 8] = [
+    (Role::Verb, &["op", "optype", "operation", "operationtype", "action", "actiontype"]),
+    (Role::Verb, &["event", "eventtype", "eventname", "detailtype", "messagetype"]),
+    (Role::Verb, &["change", "changetype", "verb", "command", "cmd", "topic"]),
+    (Role::Kind, &["type", "kind", "method"]),
+    (Role::DeleteFlag, &["delete", "deleted", "isdeleted", "isdelete", "deletedyn", "deleteyn"]),
+    (
+        Role::DeleteFlag,
+        &["deleteflag", "deletedflag", "removed", "isremoved", "tombstone", "purged"],
+    ),
+    (Role::DeleteTime, &["deletedat", "deletedon", "deleteddate", "deletedtimestamp"]),
+    (Role::Header, &["meta", "metadata", "header", "headers"]),
+];
+
+/// Returns the place in [`ENDS`] for the first two and the last two letters of a name, in any case.
+fn place_of(ends: [u8; 4]) -> (usize, u64) {
+    let hash = (u32::from_le_bytes(ends) | 0x2020_2020).wrapping_mul(0x9e37_79b1) >> 20;
+    (hash as usize / 64, 1 << (hash % 64))
+}
+
+fn ends_of(name: &str) -> Option<[u8; 4]> {
+    let [first, second] = *name.as_bytes().first_chunk()?;
+    let [before_last, last] = *name.as_bytes().last_chunk()?;
+    Some([first, second, before_last, last])
+}
+
+/// A bit set of the ends of [`NAMES`].
+static ENDS: LazyLock<[u64; 64]> = LazyLock::new(|| {
+    let mut set = [0; 64];
+    let names = NAMES.iter().flat_map(|(_, names)| *names);
+    for (word, bit) in names.filter_map(|name| ends_of(name)).map(place_of) {
+        set[word] |= bit;
+    }
+    set
+});
+
 fn role(name: &str) -> Option<Role> {
-    // Every field of every message gets here, so the name is normalized without allocating.
+    // Every field of every message gets here, and its ends rule out nearly all of them.
+    let ends = ends_of(name)?;
+    let (word, bit) = place_of(ends);
+    if ENDS[word] & bit == 0 && ends.iter().all(u8::is_ascii_alphabetic) {
+        return None;
+    }
+    look_up_role(name)
+}
+
+fn look_up_role(name: &str) -> Option<Role> {
     if name.len() > NAME_BYTES_MAX {
         return None;
     }
@@ -64,23 +112,8 @@ fn role(name: &str) -> Option<Role> {
         letters[length] = letter.to_ascii_lowercase();
         length += 1;
     }
-    Some(match &letters[..length] {
-        b"op" | b"optype" | b"operation" | b"operationtype" | b"action" | b"actiontype" => {
-            Role::Verb
-        }
-        b"event" | b"eventtype" | b"eventname" | b"detailtype" | b"messagetype" => Role::Verb,
-        b"change" | b"changetype" | b"verb" | b"command" | b"cmd" | b"topic" => Role::Verb,
-        b"type" | b"kind" | b"method" => Role::Kind,
-        b"delete" | b"deleted" | b"isdeleted" | b"isdelete" | b"deletedyn" | b"deleteyn" => {
-            Role::DeleteFlag
-        }
-        b"deleteflag" | b"deletedflag" | b"removed" | b"isremoved" | b"tombstone" | b"purged" => {
-            Role::DeleteFlag
-        }
-        b"deletedat" | b"deletedon" | b"deleteddate" | b"deletedtimestamp" => Role::DeleteTime,
-        b"meta" | b"metadata" | b"header" | b"headers" => Role::Header,
-        _ => return None,
-    })
+    let is_name = |known: &&str| known.as_bytes() == &letters[..length];
+    NAMES.iter().find(|(_, names)| names.iter().any(is_name)).map(|(role, _)| *role)
 }
 
 fn operation_of(text: &str, role: Role) -> Operation {
@@ -198,6 +231,20 @@ mod tests {
     use crate::listing::Parser;
 
     const HOME: &str = r#""ListingKey":"a","PostalCode":"98103","ListPrice":500000"#;
+
+    #[test]
+    fn the_ends_of_a_name_never_rule_out_a_marker() {
+        use super::{NAMES, look_up_role, role};
+        for name in NAMES.iter().flat_map(|(_, names)| *names) {
+            assert!(role(name).is_some(), "{name}");
+            for (head, tail) in (0..=name.len()).map(|at| name.split_at(at)) {
+                for inserted in (0..=255).map(char::from) {
+                    let spelled = format!("{}{inserted}{tail}", head.to_uppercase());
+                    assert!(role(&spelled) == look_up_role(&spelled), "{spelled}");
+                }
+            }
+        }
+    }
 
     #[test]
     fn an_apparent_operation_is_rejected_with_its_mapping_line() {

@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::{Arc, LazyLock};
 
 use super::display::IGNORE_FLAGS;
-use super::names::{NameTable, same};
+use super::names::{NameTable, is_any, same};
 use super::{Field, FieldMap, Kind, pointer_tokens};
 
 /// Increasing this makes every service discard its derived data at startup. A correction that
@@ -18,6 +18,8 @@ const PORTAL_MARKERS: [&str; 6] =
     ["ZipOrPostalCode", "$/SquareFeet", "PropertyUrl", "FullStreetLine", "DaysOnMls", "AltPhotos"];
 /// Objects in which providers group display permissions.
 const PERMISSION_GROUPS: [&str; 2] = ["Permissions", "DisplayCompliance"];
+/// The maximum length of a provider prefix such as `ACT_`.
+const PREFIX_BYTES_MAX: usize = 8;
 
 /// The preference among the names of one field. The lowest rank wins.
 pub(super) mod rank {
@@ -62,6 +64,16 @@ pub(super) struct Node {
 }
 
 impl Node {
+    /// Returns the child that `name` stands for after a provider's prefix or `permissions`.
+    pub(super) fn prefixed(&self, name: &str) -> Option<&Node> {
+        const GROUP: &str = "permissions";
+        let prefix = name.bytes().take(PREFIX_BYTES_MAX).position(|byte| byte == b'_');
+        let group = name.get(..GROUP.len()).filter(|start| start.eq_ignore_ascii_case(GROUP));
+        let rest = &name[prefix.or(group.map(str::len))?..];
+        // In `email_opt_out`, the prefix is the subject of the opt-out and not a provider.
+        self.children.get(rest).filter(|_| group.is_some() || !is_any(rest, "OptOut|OptOutYN"))
+    }
+
     fn add_builtin_names(&mut self, field: Field) {
         self.children.entry(field.name()).targets.push((field, rank::STANDARD));
         for (alias, order) in field.aliases().iter().zip(0..) {

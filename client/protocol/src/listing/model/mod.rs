@@ -11,6 +11,7 @@ mod derived;
 pub(crate) mod display;
 mod field;
 pub mod json;
+mod layout;
 mod mapping;
 pub mod names;
 mod number;

@@ -48,6 +48,13 @@ pub(super) struct NameTable<T> {
     buckets: Vec<Vec<(Box<str>, T)>>,
 }
 
+/// The position of a value in a [`NameTable`].
+#[derive(Clone, Copy)]
+pub(super) struct Place {
+    bucket: usize,
+    index: usize,
+}
+
 impl<T> Default for NameTable<T> {
     fn default() -> Self {
         NameTable { buckets: Vec::new() }
@@ -60,10 +67,20 @@ impl<T: Default> NameTable<T> {
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&T> {
-        let bucket = self.buckets.get(hash(name))?;
-        let exact = bucket.iter().find(|(key, _)| **key == *name);
-        let found = exact.or_else(|| bucket.iter().find(|(key, _)| same(key, name)));
-        found.map(|(_, value)| value)
+        self.find(name).map(|place| self.at(place))
+    }
+
+    pub(super) fn find(&self, name: &str) -> Option<Place> {
+        let bucket = hash(name);
+        let entries = self.buckets.get(bucket)?;
+        let exact = entries.iter().position(|(key, _)| **key == *name);
+        let index = exact.or_else(|| entries.iter().position(|(key, _)| same(key, name)))?;
+        Some(Place { bucket, index })
+    }
+
+    /// Returns the value at a place that was found in this table.
+    pub(super) fn at(&self, place: Place) -> &T {
+        &self.buckets[place.bucket][place.index].1
     }
 
     /// Returns the value for `name`, inserting a default if there is none.

@@ -4,14 +4,12 @@ use std::borrow::Cow;
 
 use super::derived::Class;
 use super::display::{DisplayFlag, Flags};
+use super::layout::Layout;
 use super::mapping::{Node, rank};
-use super::names::is_any;
 use super::value::{self, Reading, Unreadable};
 use super::{Date, Field, Frequency, Kind, Mapping, TimeMs, date, json, number};
 
 const FIELDS: usize = Field::ALL.len();
-/// The maximum length of a provider prefix such as `ACT_`.
-const PREFIX_BYTES_MAX: usize = 8;
 
 /// The interpreted fields of a listing, borrowed from its JSON.
 ///
@@ -75,10 +73,34 @@ impl<'a> Record<'a> {
         record
     }
 
+    /// Like [`Record::from_fields`], but faster if the thread reads many similar listings with the
+    /// same mapping.
+    pub(crate) fn from_feed<'n>(
+        mapping: &Mapping,
+        fields: impl Iterator<Item = (&'n str, &'a str)>,
+    ) -> Record<'a> {
+        let mut record = Record::default();
+        Layout::with(&mapping.root, |layout| {
+            for (name, raw) in fields {
+                let class = layout.classify(name);
+                if !class.is_ignored || matches!(raw.as_bytes(), [b'{' | b'[', ..]) {
+                    let node = class.place.map(|place| mapping.root.children.at(place));
+                    record.add_as(mapping, node, name, raw);
+                }
+            }
+        });
+        record.finish(mapping);
+        record
+    }
+
     /// Adds a top-level field.
     fn add(&mut self, mapping: &Mapping, name: &str, raw: &'a str) {
+        self.add_as(mapping, mapping.root.children.get(name), name, raw);
+    }
+
+    /// Adds a top-level field whose name has been looked up.
+    fn add_as(&mut self, mapping: &Mapping, node: Option<&Node>, name: &str, raw: &'a str) {
         let earlier = self.permissions.len();
-        let node = mapping.root.children.get(name);
         match node {
             Some(node) => self.insert_known(node, name, raw),
             None => self.insert_prefixed(&mapping.root, name, raw),
@@ -130,15 +152,7 @@ impl<'a> Record<'a> {
     /// Recognizes a permission with a provider prefix (`ACT_IDXOptInYN`) or from a flattened object
     /// (`permissions.displayPublic`).
     fn insert_prefixed(&mut self, parent: &Node, name: &str, raw: &'a str) {
-        const GROUP: &str = "permissions";
-        let prefix = name.bytes().take(PREFIX_BYTES_MAX).position(|byte| byte == b'_');
-        let group = name.get(..GROUP.len()).filter(|start| start.eq_ignore_ascii_case(GROUP));
-        let Some(start) = prefix.or(group.map(str::len)) else { return };
-        let Some(node) = parent.children.get(&name[start..]) else { return };
-        // In `email_opt_out`, the prefix is the subject of the opt-out and not a provider.
-        if prefix.is_some() && group.is_none() && is_any(&name[start..], "OptOut|OptOutYN") {
-            return;
-        }
+        let Some(node) = parent.prefixed(name) else { return };
         let permissions = node.targets.iter().filter(|(field, _)| field.kind() == Kind::Permission);
         self.permissions.extend(permissions.map(|(field, _)| (*field, raw)));
     }

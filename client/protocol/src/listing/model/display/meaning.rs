@@ -299,7 +299,11 @@ impl Name {
     /// Returns `None` unless this is a flag with a value.
     #[inline]
     pub(super) fn meaning(self, raw: &str) -> Option<Meaning> {
-        if self.has(OTHER) || !self.has(SIGNS) { None } else { self.read(raw) }
+        if self.may_be_flag() { self.read(raw) } else { None }
+    }
+
+    pub(super) fn may_be_flag(self) -> bool {
+        self.has(SIGNS) && !self.has(OTHER)
     }
 
     fn read(self, raw: &str) -> Option<Meaning> {

@@ -176,6 +176,11 @@ impl<'a> Flags<'a> {
     }
 }
 
+/// Returns whether [`Flags::add`] can have an effect for a field of this name that holds no object.
+pub(super) fn may_be_flag(name: &str) -> bool {
+    name == IGNORE_FLAGS || Name::default().member(name).may_be_flag()
+}
+
 fn is_at(flag: &DisplayFlag<'_>, pointer: &str) -> bool {
     // People write the column `Web Y/N` without escaping its slash.
     same(&flag.pointer, pointer)
