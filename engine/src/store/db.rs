@@ -10,10 +10,11 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use rocksdb::perf::{PerfStatsLevel, set_perf_stats};
 use rocksdb::{
-    BlockBasedOptions, Cache, DB, DBCompressionType, DBRawIterator, FlushOptions,
-    IngestExternalFileOptions, Options, ReadOptions, ReadTier, SstFileWriter, WriteBatch,
-    WriteBufferManager, WriteOptions,
+    BlockBasedOptions, Cache, DB, DBCompressionType, DBRawIterator, DataBlockIndexType,
+    FlushOptions, IngestExternalFileOptions, Options, ReadOptions, ReadTier, SstFileWriter,
+    WriteBatch, WriteBufferManager, WriteOptions,
 };
 
 use super::compaction::{self, Compaction, Excused};
@@ -29,6 +30,8 @@ pub(super) const MEMTABLE_BYTES_MAX: usize = 64 << 20;
 const MEMTABLES: usize = 4;
 /// Rows are 3 to 10 KB, so smaller blocks would make the block index as large as the registers.
 const BLOCK_BYTES: usize = 16 << 10;
+/// One in this many keys of a block is stored whole. The default is 16.
+const RESTART_KEYS: i32 = 4;
 pub(super) const FILE_BYTES: u64 = 64 << 20;
 const BYTES_PER_SYNC: u64 = 1 << 20;
 const BULK_READAHEAD_BYTES: usize = 1 << 20;
@@ -59,6 +62,11 @@ fn failed(action: &'static str) -> impl FnOnce(rocksdb::Error) -> StoreError {
         rocksdb::ErrorKind::Incomplete => StoreError::WouldBlock,
         _ => StoreError::Database { action, source: DatabaseError(e) },
     }
+}
+
+/// Stops RocksDB from counting every key comparison of this thread, which it does by default.
+fn stop_counting() {
+    set_perf_stats(PerfStatsLevel::Disable);
 }
 
 /// A key and its value.
@@ -171,6 +179,7 @@ impl Db {
         key: &[u8],
         read: impl FnOnce(&[u8]) -> T,
     ) -> Result<Option<T>, StoreError> {
+        stop_counting();
         let found = match may_wait {
             MayWait::No => self.inner.db.get_pinned_opt(key, &self.inner.only_memory),
             MayWait::Yes => self.inner.db.get_pinned(key),
@@ -180,6 +189,7 @@ impl Db {
 
     /// Returns the values of `keys`, in their order.
     pub(super) fn get_many(&self, keys: &[Vec<u8>]) -> Vec<Result<Option<Vec<u8>>, StoreError>> {
+        stop_counting();
         let values = self.inner.db.multi_get(keys).into_iter();
         values.map(|value| value.map_err(failed("read a key"))).collect()
     }
@@ -197,6 +207,7 @@ impl Db {
 
     /// Like `write`, but `may_wait` controls whether the call may block.
     pub(super) fn write_with(&self, may_wait: MayWait, batch: Batch) -> Result<(), StoreError> {
+        stop_counting();
         let mut options = WriteOptions::default();
         options.disable_wal(true);
         options.set_no_slowdown(may_wait == MayWait::No);
@@ -328,6 +339,7 @@ impl Db {
     ) -> Result<Cursor, StoreError> {
         // SAFETY: `Owned` holds both the database and the guard, and drops the guard first.
         let inner = unsafe { self.forever() };
+        stop_counting();
         let mut iterator = inner.db.raw_iterator_opt(options);
         iterator.seek_to_first();
         let cursor = Cursor {
@@ -518,6 +530,9 @@ pub(super) fn options(config: &StoreConfig, cache: &Cache) -> Options {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(cache);
     table.set_block_size(BLOCK_BYTES);
+    // A lookup finds its key within a block by hash, and then scans from the last restart point.
+    table.set_data_block_index_type(DataBlockIndexType::BinaryAndHash);
+    table.set_block_restart_interval(RESTART_KEYS);
     table.set_bloom_filter(BLOOM_BITS_PER_KEY, false);
     table.set_whole_key_filtering(true);
     table.set_cache_index_and_filter_blocks(true);

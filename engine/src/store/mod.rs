@@ -39,6 +39,7 @@ mod node;
 mod phase;
 mod prefetch;
 mod ranges;
+pub(crate) mod row_states;
 mod salvage;
 mod scan;
 mod scrub;
