@@ -14,6 +14,8 @@ const BODY: &[u8] = b"\"Body\"";
 const MESSAGE_DEPTH: usize = 3;
 /// Number of bytes that are examined at once.
 const WORD: usize = size_of::<u8x16>();
+/// Number of bytes that are decoded at once if their only escapes are quotes and slashes.
+const BLOCK: usize = 4 * WORD;
 /// The usual size of a full response without its bodies.
 const OUTLINE_BYTES: usize = 8 << 10;
 /// A larger scratch buffer is freed after use.
@@ -69,7 +71,18 @@ fn split_with(response: &[u8], scratch: &mut [u8]) -> Option<(Vec<u8>, Vec<Strin
 /// and written. `out` must be at least [`WORD`] bytes longer than `text`.
 fn unescape(text: &[u8], out: &mut [u8]) -> Option<(usize, usize)> {
     let (mut read, mut written) = (0, 0);
+    // A block that needs the general loop is not examined again.
+    let mut next_block = 0;
     loop {
+        if read >= next_block {
+            while let Some(from) = text[read..].first_chunk()
+                && let Some(to) = out[written..].first_chunk_mut()
+                && let Some((taken, given)) = unescape_quotes(from, to)
+            {
+                (read, written) = (read + taken, written + given);
+            }
+            next_block = read + BLOCK;
+        }
         if let Some(word) = text.get(read..)?.first_chunk::<WORD>() {
             // Copying a whole word is faster than copying only the bytes before the next escape.
             out[written..written + WORD].copy_from_slice(word);
@@ -99,6 +112,35 @@ fn unescape(text: &[u8], out: &mut [u8]) -> Option<(usize, usize)> {
         out[written] = byte;
         (read, written) = (read + length, written + 1);
     }
+}
+
+/// Decodes the first block of `text`, and returns the numbers of bytes read and written. Returns
+/// `None` if it has the end of the string, or an escape other than that of a quote or a slash.
+#[inline]
+fn unescape_quotes(text: &[u8; 2 * BLOCK], out: &mut [u8; 2 * BLOCK]) -> Option<(usize, usize)> {
+    let (words, _) = text.as_chunks::<WORD>();
+    let mask = |byte: u8| {
+        let bits = |at: usize| u64::from(u8x16::from_array(words[at]).simd_eq(byte).to_bitmask());
+        bits(0) | bits(1) << WORD | bits(2) << (2 * WORD) | bits(3) << (3 * WORD)
+    };
+    let mut backslashes = mask(b'\\');
+    let escaped = backslashes << 1;
+    let quotes = mask(b'"');
+    if quotes != escaped && quotes != escaped & !mask(b'/') {
+        return None;
+    }
+    // An escape that begins in the last byte is left to the next block.
+    let read = BLOCK - (backslashes >> (BLOCK - 1)) as usize;
+    out[..BLOCK].copy_from_slice(&text[..BLOCK]);
+    let mut removed = 0;
+    while backslashes != 0 {
+        // Copies of a fixed size need no branch. Each overwrites the excess of the previous one.
+        let at = backslashes.trailing_zeros() as usize;
+        out[at - removed..][..BLOCK].copy_from_slice(&text[at + 1..][..BLOCK]);
+        removed += 1;
+        backslashes &= backslashes - 1;
+    }
+    Some((read, BLOCK - removed))
 }
 
 /// Returns the number of bytes before the first quote or backslash.
@@ -149,6 +191,25 @@ mod tests {
         assert_eq!(bodies, ["\"é😀", ""]);
         let expected = response.replace(r#""\"\u00e9\ud83d\ude00""#, "0").replace(r#""""#, "1");
         assert_eq!(String::from_utf8(outline).unwrap(), expected);
+    }
+
+    #[test]
+    fn any_escape_may_fall_anywhere_in_a_block() {
+        let usual = ["a", "bcdefgh", "/", "é", r#"\""#, r"\/"];
+        let mut random = StdRng::seed_from_u64(1);
+        for rare in ["", r#"\""#, r"\\", r#"\\\""#, r"\\/", r"\n", r"\ud83d\ude00", r"\x"] {
+            for offset in 0..2 * BLOCK {
+                let mut run = |count| -> String {
+                    (0..count).map(|_| usual[random.random_range(0..usual.len())]).collect()
+                };
+                let plain = "x".repeat(offset);
+                let text = format!(r#""{plain}{rare}{}{rare}{}""#, run(90), run(offset));
+                let response = format!(r#"{{"Messages":[{{"Body":{text}}},{{"Body":{text}}}]}}"#);
+                let expected = serde_json::from_str::<String>(&text).ok().map(|one| vec![one; 2]);
+                let found = split_bodies(response.as_bytes()).map(|(_, bodies)| bodies);
+                assert_eq!(found, expected, "{text}");
+            }
+        }
     }
 
     #[test]
