@@ -1,6 +1,6 @@
 //! Reads `ReceiveMessage` responses.
 //!
-//! The SDK signs and sends the request and decodes errors. An interceptor takes the body of a
+//! If the SDK has sent the request, it also decodes errors. An interceptor takes the body of a
 //! successful response before the SDK reads it. The caller can then reserve memory for the
 //! announced length, and the message bodies are decoded only once.
 
@@ -14,6 +14,7 @@ use aws_smithy_runtime_api::client::runtime_components::RuntimeComponents;
 use aws_smithy_types::body::SdkBody;
 use aws_smithy_types::byte_stream::ByteStream;
 use aws_smithy_types::config_bag::ConfigBag;
+use bytes::Bytes;
 use platbook_client::error::chain;
 use platbook_protocol::TimeMs;
 use serde::Deserialize;
@@ -61,17 +62,26 @@ pub(super) async fn with_body<T>(
     call: impl Future<Output = Result<T, QueueError>>,
 ) -> Result<PollResponse, QueueError> {
     let body = BODY.scope(Cell::new(None), async { call.await.map(|_| BODY.with(Cell::take)) });
-    body.await?.map(PollResponse).ok_or_else(|| QueueError::bad_response(ACTION, "it has no body"))
+    let body = body.await?.ok_or_else(|| QueueError::bad_response(ACTION, "it has no body"))?;
+    let length = body.content_length().and_then(|length| length.try_into().ok());
+    Ok(PollResponse::new(body, length))
 }
 
 /// A successful response whose body has not been read yet.
 #[derive(Debug)]
-pub(crate) struct PollResponse(SdkBody);
+pub(crate) struct PollResponse {
+    body: SdkBody,
+    length: Option<usize>,
+}
 
 impl PollResponse {
+    pub(super) fn new(body: SdkBody, length: Option<usize>) -> PollResponse {
+        PollResponse { body, length }
+    }
+
     /// Returns the announced length, which is at least the total size of the messages.
     pub(crate) fn length(&self) -> Option<usize> {
-        usize::try_from(self.0.content_length()?).ok()
+        self.length
     }
 
     pub(crate) async fn read(self) -> Result<Vec<Received>, QueueError> {
@@ -81,13 +91,22 @@ impl PollResponse {
             reason,
             is_transient: true,
         };
-        let mut json = Vec::with_capacity(self.length().unwrap_or(0).min(RESPONSE_BYTES_MAX));
-        let mut body = ByteStream::new(self.0);
+        let mut json = Vec::new();
+        let mut whole: Option<Bytes> = None;
+        let mut body = ByteStream::new(self.body);
         let read = async {
             while let Some(chunk) = body.next().await {
-                json.extend_from_slice(
-                    &chunk.map_err(|error| failed("connection", chain(&error)))?,
-                );
+                let chunk = chunk.map_err(|error| failed("connection", chain(&error)))?;
+                if let Some(first) = whole.take() {
+                    json.reserve(self.length.unwrap_or(0).min(RESPONSE_BYTES_MAX));
+                    json.extend_from_slice(&first);
+                }
+                if json.is_empty() {
+                    // A response that arrives in one piece is not copied.
+                    whole = Some(chunk);
+                } else {
+                    json.extend_from_slice(&chunk);
+                }
                 if json.len() > RESPONSE_BYTES_MAX {
                     return Err(QueueError::bad_response(ACTION, "it is larger than 64 MiB"));
                 }
@@ -96,7 +115,8 @@ impl PollResponse {
         };
         let stalled = |_| failed("timeout", "the response body stalled".to_string());
         tokio::time::timeout(POLL_TIMEOUT, read).await.map_err(stalled)??;
-        decode(&json).map_err(|reason| QueueError::bad_response(ACTION, reason))
+        decode(whole.as_deref().unwrap_or(&json))
+            .map_err(|reason| QueueError::bad_response(ACTION, reason))
     }
 }
 
