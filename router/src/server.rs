@@ -136,6 +136,11 @@ fn of_connections(limits: &Limits) -> platbook_server::Limits {
         drain_timeout: Duration::from_millis(limits.drain_ms_max),
         encrypted_age_max: platbook_server::Limits::default().encrypted_age_max,
         http1_buffer_bytes: BUFFER_BYTES.max(limits.header_bytes_max as usize),
-        http2: Http2Limits { header_bytes_max: limits.header_bytes_max, ..Http2Limits::default() },
+        http2: Http2Limits {
+            header_bytes_max: limits.header_bytes_max,
+            // A sender makes one system call per frame, and an ingester's batch has megabytes.
+            frame_bytes_max: 256 << 10,
+            ..Http2Limits::default()
+        },
     }
 }

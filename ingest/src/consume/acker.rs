@@ -21,6 +21,9 @@ use crate::queue::BATCH_ENTRIES_MAX;
 const CALLS_MAX: usize = 256;
 /// Beyond this many calls, only full batches are sent, because SQS charges per request.
 const PARTIAL_CALLS_MAX: usize = 16;
+/// How long a partial batch waits while other calls are in flight. The messages of one response
+/// from the router arrive one by one.
+const LINGER: Duration = Duration::from_millis(5);
 /// Attempts for one batch, including the retries of its failed entries.
 const ATTEMPTS_MAX: u32 = 8;
 /// Initial backoff for failed entries, which doubles on each retry.
@@ -35,6 +38,7 @@ pub(super) async fn run(ingest: Ingest, mut settled: mpsc::Receiver<Settled>) {
     // A message whose handles do not fit in the current batch.
     let mut left: Option<Settled> = None;
     let mut is_open = true;
+    let mut has_lingered = false;
     while is_open || left.is_some() || !handles.is_empty() {
         while calls.try_join_next().is_some() {}
         while let Some(next) = left.take().or_else(|| settled.try_recv().ok()) {
@@ -50,6 +54,12 @@ pub(super) async fn run(ingest: Ingest, mut settled: mpsc::Receiver<Settled>) {
         let is_full = left.is_some() || handles.len() == BATCH_ENTRIES_MAX;
         let calls_max = if is_full { CALLS_MAX } else { PARTIAL_CALLS_MAX };
         if !handles.is_empty() && calls.len() < calls_max {
+            if !is_full && !calls.is_empty() && !has_lingered {
+                has_lingered = true;
+                sleep(LINGER).await;
+                continue;
+            }
+            has_lingered = false;
             let (ingest, handles, shares) = (ingest.clone(), take(&mut handles), take(&mut shares));
             calls.spawn(async move { delete(&ingest, handles, shares).await });
             continue;
