@@ -23,6 +23,7 @@ use crate::index::Index;
 use crate::planner::Plan;
 use crate::request::Sort;
 use crate::schema::Fields;
+use crate::union::{PARTS_MAX, any_of};
 
 /// Maximum number of map cells used to prefilter an area.
 const CELLS_MAX: u64 = 64;
@@ -150,18 +151,25 @@ fn translate(fields: &Fields, condition: &Condition) -> Box<dyn Query> {
         Condition::Prefix(field, text) => {
             Box::new(FuzzyTermQuery::new_prefix(term(field, text), 0, true))
         }
-        Condition::OneOf(field, texts) => unscored(match &texts[..] {
-            [text] => Box::new(TermQuery::new(term(field, text), IndexRecordOption::Basic)),
-            _ => Box::new(TermSetQuery::new(texts.iter().map(|text| term(field, text)))),
-        }),
+        Condition::OneOf(field, texts) => {
+            unscored(one_of(texts.iter().map(|text| term(field, text)).collect()))
+        }
         Condition::Range(range) => unscored(between(fields, *range)),
-        Condition::Any(parts) => Box::new(BooleanQuery::union(
-            parts.iter().map(|part| translate(fields, part)).collect(),
-        )),
+        Condition::Any(parts) => any_of(parts.iter().map(|part| translate(fields, part)).collect()),
         Condition::All(_) | Condition::Not(_) | Condition::Area(_) => {
             Box::new(query(fields, condition))
         }
     }
+}
+
+/// Matches any of the terms. Long lists, such as ZIPs or map cells, consist of rare terms, whose
+/// postings are cheap to read in full.
+fn one_of(terms: Vec<Term>) -> Box<dyn Query> {
+    if terms.len() > PARTS_MAX {
+        return Box::new(TermSetQuery::new(terms));
+    }
+    let exact = |term| Box::new(TermQuery::new(term, IndexRecordOption::Basic)) as Box<dyn Query>;
+    any_of(terms.into_iter().map(exact).collect())
 }
 
 fn unscored(query: Box<dyn Query>) -> Box<dyn Query> {
@@ -186,7 +194,7 @@ fn within(fields: &Fields, area: &Area) -> Vec<Box<dyn Query>> {
     let mut queries: Vec<Box<dyn Query>> = Vec::new();
     if let Some(cells) = area.cells(&LEVELS, CELLS_MAX) {
         let terms = cells.into_iter().map(|cell| Term::from_field_u64(fields.cell, cell));
-        queries.push(Box::new(TermSetQuery::new(terms)));
+        queries.push(one_of(terms.collect()));
     }
     let area = area.clone();
     let lies_within = move |segment: &SegmentReader| {

@@ -50,4 +50,5 @@ mod sink;
 mod suggest;
 mod suggestion;
 mod text;
+mod union;
 pub mod verify;
