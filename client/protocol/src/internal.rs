@@ -1,5 +1,6 @@
 //! Items that other Platbook crates need. They are not a stable API.
 
+pub use crate::bundle::*;
 pub use crate::checkpoint::*;
 pub use crate::conditional_op::{has_conditional_ops, push_conditional};
 pub use crate::correction::{

@@ -22,6 +22,7 @@
 
 pub mod backoff;
 pub mod backup;
+mod bundle;
 mod checkpoint;
 pub mod codec;
 pub mod conditional;

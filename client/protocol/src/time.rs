@@ -14,7 +14,7 @@ use crate::{Revision, ShardId, TimeMs};
 
 /// Clocks that differ by more than this disagree, and the wrong one is reported.
 pub const CLOCK_ERROR_MS_MAX: u64 = 2_000;
-/// The most that one sweep advances the retention clock. Sweeps are five seconds apart.
+/// The most that one sweep advances the retention clock. Sweeps are 5 to 25 seconds apart.
 pub const RETENTION_STEP_MS: u64 = 60_000;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use platbook_engine::follow::{Backlog, backlog};
+use platbook_engine::follow::Backlog;
 use platbook_engine::system::{GroupCommand, SystemAnswer, SystemCommand};
 use platbook_protocol::group::calls::{
     ChangeAt, ChangeGroup, GroupProgress, Offsets, ReadGroups, ReadOffsets, RequestGroup,
@@ -18,7 +18,7 @@ use platbook_protocol::rpc::{Consistency, RpcError};
 use platbook_protocol::token::CURSOR_BYTES_MAX;
 use platbook_protocol::{Seq, ShardId, codec};
 
-use super::data::{read, shard_of};
+use super::data::{if_present, read, shard_of};
 use super::service::{bad_request, deadline};
 use super::sessions;
 use crate::node::Node;
@@ -147,24 +147,27 @@ pub(super) async fn offsets(node: &Arc<Node>, body: Bytes) -> Result<Offsets, Rp
     let request: ReadOffsets = codec::decode(&body).map_err(bad_request)?;
     let shard = shard_of(node, request.shard)?;
     shard.barrier(Consistency::Linearizable, deadline(request.deadline_ms)).await?;
-    read(&shard, move |shard| {
-        let (store, log) = (shard.store(), shard.group().log());
-        let mut found = Offsets { newest: store.applied().seq, offsets: Vec::new() };
-        for (name, offset) in store.offsets()? {
-            if request.group.as_ref().is_some_and(|wanted| *wanted != name) {
-                continue;
-            }
-            let waiting = backlog(store, log, &offset)?;
-            let waiting_since = match waiting {
-                Backlog::From { since, .. } => Some(since),
-                Backlog::Nothing | Backlog::Gone => None,
-            };
-            let is_overtaken = waiting == Backlog::Gone;
-            found.offsets.push((name, GroupProgress { offset, waiting_since, is_overtaken }));
+    let backlogs = match shard.cached_backlogs() {
+        Some(cached) => if_present(&shard, cached)?,
+        None => {
+            let only = request.group.clone();
+            read(&shard, move |shard| shard.read_backlogs(only.as_deref())).await?
         }
-        Ok(found)
-    })
-    .await
+    };
+    let mut found = Offsets { newest: backlogs.newest, offsets: Vec::new() };
+    for (name, offset, waiting) in &backlogs.groups {
+        if request.group.as_ref().is_some_and(|wanted| wanted != name) {
+            continue;
+        }
+        let waiting_since = match *waiting {
+            Backlog::From { since, .. } => Some(since),
+            Backlog::Nothing | Backlog::Gone => None,
+        };
+        let is_overtaken = *waiting == Backlog::Gone;
+        let progress = GroupProgress { offset: offset.clone(), waiting_since, is_overtaken };
+        found.offsets.push((name.clone(), progress));
+    }
+    Ok(found)
 }
 
 pub(super) async fn change_at(node: &Arc<Node>, body: Bytes) -> Result<Option<Seq>, RpcError> {

@@ -460,12 +460,13 @@ impl Reader {
 
     /// Waits for a change, or sends a heartbeat if none arrives in time.
     async fn await_news(&mut self, out: &mut Vec<u8>) -> Result<(), RpcError> {
-        match tokio::time::timeout(HEARTBEAT, self.newest.changed()).await {
+        match tokio::time::timeout(self.shard.aligned(HEARTBEAT), self.newest.changed()).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) => Err(behind(&self.shard)),
             Err(_) => {
                 let soon = Instant::now() + HEARTBEAT;
-                let at = self.resolved(self.shard.resolved(HEARTBEAT, soon).await);
+                // The timestamp of the previous heartbeat must not pass for a fresh one.
+                let at = self.resolved(self.shard.resolved(HEARTBEAT / 2, soon).await);
                 FollowMessage::Resolved { seq: self.at, at }.push(out);
                 if at.is_some() {
                     FollowMessage::Quiet.push(out);

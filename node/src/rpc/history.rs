@@ -7,7 +7,7 @@ use platbook_engine::internal::{eras_of, rewind};
 use platbook_engine::system::SystemAnswer;
 use platbook_protocol::internal::{
     AppliedHistory, CheckHistory, CheckSystemHistory, DeclareRewind, ERAS_LEVEL, EntryDigest, Eras,
-    GetAppliedHistory, Point, ZipEras,
+    GetAppliedHistory, HistoryEnd, Point, ZipEras,
 };
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::rpc::{Consistency, RpcError, ZipState};
@@ -64,6 +64,17 @@ pub(super) async fn check(node: &Node, body: Bytes) -> Result<Option<Point>, Rpc
     }
     confirm(&shard, deadline).await?;
     end_after(&shard, request.seen)
+}
+
+/// Returns the [`HistoryEnd`] of every data replica that may serve.
+pub(super) fn ends(node: &Node, body: &[u8]) -> Result<Vec<HistoryEnd>, RpcError> {
+    codec::decode::<()>(body).map_err(bad_request)?;
+    let end_of = |shard: &Shard| {
+        let end = end_after(shard, None).ok()??;
+        Some(HistoryEnd { shard: shard.id(), end, is_leader: shard.group().is_leader() })
+    };
+    let shards = node.shards().all();
+    Ok(shards.iter().filter(|shard| shard.id() != ShardId::SYSTEM).filter_map(end_of).collect())
 }
 
 /// Handles a [`CheckSystemHistory`] request.

@@ -8,9 +8,10 @@
 //! and repair commands. [`lookup`] has the point reads for administrators, and [`history`] detects
 //! rewinds. [`health`] compares replicas and reports faults, and [`sessions`] ends group sessions
 //! that a wrong clock has extended. [`checkpoints`] keeps the progress of feeds, and [`snapshot`]
-//! receives a shard from its leader.
+//! receives a shard from its leader. [`bundle`] runs several calls in one request.
 
 mod backup;
+mod bundle;
 mod checkpoints;
 mod consumer_groups;
 mod control;

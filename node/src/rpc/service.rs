@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::lookup::look_up;
 use super::snapshot::receive_snapshot;
 use super::{
-    backup, checkpoints, consumer_groups, control, data, follow, health, history, listings,
+    backup, bundle, checkpoints, consumer_groups, control, data, follow, health, history, listings,
     ordering, placement, repair, scan,
 };
 use crate::cluster_view::{NODE_HEADER, levels_of};
@@ -123,14 +123,16 @@ impl Service {
         let node = &self.node;
         let levels = levels_of(request.headers()).unwrap_or(Levels::FIRST);
         let span = Span::of_call(RESPONSE, request.headers());
-        let (body, _memory) = match self.read_body(request).await {
+        let name = path.strip_prefix("/rpc/").unwrap_or_default();
+        let (body, memory) = match self.read_body(request).await {
             Ok(read) => read,
+            Err(refusal) if name == "bundle" => return self.refuse_bundle(caller, refusal),
             Err(refusal) => {
                 return bytes(StatusCode::OK, self.encoded::<()>(caller, Err(refusal)));
             }
         };
-        let name = path.strip_prefix("/rpc/").unwrap_or_default();
         match name {
+            "bundle" => self.bundle(caller, levels, &body, memory).await,
             "scan" => scan::scan(node, caller, body).await,
             "rescan" => scan::rescan(node, caller, body).await,
             "scan-shard" => scan::scan_shard(node, caller, body).await,
@@ -142,6 +144,34 @@ impl Service {
                 None => text(StatusCode::NOT_FOUND, format!("unknown RPC: {path}")),
             },
         }
+    }
+
+    async fn bundle(
+        &self,
+        caller: Caller,
+        levels: Levels,
+        body: &Bytes,
+        memory: OwnedSemaphorePermit,
+    ) -> RpcResponse {
+        let calls = match bundle::unpack(body) {
+            Ok(calls) => calls,
+            Err(refusal) => return self.refuse_bundle(caller, refusal),
+        };
+        // The body stays in memory until its last call ends.
+        let shared = Arc::new((self.clone(), memory));
+        let mut running = Vec::with_capacity(calls.len());
+        for (name, request) in calls {
+            let shared = shared.clone();
+            running.push(Box::pin(async move {
+                let response = shared.0.response_to(caller, levels, name, request).await;
+                response.expect("every call that a bundle may carry has a handler")
+            }));
+        }
+        bundle::respond(running).await
+    }
+
+    fn refuse_bundle(&self, caller: Caller, refusal: RpcError) -> RpcResponse {
+        bundle::refuse(self.encoded::<()>(caller, Err(refusal)))
     }
 
     /// Runs a non-streaming RPC and returns its encoded response, or `None` if `name` is unknown.
@@ -158,6 +188,7 @@ impl Service {
             "propose-named" => self.encoded(caller, data::named(node, dictionaries, body).await),
             "zip-eras" => self.encoded(caller, data::zip_eras(node, body).await),
             "history" => self.encoded(caller, history::check(node, body).await),
+            "history-ends" => self.encoded(caller, history::ends(node, &body)),
             "system-history" => self.encoded(caller, history::check_system(node, body).await),
             "applied-history" => self.encoded(caller, history::applied(node, body).await),
             "applied-entries" => self.encoded(caller, history::entries(node, body).await),

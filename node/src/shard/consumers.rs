@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use platbook_engine::error::StoreError;
-use platbook_engine::follow::{Backlog, backlog};
+use platbook_engine::follow::Backlog;
 use platbook_protocol::group::Offset;
 use platbook_protocol::op::Op;
 use platbook_protocol::rpc::RpcError;
@@ -76,13 +75,19 @@ pub(super) async fn look(
     known: &mut CheckState,
 ) -> Result<(), RpcError> {
     let failed = |reason: String| RpcError::Unavailable { shard: shard.id(), reason };
-    let own = shard.clone();
-    let found = blocking(move || backlogs(&own)).await;
-    let found = found.map_err(|e| failed(e.to_string()))?.map_err(|e| failed(e.to_string()))?;
+    let backlogs = match shard.cached_backlogs() {
+        Some(cached) => cached,
+        None => {
+            let own = shard.clone();
+            let read = blocking(move || own.read_backlogs(None)).await;
+            read.map_err(|e| failed(e.to_string()))?.map_err(|e| failed(e.to_string()))?
+        }
+    };
+    let found = &backlogs.groups;
     let now = shard.clock().estimate();
     let mut overtaken = BTreeSet::new();
     let mut unacknowledged = Vec::new();
-    for (name, offset, waiting) in &found {
+    for (name, offset, waiting) in found {
         match waiting {
             Backlog::Nothing => {}
             Backlog::From { index, since } => unacknowledged.push(Unacknowledged {
@@ -103,17 +108,8 @@ pub(super) async fn look(
     known.looks = known.looks.wrapping_add(1);
     match found.is_empty() || !known.looks.is_multiple_of(FORGET_EVERY) {
         true => Ok(()),
-        false => forget_deleted(shard, client, &found).await,
+        false => forget_deleted(shard, client, found).await,
     }
-}
-
-fn backlogs(shard: &Shard) -> Result<Found, StoreError> {
-    let (store, log) = (shard.store(), shard.group().log());
-    let with_backlog = |(name, offset)| {
-        let waiting = backlog(store, log, &offset)?;
-        Ok((name, offset, waiting))
-    };
-    store.offsets()?.into_iter().map(with_backlog).collect()
 }
 
 /// Removes the offsets of groups that were deleted or no longer consume this shard.

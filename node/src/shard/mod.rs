@@ -2,8 +2,9 @@
 //!
 //! [`proposer`] batches operations into entries. [`resolved`] caches the resolved timestamp for all
 //! consumers. [`sweeper`] completes abandoned writes and collects expired tombstones. [`consumers`]
-//! monitors consumer groups.
+//! monitors consumer groups, whose [`backlogs`] are cached while the shard is idle.
 
+mod backlogs;
 mod client;
 mod consumers;
 mod proposer;
@@ -79,6 +80,7 @@ pub(crate) struct Shard {
     resolved: resolved::LastResolved,
     change_reads: ChangeReads,
     lag: Lag,
+    caught_up: backlogs::CaughtUp,
     abandoned: Arc<AtomicU64>,
     stop: CancellationToken,
     tasks: TaskTracker,
@@ -107,6 +109,7 @@ impl Shard {
             resolved,
             change_reads,
             lag,
+            caught_up: Arc::default(),
             abandoned,
             stop,
             tasks,
@@ -143,6 +146,14 @@ impl Shard {
 
     pub(crate) fn clock(&self) -> &ClusterClock {
         &self.clock
+    }
+
+    /// Shortens a pause so that it ends on a multiple of itself or of a second, whichever is less.
+    /// The periodic tasks of all shards then share a wake-up, and their messages share a write.
+    pub(crate) fn aligned(&self, pause: Duration) -> Duration {
+        let pause_ms = pause.as_millis() as u64;
+        let end_ms = self.clock.local().steady().0 + pause_ms;
+        pause - Duration::from_millis(end_ms % pause_ms.clamp(1, 1_000))
     }
 
     /// Returns the cluster time for a command.

@@ -4,6 +4,7 @@
 
 pub(super) mod abandoned;
 pub(super) mod future;
+mod schedule;
 pub(super) mod turns;
 pub(super) mod unconfirmed;
 
@@ -17,6 +18,7 @@ use platbook_protocol::rpc::RpcError;
 use tokio::time::Instant;
 use tracing::debug;
 
+use self::schedule::Schedule;
 use super::client::ShardClient;
 use super::{Shard, consumers};
 use crate::health::Health;
@@ -28,38 +30,57 @@ const COLLECT_ROUNDS_MAX: u32 = 64;
 const MIGRATE_ROUNDS_MAX: u32 = 32;
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs until the shard stops.
+/// Runs until the task is cancelled.
 pub(super) async fn run(shard: Shard, client: ShardClient, health: Health) {
-    let mut ticks = tokio::time::interval(INTERVAL);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let first = Instant::now() + shard.aligned(INTERVAL);
+    let mut ticks = tokio::time::interval_at(first, INTERVAL);
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     let mut known = consumers::CheckState::default();
-    while shard.stopped().run_until_cancelled(ticks.tick()).await.is_some() {
+    let mut schedule = Schedule::default();
+    loop {
         if shard.id() == platbook_protocol::ShardId::SYSTEM || !shard.group().is_leader() {
             shard.lag().set(0, Vec::new());
+            schedule = Schedule::default();
+            ticks.tick().await;
             continue;
         }
-        if let Err(error) = collect(&shard).await {
-            debug!(shard = %shard.id(), %error, "sweep failed");
-        }
-        if client.level() >= Level::ROW_METADATA
-            && let Err(error) = migrate(&shard, &health).await
-        {
-            debug!(shard = %shard.id(), %error, "row migration failed");
+        let level = client.level();
+        if schedule.is_due(level, shard.clock().estimate(), shard.store().horizons().retention) {
+            schedule.finished_at = sweep(&shard, level, &health).await.then_some(level);
         }
         if let Err(error) = consumers::look(&shard, &client, &mut known).await {
             debug!(shard = %shard.id(), %error, "failed to check consumer groups");
         }
+        ticks.tick().await;
     }
 }
 
-async fn collect(shard: &Shard) -> Result<(), RpcError> {
+/// Collects expired keys and migrates rows. Returns whether no work is left.
+async fn sweep(shard: &Shard, level: Level, health: &Health) -> bool {
+    // A sweep stops counting keys at a row that is not migrated, so another must follow.
+    let was_migrated = shard.store().is_migrated().unwrap_or(false);
+    let is_collected = collect(shard).await.unwrap_or_else(|error| {
+        debug!(shard = %shard.id(), %error, "sweep failed");
+        false
+    });
+    if level >= Level::ROW_METADATA
+        && let Err(error) = migrate(shard, health).await
+    {
+        debug!(shard = %shard.id(), %error, "row migration failed");
+    }
+    // Each sweep reports only a page of half-written listings.
+    was_migrated && is_collected && shard.abandoned_writes() == 0
+}
+
+/// Returns whether everything that has expired was collected.
+async fn collect(shard: &Shard) -> Result<bool, RpcError> {
     for _ in 0..COLLECT_ROUNDS_MAX {
         match propose_one(shard, &Op::Sweep { collect_max: COLLECT_MAX }).await? {
             OpOutcome::Swept { more: true, .. } => {}
-            _ => break,
+            _ => return Ok(true),
         }
     }
-    Ok(())
+    Ok(false)
 }
 
 /// Continues adding metadata keys to old rows, unless the disk is nearly full.

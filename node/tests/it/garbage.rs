@@ -24,8 +24,10 @@ use tracing_subscriber::util::SubscriberInitExt;
 const ZIP: Zip = Zip::Code(*b"98103");
 const SOON: Duration = Duration::from_secs(10);
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-const CALLS: [&str; 24] = [
+const CALLS: [&str; 26] = [
     "/rpc/propose",
+    "/rpc/bundle",
+    "/rpc/history-ends",
     "/rpc/registers",
     "/rpc/rows",
     "/rpc/zip-state",

@@ -21,6 +21,18 @@ pub struct CheckHistory {
     pub seen: Option<Point>,
 }
 
+/// `POST /rpc/history-ends` takes `()` and returns one of these for each data replica of the node.
+/// No quorum confirms them, so they only tell the caller where a [`CheckHistory`] is needed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct HistoryEnd {
+    /// The shard.
+    pub shard: ShardId,
+    /// The end of what the replica has applied.
+    pub end: Point,
+    /// Whether the replica considers itself the leader.
+    pub is_leader: bool,
+}
+
 /// `POST /rpc/system-history`: returns whether the system shard still has what the caller has seen
 /// of it. Sent to its leader.
 #[derive(Clone, Copy, Debug, Encode, Decode)]

@@ -48,11 +48,18 @@ pub(in crate::shard) async fn run(shard: Shard, client: ShardClient) {
     }
     let mut sweep = Sweep { shard, client, after: None, unavailable: BTreeSet::new() };
     let mut revisit_at = Instant::now();
+    // The log position at which no register was unsettled. Only another entry can change that.
+    let mut settled_at = None;
     loop {
         if !sweep.shard.group().is_leader() {
             sweep.shard.abandoned.store(0, Ordering::Relaxed);
             revisit_at = Instant::now();
-            tokio::time::sleep(FOLLOWER_INTERVAL).await;
+            tokio::time::sleep(sweep.shard.aligned(FOLLOWER_INTERVAL)).await;
+            continue;
+        }
+        let applied = sweep.shard.store().applied().position;
+        if settled_at == Some(applied) {
+            tokio::time::sleep(sweep.shard.aligned(REVISIT_INTERVAL_MIN)).await;
             continue;
         }
         let is_revisit = Instant::now() >= revisit_at;
@@ -70,7 +77,7 @@ pub(in crate::shard) async fn run(shard: Shard, client: ShardClient) {
             passed = sweep.pass(TimeMs(u64::MAX)).await;
             sweep.after = cursor;
         }
-        if let Err(error) = passed {
+        if let Err(error) = &passed {
             debug!(shard = %sweep.shard.id(), %error, "failed to read unsettled registers");
         }
         if is_revisit {
@@ -79,7 +86,12 @@ pub(in crate::shard) async fn run(shard: Shard, client: ShardClient) {
         }
         // Polling would cost an idle node a read of every shard several times per second.
         let next = sweep.read(|store, after| store.unsettled_page(TimeMs(u64::MAX), after, 1, 1));
-        let oldest = next.await.ok().and_then(|page| page.first().map(|one| one.since));
+        let next = next.await;
+        let is_complete = is_revisit && passed.is_ok() && sweep.shard.abandoned_writes() == 0;
+        if is_complete && next.as_ref().is_ok_and(Vec::is_empty) {
+            settled_at = Some(applied);
+        }
+        let oldest = next.ok().and_then(|page| page.first().map(|one| one.since));
         let until_revisit = revisit_at.saturating_duration_since(Instant::now());
         tokio::time::sleep(pause(oldest, clock.estimate(), until_revisit)).await;
     }

@@ -32,7 +32,7 @@ pub(in crate::shard) async fn run(shard: Shard, client: ShardClient) {
     }
     let mut watch = Watch::default();
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        tokio::time::sleep(shard.aligned(INTERVAL)).await;
         let Some(now) = shard.clock().now() else { continue };
         let is_due = watch.observe(now, shard.store().horizons().retention, Instant::now());
         if !is_due || !shard.group().is_leader() || client.level() < LOWERED_TIMES {
