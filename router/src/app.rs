@@ -22,6 +22,8 @@ use crate::changes::shared_tail::SharedTails;
 use crate::config::{Config, Limits};
 use crate::dictionaries::Dictionaries;
 use crate::error::{Failure, RouterError};
+use crate::groups::cadence::Cadence;
+use crate::groups::committed::Committed;
 use crate::groups::registry::Registry;
 use crate::metrics::Metrics;
 use crate::nodes::clock_watcher::ClockWatcher;
@@ -78,6 +80,10 @@ pub(crate) struct App {
     pub(crate) requests: Arc<Semaphore>,
     /// The consumer group registry.
     pub(crate) groups: Registry,
+    /// The positions that groups need not acknowledge again.
+    pub(crate) committed: Committed,
+    /// When the members of groups receive their tokens.
+    pub(crate) cadence: Cadence,
     /// Per-shard streams shared by the consumers that have caught up.
     pub(crate) shared_tails: Arc<SharedTails>,
     /// Permits for open change streams.
@@ -102,7 +108,7 @@ impl App {
         let parser = Parser::try_new(fields)?.with_mapping(mapping.clone());
         let metrics = Arc::new(Metrics::default());
         let cluster_view = Arc::new(ClusterView::new(&nodes, security.dialer(), local_node));
-        let leaders = Leaders::new(cluster_view.clone());
+        let leaders = Leaders::new(cluster_view.clone(), metrics.clone());
         let dictionaries = Arc::new(Dictionaries::new(leaders.clone()));
         let trainer = Trainer::new(leaders.clone(), dictionaries.clone());
         let groups = Registry::new(leaders.clone(), cluster_view.clone());
@@ -143,6 +149,8 @@ impl App {
             dictionaries,
             witness,
             groups,
+            committed: Committed::default(),
+            cadence: Cadence::new(),
             shared_tails,
             requests: Arc::new(Semaphore::new(limits.requests_max)),
             change_readers: Arc::new(Semaphore::new(limits.followers_max)),

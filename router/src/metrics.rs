@@ -79,6 +79,10 @@ pub(crate) struct Metrics {
     pub(crate) registers: BatchMetrics,
     /// Calls to read rows.
     pub(crate) rows: BatchMetrics,
+    /// Requests to nodes that carried several calls.
+    pub(crate) bundles: Counter,
+    /// The calls in those requests.
+    pub(crate) bundled_calls: Counter,
     /// Listings streamed to clients.
     pub(crate) listings_streamed: Counter,
     /// Listings that nodes sent for segmented responses, because they were not cached.
@@ -137,6 +141,8 @@ impl Metrics {
         }
         let counters = [
             ("platbook_router_requests_shed_total", &self.shed),
+            ("platbook_router_bundles_total", &self.bundles),
+            ("platbook_router_bundled_calls_total", &self.bundled_calls),
             ("platbook_router_listings_streamed_total", &self.listings_streamed),
             ("platbook_router_listings_scanned_total", &self.listings_scanned),
             ("platbook_router_cache_hits_total", &self.cache_hits),

@@ -6,28 +6,33 @@
 //! after a restore, the cluster then has a new incarnation and no consumer groups, so every cache
 //! and every consumer starts again.
 //!
+//! One call per node finds the shards whose replicas all end where they did. Only the leaders of
+//! the others are asked, so an idle shard costs no call and no quorum round.
+//!
 //! A token from a lost history is refused in any case. Only a token that a group has sealed also
 //! causes a declaration, because anyone can make up another. A group's offsets are rewound with
 //! the data, so its members present the tokens that they have seen.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
 use platbook_protocol::backup::RestorePoint;
 use platbook_protocol::internal::{
-    CheckHistory, CheckSystemHistory, DeclareRewind, ERAS_LEVEL, Marks, Point, marks_of,
+    BUNDLES_LEVEL, CheckHistory, CheckSystemHistory, DeclareRewind, ERAS_LEVEL, HistoryEnd, Marks,
+    Point, marks_of,
 };
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::problem::Code;
 use platbook_protocol::token::Token;
-use platbook_protocol::{ShardId, codec};
+use platbook_protocol::{NodeId, ShardId, codec};
 use tokio::time::Instant;
 use tracing::{error, warn};
 
 use crate::dictionaries::Dictionaries;
 use crate::error::Failure;
+use crate::nodes::call::call;
 use crate::nodes::{Leaders, PossibleEffect};
 use crate::problem::ApiError;
 
@@ -35,6 +40,8 @@ use crate::problem::ApiError;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Time allowed for a check, and for a declaration.
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// Time allowed for a node to list its replicas. The leaders of its shards are asked instead.
+const SURVEY_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Remembers what this router has seen of the cluster.
 pub(crate) struct Witness {
@@ -79,14 +86,40 @@ impl Witness {
     async fn check(&self) {
         let view = self.leaders.cluster_view();
         let Some(map) = view.map().filter(|map| map.level >= ERAS_LEVEL) else { return };
+        let reports = self.survey(&map).await;
+        let idle = unchanged(&reports, |shard| self.seen(&map, shard), |shard| view.leader(shard));
         let deadline = Instant::now() + TIMEOUT;
-        let shards: Vec<ShardId> = map.shards.iter().map(|shard| shard.id).collect();
+        let shards: Vec<ShardId> =
+            map.shards.iter().map(|shard| shard.id).filter(|id| !idle.contains(id)).collect();
         let checks = shards.iter().map(|shard| self.is_lost(&map, *shard, deadline));
         let lost = join_all(checks).await.into_iter().position(|is_lost| is_lost == Ok(true));
         let Some(shard) = lost.map(|at| shards[at]) else { return };
         if let Err(error) = self.declare(&map, Instant::now() + TIMEOUT).await {
             error!(%shard, %error, "the store was rewound, but declaring that failed");
         }
+    }
+
+    /// Returns the ends of the replicas on every node that responds in time.
+    async fn survey(&self, map: &ShardMap) -> Vec<(NodeId, HistoryEnd)> {
+        if map.level < BUNDLES_LEVEL {
+            return Vec::new();
+        }
+        let deadline = Instant::now() + SURVEY_TIMEOUT;
+        let ask = |node: NodeId| async move {
+            let link = self.leaders.cluster_view().link(node)?;
+            let request = codec::encode(&()).into();
+            let ends: Vec<HistoryEnd> =
+                call(&link, "history-ends", Some(map.cluster), request, deadline).await.ok()?;
+            Some(ends.into_iter().map(move |end| (node, end)))
+        };
+        let responses = join_all(map.nodes.iter().map(|node| ask(node.id))).await;
+        responses.into_iter().flatten().flatten().collect()
+    }
+
+    /// Returns the end of a shard's history that was last seen in the incarnation of `map`.
+    fn seen(&self, map: &ShardMap, shard: ShardId) -> Option<Point> {
+        let (incarnation, end) = self.ends().get(&shard).copied()?;
+        (incarnation == map.incarnation).then_some(end)
     }
 
     async fn is_lost(
@@ -104,9 +137,7 @@ impl Witness {
                 self.leaders.read(shard, "system-history", deadline, encode).await?;
             return Ok(!has_all);
         }
-        let known = self.ends().get(&shard).copied();
-        let seen = known.filter(|(incarnation, _)| *incarnation == map.incarnation);
-        let end = self.end_after(shard, seen.map(|(_, end)| end), deadline).await?;
+        let end = self.end_after(shard, self.seen(map, shard), deadline).await?;
         self.ends().extend(end.map(|end| (shard, (map.incarnation, end))));
         Ok(end.is_none())
     }
@@ -133,17 +164,23 @@ impl Witness {
         Ok(ends.filter_map(|(shard, end)| Some((*shard, end?.era))).collect())
     }
 
-    /// Decodes a token whose seal has been verified, and checks that the store still has its
-    /// positions.
-    pub(crate) async fn authentic(
+    /// Checks that the store still has the positions of a token whose seal has been verified.
+    /// `text` is its encoding. A position that the caller will not act on, because it `is_unused`,
+    /// is left to the periodic check if that covers it.
+    pub(crate) async fn confirm_token(
         &self,
         text: &str,
+        token: &Token,
+        is_unused: impl Fn(ShardId) -> bool,
         map: &ShardMap,
         deadline: Instant,
-    ) -> Result<Token, ApiError> {
-        let token = crate::http::members::token(text, map)?;
-        self.confirm(points(text, &token).collect(), |_| true, map, deadline).await?;
-        Ok(token)
+    ) -> Result<(), ApiError> {
+        let mut points: BTreeMap<ShardId, Point> = points(text, token).collect();
+        points.retain(|shard, point| {
+            let covers = |end: Point| end.era == point.era && end.seq >= point.seq;
+            !(is_unused(*shard) && self.seen(map, *shard).is_some_and(covers))
+        });
+        self.confirm(points, |_| true, map, deadline).await
     }
 
     /// Checks that the store still has the positions of tokens whose seals have been verified.
@@ -215,10 +252,58 @@ impl Witness {
     }
 }
 
+/// Returns the shards whose presumed `leader` still leads, and whose replicas all end where the
+/// history was `seen` to end. A leader alone would not do: it may have slept through a rewind.
+fn unchanged(
+    reports: &[(NodeId, HistoryEnd)],
+    seen: impl Fn(ShardId) -> Option<Point>,
+    leader: impl Fn(ShardId) -> Option<NodeId>,
+) -> BTreeSet<ShardId> {
+    let mut led = BTreeSet::new();
+    let mut changed = BTreeSet::new();
+    for &(node, HistoryEnd { shard, end, is_leader }) in reports {
+        if seen(shard) != Some(end) || is_leader != (leader(shard) == Some(node)) {
+            changed.insert(shard);
+        } else if is_leader {
+            led.insert(shard);
+        }
+    }
+    &led - &changed
+}
+
 /// Returns the positions of a token that have an era. `text` is its encoding.
 fn points(text: &str, token: &Token) -> impl Iterator<Item = (ShardId, Point)> {
     let marks = marks_of(text).unwrap_or_default().into_iter();
     marks.filter_map(|(shard, era)| {
         Some((shard, Point { era, seq: token.shards.get(&shard)?.seq() }))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use platbook_protocol::Seq;
+    use platbook_protocol::internal::Era;
+
+    use super::*;
+
+    const SEEN: Point = Point { era: Era(7), seq: Seq(5) };
+
+    fn is_skipped(replicas: &[(u64, Point, bool)]) -> bool {
+        let report = |&(node, end, is_leader)| {
+            (NodeId(node), HistoryEnd { shard: ShardId(1), end, is_leader })
+        };
+        let reports: Vec<_> = replicas.iter().map(report).collect();
+        !unchanged(&reports, |_| Some(SEEN), |_| Some(NodeId(1))).is_empty()
+    }
+
+    #[test]
+    fn a_shard_is_skipped_only_if_its_leader_responds_and_no_replica_differs() {
+        assert!(is_skipped(&[(1, SEEN, true), (2, SEEN, false)]));
+        assert!(!is_skipped(&[(2, SEEN, false), (3, SEEN, false)]));
+        assert!(!is_skipped(&[(1, SEEN, true), (2, SEEN, true)]));
+        for (era, seq) in [(7, 4), (7, 6), (8, 5)] {
+            let other = Point { era: Era(era), seq: Seq(seq) };
+            assert!(!is_skipped(&[(1, SEEN, true), (2, other, false)]), "{other:?}");
+        }
+    }
 }

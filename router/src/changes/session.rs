@@ -31,6 +31,7 @@ use super::select::{Choice, FilterTransition, Selection};
 use super::shard_source::{ShardSource, SourceError, SourceRequest};
 use crate::app::App;
 use crate::error::Failure;
+use crate::groups::cadence::TOKEN_INTERVAL;
 use crate::groups::membership::Membership;
 use crate::nodes::cluster_view::expected_slots;
 use crate::read::stream::{Pump, StreamError};
@@ -39,8 +40,6 @@ use crate::read::stream::{Pump, StreamError};
 const STATES_MAX: usize = 8;
 /// A chunk is sent when it has this many bytes, or when no more messages are available.
 const CHUNK_BYTES: usize = 64 << 10;
-/// Interval between resume tokens while events are flowing.
-const TOKEN_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait for a dictionary that a frame needs.
 const DICTIONARY_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -234,7 +233,12 @@ impl Session {
                     (self.is_over, self.is_complete) = (true, true);
                 }
                 // Poll ticks first, or a consumer with a large backlog would starve them.
-                _ = ticks.tick() => self.on_tick(&mut last_token)?,
+                _ = ticks.tick() => {
+                    self.on_tick(&mut last_token)?;
+                    if self.membership.is_some() {
+                        ticks.reset_at(self.app.cadence.next_tokens());
+                    }
+                }
                 message = self.sources.next() => self.take(message).await?,
                 () = until(timeout) => self.is_over = true,
             }

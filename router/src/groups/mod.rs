@@ -11,6 +11,9 @@
 //! and streams from the stored offsets. [`membership`] renews its session in the background and
 //! ends the stream when the generation changes.
 //!
+//! An acknowledgement omits the positions that are already [`committed`], and [`cadence`] lets
+//! those of different groups share log entries.
+//!
 //! # Invariants
 //!
 //! - Delivery is at least once: a shard's new owner resumes at the last acknowledged position.
@@ -23,6 +26,8 @@
 //!   to the split are acknowledged ([`splits`]).
 
 pub(crate) mod access;
+pub(crate) mod cadence;
+pub(crate) mod committed;
 pub(crate) mod membership;
 pub(crate) mod offsets;
 pub(crate) mod registry;

@@ -46,7 +46,10 @@ pub(crate) async fn claim(
         let claim = codec::encode(&Claim { origin, generation, start, lease });
         Some((*shard, encoded(&Op::Claim { group: name, claim: &claim })))
     });
-    propose(app, ops.collect(), deadline).await
+    let claimed = propose(app, ops.collect(), deadline).await;
+    // A member that has lost one of these shards then learns it from its next acknowledgement.
+    app.committed.forget(name);
+    claimed
 }
 
 /// Acknowledges everything up to these positions, for a member of `generation`.

@@ -144,7 +144,7 @@ async fn leaders(app: &App, deadline: Instant) -> Result<Leaders, ApiError> {
         let detail = format!("checkpoints require format level {CHECKPOINT_LEVEL}");
         return Err(ApiError::new(Code::EarlierRelease, detail));
     }
-    Ok(Leaders::new(app.cluster_view.clone()))
+    Ok(app.shards.leaders().clone())
 }
 
 fn check_name(name: &str) -> Result<(), ApiError> {

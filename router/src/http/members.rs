@@ -29,6 +29,7 @@ use crate::changes::query::{ChangesQuery, Start};
 use crate::changes::resume::{self, OnGone};
 use crate::changes::session::Session;
 use crate::groups::access::GroupCaller;
+use crate::groups::committed::Scope;
 use crate::groups::membership::{Member, Membership};
 use crate::groups::offsets::Outcomes;
 use crate::groups::{offsets, splits};
@@ -175,7 +176,8 @@ async fn open(
         let sealed = app.groups.unseal(&member.group, text, None, deadline).await?;
         // Positions from before the last seek no longer count.
         if sealed.generation >= group.origin {
-            let stored = app.witness.authentic(sealed.token, &map, deadline).await?;
+            let stored = token(sealed.token, &map)?;
+            app.witness.confirm_token(sealed.token, &stored, |_| false, &map, deadline).await?;
             raise(&mut positions, stored.shards);
         }
     }
@@ -270,14 +272,25 @@ pub(crate) async fn acknowledge(
     let Acknowledgement { token: text } = serde_json::from_slice(&body).map_err(bad)?;
     let map = app.shard_map(deadline).await?;
     let sealed = app.groups.unseal(&name, &text, Some(&requester), deadline).await?;
-    let positions = app.witness.authentic(sealed.token, &map, deadline).await?.shards;
+    let token = token(sealed.token, &map)?;
     let generation = sealed.generation;
-    let done = acknowledge_all(&app, &map, (&name, generation), positions, deadline).await?;
+    let scope = Scope { incarnation: map.incarnation, epoch: map.epoch, generation };
+    app.cadence.gather(deadline).await;
+    let (moved, unmoved) = app.committed.divide(&name, scope, token.shards.clone());
+    let is_unmoved = |shard| unmoved.contains_key(&shard);
+    app.witness.confirm_token(sealed.token, &token, is_unmoved, &map, deadline).await?;
+    let mut done =
+        acknowledge_all(&app, &map, (&name, generation), moved.clone(), deadline).await?;
+    if done.values().all(Option::is_some) {
+        app.committed.record(&name, scope, moved);
+        return Ok(axum::Json(json!({"acknowledged": token.shards.len()})).into_response());
+    }
+    // The refusal names every shard that the member has lost, so the others are asked too.
+    app.committed.forget(&name);
+    app.witness.confirm_token(sealed.token, &token, |_| false, &map, deadline).await?;
+    done.extend(offsets::acknowledge(&app, &name, generation, &unmoved, deadline).await?);
     let stale: Vec<u32> =
         done.iter().filter(|(_, at)| at.is_none()).map(|(shard, _)| shard.0).collect();
-    if stale.is_empty() {
-        return Ok(axum::Json(json!({"acknowledged": done.len()})).into_response());
-    }
     let mut members = serde_json::Map::new();
     members.insert("shards".into(), stale.into());
     let detail = format!("another member of group {name} reads some of these shards now");

@@ -19,7 +19,7 @@ use super::link::{Link, LinkError, Traffic};
 /// The header that carries the cluster ID, so that nodes of other clusters reject the call.
 pub(crate) const CLUSTER_HEADER: &str = "platbook-cluster";
 
-const LATE: &str = "no response before the deadline";
+pub(super) const LATE: &str = "no response before the deadline";
 
 static FIRST_LEVEL: LazyLock<HeaderValue> = LazyLock::new(|| header_of(Levels::FIRST));
 static OWN_LEVELS: LazyLock<HeaderValue> = LazyLock::new(|| header_of(Levels::OWN));
@@ -85,7 +85,7 @@ pub(crate) async fn call<A: Decode<()>>(
     decode(&bytes)
 }
 
-fn decode<A: Decode<()>>(response: &[u8]) -> Result<A, CallError> {
+pub(super) fn decode<A: Decode<()>>(response: &[u8]) -> Result<A, CallError> {
     match codec::decode::<Result<A, RpcError>>(response) {
         Ok(response) => response.map_err(CallError::Node),
         Err(error) => Err(CallError::Broken(error.to_string().into())),

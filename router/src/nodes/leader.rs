@@ -11,6 +11,7 @@ use std::time::Duration;
 use bincode::Decode;
 use bytes::Bytes;
 use platbook_protocol::backoff::Backoff;
+use platbook_protocol::internal::BUNDLES_LEVEL;
 use platbook_protocol::map::ClusterId;
 use platbook_protocol::rpc::RpcError;
 use platbook_protocol::{NodeId, ShardId};
@@ -18,10 +19,12 @@ use rand::RngExt;
 use tokio::time::Instant;
 use tracing::debug;
 
+use super::bundle::Bundler;
 use super::call::{CallError, call};
 use super::cluster_view::ClusterView;
 use super::link::Link;
 use crate::error::Failure;
+use crate::metrics::Metrics;
 
 /// Initial retry backoff, which doubles up to [`PAUSE_MAX`] and is jittered.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
@@ -65,6 +68,7 @@ impl PossibleEffect {
 }
 
 /// The target and deadline of one attempt.
+#[derive(Clone)]
 pub(crate) struct Attempt {
     /// The node.
     pub(crate) link: Link,
@@ -86,12 +90,13 @@ impl Attempt {
 #[derive(Clone)]
 pub(crate) struct Leaders {
     cluster_view: Arc<ClusterView>,
+    bundler: Arc<Bundler>,
 }
 
 impl Leaders {
     /// Creates a client that uses and updates the leader hints in `cluster_view`.
-    pub(crate) fn new(cluster_view: Arc<ClusterView>) -> Leaders {
-        Leaders { cluster_view }
+    pub(crate) fn new(cluster_view: Arc<ClusterView>, metrics: Arc<Metrics>) -> Leaders {
+        Leaders { cluster_view, bundler: Arc::new(Bundler::start(metrics)) }
     }
 
     /// Returns the cluster view.
@@ -115,10 +120,7 @@ impl Leaders {
     ) -> Result<A, Failure> {
         self.ask(shard, deadline, None, |attempt| {
             let request = encode(attempt.deadline_ms());
-            async move {
-                let Attempt { link, cluster, deadline } = attempt;
-                call(&link, name, Some(cluster), request, deadline).await
-            }
+            self.send(attempt, name, request)
         })
         .await
     }
@@ -134,12 +136,21 @@ impl Leaders {
     ) -> Result<A, Failure> {
         self.ask(shard, deadline, Some(effect), |attempt| {
             let request = encode(attempt.deadline_ms());
-            async move {
-                let Attempt { link, cluster, deadline } = attempt;
-                call(&link, name, Some(cluster), request, deadline).await
-            }
+            self.send(attempt, name, request)
         })
         .await
+    }
+
+    async fn send<A: Decode<()>>(
+        &self,
+        attempt: Attempt,
+        name: &str,
+        request: Bytes,
+    ) -> Result<A, CallError> {
+        if self.cluster_view.has_level(BUNDLES_LEVEL) {
+            return self.bundler.call(attempt, name, request).await;
+        }
+        call(&attempt.link, name, Some(attempt.cluster), request, attempt.deadline).await
     }
 
     /// Sends a non-idempotent call to the leader of `shard`. It is retried only after attempts that

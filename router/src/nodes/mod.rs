@@ -4,11 +4,12 @@
 //! 2. [`call`] performs one RPC and reports whether a failed request may have taken effect.
 //! 3. [`cluster_view`] caches the shard map, leader hints and links.
 //! 4. [`map_watcher`] keeps that view current, and [`clock_watcher`] the cluster time.
-//! 5. [`leader`] routes calls to shard leaders and retries them.
+//! 5. [`leader`] routes calls to shard leaders and retries them, and [`bundle`] combines them.
 //! 6. [`split`] reroutes calls whose shard has just been split.
 //! 7. [`upgrade`] raises the cluster's format level once all nodes run the new release, and
 //!    [`repair`] proposes repair commands.
 
+mod bundle;
 pub(crate) mod call;
 pub(crate) mod clock_watcher;
 pub(crate) mod cluster_view;

@@ -349,6 +349,34 @@ async fn only_the_current_owner_can_acknowledge_delivered_changes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_acknowledgement_is_proposed_only_to_the_shards_that_moved() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let cluster = cluster(dir.path()).await;
+    let client = client(&cluster);
+    assert_eq!(call(&cluster, "POST", "/g", "{}").await.0, 201);
+    let mut tokens = Vec::new();
+    for price in 1..=2 {
+        put(&client, 0, price).await;
+        tokens.push(ack(&deliveries(&cluster, "g", "a&session=600").await));
+    }
+    let proposed = async || -> u64 {
+        let page = http::get(&cluster.router_address, "/metrics", &[]).await.expect("a response");
+        let text = page.text();
+        let name = "platbook_router_batch_items_total{kind=\"propose\"} ";
+        let value = text.lines().find_map(|line| line.strip_prefix(name));
+        value.expect("the metric").parse().expect("a number")
+    };
+    assert_eq!(call(&cluster, "POST", "/g/ack", &tokens[0]).await.0, 200);
+    assert_eq!(progress(&client, "g").await.1, 1);
+    let before = proposed().await;
+    assert_eq!(call(&cluster, "POST", "/g/ack", &tokens[1]).await.1["acknowledged"], 4);
+    assert_eq!(proposed().await - before, 1);
+    assert_eq!(progress(&client, "g").await.1, 0);
+    put(&client, 0, 3).await;
+    assert_eq!(progress(&client, "g").await.1, 1, "a change outdates the cached offsets");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn each_invalid_group_request_is_rejected_with_its_error_code() {
     let dir = tempfile::tempdir().expect("a directory");
     let cluster = cluster(dir.path()).await;
