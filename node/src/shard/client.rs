@@ -42,6 +42,11 @@ impl ShardClient {
         self.cluster_view.map().map_or(Level::FIRST, |map| map.level)
     }
 
+    /// Returns the cluster's incarnation, as far as this node knows it.
+    pub(super) fn incarnation(&self) -> u64 {
+        self.cluster_view.map().map_or(0, |map| map.incarnation)
+    }
+
     /// Returns the number of shards besides the system shard.
     pub(super) fn data_shards(&self) -> u32 {
         self.cluster_view.map().map_or(0, |map| map.shards.len().saturating_sub(1) as u32)

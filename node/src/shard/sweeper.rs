@@ -18,7 +18,7 @@ use platbook_protocol::rpc::RpcError;
 use tokio::time::Instant;
 use tracing::debug;
 
-use self::schedule::Schedule;
+use self::schedule::Conditions;
 use super::client::ShardClient;
 use super::{Shard, consumers};
 use crate::health::Health;
@@ -36,17 +36,20 @@ pub(super) async fn run(shard: Shard, client: ShardClient, health: Health) {
     let mut ticks = tokio::time::interval_at(first, INTERVAL);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     let mut known = consumers::CheckState::default();
-    let mut schedule = Schedule::default();
+    let mut finished = None;
+    let retention = || shard.store().horizons().retention;
     loop {
         if shard.id() == platbook_protocol::ShardId::SYSTEM || !shard.group().is_leader() {
             shard.lag().set(0, Vec::new());
-            schedule = Schedule::default();
+            finished = None;
             ticks.tick().await;
             continue;
         }
         let level = client.level();
-        if schedule.is_due(level, shard.clock().estimate(), shard.store().horizons().retention) {
-            schedule.finished_at = sweep(&shard, level, &health).await.then_some(level);
+        let found = Conditions { level, incarnation: client.incarnation(), retention: retention() };
+        if found.is_due(finished, shard.clock().estimate()) {
+            let is_finished = sweep(&shard, level, &health).await;
+            finished = is_finished.then(|| Conditions { retention: retention(), ..found });
         }
         if let Err(error) = consumers::look(&shard, &client, &mut known).await {
             debug!(shard = %shard.id(), %error, "failed to check consumer groups");
