@@ -23,6 +23,7 @@ import yaml  # type: ignore[import-untyped]
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[3]
 NONE = "(none)"
+LIMITS = "## `[router.limits]`"
 
 # A setting and its default.
 Default = tuple[str, str]
@@ -39,17 +40,22 @@ class Change(NamedTuple):
 
 
 def flags(page: str) -> Iterator[Default]:
-    for section in page.split("\n## ")[1:]:
-        command = section.splitlines()[0]
+    sections = {section.splitlines()[0]: section for section in page.split("\n## ")[1:]}
+    for command, own in sections.items():
+        if not command.startswith("platbook"):
+            continue
+        # Shared flags are listed once, in sections to which each of their commands links.
+        shared = re.findall(r"\[(\w+ flags)\]\(#", own)
+        section = own + "".join(sections[title.capitalize()] for title in shared)
         rows = re.findall(r"^\| `(?:-\w,? )?([^ `]+)[^`]*` \| (.*?) \| (.*) \|$", section, re.M)
         for name, value, description in rows:
             # A default that the program computes is stated only in the description.
-            stated = re.search(r"(?:\[|; )default: ([^\]]+)", description)
+            stated = re.search(r"(?:\[|; )default: ([^\]]+)", description.partition(" [env: ")[0])
             yield f"{command} {name}", value.strip("`") or (stated[1] if stated else NONE)
 
 
 def router_limits(page: str) -> Iterator[Default]:
-    _, section = page.split("## `[router.limits]`")
+    _, section = page.split(LIMITS)
     for key, value in re.findall(r"^\| `(\w+)` \| (\d+) \|", section, re.M):
         yield f"router.limits.{key}", value
 
@@ -63,8 +69,10 @@ def chart_values(prefix: str, values: dict[str, Any]) -> Iterator[Default]:
 
 
 def defaults(read: Callable[[str], str]) -> Iterator[Default]:
-    yield from flags(read("docs/reference/cli.md"))
-    yield from router_limits(read("docs/reference/configuration.md"))
+    page = read("docs/reference/cli.md")
+    yield from flags(page)
+    # Releases before 0.4.0 list the limits on a page of their own.
+    yield from router_limits(page if LIMITS in page else read("docs/reference/configuration.md"))
     yield from chart_values("chart ", yaml.safe_load(read("ops/helm/platbook/values.yaml")))
 
 
@@ -99,7 +107,7 @@ def problems(
     for change in changes:
         has_step = change.step and change.step in " ".join(guide.split())
         if not has_step and not change.same_because:
-            yield f"{change.setting} has no step in docs/upgrading.md"
+            yield f"{change.setting} has no step in docs/releases"
 
 
 def check() -> None:
@@ -108,7 +116,9 @@ def check() -> None:
     current = dict(defaults(lambda path: (ROOT / path).read_text()))
     entries = tomllib.loads((HERE / "changed-defaults.toml").read_text())["change"]
     changes = [Change(**entry) for entry in entries]
-    if found := list(problems(released, current, changes, (ROOT / "docs/upgrading.md").read_text())):
+    notes = (note.read_text() for note in (ROOT / "docs/releases").glob("*.md"))
+    steps = "".join(note.partition("\n## Changes\n")[0] for note in notes)
+    if found := list(problems(released, current, changes, steps)):
         sys.exit("\n".join([*found, "restore these defaults, or correct changed-defaults.toml"]))
 
 

@@ -1,5 +1,6 @@
 //! Checks that the operating guide documents exactly the exported metrics.
 
+mod commands;
 mod reference;
 
 use std::collections::BTreeSet;

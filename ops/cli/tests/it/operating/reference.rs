@@ -49,11 +49,8 @@ fn the_generated_references_are_current() {
         let section = |program| fs::read_to_string(dir.path().join(format!("{program}.{name}")));
         package_text(PROGRAMS).lines().map(|program| section(program).expect(program)).collect()
     };
-    for (name, generated) in [
-        ("cli.md", sections("cli.md")),
-        ("configuration.md", sections("configuration.md") + &router_limits()),
-        ("fields.md", fields()),
-    ] {
+    let commands = super::commands::render(&sections("cli.md"), &sections("configuration.md"));
+    for (name, generated) in [("cli.md", commands + &router_limits()), ("fields.md", fields())] {
         let path = Path::new(super::DOCS).join("reference").join(name);
         let current = fs::read_to_string(&path).expect(name);
         let (introduction, _) = current.split_once(MARKER).expect("the marker");
