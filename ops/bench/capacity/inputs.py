@@ -1,6 +1,6 @@
 """Measures the inputs of `platbook plan` that `make scale` does not, each in a setting of its own.
 
-`make bench-plan` runs this script with OpenSearch in SEARCH_ENGINE. docs/benchmarks.md describes
+`make bench-plan` runs this script with OpenSearch in SEARCH_ENGINE. docs/reference/measurements.md describes
 the workloads."""
 
 import argparse

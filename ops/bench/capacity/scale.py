@@ -1,6 +1,6 @@
 """Runs the whole system at a share of the national size, and fits `platbook plan` to it.
 
-`make scale` runs this script. docs/scale-run.md describes the experiment."""
+`make scale` runs this script. docs/internals/scale-run.md describes the experiment."""
 
 import argparse
 import dataclasses

@@ -49,7 +49,7 @@ def lines(searches: pl.DataFrame, name: pl.Expr, quiet: pl.Expr, needs_lot: pl.E
 
 
 def records(country: Country, watchers: pl.DataFrame) -> Iterator[pl.Series]:
-    # Quiet hours keep a match in the database without sending its email. See docs/scale-run.md.
+    # Quiet hours keep a match in the database without sending its email. See docs/internals/scale-run.md.
     hours = json.dumps({"from": (time.gmtime().tm_hour - 1) % 24, "until": distant_hour()})
     is_instant = col("when") == "instant"
     is_quiet = is_instant & ~is_awake(country.settings)

@@ -19,7 +19,7 @@ MORNING_SHARE = 0.45
 INSTANT_EMAILS_PER_SEARCH_S = 0.5 * 2.5 / 86_400
 PROBES_PER_S = 2
 TRIAL_S = 30
-# New listings, price cuts and changes of status in the United States; see docs/scale-run.md.
+# New listings, price cuts and changes of status in the United States; see docs/internals/scale-run.md.
 MISSION_EVENTS_PER_DAY = 70_000
 EVENT_SPEEDUP = 10
 # The first is the default.

@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::tidy::Finding;
 
 /// The workspace crates that each crate may depend on, without the prefix `platbook-`. This is the
-/// layering in `docs/ARCHITECTURE.md`; a crate that is missing here is a finding.
+/// layering in `docs/internals/code-map.md`; a crate that is missing here is a finding.
 const MAY_USE: &[(&str, &str)] = &[
     ("protocol", ""),
     ("tls", ""),
@@ -131,7 +131,7 @@ impl Graph {
         for member in &self.members {
             let Some((_, allowed)) = MAY_USE.iter().find(|(name, _)| *name == short(member)) else {
                 let broken = "is not assigned to a layer".to_string();
-                let remedy = "add it to docs/ARCHITECTURE.md and to MAY_USE";
+                let remedy = "add it to docs/internals/code-map.md and to MAY_USE";
                 found.push(Finding { place: member.clone(), broken, remedy });
                 continue;
             };
