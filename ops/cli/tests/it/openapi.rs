@@ -44,13 +44,13 @@ fn the_openapi_document_lists_exactly_the_routes() {
 
 #[test]
 fn the_guide_explains_every_error_code() {
-    let guide = read("docs/http-api.md");
+    let guide = read("docs/reference/errors.md");
     let is_missing = |code: &&Code| {
         let row = format!("| `{code}` | {} |", code.status());
         !guide.lines().any(|line| line.starts_with(&row))
     };
     let missing: Vec<&Code> = Code::ALL.iter().filter(is_missing).collect();
-    assert!(missing.is_empty(), "not in docs/http-api.md with their status: {missing:?}");
+    assert!(missing.is_empty(), "not in docs/reference/errors.md with their status: {missing:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
