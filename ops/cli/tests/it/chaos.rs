@@ -70,9 +70,11 @@ fn the_disaster_rehearsals_run_every_command_of_the_runbook() {
     let output = rehearse("quorum") + &restore.join().expect("the restore succeeds");
     says(&output, &["was fenced", "writes resumed after", "backup, alerts, search, warehouse"]);
     let page = package_text("../../docs/recovery.md");
-    // The test of the production walkthrough follows this section.
-    let (before, rest) = page.split_once("## Restoring an installation").expect("a section");
-    let page = format!("{before}{}", rest.split_once("\n## ").expect("further sections").1);
+    let survivors = package_text("../../docs/recovery-survivors.md");
+    // The rehearsals use neither the chart nor `setup`, whose steps the production test follows.
+    let (before, rest) = page.split_once("### With `platbook setup`").expect("a section");
+    let (_, after) = rest.split_once("### By hand").expect("further sections");
+    let page = format!("{before}{after}{survivors}");
     let blocks = page.split("```").skip(1).step_by(2);
     let commands: Vec<_> = blocks.flat_map(|block| block.trim_end().lines().skip(1)).collect();
     assert!(commands.len() > 10, "{commands:?}");

@@ -162,7 +162,7 @@ fn a_password_that_others_can_read_causes_a_warning() {
 fn the_manual_lists_the_permissions_that_setup_and_the_chart_grant() {
     let read = |path| fs::read_to_string(package_path(path)).unwrap();
     let quoted = |cell: &str| cell.split('`').skip(1).step_by(2).map(String::from).collect();
-    let manual = read("../../docs/security.md");
+    let manual = read("../../docs/reference/security.md");
     let (_, section) = manual.split_once("| Identity | Permissions |").unwrap();
     let mut listed = BTreeMap::new();
     for row in section.lines().skip(2).take_while(|line| line.starts_with('|')) {

@@ -83,8 +83,8 @@ def save_search(name: str) -> None:
     eventually(is_backed_up)
 
 
-def follow(heading: str) -> None:
-    for command, shown in steps(section("production.md", heading)):
+def follow(page: str, heading: str) -> None:
+    for command, shown in steps(section(page, heading)):
         if not hosts_of("console"):
             shown = re.sub(rf"(?m)^.* ({OPTIONAL})\n| ({OPTIONAL})@\S+", "", shown)
         step(command, shown)
@@ -112,7 +112,7 @@ def check_members() -> None:
 def replace_every_host(load: Load) -> None:
     saved = searches()
     replace(2, 4)
-    follow("Replacing a host")
+    follow("production-replace.md", "Replacing a host")
     check_members()
     assert searches() == saved
     load.await_write()
@@ -139,7 +139,7 @@ def lose_a_disk() -> None:
     before = systemd.running.copy()
     refused("WAIT_SECONDS=0 site/restart.sh node", f"node on {host} is not ready")
     assert systemd.running == before, "a second node was stopped"
-    follow("Replacing a disk")
+    follow("production-replace.md", "Replacing a disk")
 
 
 def send(key: str, zip_code: str) -> None:
@@ -203,7 +203,7 @@ def live() -> None:
     load.start()
     load.await_write()
     install_package(BINARY)
-    follow("Restarting and upgrading")
+    follow("production-change.md", "Restarting and upgrading")
     load.await_write()
     replace_every_host(load)
     lose_a_disk()

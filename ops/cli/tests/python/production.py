@@ -65,7 +65,7 @@ def install() -> None:
             (DIR / path.name).write_text(path.read_text().replace("/usr/bin/platbook", str(BINARY)))
         assert "platbook" not in shell("systemd-analyze verify --man=no ./*.service 2>&1")
     # These commands only read, and the services may still be catching up.
-    for command, shown in checking + steps(section("production.md", "Running a service's commands")):
+    for command, shown in checking + steps(section("production-change.md", "Running a service's commands")):
         eventually(partial(step, command, shown))
 
 

@@ -10,6 +10,15 @@ use crate::installation::{encrypted_cluster, listing, sinks};
 use platbook_chaos_tests::http;
 
 const DOCS: &str = "../../docs";
+/// The alarms and runbooks, which may name only metrics that exist.
+const OPERATING_PAGES: [&str; 6] = [
+    "operating.md",
+    "queue.md",
+    "sinks.md",
+    "reference/alarms.md",
+    "reference/queue.md",
+    "reference/repairs.md",
+];
 
 /// Extracts metric names from text, treating a histogram's series as one metric.
 fn names(text: &str) -> BTreeSet<String> {
@@ -59,7 +68,8 @@ async fn documented_and_exported_metrics_are_the_same() {
         assert!(metrics.len() > 3, "{address}: {metrics:?}");
         found.extend(metrics);
     }
-    let guide = std::fs::read_to_string(format!("{DOCS}/operating.md")).expect("the guide");
+    let read_page = |name: &str| std::fs::read_to_string(format!("{DOCS}/{name}")).expect(name);
+    let guide = OPERATING_PAGES.map(read_page).join("\n");
     let table = std::fs::read_to_string(format!("{DOCS}/reference/metrics.md"));
     let mut documented = names(&table.expect("the reference"));
     for (sink, address) in sinks(&cluster, dir.path()).await {

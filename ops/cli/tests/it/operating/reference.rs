@@ -68,9 +68,10 @@ fn the_alarms_are_those_of_the_health_rules() {
     use platbook_health::internal::{alarms_file, alarms_table};
     let docs = Path::new(super::DOCS);
     let guide = fs::read_to_string(docs.join("operating.md")).expect("the guide");
-    let start = guide.find("| Condition | For |").expect("the table of alarms");
-    let end = start + guide[start..].find("\n\n").expect("the end of the table") + 1;
-    let guide = format!("{}{}{}", &guide[..start], alarms_table(), &guide[end..]);
+    let page = fs::read_to_string(docs.join("reference/alarms.md")).expect("the reference");
+    let start = page.find("| Condition | For |").expect("the table of alarms");
+    let table = alarms_table().replace("](#", "](../operating.md#");
+    let page = format!("{}{table}", &page[..start]);
     let anchors: Vec<String> = (guide.lines().filter_map(|line| line.strip_prefix("### ")))
         .map(|heading| heading.to_lowercase().replace(' ', "-"))
         .collect();
@@ -78,7 +79,7 @@ fn the_alarms_are_those_of_the_health_rules() {
         let runbook = link.split(')').next().unwrap_or_default();
         assert!(anchors.iter().any(|anchor| anchor == runbook), "no section {runbook}");
     }
-    let files = [("operating.md", guide), ("../ops/monitoring/alarms.yml", alarms_file())];
+    let files = [("reference/alarms.md", page), ("../ops/monitoring/alarms.yml", alarms_file())];
     for (name, expected) in files {
         let path = docs.join(name);
         if std::env::var_os("PLATBOOK_UPDATE_REFERENCE").is_some() {
