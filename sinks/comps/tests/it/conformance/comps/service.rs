@@ -107,7 +107,7 @@ pub(super) async fn check_documentation(service: &Service, listing: &str) {
     let script = &package_file("tests/comps/openapi.py");
     let output = Command::new(python).args([script, &service.address, listing]).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let manual = &package_file("../../docs/comps.md");
+    let manual = &package_file("../../docs/reference/comps.md");
     let manual = std::fs::read_to_string(manual).unwrap();
     let metrics = http::get(&service.address, "/metrics", &[]).await.unwrap().text();
     let names = metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
