@@ -44,7 +44,7 @@ class News:
 
 
 def is_news(old: Listing | None, new: Listing) -> bool:
-    """Applies "Events" of docs/alerts.md, for a search that matches the home in every ZIP."""
+    """Applies "Events" of docs/reference/saved-searches.md, for a search that covers every ZIP."""
     if not old or not old.is_public:
         return new.status == "Active"
     if old.status != new.status:
