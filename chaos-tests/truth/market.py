@@ -20,7 +20,7 @@ TWIN_LAG_MAX = 20 * MINUTE
 
 @dataclass(frozen=True)
 class Event:
-    """A market event, under the name that docs/warehouse.md gives it."""
+    """A market event, under the name that docs/reference/tables.md gives it."""
 
     kind: str
     day: date

@@ -1,4 +1,4 @@
-"""The correct answers, by the definitions in docs/warehouse.md. It is deliberately naive."""
+"""The correct answers, as defined in docs/reference/tables.md. It is deliberately naive."""
 
 import statistics
 from collections.abc import Iterable, Iterator

@@ -60,7 +60,7 @@ impl Trino {
     async fn register(tables: &Path) -> Trino {
         let url = std::env::var("TRINO").expect("`make trino` sets TRINO");
         let trino = Trino { url, schema: format!("platbook_{}", Clock::system().wall()) };
-        let page = package_text("../../docs/sql.md");
+        let page = package_text("../../docs/reference/sql.md");
         let example = &page[page.find("CREATE SCHEMA").expect("the manual has the statements")..];
         let example = example
             .replace("platbook", &trino.schema)

@@ -1,4 +1,4 @@
--- The definitions of docs/warehouse.md, applied to two raw snapshots.
+-- The definitions of docs/reference/tables.md, applied to two raw snapshots.
 CREATE TABLE expected AS
 WITH raw AS (
   SELECT json->>'ListingKey' AS id, json->>'PostalCode' AS zip, json->>'StandardStatus' AS status,
