@@ -76,6 +76,9 @@ async fn documented_and_exported_metrics_are_the_same() {
         found.extend(names(&http::get(&address, "/metrics", &[]).await.expect("a page").text()));
         let page = std::fs::read_to_string(format!("{DOCS}/{}.md", sink.name()));
         documented.extend(names(&page.expect("the sink has a page")));
+        // A sink that has a reference page lists its metrics there.
+        let details = std::fs::read_to_string(format!("{DOCS}/reference/{}.md", sink.name()));
+        documented.extend(names(&details.unwrap_or_default()));
     }
     found.extend(names(&metrics_of_pull().await));
     documented.extend(names(
