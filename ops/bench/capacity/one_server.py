@@ -87,6 +87,11 @@ def pages(listing: str, zip_code: int) -> dict[str, str]:
     }
 
 
+def is_complete(status: int, text: str) -> bool:
+    """A ranking reports its progress with status 200."""
+    return status == 200 and not re.search(r'"pending":[1-9]\d*,"partial"', text)
+
+
 def slowest(server: Server, country: Country) -> dict[str, float]:
     """Each round asks for another listing and its ZIP, so that few responses come from a cache."""
     seconds: dict[str, float] = {}
@@ -94,7 +99,7 @@ def slowest(server: Server, country: Country) -> dict[str, float]:
         for name, path in pages(key(number), country.offers["zip"][number]).items():
             began = time.monotonic()
             status, text = server.request(path)
-            if status != 200:
+            if not is_complete(status, text):
                 # This misses the target, but the remaining figures are still worth having.
                 seconds[name] = float("inf")
                 print(path, text, (server.data / "logs/console.log").read_text()[-2_000:], file=sys.stderr)
@@ -108,17 +113,17 @@ def since(began: float) -> float:
 
 def await_pages(server: Server, country: Country) -> None:
     for path in pages(key(0), country.offers["zip"][0]).values():
-        until(f"{path} is served", lambda: server.request(path)[0] == 200)
+        until(f"{path} is served", lambda: is_complete(*server.request(path)))
 
 
 def await_history(server: Server, count: int) -> None:
     query = "SELECT count(*) AS n FROM listing_history"
 
-    def is_complete() -> bool:
+    def has_all() -> bool:
         time.sleep(5)
         return json.loads(server.run("sql", query))["n"] >= count
 
-    until("the derived tables have every listing", is_complete, PATIENCE_SECONDS)
+    until("the derived tables have every listing", has_all, PATIENCE_SECONDS)
 
 
 def measure(server: Server, count: int, idle_seconds: int) -> list[str]:
