@@ -101,8 +101,6 @@ impl Witness {
 
     /// Returns the ends of the replicas on every node that responds in time.
     async fn survey(&self, map: &ShardMap) -> Vec<(NodeId, HistoryEnd)> {
-static X: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| std::env::var("PLATBOOK_X_SURVEY").is_ok_and(|v| v == "0")); // SWITCH
-if *X { return Vec::new(); } // SWITCH
         if map.level < BUNDLES_LEVEL {
             return Vec::new();
         }

@@ -26,15 +26,11 @@ impl Cadence {
 
     /// Returns when the next tokens are due.
     pub(crate) fn next_tokens(&self) -> Instant {
-static X: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| std::env::var("PLATBOOK_X_CADENCE").is_ok_and(|v| v == "0")); // SWITCH
-if *X { return Instant::now() + TOKEN_INTERVAL; } // SWITCH
         self.last_tokens() + TOKEN_INTERVAL
     }
 
     /// Waits for the acknowledgements of other groups, unless `deadline` is close.
     pub(crate) async fn gather(&self, deadline: Instant) {
-static X: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| std::env::var("PLATBOOK_X_CADENCE").is_ok_and(|v| v == "0")); // SWITCH
-if *X { return; } // SWITCH
         let until = self.last_tokens() + GATHERING;
         if Instant::now() < until && until + TOKEN_INTERVAL < deadline {
             tokio::time::sleep_until(until).await;

@@ -47,8 +47,6 @@ impl Committed {
         scope: Scope,
         positions: Positions,
     ) -> (Positions, Positions) {
-static X: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| std::env::var("PLATBOOK_X_MOVED").is_ok_and(|v| v == "0")); // SWITCH
-if *X { return (positions, Positions::new()); } // SWITCH
         let groups = self.groups();
         let shards = groups.get(group);
         let (moved, unmoved): (Positions, Positions) =

@@ -73,8 +73,6 @@ impl Bundler {
     }
 
     async fn enqueue(&self, attempt: Attempt, name: &'static str, request: Bytes) -> Reply {
-static X: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| std::env::var("PLATBOOK_X_BUNDLE").is_ok_and(|v| v == "0")); // SWITCH
-if *X { return Ok(None); } // SWITCH
         let deadline = attempt.deadline;
         let (reply, replied) = oneshot::channel();
         if self.queue.try_send(Queued { attempt, name, request, reply }).is_err() {

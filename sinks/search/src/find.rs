@@ -165,8 +165,6 @@ fn translate(fields: &Fields, condition: &Condition) -> Box<dyn Query> {
 /// Matches any of the terms. Long lists, such as ZIPs or map cells, consist of rare terms, whose
 /// postings are cheap to read in full.
 fn one_of(terms: Vec<Term>) -> Box<dyn Query> {
-static X: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| std::env::var("PLATBOOK_X_UNION").is_ok_and(|v| v == "0")); // SWITCH
-if *X { return if terms.len() > 1 { Box::new(TermSetQuery::new(terms)) } else { any_of(terms.into_iter().map(|t| Box::new(TermQuery::new(t, IndexRecordOption::Basic)) as Box<dyn Query>).collect()) }; } // SWITCH
     if terms.len() > PARTS_MAX {
         return Box::new(TermSetQuery::new(terms));
     }

@@ -12,8 +12,6 @@ pub(crate) const PARTS_MAX: usize = 8;
 
 /// Matches the documents of any part, with the sum of their scores.
 pub(crate) fn any_of(parts: Vec<Box<dyn Query>>) -> Box<dyn Query> {
-static X: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| std::env::var("PLATBOOK_X_UNION").is_ok_and(|v| v == "0")); // SWITCH
-if *X { return Box::new(BooleanQuery::union(parts)); } // SWITCH
     if parts.len() > PARTS_MAX {
         return Box::new(BooleanQuery::union(parts));
     }

@@ -28,8 +28,6 @@ impl Conditions {
     /// that left no work. A retention clock that is catching up, ahead or missing gets a sweep at
     /// every look.
     pub(super) fn is_due(self, finished: Option<Conditions>, now: TimeMs) -> bool {
-static X: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| std::env::var("PLATBOOK_X_SWEEP").is_ok_and(|v| v == "0")); // SWITCH
-if *X { return true; } // SWITCH
         let lag_ms = self.retention.and_then(|retention| now.0.checked_sub(retention.0));
         finished != Some(self) || lag_ms.is_none_or(|lag_ms| lag_ms >= LAG_MS_MAX)
     }
