@@ -139,7 +139,7 @@ fn of_connections(limits: &Limits) -> platbook_server::Limits {
         http2: Http2Limits {
             header_bytes_max: limits.header_bytes_max,
             // A sender makes one system call per frame, and an ingester's batch has megabytes.
-            frame_bytes_max: platbook_protocol::switch!("FRAME", 16 << 10, 256 << 10) as u32, // SWITCH
+            frame_bytes_max: 256 << 10,
             ..Http2Limits::default()
         },
     }

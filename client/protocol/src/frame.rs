@@ -175,7 +175,7 @@ impl Compressor {
         let mut context = context()?;
         if let Some(dictionary) = dictionary {
             let slots = CParameter::HashLog(LOOKED_UP_HASH_LOG);
-            if crate::switch!("ATTACH") { context.set_parameter(slots).map_err(zstd_error)?; } // SWITCH
+            context.set_parameter(slots).map_err(zstd_error)?;
             context.load_dictionary(&dictionary.bytes).map_err(zstd_error)?;
         }
         Ok(Compressor { context, scratch: Vec::new(), dictionary: dictionary.map_or(0, |d| d.id) })
@@ -193,7 +193,7 @@ impl Compressor {
         }
         self.scratch.clear();
         self.scratch.reserve_exact(compress_bound(raw.len()));
-        if !crate::switch!("ATTACH") || self.dictionary == 0 || raw.len() <= LOOKED_UP_BYTES_MAX { // SWITCH
+        if self.dictionary == 0 || raw.len() <= LOOKED_UP_BYTES_MAX {
             self.context.compress2(&mut self.scratch, raw).map_err(zstd_error)?;
         } else {
             self.compress_as_stream(raw)?;

@@ -61,18 +61,3 @@ pub fn display_flags<'r, 'a>(record: &'r model::Record<'a>) -> &'r [DisplayFlag<
 pub fn withholding_flag<'l>(listing: &'l Listing<'_>) -> Option<&'l str> {
     listing.withholding_flag.as_deref()
 }
-
-/// SWITCH: the value of `PLATBOOK_X_<NAME>`, or else `off` if `PLATBOOK_X_ALL=0`, or else `on`.
-#[doc(hidden)]
-#[macro_export]
-macro_rules! switch {
-    ($name:literal) => { ($crate::switch!($name, 0, 1) == 1) };
-    ($name:literal, $off:expr, $on:expr) => {{
-        static VALUE: std::sync::LazyLock<usize> = std::sync::LazyLock::new(|| {
-            let get = |name| std::env::var(name).ok()?.parse::<usize>().ok();
-            let usual = [$on, $off][usize::from(get("PLATBOOK_X_ALL") == Some(0))];
-            get(concat!("PLATBOOK_X_", $name)).unwrap_or(usual)
-        });
-        *VALUE
-    }};
-}

@@ -66,7 +66,7 @@ fn failed(action: &'static str) -> impl FnOnce(rocksdb::Error) -> StoreError {
 
 /// Stops RocksDB from counting every key comparison of this thread, which it does by default.
 fn stop_counting() {
-    if platbook_protocol::switch!("COUNT") { set_perf_stats(PerfStatsLevel::Disable); } // SWITCH
+    set_perf_stats(PerfStatsLevel::Disable);
 }
 
 /// A key and its value.
@@ -531,8 +531,8 @@ pub(super) fn options(config: &StoreConfig, cache: &Cache) -> Options {
     table.set_block_cache(cache);
     table.set_block_size(BLOCK_BYTES);
     // A lookup finds its key within a block by hash, and then scans from the last restart point.
-    if platbook_protocol::switch!("HASH") { table.set_data_block_index_type(DataBlockIndexType::BinaryAndHash); } // SWITCH
-    table.set_block_restart_interval(platbook_protocol::switch!("RESTART", 16, RESTART_KEYS as usize) as i32); // SWITCH
+    table.set_data_block_index_type(DataBlockIndexType::BinaryAndHash);
+    table.set_block_restart_interval(RESTART_KEYS);
     table.set_bloom_filter(BLOOM_BITS_PER_KEY, false);
     table.set_whole_key_filtering(true);
     table.set_cache_index_and_filter_blocks(true);
@@ -577,7 +577,6 @@ pub(super) fn options(config: &StoreConfig, cache: &Cache) -> Options {
     }
     options.set_max_log_file_size(INFO_LOG_BYTES_MAX);
     options.set_keep_log_file_num(INFO_LOG_FILES_MAX);
-if let Ok(more) = std::env::var("PLATBOOK_X_ROCKS") { return options.get_options_from_string(more).expect("valid"); } // SWITCH
     options
 }
 

@@ -54,7 +54,7 @@ impl Prefetcher {
         let before = thread_read_bytes();
         let is_cold = self.may_use_threads && self.is_cold.load(Ordering::Relaxed);
         let keys = keys_of(entries);
-        let threads = if is_cold { (keys.len() / platbook_protocol::switch!("THREAD_KEYS", KEYS_PER_THREAD, KEYS_PER_THREAD)).min(THREADS_MAX) } else { 1 }; // SWITCH
+        let threads = if is_cold { (keys.len() / KEYS_PER_THREAD).min(THREADS_MAX) } else { 1 };
         let (values, prefetched) = match threads {
             0 | 1 => (read(db, &keys), 0),
             _ => read_on_threads(db, &keys, threads),

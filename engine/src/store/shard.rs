@@ -335,7 +335,6 @@ impl ShardStore {
     /// Applies entries without blocking, or fails with [`StoreError::WouldBlock`] and has no
     /// effect.
     pub fn apply_at_once(&self, entries: &[Entry]) -> Result<Vec<Applied>, StoreError> {
-if entries.iter().any(|entry| matches!(&entry.body, super::EntryBody::Command(bytes) if bytes.len() > platbook_protocol::switch!("AT_ONCE", usize::MAX, usize::MAX))) { return Err(StoreError::WouldBlock); } // SWITCH
         self.inner.apply_at_once(entries)
     }
 

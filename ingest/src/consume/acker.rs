@@ -54,7 +54,7 @@ pub(super) async fn run(ingest: Ingest, mut settled: mpsc::Receiver<Settled>) {
         let is_full = left.is_some() || handles.len() == BATCH_ENTRIES_MAX;
         let calls_max = if is_full { CALLS_MAX } else { PARTIAL_CALLS_MAX };
         if !handles.is_empty() && calls.len() < calls_max {
-            if !is_full && !calls.is_empty() && !has_lingered && platbook_protocol::switch!("LINGER") { // SWITCH
+            if !is_full && !calls.is_empty() && !has_lingered {
                 has_lingered = true;
                 sleep(LINGER).await;
                 continue;

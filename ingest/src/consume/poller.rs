@@ -45,7 +45,6 @@ enum Demand {
 }
 
 fn demand(messages: usize, backlog: usize) -> Demand {
-let backlog = backlog / platbook_protocol::switch!("BATCH", 1, 1); // SWITCH
     if messages < BATCH_ENTRIES_MAX / 2 || backlog >= 2 * BACKLOG {
         Demand::Fewer
     } else if messages == BATCH_ENTRIES_MAX && backlog < BACKLOG {

@@ -108,7 +108,7 @@ pub(super) async fn run(ingest: Ingest, mut lines: mpsc::Receiver<Pending>, outl
     let (mut requests, mut started) = (Requests::default(), Instant::now());
     loop {
         requests.collect_ended();
-        let requests_max = if lines.len() >= BACKLOG * platbook_protocol::switch!("BATCH", 1, 1) { BACKLOG_REQUESTS_MAX } else { REQUESTS_MAX }; // SWITCH
+        let requests_max = if lines.len() >= BACKLOG { BACKLOG_REQUESTS_MAX } else { REQUESTS_MAX };
         if requests.running.len() >= requests_max {
             // The timeout notices a backlog that builds up in the meantime.
             if let Ok(Some(ended)) = timeout(BACKLOG_CHECK, requests.running.join_next()).await {
@@ -121,7 +121,7 @@ pub(super) async fn run(ingest: Ingest, mut lines: mpsc::Receiver<Pending>, outl
         // With little memory, the backlog could never reach its threshold.
         while let Some(left) = requests.latest_gap.checked_sub(started.elapsed())
             && !left.is_zero()
-            && lines.len() < BACKLOG * platbook_protocol::switch!("BATCH", 1, 1) // SWITCH
+            && lines.len() < BACKLOG
             && !ingest.budget.is_half_used()
             && !ingest.stopping.is_cancelled()
         {
@@ -130,7 +130,7 @@ pub(super) async fn run(ingest: Ingest, mut lines: mpsc::Receiver<Pending>, outl
         let mut bytes = first.form.bytes(&first.message);
         let mut batch = vec![first];
         while batch.len() < FORWARDED_MAX
-            && bytes < BATCH_BYTES_MAX * platbook_protocol::switch!("BATCH", 1, 1) // SWITCH
+            && bytes < BATCH_BYTES_MAX
             && let Some(next) = requests.returned.pop_front().or_else(|| lines.try_recv().ok())
         {
             bytes += next.form.bytes(&next.message);

@@ -137,7 +137,7 @@ impl Direct {
         call: impl Future<Output = Option<T>>,
     ) -> Result<Option<T>, QueueError> {
         let is_paused = self.state().paused_until.is_some_and(|until| Instant::now() < until);
-        if is_paused || !platbook_protocol::switch!("DIRECT") || self.endpoint.0.get().is_none() { // SWITCH
+        if is_paused || self.endpoint.0.get().is_none() {
             return Ok(None);
         }
         let outcome = timeout(limit, call).await;
@@ -183,7 +183,7 @@ impl Direct {
         let request = self.sign("ReceiveMessage", body.to_string().into()).await?;
         let poll =
             SignedPoll { wait_seconds, visibility_seconds, signed_at, request: request.clone() };
-        if platbook_protocol::switch!("SIGNATURE") { self.state().polls.push(poll); } // SWITCH
+        self.state().polls.push(poll);
         Some(request)
     }
 

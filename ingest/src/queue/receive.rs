@@ -101,7 +101,7 @@ impl PollResponse {
                     json.reserve(self.length.unwrap_or(0).min(RESPONSE_BYTES_MAX));
                     json.extend_from_slice(&first);
                 }
-                if !platbook_protocol::switch!("NOCOPY") && json.is_empty() { json.reserve(self.length.unwrap_or(0).min(RESPONSE_BYTES_MAX)); json.extend_from_slice(&chunk); } else if json.is_empty() { // SWITCH
+                if json.is_empty() {
                     // A response that arrives in one piece is not copied.
                     whole = Some(chunk);
                 } else {

@@ -72,7 +72,7 @@ fn split_with(response: &[u8], scratch: &mut [u8]) -> Option<(Vec<u8>, Vec<Strin
 fn unescape(text: &[u8], out: &mut [u8]) -> Option<(usize, usize)> {
     let (mut read, mut written) = (0, 0);
     // A block that needs the general loop is not examined again.
-    let mut next_block = platbook_protocol::switch!("UNESCAPE", usize::MAX, 0); // SWITCH
+    let mut next_block = 0;
     loop {
         if read >= next_block {
             while let Some(from) = text[read..].first_chunk()

@@ -255,7 +255,7 @@ pub(super) async fn rows(node: &Arc<Node>, body: Bytes) -> Result<Vec<Option<Row
     let keys: Vec<(Zip, String)> =
         request.rows.iter().map(|(zip, id)| (*zip, (*id).to_string())).collect();
     let slot_of = |(zip, _): &(Zip, String)| Slot::of_zip(zip);
-    if !with_bodies && platbook_protocol::switch!("ROWS") && keys.len() > KEYS_AT_ONCE_MAX { // SWITCH
+    if !with_bodies && keys.len() > KEYS_AT_ONCE_MAX {
         let slots: Vec<Slot> = keys.iter().map(slot_of).collect();
         let found = read(&shard, move |shard| row_states(shard.store(), &keys)).await?;
         return check_slots(&shard, slots.into_iter()).map(|()| found);

@@ -17,7 +17,6 @@ pub(crate) fn tune() {
         (M_TRIM_THRESHOLD, 32 << 20),
     ];
     for (parameter, value) in settings {
-if !(if parameter == M_MXFAST { platbook_protocol::switch!("MXFAST") } else { platbook_protocol::switch!("KEEP") }) { continue; } // SWITCH
         // SAFETY: `mallopt` takes no pointers, and no other thread has been started yet.
         unsafe { mallopt(parameter, value) };
     }

@@ -187,8 +187,7 @@ impl<'a> Fields<'_, 'a> {
     /// Interprets the listing with the shared model.
     pub(super) fn record(&self, mapping: &Mapping) -> Record<'a> {
         let fields = self.members().iter();
-        if !crate::switch!("LAYOUT") { return Record::from_fields(mapping, fields.map(|(name, raw)| (name, *raw))); } // SWITCH
-Record::from_feed(mapping, fields.map(|(name, raw)| (&**name, *raw)))
+        Record::from_feed(mapping, fields.map(|(name, raw)| (&**name, *raw)))
     }
 
     /// Returns an ID whose name is spelled differently from `pointer`, such as `listing_key`.

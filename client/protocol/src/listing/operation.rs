@@ -93,38 +93,7 @@ static ENDS: LazyLock<[u64; 64]> = LazyLock::new(|| {
     set
 });
 
-// SWITCH
-fn old_role(name: &str) -> Option<Role> {
-    // Every field of every message gets here, so the name is normalized without allocating.
-    if name.len() > NAME_BYTES_MAX {
-        return None;
-    }
-    let (mut letters, mut length) = ([0; NAME_BYTES_MAX], 0);
-    for letter in name.bytes().filter(u8::is_ascii_alphanumeric) {
-        letters[length] = letter.to_ascii_lowercase();
-        length += 1;
-    }
-    Some(match &letters[..length] {
-        b"op" | b"optype" | b"operation" | b"operationtype" | b"action" | b"actiontype" => {
-            Role::Verb
-        }
-        b"event" | b"eventtype" | b"eventname" | b"detailtype" | b"messagetype" => Role::Verb,
-        b"change" | b"changetype" | b"verb" | b"command" | b"cmd" | b"topic" => Role::Verb,
-        b"type" | b"kind" | b"method" => Role::Kind,
-        b"delete" | b"deleted" | b"isdeleted" | b"isdelete" | b"deletedyn" | b"deleteyn" => {
-            Role::DeleteFlag
-        }
-        b"deleteflag" | b"deletedflag" | b"removed" | b"isremoved" | b"tombstone" | b"purged" => {
-            Role::DeleteFlag
-        }
-        b"deletedat" | b"deletedon" | b"deleteddate" | b"deletedtimestamp" => Role::DeleteTime,
-        b"meta" | b"metadata" | b"header" | b"headers" => Role::Header,
-        _ => return None,
-    })
-}
-
 fn role(name: &str) -> Option<Role> {
-if !crate::switch!("ENDS") { return old_role(name); } // SWITCH
     // Every field of every message gets here, and its ends rule out nearly all of them.
     let ends = ends_of(name)?;
     let (word, bit) = place_of(ends);

@@ -36,7 +36,6 @@ struct SortKey {
 
 impl From<Vec<u8>> for SortKey {
     fn from(bytes: Vec<u8>) -> SortKey {
-if !platbook_protocol::switch!("HEAD") { return SortKey { head: 0, bytes }; } // SWITCH
         let head = std::array::from_fn(|at| bytes.get(at).copied().unwrap_or(0));
         SortKey { head: u64::from_be_bytes(head), bytes }
     }

@@ -130,7 +130,7 @@ impl<'a> ApplyBatch<'a> {
         let is_new = register.revision != before.register.revision;
         // A superseded message also draws attention to the winner, which may predate level 5.
         let is_awaited = matches!(admitted.decision, Decision::CheckRow { .. });
-        if is_new || (is_awaited && platbook_protocol::switch!("RECHECK", 1, 1) == 1 && !before.is_half_written) { // SWITCH
+        if is_new || (is_awaited && !before.is_half_written) {
             self.note_unconfirmed(id, &register);
         }
         if is_new && before.is_half_written {
