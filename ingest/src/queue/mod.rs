@@ -1,9 +1,8 @@
 //! The queue client, which is the only module that uses the AWS SDK.
 //!
 //! [`QueueClient`] does not expose SDK types. The SDK's retries are disabled, so the caller decides
-//! whether and when to retry. Polls and deletes bypass the SDK while they succeed; see `direct`.
+//! whether and when to retry.
 
-mod direct;
 mod endpoint;
 mod error;
 mod objects;
@@ -31,7 +30,6 @@ pub use objects::{Bodies, FetchError};
 pub(crate) use receive::PollResponse;
 pub(crate) use unescape::check_against_serde;
 
-use direct::{Direct, SeenEndpoint};
 use objects::S3;
 use receive::with_body;
 use sdk::Service;
@@ -52,7 +50,6 @@ pub struct QueueClient {
     calls: Client,
     /// The client for long polls, whose timeout exceeds the poll's wait time.
     polls: Client,
-    direct: Option<Arc<Direct>>,
     url: String,
 }
 
@@ -100,11 +97,9 @@ impl QueueClient {
     pub async fn connect(config: &QueueConfig) -> QueueClient {
         let endpoint = endpoint::of_queue(config);
         let shared = sdk::load(Service::Sqs, endpoint, config.no_sign_request).await;
-        let seen = SeenEndpoint::default();
         QueueClient {
             calls: Client::from_conf(sdk::calls(&shared)),
-            polls: Client::from_conf(sdk::polls(&shared, seen.clone())),
-            direct: Direct::new(&shared, &config.queue_url, seen).map(Arc::new),
+            polls: Client::from_conf(sdk::polls(&shared)),
             url: config.queue_url.clone(),
         }
     }
@@ -136,20 +131,6 @@ impl QueueClient {
         wait_seconds: i32,
         visibility_seconds: u32,
     ) -> Result<PollResponse, QueueError> {
-        if let Some(direct) = &self.direct
-            && let Some(response) = direct.poll(wait_seconds, visibility_seconds).await?
-        {
-            return Ok(response);
-        }
-        // The SDK's futures are large, and would be copied with every task that contains them.
-        Box::pin(self.poll_with_sdk(wait_seconds, visibility_seconds)).await
-    }
-
-    async fn poll_with_sdk(
-        &self,
-        wait_seconds: i32,
-        visibility_seconds: u32,
-    ) -> Result<PollResponse, QueueError> {
         let call = self
             .polls
             .receive_message()
@@ -165,15 +146,6 @@ impl QueueClient {
 
     /// Deletes up to ten messages by receipt handle and returns the failed entries by index.
     pub async fn delete(&self, handles: &[&str]) -> Result<Vec<FailedEntry>, QueueError> {
-        if let Some(direct) = &self.direct
-            && let Some(failed) = direct.delete(handles).await?
-        {
-            return Ok(failed);
-        }
-        Box::pin(self.delete_with_sdk(handles)).await
-    }
-
-    async fn delete_with_sdk(&self, handles: &[&str]) -> Result<Vec<FailedEntry>, QueueError> {
         let mut call = self.calls.delete_message_batch().queue_url(&self.url);
         for (index, handle) in handles.iter().enumerate() {
             let entry = DeleteMessageBatchRequestEntry::builder()

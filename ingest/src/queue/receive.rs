@@ -1,6 +1,6 @@
 //! Reads `ReceiveMessage` responses.
 //!
-//! If the SDK has sent the request, it also decodes errors. An interceptor takes the body of a
+//! The SDK signs and sends the request and decodes errors. An interceptor takes the body of a
 //! successful response before the SDK reads it. The caller can then reserve memory for the
 //! announced length, and the message bodies are decoded only once.
 
@@ -62,26 +62,17 @@ pub(super) async fn with_body<T>(
     call: impl Future<Output = Result<T, QueueError>>,
 ) -> Result<PollResponse, QueueError> {
     let body = BODY.scope(Cell::new(None), async { call.await.map(|_| BODY.with(Cell::take)) });
-    let body = body.await?.ok_or_else(|| QueueError::bad_response(ACTION, "it has no body"))?;
-    let length = body.content_length().and_then(|length| length.try_into().ok());
-    Ok(PollResponse::new(body, length))
+    body.await?.map(PollResponse).ok_or_else(|| QueueError::bad_response(ACTION, "it has no body"))
 }
 
 /// A successful response whose body has not been read yet.
 #[derive(Debug)]
-pub(crate) struct PollResponse {
-    body: SdkBody,
-    length: Option<usize>,
-}
+pub(crate) struct PollResponse(SdkBody);
 
 impl PollResponse {
-    pub(super) fn new(body: SdkBody, length: Option<usize>) -> PollResponse {
-        PollResponse { body, length }
-    }
-
     /// Returns the announced length, which is at least the total size of the messages.
     pub(crate) fn length(&self) -> Option<usize> {
-        self.length
+        usize::try_from(self.0.content_length()?).ok()
     }
 
     pub(crate) async fn read(self) -> Result<Vec<Received>, QueueError> {
@@ -91,14 +82,15 @@ impl PollResponse {
             reason,
             is_transient: true,
         };
+        let length = self.length().unwrap_or(0).min(RESPONSE_BYTES_MAX);
         let mut json = Vec::new();
         let mut whole: Option<Bytes> = None;
-        let mut body = ByteStream::new(self.body);
+        let mut body = ByteStream::new(self.0);
         let read = async {
             while let Some(chunk) = body.next().await {
                 let chunk = chunk.map_err(|error| failed("connection", chain(&error)))?;
                 if let Some(first) = whole.take() {
-                    json.reserve(self.length.unwrap_or(0).min(RESPONSE_BYTES_MAX));
+                    json.reserve(length);
                     json.extend_from_slice(&first);
                 }
                 if json.is_empty() {
@@ -115,8 +107,7 @@ impl PollResponse {
         };
         let stalled = |_| failed("timeout", "the response body stalled".to_string());
         tokio::time::timeout(POLL_TIMEOUT, read).await.map_err(stalled)??;
-        decode(whole.as_deref().unwrap_or(&json))
-            .map_err(|reason| QueueError::bad_response(ACTION, reason))
+        decode(whole.as_deref().unwrap_or(&json)).map_err(|reason| QueueError::bad_response(ACTION, reason))
     }
 }
 

@@ -13,14 +13,13 @@ use aws_sdk_sqs::config::{Builder, Config};
 use aws_types::service_config::ServiceConfigKey;
 
 use super::POLL_WAIT_SECONDS;
-use super::direct::SeenEndpoint;
 use super::endpoint::{Signer, signer};
 use super::receive::TakeBody;
 
 /// Timeout for establishing a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for a short call.
-pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for a long poll, which is its wait time plus a margin.
 pub(super) const POLL_TIMEOUT: Duration = Duration::from_secs(POLL_WAIT_SECONDS as u64 + 10);
 /// The placeholder region for services that do not check it.
@@ -122,8 +121,8 @@ pub(super) fn calls(shared: &SdkConfig) -> Config {
 }
 
 /// Settings of long polls.
-pub(super) fn polls(shared: &SdkConfig, endpoint: SeenEndpoint) -> Config {
-    with_timeout(shared, POLL_TIMEOUT).interceptor(TakeBody).interceptor(endpoint).build()
+pub(super) fn polls(shared: &SdkConfig) -> Config {
+    with_timeout(shared, POLL_TIMEOUT).interceptor(TakeBody).build()
 }
 
 fn with_timeout(shared: &SdkConfig, attempt: Duration) -> Builder {
