@@ -107,7 +107,8 @@ impl PollResponse {
         };
         let stalled = |_| failed("timeout", "the response body stalled".to_string());
         tokio::time::timeout(POLL_TIMEOUT, read).await.map_err(stalled)??;
-        decode(whole.as_deref().unwrap_or(&json)).map_err(|reason| QueueError::bad_response(ACTION, reason))
+        decode(whole.as_deref().unwrap_or(&json))
+            .map_err(|reason| QueueError::bad_response(ACTION, reason))
     }
 }
 
