@@ -17,9 +17,9 @@ markdown.validateLink = () => true; // Images are embedded as data URLs.
 const decisions = readdirSync(join(root, "docs/adr")).filter((file) => /^\d/.test(file)).sort().map((file) => `docs/adr/${file}`);
 const docs = (...names) => names.map((page) => `docs/${page}.md`);
 const PARTS = [
-  ["Architecture", ["README.md", ...docs("quickstart", "concepts", "ARCHITECTURE", "life-of-a-write", "invariants")]],
-  ["Services", docs("comps", "search", "alerts", "warehouse", "console", "kafka", "pull", "new-service")],
-  ["Operations", docs("production", "operating", "troubleshooting", "backup", "recovery", "kubernetes", "security", "integrations", "scale", "faults", "benchmarks")],
+  ["Architecture", ["README.md", ...docs("quickstart", "concepts", "ARCHITECTURE", "internals/services", "internals/code-map", "internals/life-of-a-write", "internals/invariants")]],
+  ["Services", docs("comps", "opportunities", "reference/model-card", "search", "alerts", "warehouse", "sql", "console", "kafka", "pull", "new-service")],
+  ["Operations", docs("serve", "production", "cluster", "queue", "troubleshooting", "operating", "repair-node", "repair-replica", "repair-clock", "sinks", "backup", "recovery", "kubernetes", "security", "integrations", "scale", "internals/faults", "benchmarks")],
   ["Design decisions", decisions],
 ];
 const pages = new Set(PARTS.flatMap(([, files]) => files));
