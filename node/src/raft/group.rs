@@ -45,7 +45,18 @@ const SNAPSHOT_TIMEOUT_MS: u64 = 30 * 60 * 1000;
 
 /// A handle to a running Raft replica. Clones refer to the same replica.
 #[derive(Clone)]
-pub(crate) struct RaftGroup {
+pub(crate) struct RaftGroup(Arc<RunningGroup>);
+
+impl std::ops::Deref for RaftGroup {
+    type Target = RunningGroup;
+
+    fn deref(&self) -> &RunningGroup {
+        &self.0
+    }
+}
+
+/// The parts share one reference count, because every call and periodic check clones the handle.
+pub(crate) struct RunningGroup {
     pub(super) shard: ShardId,
     pub(super) replica: ReplicaId,
     pub(super) raft: Raft<Types, Machine>,
@@ -143,7 +154,7 @@ impl RaftGroup {
             tokio::spawn(watch_leadership(raft.clone(), observer.clone()));
         }
         let quorum_timeout = QuorumTimeout::new(timing.election_ms);
-        let group = RaftGroup {
+        let group = RaftGroup(Arc::new(RunningGroup {
             shard,
             replica,
             raft,
@@ -163,7 +174,7 @@ impl RaftGroup {
             syncs,
             truncation,
             is_split,
-        };
+        }));
         Ok(group)
     }
 

@@ -72,7 +72,18 @@ type ChangeReads = shared_read::SharedRead<Seq, Result<Arc<Events>, RpcError>>;
 
 /// A handle to a locally hosted shard. Clones refer to the same shard.
 #[derive(Clone)]
-pub(crate) struct Shard {
+pub(crate) struct Shard(Arc<RunningShard>);
+
+impl std::ops::Deref for Shard {
+    type Target = RunningShard;
+
+    fn deref(&self) -> &RunningShard {
+        &self.0
+    }
+}
+
+/// The parts share one reference count, because every call and periodic check clones the handle.
+pub(crate) struct RunningShard {
     group: RaftGroup,
     rules: Rules,
     clock: ClusterClock,
@@ -101,7 +112,7 @@ impl Shard {
         let lag = Lag::default();
         let abandoned = Arc::default();
         let change_reads = ChangeReads::default();
-        let shard = Shard {
+        let shard = Shard(Arc::new(RunningShard {
             group,
             rules,
             clock,
@@ -113,7 +124,7 @@ impl Shard {
             abandoned,
             stop,
             tasks,
-        };
+        }));
         let (group, clock) = (shard.group.clone(), shard.clock.clone());
         shard.spawn(proposer::run(group, rules, clock, client.clone(), proposed));
         shard.spawn(sweeper::abandoned::run(shard.clone(), client.clone()));
