@@ -37,7 +37,7 @@
 //! 7. [`inspect`](fn@inspect): offline inspection.
 //! 8. [`faults`]: fault injection for tests and simulation.
 //!
-//! The byte layout is described in `docs/on-disk.md`.
+//! The byte layout is described in `docs/internals/on-disk.md`.
 
 mod collect;
 pub mod config;

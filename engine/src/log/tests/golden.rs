@@ -1,4 +1,4 @@
-//! The bytes on disk, computed by another program from `docs/on-disk.md`.
+//! The bytes on disk, computed by another program from `docs/internals/on-disk.md`.
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};

@@ -18,7 +18,7 @@ use crate::certs::files;
 use crate::{output, version};
 
 pub(super) const FILE: &str = "release.json";
-/// The commands that docs/upgrading.md asks for once the services run. A directory records how
+/// The commands that docs/releases asks for once the services run. A directory records how
 /// many it has had, so a release may only append. Each must be safe to repeat.
 const STEPS: [&[&str]; 2] = [
     // Version 0.4.0.
