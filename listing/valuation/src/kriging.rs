@@ -2,7 +2,7 @@
 //!
 //! The covariance of two adjusted prices has terms for the building, the street, the neighbourhood,
 //! similar homes and a local error in the scale of the adjustments. Variances are relative to the
-//! noise of one sale. `docs/comps.md` describes how the constants were chosen.
+//! noise of one sale. `docs/reference/model-card.md` describes how the constants were chosen.
 
 use std::sync::Arc;
 

@@ -3,7 +3,7 @@
 use crate::{Choice, Confidence, Home, Interval, Model};
 
 /// The standard deviation of the log resale price that is due to the unknown scope and quality of
-/// the work. `docs/comps.md` describes how it was chosen.
+/// the work. `docs/reference/model-card.md` describes how it was chosen.
 pub(crate) const WORK_DEVIATION: f64 = 0.11;
 
 /// Values a home that needs repair as if it were in good condition.

@@ -2,7 +2,7 @@
 //!
 //! Events are dated by when they happened, which can be years before they arrived. Inventory is
 //! counted from the messages that were sent, because a feed omits the listings that ended earlier
-//! and cannot reconstruct the past. `docs/warehouse.md` defines each figure.
+//! and cannot reconstruct the past. `docs/reference/tables.md` defines each figure.
 
 mod closings;
 mod days;
