@@ -9,6 +9,5 @@ pub use crate::store::contents::condemned::Condemned;
 pub use crate::store::contents::doubt::{Doubt, doubt_of};
 pub use crate::store::eras::eras_of;
 pub use crate::store::lists::{standing, suspects};
-pub use crate::store::row_states::row_states;
 pub use crate::store::silent_loss::{count_rows_for_test, lose_zip_for_test};
 pub use crate::store::usage::{SlotUsage, compact_all, compact_slots, slot_usage};

@@ -11,11 +11,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use zstd::zstd_safe::zstd_sys::ZSTD_EndDirective;
-use zstd::zstd_safe::{
-    CCtx, CParameter, DCtx, DDict, InBuffer, OutBuffer, ResetDirective, compress_bound,
-    get_error_name,
-};
+use zstd::zstd_safe::{CCtx, CParameter, DCtx, DDict, compress_bound, get_error_name};
 
 use crate::listing::LISTING_BYTES_MAX;
 
@@ -33,10 +29,11 @@ const FORMAT_ZSTD: u8 = 1;
 /// makes frames 5% smaller but takes 20% longer, which reduces write throughput by 10%.
 const LEVEL: i32 = 1;
 /// For inputs up to this size, zstd uses the dictionary's hash table in place. For larger inputs it
-/// copies the table first, unless it does not know their size.
+/// copies the table first.
 const LOOKED_UP_BYTES_MAX: usize = 8 << 10;
 /// The log2 size of the in-place hash table, with one slot per dictionary byte. The default of 13
-/// indexes little of the dictionary, which makes frames 6% larger and is no faster.
+/// indexes little of the dictionary, which makes frames 6% larger and is no faster. The default is
+/// sufficient when the table is copied.
 const LOOKED_UP_HASH_LOG: u32 = DICTIONARY_BYTES.ilog2();
 
 /// An error from compression, decompression or dictionary loading.
@@ -160,10 +157,11 @@ impl std::fmt::Debug for Dictionary {
     }
 }
 
-/// Compresses listings into frames. It reuses a zstd context of up to 2 MiB, so keep one per
+/// Compresses listings into frames. It reuses zstd contexts of several hundred KiB, so keep one per
 /// worker.
 pub struct Compressor {
-    context: CCtx<'static>,
+    small: CCtx<'static>,
+    large: CCtx<'static>,
     /// Holds a worst-case result, so that each frame can be allocated at its real size.
     scratch: Vec<u8>,
     dictionary: u32,
@@ -172,13 +170,20 @@ pub struct Compressor {
 impl Compressor {
     /// Creates a compressor with an optional dictionary.
     pub fn try_new(dictionary: Option<&Dictionary>) -> Result<Compressor, FrameError> {
-        let mut context = context()?;
+        let mut small = context()?;
+        let mut large = context()?;
         if let Some(dictionary) = dictionary {
             let slots = CParameter::HashLog(LOOKED_UP_HASH_LOG);
-            context.set_parameter(slots).map_err(zstd_error)?;
-            context.load_dictionary(&dictionary.bytes).map_err(zstd_error)?;
+            small.set_parameter(slots).map_err(zstd_error)?;
+            small.load_dictionary(&dictionary.bytes).map_err(zstd_error)?;
+            large.load_dictionary(&dictionary.bytes).map_err(zstd_error)?;
         }
-        Ok(Compressor { context, scratch: Vec::new(), dictionary: dictionary.map_or(0, |d| d.id) })
+        Ok(Compressor {
+            small,
+            large,
+            scratch: Vec::new(),
+            dictionary: dictionary.map_or(0, |d| d.id),
+        })
     }
 
     /// The dictionary in use, 0 for none.
@@ -193,28 +198,13 @@ impl Compressor {
         }
         self.scratch.clear();
         self.scratch.reserve_exact(compress_bound(raw.len()));
-        if self.dictionary == 0 || raw.len() <= LOOKED_UP_BYTES_MAX {
-            self.context.compress2(&mut self.scratch, raw).map_err(zstd_error)?;
-        } else {
-            self.compress_as_stream(raw)?;
-        }
+        let context = match raw.len() <= LOOKED_UP_BYTES_MAX {
+            true => &mut self.small,
+            false => &mut self.large,
+        };
+        context.compress2(&mut self.scratch, raw).map_err(zstd_error)?;
         let [dictionary, raw_bytes] = [self.dictionary, raw.len() as u32].map(u32::to_le_bytes);
         Ok([&[FORMAT_ZSTD][..], &dictionary, &raw_bytes, &self.scratch].concat())
-    }
-
-    /// Begins the frame before zstd sees the input, so that it uses the dictionary in place. The
-    /// parameter that would request this is not part of zstd's stable interface.
-    fn compress_as_stream(&mut self, raw: &[u8]) -> Result<(), FrameError> {
-        let context = &mut self.context;
-        let mut output = OutBuffer::around(&mut self.scratch);
-        context.reset(ResetDirective::SessionOnly).map_err(zstd_error)?;
-        context.compress_stream(&mut output, &mut InBuffer::around(&[])).map_err(zstd_error)?;
-        let end = ZSTD_EndDirective::ZSTD_e_end;
-        let unwritten = context.compress_stream2(&mut output, &mut InBuffer::around(raw), end);
-        match unwritten.map_err(zstd_error)? {
-            0 => Ok(()),
-            _ => Err(FrameError::Zstd { reason: "the frame exceeds zstd's bound" }),
-        }
     }
 }
 
@@ -404,25 +394,6 @@ mod tests {
         let mut compressor = Compressor::try_new(Some(&known)).unwrap();
         let frame = compressor.compress(shared.as_bytes()).unwrap();
         assert!(frame.len() * 3 < shared.len(), "{} of {} bytes", frame.len(), shared.len());
-    }
-
-    #[test]
-    fn frames_of_any_size_round_trip_and_do_not_depend_on_earlier_ones() {
-        let known = dictionary(7);
-        let mut decompressor = Decompressor::new();
-        decompressor.add(known.clone());
-        let mut noise = vec![0; LISTING_BYTES_MAX];
-        blake3::Hasher::new().finalize_xof().fill(&mut noise);
-        let text: Vec<u8> = (0..).flat_map(sample).take(LISTING_BYTES_MAX).collect();
-        let mut used = Compressor::try_new(Some(&known)).unwrap();
-        for bytes in [LOOKED_UP_BYTES_MAX + 1, 128 << 10, 100, LISTING_BYTES_MAX, 11_000] {
-            for raw in [&noise[..bytes], &text[..bytes]] {
-                let frame = used.compress(raw).unwrap();
-                assert!(decompressor.decompress(&frame).unwrap() == raw, "{bytes}");
-                let mut fresh = Compressor::try_new(Some(&known)).unwrap();
-                assert!(fresh.compress(raw).unwrap() == frame, "{bytes}");
-            }
-        }
     }
 
     #[test]

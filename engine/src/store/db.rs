@@ -12,9 +12,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use rocksdb::perf::{PerfStatsLevel, set_perf_stats};
 use rocksdb::{
-    BlockBasedOptions, Cache, DB, DBCompressionType, DBRawIterator, DataBlockIndexType,
-    FlushOptions, IngestExternalFileOptions, Options, ReadOptions, ReadTier, SstFileWriter,
-    WriteBatch, WriteBufferManager, WriteOptions,
+    BlockBasedOptions, Cache, DB, DBCompressionType, DBRawIterator, FlushOptions,
+    IngestExternalFileOptions, Options, ReadOptions, ReadTier, SstFileWriter, WriteBatch,
+    WriteBufferManager, WriteOptions,
 };
 
 use super::compaction::{self, Compaction, Excused};
@@ -30,8 +30,6 @@ pub(super) const MEMTABLE_BYTES_MAX: usize = 64 << 20;
 const MEMTABLES: usize = 4;
 /// Rows are 3 to 10 KB, so smaller blocks would make the block index as large as the registers.
 const BLOCK_BYTES: usize = 16 << 10;
-/// One in this many keys of a block is stored whole. The default is 16.
-const RESTART_KEYS: i32 = 4;
 pub(super) const FILE_BYTES: u64 = 64 << 20;
 const BYTES_PER_SYNC: u64 = 1 << 20;
 const BULK_READAHEAD_BYTES: usize = 1 << 20;
@@ -530,9 +528,6 @@ pub(super) fn options(config: &StoreConfig, cache: &Cache) -> Options {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(cache);
     table.set_block_size(BLOCK_BYTES);
-    // A lookup finds its key within a block by hash, and then scans from the last restart point.
-    table.set_data_block_index_type(DataBlockIndexType::BinaryAndHash);
-    table.set_block_restart_interval(RESTART_KEYS);
     table.set_bloom_filter(BLOOM_BITS_PER_KEY, false);
     table.set_whole_key_filtering(true);
     table.set_cache_index_and_filter_blocks(true);

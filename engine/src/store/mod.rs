@@ -39,7 +39,6 @@ mod node;
 mod phase;
 mod prefetch;
 mod ranges;
-pub(crate) mod row_states;
 mod salvage;
 mod scan;
 mod scrub;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use platbook_engine::error::StoreError;
-use platbook_engine::internal::{row_states, suspects};
+use platbook_engine::internal::suspects;
 use platbook_engine::store::{Lookup, MayWait};
 use platbook_protocol::codec::{self, ExpectedSlots};
 use platbook_protocol::internal::{
@@ -255,11 +255,6 @@ pub(super) async fn rows(node: &Arc<Node>, body: Bytes) -> Result<Vec<Option<Row
     let keys: Vec<(Zip, String)> =
         request.rows.iter().map(|(zip, id)| (*zip, (*id).to_string())).collect();
     let slot_of = |(zip, _): &(Zip, String)| Slot::of_zip(zip);
-    if !with_bodies && keys.len() > KEYS_AT_ONCE_MAX {
-        let slots: Vec<Slot> = keys.iter().map(slot_of).collect();
-        let found = read(&shard, move |shard| row_states(shard.store(), &keys)).await?;
-        return check_slots(&shard, slots.into_iter()).map(|()| found);
-    }
     look_up(&shard, keys, slot_of, move |store, (zip, id)| store.row(*zip, id, with_bodies)).await
 }
 

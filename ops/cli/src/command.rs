@@ -240,9 +240,6 @@ pub(crate) fn run(invocation: Invocation<Cli>) -> anyhow::Result<()> {
         Command::Ingest(_) => Some("ingest"),
         _ => None,
     };
-    if server.is_some() {
-        crate::allocator::tune();
-    }
     let _tracing = server.map(|server| traces::start(cli.traces, server)).transpose()?;
     match command {
         Command::Dev(args) => shutdown::serve(|stop| dev::run(args, cli.settings.config, stop)),

@@ -5,7 +5,6 @@
 //! reading files and [`screen`] for progress; configuration, logging and output formats come from
 //! [`platbook_program`].
 
-mod allocator;
 mod certs;
 mod changes;
 mod chaos;

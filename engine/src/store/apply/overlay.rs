@@ -20,25 +20,9 @@ use crate::store::value::tally::Tally;
 pub(super) struct Overlay<'a> {
     db: &'a Db,
     may_wait: MayWait,
-    pending: BTreeMap<SortKey, Pending<'a>>,
+    pending: BTreeMap<Vec<u8>, Pending<'a>>,
     /// Values from before the batch, which spare a lookup in `db`.
     pub(super) prefetched: RefCell<Prefetched>,
-}
-
-/// An encoded key, in the order of its bytes. Most comparisons need only the head, and so neither
-/// follow a pointer nor call `memcmp`.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct SortKey {
-    /// The first eight bytes, padded with zeros.
-    head: u64,
-    bytes: Vec<u8>,
-}
-
-impl From<Vec<u8>> for SortKey {
-    fn from(bytes: Vec<u8>) -> SortKey {
-        let head = std::array::from_fn(|at| bytes.get(at).copied().unwrap_or(0));
-        SortKey { head: u64::from_be_bytes(head), bytes }
-    }
 }
 
 enum Pending<'a> {
@@ -116,7 +100,7 @@ impl<'a> Overlay<'a> {
     /// Enters the pending writes in `ledger`, and returns the change of its sum.
     pub(super) fn enter_in(&self, ledger: &mut Ledger) -> Result<Tally, StoreError> {
         let mut sum = Tally::default();
-        for (SortKey { bytes: key, .. }, pending) in &self.pending {
+        for (key, pending) in &self.pending {
             let Some(at) = ledger.bucket_of(key) else { continue };
             let new = match pending {
                 Pending::Put(value) => Tally::of(key, value),
@@ -136,12 +120,12 @@ impl<'a> Overlay<'a> {
         key: &Key<'_>,
         read: impl FnOnce(&[u8]) -> Result<T, LayoutError>,
     ) -> Result<Option<T>, StoreError> {
-        let encoded = SortKey::from(key.encode());
-        let found = match self.pending.get(&encoded) {
+        let bytes = key.encode();
+        let found = match self.pending.get(&bytes) {
             Some(Pending::Put(value)) => Some(read(value)),
             Some(Pending::PutRow { head, .. }) => Some(read(head)),
             Some(Pending::Delete) => None,
-            None => self.stored(&encoded.bytes, read)?,
+            None => self.stored(&bytes, read)?,
         };
         found.transpose().map_err(|source| key.corrupt(source))
     }
@@ -156,31 +140,31 @@ impl<'a> Overlay<'a> {
             return Ok(metadata);
         }
         let key = Key::Row(zip, id);
-        let encoded = SortKey::from(key.encode());
+        let bytes = key.encode();
         let read = |value: &[u8], pending: &[u8]| {
             let (record, frame) = RowRecord::decode(value)?;
             Ok(KnownRow::new(&record, (frame.len() + pending.len()) as u64, false))
         };
-        let found = match self.pending.get(&encoded) {
+        let found = match self.pending.get(&bytes) {
             Some(Pending::PutRow { head, frame }) => Some(read(head, frame)),
             Some(Pending::Put(value)) => Some(read(value, &[])),
             Some(Pending::Delete) => None,
-            None => self.stored(&encoded.bytes, |value| read(value, &[]))?,
+            None => self.stored(&bytes, |value| read(value, &[]))?,
         };
         found.transpose().map_err(|source| key.corrupt(source))
     }
 
     pub(super) fn put(&mut self, key: &Key<'_>, value: Vec<u8>) {
-        self.pending.insert(key.encode().into(), Pending::Put(value));
+        self.pending.insert(key.encode(), Pending::Put(value));
     }
 
     pub(super) fn put_row(&mut self, zip: Zip, id: &str, record: &RowRecord<'_>, frame: &'a [u8]) {
         let pending = Pending::PutRow { head: record.encode_head(), frame };
-        self.pending.insert(Key::Row(zip, id).encode().into(), pending);
+        self.pending.insert(Key::Row(zip, id).encode(), pending);
     }
 
     pub(super) fn delete(&mut self, key: &Key<'_>) {
-        self.pending.insert(key.encode().into(), Pending::Delete);
+        self.pending.insert(key.encode(), Pending::Delete);
     }
 
     /// Returns up to `max` keys of the range, in order. Pending writes are merged in so that sweeps
@@ -194,8 +178,7 @@ impl<'a> Overlay<'a> {
             return Err(StoreError::WouldBlock);
         }
         let mut stored = self.db.cursor(&range.lower, &range.upper, Access::Serve)?;
-        let bounds = SortKey::from(range.lower.clone())..SortKey::from(range.upper.clone());
-        let mut pending = self.pending.range(bounds).map(|(key, one)| (&key.bytes, one)).peekable();
+        let mut pending = self.pending.range(range.lower.clone()..range.upper.clone()).peekable();
         while keys.len() < max {
             let next_stored = stored.entry().map(|(key, _)| key);
             let (key, from_stored) = match (next_stored, pending.peek()) {
@@ -223,11 +206,10 @@ impl<'a> Overlay<'a> {
 
     /// Converts the pending writes to a batch.
     pub(super) fn into_batch(self) -> Batch {
-        let sizes =
-            self.pending.iter().map(|(key, pending)| key.bytes.len() + pending.value_bytes());
+        let sizes = self.pending.iter().map(|(key, pending)| key.len() + pending.value_bytes());
         let mut batch = Batch::of(self.pending.len(), sizes.sum());
         let mut value = Vec::new();
-        for (SortKey { bytes: key, .. }, pending) in self.pending {
+        for (key, pending) in self.pending {
             match pending {
                 Pending::Put(value) => batch.put(&key, &value),
                 Pending::Delete => batch.delete(&key),
@@ -241,25 +223,5 @@ impl<'a> Overlay<'a> {
             }
         }
         batch
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::collection::vec;
-    use proptest::prelude::*;
-
-    use super::SortKey;
-
-    proptest! {
-        #[test]
-        fn sort_keys_have_the_order_of_their_bytes(
-            shared in vec(any::<u8>(), 0..10),
-            tails in [vec(0..3_u8, 0..4), vec(0..3_u8, 0..4)],
-        ) {
-            let [one, other] = tails.map(|tail| [&shared[..], &tail].concat());
-            let expected = one.cmp(&other);
-            prop_assert_eq!(SortKey::from(one).cmp(&other.into()), expected);
-        }
     }
 }

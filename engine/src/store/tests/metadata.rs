@@ -54,20 +54,6 @@ fn the_migration_covers_every_row_in_bounded_steps_and_only_at_level_4() {
 }
 
 #[test]
-fn rows_have_the_same_states_whether_they_are_read_together_or_singly() {
-    let mut f = filled();
-    // One step leaves some rows without metadata.
-    level_4(&mut f, command::MIGRATE_ROWS);
-    f.store.shared.db.flush().unwrap();
-    level_4(&mut f, erase("id-7", ZIP_A, at(NOW) + 1));
-    let numbers = (0..ROWS + 9).rev().chain([7, 0, 0]);
-    let mut rows: Vec<_> = numbers.map(|number| (ZIP_A, format!("id-{number}"))).collect();
-    rows.push((ZIP_B, "gone".to_string()));
-    let singly = rows.iter().map(|(zip, id)| f.shard.row(*zip, id, false).unwrap());
-    assert_eq!(crate::internal::row_states(&f.shard, &rows).unwrap(), singly.collect::<Vec<_>>());
-}
-
-#[test]
 fn an_update_does_not_read_the_previous_body() {
     let mut f = Fixture::new();
     level_4(&mut f, write("a", ZIP_A, at(NOW), b"first frame"));
