@@ -87,7 +87,7 @@ impl Witness {
         let view = self.leaders.cluster_view();
         let Some(map) = view.map().filter(|map| map.level >= ERAS_LEVEL) else { return };
         let reports = self.survey(&map).await;
-        let idle = unchanged(&reports, |shard| self.seen(&map, shard), |shard| view.leader(shard));
+        let idle = unchanged(&map, &reports, |id| self.seen(&map, id), |id| view.leader(id));
         let deadline = Instant::now() + TIMEOUT;
         let shards: Vec<ShardId> =
             map.shards.iter().map(|shard| shard.id).filter(|id| !idle.contains(id)).collect();
@@ -253,21 +253,26 @@ impl Witness {
 }
 
 /// Returns the shards whose presumed `leader` still leads, and whose replicas all end where the
-/// history was `seen` to end. A leader alone would not do: it may have slept through a rewind.
+/// history was `seen` to end. A majority must say so, because a leader may have slept through a
+/// rewind.
 fn unchanged(
+    map: &ShardMap,
     reports: &[(NodeId, HistoryEnd)],
     seen: impl Fn(ShardId) -> Option<Point>,
     leader: impl Fn(ShardId) -> Option<NodeId>,
 ) -> BTreeSet<ShardId> {
     let mut led = BTreeSet::new();
     let mut changed = BTreeSet::new();
+    let mut counts: BTreeMap<ShardId, usize> = BTreeMap::new();
     for &(node, HistoryEnd { shard, end, is_leader }) in reports {
+        *counts.entry(shard).or_default() += 1;
         if seen(shard) != Some(end) || is_leader != (leader(shard) == Some(node)) {
             changed.insert(shard);
         } else if is_leader {
             led.insert(shard);
         }
     }
+    led.retain(|id| map.shard(*id).is_some_and(|shard| 2 * counts[id] > shard.replicas.len()));
     &led - &changed
 }
 
@@ -283,6 +288,7 @@ fn points(text: &str, token: &Token) -> impl Iterator<Item = (ShardId, Point)> {
 mod tests {
     use platbook_protocol::Seq;
     use platbook_protocol::internal::Era;
+    use platbook_protocol::map::{ClusterId, Node};
 
     use super::*;
 
@@ -293,12 +299,15 @@ mod tests {
             (NodeId(node), HistoryEnd { shard: ShardId(1), end, is_leader })
         };
         let reports: Vec<_> = replicas.iter().map(report).collect();
-        !unchanged(&reports, |_| Some(SEEN), |_| Some(NodeId(1))).is_empty()
+        let node = |id| Node { id: NodeId(id), address: format!("n{id}:1"), zone: String::new() };
+        let map = ShardMap::initial(ClusterId(1), (1..=3).map(node).collect(), 1);
+        !unchanged(&map, &reports, |_| Some(SEEN), |_| Some(NodeId(1))).is_empty()
     }
 
     #[test]
-    fn a_shard_is_skipped_only_if_its_leader_responds_and_no_replica_differs() {
+    fn a_shard_is_skipped_only_if_its_leader_and_a_majority_respond_and_no_replica_differs() {
         assert!(is_skipped(&[(1, SEEN, true), (2, SEEN, false)]));
+        assert!(!is_skipped(&[(1, SEEN, true)]));
         assert!(!is_skipped(&[(2, SEEN, false), (3, SEEN, false)]));
         assert!(!is_skipped(&[(1, SEEN, true), (2, SEEN, true)]));
         for (era, seq) in [(7, 4), (7, 6), (8, 5)] {

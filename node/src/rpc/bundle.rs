@@ -3,8 +3,8 @@
 use std::future::ready;
 
 use bytes::Bytes;
-use futures_util::StreamExt;
 use futures_util::stream::{self, FuturesUnordered};
+use futures_util::{FutureExt, StreamExt};
 use http::{Response, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
@@ -15,6 +15,10 @@ use platbook_protocol::internal::{
 use platbook_protocol::rpc::RpcError;
 
 use super::service::{RpcResponse, bad_request, bytes};
+
+/// Replies that are ready together share a chunk until it has this size. Further calls are polled
+/// only once the connection has taken it, so large listings do not pile up in one buffer.
+const CHUNK_BYTES: usize = 256 << 10;
 
 /// Returns the names and the requests of the calls. If one is not permitted, none is run.
 pub(super) fn unpack(body: &Bytes) -> Result<Vec<(&'static str, Bytes)>, RpcError> {
@@ -45,19 +49,35 @@ pub(super) fn refuse(refusal: Bytes) -> RpcResponse {
 pub(super) async fn respond(
     calls: Vec<impl Future<Output = Bytes> + Send + 'static>,
 ) -> RpcResponse {
-    let count = calls.len();
-    let running = FuturesUnordered::new();
+    let mut running = FuturesUnordered::new();
     for (index, call) in (0_u32..).zip(calls) {
         running.push(async move { (index, call.await) });
     }
-    let mut replies = running.ready_chunks(BUNDLE_CALLS_MAX);
     // The headers wait for the first replies, so that both leave in one write.
-    let first = replies.next().await.unwrap_or_default();
-    if first.len() == count {
-        return bytes(StatusCode::OK, chunk(&first));
+    let first = next_chunk(&mut running).await.unwrap_or_default();
+    if running.is_empty() {
+        return bytes(StatusCode::OK, first);
     }
-    let frames = stream::once(ready(first)).chain(replies).map(|all| Ok(Frame::data(chunk(&all))));
+    let rest = stream::unfold(running, |mut running| async move {
+        Some((next_chunk(&mut running).await?, running))
+    });
+    let frames = stream::once(ready(first)).chain(rest).map(|chunk| Ok(Frame::data(chunk)));
     Response::new(StreamBody::new(frames).boxed_unsync())
+}
+
+/// Waits for a reply, and adds others that are ready. Returns `None` after the last.
+async fn next_chunk(
+    running: &mut FuturesUnordered<impl Future<Output = (u32, Bytes)>>,
+) -> Option<Bytes> {
+    let mut replies = vec![running.next().await?];
+    let mut size = replies[0].1.len();
+    while size < CHUNK_BYTES
+        && let Some(reply) = running.next().now_or_never().flatten()
+    {
+        size += reply.1.len();
+        replies.push(reply);
+    }
+    Some(chunk(&replies))
 }
 
 fn chunk(replies: &[(u32, Bytes)]) -> Bytes {
@@ -71,7 +91,6 @@ fn chunk(replies: &[(u32, Bytes)]) -> Bytes {
 
 #[cfg(test)]
 mod tests {
-    use futures_util::FutureExt;
     use platbook_protocol::internal::first_reply;
 
     use super::*;
@@ -86,6 +105,12 @@ mod tests {
         for names in [&["rows", "put-map"][..], &["bundle"], &["rows"; BUNDLE_CALLS_MAX + 1]] {
             assert!(matches!(unpacked(names), Err(RpcError::BadRequest { .. })), "{names:?}");
         }
+    }
+
+    #[tokio::test]
+    async fn large_replies_do_not_share_a_chunk() {
+        let calls = vec![ready(Bytes::from(vec![0; CHUNK_BYTES])); 3];
+        assert_eq!(respond(calls).await.into_body().into_data_stream().count().await, 3);
     }
 
     #[tokio::test]
