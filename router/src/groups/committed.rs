@@ -14,8 +14,8 @@ use platbook_protocol::lineage::Positions;
 use platbook_protocol::token::Position;
 use tokio::time::Instant;
 
-/// A rewind that loses only an acknowledgement is not noticed, so a position is proposed again
-/// after this time.
+/// A rewind that loses only an acknowledgement is not noticed, so the offsets are read again after
+/// this time.
 const LIFETIME: Duration = Duration::from_secs(60);
 
 /// The circumstances within which an accepted position stays accepted.
@@ -39,26 +39,35 @@ type ByGroup = HashMap<String, BTreeMap<ShardId, Accepted>>;
 #[derive(Default)]
 pub(crate) struct Committed(Mutex<ByGroup>);
 
+/// The positions of one acknowledgement.
+#[derive(Debug, Default)]
+pub(crate) struct Division {
+    /// Those that must be proposed.
+    pub(crate) moved: Positions,
+    /// Those that their shards have accepted before.
+    pub(crate) unmoved: Positions,
+    /// Whether `unmoved` must be compared with the stored offsets.
+    pub(crate) needs_reading: bool,
+}
+
 impl Committed {
     /// Divides `positions` into those to propose and those that are known to be committed.
-    pub(crate) fn divide(
-        &self,
-        group: &str,
-        scope: Scope,
-        positions: Positions,
-    ) -> (Positions, Positions) {
+    pub(crate) fn divide(&self, group: &str, scope: Scope, positions: Positions) -> Division {
         let groups = self.groups();
         let shards = groups.get(group);
-        let (moved, unmoved): (Positions, Positions) =
-            positions.into_iter().partition(|(shard, position)| {
-                shards.and_then(|shards| shards.get(shard)).is_none_or(|known| {
-                    known.scope != scope
-                        || known.position != *position
-                        || known.at.elapsed() >= LIFETIME
-                })
-            });
-        // Only a shard can tell that a member is fenced, so a repeated token goes to all of them.
-        if moved.is_empty() { (unmoved, moved) } else { (moved, unmoved) }
+        let mut division = Division::default();
+        for (shard, position) in positions {
+            match shards.and_then(|shards| shards.get(&shard)) {
+                Some(known) if known.scope == scope && known.position == position => {
+                    division.needs_reading |= known.at.elapsed() >= LIFETIME;
+                    division.unmoved.insert(shard, position);
+                }
+                Some(_) | None => drop(division.moved.insert(shard, position)),
+            }
+        }
+        // An idle member repeats its token, and only the shards can tell that it has been fenced.
+        division.needs_reading |= division.moved.is_empty();
+        division
     }
 
     /// Records positions that their shards have accepted.
@@ -100,18 +109,19 @@ mod tests {
     async fn only_a_position_that_was_recently_accepted_in_the_same_scope_is_skipped() {
         let committed = Committed::default();
         let proposed = |group, scope, seqs| -> Vec<u32> {
-            committed.divide(group, scope, at(seqs)).0.keys().map(|shard| shard.0).collect()
+            committed.divide(group, scope, at(seqs)).moved.keys().map(|shard| shard.0).collect()
         };
         committed.record("g", SCOPE, at([5, 5]));
         assert_eq!(proposed("g", SCOPE, [5, 6]), [2]);
-        assert_eq!(proposed("g", SCOPE, [5, 5]), [1, 2], "a repeated token");
+        let needs_reading = |seqs| committed.divide("g", SCOPE, at(seqs)).needs_reading;
+        assert!(!needs_reading([5, 6]));
+        assert!(needs_reading([5, 5]), "a repeated token");
         assert_eq!(proposed("h", SCOPE, [5, 6]), [1, 2]);
         assert_eq!(proposed("g", Scope { incarnation: 3, ..SCOPE }, [5, 6]), [1, 2]);
         assert_eq!(proposed("g", Scope { epoch: 2, ..SCOPE }, [5, 6]), [1, 2]);
         assert_eq!(proposed("g", Scope { generation: 2, ..SCOPE }, [5, 6]), [1, 2]);
         tokio::time::advance(LIFETIME).await;
-        assert_eq!(proposed("g", SCOPE, [5, 6]), [1, 2]);
-        committed.record("g", SCOPE, at([5, 5]));
+        assert!(needs_reading([5, 6]));
         committed.forget("g");
         assert_eq!(proposed("g", SCOPE, [5, 6]), [1, 2]);
     }

@@ -5,12 +5,15 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use platbook_protocol::group::calls::{Offsets, ReadOffsets};
+use platbook_protocol::group::offset::progress;
 use platbook_protocol::group::{Claim, ConsumerGroup, OffsetOutcome};
+use platbook_protocol::lineage::Positions;
 use platbook_protocol::op::{Op, OpList, OpOutcome};
 use platbook_protocol::token::Position;
 use platbook_protocol::{ShardId, codec};
 use tokio::time::Instant;
 
+use super::committed::{Division, Scope};
 use crate::app::App;
 use crate::error::Failure;
 
@@ -66,6 +69,33 @@ pub(crate) async fn acknowledge(
         (*shard, encoded(&op))
     });
     propose(app, ops.collect(), deadline).await
+}
+
+/// Divides the positions of an acknowledgement into those to propose and those that are committed.
+pub(crate) async fn divide(
+    app: &App,
+    name: &str,
+    scope: Scope,
+    positions: Positions,
+    deadline: Instant,
+) -> Result<(Positions, Positions), Failure> {
+    let Division { mut moved, mut unmoved, needs_reading } =
+        app.committed.divide(name, scope, positions);
+    if !needs_reading {
+        return Ok((moved, unmoved));
+    }
+    let shards: Vec<ShardId> = unmoved.keys().copied().collect();
+    for (shard, report) in read(app, shards.into_iter(), Some(name), deadline).await {
+        let is_committed = report?.offsets.iter().any(|(_, found)| {
+            found.offset.generation == scope.generation
+                && progress(&found.offset.position) >= progress(&unmoved[&shard])
+        });
+        if !is_committed {
+            moved.extend(unmoved.remove_entry(&shard));
+        }
+    }
+    app.committed.record(name, scope, unmoved.clone());
+    Ok((moved, unmoved))
 }
 
 fn encoded(op: &Op<'_>) -> Bytes {

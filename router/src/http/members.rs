@@ -276,7 +276,8 @@ pub(crate) async fn acknowledge(
     let generation = sealed.generation;
     let scope = Scope { incarnation: map.incarnation, epoch: map.epoch, generation };
     app.cadence.gather(deadline).await;
-    let (moved, unmoved) = app.committed.divide(&name, scope, token.shards.clone());
+    let (moved, unmoved) =
+        offsets::divide(&app, &name, scope, token.shards.clone(), deadline).await?;
     let is_unmoved = |shard| unmoved.contains_key(&shard);
     app.witness.confirm_token(sealed.token, &token, is_unmoved, &map, deadline).await?;
     let mut done =

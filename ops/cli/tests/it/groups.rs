@@ -371,6 +371,8 @@ async fn an_acknowledgement_is_proposed_only_to_the_shards_that_moved() {
     let before = proposed().await;
     assert_eq!(call(&cluster, "POST", "/g/ack", &tokens[1]).await.1["acknowledged"], 4);
     assert_eq!(proposed().await - before, 1);
+    assert_eq!(call(&cluster, "POST", "/g/ack", &tokens[1]).await.1["acknowledged"], 4);
+    assert_eq!(proposed().await - before, 1, "an idle member's repeated token writes nothing");
     assert_eq!(progress(&client, "g").await.1, 0);
     put(&client, 0, 3).await;
     assert_eq!(progress(&client, "g").await.1, 1, "a change outdates the cached offsets");
