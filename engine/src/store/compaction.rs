@@ -111,7 +111,8 @@ mod tests {
 
     use super::*;
     use crate::store::config::StoreConfig;
-    use crate::store::db::{Batch, Db, FILE_BYTES, MEMTABLE_BYTES_MAX, MayWait, options};
+    use crate::store::db::{Batch, Db, MayWait};
+    use crate::store::options::{FILE_BYTES, MEMTABLE_BYTES_MAX, options};
 
     /// The model divides the sizes of the store, memtables, files and levels by this factor.
     const SCALE: u64 = 512;

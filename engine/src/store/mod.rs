@@ -36,6 +36,7 @@ mod key;
 mod layout;
 pub(crate) mod lists;
 mod node;
+mod options;
 mod phase;
 mod prefetch;
 mod ranges;

@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::store::compaction::Compaction;
 use crate::store::config::StoreConfig;
-use crate::store::db::{Batch, Db, MEMTABLE_BYTES_MAX, flushed_at};
+use crate::store::db::{Batch, Db};
+use crate::store::options::{MEMTABLE_BYTES_MAX, flushed_at};
 
 /// RocksDB uses hints only for a batch that it writes together with those of other threads.
 #[test]
