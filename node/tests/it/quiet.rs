@@ -23,7 +23,11 @@ async fn a_quiet_leader_stays_and_accepts_a_write_at_the_first_attempt() {
     let follower = (1..=3).map(NodeId).find(|node| *node != leader).unwrap();
 
     for restarts in [false, true] {
-        tokio::time::sleep(Duration::from_millis(2 * ELECTION_MS)).await;
+        let mut polls = tokio::time::interval(Duration::from_millis(ELECTION_MS / 4));
+        for _ in 0..=8 {
+            polls.tick().await;
+            assert_eq!(cluster.standing_of(leader, shard).await.0, "leader");
+        }
         if restarts {
             // It becomes ready only if its leader notices it without a write.
             cluster.stop(follower).await;
