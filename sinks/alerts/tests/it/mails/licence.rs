@@ -148,6 +148,8 @@ async fn an_email_is_checked_after_a_stall_and_waits_for_an_unreachable_store() 
     }
     write(&cluster, &users.map(|user| home(user, user, json!({})))).await;
     alerts.wait_for_metric("outbox", |queued| queued == 3.0).await;
+    // An email that had not reached the relay would wait for the store instead.
+    alerts.wait_for_metric("delivery_stalled_seconds", |seconds| seconds > 0.0).await;
     write(&cluster, &[hidden("hidden", "hidden")]).await;
     save(&alerts, "paused", json!({"paused": true})).await;
     save(&alerts, "paused", json!({})).await;
