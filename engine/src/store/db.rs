@@ -1,5 +1,5 @@
-//! The RocksDB wrapper: options, owned snapshots and cursors, and file ingestion. Only this
-//! module and `compaction` use RocksDB directly.
+//! The RocksDB wrapper: owned snapshots and cursors, and file ingestion. Only this module,
+//! `options` and `compaction` use RocksDB directly.
 //!
 //! RocksDB's write-ahead log is disabled, because the Raft log replays writes lost in a crash.
 //! There is one column family, and writes are never reordered (no `unordered_write` or pipelining),
