@@ -99,9 +99,11 @@ SMOKE = $(CARGO_TARGET_DIR)/debug/platbook bench compare --etcd $$(ops/setup/etc
     $(if $(RECORD),-o json >docs/benchmarks/smoke.json,--against docs/benchmarks/smoke.json -o table)
 # Runs the tier named $(1), and reports its slowest tests even if one fails. Both tiers use one profile
 # of .config/nextest.toml; the arguments $(2) can invert its filter.
-TIER = status=0; $(NEXTEST) --profile quick $(2) || status=$$?; \
+TIER = mkdir -p target/nextest; : >target/nextest/$(1).cpu; status=0; \
+    $(NEXTEST) --profile quick $(2) --config "target.\"cfg(unix)\".runner = \
+        [\"$(CURDIR)/ops/ci/timed.sh\", \"$(CURDIR)/target/nextest/$(1).cpu\"]" || status=$$?; \
     mv target/nextest/quick/junit.xml target/nextest/$(1).xml; \
-    python3 ops/ci/slowest.py target/nextest/$(1).xml; exit $$status
+    python3 ops/ci/slowest.py target/nextest/$(1).xml target/nextest/$(1).cpu; exit $$status
 
 # Every documented target is phony.
 .PHONY: setup-build setup-programs setup-package build-dist build-bench \
