@@ -82,8 +82,7 @@ fn stored_time(node: &Node) -> Option<TimeMs> {
 /// Keeps the cluster time current, and transfers leadership away if the local clock is far off.
 pub(crate) async fn watch(node: Arc<Node>) {
     let clock = node.clocks().cluster();
-    let mut ticks = tokio::time::interval(TICK);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut ticks = node.ticks().every(TICK);
     let mut agreement = Agreement::default();
     let mut compared: Option<(Instant, Reading)> = None;
     while node.shutdown().run_until_cancelled(ticks.tick()).await.is_some() {

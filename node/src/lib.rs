@@ -60,6 +60,7 @@ mod space;
 mod starvation;
 mod stopping;
 mod system;
+mod ticks;
 mod tuning;
 
 pub use config::NodeConfig;
