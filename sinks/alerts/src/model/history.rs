@@ -1,12 +1,13 @@
 //! What has happened to a listing, in a form that any search can be compared with later.
 
 use platbook_client::changes::ListingSummary;
+use platbook_listing::{Listing, Status};
 use serde::{Deserialize, Serialize};
 
 use crate::comps::Valuation;
 use crate::model::home::{HomeListing, Standing};
 use crate::model::index::{self, Bucket};
-use crate::model::notification::{Comparison, Notification, Versions};
+use crate::model::notification::{Comparison, Notification, Versions, is_backfill};
 use crate::model::profile::Profile;
 use crate::model::rule::Rule;
 use crate::model::transition::{ListingState, Transition};
@@ -34,12 +35,12 @@ impl Event {
     }
 
     /// Returns the event as it appears to a user who follows the home under an `earlier` listing.
-    /// To that user, a new offer is a change of the home's status or price.
+    /// To that user, a relisting is a change of the home's status or price.
     pub(crate) fn continuing(&self, earlier: &HomeListing) -> Event {
         let mut event = self.clone();
-        if let Event::Changed { previous, current, .. } = &mut event
+        if let Event::Changed { previous, current, at } = &mut event
             && previous.as_ref().is_none_or(|it| !it.expand().listing().is_public())
-            && current.expand().listing().is_offer()
+            && is_relisting(earlier, &current.expand().listing(), *at)
         {
             let mut facts = ListingSummary::default();
             if earlier.standing == Standing::Gone {
@@ -78,6 +79,15 @@ impl Event {
     fn is_change(&self) -> bool {
         matches!(self, Event::Changed { .. })
     }
+}
+
+/// Returns whether a listing that first appears at time `at` is its home's present state, rather
+/// than a record of its past. Close changes are combined, so it may already be pending or sold.
+fn is_relisting(earlier: &HomeListing, listing: &Listing<'_>, at: u64) -> bool {
+    let is_pending = listing.status().is_some_and(Status::is_under_contract);
+    let is_taken = (is_pending || listing.closed_on().is_some()) && !is_backfill(listing, at);
+    // Beside an open listing, a recent sale may be the purchase before a quick resale.
+    listing.is_offer() || (is_taken && earlier.standing != Standing::Open)
 }
 
 /// An event to store for the digests in `buckets`.

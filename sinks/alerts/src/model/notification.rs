@@ -236,6 +236,7 @@ mod tests {
 
     use super::*;
     use crate::model::history::Event;
+    use crate::model::home::HomeListing;
     use crate::model::profile::Profile;
     use crate::model::transition::ListingState;
     use crate::model::transition::Transition;
@@ -331,6 +332,29 @@ mod tests {
         for row in CHANGES.trim().lines() {
             let columns: Vec<_> = row.split('|').collect();
             assert_eq!(kinds(columns[0], &transition(columns[1], columns[2])), columns[3], "{row}");
+        }
+    }
+
+    #[test]
+    fn a_relisting_changes_the_status_of_its_home_even_if_it_is_no_longer_an_offer() {
+        for (earlier, first_version, is_news) in [
+            ("Canceled", "", true),
+            ("Canceled", "Status=Pending", true),
+            ("Canceled", "Status=Pending PurchaseContractDate=2026-05-30", true),
+            ("Canceled", "Status=Closed CloseDate=2026-05-30", true),
+            ("Canceled", "Status=Pending PurchaseContractDate=2009-06-15", false),
+            ("Canceled", "Status=Closed CloseDate=2009-06-15", false),
+            ("Canceled", "Status=Closed", false),
+            ("Canceled", "Status=Expired", false),
+            ("Active", "Status=Closed CloseDate=2026-05-30", false),
+        ] {
+            let body = json!({"Zip": "98103", "ListPrice": 400, "Status": earlier}).to_string();
+            let earlier = read(body.as_bytes());
+            let earlier = HomeListing::new("earlier", 1, earlier.zip(), &earlier);
+            let event = Event::of(&transition("-", first_version)).unwrap().continuing(&earlier);
+            let events = event.versions().compare().events(&Filter::default());
+            let is_reported = events.iter().any(|event| event.kind == EventKind::Status);
+            assert_eq!(is_reported, is_news, "{first_version}");
         }
     }
 

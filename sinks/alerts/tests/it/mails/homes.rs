@@ -67,6 +67,12 @@ async fn work_and_alerts_follow_a_home_whose_listing_is_deleted_even_through_a_b
     alerts.expect_listings("ada/entries/notes", &["a2", "a1", "a0"]).await;
     put(&store, "a2", "Active", 4_000).await;
     alerts.expect_events("ada", "a2:price").await;
+    put(&store, "a2", "Canceled", 4_000).await;
+    alerts.expect_events("ada", "a2:price a2:status").await;
+    // This is also how a listing appears whose first two versions were combined.
+    put(&store, "a3", "Pending", 4_000).await;
+    let text = alerts.expect_events("ada", "a2:price a2:status a3:status").await;
+    assert!(text.starts_with("Now Pending"), "{text}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
