@@ -32,6 +32,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 const PROBE_INTERVAL: Duration = Duration::from_millis(25);
 /// The file that records the addresses used to bootstrap the cluster.
 const ADDRESSES_FILE: &str = "dev.json";
+const DEFAULT_LISTEN: &str = "127.0.0.1:8080";
 const DEFAULT_FEED: &str = "127.0.0.1:9324";
 /// How far a moved queue lies above the router.
 const FEED_PORT_OFFSET: u16 = 4;
@@ -54,7 +55,7 @@ pub(crate) struct DevArgs {
         long,
         value_name = "ADDR",
         env = "PLATBOOK_DEV_LISTEN",
-        default_value = "127.0.0.1:8080"
+        default_value = DEFAULT_LISTEN
     )]
     listen: SocketAddr,
     /// Address of the local queue; if the default is taken, it moves with --listen
@@ -143,7 +144,17 @@ fn start_services(args: &DevArgs, config: Option<&Path>, ingest: &str) -> anyhow
     output::line(&format!("    export PLATBOOK_MONITOR={}", services.monitor(ingest)))?;
     if !matches!(discovery::find(), Ok(None)) {
         output::line("Commands use this machine's production server, unless you first run:")?;
-        output::line(&format!("    export PLATBOOK_ROUTER=http://{}", args.listen))?;
+    } else if args.listen.to_string() != DEFAULT_LISTEN {
+        output::line("Commands use the default addresses, unless you first run:")?;
+    } else {
+        return Ok(services);
+    }
+    output::line(&format!("    export PLATBOOK_ROUTER=http://{}", args.listen))?;
+    let variables = [(Service::Search, "PLATBOOK_SEARCH"), (Service::Comps, "PLATBOOK_COMPS")];
+    for (service, variable) in variables {
+        if let Some(url) = services.place(service) {
+            output::line(&format!("    export {variable}={url}"))?;
+        }
     }
     Ok(services)
 }

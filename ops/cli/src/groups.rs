@@ -288,8 +288,12 @@ const MOVES: [(&str, Column); 5] = [
 fn print_all(args: &OutputArgs, groups: &[GroupSummary]) -> anyhow::Result<()> {
     match args.format() {
         Format::Table => {
-            output::line(&table::head(&GROUPS))?;
-            groups.iter().try_for_each(|group| output::line(&group_row(group)))
+            // Other commands take the name, so it must not be truncated.
+            let mut columns = GROUPS;
+            let widths = groups.iter().map(|group| group.name.len());
+            columns[0].width = widths.fold(columns[0].width, usize::max);
+            output::line(&table::head(&columns))?;
+            groups.iter().try_for_each(|group| output::line(&group_row(&columns, group)))
         }
         Format::Ndjson => {
             groups.iter().try_for_each(|group| output::line(&json!(group).to_string()))
@@ -298,7 +302,7 @@ fn print_all(args: &OutputArgs, groups: &[GroupSummary]) -> anyhow::Result<()> {
     }
 }
 
-fn group_row(group: &GroupSummary) -> String {
+fn group_row(columns: &[Column], group: &GroupSummary) -> String {
     let cells = [
         group.name.clone(),
         group.state.clone(),
@@ -308,7 +312,7 @@ fn group_row(group: &GroupSummary) -> String {
         group.overtaken.to_string(),
         table::optional(group.owner.as_ref()),
     ];
-    table::row(&GROUPS, cells)
+    table::row(columns, cells)
 }
 
 fn print_group(args: &OutputArgs, group: &GroupStatus) -> anyhow::Result<()> {

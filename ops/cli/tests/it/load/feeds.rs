@@ -251,5 +251,8 @@ async fn dev_prints_the_services_for_explain_to_check() {
     let monitor = wait::until("dev has started", Duration::from_secs(60), printed).await.unwrap();
     let explained = site.run(&format!("explain R1 --monitor {monitor}"));
     assert!(String::from_utf8_lossy(&explained.stdout).contains("comps"), "{explained:?}");
+    let log = std::fs::read_to_string(dev.log()).unwrap();
+    assert!(log.contains(&format!("export PLATBOOK_ROUTER=http://{}\n", site.router)), "{log}");
+    assert!(log.contains("export PLATBOOK_COMPS=http://"), "{log}");
     beside::ready(monitor.rsplit_once("ingest=http://").unwrap().1).await.unwrap();
 }
