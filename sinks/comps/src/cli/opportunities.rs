@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use anyhow::{Result, anyhow};
 use platbook_program::{output, table};
 use platbook_valuation::{Basis, Caveat};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::{DisplayArgs, Format, ServiceArgs, id_width, parameter, query};
 use crate::valuation::{OpportunityPage, Valuation, money, percent, plain};
@@ -124,8 +124,42 @@ pub(crate) async fn run(args: OpportunitiesArgs) -> Result<()> {
             output::line(Valuation::CSV_HEADER)?;
             rows.try_for_each(|one| output::line(&one.csv_line()))
         }
-        Format::Table if all.opportunities.is_empty() => output::line("No opportunities match."),
+        Format::Table if all.opportunities.is_empty() => {
+            output::line("No opportunities match.")?;
+            output::line(&service.get::<Counts>("/v1/comps/status").await?.explain_no_match())
+        }
         Format::Table => print(&all, args.filters.kind.as_deref() == Some("renovation")),
+    }
+}
+
+/// The part of the service's status that can explain an empty list.
+#[derive(Deserialize)]
+struct Counts {
+    listings: u64,
+    /// The markets that have a model.
+    markets: u64,
+    pending_markets: u64,
+    opportunities: u64,
+}
+
+impl Counts {
+    fn explain_no_match(&self) -> String {
+        let details = "`platbook comps estimate ID` shows how a listing is valued.";
+        match self {
+            Counts { listings: 0, .. } => "The service has read no listings yet.".to_string(),
+            Counts { pending_markets: 1.., opportunities: 0, .. } => {
+                "Some markets are still being valued. Try again shortly.".to_string()
+            }
+            Counts { markets: 0, .. } => {
+                format!("No market has enough comparable homes for a valuation. {details}")
+            }
+            Counts { opportunities: 0, .. } => {
+                format!("No home for sale asks far enough below its estimate. {details}")
+            }
+            Counts { .. } => "Some listings are flagged, but the filters exclude them. Try fewer \
+                              filters, `--kind all`, `--distressed` or `--level suspect`."
+                .to_string(),
+        }
     }
 }
 
@@ -198,6 +232,22 @@ fn print_notes(valuation: &Valuation, is_after_repair: bool) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use super::Counts;
+
+    #[test]
+    fn an_empty_list_names_the_first_step_that_found_nothing() {
+        for ([listings, markets, pending_markets, opportunities], expected) in [
+            ([0, 0, 0, 0], "no listings"),
+            ([9, 0, 1, 0], "still being valued"),
+            ([9, 0, 0, 0], "enough comparable"),
+            ([9, 1, 0, 0], "far enough below"),
+            ([9, 1, 1, 2], "the filters exclude"),
+        ] {
+            let counts = Counts { listings, markets, pending_markets, opportunities };
+            assert!(counts.explain_no_match().contains(expected), "{expected}");
+        }
+    }
+
     #[test]
     fn a_price_may_have_a_currency_or_a_suffix() {
         for text in ["500000", "$500,000", "500k", "0.5M"] {
