@@ -45,6 +45,7 @@ packages_of_kafka() {
 packages_of_tests() {
     have strace || missing+=(strace)     # injects disk errors into nodes under test
     have curl || missing+=(curl)
+    have jq || missing+=(jq)             # runs the examples of the manual
     have openssl || missing+=(openssl)   # generates invalid certificates
     have mkfs.ext4 || missing+=(e2fsprogs) # creates file systems for disk-full tests
     compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null ||

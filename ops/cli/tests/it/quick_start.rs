@@ -1,7 +1,8 @@
 //! Follows `docs/quickstart.md` on the demo.
 //!
 //! Each `sh` block is run, and its output is compared with the `text` block that follows it. The
-//! figures depend on the moving market, so only the words are compared.
+//! figures depend on the moving market, so only the words are compared. The guides that continue
+//! from there are then followed on the same demo.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,6 +11,9 @@ use std::time::Duration;
 use platbook_chaos_tests::beside::package_text;
 use platbook_chaos_tests::cluster::free_addresses;
 use platbook_chaos_tests::{Process, Program, http, wait};
+
+use crate::python::run_script;
+use crate::transcripts::SHELL_EXAMPLES;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_platbook");
 const TIMEOUT: Duration = Duration::from_secs(240);
@@ -76,11 +80,18 @@ fn run(step: &Step<'_>, dir: &Path, router: &str) -> Result<(), String> {
 
 #[tokio::test]
 async fn the_quick_start_leads_to_an_opportunity_and_its_email() {
-    follow(&package_text("../../docs/quickstart.md")).await;
+    let guides =
+        |dir: &str, router: &str| run_script(SHELL_EXAMPLES, &["run", BINARY, dir, router]);
+    follow_and_then(&package_text("../../docs/quickstart.md"), guides).await;
 }
 
 /// Starts the demo and follows one version of the page.
 pub(crate) async fn follow(page: &str) {
+    follow_and_then(page, |_, _| ()).await;
+}
+
+/// `then` receives the reader's directory and the router's address while the demo still runs.
+async fn follow_and_then(page: &str, then: impl FnOnce(&str, &str)) {
     let dir = tempfile::tempdir().expect("a directory");
     // The page shows the output in a terminal.
     std::fs::write(dir.path().join("terminal.toml"), "output = 'table'").expect("it is written");
@@ -115,6 +126,7 @@ pub(crate) async fn follow(page: &str) {
         found.then_some(()).ok_or(&mailbox)
     };
     wait::until(subject, TIMEOUT, has_arrived).await.expect("the email is written");
+    then(dir.path().to_str().expect("a UTF-8 path"), &router);
     demo.interrupt().expect("the demo is running");
     assert_eq!(demo.ended_within(TIMEOUT).await.expect("the demo exits").code(), Some(0));
 }

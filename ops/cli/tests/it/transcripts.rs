@@ -18,6 +18,8 @@ const READY_WITHIN: Duration = Duration::from_secs(60);
 const ROUTER: &str = "127.0.0.1:8080";
 /// The queue address used in the documentation.
 const FEED: &str = "127.0.0.1:9324";
+/// The script that checks the `sh` blocks, many of which need more than this test's installation.
+pub(crate) const SHELL_EXAMPLES: &str = "tests/python/shell_examples.py";
 
 /// A command and its expected output.
 #[derive(Debug, PartialEq, Eq)]
@@ -186,6 +188,11 @@ async fn every_transcript_of_the_documentation_runs_as_written() {
     let wrong = mismatches(&root(), &router, &feed, |step, found| is_output(&step.expected, found));
     dev.terminate(Duration::from_secs(20)).await.expect("it drains");
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn every_command_in_a_shell_example_parses() {
+    crate::python::run_script(SHELL_EXAMPLES, &["parse", BINARY]);
 }
 
 #[test]
