@@ -111,9 +111,13 @@ def since(began: float) -> float:
     return round(time.monotonic() - began, 2)
 
 
-def await_pages(server: Server, country: Country) -> None:
-    for path in pages(key(0), country.offers["zip"][0]).values():
-        until(f"{path} is served", lambda: is_complete(*server.request(path)))
+def await_pages(server: Server, country: Country, began: float) -> dict[str, float]:
+    """Visits the pages in turn, and returns the seconds from `began` until each was complete."""
+    seconds = {}
+    for name, path in pages(key(0), country.offers["zip"][0]).items():
+        until(f"{path} is served", lambda: is_complete(*server.request(path)), PATIENCE_SECONDS)
+        seconds[name] = since(began)
+    return seconds
 
 
 def await_history(server: Server, count: int) -> None:
@@ -159,8 +163,8 @@ def measure(server: Server, count: int, idle_seconds: int) -> list[str]:
         began = time.monotonic()
         end()
         server.start()
-        await_pages(server, country)
-        report(name, since(began))
+        seconds = await_pages(server, country, began)
+        report(name, max(seconds.values()), seconds)
     assert peak.mib.total() > 0, "no memory was sampled"
     report("peak_mib", peak.mib.total(), peak.mib)
     return missed

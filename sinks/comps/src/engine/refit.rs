@@ -142,10 +142,17 @@ impl Engine {
             blocks.push((block, loaded));
         }
         let evidence = Vec::from_iter(blocks.iter().map(|(_, block)| block.clone()));
-        let fitted = self.fit(tenure, id, &evidence, today)?;
-        if offers == Offers::First {
+        let fit = || self.fit(tenure, id, &evidence, today);
+        let fitted = if offers == Offers::First {
+            let fitted = fit()?;
             self.prepare(id, &fitted)?;
-        }
+            fitted
+        } else {
+            // The request that asked for the model is fitting it too. A change to the market would
+            // have removed that guest, so both can share one fit.
+            let guest = self.state_mut().layer_mut(tenure).guest(id);
+            guest.get_or_fit(fit)?
+        };
         let _committing = self.exclude_commits();
         self.load_board(id)?;
         self.state_mut().layer_mut(tenure).insert(id, fitted.clone(), blocks);

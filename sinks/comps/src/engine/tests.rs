@@ -217,6 +217,23 @@ fn a_restart_keeps_the_flags_and_refits_only_after_a_crash() {
 }
 
 #[test]
+fn a_restart_keeps_the_model_that_a_request_has_fitted_unless_its_sales_have_changed() {
+    for has_changed in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        drop(fitted(dir.path()));
+        let (engine, position) = open(dir.path());
+        let id = *engine.state().held.iter().find(|(_, held)| held.has_model).unwrap().0;
+        let requested = engine.market_by_id(Tenure::Sale, id, TODAY).unwrap();
+        if has_changed {
+            engine.commit(feed(700, 2, MIXED), position).unwrap();
+        }
+        engine.load_models(TODAY).unwrap();
+        let is_shared = std::sync::Arc::ptr_eq(&requested, &engine.state().sales.markets[&id]);
+        assert_eq!(is_shared, !has_changed);
+    }
+}
+
+#[test]
 fn a_further_cut_stays_listed_before_the_model_is_loaded_and_after_a_crash() {
     let dir = tempfile::tempdir().unwrap();
     let offer = |revision: u64| {
