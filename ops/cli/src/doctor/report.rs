@@ -167,7 +167,8 @@ fn unchecked(check: Check) -> Finding {
     let (cause, remedy) = match check {
         Check::Feed => (
             "No ingester was checked",
-            "Name each one with --monitor ingest=URL, and each pulled source with pull=URL.",
+            "None is needed if listings come only from files. Otherwise name each ingester with \
+             --monitor ingest=URL, and each pulled source with pull=URL.",
         ),
         Check::Certificates => {
             ("No process reported a certificate", "None is needed on loopback addresses.")

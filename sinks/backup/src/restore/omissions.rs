@@ -26,7 +26,10 @@ impl Omissions {
             if records > 0 {
                 tracing::info!(%location, records, "omitting forgotten listings");
             } else if *location != args.from {
-                tracing::warn!(%location, "this location records no forgotten listing");
+                tracing::warn!(
+                    %location,
+                    "this location records no forgotten listing; ignore this if none was forgotten"
+                );
             }
         }
         Ok(Omissions { forgotten, now: (!is_sequenced).then(|| Clock::system().wall()) })
