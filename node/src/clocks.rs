@@ -1,6 +1,8 @@
 //! Compares the node's clock with the others to find the cluster time, and collects the routers'
 //! reports of their own clocks. [`platbook_protocol::time`] describes the design.
 
+mod ticks;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,6 +18,7 @@ use platbook_server::{Clock, ClusterClock};
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
+use self::ticks::Ticks;
 use crate::error::NodeError;
 use crate::fencing::check_rejection;
 use crate::health::LEADERSHIP_TIMEOUT;
@@ -35,19 +38,28 @@ const EVIDENCE_AWAITED_FOR: Duration = Duration::from_secs(15);
 const REPORT_LIFETIME: Duration = Duration::from_secs(15);
 const REPORTS_MAX: usize = 64;
 
-/// The cluster time, and the routers whose clocks are wrong.
+/// The cluster time, the origin of the timers, and the routers whose clocks are wrong.
 pub(crate) struct Clocks {
     cluster: ClusterClock,
+    ticks: Ticks,
     wrong_routers: Mutex<BTreeMap<SocketAddr, (i64, Instant)>>,
 }
 
 impl Clocks {
     pub(crate) fn new(local: Clock) -> Clocks {
-        Clocks { cluster: ClusterClock::new(local), wrong_routers: Mutex::default() }
+        Clocks {
+            cluster: ClusterClock::new(local),
+            ticks: Ticks::new(),
+            wrong_routers: Mutex::default(),
+        }
     }
 
     pub(crate) fn cluster(&self) -> &ClusterClock {
         &self.cluster
+    }
+
+    pub(crate) fn ticks(&self) -> Ticks {
+        self.ticks
     }
 
     /// Records a router's report, and returns all routers whose clocks are wrong.
@@ -82,7 +94,7 @@ fn stored_time(node: &Node) -> Option<TimeMs> {
 /// Keeps the cluster time current, and transfers leadership away if the local clock is far off.
 pub(crate) async fn watch(node: Arc<Node>) {
     let clock = node.clocks().cluster();
-    let mut ticks = node.ticks().every(TICK);
+    let mut ticks = node.clocks().ticks().every(TICK);
     let mut agreement = Agreement::default();
     let mut compared: Option<(Instant, Reading)> = None;
     while node.shutdown().run_until_cancelled(ticks.tick()).await.is_some() {

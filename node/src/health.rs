@@ -268,7 +268,7 @@ async fn keep(
 
 /// Stops the node if the store fails, and transfers leadership away from a full or corrupt disk.
 async fn watch_disk(node: Arc<Node>) {
-    let mut ticks = node.ticks().every(DISK_INTERVAL);
+    let mut ticks = node.clocks().ticks().every(DISK_INTERVAL);
     let parts = node.data().parts();
     while node.shutdown().run_until_cancelled(ticks.tick()).await.is_some() {
         if let Some(reason) = node.disk().store.background_error() {

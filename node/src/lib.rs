@@ -60,7 +60,6 @@ mod space;
 mod starvation;
 mod stopping;
 mod system;
-mod ticks;
 mod tuning;
 
 pub use config::NodeConfig;

@@ -65,7 +65,7 @@ pub(crate) async fn watch(node: Arc<Node>) {
     let memory = node.memory();
     let (mut size, mut next_trim) = (memory.block_cache_bytes, Instant::now());
     loop {
-        tokio::time::sleep_until(node.ticks().next(INTERVAL)).await;
+        tokio::time::sleep_until(node.clocks().ticks().next(INTERVAL)).await;
         let (store, may_trim) = (node.disk().store.clone(), Instant::now() >= next_trim);
         let Some(resident) = resident_bytes() else { return };
         if size == memory.block_cache_bytes

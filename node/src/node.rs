@@ -36,7 +36,6 @@ use crate::shard::{Shards, Turns};
 use crate::space::DiskBudget;
 use crate::system::readdress;
 use crate::system::survey::Survey;
-use crate::ticks::Ticks;
 use crate::tuning::Tuning;
 use crate::{health, replicas};
 
@@ -63,7 +62,6 @@ pub(crate) struct Node {
     catch_up: CatchUp,
     scrub: Scrub,
     sweeper_turns: Turns,
-    ticks: Ticks,
     disk: OnceLock<Disk>,
     /// Members that still have to get the first map.
     invited: Mutex<BTreeSet<NodeId>>,
@@ -118,7 +116,6 @@ impl Node {
             catch_up: CatchUp::default(),
             scrub: Scrub::default(),
             sweeper_turns: Turns::default(),
-            ticks: Ticks::new(),
             disk: OnceLock::new(),
             invited: Mutex::default(),
             security,
@@ -461,10 +458,6 @@ impl Node {
     }
     pub(crate) fn tuning(&self) -> &Tuning {
         &self.tuning
-    }
-
-    pub(crate) fn ticks(&self) -> Ticks {
-        self.ticks
     }
 
     /// Returns whether the node runs in a deterministic simulation.

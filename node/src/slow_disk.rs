@@ -42,7 +42,7 @@ impl Pace {
 
 /// Monitors the disk until shutdown and transfers leadership away while it is slow.
 pub(crate) async fn watch(node: Arc<Node>) {
-    let mut ticks = node.ticks().every(LOOK_INTERVAL);
+    let mut ticks = node.clocks().ticks().every(LOOK_INTERVAL);
     let mut pace = Pace::default();
     while node.shutdown().run_until_cancelled(ticks.tick()).await.is_some() {
         let was = pace.is_slow;

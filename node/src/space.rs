@@ -208,7 +208,7 @@ pub(crate) async fn watch(node: Arc<Node>) {
     let percent = node.config().disk_free_percent_min;
     let (budget, space) = (node.disk().budget, node.health().space());
     space.is_paused.store(budget.starts_paused, Ordering::Relaxed);
-    let mut ticks = node.ticks().every(INTERVAL);
+    let mut ticks = node.clocks().ticks().every(INTERVAL);
     while percent > 0 || space.are_compactions_paused() {
         ticks.tick().await;
         let store = node.disk().store.clone();

@@ -161,7 +161,7 @@ pub(crate) async fn watch(node: Arc<Node>) {
     start_meter(&node);
     let starvation = node.health().starvation();
     loop {
-        tokio::time::sleep_until(node.ticks().next(LOOK_INTERVAL)).await;
+        tokio::time::sleep_until(node.clocks().ticks().next(LOOK_INTERVAL)).await;
         let is_suspect = starvation.state().is_suspect();
         let peers = if is_suspect { ask_peers(&node).await } else { Vec::new() };
         let was_starved = starvation.is_starved();

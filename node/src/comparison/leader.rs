@@ -38,7 +38,7 @@ pub(crate) async fn run(node: Arc<Node>) {
         return;
     }
     loop {
-        tokio::time::sleep_until(node.ticks().next(LOOK_INTERVAL)).await;
+        tokio::time::sleep_until(node.clocks().ticks().next(LOOK_INTERVAL)).await;
         let Some(map) = node.cluster_view().map() else { continue };
         let Some((shard, mut progress)) = most_overdue(&node, &map) else { continue };
         progress.due = Instant::now() + interval;

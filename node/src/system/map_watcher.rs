@@ -22,7 +22,7 @@ const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs until the node stops.
 pub(crate) async fn run(node: Arc<Node>) {
-    let mut ticks = node.ticks().every(LOOK_INTERVAL);
+    let mut ticks = node.clocks().ticks().every(LOOK_INTERVAL);
     let mut looks_alone = 0;
     while node.shutdown().run_until_cancelled(ticks.tick()).await.is_some() {
         match node.shards().get(ShardId::SYSTEM) {

@@ -30,7 +30,7 @@ type StalledChecks = BTreeMap<(ShardId, ReplicaId), u32>;
 
 /// Reconciles all locally led shards until shutdown.
 pub(crate) async fn run(node: Arc<Node>) {
-    let mut ticks = node.ticks().every(LOOK_INTERVAL);
+    let mut ticks = node.clocks().ticks().every(LOOK_INTERVAL);
     let busy: Arc<Mutex<BTreeSet<ShardId>>> = Arc::default();
     let mut silent = StalledChecks::new();
     while node.shutdown().run_until_cancelled(ticks.tick()).await.is_some() {

@@ -39,7 +39,8 @@ pub(crate) async fn run(node: Arc<Node>) {
     let mut maps = node.cluster_view().watch();
     let busy: Arc<Mutex<BTreeSet<ShardId>>> = Arc::default();
     loop {
-        let changed = tokio::time::timeout_at(node.ticks().next(LOOK_INTERVAL), maps.changed());
+        let changed =
+            tokio::time::timeout_at(node.clocks().ticks().next(LOOK_INTERVAL), maps.changed());
         match node.shutdown().run_until_cancelled(changed).await {
             Some(Ok(Ok(())) | Err(_)) => {}
             Some(Ok(Err(_))) | None => return,

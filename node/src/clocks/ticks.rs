@@ -12,7 +12,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior};
 pub(crate) struct Ticks(Instant);
 
 impl Ticks {
-    pub(crate) fn new() -> Ticks {
+    pub(super) fn new() -> Ticks {
         Ticks(Instant::now())
     }
 
@@ -39,7 +39,7 @@ mod tests {
     async fn timers_that_start_or_run_late_return_to_the_common_rhythm() {
         let (ticks, began) = (Ticks::new(), Instant::now());
         let ms = Duration::from_millis;
-        tokio::time::sleep(ms(130)).await;
+        tokio::time::advance(ms(130)).await;
         let mut interval = ticks.every(ms(100));
         let mut woke = Vec::new();
         for work_ms in [0, 0, 250, 0, 0] {
