@@ -16,14 +16,9 @@
 //!
 //! [`Coordination::is_in_doubt`]: crate::coordination::Coordination::is_in_doubt
 
-use crate::register::{Admission, IF_ABSENT};
+use crate::register::IF_ABSENT;
 use crate::rpc::RegisterView;
-use crate::{Revision, TimeMs, Zip};
-
-/// The two highest bits of [`Admission::queued_at`], which no real time has.
-const TAG_MASK: u64 = 0b11 << 62;
-const TAG_KEY: u64 = 0b10 << 62;
-const TAG_REORDER: u64 = 0b11 << 62;
+use crate::{Revision, Zip};
 
 /// Identifies a conditional write and all its retries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -32,57 +27,12 @@ pub struct WriteKey(u64);
 impl WriteKey {
     /// Creates a key from 62 bits of a hash or a random number.
     pub fn from_bits(bits: u64) -> WriteKey {
-        WriteKey(bits & !TAG_MASK | TAG_KEY)
+        WriteKey(bits & (u64::MAX >> 2))
     }
 
     /// The inverse of [`WriteKey::from_bits`].
     pub(crate) fn bits(self) -> u64 {
-        self.0 & !TAG_MASK
-    }
-
-    /// Returns the key as the register stores it, which differs from every real revision.
-    pub(crate) fn as_stored(self) -> Revision {
-        Revision(self.0)
-    }
-}
-
-/// What a conditional admission carries in place of its queue time.
-///
-/// An [`Admission`] is stored in the Raft log with bincode, where another field would make the
-/// entries of earlier releases unreadable. A conditional write does not come from the queue, so its
-/// queue time is free.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Tag {
-    Key(WriteKey),
-    Reorder,
-}
-
-impl Admission {
-    /// Makes a conditional admission succeed again only if it has the same key. Requires
-    /// [`Level::WRITE_KEYS`](crate::level::Level::WRITE_KEYS).
-    #[must_use]
-    pub fn with_key(self, key: WriteKey) -> Admission {
-        match self.if_match {
-            Some(_) => Admission { queued_at: TimeMs(key.0), ..self },
-            None => self,
-        }
-    }
-
-    /// Makes the message count as sent after all others, provided that the register is still at
-    /// `revision`. Its modification time keeps its effect. Requires
-    /// [`Level::WRITE_KEYS`](crate::level::Level::WRITE_KEYS).
-    #[must_use]
-    pub fn reordered_after(self, revision: Revision) -> Admission {
-        Admission { queued_at: TimeMs(TAG_REORDER), if_match: Some(revision), ..self }
-    }
-
-    pub(crate) fn tag(&self) -> Option<Tag> {
-        self.if_match?;
-        match self.queued_at.0 & TAG_MASK {
-            TAG_KEY => Some(Tag::Key(WriteKey(self.queued_at.0))),
-            TAG_REORDER => Some(Tag::Reorder),
-            _ => None,
-        }
+        self.0
     }
 }
 
@@ -111,7 +61,7 @@ pub enum Ruling {
         /// The revision that readers see, or the register's if the listing is absent.
         revision: Revision,
     },
-    /// The condition holds. Admit the write again with this [`Admission::if_match`].
+    /// The condition holds. Admit the write again with this condition.
     Admit {
         /// The state that the register must still have.
         if_match: Revision,

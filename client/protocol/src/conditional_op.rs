@@ -1,20 +1,27 @@
-//! The encoding of conditional admissions from format level 6 on, in which the write key has a
-//! field of its own.
-//!
-//! The released [`Admission`] cannot gain a field, so in memory it still holds the key in place of
-//! its queue time. This module converts between the two forms.
+//! The tag of a conditional admission, and its encoding from format level 6 on.
 
 use bincode::{BorrowDecode, Decode, Encode};
 
 use crate::codec::{self, CodecError};
-use crate::conditional::{Tag, WriteKey};
+use crate::conditional::WriteKey;
 use crate::op::{Op, OpIter, OpList};
 use crate::register::Admission;
+use crate::released::write_key::unpack_op;
 
 /// The first byte of an encoded [`ConditionalOp`], which begins no [`Op`].
-pub(crate) const MARKER: u8 = 200;
+const MARKER: u8 = 200;
 
-/// An admission and what it asks of the register beyond its condition.
+/// What a conditional admission asks of the register beyond its condition. Requires
+/// [`Level::WRITE_KEYS`](crate::level::Level::WRITE_KEYS).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Tag {
+    /// The admission succeeds again only with the same key.
+    Key(WriteKey),
+    /// The message counts as sent after all others. Its modification time keeps its effect.
+    Reorder,
+}
+
+/// An admission and its tag.
 #[derive(Encode, BorrowDecode)]
 struct ConditionalOp<'a> {
     marker: u8,
@@ -23,11 +30,10 @@ struct ConditionalOp<'a> {
     op: Op<'a>,
 }
 
+/// The stored form of a [`Tag`].
 #[derive(Clone, Copy, Encode, Decode)]
 enum Purpose {
-    /// A conditional write, which succeeds again only with the same key.
     Write { key: u64 },
-    /// A message that counts as sent after all others.
     Reorder,
 }
 
@@ -40,19 +46,13 @@ pub(crate) fn admission_of<'o>(op: &'o mut Op<'_>) -> Option<&'o mut Admission> 
 }
 
 /// Like [`OpList::push`], in the encoding of format level 6.
-pub fn push_conditional(list: &mut OpList, mut op: Op<'_>) {
-    let purpose = admission_of(&mut op).and_then(|admission| {
-        let purpose = match admission.tag()? {
-            Tag::Key(key) => Purpose::Write { key: key.bits() },
-            Tag::Reorder => Purpose::Reorder,
-        };
-        admission.queued_at = admission.message.sent();
-        Some(purpose)
-    });
-    match purpose {
-        Some(purpose) => list.push_encoded(&ConditionalOp { marker: MARKER, purpose, op }),
-        None => list.push(&op),
-    }
+pub(crate) fn push_conditional(list: &mut OpList, op: Op<'_>, tag: Option<Tag>) {
+    let purpose = match tag {
+        Some(Tag::Key(key)) => Purpose::Write { key: key.bits() },
+        Some(Tag::Reorder) => Purpose::Reorder,
+        None => return list.push(&op),
+    };
+    list.push_encoded(&ConditionalOp { marker: MARKER, purpose, op });
 }
 
 /// Returns whether an encoded [`OpList`] needs format level 6.
@@ -61,19 +61,21 @@ pub fn has_conditional_ops(ops: &[u8]) -> bool {
     std::iter::from_fn(|| ops.next_encoded()?.ok()).any(|op| op.first() == Some(&MARKER))
 }
 
-/// Decodes an operation that starts with [`MARKER`].
-pub(crate) fn decode(bytes: &[u8]) -> Result<Op<'_>, CodecError> {
+/// Decodes an operation that is neither dated nor sketched.
+pub(crate) fn decode(bytes: &[u8]) -> Result<(Op<'_>, Option<Tag>), CodecError> {
+    if bytes.first() != Some(&MARKER) {
+        return codec::decode_borrowed(bytes).map(unpack_op);
+    }
     let ConditionalOp { purpose, mut op, .. } = codec::decode_borrowed(bytes)?;
-    let conditional = admission_of(&mut op).and_then(|one| Some((one.if_match?, one)));
-    let Some((revision, admission)) = conditional else {
+    if admission_of(&mut op).is_none_or(|admission| admission.if_match.is_none()) {
         let reason = "only a conditional admission can have a write key".into();
         return Err(CodecError::Malformed { reason });
+    }
+    let tag = match purpose {
+        Purpose::Write { key } => Tag::Key(WriteKey::from_bits(key)),
+        Purpose::Reorder => Tag::Reorder,
     };
-    *admission = match purpose {
-        Purpose::Write { key } => admission.with_key(WriteKey::from_bits(key)),
-        Purpose::Reorder => admission.reordered_after(revision),
-    };
-    Ok(op)
+    Ok((op, Some(tag)))
 }
 
 #[cfg(test)]
@@ -93,17 +95,17 @@ mod tests {
     #[test]
     fn conditional_operations_match_their_golden_bytes() {
         let admit = b"\x00\x01a\x01\x05\x05\x00\x01\x09\x00\x00";
-        for (admission, head) in [
-            (PLAIN.with_key(WriteKey::from_bits(7)), &[14, 0, 0, 0, 200, 0, 7][..]),
-            (PLAIN.reordered_after(Revision(9)), &[13, 0, 0, 0, 200, 1]),
-            (PLAIN, &[11, 0, 0, 0]),
+        for (tag, head) in [
+            (Some(Tag::Key(WriteKey::from_bits(7))), &[14, 0, 0, 0, 200, 0, 7][..]),
+            (Some(Tag::Reorder), &[13, 0, 0, 0, 200, 1]),
+            (None, &[11, 0, 0, 0]),
         ] {
-            let op = Op::Admit { id: "a", admission, body: None };
+            let op = Op::Admit { id: "a", admission: PLAIN, body: None };
             let mut list = OpList::default();
-            push_conditional(&mut list, op);
+            push_conditional(&mut list, op, tag);
             assert_eq!(list.bytes(), [head, admit].concat());
-            assert_eq!(OpIter::new(list.bytes()).collect::<Vec<_>>(), [Ok(op)]);
-            assert_eq!(has_conditional_ops(list.bytes()), admission != PLAIN);
+            assert_eq!(decode(&list.bytes()[4..]), Ok((op, tag)));
+            assert_eq!(has_conditional_ops(list.bytes()), tag.is_some());
         }
     }
 

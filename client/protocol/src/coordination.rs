@@ -24,9 +24,11 @@
 
 use bincode::{Decode, Encode};
 
-use crate::conditional::{Tag, WriteKey};
+use crate::conditional::WriteKey;
+use crate::conditional_op::Tag;
 use crate::op::OpOutcome;
 use crate::register::{Admission, Admitted, Decision, Label, Message, Register, Settled};
+use crate::released::write_key::{pack, unpack};
 use crate::row::{Row, WriteOutcome};
 use crate::{Digest, Revision, TimeMs, Zip};
 
@@ -154,6 +156,8 @@ pub struct UnexpectedAnswer;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Coordination {
     admission: Admission,
+    /// The tag of the first admission.
+    tag: Option<Tag>,
     /// The label from the first admission. Later admissions would report a duplicate.
     label: Option<Label>,
     readmits: u8,
@@ -221,7 +225,26 @@ impl Work {
 impl Coordination {
     /// Starts a delivery.
     pub fn new(admission: Admission) -> Coordination {
-        Coordination { admission, label: None, readmits: 0, unproven: None, stage: Stage::Admit }
+        let (admission, tag) = unpack(admission);
+        Coordination::tagged(admission, tag)
+    }
+
+    /// Starts a delivery. The tag applies only if the admission has a condition.
+    #[doc(hidden)]
+    pub fn tagged(mut admission: Admission, tag: Option<Tag>) -> Coordination {
+        let tag = admission.if_match.and(tag);
+        if tag.is_some() {
+            // Format level 5 stores the tag instead of this time, and every level must agree.
+            admission.queued_at = admission.message.sent();
+        }
+        Coordination {
+            admission,
+            tag,
+            label: None,
+            readmits: 0,
+            unproven: None,
+            stage: Stage::Admit,
+        }
     }
 
     /// Returns whether the verdict must be reported as an unknown outcome, because another
@@ -271,6 +294,21 @@ impl Coordination {
 
     /// Returns the current step, which stays the same until its result is supplied.
     pub fn next(&self) -> Step {
+        match self.step() {
+            Step::Admit(admission) => Step::Admit(pack(admission, self.tag())),
+            step => step,
+        }
+    }
+
+    /// Returns the tag of the current step, if that is a conditional admission.
+    #[doc(hidden)]
+    pub fn tag(&self) -> Option<Tag> {
+        self.unproven.map(Tag::Key).or(self.tag).filter(|_| self.stage == Stage::Admit)
+    }
+
+    /// Like [`Coordination::next`], for a driver that sends the [tag](Coordination::tag) itself.
+    #[doc(hidden)]
+    pub fn step(&self) -> Step {
         match &self.stage {
             Stage::Admit => Step::Admit(self.next_admission()),
             Stage::CheckWinner { zip, .. } => Step::CheckRow { zip: *zip },
@@ -341,7 +379,7 @@ impl Coordination {
     }
 
     fn unproven_after(&self, response: &Answer) -> Option<WriteKey> {
-        let key = match (self.admission.tag(), self.admission.message) {
+        let key = match (self.tag, self.admission.message) {
             (Some(Tag::Key(key)), Message::Upsert(_)) => Some(key),
             _ => self.unproven,
         };
@@ -367,7 +405,7 @@ impl Coordination {
     fn next_admission(&self) -> Admission {
         match self.unproven {
             // No register has this revision, so only the key can let the admission succeed.
-            Some(key) => Admission { if_match: Some(Revision(0)), ..self.admission }.with_key(key),
+            Some(_) => Admission { if_match: Some(Revision(0)), ..self.admission },
             None => self.admission,
         }
     }
@@ -405,11 +443,9 @@ impl Coordination {
         Ok(stage)
     }
 
-    /// Drops the precondition and `keep_body`, which apply only to the first admission.
+    /// Drops the precondition, its tag and `keep_body`, which apply only to the first admission.
     fn forget_first_admission(&mut self) {
-        if self.admission.tag().is_some() {
-            self.admission.queued_at = self.admission.message.sent();
-        }
+        self.tag = None;
         self.admission.if_match = None;
         self.admission.keep_body = false;
     }

@@ -2,7 +2,7 @@
 
 pub use crate::bundle::*;
 pub use crate::checkpoint::*;
-pub use crate::conditional_op::{has_conditional_ops, push_conditional};
+pub use crate::conditional_op::{Tag, has_conditional_ops};
 pub use crate::correction::{
     CORRECTION_MS, FUTURE_MS, LOWERED_TIMES, Lowering, follow_time, is_correction,
 };
@@ -22,8 +22,12 @@ pub use crate::listing::model::display::{DisplayFlag, IGNORE_FLAGS, Subject, Ver
 pub use crate::listing::operation::{KNOWN_OPERATION, Marker, Operation};
 use crate::listing::{Listing, Parser, message, model};
 pub use crate::planted::repair::RepairBug;
+pub use crate::register::state::{Matched, RegisterState};
+pub use crate::released::write_key::pack_op;
 pub use crate::replication::*;
-pub use crate::vetting::op::{annotated_ops, dated_ops, has_dated_ops, push_vetted};
+pub use crate::vetting::op::{
+    Annotations, annotated_ops, dated_ops, has_dated_ops, push_annotated,
+};
 pub use crate::vetting::sketch::{Sketch, is_stub};
 pub use crate::vetting::suspects::{ListPage, Standing, SuspectReason};
 pub use crate::vetting::{Policy, REPLACE_PREFERENCE, Vetted, Vetting, vet};

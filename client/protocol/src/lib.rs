@@ -19,6 +19,7 @@
 //!    and trace context. [`status`]: the JSON status of the cluster and its consumer groups.
 //! 10. [`backoff`]: retry delays.
 //! 11. [`oracle`], `planted`: a reference model and feature-gated bug injection for tests.
+//! 12. `released`: adapters between the store's types and those of earlier releases.
 
 pub mod backoff;
 pub mod backup;
@@ -53,6 +54,7 @@ pub mod problem;
 pub mod read_by_id;
 pub mod records;
 pub mod register;
+mod released;
 pub mod repair;
 mod replication;
 pub mod row;

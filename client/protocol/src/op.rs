@@ -11,6 +11,7 @@ use crate::coordination::Verdict;
 use crate::group::OffsetOutcome;
 use crate::listing::LISTING_BYTES_MAX;
 use crate::register::{Admission, Admitted, Label, Recreate, Settled};
+use crate::released::write_key::pack_op;
 use crate::row::WriteOutcome;
 use crate::{Digest, Revision, TimeMs, Zip, vetting};
 
@@ -267,6 +268,7 @@ impl<'a> Iterator for OpIter<'a> {
     type Item = Result<Op<'a>, CodecError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        Some(self.next_encoded()?.and_then(vetting::op::decode).map(|(op, ..)| op))
+        let decoded = self.next_encoded()?.and_then(vetting::op::decode);
+        Some(decoded.map(|(op, annotations)| pack_op(op, annotations.tag)))
     }
 }

@@ -12,7 +12,9 @@
 //!   the records of a key stay in order.
 
 use platbook_protocol::TimeMs;
-use platbook_protocol::backup::{OrderingCursor, OrderingPage, OrderingRecord, SavedMessage};
+use platbook_protocol::backup::{
+    OrderingCursor, OrderingPage, OrderingRecord, SavedMessage, SavedRegister,
+};
 use platbook_protocol::{Slot, SlotRange};
 
 use super::contents::KEYS_DIFFER;
@@ -190,7 +192,7 @@ fn record(key: Key<'_>, value: &[u8], at: TimeMs) -> Result<Option<OrderingRecor
     let value = Some(value).filter(|value| !value.is_empty());
     let record = match key {
         Key::Register(id) => value.map(RegisterRecord::decode).transpose().map(|stored| {
-            let state = stored.map(|stored| (&stored.register).into());
+            let state = stored.map(|stored| SavedRegister::of(&stored.register));
             OrderingRecord::Register { at, id: id.to_string(), state }
         }),
         Key::Quarantine(id) => value.map(decode_quarantined).transpose().map(|stored| {

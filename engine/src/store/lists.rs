@@ -1,6 +1,6 @@
 //! Lists quarantined messages, suspects and unsettled registers for administrators and the sweeper.
 
-use platbook_protocol::internal::{Standing, SuspectReason};
+use platbook_protocol::internal::{RegisterState, Standing, SuspectReason};
 use platbook_protocol::op::Body;
 use platbook_protocol::register::{Register, Suspicion};
 use platbook_protocol::rpc::QuarantineRecord;
@@ -43,7 +43,8 @@ pub fn standing(store: &ShardStore, id: &str) -> Result<Standing, StoreError> {
     let snapshot = store.inner.db().snapshot();
     let record = read_at(&snapshot, &Key::Register(id), RegisterRecord::decode)?;
     let suspect = read_at(&snapshot, &Key::Suspect(id), SuspectRecord::decode)?;
-    let Register { upsert, delete, alive, zip, revision, .. } = record.unwrap_or_default().register;
+    let RegisterState { upsert, delete, alive, zip, revision, .. } =
+        record.unwrap_or_default().register;
     let suspect = suspect.map(|record| (record.suspicion, record.noticed));
     // A register gets its ZIP when it first becomes live. Until then, its revision is a floor.
     Ok(Standing { upsert, delete, alive, revision: zip.and(Some(revision)), suspect })
@@ -139,7 +140,7 @@ impl ShardStore {
                     decode_held(value).map(HeldBody::from)
                 })?;
                 held_bytes += held.as_ref().map_or(0, |held| held.summary.len() + held.frame.len());
-                let register = record.unwrap_or_default().register;
+                let register = record.unwrap_or_default().register.into_released();
                 found.push(Unsettled { since: touched, id: id.to_string(), register, held });
             }
             cursor.advance()?;

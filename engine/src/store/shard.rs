@@ -353,7 +353,7 @@ impl ShardStore {
     pub fn deciding_message(&self, id: &str) -> Result<Option<Received>, StoreError> {
         let record = read(self.inner.db(), &Key::Register(id), RegisterRecord::decode)?;
         Ok(record.and_then(|RegisterRecord { register, trail, .. }| {
-            Some(trail.date(Coordination::finishing(&register)?.message()))
+            Some(trail.date(Coordination::finishing(&register.into_released())?.message()))
         }))
     }
 
@@ -432,7 +432,7 @@ impl Lookup<'_> {
     /// As [`ShardStore::register`].
     pub fn register(&self, id: &str) -> Result<Option<Register>, StoreError> {
         let record = self.get(&Key::Register(id), RegisterRecord::decode)?;
-        Ok(record.map(|record| record.register))
+        Ok(record.map(|record| record.register.into_released()))
     }
 
     /// As [`ShardStore::row`].

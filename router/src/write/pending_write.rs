@@ -7,7 +7,9 @@
 
 use bytes::Bytes;
 use platbook_protocol::coordination::{Answer, Coordination, Step, Verdict};
-use platbook_protocol::internal::{DatedWrite, Dating, IF_UNCHANGED, Purpose, Received, Vetting};
+use platbook_protocol::internal::{
+    Annotations, DatedWrite, Dating, IF_UNCHANGED, Purpose, Received, Tag, Vetting,
+};
 use platbook_protocol::listing::{Prepared, PreparedBody};
 use platbook_protocol::op::{Op, OpOutcome};
 use platbook_protocol::planted::OrderingBug;
@@ -102,10 +104,10 @@ impl PendingWrite {
         };
         let received = Received::of(&admission);
         let dating = purpose.filter(|_| is_dated).map(|purpose| Dating { received, purpose });
-        let admission = match mode {
-            Mode::Plain | Mode::Immediate | Mode::Digest => admission,
-            Mode::Keyed(key) => admission.with_key(key),
-            Mode::Republish(floor) => Admission { floor, ..admission },
+        let (admission, tag) = match mode {
+            Mode::Plain | Mode::Immediate | Mode::Digest => (admission, None),
+            Mode::Keyed(key) => (admission, Some(Tag::Key(key))),
+            Mode::Republish(floor) => (Admission { floor, ..admission }, None),
         };
         let is_reorderable =
             mode == Mode::Immediate && !OrderingBug::NeverReordered.is_planted_for_test();
@@ -113,7 +115,7 @@ impl PendingWrite {
             id,
             body,
             uncompressed,
-            coordination: DatedWrite::new(Coordination::new(admission), dating),
+            coordination: DatedWrite::new(Coordination::tagged(admission, tag), dating),
             vetting,
             reorderable: is_reorderable.then_some(admission),
             first_verdict: None,
@@ -153,14 +155,10 @@ impl PendingWrite {
         self.coordination.needs_body() || matches!(self.coordination.next(), Step::Write { .. })
     }
 
-    /// Returns the message that the next operation must name.
-    pub(crate) fn dating(&self) -> Option<Dating> {
-        self.coordination.dating()
-    }
-
-    /// Returns what the next operation must say about the listing.
-    pub(crate) fn vetting(&self) -> Option<Vetting> {
-        self.vetting.filter(|_| matches!(self.coordination.next(), Step::Admit(_)))
+    /// Returns what the next operation must be encoded with.
+    pub(crate) fn annotations(&self) -> Annotations {
+        let vetting = self.vetting.filter(|_| matches!(self.coordination.next(), Step::Admit(_)));
+        Annotations { tag: self.coordination.tag(), dating: self.coordination.dating(), vetting }
     }
 
     /// The ZIP of the listing, if this message has written it.
@@ -336,7 +334,8 @@ impl PendingWrite {
             if self.is_lost {
                 return self.fail(Failure::Unknown { shard, reason: LOST.into() });
             }
-            let reordered = Coordination::new(admission.reordered_after(revision));
+            let admission = Admission { if_match: Some(revision), ..admission };
+            let reordered = Coordination::tagged(admission, Some(Tag::Reorder));
             self.coordination = DatedWrite::new(reordered, None);
             (self.reorderable, self.first_verdict, self.maybe_applied) =
                 (None, Some(verdict), true);

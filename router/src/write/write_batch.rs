@@ -16,7 +16,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use platbook_protocol::backoff::Backoff;
-use platbook_protocol::internal::{ERAS_LEVEL, push_conditional, push_dated, push_vetted};
+use platbook_protocol::internal::{ERAS_LEVEL, pack_op, push_annotated};
 use platbook_protocol::level::Level;
 use platbook_protocol::op::OpList;
 use platbook_protocol::rpc::RowView;
@@ -191,16 +191,12 @@ impl WriteBatch {
         for index in indices {
             let write = &mut self.writes[index];
             match write.op(may_deliver) {
-                Some(op) => {
-                    if let Some(vetting) = write.vetting() {
-                        push_vetted(&mut list, op, write.dating(), vetting);
-                    } else if let Some(dating) = write.dating() {
-                        push_dated(&mut list, op, dating);
-                    } else if has_key_field {
-                        push_conditional(&mut list, op);
-                    } else {
-                        list.push(&op);
+                Some(mut op) => {
+                    let mut annotations = write.annotations();
+                    if !has_key_field && annotations.vetting.is_none() {
+                        op = pack_op(op, annotations.tag.take());
                     }
+                    push_annotated(&mut list, op, annotations);
                     ends.push(list.bytes().len());
                     asked.push(index);
                 }

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 pub use self::restore::{
     Rejection, Replay, RestoreBatch, RestorePoint, RestoreState, RestoreStatus, RestoredListing,
 };
+use crate::register::state::RegisterState;
 use crate::register::{Register, Upsert};
 use crate::rpc::QuarantineRecord;
 use crate::{Revision, ShardId, Slot, TimeMs};
@@ -33,6 +34,15 @@ pub struct SavedRegister {
     pub upsert: Option<Upsert>,
     /// The greatest delete.
     pub delete: Option<TimeMs>,
+}
+
+impl SavedRegister {
+    /// Returns what a backup keeps of a register.
+    #[doc(hidden)]
+    pub fn of(register: &RegisterState) -> SavedRegister {
+        let RegisterState { revision, alive, upsert, delete, .. } = *register;
+        SavedRegister { revision, alive, upsert, delete }
+    }
 }
 
 impl From<&Register> for SavedRegister {

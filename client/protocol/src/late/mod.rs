@@ -33,7 +33,8 @@ use bincode::{Decode, Encode};
 
 use crate::level::Level;
 use crate::op::Stamp;
-use crate::register::{Admission, Context, Message, Recreate, Register, Upsert, clamp};
+use crate::register::state::RegisterState;
+use crate::register::{Admission, Context, Message, Recreate, Upsert, clamp};
 use crate::{Revision, TimeMs, Zip};
 
 /// The format level from which changes have origins and late messages are reported.
@@ -52,7 +53,7 @@ pub struct Received {
 }
 
 impl Received {
-    /// Returns the message of an admission that has no write key.
+    /// Returns the message of an admission.
     pub fn of(admission: &Admission) -> Received {
         Received { sent: admission.queued_at, message: admission.message }
     }
@@ -149,7 +150,7 @@ pub struct LateReport {
 
 /// The state of a listing while its messages are applied in ascending order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Replay(Register);
+pub struct Replay(RegisterState);
 
 impl Replay {
     /// Applies the next message, and returns whether the listing has changed.
@@ -158,7 +159,7 @@ impl Replay {
         let Received { sent: queued_at, message } = origin.received;
         let admission =
             Admission { message, queued_at, floor: Revision(0), if_match: None, keep_body: false };
-        self.0.admit(admission, &origin.rule.context());
+        self.0.admit(admission, None, &origin.rule.context());
         self.0.settle(self.0.revision);
         self.0.revision != before
     }

@@ -15,6 +15,7 @@ use super::Received;
 use crate::codec::{self, CodecError};
 use crate::op::{Op, OpList};
 use crate::register::{Message, Upsert, Version};
+use crate::vetting::op::Annotations;
 use crate::{Revision, TimeMs, conditional_op};
 
 const ADMISSION: u8 = 201;
@@ -85,7 +86,8 @@ fn expand(marker: u8, age: i64, lag: i64, op: &Op<'_>) -> Option<Received> {
 }
 
 /// Decodes an operation that has no sketch.
-pub(crate) fn decode(bytes: &[u8]) -> Result<(Op<'_>, Option<Dating>), CodecError> {
+pub(crate) fn decode(bytes: &[u8]) -> Result<(Op<'_>, Annotations), CodecError> {
+    let dated = |op, dating| (op, Annotations { dating: Some(dating), ..Annotations::default() });
     let (marker, age, lag, op) = match bytes.first() {
         Some(&ADMISSION) => codec::decode_borrowed(bytes).map(|(marker, op)| (marker, 0, 0, op))?,
         Some(&WRITE) => codec::decode_borrowed(bytes)?,
@@ -94,13 +96,15 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<(Op<'_>, Option<Dating>), CodecErro
         }
         Some(&GENERAL) => {
             let (_, dating, op): (u8, Dating, Op<'_>) = codec::decode_borrowed(bytes)?;
-            return Ok((op, Some(dating)));
+            return Ok(dated(op, dating));
         }
-        Some(&conditional_op::MARKER) => return Ok((conditional_op::decode(bytes)?, None)),
-        Some(_) | None => return Ok((codec::decode_borrowed(bytes)?, None)),
+        Some(_) | None => {
+            let (op, tag) = conditional_op::decode(bytes)?;
+            return Ok((op, Annotations { tag, ..Annotations::default() }));
+        }
     };
     let received = expand(marker, age, lag, &op).ok_or_else(|| CodecError::Malformed {
         reason: format!("the prefix {marker} does not fit its operation"),
     })?;
-    Ok((op, Some(Dating { received, purpose: Purpose::Ordinary })))
+    Ok(dated(op, Dating { received, purpose: Purpose::Ordinary }))
 }

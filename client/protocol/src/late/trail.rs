@@ -9,7 +9,8 @@ use bincode::{Decode, Encode};
 use super::op::{Dating, Purpose};
 use super::{LateReport, Origin, Received, Rule};
 use crate::planted::OrderingBug;
-use crate::register::{Message, Register, is_alive};
+use crate::register::state::RegisterState;
+use crate::register::{Message, is_alive};
 use crate::{TimeMs, Zip};
 
 /// The most messages that a register withholds. Daily reloads stay within it.
@@ -67,14 +68,14 @@ enum Need {
 /// A message and its effect on the register.
 struct Arrival<'a> {
     received: Received,
-    before: &'a Register,
-    after: &'a Register,
+    before: &'a RegisterState,
+    after: &'a RegisterState,
     rule: Rule,
 }
 
 impl Arrival<'_> {
     fn changes_listing(&self) -> bool {
-        let body = |one: &Register| one.upsert.filter(|_| one.alive).map(|u| u.version.digest);
+        let body = |one: &RegisterState| one.upsert.filter(|_| one.alive).map(|u| u.version.digest);
         body(self.before) != body(self.after)
     }
 
@@ -91,7 +92,7 @@ impl Arrival<'_> {
     /// undo that, because the register only keeps maxima.
     fn always_loses(&self) -> bool {
         let Some(own) = self.received.upsert() else { return false };
-        let (Register { upsert, delete, .. }, sent) = (self.before, own.version.sent);
+        let (RegisterState { upsert, delete, .. }, sent) = (self.before, own.version.sent);
         let by_upsert = upsert.is_some_and(|u| u.version.sent < sent && u.version > own.version);
         let by_delete = *delete < Some(sent) && !is_alive(Some(own), *delete, &self.rule.context());
         (by_upsert || by_delete) && !self.changes_listing() && !self.has_current_body()
@@ -117,8 +118,8 @@ impl Trail {
     pub fn observe(
         &mut self,
         dating: Dating,
-        before: &Register,
-        after: &Register,
+        before: &RegisterState,
+        after: &RegisterState,
         rule: Rule,
     ) -> Option<Finding> {
         let received = Origin::new(dating.received, rule).received;

@@ -10,6 +10,7 @@
 use super::Received;
 use super::op::{Dating, Purpose};
 use crate::Revision;
+use crate::conditional_op::Tag;
 use crate::coordination::{Answer, Coordination, Step, UnexpectedAnswer, Verdict};
 use crate::register::{Admission, Decision, Message, Settled};
 use crate::row::WriteOutcome;
@@ -45,14 +46,14 @@ impl DatedWrite {
                 if_match: None,
                 keep_body: false,
             }),
-            None => self.coordination.next(),
+            None => self.coordination.step(),
         }
     }
 
     /// Returns what the current step's operation must be encoded with.
     pub fn dating(&self) -> Option<Dating> {
         let dating = self.dating?;
-        match self.coordination.next() {
+        match self.coordination.step() {
             _ if self.is_report_due => Some(Dating { purpose: Purpose::Report, ..dating }),
             Step::Admit(_) => Some(dating),
             Step::Write { .. } | Step::Erase { .. } => {
@@ -99,6 +100,11 @@ impl DatedWrite {
         self.coordination.on(answer)?;
         self.is_report_due = is_report_due;
         Ok(())
+    }
+
+    /// See [`Coordination::tag`].
+    pub fn tag(&self) -> Option<Tag> {
+        self.coordination.tag()
     }
 
     /// See [`Coordination::message`].

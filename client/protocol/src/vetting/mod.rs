@@ -20,7 +20,8 @@ mod tests;
 
 use self::sketch::Sketch;
 use self::suspects::SuspectReason;
-use crate::register::{Message, Register};
+use crate::register::Message;
+use crate::register::state::RegisterState;
 use crate::{Revision, Zip};
 
 /// The value of the `Prefer` header with which a bulk write replaces listings as `PUT` does.
@@ -64,9 +65,9 @@ pub fn vet(
     message: &Message,
     vetting: Option<Vetting>,
     known: Option<Sketch>,
-    (before, after): (&Register, &Register),
+    (before, after): (&RegisterState, &RegisterState),
 ) -> Option<Vetted> {
-    let digest = |register: &Register| register.upsert.map(|upsert| upsert.version.digest);
+    let digest = |register: &RegisterState| register.upsert.map(|upsert| upsert.version.digest);
     let (Message::Upsert(own), Some(Vetting { sketch, policy })) = (message, vetting) else {
         let sketch = known.filter(|_| digest(before) == digest(after));
         return Some(Vetted { sketch, suspect: None });

@@ -12,7 +12,7 @@
 use super::sketch::Sketch;
 use super::{Policy, Vetting};
 use crate::codec::{self, CodecError};
-use crate::conditional_op::{admission_of, push_conditional};
+use crate::conditional_op::{Tag, admission_of, push_conditional};
 use crate::late::Received;
 use crate::late::op::{self as dated, Dating, Purpose};
 use crate::op::{Op, OpIter, OpList};
@@ -23,11 +23,28 @@ const CHECK: u8 = 206;
 const REPLACE: u8 = 207;
 const CHECK_AGAINST: u8 = 208;
 
-/// An operation, and what its prefixes say.
-pub(crate) type AnnotatedOp<'a> = (Op<'a>, Option<Dating>, Option<Vetting>);
+/// What an operation's prefixes say. The released [`Op`] cannot gain a field, so new facts go here.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Annotations {
+    /// The tag of a conditional admission. Its send time does not order it, so it has no dating.
+    pub tag: Option<Tag>,
+    /// The message that the operation names.
+    pub dating: Option<Dating>,
+    /// What an admission says about its listing.
+    pub vetting: Option<Vetting>,
+}
 
-/// Like [`OpList::push`], for an admission with a sketch.
-pub fn push_vetted(list: &mut OpList, mut op: Op<'_>, dating: Option<Dating>, vetting: Vetting) {
+type AnnotatedOp<'a> = (Op<'a>, Annotations);
+
+/// Like [`OpList::push`], for an operation with annotations.
+pub fn push_annotated(list: &mut OpList, mut op: Op<'_>, annotations: Annotations) {
+    let Annotations { tag, dating, vetting } = annotations;
+    assert!(tag.is_none() || dating.is_none(), "no encoding has both a tag and a dating");
+    let push_unsketched = move |list: &mut OpList| match dating {
+        Some(dating) => dated::push_dated(list, op, dating),
+        None => push_conditional(list, op, tag),
+    };
+    let Some(vetting) = vetting else { return push_unsketched(list) };
     let sketch = vetting.sketch.to_bytes();
     if let Some(admission) = admission_of(&mut op)
         && vetting.policy == Policy::Check
@@ -44,16 +61,13 @@ pub fn push_vetted(list: &mut OpList, mut op: Op<'_>, dating: Option<Dating>, ve
             [&[CHECK_AGAINST][..], &sketch, &revision.0.to_le_bytes(), &stored.to_bytes()].concat()
         }
     };
-    list.push_prefixed(&prefix, |list| match dating {
-        Some(dating) => dated::push_dated(list, op, dating),
-        None => push_conditional(list, op),
-    });
+    list.push_prefixed(&prefix, push_unsketched);
 }
 
 /// Decodes an operation in any encoding.
 pub(crate) fn decode(bytes: &[u8]) -> Result<AnnotatedOp<'_>, CodecError> {
     let Some(marker @ ORDINARY..=CHECK_AGAINST) = bytes.first().copied() else {
-        return dated::decode(bytes).map(|(op, dating)| (op, dating, None));
+        return dated::decode(bytes);
     };
     let mut rest = &bytes[1..];
     let mut word = || -> Result<[u8; 8], CodecError> {
@@ -70,8 +84,8 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<AnnotatedOp<'_>, CodecError> {
         }
         _ => Policy::Check,
     };
-    let (mut op, mut dating) = match marker {
-        ORDINARY => (codec::decode_borrowed(rest)?, None),
+    let (mut op, mut annotations) = match marker {
+        ORDINARY => (codec::decode_borrowed(rest)?, Annotations::default()),
         _ => dated::decode(rest)?,
     };
     let Some(admission) = admission_of(&mut op) else {
@@ -79,9 +93,10 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<AnnotatedOp<'_>, CodecError> {
     };
     if marker == ORDINARY {
         admission.queued_at = admission.message.sent();
-        dating = Some(Dating { received: Received::of(admission), purpose: Purpose::Ordinary });
+        annotations.dating =
+            Some(Dating { received: Received::of(admission), purpose: Purpose::Ordinary });
     }
-    Ok((op, dating, Some(Vetting { sketch, policy })))
+    Ok((op, Annotations { vetting: Some(Vetting { sketch, policy }), ..annotations }))
 }
 
 /// Iterates over operations, each with what its prefixes say.
@@ -95,10 +110,12 @@ pub fn annotated_ops(
 pub fn dated_ops(
     ops: OpIter<'_>,
 ) -> impl Iterator<Item = Result<(Op<'_>, Option<Dating>), CodecError>> {
-    annotated_ops(ops).map(|op| op.map(|(op, dating, _)| (op, dating)))
+    annotated_ops(ops).map(|op| op.map(|(op, annotations)| (op, annotations.dating)))
 }
 
 /// Returns whether an encoded [`OpList`] needs format level 7.
 pub fn has_dated_ops(ops: &[u8]) -> bool {
-    annotated_ops(OpIter::new(ops)).flatten().any(|op| !matches!(op, (_, None, None)))
+    annotated_ops(OpIter::new(ops))
+        .flatten()
+        .any(|(_, found)| found.dating.is_some() || found.vetting.is_some())
 }

@@ -1,9 +1,9 @@
 //! Checks the invariants for every short delivery, and the encodings.
 
-use super::op::{annotated_ops, push_vetted};
+use super::op::{Annotations, annotated_ops, push_annotated};
 use super::suspects::{ListPage, Standing};
 use super::*;
-use crate::internal::{Dating, Purpose, Received, Rule, has_dated_ops, push_dated};
+use crate::internal::{Dating, Purpose, Received, RegisterState, Rule, has_dated_ops, push_dated};
 use crate::op::{Op, OpIter, OpList};
 use crate::register::{Admission, Recreate, Suspicion, Upsert, Version};
 use crate::rpc::Listed;
@@ -29,7 +29,7 @@ fn admission(step: usize, sketch: Option<Sketch>) -> Admission {
 
 #[derive(Default)]
 struct Shard {
-    register: Register,
+    register: RegisterState,
     sketch: Option<Sketch>,
     suspect: Option<SuspectReason>,
 }
@@ -37,7 +37,11 @@ struct Shard {
 impl Shard {
     fn admit(&mut self, step: usize, sketch: Option<Sketch>, policy: Policy) -> bool {
         let (admission, mut after) = (admission(step, sketch), self.register.clone());
-        after.admit(admission, &Rule { skew_ms: 0, recreate: Recreate::BothClocks }.context());
+        after.admit(
+            admission,
+            None,
+            &Rule { skew_ms: 0, recreate: Recreate::BothClocks }.context(),
+        );
         let vetting = sketch.map(|sketch| Vetting { sketch, policy });
         let vetted = vet(&admission.message, vetting, self.sketch, (&self.register, &after));
         let Some(Vetted { sketch, suspect }) = vetted else { return false };
@@ -125,9 +129,10 @@ fn admissions_round_trip_and_the_usual_one_does_not_grow() {
         (208, Some(dating), Policy::CheckAgainst(Revision(5), OPTED_OUT)),
     ] {
         let (mut list, vetting) = (OpList::default(), Vetting { sketch: NO_ADDRESS, policy });
-        push_vetted(&mut list, op, dating, vetting);
+        let annotations = Annotations { tag: None, dating, vetting: Some(vetting) };
+        push_annotated(&mut list, op, annotations);
         let bytes = list.bytes();
-        assert!(annotated_ops(OpIter::new(bytes)).eq([Ok((op, dating, Some(vetting)))]));
+        assert!(annotated_ops(OpIter::new(bytes)).eq([Ok((op, annotations))]));
         assert!(bytes[4] == marker && has_dated_ops(bytes));
         assert_eq!(bytes.len() == plain.bytes().len(), marker == 205);
         assert!((4..bytes.len()).all(|end| op::decode(&bytes[4..end]).is_err()));

@@ -39,11 +39,13 @@ impl<'a> ApplyBatch<'a> {
         let unconfirmed = self.unconfirmed.len();
         let admitted = self.take(scope, id, decided, None)?;
         let label = admitted.label;
-        let mut coordination = DatedWrite::new(Coordination::new(at_once), scope.dating);
+        let mut coordination =
+            DatedWrite::new(Coordination::tagged(at_once, scope.tag), scope.dating);
         let mut response = Answer::Admitted(admitted);
         loop {
             coordination.on(response).expect("the result matches the current step");
             scope.dating = coordination.dating();
+            scope.tag = coordination.tag();
             let outcome = match coordination.next() {
                 Step::Finished(verdict) => {
                     // Any other verdict has seen the winner's row.

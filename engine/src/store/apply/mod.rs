@@ -21,7 +21,7 @@ mod system;
 mod totals;
 
 pub use list::{QUARANTINE_BYTES_MAX, QUARANTINE_COUNT_MAX};
-use platbook_protocol::internal::{Dating, Vetting, annotated_ops};
+use platbook_protocol::internal::{Annotations, Dating, Tag, Vetting, annotated_ops};
 use platbook_protocol::op::{Op, OpIter, OpOutcome, Stamp};
 use platbook_protocol::planted::Bug;
 use platbook_protocol::time::credible_stamp;
@@ -79,6 +79,8 @@ struct Scope {
     marker_retention_ms: u64,
     is_level_4: bool,
     ordinal: u32,
+    /// The tag of the current operation or step.
+    tag: Option<Tag>,
     /// The message that the current operation or step names.
     dating: Option<Dating>,
     /// What the current operation says about its listing.
@@ -174,6 +176,7 @@ impl<'a> ApplyBatch<'a> {
             marker_retention_ms,
             is_level_4,
             ordinal: 0,
+            tag: None,
             dating: None,
             vetting: None,
             effects: Vec::new(),
@@ -194,11 +197,11 @@ impl<'a> ApplyBatch<'a> {
         let mut outcomes = Vec::new();
         for op in annotated_ops(ops) {
             let ordinal = scope.ordinal;
-            let (op, dating, vetting) = op
+            let (op, Annotations { tag, dating, vetting }) = op
                 .map_err(|source| CommandError::Codec { ordinal, source })
                 .and_then(|dated| command::check_op(ordinal, &dated.0).map(|()| dated))
                 .map_err(|e| self.bad_entry(index, e))?;
-            (scope.dating, scope.vetting) = (dating, vetting);
+            (scope.tag, scope.dating, scope.vetting) = (tag, dating, vetting);
             outcomes.push(self.op(&mut scope, op)?);
             scope.ordinal += 1;
         }

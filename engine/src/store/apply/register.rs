@@ -2,12 +2,13 @@
 
 use platbook_protocol::backup::SavedRegister;
 use platbook_protocol::internal::{
-    BODY_NEEDED, Dating, Finding, Lowering, Purpose, Rule, SuspectReason, Trail, Vetted, vet,
+    BODY_NEEDED, Dating, Finding, Lowering, Purpose, RegisterState, Rule, SuspectReason, Trail,
+    Vetted, vet,
 };
 use platbook_protocol::op::{Body, OpOutcome, Stamp};
 use platbook_protocol::planted::OrderingBug;
 use platbook_protocol::register::{
-    Admission, Admitted, Context, Decision, Label, Message, Register, Settled,
+    Admission, Admitted, Context, Decision, Label, Message, Settled,
 };
 use platbook_protocol::{Revision, Seq, TimeMs};
 
@@ -23,7 +24,7 @@ use crate::store::value::unconfirmed::Unconfirmed;
 pub(super) struct Decided {
     before: RegisterRecord,
     pub(super) admitted: Admitted,
-    register: Register,
+    register: RegisterState,
     message: Message,
     trail: Trail,
     finding: Option<Finding>,
@@ -99,7 +100,7 @@ impl<'a> ApplyBatch<'a> {
             shard_floor: self.state.floor,
             register_horizon: self.state.register_horizon,
         };
-        let mut admitted = register.admit(admission, &context);
+        let mut admitted = register.admit(admission, scope.tag, &context);
         let message = admission.message;
         let vetted = vet(&message, scope.vetting, before.sketch, (&before.register, &register));
         if vetted.is_none() {
@@ -148,7 +149,7 @@ impl<'a> ApplyBatch<'a> {
     }
 
     /// Has the leader check the row of a decision that only its sender can complete.
-    fn note_unconfirmed(&mut self, id: &str, register: &Register) {
+    fn note_unconfirmed(&mut self, id: &str, register: &RegisterState) {
         if let Some(zip) = register.zip.filter(|_| register.alive && !register.held)
             && self.state.is_level_5()
             && !OrderingBug::NeverConfirmed.is_planted_for_test()
@@ -221,8 +222,8 @@ impl<'a> ApplyBatch<'a> {
     fn hold(
         &mut self,
         id: &str,
-        before: &Register,
-        after: &Register,
+        before: &RegisterState,
+        after: &RegisterState,
         message: &Message,
         body: Option<Body<'a>>,
     ) {
@@ -244,7 +245,7 @@ impl<'a> ApplyBatch<'a> {
         &mut self,
         id: &str,
         before: &RegisterRecord,
-        (register, is_half_written): (Register, bool),
+        (register, is_half_written): (RegisterState, bool),
         clock: TimeMs,
     ) {
         let after = RegisterRecord { register, is_half_written, ..before.clone() };
@@ -276,7 +277,7 @@ impl<'a> ApplyBatch<'a> {
             }
         }
         let value = after.encode();
-        if SavedRegister::from(&after.register) != SavedRegister::from(&before.register) {
+        if SavedRegister::of(&after.register) != SavedRegister::of(&before.register) {
             // Backups include neither the trail nor the sketch.
             let saved = RegisterRecord { trail: Trail::default(), sketch: None, ..after };
             self.journal(&Key::Register(id), &saved.encode());

@@ -10,10 +10,9 @@
 //! migration recreates, and recounts the ZIP totals, because a source may be damaged.
 
 use platbook_protocol::frame::FrameHead;
-use platbook_protocol::internal::SuspectReason;
+use platbook_protocol::internal::{RegisterState, SuspectReason};
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::op::Body;
-use platbook_protocol::register::Register;
 use platbook_protocol::row::Row;
 use platbook_protocol::slot::hash;
 use platbook_protocol::{Revision, Slot, TimeMs, Zip};
@@ -224,7 +223,7 @@ impl Repair<'_> {
         &mut self,
         id: &str,
         before: &RegisterRecord,
-        register: Register,
+        register: RegisterState,
         loss: Option<Loss>,
     ) -> Result<(), StoreError> {
         if register == before.register {

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use platbook_protocol::internal::{Sketch, Trail};
+use platbook_protocol::internal::{Matched, RegisterState, Sketch, Trail};
 use platbook_protocol::op::Body;
-use platbook_protocol::register::{Register, Upsert, Version};
+use platbook_protocol::register::{Upsert, Version};
 use platbook_protocol::{Digest, Revision, TimeMs, codec};
 
 use crate::store::key::Due;
@@ -25,7 +25,7 @@ const HAS_SKETCH: u8 = 128;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::store) struct RegisterRecord {
     /// The register.
-    pub(in crate::store) register: Register,
+    pub(in crate::store) register: RegisterState,
     /// The proposer's clock at the last update. It never decreases.
     pub(in crate::store) touched: TimeMs,
     /// Whether the row of the current decision was found to be missing.
@@ -56,7 +56,7 @@ impl RegisterRecord {
             .u64(self.touched.0)
             .u64(register.revision.0)
             .u64(register.died.0)
-            .u64(register.matched.0)
+            .u64(Matched::to_stored(register.matched))
             .maybe_zip(register.zip.as_ref());
         if let Some(Upsert { version, zip }) = &register.upsert {
             writer = writer
@@ -85,14 +85,14 @@ impl RegisterRecord {
         let mut reader = Reader::versioned(bytes, VERSION)?;
         let flags = reader.u8()?;
         let touched = TimeMs(reader.u64()?);
-        let mut register = Register {
+        let mut register = RegisterState {
             alive: flags & ALIVE != 0,
             held: flags & HELD != 0,
             revision: Revision(reader.u64()?),
             died: Revision(reader.u64()?),
-            matched: Revision(reader.u64()?),
+            matched: Matched::from_stored(reader.u64()?),
             zip: reader.maybe_zip()?,
-            ..Register::default()
+            ..RegisterState::default()
         };
         if flags & HAS_UPSERT != 0 {
             let version = Version {
@@ -155,7 +155,7 @@ mod tests {
         let mut record = RegisterRecord {
             trail: Trail::default(),
             sketch: None,
-            register: Register {
+            register: RegisterState {
                 upsert: Some(Upsert { version, zip: Zip::Unknown }),
                 delete: Some(TimeMs(7)),
                 alive: true,
@@ -163,7 +163,7 @@ mod tests {
                 revision: Revision(2),
                 died: Revision(3),
                 old: BTreeSet::from([home, Zip::Unknown]),
-                matched: Revision(4),
+                matched: Some(Matched::Consumed(Revision(4))),
                 held: true,
             },
             touched: TimeMs(1),

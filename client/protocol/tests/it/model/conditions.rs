@@ -8,9 +8,8 @@ use std::collections::{HashSet, VecDeque};
 
 use platbook_protocol::conditional::{Arbitration, ArbitrationStep, Ruling, WriteKey};
 use platbook_protocol::coordination::{Answer, Coordination, Step, Verdict};
-use platbook_protocol::register::{
-    Admission, Context, IF_ABSENT, Label, Message, Recreate, Register,
-};
+use platbook_protocol::internal::{RegisterState, Tag};
+use platbook_protocol::register::{Admission, Context, IF_ABSENT, Label, Message, Recreate};
 use platbook_protocol::row::{self, Row};
 use platbook_protocol::rpc::RegisterView;
 use platbook_protocol::{Revision, TimeMs};
@@ -67,7 +66,7 @@ enum Request {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct World {
-    register: Register,
+    register: RegisterState,
     rows: [Option<Row>; 2],
     horizons: [Revision; 2],
     /// The revision that the requests expect.
@@ -96,8 +95,8 @@ impl Config {
     fn attempt(&self, request: usize, if_match: Revision) -> Request {
         let (key, message) = self.requests[request];
         let plain = Admission { if_match: Some(if_match), keep_body: true, ..admission(message) };
-        let keyed = plain.with_key(WriteKey::from_bits(key));
-        Request::Writing(Coordination::new(if self.has(Mutation::NoKeys) { plain } else { keyed }))
+        let tag = Some(Tag::Key(WriteKey::from_bits(key))).filter(|_| !self.has(Mutation::NoKeys));
+        Request::Writing(Coordination::tagged(plain, tag))
     }
 }
 
@@ -126,8 +125,10 @@ impl World {
             shard_floor: Revision(0),
             register_horizon: TimeMs(0),
         };
-        let response = match coordination.next() {
-            Step::Admit(admission) => Answer::Admitted(self.register.admit(admission, &context)),
+        let response = match coordination.step() {
+            Step::Admit(admission) => {
+                Answer::Admitted(self.register.admit(admission, coordination.tag(), &context))
+            }
             Step::CheckRow { zip } => Answer::Row(self.rows[index(zip)]),
             Step::Write { zip, revision, digest } => {
                 let is_exempt = config.has(Mutation::LiveRowsIgnoreTheFence);
@@ -155,11 +156,11 @@ impl World {
     /// Advances the reload (0) or the sweeper (1), and returns whether it was running.
     fn step_other(&mut self, config: &Config, other: usize) -> bool {
         if other == 1 && self.register.held && !std::mem::replace(&mut self.has_swept, true) {
-            self.others[1] = Coordination::finishing(&self.register);
+            self.others[1] = Coordination::finishing(&self.register.clone().into_released());
         }
         let Some(mut coordination) = self.others[other].take() else { return false };
         self.advance(config, &mut coordination);
-        let is_finished = matches!(coordination.next(), Step::Finished(_));
+        let is_finished = matches!(coordination.step(), Step::Finished(_));
         self.others[other] = (!is_finished).then_some(coordination);
         true
     }
@@ -186,7 +187,7 @@ impl World {
         {
             self.writes[key].0 = self.register.revision;
         }
-        let Step::Finished(verdict) = coordination.next() else {
+        let Step::Finished(verdict) = coordination.step() else {
             return Ok(Request::Writing(coordination));
         };
         match verdict {
@@ -214,7 +215,7 @@ impl World {
     ) -> Result<Request, Violation> {
         match arbitration.next() {
             ArbitrationStep::ReadRegister => {
-                let Register { alive, zip, revision, died, ref old, .. } = self.register;
+                let RegisterState { alive, zip, revision, died, ref old, .. } = self.register;
                 let old = old.iter().copied().collect();
                 arbitration.on_register(Some(RegisterView { alive, zip, revision, died, old }));
             }

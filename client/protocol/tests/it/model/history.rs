@@ -8,11 +8,9 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use platbook_protocol::coordination::{Answer, Coordination, Step, Verdict};
 use platbook_protocol::internal::{
-    BODY_NEEDED, DatedWrite, Dating, Origin, Purpose, Received, Replay, Rule, Trail,
+    BODY_NEEDED, DatedWrite, Dating, Origin, Purpose, Received, RegisterState, Replay, Rule, Trail,
 };
-use platbook_protocol::register::{
-    Admission, Message, Recreate, Register, Settled, Upsert, Version,
-};
+use platbook_protocol::register::{Admission, Message, Recreate, Settled, Upsert, Version};
 use platbook_protocol::row::{self, Effect, Row};
 use platbook_protocol::{Digest, Revision, TimeMs, Zip};
 use rand::rngs::StdRng;
@@ -32,7 +30,7 @@ enum Without {
 
 #[derive(Clone, Debug, Default, Hash)]
 struct World {
-    register: Register,
+    register: RegisterState,
     trail: Trail,
     rows: BTreeMap<Zip, Row>,
     routers: [Option<(Received, DatedWrite)>; 2],
@@ -123,7 +121,7 @@ impl World {
                 return Answer::Settled(Settled::Done);
             }
             Purpose::Report => Answer::Settled(Settled::Done),
-            _ => Answer::Admitted(register.admit(admission, &RULE.context())),
+            _ => Answer::Admitted(register.admit(admission, None, &RULE.context())),
         };
         if let Some(found) = trail.observe(dating, &self.register, &register, RULE) {
             if found.needs_body && !write.needs_body() {

@@ -2,10 +2,8 @@
 
 use std::collections::HashMap;
 
-use platbook_protocol::internal::{Dating, Origin, Purpose, Received, Rule, Trail};
-use platbook_protocol::register::{
-    Admission, Context, Message, Recreate, Register, Upsert, Version,
-};
+use platbook_protocol::internal::{Dating, Origin, Purpose, Received, RegisterState, Rule, Trail};
+use platbook_protocol::register::{Admission, Context, Message, Recreate, Upsert, Version};
 use platbook_protocol::{Digest, Revision, Zip};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -59,7 +57,7 @@ impl Change {
 
 #[derive(Default)]
 pub(super) struct Store {
-    pub(super) registers: HashMap<String, (Register, Trail)>,
+    pub(super) registers: HashMap<String, (RegisterState, Trail)>,
     /// What the warehouse has not read yet.
     pub(super) changes: Vec<Change>,
     pub(super) reports: Vec<Report>,
@@ -73,7 +71,7 @@ impl Store {
         let Received { sent: queued_at, message } = received;
         let admission =
             Admission { message, queued_at, floor: Revision(0), if_match: None, keep_body: false };
-        register.admit(admission, &Context { clock: at, ..RULE.context() });
+        register.admit(admission, None, &Context { clock: at, ..RULE.context() });
         let dating = Dating { received, purpose: Purpose::Ordinary };
         if let Some(finding) = trail.observe(dating, &before, register, RULE) {
             let body = sent.body.clone().filter(|_| finding.needs_body).map(String::into_bytes);
