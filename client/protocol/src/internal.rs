@@ -7,6 +7,7 @@ pub use crate::correction::{
     CORRECTION_MS, FUTURE_MS, LOWERED_TIMES, Lowering, follow_time, is_correction,
 };
 pub use crate::forward::*;
+pub use crate::group::state::{Group, GroupResult, Ownership};
 pub use crate::history::calls::*;
 pub use crate::history::marks::{Marks, marks_of, with_marks};
 pub use crate::history::{ERAS_LEVEL, Era, Eras, Point};

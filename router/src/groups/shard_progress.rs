@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use platbook_protocol::group::ConsumerGroup;
 use platbook_protocol::group::calls;
+use platbook_protocol::internal::Group;
 use platbook_protocol::status::{GroupShard, GroupStatus, GroupSummary, MemberStatus, Progress};
 use platbook_protocol::token::Position;
 use platbook_protocol::{Seq, ShardId, TimeMs};
@@ -43,7 +43,7 @@ impl ShardProgress {
 /// The progress of the group in each of its shards. An offset from before the last seek does not
 /// count.
 pub(crate) fn progress_by_shard(
-    group: &ConsumerGroup,
+    group: &Group,
     read: &Offsets,
 ) -> BTreeMap<ShardId, Result<ShardProgress, String>> {
     let progress = |(shard, start): (&ShardId, &Position)| {
@@ -77,7 +77,7 @@ pub(crate) fn progress_by_shard(
 }
 
 /// Returns the status of a group.
-pub(crate) fn shown(name: &str, group: &ConsumerGroup, read: &Offsets, now: TimeMs) -> GroupStatus {
+pub(crate) fn shown(name: &str, group: &Group, read: &Offsets, now: TimeMs) -> GroupStatus {
     let progress_by_shard = progress_by_shard(group, &of_group(name, read));
     // The total is unknown if any shard is unreachable, because it may have the largest lag.
     let of_all = |lag: fn(&ShardProgress, TimeMs) -> Option<u64>| -> Option<Vec<u64>> {
@@ -141,9 +141,9 @@ fn of_shard(progress: &ShardProgress, now: TimeMs) -> Progress {
 }
 
 /// The query of the group; a parameter that repeats is a list.
-fn query(group: &ConsumerGroup) -> Map<String, Value> {
+fn query(group: &Group) -> Map<String, Value> {
     let mut object = Map::new();
-    for (name, value) in &group.settings.without_owner().query {
+    for (name, value) in &group.settings.query {
         match object.get_mut(name) {
             None => drop(object.insert(name.clone(), value.as_str().into())),
             Some(Value::Array(values)) => values.push(value.as_str().into()),
@@ -173,8 +173,9 @@ mod tests {
     /// Returns the lag of a group with these shards, in changes and in seconds.
     fn lag(shards: impl IntoIterator<Item = Result<calls::Offsets, Failure>>) -> (Value, Value) {
         let read: Offsets = (1..).map(ShardId).zip(shards).collect();
-        let group = ConsumerGroup {
+        let group = Group {
             settings: GroupSettings { query: Vec::new(), lease: Lease { ms: 1, bytes: 1 } },
+            ownership: platbook_protocol::internal::Ownership::Adoptable,
             secret: [0; 32],
             start: read.keys().map(|shard| (*shard, Position::Follow { seq: Seq(0) })).collect(),
             origin: 1,

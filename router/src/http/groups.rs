@@ -10,9 +10,8 @@ use http::{HeaderMap, StatusCode};
 use platbook_protocol::group::owner::{Access, GroupAction, Requester, is_identity};
 use platbook_protocol::group::roster::Lease;
 use platbook_protocol::group::seal::Sealed;
-use platbook_protocol::group::{
-    ConsumerGroup, GroupChange, GroupOutcome, GroupSettings, NAME_BYTES_MAX, is_name,
-};
+use platbook_protocol::group::{GroupChange, GroupSettings, NAME_BYTES_MAX, is_name};
+use platbook_protocol::internal::{Group, GroupResult};
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::problem::Code;
 use platbook_protocol::status::{GroupList, GroupStatus};
@@ -81,7 +80,7 @@ pub(crate) async fn show(
 async fn respond(
     app: &App,
     name: &str,
-    group: &ConsumerGroup,
+    group: &Group,
     status: StatusCode,
     deadline: Instant,
 ) -> Result<Response, ApiError> {
@@ -92,7 +91,7 @@ async fn respond(
 async fn describe(
     app: &App,
     name: &str,
-    group: &ConsumerGroup,
+    group: &Group,
     deadline: Instant,
 ) -> Result<GroupStatus, ApiError> {
     let read = all_offsets(app, Some(name), deadline).await?;
@@ -151,15 +150,15 @@ pub(crate) async fn create(
     let change = GroupChange::Create { settings: settings.clone(), secret, start };
     let action = GroupAction::Change(change);
     let group = match app.groups.change(&name, &requester, action, deadline).await? {
-        GroupOutcome::Stands(group) => group,
-        GroupOutcome::Taken(group) if group.settings.without_owner() == settings => group,
-        GroupOutcome::Full => {
+        GroupResult::Stands(group) => group,
+        GroupResult::Taken(group) if group.settings == settings => group,
+        GroupResult::Full => {
             return Err(ApiError::new(
                 Code::GroupFull,
                 "the group limit has been reached; delete an unused group",
             ));
         }
-        GroupOutcome::Taken(_) | GroupOutcome::Gone | GroupOutcome::Missing => {
+        GroupResult::Taken(_) | GroupResult::Gone | GroupResult::Missing => {
             let detail = format!("group {name} already exists with a different filter or lease");
             return Err(ApiError::new(Code::GroupExists, detail));
         }
@@ -176,7 +175,7 @@ pub(crate) async fn create(
 async fn create_offsets(
     app: &App,
     name: &str,
-    group: &ConsumerGroup,
+    group: &Group,
     deadline: Instant,
 ) -> Result<(), ApiError> {
     offsets::create(app, name, group, deadline).await.map_err(|failure| {
@@ -208,10 +207,11 @@ async fn controlled(
     name: &str,
     requester: &Requester,
     deadline: Instant,
-) -> Result<Option<ConsumerGroup>, ApiError> {
+) -> Result<Option<Group>, ApiError> {
     let group = app.groups.read(Some(name), deadline).await?.pop().map(|(_, group)| group);
-    let owner = group.as_ref().and_then(ConsumerGroup::owner);
-    let adopts = app.groups.has_owners() && group.as_ref().is_some_and(|one| requester.adopts(one));
+    let owner = group.as_ref().and_then(Group::owner);
+    let adopts =
+        app.groups.has_owners() && group.as_ref().is_some_and(|one| one.is_adopted_by(requester));
     if adopts || requester.may(Access::Control, owner) {
         return Ok(group);
     }
@@ -258,7 +258,7 @@ async fn move_group(
     if Sealed::parse(&to).is_ok() {
         to = of_member(&app, &name, &to, &before, deadline).await?;
     }
-    let start = start(&app, &group.settings.without_owner().query, &to, deadline).await?;
+    let start = start(&app, &group.settings.query, &to, deadline).await?;
     let moves: Vec<Value> = start
         .iter()
         .filter_map(|(shard, to)| {

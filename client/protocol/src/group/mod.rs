@@ -3,7 +3,7 @@
 //! These rules perform no I/O. They are model-checked in `tests/it/group`, and
 //! `docs/adr/0005-groups.md` gives the rationale.
 //!
-//! 1. [`roster`]: membership and shard assignment, stored in the system shard.
+//! 1. [`roster`]: membership and shard assignment, stored in the system shard. `state` has the rules.
 //! 2. [`offset`]: a group's progress in a shard, stored in that shard.
 //! 3. [`seal`]: proof that a resume token was delivered to the group.
 //! 4. [`owner`]: who may use and change a group.
@@ -14,6 +14,7 @@ pub mod offset;
 pub mod owner;
 pub mod roster;
 pub mod seal;
+pub(crate) mod state;
 
 pub use offset::{Claim, Offset, OffsetOutcome};
 pub use roster::{ConsumerGroup, GroupChange, GroupOutcome, GroupSettings, Lease};

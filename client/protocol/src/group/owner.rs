@@ -4,13 +4,11 @@
 //! the requester and applies its change in one command, so no request is decided by an outdated
 //! owner. A new owner starts a generation without members, which fences the previous members as
 //! any other reassignment does.
-//!
-//! The owner is stored as the parameter `owner` in [`GroupSettings::query`], which keeps the
-//! released encodings of a group. An empty value means that an operator has removed the owner.
 
 use bincode::{Decode, Encode};
 
-use super::roster::{ConsumerGroup, GroupChange, GroupOutcome, GroupSettings};
+use super::roster::GroupChange;
+use super::state::{Group, GroupResult, Ownership};
 use crate::TimeMs;
 
 /// The longest identity that can own a group, in bytes.
@@ -18,8 +16,6 @@ pub const IDENTITY_BYTES_MAX: usize = 512;
 /// The request header and value with which a caller asks to own a group. Routers of earlier
 /// releases ignore it, as RFC 7240 specifies for unknown preferences.
 pub const PREFERENCE: (&str, &str) = ("prefer", "ownership");
-
-const PARAMETER: &str = "owner";
 
 /// Returns whether `text` can own a group: `cert:ID` or `token:ISSUER#SUBJECT`, in printable ASCII.
 pub fn is_identity(text: &str) -> bool {
@@ -82,11 +78,6 @@ impl Requester {
         }
     }
 
-    /// Returns whether this requester becomes the owner of an existing group by using it.
-    pub fn adopts(&self, group: &ConsumerGroup) -> bool {
-        self.candidate().is_some() && self.rank >= Rank::Writer && group.is_adoptable()
-    }
-
     fn candidate(&self) -> Option<&str> {
         self.identity.as_deref().filter(|_| self.wants_ownership)
     }
@@ -118,7 +109,7 @@ impl GroupAction {
         }
     }
 
-    fn can_adopt(&self, group: &ConsumerGroup) -> bool {
+    fn can_adopt(&self, group: &Group) -> bool {
         match self {
             GroupAction::Change(GroupChange::Create { settings, .. }) => {
                 *settings == group.settings
@@ -141,63 +132,58 @@ pub struct GroupRequest {
 }
 
 impl GroupRequest {
-    /// Like [`GroupChange::on`], but returns [`GroupOutcome::Taken`] with the unchanged group if
+    /// Like [`GroupChange::apply`], but returns [`GroupResult::Taken`] with the unchanged group if
     /// the requester lacks access to it.
-    pub fn on(self, known: Option<ConsumerGroup>, now: TimeMs, number: u64) -> GroupOutcome {
+    #[doc(hidden)]
+    pub fn apply(self, known: Option<Group>, now: TimeMs, number: u64) -> GroupResult {
         let GroupRequest { requester, action } = self;
         let Some(mut group) = known else {
-            let GroupAction::Change(change) = action else { return GroupOutcome::Missing };
-            let mut outcome = change.on(None, now, number);
-            if let (GroupOutcome::Stands(group), Some(owner)) =
-                (&mut outcome, requester.candidate())
+            let GroupAction::Change(change) = action else { return GroupResult::Missing };
+            let mut outcome = change.apply(None, now, number);
+            if let (GroupResult::Stands(group), Some(owner)) = (&mut outcome, requester.candidate())
             {
                 group.set_owner(Some(owner), number);
             }
             return outcome;
         };
-        if requester.adopts(&group) && action.can_adopt(&group) {
+        if group.is_adopted_by(&requester) && action.can_adopt(&group) {
             group.set_owner(requester.candidate(), number);
             if matches!(action, GroupAction::Change(GroupChange::Create { .. })) {
-                return GroupOutcome::Stands(Box::new(group));
+                return GroupResult::Stands(Box::new(group));
             }
         }
         if !requester.may(action.access(), group.owner()) {
-            return GroupOutcome::Taken(Box::new(group));
+            return GroupResult::Taken(Box::new(group));
         }
         match action {
             GroupAction::Change(change) | GroupAction::Restart(change) => {
-                change.on(Some(group), now, number)
+                change.apply(Some(group), now, number)
             }
             GroupAction::SetOwner(owner) => {
                 group.set_owner(owner.as_deref(), number);
-                GroupOutcome::Stands(Box::new(group))
+                GroupResult::Stands(Box::new(group))
             }
         }
     }
 }
 
-impl GroupSettings {
-    /// Returns the settings with which the group was created, which exclude its owner.
-    pub fn without_owner(&self) -> GroupSettings {
-        let query = self.query.iter().filter(|(name, _)| name != PARAMETER).cloned().collect();
-        GroupSettings { query, lease: self.lease }
-    }
-}
-
-impl ConsumerGroup {
+impl Group {
     /// Returns the identity that owns the group.
     pub fn owner(&self) -> Option<&str> {
-        self.stored_owner().filter(|owner| !owner.is_empty())
+        match &self.ownership {
+            Ownership::Owned(owner) => Some(owner),
+            Ownership::Adoptable | Ownership::Open => None,
+        }
     }
 
     /// Returns whether the group has no owner, and no operator has decided that it should not.
     pub fn is_adoptable(&self) -> bool {
-        self.stored_owner().is_none()
+        self.ownership == Ownership::Adoptable
     }
 
-    fn stored_owner(&self) -> Option<&str> {
-        let found = self.settings.query.iter().find(|(name, _)| name == PARAMETER);
-        found.map(|(_, owner)| owner.as_str())
+    /// Returns whether the requester becomes the owner of this group by using it.
+    pub fn is_adopted_by(&self, requester: &Requester) -> bool {
+        requester.candidate().is_some() && requester.rank >= Rank::Writer && self.is_adoptable()
     }
 
     /// Changes the owner and keeps the origin, so the group keeps its offsets.
@@ -207,7 +193,6 @@ impl ConsumerGroup {
             self.members.clear();
             self.generation = number;
         }
-        self.settings = self.settings.without_owner();
-        self.settings.query.push((PARAMETER.to_string(), owner.unwrap_or_default().to_string()));
+        self.ownership = owner.map_or(Ownership::Open, |owner| Ownership::Owned(owner.into()));
     }
 }

@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use bincode::{Decode, Encode};
 
 use super::NAME_BYTES_MAX;
-use crate::slot;
 use crate::token::Position;
 use crate::{ShardId, TimeMs};
 
@@ -44,14 +43,14 @@ pub struct Lease {
 /// Settings that are fixed when a group is created.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct GroupSettings {
-    /// The group's `GET /v1/changes` query parameters. The store only checks for `shard`. The
-    /// list also holds the [owner](super::owner), which can change and is not a stream parameter.
+    /// The group's `GET /v1/changes` query parameters. The store only checks for `shard`. In a
+    /// [`ConsumerGroup`], the list also holds the [owner](ConsumerGroup::owner).
     pub query: Vec<(String, String)>,
     /// The limits on log retention for the group.
     pub lease: Lease,
 }
 
-/// A consumer group, as stored in the system shard.
+/// A consumer group, as it is stored in the system shard and sent to routers.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct ConsumerGroup {
     /// The immutable settings.
@@ -121,115 +120,6 @@ pub enum GroupOutcome {
     Taken(Box<ConsumerGroup>),
     /// The limit of [`GROUPS_MAX`] groups or [`MEMBERS_MAX`] members has been reached.
     Full,
-}
-
-impl GroupChange {
-    /// Applies the change to the `known` group. `now` is the proposer's clock, and `number` is the
-    /// command's position in the system shard's log.
-    pub fn on(self, known: Option<ConsumerGroup>, now: TimeMs, number: u64) -> GroupOutcome {
-        let group = match (self, known) {
-            (GroupChange::Create { secret, .. }, Some(group)) => {
-                return match group.secret == secret {
-                    true => GroupOutcome::Stands(Box::new(group)),
-                    false => GroupOutcome::Taken(Box::new(group)),
-                };
-            }
-            (GroupChange::Create { settings, secret, start }, None) => ConsumerGroup {
-                settings,
-                secret,
-                start,
-                origin: number,
-                generation: number,
-                is_paused: false,
-                members: BTreeMap::new(),
-            },
-            (GroupChange::Delete, _) => return GroupOutcome::Gone,
-            (_, None) => return GroupOutcome::Missing,
-            (change, Some(mut group)) => {
-                group.drop_late(&change, now, number);
-                match group.changed(change, now, number) {
-                    Some(group) => group,
-                    None => return GroupOutcome::Full,
-                }
-            }
-        };
-        GroupOutcome::Stands(Box::new(group))
-    }
-}
-
-impl ConsumerGroup {
-    /// Removes members whose sessions have expired, except the one sending a heartbeat. Expiry is
-    /// lazy because it only matters once another member can take over or wants to join.
-    fn drop_late(&mut self, change: &GroupChange, now: TimeMs, number: u64) {
-        let heard = match change {
-            GroupChange::Attend { member, .. } => Some(member),
-            GroupChange::Create { .. }
-            | GroupChange::Leave { .. }
-            | GroupChange::Seek { .. }
-            | GroupChange::Pause { .. }
-            | GroupChange::Delete => None,
-        };
-        let present = self.members.len();
-        self.members.retain(|member, until| *until >= now || Some(member) == heard);
-        if self.members.len() != present {
-            self.generation = number;
-        }
-    }
-
-    /// Applies a change to an existing group. Returns `None` if the member limit is reached.
-    fn changed(mut self, change: GroupChange, now: TimeMs, number: u64) -> Option<ConsumerGroup> {
-        let is_new = match change {
-            GroupChange::Attend { member, session_ms } => {
-                let until = TimeMs(now.0.saturating_add(u64::from(session_ms)));
-                let is_known = self.members.contains_key(&member);
-                if !is_known && self.members.len() >= MEMBERS_MAX {
-                    return None;
-                }
-                self.members.insert(member, until).is_none()
-            }
-            GroupChange::Leave { member } => self.members.remove(&member).is_some(),
-            GroupChange::Seek { start } => {
-                (self.start, self.origin) = (start, number);
-                true
-            }
-            GroupChange::Pause { is_paused } => {
-                std::mem::replace(&mut self.is_paused, is_paused) != is_paused
-            }
-            // The caller handles these.
-            GroupChange::Create { .. } | GroupChange::Delete => false,
-        };
-        if is_new {
-            self.generation = number;
-        }
-        Some(self)
-    }
-
-    /// Assigns shards to members by rendezvous hashing, so that a membership change moves few
-    /// shards. No member gets more than an even share, rounded up.
-    pub fn shares(&self) -> BTreeMap<&str, Vec<ShardId>> {
-        let mut shares: BTreeMap<&str, Vec<ShardId>> =
-            self.members.keys().map(|member| (member.as_str(), Vec::new())).collect();
-        if self.is_paused || shares.is_empty() {
-            return shares;
-        }
-        let most = self.start.len().div_ceil(shares.len());
-        for shard in self.start.keys() {
-            let open = shares.iter_mut().filter(|(_, share)| share.len() < most);
-            if let Some((_, share)) = open.max_by_key(|(member, _)| affinity(member, *shard)) {
-                share.push(*shard);
-            }
-        }
-        shares
-    }
-
-    /// Returns the shards assigned to `member`, which are none if it is not in the group.
-    pub fn share_of(&self, member: &str) -> Vec<ShardId> {
-        self.shares().remove(member).unwrap_or_default()
-    }
-}
-
-fn affinity(member: &str, shard: ShardId) -> u64 {
-    slot::hash(&[member.as_bytes(), &[0], &shard.0.to_le_bytes()].concat())
 }
 
 #[cfg(test)]

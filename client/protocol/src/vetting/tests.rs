@@ -3,7 +3,7 @@
 use super::op::{Annotations, annotated_ops, push_annotated};
 use super::suspects::{ListPage, Standing};
 use super::*;
-use crate::internal::{Dating, Purpose, Received, RegisterState, Rule, has_dated_ops, push_dated};
+use crate::internal::{Dating, Purpose, Received, Rule, has_dated_ops, push_dated};
 use crate::op::{Op, OpIter, OpList};
 use crate::register::{Admission, Recreate, Suspicion, Upsert, Version};
 use crate::rpc::Listed;

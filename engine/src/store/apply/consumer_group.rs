@@ -4,7 +4,8 @@
 use bincode::Decode;
 use platbook_protocol::group::owner::GroupAction;
 use platbook_protocol::group::roster::GROUPS_MAX;
-use platbook_protocol::group::{Claim, ConsumerGroup, GroupChange, GroupOutcome, OffsetOutcome};
+use platbook_protocol::group::{Claim, GroupChange, GroupOutcome, OffsetOutcome};
+use platbook_protocol::internal::{Group, GroupResult};
 use platbook_protocol::lineage::add_born;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::op::OpOutcome;
@@ -27,14 +28,15 @@ impl ApplyBatch<'_> {
         now: TimeMs,
         index: u64,
     ) -> Result<GroupOutcome, StoreError> {
-        let known = self.overlay.get(&Key::Group(self.shard, name), group::decode)?;
+        let known =
+            self.overlay.get(&Key::Group(self.shard, name), group::decode)?.map(Group::from);
         // A router sends this command until it learns that the format level has been raised.
         if let Some(owned) = known.as_ref().filter(|group| group.owner().is_some()) {
-            return Ok(GroupOutcome::Taken(Box::new(owned.clone())));
+            return Ok(GroupOutcome::Taken(Box::new(owned.clone().into_released())));
         }
         self.add_new_shards(known.as_ref(), &mut change)?;
         // Add 1 because a log may start at index 0, and generation 0 means none.
-        self.store_group(name, known.is_none(), change.on(known, now, index + 1))
+        self.store_group(name, known.is_none(), change.apply(known, now, index + 1))
     }
 
     /// Applies the payload of a [`GroupCommand`]. `index` is its log index.
@@ -49,11 +51,12 @@ impl ApplyBatch<'_> {
             return Ok(SystemAnswer::WrongShard);
         }
         self.operations += 1;
-        let known = self.overlay.get(&Key::Group(self.shard, &name), group::decode)?;
+        let known =
+            self.overlay.get(&Key::Group(self.shard, &name), group::decode)?.map(Group::from);
         if let GroupAction::Change(change) | GroupAction::Restart(change) = &mut request.action {
             self.add_new_shards(known.as_ref(), change)?;
         }
-        self.store_group(&name, known.is_none(), request.on(known, now, index + 1))
+        self.store_group(&name, known.is_none(), request.apply(known, now, index + 1))
             .map(SystemAnswer::Group)
     }
 
@@ -62,8 +65,9 @@ impl ApplyBatch<'_> {
         &mut self,
         name: &str,
         is_new: bool,
-        outcome: GroupOutcome,
+        result: GroupResult,
     ) -> Result<GroupOutcome, StoreError> {
+        let outcome = result.into_released();
         if is_new && matches!(outcome, GroupOutcome::Stands(_)) {
             let all = key::groups_range(self.shard);
             if self.overlay.keys(&all, GROUPS_MAX)?.len() >= GROUPS_MAX {
@@ -83,7 +87,7 @@ impl ApplyBatch<'_> {
     /// shards explicitly.
     fn add_new_shards(
         &self,
-        known: Option<&ConsumerGroup>,
+        known: Option<&Group>,
         change: &mut GroupChange,
     ) -> Result<(), StoreError> {
         let (settings, start) = match (change, known) {

@@ -13,9 +13,8 @@
 use std::collections::{BTreeSet, HashSet, VecDeque};
 
 use platbook_protocol::group::owner::{GroupAction, GroupRequest, Rank, Requester};
-use platbook_protocol::group::{
-    Claim, ConsumerGroup, GroupChange, GroupOutcome, GroupSettings, Lease, Offset,
-};
+use platbook_protocol::group::{Claim, GroupChange, GroupSettings, Lease, Offset};
+use platbook_protocol::internal::{Group, GroupResult};
 use platbook_protocol::token::Position;
 use platbook_protocol::{Seq, ShardId, TimeMs};
 
@@ -60,7 +59,7 @@ struct World {
     /// Whether the members ask for ownership.
     has_owners: bool,
     commands: u64,
-    group: ConsumerGroup,
+    group: Group,
     offset: Option<Offset>,
     members: [Member; 2],
     /// The generation and sequence number of each acknowledgement in flight.
@@ -98,7 +97,7 @@ impl World {
         let settings = GroupSettings { query: Vec::new(), lease: LEASE };
         let start = [(SHARD, follow(0))].into();
         let create = GroupChange::Create { settings, secret: [0; 32], start };
-        let GroupOutcome::Stands(group) = create.on(None, NOW, 1) else {
+        let GroupResult::Stands(group) = create.apply(None, NOW, 1) else {
             panic!("it is the first")
         };
         World {
@@ -164,9 +163,9 @@ impl World {
         let is_seek = matches!(action, GroupAction::Change(GroupChange::Seek { .. }));
         let before = self.group.clone();
         self.commands += 1;
-        match (GroupRequest { requester, action }).on(Some(before.clone()), NOW, self.commands) {
-            GroupOutcome::Stands(group) => self.group = *group,
-            GroupOutcome::Taken(group) if *group == before => return Ok(false),
+        match (GroupRequest { requester, action }).apply(Some(before.clone()), NOW, self.commands) {
+            GroupResult::Stands(group) => self.group = *group,
+            GroupResult::Taken(group) if *group == before => return Ok(false),
             other => panic!("nobody deletes it: {other:?}"),
         }
         let is_handed_over = self.group.owner() != before.owner();
