@@ -65,11 +65,7 @@ pub(crate) async fn get(
     Deadline(deadline): Deadline,
 ) -> Result<Json<Found>, ApiError> {
     check_name(&name)?;
-    let leaders = leaders(&app, deadline).await?;
-    let encode =
-        |deadline_ms| codec::encode(&ReadCheckpoint { deadline_ms, name: name.clone() }).into();
-    let stored: Option<Checkpoint> =
-        leaders.read(ShardId::SYSTEM, "checkpoint", deadline, encode).await?;
+    let stored = read(&app, &name, deadline).await?;
     let Some(stored) = stored else { return Ok(Json(Found { checkpoint: None })) };
     let value = serde_json::from_slice(&stored.value)
         .map_err(|error| ApiError::new(Code::Internal, format!("checkpoint {name}: {error}")))?;
@@ -119,6 +115,30 @@ async fn apply(
     deadline: Instant,
 ) -> Result<StatusCode, ApiError> {
     check_name(&change.name)?;
+    if compare_and_set(app, &change, deadline).await? {
+        return Ok(StatusCode::NO_CONTENT);
+    }
+    let detail = format!("checkpoint {} does not have the expected version", change.name);
+    Err(ApiError::new(Code::PreconditionFailed, detail))
+}
+
+pub(super) async fn read(
+    app: &App,
+    name: &str,
+    deadline: Instant,
+) -> Result<Option<Checkpoint>, ApiError> {
+    let leaders = leaders(app, deadline).await?;
+    let encode =
+        |deadline_ms| codec::encode(&ReadCheckpoint { deadline_ms, name: name.into() }).into();
+    Ok(leaders.read(ShardId::SYSTEM, "checkpoint", deadline, encode).await?)
+}
+
+/// Returns whether the checkpoint had the expected version, and has therefore changed.
+pub(super) async fn compare_and_set(
+    app: &App,
+    change: &CheckpointChange,
+    deadline: Instant,
+) -> Result<bool, ApiError> {
     let leaders = leaders(app, deadline).await?;
     let encode = |deadline_ms| {
         codec::encode(&ChangeCheckpoint { deadline_ms, change: change.clone() }).into()
@@ -127,14 +147,13 @@ async fn apply(
     let current: Option<u64> =
         leaders.write(ShardId::SYSTEM, "change-checkpoint", deadline, &effect, encode).await?;
     if current == change.next.as_ref().map(|next| next.version) {
-        Ok(StatusCode::NO_CONTENT)
+        Ok(true)
     } else if current == change.expected {
         // The comparison holds, so only the limit can have prevented the change.
         let detail = format!("the cluster has reached its limit of {CHECKPOINTS_MAX} checkpoints");
         Err(ApiError::new(Code::GroupFull, detail))
     } else {
-        let detail = format!("checkpoint {} does not have the expected version", change.name);
-        Err(ApiError::new(Code::PreconditionFailed, detail))
+        Ok(false)
     }
 }
 

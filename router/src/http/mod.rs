@@ -46,6 +46,7 @@ pub(crate) mod response_length;
 mod restore;
 mod restore_batch;
 mod restore_record;
+mod restore_source;
 mod rewind;
 mod segmented;
 mod vetting;

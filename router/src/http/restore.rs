@@ -21,6 +21,7 @@ use platbook_protocol::backup::{
 };
 use platbook_protocol::group::GroupChange;
 use platbook_protocol::group::owner::GroupAction;
+use platbook_protocol::internal::CHECKPOINT_LEVEL;
 use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::problem::Code;
@@ -33,6 +34,7 @@ use tokio::time::Instant;
 
 use super::backup::{is_sequenced, read_page, supported_map};
 use super::restore_record::{self, RestoreRecord, SOURCE_BYTES_MAX};
+use super::restore_source;
 use crate::app::App;
 use crate::changes::newest;
 use crate::error::Failure;
@@ -95,7 +97,9 @@ async fn status(
     supported_map(&app, deadline).await?;
     // Read the map last, so that restored listings are never seen without the restore.
     let has_listings = has_listings(&app, deadline).await?;
-    let (map, RestoreRecord { source, end: token }) = restore_point(&app, None, deadline).await?;
+    let (map, record) = restore_point(&app, None, deadline).await?;
+    let source = restore_source::read(&app, &map, &record, deadline).await?;
+    let token = record.end;
     let state = if map.is_restoring() {
         RestoreState::Restoring
     } else if has_listings || token.is_some() {
@@ -136,8 +140,8 @@ pub(crate) async fn finish(
     supported_map(&app, deadline).await?;
     let source = source(&headers)?;
     loop {
-        let (_, record) = restore_point(&app, None, deadline).await?;
-        check_source(&record, source)?;
+        let (map, record) = restore_point(&app, None, deadline).await?;
+        check_source(restore_source::read(&app, &map, &record, deadline).await?, source)?;
         let map = app.settled_map(deadline).await?;
         if !map.is_restoring() {
             return status(State(app), Deadline(deadline)).await;
@@ -170,7 +174,10 @@ pub(super) async fn claim(
 ) -> Result<(), ApiError> {
     let Some(source) = source(headers)? else { return Ok(()) };
     let (mut map, mut record) = restore_point(app, None, deadline).await?;
-    if map.is_restoring() && record.source.is_none() && map.level >= Level::RESTORE_IDENTITY {
+    let is_open = map.is_restoring() && record.source.is_none();
+    if is_open && map.level >= CHECKPOINT_LEVEL {
+        record.source = Some(restore_source::claim(app, &map, source, deadline).await?);
+    } else if is_open && map.level >= Level::RESTORE_IDENTITY {
         let setting = restore_record::encode(&map, Some(source), &BTreeMap::new());
         // If two sources are recorded at once, the later one wins. Clients therefore send an empty
         // batch first and pause before they send data.
@@ -180,7 +187,7 @@ pub(super) async fn claim(
         let detail = "no restore is in progress; another process may have finished it";
         return Err(ApiError::new(Code::PreconditionFailed, detail));
     }
-    check_source(&record, Some(source))
+    check_source(record.source, Some(source))
 }
 
 fn source(headers: &HeaderMap) -> Result<Option<&str>, ApiError> {
@@ -192,8 +199,8 @@ fn source(headers: &HeaderMap) -> Result<Option<&str>, ApiError> {
     Ok(source)
 }
 
-fn check_source(record: &RestoreRecord, source: Option<&str>) -> Result<(), ApiError> {
-    if record.source.as_deref().zip(source).is_some_and(|(recorded, given)| recorded != given) {
+fn check_source(recorded: Option<String>, source: Option<&str>) -> Result<(), ApiError> {
+    if recorded.zip(source).is_some_and(|(recorded, given)| recorded != given) {
         let detail = "the cluster's restore is from another backup or time";
         return Err(ApiError::new(Code::PreconditionFailed, detail));
     }

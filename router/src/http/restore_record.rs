@@ -1,4 +1,5 @@
-//! The value of the system shard's setting `restored`: the source of a restore, and its end.
+//! The value of the system shard's setting `restored`: the end of a restore, and in format levels 5
+//! and 6 also its [source](super::restore_source).
 //!
 //! Nodes accept only a resume token as this setting, so the record has the form of one. The end of
 //! the restore consists of `Follow` positions. The source is split into the cursors of `State`
@@ -58,13 +59,13 @@ pub(super) fn encode(
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use platbook_protocol::NodeId;
     use platbook_protocol::map::{ClusterId, Node};
 
     use super::*;
 
-    fn map(incarnation: u64) -> ShardMap {
+    pub(in crate::http) fn map(incarnation: u64) -> ShardMap {
         let node = Node { id: NodeId(1), address: "a:1".into(), zone: String::new() };
         ShardMap { incarnation, ..ShardMap::initial(ClusterId(7), vec![node], 1) }
     }

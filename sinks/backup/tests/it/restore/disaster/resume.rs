@@ -174,3 +174,13 @@ async fn the_router_rejects_the_requests_of_a_concurrent_or_late_restore() {
     }
     assert_eq!(post(&site, "batch", Some("a")).await, 412);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_one_of_several_simultaneous_sources_may_write() {
+    let site = Site::start("clocked").await;
+    site.client.admin().begin_restore().await.expect("it begins");
+    let batches = ["a", "b", "c", "d"].map(|source| post(&site, "batch", Some(source)));
+    let mut statuses = futures_util::future::join_all(batches).await;
+    statuses.sort_unstable();
+    assert_eq!(statuses, [200, 412, 412, 412]);
+}
