@@ -1,5 +1,6 @@
 //! Injects faults, and undoes them.
 
+use std::collections::BTreeMap;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use tokio::process::{Child, Command};
 
 use super::clocks_together;
 use super::fault::Fault;
+use super::injection::Injection;
 use super::starve::starve;
 use super::target::Target;
 use crate::links::{Endpoint, Flow, Links};
@@ -40,10 +42,19 @@ pub(super) struct Injector {
     watchdog: Watchdog,
     /// Faults that are still to be drawn before any is repeated.
     deck: Vec<Fault>,
-    /// The number of [`Fault::Clock`] faults so far.
-    clock_faults: u64,
-    /// The number of [`Fault::Pause`] faults so far.
-    pauses: u64,
+    /// How often each fault has been injected.
+    injected: BTreeMap<Fault, usize>,
+}
+
+/// The random choices of one injection.
+struct Draw {
+    /// The index of the affected node.
+    at: usize,
+    lasts: Duration,
+    /// Whether a wrong clock is ahead.
+    is_ahead: bool,
+    /// Selects a shard, a replica or a clock error.
+    which: u64,
 }
 
 /// Returns whether `strace` can trace processes, which the disk sync faults require.
@@ -63,8 +74,7 @@ impl Injector {
             rng: Chance::new(seed, "faults"),
             watchdog,
             deck: Vec::new(),
-            clock_faults: 0,
-            pauses: 0,
+            injected: BTreeMap::new(),
         }
     }
 
@@ -89,6 +99,21 @@ impl Injector {
         let lasts = LASTS_MS_MIN + self.rng.below(LASTS_MS_MAX - LASTS_MS_MIN);
         let lasts = Duration::from_millis(lasts);
         let (is_ahead, which) = (self.rng.below(2) == 0, self.rng.below(1 << 20));
+        match self.next_of(fault, nodes) {
+            Injection::Named(fault) => {
+                self.named(target, fault, Draw { at, lasts, is_ahead, which }).await
+            }
+            Injection::Starve => {
+                starve(target, at, &self.watchdog).await?;
+                Ok(format!("node {} (starved)", at + 1))
+            }
+            Injection::MostClocks => clocks_together::inject(target, which as usize).await,
+        }
+    }
+
+    async fn named(&self, target: &mut Target, fault: Fault, draw: Draw) -> Result<String, Error> {
+        let Draw { at, lasts, is_ahead, which } = draw;
+        let nodes = target.nodes();
         let node = format!("node {}", at + 1);
         match fault {
             Fault::Kill => {
@@ -101,7 +126,10 @@ impl Injector {
                 (0..nodes).try_for_each(|at| target.start(at))?;
                 return Ok("all nodes".to_string());
             }
-            Fault::Pause => self.pause(target, at, lasts).await?,
+            Fault::Pause => {
+                let _paused = target.pause(at, &self.watchdog)?;
+                tokio::time::sleep(lasts).await;
+            }
             Fault::Power => lose_power(target, &[at], lasts).await?,
             Fault::PowerAll => {
                 lose_power(target, &(0..nodes).collect::<Vec<_>>(), lasts).await?;
@@ -128,8 +156,7 @@ impl Injector {
                 self.fill(target, &(0..nodes).collect::<Vec<_>>(), lasts).await?;
                 return Ok("all nodes".to_string());
             }
-            Fault::Clock => return self.set_clocks(target, is_ahead, which).await,
-            Fault::Strobe => return set_clock(target, fault, is_ahead, which).await,
+            Fault::Clock | Fault::Strobe => return set_clock(target, fault, is_ahead, which).await,
             Fault::Drain => return exchange(target, at).await,
             Fault::Move => return target.own()?.cluster.rebuild_replica(which).await,
             Fault::Split => return target.own()?.cluster.split_any(which).await,
@@ -144,34 +171,13 @@ impl Injector {
         Ok(node)
     }
 
-    /// Alternates between stopping a node and starving it.
-    async fn pause(
-        &mut self,
-        target: &mut Target,
-        at: usize,
-        lasts: Duration,
-    ) -> Result<(), Error> {
-        self.pauses += 1;
-        if self.pauses.is_multiple_of(2) {
-            return starve(target, at, &self.watchdog).await;
-        }
-        let _paused = target.pause(at, &self.watchdog)?;
-        tokio::time::sleep(lasts).await;
-        Ok(())
-    }
-
-    /// Alternates between one wrong clock and a majority of them.
-    async fn set_clocks(
-        &mut self,
-        target: &Target,
-        is_ahead: bool,
-        which: u64,
-    ) -> Result<String, Error> {
-        self.clock_faults += 1;
-        if self.clock_faults.is_multiple_of(2) && target.nodes() > 1 {
-            return clocks_together::inject(target, which as usize).await;
-        }
-        set_clock(target, Fault::Clock, is_ahead, which).await
+    /// Returns the injection whose turn it is.
+    fn next_of(&mut self, fault: Fault, nodes: usize) -> Injection {
+        let selected = Injection::selected_by(fault, nodes);
+        let count = self.injected.entry(fault).or_default();
+        let next = selected[*count % selected.len()];
+        *count += 1;
+        next
     }
 
     /// Pauses the two nodes after `at` in turn; `at` loses power while the second one is paused.
