@@ -93,7 +93,7 @@ fn routes_in_source(root: &Path) -> BTreeSet<String> {
         ("ingest".to_string(), literal_routes(&read("ingest/src/consume/status.rs"), "GET", "/")),
         (
             "pull".to_string(),
-            axum_routes(&(read("ingest/pull/src") + &read("sinks/lib/runtime/src"))),
+            axum_routes(&(read("ingest/pull/src") + &read("server/runtime/src"))),
         ),
     ];
     for entry in fs::read_dir(root.join("sinks")).expect("the sinks directory") {
@@ -101,7 +101,7 @@ fn routes_in_source(root: &Path) -> BTreeSet<String> {
         let src = root.join("sinks").join(&name).join("src");
         // `platbook sql` is the only program there that opens no port.
         if (src.join("main.rs").exists() || src.join("bin").exists()) && name != "sql" {
-            services.push((name, axum_routes(&(code(&src) + &read("sinks/lib/runtime/src")))));
+            services.push((name, axum_routes(&(code(&src) + &read("server/runtime/src")))));
         }
     }
     let probes = literal_routes(&read("server/src/status.rs"), "GET", "/");
