@@ -259,7 +259,7 @@ chaos: setup build ## Run the fault-injection scenarios (ROUNDS=20, KILLS=20, CH
 
 truth: setup ## Compare every answer with a simulated market (SEEDS=20, START=1, ARGS=--help)
 	@$(BUILD) $(PACKED)
-	@PYTHONPATH=chaos-tests "$(PLATBOOK_PYTHON)" -B -m truth --platbook "$(CARGO_TARGET_DIR)/debug/platbook" \
+	@"$(PLATBOOK_PYTHON)" -B -m rigs.truth --platbook "$(CARGO_TARGET_DIR)/debug/platbook" \
 	    --seeds $(SEEDS) --start $(START) $(ARGS)
 
 kills: setup ## Test the services while they, routers and nodes are killed (KILLS=20)
@@ -268,7 +268,7 @@ kills: setup ## Test the services while they, routers and nodes are killed (KILL
 	    --include-ignored --skip benchmark
 
 availability: setup build-dist ## Kill each process of an optimised installation with two replicas of everything (ARGS=...)
-	@ops/setup/opensearch.sh "$(PLATBOOK_PYTHON)" -B chaos-tests/availability/main.py \
+	@ops/setup/opensearch.sh "$(PLATBOOK_PYTHON)" -B -m rigs.availability \
 	    --platbook "$(CARGO_TARGET_DIR)/dist/platbook" --postgres "$$(ops/setup/postgresql.sh)" $(ARGS)
 
 sim: setup ## Run deterministic cluster simulations (SEEDS=200, START=1, TWICE=5)
@@ -354,17 +354,17 @@ bench-streams: setup ## Measure the console's memory with 10,000 live streams
 	@$(TEST) --test console -- --ignored --nocapture browser::
 
 scale: setup build-dist ## Run the whole system at a twentieth of the national size (LISTINGS=10M, ARGS=--help)
-	@"$(PLATBOOK_PYTHON)" -B ops/bench/capacity/scale.py run --programs "$(CARGO_TARGET_DIR)/dist" \
+	@"$(PLATBOOK_PYTHON)" -B -m rigs.capacity.scale run --programs "$(CARGO_TARGET_DIR)/dist" \
 	    --listings $(LISTINGS) --to "$(RESULTS)" $(ARGS)
 
 bench-serve: setup build-dist ## Measure `platbook serve` with 500,000 listings (ARGS="--listings N")
-	@"$(PLATBOOK_PYTHON)" -B ops/bench/capacity/one_server.py --platbook "$(CARGO_TARGET_DIR)/dist/platbook" $(ARGS)
+	@"$(PLATBOOK_PYTHON)" -B -m rigs.capacity.one_server --platbook "$(CARGO_TARGET_DIR)/dist/platbook" $(ARGS)
 
 bench-plan: setup build-dist ## Measure the inputs of `platbook plan` that `make scale` does not (ARGS=...)
-	@PYTHONPATH=chaos-tests/availability ops/setup/opensearch.sh "$(PLATBOOK_PYTHON)" -B ops/bench/capacity/inputs.py \
+	@ops/setup/opensearch.sh "$(PLATBOOK_PYTHON)" -B -m rigs.capacity.inputs \
 	    --platbook "$(CARGO_TARGET_DIR)/dist/platbook" --postgres "$$(ops/setup/postgresql.sh)" \
 	    --costs ops/cli/src/plan/costs.json $(ARGS)
-	@python3 ops/bench/warehouse_costs.py "$(CARGO_TARGET_DIR)/dist/platbook-warehouse"
+	@"$(PLATBOOK_PYTHON)" -B -m rigs.capacity.warehouse_costs "$(CARGO_TARGET_DIR)/dist/platbook-warehouse"
 
 bench-growth: setup build-bench ## Measure scaling by listings, shards and nodes; update docs/benchmarks (ARGS=...)
 	@"$(CARGO_TARGET_DIR)/dist/platbook" bench growth --docs docs -o table $(ARGS)

@@ -29,10 +29,10 @@ chmod 755 "$work"
 mkdir -m 755 "$work/image"
 [ "${2:-}" = --api-only ] || "$here/../../ops/image/root.sh" "$1" "$work/image"
 echo "logs: $logs"
-export PYTHONPATH=$here/..:$here/../../ingest/pull/tests/python PYTHONDONTWRITEBYTECODE=1
+export PYTHONPATH=$here/.. PYTHONDONTWRITEBYTECODE=1
 # Pods can be nested under this shell's cgroup with cgroup v1, but not with v2.
 below=(--cgroup)
 [ ! -e /sys/fs/cgroup/cgroup.controllers ] || below=()
 unshare --net --mount --pid --fork --mount-proc "${below[@]}" --kill-child \
-    "${PLATBOOK_PYTHON:-python3}" "$here/cluster" "$place" "$work" "$logs" "${@:2}"
+    "${PLATBOOK_PYTHON:-python3}" -m rigs.kubernetes "$place" "$work" "$logs" "${@:2}"
 rm -rf "$logs"

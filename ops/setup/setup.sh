@@ -110,6 +110,14 @@ python_tools() {
     exec 8>&-
 }
 
+# Lets the Python test tools import this checkout's `rigs`, as an editable installation would.
+link_rigs() {
+    local packages=("$cache"/venv/lib/python3*/site-packages) parent
+    parent=$(realpath "$here/../../chaos-tests")
+    # Tests may be reading the file, so it is written only after a change of checkout.
+    grep -qsxF "$parent" "${packages[0]}/rigs.pth" || echo "$parent" >"${packages[0]}/rigs.pth"
+}
+
 # Installs the console's browser test tools, its linter, and TypeScript with the libraries' types.
 browser_tools() {
     local wanted="playwright-core@1.66.1 axe-core@4.14.1 oidc-provider@9.16.1" place="$cache/browser"
@@ -132,6 +140,7 @@ everything)
 tools)
     system_packages
     python_tools
+    link_rigs
     browser_tools
     "$here/postgresql.sh" >/dev/null
     "$here/sql-drivers.sh" >/dev/null
@@ -142,6 +151,7 @@ tools)
 python)
     system_packages
     python_tools
+    link_rigs
     ;;
 build | programs | package)
     system_packages

@@ -11,11 +11,9 @@ from collections.abc import Callable
 from pathlib import Path
 
 import httpx
+from rigs.launcher import free_port
 
 import platbook
-
-sys.path.append(str(Path(__file__).resolve().parents[3] / "chaos-tests"))
-from launcher import free_port
 
 PACKAGE = Path(__file__).resolve().parents[1]
 ROOT = PACKAGE.parents[1]

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree
 
-from provider import JPEG, SECRET, Provider
-from stage import Stage, free_address, get, wait_until
+from rigs.pull.provider import JPEG, SECRET, Provider
+from rigs.pull.stage import Stage, free_address, get, wait_until
 
 
 def bucket(stage: Stage) -> None:

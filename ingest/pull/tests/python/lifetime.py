@@ -5,8 +5,8 @@ import urllib.request
 from typing import Any
 from urllib.parse import unquote
 
-from provider import Provider, Response, document
-from stage import Stage, get, wait_until
+from rigs.pull.provider import Provider, Response, document
+from rigs.pull.stage import Stage, get, wait_until
 
 SWEEP = ("--sweep-every", "0")
 

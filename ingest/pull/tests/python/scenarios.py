@@ -20,9 +20,9 @@ from urllib.parse import unquote
 
 from deployments import bucket, installed
 from lifetime import SWEEP, lifetime, providers, selection
-from odata import Record
-from provider import JPEG, SECRET, Provider, Response, document
-from stage import Stage, get, wait_until
+from rigs.pull.odata import Record
+from rigs.pull.provider import JPEG, SECRET, Provider, Response, document
+from rigs.pull.stage import Stage, get, wait_until
 
 
 def churn(provider: Provider, prefix: str) -> None:

@@ -8,9 +8,9 @@ import time
 import urllib.request
 from pathlib import Path
 
-from odata import Record
-from provider import MODIFIED, Provider
-from stage import Stage, command, credentials, free_address, get, wait_until
+from rigs.pull.odata import Record
+from rigs.pull.provider import MODIFIED, Provider
+from rigs.pull.stage import Stage, command, credentials, free_address, get, wait_until
 
 MAPPING = """id_prefix = "{way}-"
 deletes = {{ "/action" = "withdraw" }}

@@ -4,7 +4,6 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
-use platbook_chaos_tests::beside::package_file;
 use serde_json::Value;
 
 /// Runs a command of the rig in `dir`, and returns its exit code and everything that it printed.
@@ -13,7 +12,7 @@ fn rig(dir: &Path, arguments: &str) -> (Option<i32>, String) {
     // All programs come out of one build of the workspace.
     let programs = Path::new(env!("CARGO_BIN_EXE_platbook-bench")).parent().expect("a directory");
     let mut command = Command::new(python);
-    command.arg("-B").arg(package_file("capacity/scale.py"));
+    command.args(["-B", "-m", "rigs.capacity.scale"]);
     command.args(arguments.split(' ')).arg("--programs").arg(programs);
     let output = command.current_dir(dir).env_remove("SEARCH_ENGINE").output().expect("it runs");
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();

@@ -2,14 +2,11 @@
 
 use std::process::Command;
 
-use platbook_chaos_tests::beside::package_file;
-
 #[test]
 fn every_answer_matches_the_market_despite_delays_and_kills() {
     let python = std::env::var("PLATBOOK_PYTHON").unwrap_or_else(|_| "python3".to_string());
     let output = Command::new(python)
-        .env("PYTHONPATH", package_file("../../chaos-tests"))
-        .args(["-B", "-m", "truth", "--platbook", env!("CARGO_BIN_EXE_platbook")])
+        .args(["-B", "-m", "rigs.truth", "--platbook", env!("CARGO_BIN_EXE_platbook")])
         .output()
         .expect("PLATBOOK_PYTHON is a Python");
     let printed = String::from_utf8_lossy(&output.stdout);

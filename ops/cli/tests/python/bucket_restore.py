@@ -7,9 +7,9 @@ from pathlib import Path
 
 import boto3
 from journey_keep import attempt, history, lose, restore
-from launcher import Process, free_port, until
+from rigs.launcher import Process, free_port, until
 from moto.server import ThreadedMotoServer
-from served import Server
+from rigs.served import Server
 
 BACKUP = "s3://vault/platbook"
 LISTINGS = 20

@@ -5,8 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from served import Server, stat
-from launcher import Process, free_port, until
+from rigs.served import Server, stat
+from rigs.launcher import Process, free_port, until
 
 
 def refusal(server: Server, status: int, *flags: str) -> str:

@@ -18,8 +18,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[4] / "chaos-tests"))
-from launcher import Process
+from rigs.launcher import Process
 
 BINARY, DIR = Path(sys.argv[1]), Path(sys.argv[2])
 DOCS = Path(__file__).resolve().parents[4] / "docs"

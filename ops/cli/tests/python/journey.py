@@ -16,9 +16,9 @@ from pathlib import Path
 from typing import Any
 
 from aiosmtpd.controller import Controller
-from served import ROOT, Server, stat
+from rigs.served import ROOT, Server, stat
 from journey_keep import grow, lose, restore
-from launcher import free_port, run, until
+from rigs.launcher import free_port, run, until
 from pebble import Pebble
 
 PAGE = (ROOT / "docs/serve.md").read_text().replace("\\\n", "")

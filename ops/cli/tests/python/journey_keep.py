@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import Any
 
 import hosts
-from launcher import until
-from served import Server, stat
+from rigs.launcher import until
+from rigs.served import Server, stat
 
 DATA = "/var/lib/platbook/serve"
 HISTORY = "SELECT id, revision, list_price FROM listing_changes"

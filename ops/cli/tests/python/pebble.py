@@ -3,13 +3,11 @@
 import json
 import socket
 import ssl
-import sys
 from contextlib import ExitStack, closing
 from http.client import HTTPSConnection
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[4] / "chaos-tests"))
-from launcher import Process, free_port, run  # noqa: E402
+from rigs.launcher import Process, free_port, run
 
 # Pebble would otherwise delay validations, reject nonces and skip validations at random.
 ENV = {"PATH": "/usr/bin:/bin", "PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "0", "PEBBLE_AUTHZREUSE": "0"}

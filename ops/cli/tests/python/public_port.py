@@ -12,7 +12,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 from pebble import Pebble, self_sign
-from served import Process, Server, free_port
+from rigs.served import Process, Server, free_port
 
 DOMAIN = Pebble.domain
 FAILING = "platbook_console_certificate_failing"

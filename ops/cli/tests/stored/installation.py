@@ -4,15 +4,13 @@ import json
 import os
 import re
 import subprocess
-import sys
 import time
 from collections.abc import Callable
 from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any, NamedTuple
 
-sys.path.append(str(Path(__file__).resolve().parents[4] / "chaos-tests"))
-from launcher import Process, until
+from rigs.launcher import Process, until
 
 # The node's address is part of a sample, because the cluster map stores it. Each sample has its own
 # host, so that their tests can run concurrently; `Installation` selects it.

@@ -11,12 +11,10 @@ adds the position and a photo of `pull`, a forgotten listing, a shared link and 
 """
 
 import json
-import sys
 import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from datetime import UTC, datetime
-from pathlib import Path
 from typing import Any
 
 import contract
@@ -26,8 +24,7 @@ from installation import Installation, address, call, endpoint, listings, reques
 from release_a201da72 import FourthRelease
 from sample import check_restore, includes
 
-sys.path.append(str(Path(__file__).resolve().parents[4] / "ingest/pull/tests/python"))
-from provider import SECRET, Provider
+from rigs.pull.provider import SECRET, Provider
 
 SHARED = {"listing": "S3", "edits": "area=1700"}
 COMMANDS = [

@@ -1,0 +1,10 @@
+"""The Python rigs, which run Platbook's programs as real processes.
+
+`make setup` makes this package importable in the interpreter that PLATBOOK_PYTHON names.
+
+- `launcher` starts processes and claims ports, and `served` runs `platbook serve`.
+- `pull` imitates a RESO Web API.
+- `truth` compares every answer with a simulated market.
+- `availability` and `kubernetes` kill the processes of replicated installations.
+- `capacity` measures the whole system.
+"""

@@ -1,0 +1,133 @@
+"""Child processes, a TCP load balancer, PostgreSQL and a Kafka broker, all on loopback."""
+
+import asyncio
+import os
+import shutil
+import subprocess
+import threading
+import time
+from pathlib import Path
+
+import confluent_kafka
+import requests
+
+from rigs.launcher import Process, free_port, until
+
+START_TIMEOUT_S = 180
+session = requests.Session()
+session.trust_env = False
+session.headers["connection"] = "close"
+
+
+class Server:
+    """A Platbook process that can be killed and restarted with the same arguments."""
+
+    def __init__(self, name: str, command: list[str], port: int, directory: Path) -> None:
+        self.name = name
+        self.port = port
+        self.url = f"http://127.0.0.1:{port}"
+        self.command = [*command, "--listen", f"127.0.0.1:{port}"]
+        self.directory = directory
+        self.start()
+
+    def start(self) -> None:
+        self.process = Process(self.name, self.command, self.directory / f"{self.name}.log", cwd=self.directory)
+
+    def kill(self) -> None:
+        self.process.crash()
+
+    def is_ready(self) -> bool:
+        self.process.check()
+        return session.get(f"{self.url}/readyz", timeout=5).ok
+
+    def wait_ready(self) -> None:
+        self.process.await_ready(self.is_ready, START_TIMEOUT_S)
+
+
+class Balancer:
+    """Distributes connections among the ready servers, as a Kubernetes service does."""
+
+    def __init__(self, servers: list[Server]) -> None:
+        self.servers = servers
+        self.ready: list[Server] = []
+        self.connections = 0
+        self.port = free_port()
+        self.url = f"http://127.0.0.1:{self.port}"
+        threading.Thread(target=asyncio.run, args=[self.serve()], daemon=True).start()
+        threading.Thread(target=self.probe, daemon=True).start()
+        until("a server is ready", lambda: self.ready, START_TIMEOUT_S)
+
+    def probe(self) -> None:
+        def is_ready(server: Server) -> bool:
+            try:
+                # The log of a process that has exited may already be deleted.
+                return server.process.poll() is None and server.is_ready()
+            except (requests.RequestException, RuntimeError):
+                return False
+
+        while True:
+            self.ready = [server for server in self.servers if is_ready(server)]
+            time.sleep(1)
+
+    async def serve(self) -> None:
+        await (await asyncio.start_server(self.forward, "127.0.0.1", self.port)).serve_forever()
+
+    async def forward(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self.connections += 1
+        try:
+            ready = self.ready
+            server = ready[self.connections % len(ready)]
+            upstream = await asyncio.open_connection("127.0.0.1", server.port)
+        except (OSError, ZeroDivisionError):
+            writer.close()
+            return
+        await asyncio.gather(copy(reader, upstream[1]), copy(upstream[0], writer))
+
+
+async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    try:
+        while data := await reader.read(1 << 16):
+            writer.write(data)
+            await writer.drain()
+    except OSError:
+        pass  # One end was killed.
+    finally:
+        writer.close()
+
+
+class MockKafka:
+    """librdkafka's mock broker, which runs as long as the client that created it."""
+
+    def __init__(self, topic: str) -> None:
+        self.owner = confluent_kafka.Producer({"test.mock.num.brokers": 1, "log_level": 3})
+        # The mock lacks CreateTopics, but creates a topic when its metadata is requested.
+        (broker,) = self.owner.list_topics(topic, timeout=START_TIMEOUT_S).brokers.values()
+        self.address = f"{broker.host}:{broker.port}"
+
+
+class Postgres:
+    """A temporary PostgreSQL server. It runs as `nobody` if the test runs as root."""
+
+    def __init__(self, programs: Path, directory: Path, options: str = "") -> None:
+        self.programs = programs
+        self.data = directory / "postgres"
+        self.data.mkdir()
+        self.user = "nobody" if os.geteuid() == 0 else None
+        if self.user:
+            directory.chmod(0o755)
+            shutil.chown(self.data, self.user)
+        port = free_port()
+        self.url = f"postgres://platbook@127.0.0.1:{port}/postgres"
+        self.options = f"-p {port} -h 127.0.0.1 -k {self.data} {options}"
+        self.run("initdb", "--username=platbook", "--auth=trust", "--no-sync", "--encoding=UTF8")
+        self.start()
+
+    def run(self, program: str, *arguments: str) -> None:
+        command = [str(self.programs / program), "-D", str(self.data), *arguments]
+        subprocess.run(command, user=self.user, cwd="/", check=True, stdout=subprocess.DEVNULL)
+
+    def start(self) -> None:
+        self.run("pg_ctl", "start", "-w", "-o", self.options, "-l", str(self.data / "log"))
+
+    def crash(self) -> None:
+        self.run("pg_ctl", "stop", "-m", "immediate")

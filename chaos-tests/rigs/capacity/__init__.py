@@ -1,0 +1,1 @@
+"""`make scale`, `make bench-serve` and `make bench-plan`: measure the whole system."""

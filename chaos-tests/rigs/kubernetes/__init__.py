@@ -1,0 +1,1 @@
+"""`make cluster`: tests the Helm chart on a local Kubernetes cluster."""

@@ -1,0 +1,1 @@
+"""An imitation of a RESO Web API, and a store that pulls from it."""
