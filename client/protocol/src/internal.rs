@@ -1,5 +1,6 @@
 //! Items that other Platbook crates need. They are not a stable API.
 
+pub use crate::annotations::Annotations;
 pub use crate::bundle::*;
 pub use crate::checkpoint::*;
 pub use crate::conditional_op::{Tag, has_conditional_ops};
@@ -26,9 +27,7 @@ pub use crate::planted::repair::RepairBug;
 pub use crate::register::state::{Matched, RegisterState};
 pub use crate::released::write_key::pack_op;
 pub use crate::replication::*;
-pub use crate::vetting::op::{
-    Annotations, annotated_ops, dated_ops, has_dated_ops, push_annotated,
-};
+pub use crate::vetting::op::{annotated_ops, dated_ops, has_dated_ops, push_annotated};
 pub use crate::vetting::sketch::{Sketch, is_stub};
 pub use crate::vetting::suspects::{ListPage, Standing, SuspectReason};
 pub use crate::vetting::{Policy, REPLACE_PREFERENCE, Vetted, Vetting, vet};

@@ -21,6 +21,7 @@
 //! 11. [`oracle`], `planted`: a reference model and feature-gated bug injection for tests.
 //! 12. `released`: adapters between the store's types and those of earlier releases.
 
+mod annotations;
 pub mod backoff;
 pub mod backup;
 mod bundle;

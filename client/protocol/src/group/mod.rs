@@ -3,7 +3,8 @@
 //! These rules perform no I/O. They are model-checked in `tests/it/group`, and
 //! `docs/adr/0005-groups.md` gives the rationale.
 //!
-//! 1. [`roster`]: membership and shard assignment, stored in the system shard. `state` has the rules.
+//! 1. [`roster`]: membership and shard assignment, stored in the system shard.
+//!    `state` has their rules.
 //! 2. [`offset`]: a group's progress in a shard, stored in that shard.
 //! 3. [`seal`]: proof that a resume token was delivered to the group.
 //! 4. [`owner`]: who may use and change a group.

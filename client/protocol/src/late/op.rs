@@ -12,10 +12,10 @@
 use bincode::{Decode, Encode};
 
 use super::Received;
+use crate::annotations::Annotations;
 use crate::codec::{self, CodecError};
 use crate::op::{Op, OpList};
 use crate::register::{Message, Upsert, Version};
-use crate::vetting::op::Annotations;
 use crate::{Revision, TimeMs, conditional_op};
 
 const ADMISSION: u8 = 201;

@@ -11,8 +11,9 @@
 
 use super::sketch::Sketch;
 use super::{Policy, Vetting};
+use crate::annotations::Annotations;
 use crate::codec::{self, CodecError};
-use crate::conditional_op::{Tag, admission_of, push_conditional};
+use crate::conditional_op::{admission_of, push_conditional};
 use crate::late::Received;
 use crate::late::op::{self as dated, Dating, Purpose};
 use crate::op::{Op, OpIter, OpList};
@@ -22,17 +23,6 @@ const ORDINARY: u8 = 205;
 const CHECK: u8 = 206;
 const REPLACE: u8 = 207;
 const CHECK_AGAINST: u8 = 208;
-
-/// What an operation's prefixes say. The released [`Op`] cannot gain a field, so new facts go here.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Annotations {
-    /// The tag of a conditional admission. Its send time does not order it, so it has no dating.
-    pub tag: Option<Tag>,
-    /// The message that the operation names.
-    pub dating: Option<Dating>,
-    /// What an admission says about its listing.
-    pub vetting: Option<Vetting>,
-}
 
 type AnnotatedOp<'a> = (Op<'a>, Annotations);
 

@@ -1,9 +1,9 @@
 //! Checks the invariants for every short delivery, and the encodings.
 
-use super::op::{Annotations, annotated_ops, push_annotated};
+use super::op::{annotated_ops, push_annotated};
 use super::suspects::{ListPage, Standing};
 use super::*;
-use crate::internal::{Dating, Purpose, Received, Rule, has_dated_ops, push_dated};
+use crate::internal::{Annotations, Dating, Purpose, Received, Rule, has_dated_ops, push_dated};
 use crate::op::{Op, OpIter, OpList};
 use crate::register::{Admission, Recreate, Suspicion, Upsert, Version};
 use crate::rpc::Listed;
