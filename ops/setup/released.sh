@@ -68,6 +68,9 @@ if [ -n "$optimised" ]; then
     targets+=(--profile dist)
     built=$target/dist
     export PLATBOOK_COMMIT=$commit PLATBOOK_BUILD=$commit
+else
+    # The variable does not override the levels of single crates, and no two releases share these.
+    sed --in-place '/^platbook-.* = { opt-level/d' "$work/source/Cargo.toml"
 fi
 rm -f "$built"/platbook*
 (cd "$work/source" && cargo build --locked "${targets[@]}") >&2
