@@ -26,6 +26,7 @@ use bincode::{Decode, Encode};
 
 use crate::conditional::WriteKey;
 use crate::conditional_op::Tag;
+use crate::correction::without_times;
 use crate::op::OpOutcome;
 use crate::register::{Admission, Admitted, Decision, Label, Message, Register, Settled};
 use crate::released::write_key::{pack, unpack};
@@ -158,6 +159,8 @@ pub struct Coordination {
     admission: Admission,
     /// The tag of the first admission.
     tag: Option<Tag>,
+    /// Whether the register has answered a tagged admission.
+    was_tagged: bool,
     /// The label from the first admission. Later admissions would report a duplicate.
     label: Option<Label>,
     readmits: u8,
@@ -240,6 +243,7 @@ impl Coordination {
         Coordination {
             admission,
             tag,
+            was_tagged: false,
             label: None,
             readmits: 0,
             unproven: None,
@@ -403,10 +407,12 @@ impl Coordination {
     }
 
     fn next_admission(&self) -> Admission {
+        let admission =
+            if self.was_tagged { without_times(self.admission) } else { self.admission };
         match self.unproven {
             // No register has this revision, so only the key can let the admission succeed.
-            Some(_) => Admission { if_match: Some(Revision(0)), ..self.admission },
-            None => self.admission,
+            Some(_) => Admission { if_match: Some(Revision(0)), ..admission },
+            None => admission,
         }
     }
 
@@ -445,7 +451,7 @@ impl Coordination {
 
     /// Drops the precondition, its tag and `keep_body`, which apply only to the first admission.
     fn forget_first_admission(&mut self) {
-        self.tag = None;
+        self.was_tagged |= self.tag.take().is_some();
         self.admission.if_match = None;
         self.admission.keep_body = false;
     }

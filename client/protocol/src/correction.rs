@@ -5,10 +5,10 @@
 //! register are [lowered](Lowering) by a command in the shard's log. Revisions are never lowered:
 //! they only order the versions of a listing, and consumers rely on that order.
 
-use crate::TimeMs;
 use crate::level::Level;
 use crate::planted::OrderingBug;
-use crate::register::Upsert;
+use crate::register::{Admission, Message, Upsert};
+use crate::{Revision, TimeMs};
 
 /// The format level that permits `Repair::LowerTimes`.
 pub const LOWERED_TIMES: Level = Level(6);
@@ -30,6 +30,20 @@ pub fn follow_time(known: TimeMs, reported: TimeMs) -> TimeMs {
     if is_correction(known, reported) { reported } else { known.max(reported) }
 }
 
+/// Returns an admission that only asks for the steps of a message that the register already has.
+///
+/// With its times, the message could outrank a later write whose times have been lowered since.
+pub fn without_times(mut admission: Admission) -> Admission {
+    match &mut admission.message {
+        Message::Upsert(Upsert { version, .. }) => {
+            version.modified = TimeMs(0);
+            version.sent = TimeMs(0);
+        }
+        Message::Delete { sent } => *sent = TimeMs(0),
+    }
+    admission
+}
+
 /// Replaces future times in a register, as if their messages had been sent just now.
 ///
 /// The true times are unknown. An earlier replacement could let a redelivered message overwrite the
@@ -48,6 +62,20 @@ impl Lowering {
     pub fn of_shard(now: TimeMs, retention: Option<TimeMs>) -> Lowering {
         let reached = now.max(retention.unwrap_or_default());
         Lowering { now, limit: TimeMs(reached.0.saturating_add(FUTURE_MS)) }
+    }
+
+    /// Returns the horizon for a write at `revision`, given the shard's horizon before its reset.
+    ///
+    /// That one may fence a stalled write, so it still applies to future revisions. Applying it to
+    /// the others would move them to the future too, which the reset is meant to end.
+    pub fn horizon_for(
+        &self,
+        revision: Revision,
+        horizon: Revision,
+        before_reset: Option<Revision>,
+    ) -> Revision {
+        let fence = before_reset.filter(|_| revision.time() > self.limit);
+        horizon.max(fence.unwrap_or_default())
     }
 
     /// Returns a register's latest send time, if that is in the future.

@@ -24,7 +24,7 @@ use crate::store::value::unconfirmed::Unconfirmed;
 pub(super) struct Decided {
     before: RegisterRecord,
     pub(super) admitted: Admitted,
-    register: RegisterState,
+    pub(super) register: RegisterState,
     message: Message,
     trail: Trail,
     finding: Option<Finding>,

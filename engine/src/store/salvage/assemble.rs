@@ -122,6 +122,7 @@ fn initial_state(source: &ShardSource, now: TimeMs) -> State {
         split: None,
         // The repair bypasses the ledger, so the new cluster counts again.
         contents: None,
+        horizon_before_reset: None,
         ..old
     }
 }

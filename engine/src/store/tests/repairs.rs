@@ -93,6 +93,31 @@ fn a_fence_stops_a_stalled_write_to_a_live_row() {
 }
 
 #[test]
+fn a_reset_keeps_the_fence_of_a_future_revision_from_level_7_on() {
+    let stalled = at(NOW + 90 * DAY);
+    let expired = WriteOutcome::Expired { horizon: Revision(stalled + 1) };
+    for (is_level_7, expected) in [(true, expired), (false, WriteOutcome::Done)] {
+        let mut f = Fixture::new();
+        if is_level_7 {
+            f.push(super::contents::counted(ops_body(NOW, &[SWEEP])));
+        }
+        f.fenced(NOW, write("A", ZIP_A, stalled - 1, b"visible"));
+        f.repair(NOW, Repair::Fence { zip: ZIP_A, revision: Revision(stalled) });
+        f.repair(NOW, Repair::ResetHorizons);
+        f.repair(NOW, Repair::ResetHorizons);
+        assert_eq!(f.shard.horizons().error_ms(TimeMs(NOW)), None);
+        for (id, revision, outcome) in [
+            ("A", stalled, expected),
+            ("A", stalled + 1, WriteOutcome::Done),
+            ("B", at(NOW), WriteOutcome::Done),
+        ] {
+            let written = f.fenced(NOW, write(id, ZIP_A, revision, b"new"));
+            assert_eq!(written, OpOutcome::Written(outcome), "{id} at {revision}");
+        }
+    }
+}
+
+#[test]
 fn a_decision_without_a_held_body_is_tracked_until_its_row_is_confirmed() {
     let revision = Revision(at(NOW));
     let newer = admit("A", Message::Delete { sent: TimeMs(NOW + 1) });

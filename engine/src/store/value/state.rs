@@ -1,6 +1,7 @@
 //! Encodings of shard metadata: applied position, sequence number, horizons, totals and membership.
 
 use bytes::Bytes;
+use platbook_protocol::internal::Lowering;
 use platbook_protocol::time::Horizons;
 use platbook_protocol::{ReplicaId, Revision, Seq, Slot, SlotRange, TimeMs};
 
@@ -20,7 +21,10 @@ const STATE_VERSION_CLOCKED: u8 = 4;
 const STATE_VERSION_CLOCKED_SPLIT: u8 = 5;
 /// Versions 6 to 9 add the sum of the ledger to versions 2 to 5.
 const COUNTED_VERSIONS_OFFSET: u8 = 4;
-const STATE_VERSION_MAX: u8 = STATE_VERSION_CLOCKED_SPLIT + COUNTED_VERSIONS_OFFSET;
+const STATE_VERSION_COUNTED_MAX: u8 = STATE_VERSION_CLOCKED_SPLIT + COUNTED_VERSIONS_OFFSET;
+/// Versions 10 to 13 add the horizon before a reset to versions 6 to 9.
+const RESET_VERSIONS_OFFSET: u8 = 4;
+const STATE_VERSION_MAX: u8 = STATE_VERSION_COUNTED_MAX + RESET_VERSIONS_OFFSET;
 
 /// A shard's replicated metadata, written with every batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -50,6 +54,8 @@ pub(in crate::store) struct State {
     pub(in crate::store) retention_clock: Option<TimeMs>,
     /// The sum of the ledger, from format level 7 on.
     pub(in crate::store) contents: Option<Tally>,
+    /// The highest horizon that a reset has lowered. It is set only if `contents` is.
+    pub(in crate::store) horizon_before_reset: Option<Revision>,
 }
 
 /// The state of a shard that was the parent or child of a split.
@@ -75,7 +81,17 @@ impl State {
         Horizons { writes, registers, retention: self.retention_clock }
     }
 
+    /// Returns the horizon that applies to a write at `revision` in an entry with this clock.
+    pub(in crate::store) fn horizon_for(&self, revision: Revision, clock: TimeMs) -> Revision {
+        let rule = Lowering::of_shard(clock, self.retention_clock);
+        rule.horizon_for(revision, self.horizon, self.horizon_before_reset)
+    }
+
     pub(in crate::store) fn set_horizons(&mut self, horizons: Horizons) {
+        // Below format level 7, replicas of an earlier release must reach the same state.
+        if self.contents.is_some() && horizons.writes < self.horizon {
+            self.horizon_before_reset = self.horizon_before_reset.max(Some(self.horizon));
+        }
         self.horizon = horizons.writes;
         self.register_horizon = horizons.registers;
         self.retention_clock = horizons.retention;
@@ -84,7 +100,7 @@ impl State {
     /// `[version][position][seq][horizon][floor][register horizon][quarantine count, bytes]
     /// [dictionary u32][markers behind]`, all other numbers u64 LE. After a split also `[first slot
     /// u16][last slot u16][born][parted]`. From format level 5, `[retention clock]` follows,
-    /// and from level 7 `[count][hash]`.
+    /// and from level 7 `[count][hash]` and, after a reset, `[earlier horizon]`.
     pub(in crate::store) fn encode(&self) -> Vec<u8> {
         let version = match (self.retention_clock, self.split) {
             (None, None) => STATE_VERSION,
@@ -93,6 +109,7 @@ impl State {
             (Some(_), Some(_)) => STATE_VERSION_CLOCKED_SPLIT,
         };
         let version = version + self.contents.map_or(0, |_| COUNTED_VERSIONS_OFFSET);
+        let version = version + self.horizon_before_reset.map_or(0, |_| RESET_VERSIONS_OFFSET);
         let mut writer = write_position(Writer::versioned(version), self.position)
             .u64(self.seq.0)
             .u64(self.horizon.0)
@@ -108,7 +125,11 @@ impl State {
         if let Some(clock) = self.retention_clock {
             writer = writer.u64(clock.0);
         }
-        self.contents.iter().fold(writer, Tally::write).done()
+        writer = self.contents.iter().fold(writer, Tally::write);
+        if let Some(horizon) = self.horizon_before_reset {
+            writer = writer.u64(horizon.0);
+        }
+        writer.done()
     }
 
     pub(in crate::store) fn decode(bytes: &[u8]) -> Result<State, LayoutError> {
@@ -118,6 +139,8 @@ impl State {
             _ => STATE_VERSION_MAX,
         };
         let mut reader = Reader::versioned(bytes, known)?;
+        let is_reset = known > STATE_VERSION_COUNTED_MAX;
+        let known = if is_reset { known - RESET_VERSIONS_OFFSET } else { known };
         let is_counted = known > STATE_VERSION_CLOCKED_SPLIT;
         let known = if is_counted { known - COUNTED_VERSIONS_OFFSET } else { known };
         let mut state = State {
@@ -133,6 +156,7 @@ impl State {
             split: None,
             retention_clock: None,
             contents: None,
+            horizon_before_reset: None,
         };
         // Version 1 does not record which tombstones were collected, so assume that all were.
         state.markers_behind = if is_old { state.seq } else { Seq(reader.u64()?) };
@@ -145,6 +169,7 @@ impl State {
             state.retention_clock = Some(TimeMs(reader.u64()?));
         }
         state.contents = is_counted.then(|| Tally::read(&mut reader)).transpose()?;
+        state.horizon_before_reset = is_reset.then(|| reader.u64().map(Revision)).transpose()?;
         reader.end()?;
         Ok(state)
     }
@@ -219,6 +244,7 @@ mod tests {
             split: None,
             retention_clock: None,
             contents: None,
+            horizon_before_reset: None,
         };
         let mut golden = vec![2, 1];
         for number in 1..=8u64 {
@@ -248,12 +274,16 @@ mod tests {
                 let sum = [16u64.to_le_bytes(), 17u64.to_le_bytes()].concat();
                 let golden = [&[version], &plain.encode()[1..], &sum].concat();
                 assert_eq!((State::decode(&golden), counted.encode()), (Ok(counted), golden));
+                let reset = State { horizon_before_reset: Some(Revision(18)), ..counted };
+                let golden =
+                    [&[version + 4], &counted.encode()[1..], &18u64.to_le_bytes()].concat();
+                assert_eq!((State::decode(&golden), reset.encode()), (Ok(reset), golden));
             }
         }
         golden.push(0);
         assert_eq!(State::decode(&golden), Err(LayoutError::Trailing { bytes: 1 }));
-        golden[0] = 10;
-        assert_eq!(State::decode(&golden), Err(LayoutError::Version { found: 10, known: 9 }));
+        golden[0] = 14;
+        assert_eq!(State::decode(&golden), Err(LayoutError::Version { found: 14, known: 13 }));
     }
 
     #[test]

@@ -15,7 +15,9 @@ use futures_util::future::join_all;
 use platbook_engine::error::StoreError;
 use platbook_engine::store::{ShardStore, Unsettled};
 use platbook_protocol::coordination::{Answer, Coordination, Step};
-use platbook_protocol::internal::{DatedWrite, Dating, LATE_LEVEL, Purpose, Received, push_dated};
+use platbook_protocol::internal::{
+    DatedWrite, Dating, LATE_LEVEL, Purpose, Received, push_dated, without_times,
+};
 use platbook_protocol::op::{BATCH_BYTES_MAX, BATCH_OPS_MAX, Body, Op, OpList};
 use platbook_protocol::rpc::RpcError;
 use platbook_protocol::{ShardId, TimeMs, Zip};
@@ -253,6 +255,7 @@ impl Sweep {
         let (target, op) = match write.next() {
             Step::Finished(_) => return,
             Step::Admit(admission) => {
+                let admission = without_times(admission);
                 (own, Op::Admit { id, admission, body: body.filter(|_| needs_body) })
             }
             Step::Settle { revision } | Step::Release { revision, .. } => {

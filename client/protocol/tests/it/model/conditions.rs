@@ -1,5 +1,5 @@
 //! Model-checks conditional writes: requests with the same condition race with each other, with the
-//! sweeper and with a reload whose sender may never return.
+//! sweeper, with a reload whose sender may never return, and with the repair of a wrong clock.
 //!
 //! Reads by ID are atomic here, because the main model shows that they are linearizable. No message
 //! deletes the listing, so a condition that has failed for readers never holds again.
@@ -8,7 +8,7 @@ use std::collections::{HashSet, VecDeque};
 
 use platbook_protocol::conditional::{Arbitration, ArbitrationStep, Ruling, WriteKey};
 use platbook_protocol::coordination::{Answer, Coordination, Step, Verdict};
-use platbook_protocol::internal::{RegisterState, Tag};
+use platbook_protocol::internal::{FUTURE_MS, Lowering, RegisterState, Tag};
 use platbook_protocol::register::{Admission, Context, IF_ABSENT, Label, Message, Recreate};
 use platbook_protocol::row::{self, Row};
 use platbook_protocol::rpc::RegisterView;
@@ -44,6 +44,7 @@ enum Mutation {
     NoFence,
     LiveRowsIgnoreTheFence,
     NoDoubt,
+    ResetLiftsTheFence,
 }
 
 #[derive(Clone, Debug)]
@@ -54,6 +55,8 @@ struct Config {
     requests: Vec<(u64, Message)>,
     /// A message whose sender has promised to resend it.
     reload: Option<Message>,
+    /// Whether the horizons may be reset, because all revisions are in the future.
+    has_reset: bool,
     mutation: Option<Mutation>,
 }
 
@@ -69,6 +72,7 @@ struct World {
     register: RegisterState,
     rows: [Option<Row>; 2],
     horizons: [Revision; 2],
+    before_reset: Option<[Revision; 2]>,
     /// The revision that the requests expect.
     first: Option<Revision>,
     /// The first other revision that readers saw.
@@ -119,7 +123,7 @@ impl World {
     /// Executes the current step of a coordination.
     fn advance(&mut self, config: &Config, coordination: &mut Coordination) -> Answer {
         let context = Context {
-            clock: TimeMs(1),
+            clock: TimeMs(2 * FUTURE_MS),
             skew_ms: SKEW_MS,
             recreate: Recreate::BothClocks,
             shard_floor: Revision(0),
@@ -134,7 +138,13 @@ impl World {
                 let is_exempt = config.has(Mutation::LiveRowsIgnoreTheFence);
                 let write = if is_exempt { row::write } else { row::write_fenced };
                 let row = &mut self.rows[index(zip)];
-                let (outcome, effect) = write(*row, revision, digest, self.horizons[index(zip)]);
+                let kept = self.before_reset.filter(|_| !config.has(Mutation::ResetLiftsTheFence));
+                let horizon = Lowering::of_shard(TimeMs(0), None).horizon_for(
+                    revision,
+                    self.horizons[index(zip)],
+                    kept.map(|horizons| horizons[index(zip)]),
+                );
+                let (outcome, effect) = write(*row, revision, digest, horizon);
                 *row = effect.put.or(*row);
                 Answer::Written(outcome)
             }
@@ -163,6 +173,12 @@ impl World {
         let is_finished = matches!(coordination.step(), Step::Finished(_));
         self.others[other] = (!is_finished).then_some(coordination);
         true
+    }
+
+    fn reset_horizons(&mut self, config: &Config) {
+        if config.has_reset && self.before_reset.is_none() {
+            self.before_reset = Some(std::mem::take(&mut self.horizons));
+        }
     }
 
     fn step_request(&mut self, config: &Config, request: usize) -> Result<(), Violation> {
@@ -270,9 +286,10 @@ fn explore(config: &Config) -> Result<usize, Violation> {
     while let Some(world) = queue.pop_front() {
         world.check(config)?;
         successes += usize::from(world.writes.iter().any(|(_, has_succeeded)| *has_succeeded));
-        for actor in 0..world.others.len() + world.requests.len() {
+        for actor in 0..=world.others.len() + world.requests.len() {
             let mut next = world.clone();
             match actor.checked_sub(world.others.len()) {
+                Some(last) if last == world.requests.len() => next.reset_horizons(config),
                 Some(request) => next.step_request(config, request)?,
                 None => _ = next.step_other(config, actor),
             }
@@ -287,12 +304,18 @@ fn explore(config: &Config) -> Result<usize, Violation> {
 /// Two writes whose messages differ only in the given ZIPs.
 fn rivals(exists: bool, zips: [usize; 2]) -> Config {
     let requests = vec![(0, upsert(20, 20, zips[0], 2)), (1, upsert(20, 20, zips[1], 2))];
-    Config { exists, requests, reload: None, mutation: None }
+    Config { exists, requests, reload: None, has_reset: false, mutation: None }
 }
 
 fn after_a_reload(exists: bool, zip: usize) -> Config {
     let requests = vec![(0, upsert(20, 20, 0, 2))];
-    Config { exists, requests, reload: Some(upsert(30, 30, zip, 3)), mutation: None }
+    Config {
+        exists,
+        requests,
+        reload: Some(upsert(30, 30, zip, 3)),
+        has_reset: false,
+        mutation: None,
+    }
 }
 
 /// Two rivals, of which the second is also retried.
@@ -303,9 +326,13 @@ fn with_a_retry() -> Config {
     config
 }
 
+fn during_a_reset() -> Config {
+    Config { has_reset: true, ..rivals(true, [1, 1]) }
+}
+
 #[test]
 fn conditional_writes_hold() {
-    let mut configs = vec![with_a_retry()];
+    let mut configs = vec![with_a_retry(), during_a_reset()];
     for exists in [true, false] {
         configs.extend([[0, 0], [0, 1], [1, 1]].map(|zips| rivals(exists, zips)));
         configs.extend([0, 1].map(|zip| after_a_reload(exists, zip)));
@@ -327,6 +354,7 @@ fn every_conditional_rule_is_necessary() {
         (after_a_reload(true, 1), Mutation::NoFence, Intervened),
         (after_a_reload(true, 0), Mutation::LiveRowsIgnoreTheFence, Intervened),
         (with_a_retry(), Mutation::NoDoubt, TwoSucceeded),
+        (during_a_reset(), Mutation::ResetLiftsTheFence, TwoSucceeded),
     ] {
         let config = Config { mutation: Some(mutation), ..config };
         assert_eq!(explore(&config), Err(expected), "{mutation:?}");
