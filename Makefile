@@ -81,6 +81,7 @@ export NEXTEST_TEST_THREADS ?= $(shell echo $$(($$(nproc) * 4)))
 # Steps that several targets share.
 LINT_STEPS := \
     "formatting" "cargo fmt --all --check" \
+    "install"    "python3 ops/install/generate.py --check" \
     "web"        "sinks/console/check-web.sh" \
     "python"     "$(PLATBOOK_PYTHON) -m ruff check --no-cache; \
                   $(PLATBOOK_PYTHON) -m mypy --config-file=.config/mypy.ini --cache-dir=$(PLATBOOK_CACHE)/mypy"
@@ -181,7 +182,8 @@ check: setup ## Check formatting, lints, licences, advisories and rustdoc
 	    "docs"         "RUSTDOCFLAGS='-D warnings -A rustdoc::private-intra-doc-links' \
 	                        cargo doc --workspace --no-deps --locked --keep-going --document-private-items"
 
-fix: setup ## Apply formatting and lint fixes
+fix: setup ## Apply formatting and lint fixes, and regenerate ops/install
+	@python3 ops/install/generate.py
 	@sinks/console/check-web.sh --write
 	@cargo fmt --all
 	@cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged -- -D warnings

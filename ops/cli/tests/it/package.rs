@@ -171,26 +171,19 @@ async fn wait_for(service: &mut Process, address: &str, path: &str, text: &str) 
 }
 
 #[test]
-fn the_package_and_the_documented_cargo_install_cover_every_binary() {
+fn the_list_of_distributed_programs_has_every_binary() {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.current_dir(repository()).args(["metadata", "--no-deps", "--format-version=1"]);
     let metadata: Value = serde_json::from_str(&stdout(&mut cargo)).expect("JSON");
-    let mut packages = BTreeSet::new();
     let mut binaries = BTreeSet::new();
     for package in metadata["packages"].as_array().unwrap() {
         for target in package["targets"].as_array().unwrap() {
             // The simulator needs a feature, and is not distributed.
             if target["kind"][0] == "bin" && target["required-features"].is_null() {
-                packages.insert(package["name"].as_str().unwrap());
                 binaries.insert(target["name"].as_str().unwrap());
             }
         }
     }
     let read = |path| fs::read_to_string(repository().join(path)).expect(path);
     assert_eq!(read("ops/package/programs.txt").lines().collect::<BTreeSet<_>>(), binaries);
-    let readme = read("README.md").replace("\\\n", "");
-    let install = readme.lines().find(|line| line.starts_with("cargo install --git"));
-    let words = install.expect("the README has the command").split_whitespace();
-    let listed: BTreeSet<&str> = words.filter(|word| word.starts_with("platbook")).collect();
-    assert_eq!(listed, packages);
 }
