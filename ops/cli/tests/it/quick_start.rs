@@ -80,8 +80,10 @@ fn run(step: &Step<'_>, dir: &Path, router: &str) -> Result<(), String> {
 
 #[tokio::test]
 async fn the_quick_start_leads_to_an_opportunity_and_its_email() {
-    let guides =
-        |dir: &str, router: &str| run_script(SHELL_EXAMPLES, &["run", BINARY, dir, router]);
+    let guides = |dir: &str, router: &str| {
+        run_script(SHELL_EXAMPLES, &["run", BINARY, dir, router]);
+        run_script("tests/python/python_examples.py", &[BINARY, dir, router]);
+    };
     follow_and_then(&package_text("../../docs/quickstart.md"), guides).await;
 }
 
@@ -96,10 +98,13 @@ async fn follow_and_then(page: &str, then: impl FnOnce(&str, &str)) {
     // The page shows the output in a terminal.
     std::fs::write(dir.path().join("terminal.toml"), "output = 'table'").expect("it is written");
     let router = free_addresses(1).expect("a free port").remove(0);
+    let data = dir.path().join("demo").display().to_string();
     let program = Program {
         name: "demo".to_string(),
         binary: BINARY.into(),
-        args: ["demo", "--limit", "3000", "--listen", &router].map(Into::into).to_vec(),
+        args: ["demo", "--limit", "3000", "--listen", &router, "--data", &data]
+            .map(Into::into)
+            .to_vec(),
         env: Vec::new(),
         logs: dir.path().to_owned(),
     };

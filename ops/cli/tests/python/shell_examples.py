@@ -46,6 +46,20 @@ class Example(NamedTuple):
     output: str
 
 
+def pages() -> list[Path]:
+    """Returns the manual without its decisions and release notes, which describe the past."""
+    return [ROOT / "README.md", *(page for page in ROOT.glob("docs/**/*.md") if page.parent.name not in ("adr", "releases"))]
+
+
+def port_shift(router: str) -> int:
+    return int(router.rpartition(":")[2]) - DEFAULT_PORTS["ROUTER"]
+
+
+def addresses(router: str) -> dict[str, str]:
+    """Returns the variables that name the services of the demo with this router."""
+    return {f"PLATBOOK_{name}": f"http://127.0.0.1:{port + port_shift(router)}" for name, port in DEFAULT_PORTS.items()}
+
+
 def examples(page: Path) -> list[Example]:
     found = re.findall(r"```sh\n(.*?)```(?:\n\n```text\n(.*?)```)?", page.read_text(), re.DOTALL)
     return [Example(*one) for one in found]
@@ -76,9 +90,7 @@ def parse_error(program: str, arguments: list[str]) -> str:
 
 def parse(program: str) -> list[str]:
     assert parse_error(program, ["load", "--no-such-flag"]), "an invalid flag was accepted"
-    # Decisions and release notes describe the past.
-    pages = [page for page in ROOT.glob("docs/**/*.md") if page.parent.name not in ("adr", "releases")]
-    found = [(page, one) for page in [ROOT / "README.md", *pages] for it in examples(page) for one in commands(it.script)]
+    found = [(page, one) for page in pages() for it in examples(page) for one in commands(it.script)]
     assert len(found) > 50, f"{len(found)} commands: where are the examples?"
     errors = ((page, one, parse_error(program, one)) for page, one in found)
     return [f"{page}: platbook {shlex.join(one)}\n{error}" for page, one, error in errors if error]
@@ -90,8 +102,8 @@ def labels(text: str) -> set[str]:
 
 
 def run(program: str, directory: str, router: str) -> list[str]:
-    shift = int(router.rpartition(":")[2]) - DEFAULT_PORTS["ROUTER"]
-    env = os.environ | {f"PLATBOOK_{name}": f"http://127.0.0.1:{port + shift}" for name, port in DEFAULT_PORTS.items()}
+    shift = port_shift(router)
+    env = os.environ | addresses(router)
     env |= {"PATH": f"{Path(program).parent}:{env['PATH']}", "PLATBOOK_CONFIG": "terminal.toml"}
     # Otherwise curl would succeed after an error response.
     prelude = 'curl() { command curl --fail-with-body "$@"; }\n'
