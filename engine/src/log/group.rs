@@ -215,6 +215,30 @@ impl GroupLog {
         Some(sizes.iter().filter(|(number, _)| *number >= first).map(|(_, bytes)| bytes).sum())
     }
 
+    /// Returns the last entry of each term among the live entries in `range`, without reading the
+    /// disk.
+    #[doc(hidden)]
+    pub fn term_ends(&self, range: Range<u64>) -> Result<Vec<EntryId>, LogError> {
+        let inner = self.group.inner();
+        let term_at = |index| inner.term_of_live(self.group.replica, index);
+        let (mut ends, live) = (Vec::new(), inner.live());
+        let (mut first, end) = (range.start.max(live.start), range.end.min(live.end));
+        while first < end {
+            // Terms never decrease, and a log can have millions of entries, so bisect.
+            let (term, mut last, mut after) = (term_at(first)?, first, end);
+            while last + 1 < after {
+                let middle = last.midpoint(after);
+                match term_at(middle)? == term {
+                    true => last = middle,
+                    false => after = middle,
+                }
+            }
+            ends.push((term, last));
+            first = last + 1;
+        }
+        Ok(ends)
+    }
+
     /// Returns the reason that the log is poisoned, if any. Later appends were not persisted.
     pub fn fault(&self) -> Option<String> {
         self.handle.core.fault.borrow().clone()

@@ -5,7 +5,7 @@
 
 use std::fmt::Debug;
 use std::io;
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, RangeBounds, RangeInclusive};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_util::{Stream, StreamExt};
@@ -151,6 +151,17 @@ impl RaftLogReader<Types> for RaftLog {
             }
         });
         stream.fuse()
+    }
+
+    /// By default, openraft reads several entries from disk for each term, so a restart would take
+    /// longer with every election that the log retains.
+    async fn get_key_log_ids(
+        &mut self,
+        range: RangeInclusive<LogId>,
+    ) -> Result<Vec<LogId>, io::Error> {
+        let ends = self.group.term_ends(range.start().index..range.end().index + 1);
+        let ends = ends.map_err(io_error)?.into_iter();
+        Ok(ends.map(|(term, index)| types::log_id(term, index)).collect())
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {

@@ -251,6 +251,36 @@ async fn reads_are_small_while_probing_a_follower() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_restarted_replica_finds_its_terms_without_reading_their_entries() {
+    let files = FaultyFiles::new();
+    let open = |files: &FaultyFiles| {
+        let config = LogConfig { writer: WriterKind::Task, ..LogConfig::default() };
+        SharedLog::open(config, Arc::new(files.clone())).expect("the log opens")
+    };
+    // Each term has as many entries as its number.
+    let terms = (1..=20).flat_map(|term| std::iter::repeat_n(term, term as usize));
+    let ids: Vec<LogId> = terms.zip(0..).map(|(term, index)| types::log_id(term, index)).collect();
+    let before = open(&files);
+    let records = ids.iter().map(|id| wire::record_of(Entry::new_blank(*id))).collect();
+    before.group(ReplicaId(1), ShardId(1)).append(records, Box::new(|_| ())).await;
+    before.close().await.expect("the log closes");
+
+    let files = files.fork();
+    let after = open(&files);
+    let group = after.group(ReplicaId(1), ShardId(1));
+    let mut log = RaftLog::new(group, ObservedReplica::default(), lease(), Syncs::default());
+    let bytes_read = files.counts().bytes_read;
+    for range in [0..=0, 0..=209, 4..=5, 7..=100] {
+        let part = &ids[range];
+        let runs = part.chunk_by(|one, next| one.leader_id == next.leader_id);
+        let expected: Vec<LogId> = runs.filter_map(|run| run.last().copied()).collect();
+        let found = log.get_key_log_ids(part[0]..=part[part.len() - 1]).await.unwrap();
+        assert_eq!(found, expected);
+    }
+    assert_eq!(files.counts().bytes_read, bytes_read);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_storage_suite_of_openraft_passes_on_the_real_store() {
     Suite::test_all(OnDisk).await.expect("the suite passes");
 }
