@@ -159,8 +159,9 @@ pub struct Coordination {
     admission: Admission,
     /// The tag of the first admission.
     tag: Option<Tag>,
-    /// Whether the register has answered a tagged admission.
-    was_tagged: bool,
+    /// Whether later admissions go [`without_times`]. This is so for a conditional write and for
+    /// one whose body is held, because their times can come from the cluster's clock.
+    omits_times: bool,
     /// The label from the first admission. Later admissions would report a duplicate.
     label: Option<Label>,
     readmits: u8,
@@ -243,7 +244,7 @@ impl Coordination {
         Coordination {
             admission,
             tag,
-            was_tagged: false,
+            omits_times: false,
             label: None,
             readmits: 0,
             unproven: None,
@@ -408,7 +409,7 @@ impl Coordination {
 
     fn next_admission(&self) -> Admission {
         let admission =
-            if self.was_tagged { without_times(self.admission) } else { self.admission };
+            if self.omits_times { without_times(self.admission) } else { self.admission };
         match self.unproven {
             // No register has this revision, so only the key can let the admission succeed.
             Some(_) => Admission { if_match: Some(Revision(0)), ..admission },
@@ -451,7 +452,7 @@ impl Coordination {
 
     /// Drops the precondition, its tag and `keep_body`, which apply only to the first admission.
     fn forget_first_admission(&mut self) {
-        self.was_tagged |= self.tag.take().is_some();
+        self.omits_times |= self.tag.take().is_some() || self.admission.keep_body;
         self.admission.if_match = None;
         self.admission.keep_body = false;
     }

@@ -192,27 +192,30 @@ fn a_retry_after_busy_does_not_conflict_with_itself() {
 #[test]
 fn a_readmitted_write_does_not_outrank_a_successor_whose_times_were_lowered() {
     const FUTURE: u64 = 1_000_000;
-    let mut register = live();
-    let message = upsert(FUTURE, FUTURE, 1, 2);
-    let mut conditional = admission(message);
-    conditional.if_match = Some(register.revision);
-    let mut first = Coordination::tagged(conditional, Some(Tag::Key(WriteKey::from_bits(1))));
-    let Step::Admit(admission) = first.next() else { panic!("an admission is due") };
-    first.on(Answer::Admitted(register.admit(admission, &rule()))).expect("it was asked for");
-    first.on(Answer::Written(WriteOutcome::Done)).expect("a write was due");
-    first.on(Answer::Erased).expect("the old ZIP is erased");
+    for tag in [Some(Tag::Key(WriteKey::from_bits(1))), None] {
+        let mut register = live();
+        let message = upsert(FUTURE, FUTURE, 1, 2);
+        let mut held = admission(message);
+        (held.if_match, held.keep_body) = (tag.map(|_| register.revision), true);
+        let mut first = Coordination::tagged(held, tag);
+        let Step::Admit(admission) = first.next() else { panic!("an admission is due") };
+        first.on(Answer::Admitted(register.admit(admission, &rule()))).expect("it was asked for");
+        first.on(Answer::Written(WriteOutcome::Done)).expect("a write was due");
+        first.on(Answer::Erased).expect("the old ZIP is erased");
 
-    let current = register.revision;
-    admit_if(&mut register, upsert(FUTURE, FUTURE, 1, 3), current);
-    let lowering = Lowering::of_shard(TimeMs(200), None);
-    assert!(lowering.apply(&mut register.upsert, &mut register.delete, SKEW_MS));
-    let successor = register.clone();
+        let current = register.revision;
+        admit_if(&mut register, upsert(FUTURE, FUTURE, 1, 3), current);
+        let lowering = Lowering::of_shard(TimeMs(200), None);
+        assert!(lowering.apply(&mut register.upsert, &mut register.delete, SKEW_MS));
+        let successor = register.clone();
 
-    first.on(Answer::Settled(Settled::NotCurrent)).expect("something was erased");
-    let Step::Admit(again) = first.next() else { panic!("an admission is due") };
-    register.admit(again, &rule());
-    assert_eq!(register, successor);
-    assert_eq!(admit(&mut register, message, &rule()).label, Label::Applied, "its times would win");
+        first.on(Answer::Settled(Settled::NotCurrent)).expect("something was erased");
+        let Step::Admit(again) = first.next() else { panic!("an admission is due") };
+        register.admit(again, &rule());
+        assert_eq!(register, successor, "{tag:?}");
+        let with_times = admit(&mut register, message, &rule());
+        assert_eq!(with_times.label, Label::Applied, "its times would win");
+    }
 }
 
 #[test]
