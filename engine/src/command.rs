@@ -447,6 +447,9 @@ mod tests {
         assert_eq!(ops.count(), 0);
         let lowering = repairs(STAMP, &[Repair::LowerTimes { id: "a".to_string() }]);
         assert_eq!(lowering, [&[1, 7], head, b"\x01\x01\x04\x01a"].concat());
+        let (zip, id) = (Zip::Code(*b"94110"), "a".to_string());
+        let fence = repairs(STAMP, &[Repair::FenceListing { zip, id, revision }]);
+        assert_eq!(fence, [&[1, 7], head, b"\x01\x01\x05\x0094110\x01a\x09"].concat());
     }
 
     #[test]

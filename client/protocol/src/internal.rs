@@ -7,6 +7,7 @@ pub use crate::conditional_op::{Tag, has_conditional_ops};
 pub use crate::correction::{
     CORRECTION_MS, FUTURE_MS, LOWERED_TIMES, Lowering, follow_time, is_correction, without_times,
 };
+pub use crate::fences::*;
 pub use crate::forward::*;
 pub use crate::group::state::{Group, GroupResult, Ownership};
 pub use crate::history::calls::*;

@@ -31,6 +31,7 @@ pub mod conditional;
 mod conditional_op;
 pub mod coordination;
 mod correction;
+mod fences;
 pub mod follow;
 mod forward;
 pub mod frame;

@@ -40,6 +40,16 @@ pub enum Repair {
         /// The listing ID.
         id: String,
     },
+    /// Like `Fence`, but outlasts `ResetHorizons` for one listing. Requires format level 7.
+    #[doc(hidden)]
+    FenceListing {
+        /// A ZIP of the shard.
+        zip: Zip,
+        /// The listing ID.
+        id: String,
+        /// The highest revision that must no longer be written.
+        revision: Revision,
+    },
 }
 
 /// `POST /rpc/repair`: applies commands and returns a [`Proposed`](crate::rpc::Proposed). Sent to

@@ -5,7 +5,7 @@ use super::layout::LayoutError;
 use super::stream::{self, Frame};
 use super::value::effects::EffectsRecord;
 use super::value::state::{self, Membership, State};
-use super::value::{group, list, map, register, row, tally};
+use super::value::{fences, group, list, map, register, row, tally};
 
 /// Decodes the frames, entries and keys of a snapshot stream, optionally after adding valid
 /// checksums.
@@ -57,6 +57,7 @@ fn walk(bytes: &[u8], value: &[u8]) {
         Key::Row(..) => row::RowRecord::decode(value).map(|_| ()),
         Key::RowMetadata(..) => row::RowRecord::decode_metadata(value).map(|_| ()),
         Key::Eras(_) => same(value, super::eras::decode(value), super::eras::encode),
+        Key::Fences(_) => same(value, fences::decode(value), fences::encode),
         Key::Migration(_) => row::decode_migration(value).map(|_| ()),
         Key::Zip(_) => same(value, row::ZipTotals::decode(value), row::ZipTotals::encode),
         Key::Quarantine(_) => list::decode_quarantined(value).map(|_| ()),

@@ -127,6 +127,7 @@ fn shown(key: &Key<'_>) -> (&'static str, Option<ShardId>, String) {
         Key::Migration(shard) => ("migration", Some(shard), none()),
         Key::Unconfirmed(shard, index) => ("unconfirmed", Some(shard), format!("index {index}")),
         Key::Eras(shard) => ("eras", Some(shard), none()),
+        Key::Fences(shard) => ("fences", Some(shard), none()),
         Key::Witness(shard, zip) => ("witness", Some(shard), zip.to_string()),
         Key::Counted(shard) => ("ledger", Some(shard), "end".to_string()),
         Key::Tallies(shard, page) => ("ledger", Some(shard), format!("page {page}")),

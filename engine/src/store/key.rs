@@ -41,6 +41,7 @@ const ERAS: u8 = 11;
 const WITNESS: u8 = 12;
 const COUNTED: u8 = 13;
 const TALLIES: u8 = 14;
+const FENCES: u8 = 15;
 const MAP: u8 = 16;
 const DICTIONARY: u8 = 17;
 const SETTING: u8 = 18;
@@ -84,6 +85,8 @@ pub(super) enum Key<'a> {
     Unconfirmed(ShardId, u64),
     /// The eras of the shard's history.
     Eras(ShardId),
+    /// The latest fences of the shard.
+    Fences(ShardId),
     /// Proof that a ZIP has totals.
     Witness(ShardId, Zip),
     /// The key up to which the ledger extends.
@@ -164,6 +167,7 @@ impl Key<'_> {
                 join(shard_key(shard, UNCONFIRMED), &[&index.to_be_bytes()])
             }
             Key::Eras(shard) => shard_key(shard, ERAS),
+            Key::Fences(shard) => shard_key(shard, FENCES),
             Key::Witness(shard, zip) => {
                 join(witnesses_range(shard, Slot::of_zip(&zip)).lower, &[zip.as_bytes()])
             }
@@ -223,6 +227,7 @@ impl Key<'_> {
             Key::Migration(_) => "migration cursor",
             Key::Unconfirmed(..) => "unconfirmed decisions",
             Key::Eras(_) => "eras",
+            Key::Fences(_) => "fences",
             Key::Witness(..) => "witness",
             Key::Counted(_) | Key::Tallies(..) => "ledger",
             Key::Offset(..) => "offset of a group",
@@ -258,6 +263,7 @@ impl Key<'_> {
             | Key::Migration(_)
             | Key::Unconfirmed(..)
             | Key::Eras(_)
+            | Key::Fences(_)
             | Key::Witness(..)
             | Key::Counted(_)
             | Key::Tallies(..)
@@ -346,6 +352,7 @@ fn decode_shard_scope(mut reader: Reader<'_>) -> Result<Key<'_>, LayoutError> {
         MIGRATION => Key::Migration(shard),
         UNCONFIRMED => Key::Unconfirmed(shard, u64::from_be_bytes(reader.array()?)),
         ERAS => Key::Eras(shard),
+        FENCES => Key::Fences(shard),
         WITNESS => {
             let found = u16::from_be_bytes(reader.array()?);
             let zip = read_zip(reader.rest())?;
@@ -449,6 +456,7 @@ mod tests {
             (Key::Witness(SHARD, ZIP_A), b"\0\0\0\x01\x02\x0c\xa7\x0794110"),
             (Key::Counted(SHARD), b"\0\0\0\x01\x02\x0d"),
             (Key::Tallies(SHARD, 3), b"\0\0\0\x01\x02\x0e\x03"),
+            (Key::Fences(SHARD), b"\0\0\0\x01\x02\x0f"),
             (Key::Zip(ZIP_A), b"\x01\xa7\x07\x0394110"),
             (Key::Quarantine("m-1"), b"\x01\x1d\xc7\x04m-1"),
             (Key::Suspect("A1"), b"\x01\xaf\x62\x05A1"),

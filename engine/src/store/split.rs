@@ -79,11 +79,10 @@ impl Inner {
         if self.db().get(&Key::JournalStart(self.shard).encode(), |_| ())?.is_some() {
             batch.put(&Key::JournalStart(command.child).encode(), &journal::encode_start(0));
         }
-        if let Some(cursor) = self.db().get(&Key::Migration(self.shard).encode(), <[u8]>::to_vec)? {
-            batch.put(&Key::Migration(command.child).encode(), &cursor);
-        }
-        if let Some(eras) = self.db().get(&Key::Eras(self.shard).encode(), <[u8]>::to_vec)? {
-            batch.put(&Key::Eras(command.child).encode(), &eras);
+        for inherited in [Key::Migration, Key::Eras, Key::Fences] {
+            if let Some(value) = self.db().get(&inherited(self.shard).encode(), <[u8]>::to_vec)? {
+                batch.put(&inherited(command.child).encode(), &value);
+            }
         }
         self.move_time_index(&command, &mut batch)?;
         self.copy_offsets(command.child, born, &mut batch)?;

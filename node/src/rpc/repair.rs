@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use platbook_protocol::internal::LOWERED_TIMES;
+use platbook_protocol::internal::{FENCES_LEVEL, LOWERED_TIMES};
 use platbook_protocol::level::Level;
 use platbook_protocol::repair::{ProposeRepairs, REPAIRS_MAX, Repair};
 use platbook_protocol::rpc::{Proposed, RpcError};
@@ -36,8 +36,12 @@ pub(super) async fn repair(node: &Arc<Node>, body: Bytes) -> Result<Proposed, Rp
         let reason = format!("repairs need a data shard and at most {REPAIRS_MAX} commands");
         return Err(RpcError::BadRequest { reason });
     }
-    let lowers_times = repairs.iter().any(|repair| matches!(repair, Repair::LowerTimes { .. }));
-    let level = if lowers_times { LOWERED_TIMES } else { Level::REPAIRS };
+    let level_of = |repair: &Repair| match repair {
+        Repair::FenceListing { .. } => FENCES_LEVEL,
+        Repair::LowerTimes { .. } => LOWERED_TIMES,
+        _ => Level::REPAIRS,
+    };
+    let level = repairs.iter().map(level_of).max().unwrap_or(Level::REPAIRS);
     // The caller may have learned of the upgrade before this node.
     if node.cluster_view().map().is_none_or(|map| map.level < level) {
         let reason = format!("repairs require format level {level}");

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use platbook_protocol::conditional::{Arbitration, ArbitrationStep, Ruling};
+use platbook_protocol::internal::FENCES_LEVEL;
 use platbook_protocol::level::Level;
 use platbook_protocol::repair::Repair;
 use platbook_protocol::rpc::{Consistency, RegisterView};
@@ -62,7 +63,10 @@ async fn rule(
             ArbitrationStep::Fence { zip, revision } => {
                 let fence = || async {
                     let shard = shard_of(app, Slot::of_zip(&zip))?;
-                    let fence = Repair::Fence { zip, revision };
+                    let fence = match app.cluster_view.has_level(FENCES_LEVEL) {
+                        true => Repair::FenceListing { zip, id: id.as_str().into(), revision },
+                        false => Repair::Fence { zip, revision },
+                    };
                     repair::propose(app.shards.leaders(), shard, fence, deadline).await
                 };
                 by_slot(deadline, fence).await?;

@@ -30,7 +30,7 @@ impl<'a> ApplyBatch<'a> {
         let before = self.register(id)?.unwrap_or_default();
         let decided = self.decide(scope, before, at_once);
         let owns = |zip: &_| self.owns(Slot::of_zip(zip));
-        let horizon = self.state.horizon_for(decided.register.revision, scope.stamp.clock);
+        let horizon = self.horizon_for(id, decided.register.revision, scope.stamp.clock)?;
         if !is_within_shard(&decided.admitted.decision, owns, horizon) {
             return match admission.keep_body {
                 true => self.admit(scope, id, admission, body),

@@ -1,13 +1,14 @@
 //! Applies repair commands, and records the decisions whose rows the leader must check.
 
-use platbook_protocol::Slot;
+use platbook_protocol::internal::{Fences, Lowering};
 use platbook_protocol::op::{OpOutcome, Stamp};
 use platbook_protocol::repair::Repair;
+use platbook_protocol::{Revision, Slot, TimeMs};
 
 use super::ApplyBatch;
 use crate::error::StoreError;
 use crate::store::key::{self, Key};
-use crate::store::value::unconfirmed;
+use crate::store::value::{fences, unconfirmed};
 
 /// The most records that one command deletes. A leader checks fewer at a time.
 const CONFIRMED_MAX: usize = 8_192;
@@ -21,6 +22,12 @@ impl ApplyBatch<'_> {
         match repair {
             Repair::Fence { zip, revision } if self.owns(Slot::of_zip(&zip)) => {
                 self.state.horizon = self.state.horizon.max(revision.next());
+            }
+            Repair::FenceListing { zip, id, revision } if self.owns(Slot::of_zip(&zip)) => {
+                self.state.horizon = self.state.horizon.max(revision.next());
+                let mut listed = self.fences()?;
+                listed.add(&id, revision);
+                self.overlay.put(&Key::Fences(self.shard), fences::encode(&listed));
             }
             Repair::HalfWritten { id, revision } if self.owns(Slot::of_id(&id)) => {
                 self.mark_half_written(&id, revision, stamp.clock)?;
@@ -43,6 +50,26 @@ impl ApplyBatch<'_> {
             _ => return Ok(OpOutcome::WrongShard),
         }
         Ok(OpOutcome::Noted)
+    }
+
+    /// Returns the horizon that applies to a write of a listing, in an entry with this clock.
+    pub(super) fn horizon_for(
+        &self,
+        id: &str,
+        revision: Revision,
+        clock: TimeMs,
+    ) -> Result<Revision, StoreError> {
+        let (horizon, before_reset) = (self.state.horizon, self.state.horizon_before_reset);
+        // The horizon includes every fence that no reset has lifted, so most writes need no read.
+        if Some(revision) >= before_reset {
+            return Ok(horizon);
+        }
+        let rule = Lowering::of_shard(clock, self.state.retention_clock);
+        Ok(rule.horizon_for(revision, horizon, before_reset).max(self.fences()?.horizon_of(id)))
+    }
+
+    fn fences(&self) -> Result<Fences, StoreError> {
+        Ok(self.overlay.get(&Key::Fences(self.shard), fences::decode)?.unwrap_or_default())
     }
 
     /// Stores the unconfirmed decisions of the current entry under its log index.

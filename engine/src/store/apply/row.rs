@@ -39,7 +39,7 @@ impl<'a> ApplyBatch<'a> {
         let known = self.overlay.row(place.zip, place.id)?;
         let row = known.as_ref().map(|known| known.row);
         let write = if self.state.is_level_5() { row::write_fenced } else { row::write };
-        let horizon = self.state.horizon_for(revision, scope.stamp.clock);
+        let horizon = self.horizon_for(place.id, revision, scope.stamp.clock)?;
         let (outcome, effect) = write(row, revision, digest, horizon);
         self.put_row(scope, place, known, effect, Content::Listing(body))?;
         Ok(OpOutcome::Written(outcome))

@@ -118,6 +118,29 @@ fn a_reset_keeps_the_fence_of_a_future_revision_from_level_7_on() {
 }
 
 #[test]
+fn a_reset_keeps_the_fence_of_a_listing_whose_revision_is_barely_ahead() {
+    let stalled = at(NOW + 30_000);
+    let mut f = Fixture::new();
+    f.push(super::contents::counted(ops_body(NOW, &[SWEEP])));
+    for (id, revision) in [("A", stalled), ("far", at(NOW + 90 * DAY))] {
+        let (id, revision) = (id.to_string(), Revision(revision));
+        f.repair(NOW, Repair::FenceListing { zip: ZIP_A, id, revision });
+    }
+    f.repair(NOW, Repair::ResetHorizons);
+    assert_eq!(f.shard.horizons().writes, Revision(at(NOW)));
+    for (id, revision, outcome) in [
+        ("A", stalled, WriteOutcome::Expired { horizon: Revision(stalled + 1) }),
+        ("B", stalled, WriteOutcome::Done),
+        ("A", stalled + 1, WriteOutcome::Done),
+        // `Superseded` would tell the stalled writer that it had not been fenced.
+        ("A", stalled, WriteOutcome::Expired { horizon: Revision(stalled + 1) }),
+    ] {
+        let written = f.fenced(NOW, write(id, ZIP_A, revision, b"new"));
+        assert_eq!(written, OpOutcome::Written(outcome), "{id} at {revision}");
+    }
+}
+
+#[test]
 fn a_decision_without_a_held_body_is_tracked_until_its_row_is_confirmed() {
     let revision = Revision(at(NOW));
     let newer = admit("A", Message::Delete { sent: TimeMs(NOW + 1) });

@@ -1,6 +1,7 @@
 //! Encodings of stored values. Each starts with a version byte.
 
 pub(super) mod effects;
+pub(super) mod fences;
 pub(super) mod group;
 pub(super) mod journal;
 pub(super) mod list;

@@ -1,7 +1,6 @@
 //! Encodings of shard metadata: applied position, sequence number, horizons, totals and membership.
 
 use bytes::Bytes;
-use platbook_protocol::internal::Lowering;
 use platbook_protocol::time::Horizons;
 use platbook_protocol::{ReplicaId, Revision, Seq, Slot, SlotRange, TimeMs};
 
@@ -79,12 +78,6 @@ impl State {
     pub(in crate::store) fn horizons(&self) -> Horizons {
         let (writes, registers) = (self.horizon, self.register_horizon);
         Horizons { writes, registers, retention: self.retention_clock }
-    }
-
-    /// Returns the horizon that applies to a write at `revision` in an entry with this clock.
-    pub(in crate::store) fn horizon_for(&self, revision: Revision, clock: TimeMs) -> Revision {
-        let rule = Lowering::of_shard(clock, self.retention_clock);
-        rule.horizon_for(revision, self.horizon, self.horizon_before_reset)
     }
 
     pub(in crate::store) fn set_horizons(&mut self, horizons: Horizons) {

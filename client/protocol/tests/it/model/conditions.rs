@@ -8,7 +8,7 @@ use std::collections::{HashSet, VecDeque};
 
 use platbook_protocol::conditional::{Arbitration, ArbitrationStep, Ruling, WriteKey};
 use platbook_protocol::coordination::{Answer, Coordination, Step, Verdict};
-use platbook_protocol::internal::{FUTURE_MS, Lowering, RegisterState, Tag};
+use platbook_protocol::internal::{FUTURE_MS, Fences, Lowering, RegisterState, Tag};
 use platbook_protocol::register::{Admission, Context, IF_ABSENT, Label, Message, Recreate};
 use platbook_protocol::row::{self, Row};
 use platbook_protocol::rpc::RegisterView;
@@ -22,6 +22,8 @@ use crate::model::steps::index;
 const FENCES: u8 = 2;
 /// Steps within which a request must end when it runs alone.
 const STEPS_MAX: usize = 64;
+/// The listing.
+const ID: &str = "A";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Violation {
@@ -55,7 +57,8 @@ struct Config {
     requests: Vec<(u64, Message)>,
     /// A message whose sender has promised to resend it.
     reload: Option<Message>,
-    /// Whether the horizons may be reset, because all revisions are in the future.
+    /// Whether the horizons may be reset. The revisions are then too close to the present to be
+    /// told from those of new writes.
     has_reset: bool,
     mutation: Option<Mutation>,
 }
@@ -73,6 +76,7 @@ struct World {
     rows: [Option<Row>; 2],
     horizons: [Revision; 2],
     before_reset: Option<[Revision; 2]>,
+    listed: [Fences; 2],
     /// The revision that the requests expect.
     first: Option<Revision>,
     /// The first other revision that readers saw.
@@ -138,12 +142,13 @@ impl World {
                 let is_exempt = config.has(Mutation::LiveRowsIgnoreTheFence);
                 let write = if is_exempt { row::write } else { row::write_fenced };
                 let row = &mut self.rows[index(zip)];
-                let kept = self.before_reset.filter(|_| !config.has(Mutation::ResetLiftsTheFence));
-                let horizon = Lowering::of_shard(TimeMs(0), None).horizon_for(
-                    revision,
-                    self.horizons[index(zip)],
-                    kept.map(|horizons| horizons[index(zip)]),
-                );
+                let before_reset = self.before_reset.map(|horizons| horizons[index(zip)]);
+                let rule = Lowering::of_shard(context.clock, None);
+                let mut horizon =
+                    rule.horizon_for(revision, self.horizons[index(zip)], before_reset);
+                if Some(revision) < before_reset && !config.has(Mutation::ResetLiftsTheFence) {
+                    horizon = horizon.max(self.listed[index(zip)].horizon_of(ID));
+                }
                 let (outcome, effect) = write(*row, revision, digest, horizon);
                 *row = effect.put.or(*row);
                 Answer::Written(outcome)
@@ -238,6 +243,7 @@ impl World {
             ArbitrationStep::Fence { zip, revision } => {
                 if !config.has(Mutation::NoFence) {
                     self.horizons[index(zip)] = self.horizons[index(zip)].max(revision.next());
+                    self.listed[index(zip)].add(ID, revision);
                 }
                 arbitration.on_fenced();
             }
