@@ -417,16 +417,19 @@ async fn replay_sample(format: u32) -> [usize; 2] {
         let read = async |path| http::get(router, path, &[]).await.expect("a response").text();
         assert_eq!(read("/v1/suspects").await.matches("key_conflict").count(), 2);
         assert!(read("/v1/checkpoints/sample").await.contains(r#""value":"F""#));
+        assert!(read("/v1/restore").await.contains(r#""source":"sample""#));
         // A snapshot is checked against the stored ledger.
         let snapshot = read("/v1/changes?live=false&from=beginning").await;
         assert_eq!(snapshot.matches(r#""op":"upsert""#).count(), 2, "{snapshot}");
     }
 
     node.terminate(TIMEOUT).await.expect("the node stops");
-    ["row", "metadata"].map(|kind| {
+    let count = |kind| {
         let list = ["debug", "keys", "--data", &data, "--list", "--kind", kind, "-o", "ndjson"];
         let keys = Command::new(BINARY).args(list).output().expect("debug runs");
         assert!(keys.status.success(), "{keys:?}");
         String::from_utf8_lossy(&keys.stdout).lines().count()
-    })
+    };
+    assert_eq!(count("fences"), usize::from(format == 7));
+    ["row", "metadata"].map(count)
 }

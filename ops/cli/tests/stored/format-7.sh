@@ -6,7 +6,8 @@
 # The node flushes a late report, and a register that withholds a repeat. After a restart it logs the
 # late version that releases the repeat, a move and a delete, and is killed. With two shards, the
 # log has the dated form of every operation. Both parts also have sketches, suspects and a checkpoint.
-# Every shard has a ledger.
+# Every shard has a ledger. The cluster begins with an empty restore, whose source is recorded, and
+# each part ends with a fence far in the future and its reset.
 set -euo pipefail
 
 platbook=$(realpath "$1")
@@ -38,12 +39,24 @@ vet() { # ID VERSIONS: a listing, a fragment that would lift its opt-out, and an
     done
     request -X PUT "http://$router/v1/checkpoints/sample" --json "{$2\"value\":\"$1\"}"
 }
+fence() { # ID: fences its revision 2^58 in ZIP 98103, which only one of the shards owns
+    for shard in 1 2; do
+        printf "\\x01\\x0$shard\\xfb\\x88\\x13\\x01\\x05\\x0098103\\x01$1\\xfd\\0\\0\\0\\0\\0\\0\\0\\x04" >repair
+        request -H 'Platbook-Protocol: 7' --data-binary @repair "http://$node/rpc/repair" >/dev/null
+    done
+    "$platbook" cluster repair-clock --router "http://$router"
+}
 
 start
+request -X POST "http://$router/v1/restore/begin"
+request -H 'Platbook-Restore-Source: sample' --json '{"listings":[],"quarantine":[]}' \
+    "http://$router/v1/restore/batch"
+request -X POST "http://$router/v1/restore/finish"
 vet E '"version":"1",'
 send PUT 2 98103 500000
 send PUT 1 98103 510000
 send PUT 4 98103 500000
+fence G
 kill $!
 wait
 start
@@ -51,6 +64,7 @@ vet F '"expected":"1","version":"2",'
 send PUT 3 98103 480000
 send PUT 5 98115 500000
 send DELETE 6
+fence H
 for shard in 1 2; do
     request "http://$router/v1/changes?live=false&mode=history&from=beginning&late=true&shard=$shard"
 done | grep '"op":' >history.ndjson
