@@ -67,7 +67,7 @@ impl Lowering {
     /// Returns the horizon for a write at `revision`, given the shard's horizon before its reset.
     ///
     /// That one may stand for tombstones that are gone, so it still applies to future revisions.
-    /// Applying it to the others would move them to the future too, which the reset is meant to end.
+    /// Applying it to the others would move them ahead too, which the reset is meant to end.
     pub fn horizon_for(
         &self,
         revision: Revision,
