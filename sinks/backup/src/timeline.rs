@@ -85,15 +85,18 @@ impl Timeline {
     }
 }
 
-/// Returns whether the times of a series fall below its first one and then jump back. Without that
-/// jump, it is the first time that was wrong.
+/// Returns whether the times of a series fall below its first one and then jump back for good.
+/// Otherwise it is the first time that was wrong, and a jump back is the same error again.
 fn is_behind_later(files: &[Name]) -> bool {
     let first = files[0].at;
     let Some(fall) = files.iter().position(|file| is_correction(first, file.at)) else {
         return true;
     };
     let halfway = TimeMs(files[fall].at.0.midpoint(first.0));
-    files[fall..].windows(2).any(|pair| pair[0].at < halfway && pair[1].at >= first)
+    let jumps = |from: &Name, to: &Name| from.at < halfway && to.at >= first;
+    let mut steps = files[fall..].windows(2).rev();
+    let last = steps.find(|pair| jumps(&pair[0], &pair[1]) || jumps(&pair[1], &pair[0]));
+    last.is_some_and(|pair| pair[0].at < pair[1].at)
 }
 
 /// Returns whether a time is too far ahead of `now` to be right.
@@ -158,6 +161,17 @@ pub(crate) mod tests {
     fn a_series_that_began_in_the_future_is_restorable_from_the_correction_on() {
         let series = [DAY, DAY + 10, 20, 30].map(|time| START + time);
         assert_eq!(read(&series, [15, 25, DAY + 5].map(|time| START + time)), [0, 4, 0]);
+    }
+
+    #[test]
+    fn a_series_that_began_in_the_future_survives_the_same_error_again() {
+        let mut series = vec![DAY, DAY + 10, 20, 30, DAY + 40, 50, 60];
+        let times = [15, 25, 55].map(|time| START + time);
+        let from_start = |series: &[u64]| series.iter().map(|at| START + at).collect::<Vec<_>>();
+        assert_eq!(read(&from_start(&series), times), [0, 4, 7]);
+        // The answer must not change when the present reaches the wrong times.
+        series.extend((1..300).map(|idle| idle * 300));
+        assert_eq!(read(&from_start(&series), times), [0, 4, 7]);
     }
 
     #[test]
