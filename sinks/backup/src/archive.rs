@@ -31,6 +31,9 @@ const PARTITIONS: &str = "slots";
 /// The directory in which each writer registers its number.
 const WRITERS: &str = "writers";
 
+/// The bytes in each file of a series.
+pub(crate) type Sizes = BTreeMap<Name, u64>;
+
 fn writer_path(writer: u64) -> Path {
     Path::from(format!("{WRITERS}/{writer:020}"))
 }
@@ -44,7 +47,7 @@ pub(crate) struct Series {
     pub(crate) missing: Option<Hole>,
 }
 
-/// A missing or empty file, which makes the rest of its series useless.
+/// A missing or truncated file, which makes the rest of its series useless.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Hole {
     pub(crate) number: u32,
@@ -54,7 +57,8 @@ pub(crate) struct Hole {
 
 impl fmt::Display for Hole {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "file {:08} of series {:08} is missing or empty", self.number, self.last.series)
+        let (number, series) = (self.number, self.last.series);
+        write!(f, "file {number:08} of series {series:08} is missing or truncated")
     }
 }
 
@@ -82,7 +86,7 @@ impl Series {
     }
 
     /// Like [`Series::of`], but ends before an empty file. Every intact file has a trailer.
-    fn of_sizes(sizes: &BTreeMap<Name, u64>) -> Series {
+    fn of_sizes(sizes: &Sizes) -> Series {
         let mut series = Series::of(&sizes.keys().copied().collect::<Vec<_>>());
         if let Some(at) = series.files.iter().position(|name| sizes[name] == 0) {
             series.missing =
@@ -168,15 +172,27 @@ impl Archive {
 
     /// Lists the series of `last`, and returns the first missing file up to that one. Later files
     /// are ignored, because a listing may skip those that are written while it runs.
-    pub(crate) async fn find_hole(&self, last: Name) -> anyhow::Result<Option<Hole>> {
-        let files = Series::of_sizes(&self.sizes(last.series).await?).files;
+    ///
+    /// A file that is smaller than in `earlier` counts as missing. Returns the sizes for next time.
+    pub(crate) async fn find_hole(
+        &self,
+        last: Name,
+        earlier: &Sizes,
+    ) -> anyhow::Result<(Option<Hole>, Sizes)> {
+        let mut sizes = self.sizes(last.series).await?;
+        for (name, size) in &mut sizes {
+            if earlier.get(name).is_some_and(|before| *size < *before) {
+                *size = 0;
+            }
+        }
+        let files = Series::of_sizes(&sizes).files;
         let (number, writer) = files.last().map_or((0, 0), |file| (file.number, file.writer));
         // A newer writer may have superseded the last files. It checks the series itself.
         let is_intact = number >= last.number || writer > last.writer;
-        Ok((!is_intact).then_some(Hole { number: number + 1, last }))
+        Ok(((!is_intact).then_some(Hole { number: number + 1, last }), sizes))
     }
 
-    async fn sizes(&self, series: u32) -> anyhow::Result<BTreeMap<Name, u64>> {
+    async fn sizes(&self, series: u32) -> anyhow::Result<Sizes> {
         let mut sizes = BTreeMap::new();
         let mut files = self.storage.list(Some(&format!("{series:08}").into()));
         while let Some(file) = files.try_next().await.context(CANNOT_LIST)? {

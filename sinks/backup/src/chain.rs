@@ -21,7 +21,7 @@ use platbook_server::metrics::Page;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::archive::{Archive, Hole};
+use crate::archive::{Archive, Hole, Sizes};
 use crate::name::Name;
 
 /// The time limit for listing one series.
@@ -53,12 +53,15 @@ enum Verdict {
 pub(crate) struct Chain {
     archive: Archive,
     tip: Mutex<Option<Tip>>,
+    /// The result of the last listing. Files never change, so one that shrinks has been truncated.
+    sizes: Mutex<Arc<Sizes>>,
     auditor: Arc<Auditor>,
 }
 
 impl Chain {
     pub(crate) fn new(archive: Archive, auditor: &Arc<Auditor>) -> Arc<Chain> {
-        Arc::new(Chain { archive, tip: Mutex::default(), auditor: auditor.clone() })
+        let (tip, sizes) = (Mutex::default(), Mutex::default());
+        Arc::new(Chain { archive, tip, sizes, auditor: auditor.clone() })
     }
 
     /// Has the chain checked and reported until it is dropped.
@@ -119,10 +122,14 @@ impl Chain {
             Verdict::Intact | Verdict::Unreadable(_) if is_due => {}
             _ => return None,
         }
-        let listed = timeout(LIST_TIMEOUT, self.archive.find_hole(last)).await;
+        let earlier = lock(&self.sizes).clone();
+        let listed = timeout(LIST_TIMEOUT, self.archive.find_hole(last, &earlier)).await;
         let verdict = match listed.context("cannot list the backup's files").flatten() {
-            Ok(None) => Verdict::Intact,
-            Ok(Some(hole)) => {
+            Ok((None, sizes)) => {
+                *lock(&self.sizes) = Arc::new(sizes);
+                Verdict::Intact
+            }
+            Ok((Some(hole), _)) => {
                 self.record_hole(hole);
                 return None;
             }
@@ -260,6 +267,17 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_file_that_shrinks_breaks_the_chain() {
+        let storage = Arc::new(InMemory::new());
+        let (chain, names) = (chain(storage.clone()), files(&[1, 2]));
+        write(&chain, &names).await;
+        assert_eq!(audit(&chain).await, Restorable::Until(TimeMs(2_000)));
+        storage.put(&names[0].to_string().into(), "da".into()).await.unwrap();
+        let hole = Hole { number: 1, last: names[1] };
+        assert_eq!(audit(&chain).await, Restorable::Broken(hole.to_string()));
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn the_worst_of_the_current_partitions_decides() {
         let chain = chain(Arc::default());
         write(&chain, &files(&[9])).await;
@@ -276,6 +294,6 @@ mod tests {
         let chain = chain(Arc::default());
         let names = files(&[1, 2, 3]);
         write(&chain, &[names[0], Name { writer: 2, ..names[1] }, names[1], names[2]]).await;
-        assert_eq!(chain.archive.find_hole(names[2]).await.unwrap(), None);
+        assert_eq!(chain.archive.find_hole(names[2], &Sizes::new()).await.unwrap().0, None);
     }
 }

@@ -40,7 +40,8 @@ pub async fn run(args: VerifyArgs) -> anyhow::Result<()> {
     let catalog = partition::catalog(&archive).await?;
     let all = catalog.iter().flat_map(|(slots, all)| all.iter().map(move |one| (*slots, one)));
     for (slots, (number, series)) in all {
-        let (bytes, mut found) = read(&archive.partition(slots), series).await;
+        let Contents { bytes, intact, faults: mut found } =
+            read(&archive.partition(slots), series).await;
         found.extend(series.missing.map(|hole| hole.to_string()));
         // An older series cannot be continued, and a restore does not prefer it for its time.
         let is_newest = archive::newest(&catalog[&slots]) == Some(series);
@@ -53,8 +54,8 @@ pub async fn run(args: VerifyArgs) -> anyhow::Result<()> {
         }
         let mut row = json!({
             "series": number,
-            "from": series.from().map(shown),
-            "until": series.until().map(shown),
+            "from": intact.from().map(shown),
+            "until": intact.until().map(shown),
             "files": series.files.len(),
             "lines": series.files.iter().map(|file| file.lines).sum::<u64>(),
             "bytes": bytes,
@@ -82,9 +83,17 @@ pub async fn run(args: VerifyArgs) -> anyhow::Result<()> {
     partition::choose(&catalog, None).map(drop)
 }
 
-/// Reads all files of a series and returns their total size and any errors.
-async fn read(archive: &Archive, series: &Series) -> (usize, Vec<String>) {
-    let (mut bytes, mut faults) = (0, Vec::new());
+/// The result of reading a series.
+struct Contents {
+    bytes: usize,
+    /// The files before the first corrupt one. A restore cannot skip that.
+    intact: Series,
+    faults: Vec<String>,
+}
+
+/// Reads all files of a series.
+async fn read(archive: &Archive, series: &Series) -> Contents {
+    let (mut bytes, mut faults, mut files) = (0, Vec::new(), Vec::new());
     for file in &series.files {
         let read = async {
             let (compressed, expected) = (archive.read(file).await?, file.lines);
@@ -100,6 +109,9 @@ async fn read(archive: &Archive, series: &Series) -> (usize, Vec<String>) {
         if let Err(error) = read.await {
             faults.push(format!("{file}: {error:#}"));
         }
+        if faults.is_empty() {
+            files.push(*file);
+        }
     }
-    (bytes, faults)
+    Contents { bytes, intact: Series { files, missing: None }, faults }
 }

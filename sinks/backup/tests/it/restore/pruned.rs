@@ -47,6 +47,13 @@ async fn a_pruned_backup_still_belongs_to_its_cluster_and_the_next_run_renews_it
     std::fs::write(first_file(&backup.place.join("00000002")), "").expect("it is emptied");
     backup.catch_up();
     assert_eq!(report(&backup.restore(&other, &[]))["listings"], 2);
+
+    // Only reading shows that a file is corrupt, and its series then has no restorable time.
+    std::fs::write(first_file(&backup.place.join("00000003")), "cut").expect("it is replaced");
+    let (output, rows) = backup.verify();
+    let series = rows.last().expect("a series");
+    assert!(!output.status.success() && series["series"] == 3, "{output:?}");
+    assert!(series["from"].is_null() && series["until"].is_null(), "{series}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
