@@ -22,8 +22,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::serve::discovery;
-use crate::services::{DEFAULT_BASE_PORT, Plan, Service, Services};
+use crate::services::{DEFAULT_BASE_PORT, DEFAULT_LISTEN, Plan, Service, Services};
 use crate::{certs, output, servers};
 
 /// The maximum time to wait for each component to become ready.
@@ -32,7 +31,6 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 const PROBE_INTERVAL: Duration = Duration::from_millis(25);
 /// The file that records the addresses used to bootstrap the cluster.
 const ADDRESSES_FILE: &str = "dev.json";
-const DEFAULT_LISTEN: &str = "127.0.0.1:8080";
 const DEFAULT_FEED: &str = "127.0.0.1:9324";
 /// How far a moved queue lies above the router.
 const FEED_PORT_OFFSET: u16 = 4;
@@ -140,22 +138,7 @@ fn start_services(args: &DevArgs, config: Option<&Path>, ingest: &str) -> anyhow
     if let Some(missing) = &services.missing {
         tracing::info!("some services were not started: {missing}");
     }
-    output::line("For `doctor` and `explain` to check these services:")?;
-    output::line(&format!("    export PLATBOOK_MONITOR={}", services.monitor(ingest)))?;
-    if !matches!(discovery::find(), Ok(None)) {
-        output::line("Commands use this machine's production server, unless you first run:")?;
-    } else if args.listen.to_string() != DEFAULT_LISTEN {
-        output::line("Commands use the default addresses, unless you first run:")?;
-    } else {
-        return Ok(services);
-    }
-    output::line(&format!("    export PLATBOOK_ROUTER=http://{}", args.listen))?;
-    let variables = [(Service::Search, "PLATBOOK_SEARCH"), (Service::Comps, "PLATBOOK_COMPS")];
-    for (service, variable) in variables {
-        if let Some(url) = services.place(service) {
-            output::line(&format!("    export {variable}={url}"))?;
-        }
-    }
+    services.print_variables(&args.listen.to_string(), ingest)?;
     Ok(services)
 }
 

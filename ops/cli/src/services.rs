@@ -10,7 +10,9 @@ use clap::ValueEnum;
 use platbook_program::sibling;
 use tokio::process::Command;
 
+use crate::output;
 use crate::program::{ALERTS, BACKUP, COMPS, CONSOLE, Program, SEARCH, WAREHOUSE};
+use crate::serve::discovery;
 use crate::supervisor::Supervisor;
 
 /// A service that consumes the change stream.
@@ -74,6 +76,8 @@ impl Service {
 
 /// The router's port from which the services' default ports follow.
 pub(crate) const DEFAULT_BASE_PORT: u16 = 8080;
+/// The router's address, at which commands look for it by default.
+pub(crate) const DEFAULT_LISTEN: &str = "127.0.0.1:8080";
 /// Leaves the store time to stop too, within the ten seconds that a command has after a signal.
 const STOP_MAX: Duration = Duration::from_secs(3);
 
@@ -209,8 +213,29 @@ impl Services {
         self.running.iter().map(|running| running.address.as_str())
     }
 
+    /// Prints the variables that point commands at these services, the router and the ingester.
+    pub(crate) fn print_variables(&self, router: &str, ingest: &str) -> anyhow::Result<()> {
+        output::line("For `doctor` and `explain` to check these services:")?;
+        output::line(&format!("    export PLATBOOK_MONITOR={}", self.monitor(ingest)))?;
+        if !matches!(discovery::find(), Ok(None)) {
+            output::line("Commands use this machine's production server, unless you first run:")?;
+        } else if router != DEFAULT_LISTEN {
+            output::line("Commands use the default addresses, unless you first run:")?;
+        } else {
+            return Ok(());
+        }
+        output::line(&format!("    export PLATBOOK_ROUTER=http://{router}"))?;
+        let variables = [(Service::Search, "PLATBOOK_SEARCH"), (Service::Comps, "PLATBOOK_COMPS")];
+        for (service, variable) in variables {
+            if let Some(url) = self.place(service) {
+                output::line(&format!("    export {variable}={url}"))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the value of `--monitor` that names the services and the ingester at `ingest`.
-    pub(crate) fn monitor(&self, ingest: &str) -> String {
+    fn monitor(&self, ingest: &str) -> String {
         let services =
             self.running.iter().map(|running| (running.service.name(), running.address.as_str()));
         let all = services.chain([("ingest", ingest)]);

@@ -19,7 +19,7 @@ use crate::output;
 use crate::sales::SalesArgs;
 use crate::scratch::Scratch;
 use crate::screen::Screen;
-use crate::services::{DEFAULT_BASE_PORT, Service, Services};
+use crate::services::{DEFAULT_BASE_PORT, DEFAULT_LISTEN, Service, Services};
 
 const NODES: usize = 3;
 /// The number of steps that the demo announces, not counting the wait for a build.
@@ -61,7 +61,7 @@ pub(crate) struct DemoArgs {
     #[arg(long, value_name = "N", default_value_t = 1)]
     seed: u64,
     /// Router address; the services use the next ports, and any port that is taken is replaced
-    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8080")]
+    #[arg(long, value_name = "ADDR", default_value = DEFAULT_LISTEN)]
     listen: String,
 }
 
@@ -138,7 +138,7 @@ pub(crate) async fn run(args: DemoArgs) -> anyhow::Result<()> {
     // A service that exited explains a failure better than the resulting connection error.
     tolerate(services.check().and(result), &args, &mut screen)?;
     if !args.once {
-        print_addresses(&services, dir.path())?;
+        print_addresses(&services, &cluster, dir.path())?;
         return live::serve(cluster, services, market, &mut screen).await;
     }
     services.stop().await;
@@ -165,12 +165,14 @@ fn print_requests(router: &str, authority: &Path) -> anyhow::Result<()> {
     output::line(&format!("or:   curl -s --cacert {} 'https://{path}'", authority.display()))
 }
 
-fn print_addresses(services: &Services, dir: &Path) -> anyhow::Result<()> {
-    output::line("")?;
+fn print_addresses(services: &Services, cluster: &Cluster, dir: &Path) -> anyhow::Result<()> {
+    output::line(&format!("\nrouter     http://{}", cluster.router_address))?;
     services.lines().try_for_each(|line| output::line(&line))?;
     if services.place(Service::Alerts).is_some() {
         output::line(&format!("emails     {}", dir.join("alerts/mailbox/new").display()))?;
     }
+    output::line("")?;
+    services.print_variables(&cluster.router_address, &cluster.ingest_address)?;
     if let Some(tables) = services.place(Service::Warehouse) {
         let query = "SELECT zip, count(*) FROM listings_at(now()) GROUP BY zip";
         // After `make demo`, the command is not on the user's PATH.

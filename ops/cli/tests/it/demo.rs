@@ -121,6 +121,9 @@ async fn the_market_keeps_moving_after_the_user_kills_a_node_and_a_service() {
     let console = page.strip_suffix("/opportunities").expect("it opens on the opportunities");
     let port = |address: &str| address.rsplit(':').next()?.parse::<u16>().ok();
     assert_eq!(port(console), port(&address).map(|port| port + 3));
+    assert_eq!(text_after("export PLATBOOK_ROUTER=http://").await, address);
+    let monitored = text_after("export PLATBOOK_MONITOR=").await;
+    assert!(monitored.contains("backup=http://") && monitored.contains("ingest=http://"));
     let comps = children_of(pid).into_iter().find(|child| name_of(*child) == "platbook-comps");
     let kill = text_after("stop a node: ").await + &format!(" {}", comps.expect("comps runs"));
     assert!(Command::new("sh").args(["-c", &kill]).status().expect("a shell").success());
