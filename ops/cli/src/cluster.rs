@@ -229,7 +229,7 @@ async fn require_reachable(admin: &Admin) -> anyhow::Result<()> {
         if away.is_empty() {
             return Ok(());
         }
-        ensure!(from.elapsed() < RECONNECT_TIMEOUT, "cannot verify: nodes {away} are unreachable");
+        ensure!(from.elapsed() < RECONNECT_TIMEOUT, "cannot verify; unreachable nodes: {away}");
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -173,7 +173,7 @@ async fn until_empty(admin: &Admin, node: u64) -> anyhow::Result<()> {
         let left = replicas_of(&status, node)?;
         let away = unreachable_nodes(&status);
         if !away.is_empty() && away != reported {
-            screen.say(&format!("warning: nodes {away} are unreachable"));
+            screen.say(&format!("warning: unreachable nodes: {away}"));
         }
         reported = away;
         most = most.max(left);
