@@ -20,7 +20,7 @@ ROOT = Path(__file__).resolve().parents[4]
 RUN = {
     "alerts.md": [0],
     "comps.md": [0, 1],
-    "opportunities.md": [0, 1, 2],
+    "opportunities.md": [0, 1, 2, 3],
     "search.md": [0, 1],
     "run-comps.md": [1],
     "sinks.md": [0],
