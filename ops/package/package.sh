@@ -64,7 +64,8 @@ install --mode=755 "$here/postinst" "$here/prerm" "$tree/DEBIAN"
 find "$tree" -exec touch --no-dereference --date="@$SOURCE_DATE_EPOCH" {} +
 
 deb="$out/platbook_${version}_$arch.deb" tar="$out/$name.tar.gz"
-compression=(-Zxz) level=9
+# xz and gzip -9 would take seven times as long, for a .deb that is a fifth smaller.
+compression=(-Zzstd -z9) level=6
 if [ -n "${PACK_QUICKLY:-}" ]; then compression=(-Zzstd -z1) level=1; fi
 dpkg-deb --root-owner-group "${compression[@]}" --build "$tree" "$deb" >/dev/null
 if [ -n "${DEB_ONLY:-}" ]; then
