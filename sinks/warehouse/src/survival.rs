@@ -2,8 +2,8 @@
 //!
 //! The tables have no second copy, so they survive only if they are stored off the host. The member
 //! with the first slot then checks regularly that a new process could open them, that their files
-//! exist, and that they have what the group has acknowledged. It checks only the two tables from
-//! which the others can be rebuilt.
+//! have the sizes in the log, and that they have what the group has acknowledged. It checks only
+//! the two tables from which the others can be rebuilt.
 
 use std::collections::{BTreeMap, HashSet};
 use std::convert::Infallible;
@@ -13,12 +13,12 @@ use futures_util::TryStreamExt;
 use object_store::ObjectStoreExt;
 use object_store::path::Path;
 use platbook_delta::error::LogError;
-use platbook_delta::scope::Scope;
+use platbook_delta::internal::files_by_size;
 use platbook_protocol::TimeMs;
 use platbook_runtime::internal::{Restorable, check_pause};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::error::WarehouseError;
 use crate::late::Ledger;
@@ -122,23 +122,26 @@ impl Survival {
     }
 }
 
-/// Opens a table from its files alone, and fails if a live one is missing or empty. Also returns
-/// the number of listed files.
+/// Opens a table from its files alone, and fails if a live one is missing or differs in size from
+/// the log's record. Also returns the number of listed files.
 async fn open_complete(changes: &Table, name: &'static str) -> Result<(Table, usize), Restorable> {
-    // A table can have millions of files, so only the hashes of their paths are kept.
-    let hash = |path: &str| xxh3_64(path.as_bytes());
+    // A table can have millions of files, so only the hashes of their paths and sizes are kept.
+    let hash = |path: &str, size: u64| xxh3_64_with_seed(path.as_bytes(), size);
     let listed = changes.storage().list(Some(&Path::from(name)));
-    let listed = listed.try_filter(|file| std::future::ready(file.size > 0));
-    let listed = listed.map_ok(|file| hash(file.location.as_ref()));
+    let listed = listed.map_ok(|file| hash(file.location.as_ref(), file.size));
     let listed: HashSet<u64> = listed.try_collect().await.map_err(classify)?;
     let count = listed.len();
-    let unlisted = Scope::files(move |path| !listed.contains(&hash(&format!("{name}/{path}"))));
+    let unlisted = files_by_size(move |path, size| {
+        !listed.contains(&hash(&format!("{name}/{path}"), size.cast_unsigned()))
+    });
     let table = changes.sibling(name, unlisted).await.map_err(classify)?;
     // These may have been committed after the listing.
     for file in table.snapshot().files.values() {
         let path = table.path_of(file);
-        if table.storage().head(&path).await.map_err(classify)?.size == 0 {
-            return Err(Restorable::Broken(format!("{path} is empty")));
+        let size = table.storage().head(&path).await.map_err(classify)?.size;
+        if size.cast_signed() != file.size {
+            let fault = format!("{path} has {size} bytes instead of {}", file.size);
+            return Err(Restorable::Broken(fault));
         }
     }
     Ok((table, count))
@@ -170,7 +173,7 @@ mod tests {
     use crate::fixtures;
 
     #[tokio::test]
-    async fn a_missing_or_empty_data_file_or_commit_is_damage_until_it_is_put_back() {
+    async fn a_missing_or_truncated_data_file_or_commit_is_damage_until_it_is_put_back() {
         let mut table = fixtures::table().await;
         fixtures::append(&mut table, vec![fixtures::row("A", 1, Reason::Resync, None)]).await;
         let data = table.path_of(table.files().next().unwrap().1);
@@ -179,9 +182,12 @@ mod tests {
             table.storage().rename(&path, &"aside".into()).await.unwrap();
             let fault = open_complete(&table, changes::TABLE).await.unwrap_err();
             assert!(matches!(fault, Restorable::Broken(_)), "{fault:?}");
-            table.storage().put(&path, "".into()).await.unwrap();
-            let fault = open_complete(&table, changes::TABLE).await.unwrap_err();
-            assert!(matches!(fault, Restorable::Broken(_)), "{fault:?}");
+            let whole = table.storage().get(&"aside".into()).await.unwrap().bytes().await.unwrap();
+            for length in [0, 1, whole.len() - 2] {
+                table.storage().put(&path, whole.slice(..length).into()).await.unwrap();
+                let fault = open_complete(&table, changes::TABLE).await.unwrap_err();
+                assert!(matches!(fault, Restorable::Broken(_)), "{fault:?}");
+            }
             table.storage().rename(&"aside".into(), &path).await.unwrap();
             let (opened, _) = open_complete(&table, changes::TABLE).await.unwrap();
             assert_eq!(opened.files().count(), 0, "listed files need no request of their own");

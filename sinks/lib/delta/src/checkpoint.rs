@@ -3,6 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use arrow_array::cast::AsArray;
+use arrow_array::types::Int64Type;
 use arrow_array::{Array, BooleanArray, RecordBatch};
 use arrow_json::{LineDelimitedWriter, ReaderBuilder};
 use arrow_schema::{ArrowError, DataType, Field, Fields, Schema};
@@ -196,11 +197,16 @@ fn has_only(group: &RowGroupMetaData, kinds: &[&str]) -> bool {
 fn actions(batch: &RecordBatch, scope: &Scope) -> Result<Vec<Action>, CheckpointError> {
     // Converting a row is the expensive step, so paths are filtered first.
     let mut kept = vec![false; batch.num_rows()];
-    for column in batch.columns().iter().filter(|column| column.null_count() < column.len()) {
-        let paths = column.as_struct_opt().and_then(|action| action.column_by_name("path"));
-        let paths = paths.and_then(|paths| paths.as_string_opt::<i32>());
+    let columns = batch.schema_ref().fields().iter().zip(batch.columns());
+    for (kind, column) in columns.filter(|(_, column)| column.null_count() < column.len()) {
+        let field = |name| column.as_struct_opt().and_then(|action| action.column_by_name(name));
+        let paths = field("path").and_then(|paths| paths.as_string_opt::<i32>());
+        // Other writers also give tombstones a size, which must not exclude them.
+        let sizes = field("size").filter(|_| kind.name() == "add");
+        let sizes = sizes.and_then(|sizes| sizes.as_primitive_opt::<Int64Type>());
         for (row, keep) in kept.iter_mut().enumerate().filter(|(row, _)| column.is_valid(*row)) {
-            *keep |= paths.is_none_or(|paths| scope.includes(paths.value(row)));
+            let size = sizes.map(|sizes| sizes.value(row));
+            *keep |= paths.is_none_or(|paths| scope.includes(paths.value(row), size));
         }
     }
     let mut lines = LineDelimitedWriter::new(Vec::new());
@@ -264,6 +270,8 @@ mod tests {
         assert_eq!(read(file.clone(), Scope::header()).await.unwrap(), actions[..4]);
         let one = Scope::files(|path| path == "b" || path.ends_with("/0.parquet"));
         assert_eq!(read(file.clone(), one).await.unwrap()[4..], actions[5..6]);
+        let by_size = crate::internal::files_by_size(|_, size| size == i64::MAX - 1);
+        assert_eq!(read(file.clone(), by_size).await.unwrap()[4..], actions[6..7]);
         let zeros = Bytes::from(vec![0; file.len()]);
         for broken in [file.slice(..file.len() / 2), file.slice(..file.len() - 1), zeros] {
             assert!(read(broken, Scope::all()).await.is_err());

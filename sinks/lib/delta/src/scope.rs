@@ -6,7 +6,8 @@ use std::sync::Arc;
 use crate::action::Action;
 use crate::snapshot::Snapshot;
 
-type Filter = dyn Fn(&str) -> bool + Send + Sync;
+/// Takes the path of a file, and its size if the action has one.
+type Filter = dyn Fn(&str, Option<i64>) -> bool + Send + Sync;
 
 /// The files of a snapshot. Every snapshot has the protocol, metadata, transactions and domains.
 #[derive(Clone)]
@@ -30,6 +31,12 @@ impl Scope {
 
     /// Selects the live files whose path satisfies `filter`.
     pub fn files(filter: impl Fn(&str) -> bool + Send + Sync + 'static) -> Scope {
+        Scope::by_size(move |path, _| filter(path))
+    }
+
+    pub(crate) fn by_size(
+        filter: impl Fn(&str, Option<i64>) -> bool + Send + Sync + 'static,
+    ) -> Scope {
         Scope { paths: Some(Arc::new(filter)), ..Scope::header() }
     }
 
@@ -52,15 +59,16 @@ impl Scope {
         self.paths.is_some()
     }
 
-    pub(crate) fn includes(&self, path: &str) -> bool {
-        self.paths.as_ref().is_some_and(|filter| filter(path))
+    pub(crate) fn includes(&self, path: &str, size: Option<i64>) -> bool {
+        size.is_none_or(|size| size <= self.bytes_max)
+            && self.paths.as_ref().is_some_and(|filter| filter(path, size))
     }
 
     /// Applies an action to a snapshot that has this scope.
     pub fn apply(&self, snapshot: &mut Snapshot, action: Action) {
         match action {
-            Action::Add(file) if file.size > self.bytes_max || !self.includes(&file.path) => {}
-            Action::Remove(file) if !(self.has_tombstones && self.includes(&file.path)) => {
+            Action::Add(file) if !self.includes(&file.path, Some(file.size)) => {}
+            Action::Remove(file) if !(self.has_tombstones && self.includes(&file.path, None)) => {
                 snapshot.files.remove(&file.path);
             }
             action => snapshot.apply(action),
