@@ -53,8 +53,8 @@ enum Verdict {
 pub(crate) struct Chain {
     archive: Archive,
     tip: Mutex<Option<Tip>>,
-    /// The result of the last listing. Files never change, so one that shrinks has been truncated.
-    sizes: Mutex<Arc<Sizes>>,
+    /// The sizes as written or first listed. Files never change, so a smaller one is truncated.
+    sizes: Mutex<Sizes>,
     auditor: Arc<Auditor>,
 }
 
@@ -74,6 +74,11 @@ impl Chain {
         let chain = Chain::new(archive, &self.auditor);
         chain.watch();
         chain
+    }
+
+    /// Records the size of a file that this process has written.
+    pub(crate) fn record_size(&self, name: Name, size: u64) {
+        lock(&self.sizes).insert(name, size);
     }
 
     /// Records that the files up to `last` have a snapshot and every change before `until`.
@@ -122,11 +127,15 @@ impl Chain {
             Verdict::Intact | Verdict::Unreadable(_) if is_due => {}
             _ => return None,
         }
+        lock(&self.sizes).retain(|name, _| name.series >= last.series);
         let earlier = lock(&self.sizes).clone();
         let listed = timeout(LIST_TIMEOUT, self.archive.find_hole(last, &earlier)).await;
         let verdict = match listed.context("cannot list the backup's files").flatten() {
             Ok((None, sizes)) => {
-                *lock(&self.sizes) = Arc::new(sizes);
+                let mut known = lock(&self.sizes);
+                for (name, size) in sizes {
+                    known.entry(name).or_insert(size);
+                }
                 Verdict::Intact
             }
             Ok((Some(hole), _)) => {
@@ -274,6 +283,17 @@ mod tests {
         assert_eq!(audit(&chain).await, Restorable::Until(TimeMs(2_000)));
         storage.put(&names[0].to_string().into(), "da".into()).await.unwrap();
         let hole = Hole { number: 1, last: names[1] };
+        assert_eq!(audit(&chain).await, Restorable::Broken(hole.to_string()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_written_file_has_a_size_before_it_is_listed() {
+        let (chain, names) = (chain(Arc::default()), files(&[1, 2]));
+        write(&chain, &names[..1]).await;
+        chain.record_size(names[1], 5);
+        assert_eq!(audit(&chain).await, Restorable::Until(TimeMs(1_000)));
+        write(&chain, &names[1..]).await;
+        let hole = Hole { number: 2, last: names[1] };
         assert_eq!(audit(&chain).await, Restorable::Broken(hole.to_string()));
     }
 

@@ -381,7 +381,7 @@ impl Writer {
             appended.with_context(|| format!("cannot write {name}")).map_err(SinkError::Transient)
         };
         match retry(monitor, stop, append).await.map_err(SinkError::fatal)? {
-            Appended::Durable => {}
+            Appended::Durable => self.backup.job.chain.record_size(name, content.len() as u64),
             Appended::TakenOver => {
                 return Err(SinkError::Fatal(anyhow!(
                     "another process has taken over this backup"
