@@ -1,6 +1,7 @@
-"""Restores each part that `platbook doctor` calls backed up, before and after files are removed."""
+"""Restores each part that `platbook doctor` calls backed up, before and after files are damaged."""
 
 import json
+import os
 import shutil
 import signal
 from collections.abc import Callable
@@ -83,18 +84,25 @@ class Rehearsal:
         self.report.compare("doctor", [(part, state, state == "restorable") for part, state in self.expected.items()],
                             [(one["part"], one["state"], one.get("until", 0) >= moment) for one in doctor["backups"]])
 
-    def remove_files(self) -> None:
-        """Removes a needed file of each part. Only the history cannot be copied again."""
+    def damage_files(self) -> None:
+        """Removes or truncates a needed file of each part. Only the history cannot be copied again."""
         directory = self.site.directory
         series = max(directory.glob("backup/0*"))
-        self.random.choice(sorted(series.glob("*.zst"))).unlink()
+        self.damage(self.random.choice(sorted(series.glob("*.zst"))))
         if "users" in self.servers:
-            max(directory.glob("users/alerts-*")).unlink()
+            self.damage(max(directory.glob("users/alerts-*")))
         if "history" in self.servers:
-            max(directory.glob("tables/listing_changes/month=*/*.parquet"), key=lambda path: path.stat().st_mtime).unlink()
+            files = directory.glob("tables/listing_changes/month=*/*.parquet")
+            self.damage(max(files, key=lambda path: path.stat().st_mtime))
             self.expected["history"] = "broken"
             until("the warehouse misses its file", lambda: self.metric("history", "backup_broken"), TIMEOUT_S)
         until("the backup starts a new series", lambda: max(directory.glob("backup/0*")) > series, TIMEOUT_S)
+
+    def damage(self, file: Path) -> None:
+        if self.random.random() < 0.5:
+            file.unlink()
+        else:
+            os.truncate(file, self.random.randrange(file.stat().st_size))
 
     def metric(self, part: str, name: str) -> float:
         return self.site.metric(self.servers[part], f"platbook_{name}")

@@ -69,8 +69,8 @@ class DailyScenario:
         self.report.stage = "restored backup"
         rehearsal = Rehearsal(self.site, self.report, self.seed)
         rehearsal.restore(self.check_store)
-        self.report.stage = "restored backup, after files were removed"
-        rehearsal.remove_files()
+        self.report.stage = "restored backup, after files were damaged"
+        rehearsal.damage_files()
         rehearsal.restore(self.check_store)
 
     def change_shape(self, shape: Shape, days: range) -> None:

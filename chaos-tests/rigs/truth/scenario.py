@@ -140,8 +140,8 @@ class Scenario:
         tables = ("--warehouse", str(copies / "history"))
         self.site.run("warehouse", "compact", *tables)
         history.Tables(self.report, history.platbook_sql(self.site, tables), self.market.changes).check_intervals()
-        self.report.stage = "restored backup, after files were removed"
-        rehearsal.remove_files()
+        self.report.stage = "restored backup, after files were damaged"
+        rehearsal.damage_files()
         rehearsal.restore(self.check_restored)
 
     def check_restored(self, router: str) -> None:
