@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
-use futures_util::TryStreamExt;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutPayload};
@@ -30,6 +30,10 @@ const CANNOT_LIST: &str = "cannot list the backup's files";
 const PARTITIONS: &str = "slots";
 /// The directory in which each writer registers its number.
 const WRITERS: &str = "writers";
+/// These limit what one check reads, so that a restart does not delay the verdict on a long series.
+const INSPECTED_BYTES: u64 = 32 << 20;
+const INSPECTED_FILES: usize = 1_000;
+const READS_IN_FLIGHT: usize = 8;
 
 /// The bytes in each file of a series.
 pub(crate) type Sizes = BTreeMap<Name, u64>;
@@ -173,23 +177,42 @@ impl Archive {
     /// Lists the series of `last`, and returns the first missing file up to that one. Later files
     /// are ignored, because a listing may skip those that are written while it runs.
     ///
-    /// A file that is smaller than in `earlier` counts as missing. Returns the sizes for next time.
+    /// A file whose size differs from the `known` one counts as missing. Some files of unknown
+    /// size are read, and the sizes of those that are whole are returned.
     pub(crate) async fn find_hole(
         &self,
         last: Name,
-        earlier: &Sizes,
+        known: &Sizes,
     ) -> anyhow::Result<(Option<Hole>, Sizes)> {
         let mut sizes = self.sizes(last.series).await?;
+        // Superseded files and those after `last` are not needed, and may be deleted at any time.
+        let needed = Series::of_sizes(&sizes).files.into_iter();
+        let unknown = needed.filter(|name| name.number <= last.number && !known.contains_key(name));
+        let mut found = self.inspect(unknown.map(|name| (name, sizes[&name])).collect()).await?;
         for (name, size) in &mut sizes {
-            if earlier.get(name).is_some_and(|before| *size < *before) {
+            if known.get(name).or(found.get(name)).is_some_and(|whole| whole != size) {
                 *size = 0;
             }
         }
+        found.retain(|_, size| *size > 0);
         let files = Series::of_sizes(&sizes).files;
         let (number, writer) = files.last().map_or((0, 0), |file| (file.number, file.writer));
         // A newer writer may have superseded the last files. It checks the series itself.
         let is_intact = number >= last.number || writer > last.writer;
-        Ok(((!is_intact).then_some(Hole { number: number + 1, last }), sizes))
+        Ok(((!is_intact).then_some(Hole { number: number + 1, last }), found))
+    }
+
+    /// Reads the first of these files, and returns the size of each, or 0 if it is not whole.
+    async fn inspect(&self, files: Sizes) -> anyhow::Result<Sizes> {
+        let starts = files.into_iter().scan(0, |bytes, (name, size)| {
+            let start = std::mem::replace(bytes, *bytes + size);
+            (start < INSPECTED_BYTES).then_some(name)
+        });
+        let reads = stream::iter(starts.take(INSPECTED_FILES)).map(|name| async move {
+            let content = self.read(&name).await?;
+            Ok((name, if lines::is_whole(&content) { content.len() as u64 } else { 0 }))
+        });
+        reads.buffer_unordered(READS_IN_FLIGHT).try_collect().await
     }
 
     async fn sizes(&self, series: u32) -> anyhow::Result<Sizes> {

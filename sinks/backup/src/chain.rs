@@ -53,7 +53,7 @@ enum Verdict {
 pub(crate) struct Chain {
     archive: Archive,
     tip: Mutex<Option<Tip>>,
-    /// The sizes as written or first listed. Files never change, so a smaller one is truncated.
+    /// The sizes of the files that this process has written, or has read and found whole.
     sizes: Mutex<Sizes>,
     auditor: Arc<Auditor>,
 }
@@ -128,14 +128,11 @@ impl Chain {
             _ => return None,
         }
         lock(&self.sizes).retain(|name, _| name.series >= last.series);
-        let earlier = lock(&self.sizes).clone();
-        let listed = timeout(LIST_TIMEOUT, self.archive.find_hole(last, &earlier)).await;
+        let known = lock(&self.sizes).clone();
+        let listed = timeout(LIST_TIMEOUT, self.archive.find_hole(last, &known)).await;
         let verdict = match listed.context("cannot list the backup's files").flatten() {
             Ok((None, sizes)) => {
-                let mut known = lock(&self.sizes);
-                for (name, size) in sizes {
-                    known.entry(name).or_insert(size);
-                }
+                lock(&self.sizes).extend(sizes);
                 Verdict::Intact
             }
             Ok((Some(hole), _)) => {
@@ -231,6 +228,7 @@ mod tests {
     use platbook_server::Clock;
 
     use super::*;
+    use crate::lines::FileEncoder;
     use crate::timeline::tests::files;
 
     fn chain(storage: Arc<InMemory>) -> Arc<Chain> {
@@ -240,9 +238,13 @@ mod tests {
         chain
     }
 
+    fn content() -> Bytes {
+        FileEncoder::new().unwrap().finish("token", None).unwrap().into()
+    }
+
     async fn write(chain: &Chain, names: &[Name]) {
         for name in names {
-            chain.archive.append(None, *name, Bytes::from("data")).await.unwrap();
+            chain.archive.append(None, *name, content()).await.unwrap();
             chain.extend(*name, name.at);
         }
     }
@@ -290,11 +292,25 @@ mod tests {
     async fn a_written_file_has_a_size_before_it_is_listed() {
         let (chain, names) = (chain(Arc::default()), files(&[1, 2]));
         write(&chain, &names[..1]).await;
-        chain.record_size(names[1], 5);
+        chain.record_size(names[1], content().len() as u64 + 1);
         assert_eq!(audit(&chain).await, Restorable::Until(TimeMs(1_000)));
         write(&chain, &names[1..]).await;
         let hole = Hole { number: 2, last: names[1] };
         assert_eq!(audit(&chain).await, Restorable::Broken(hole.to_string()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_file_that_changed_in_size_before_the_start_is_found_in_a_long_series() {
+        let names = files(&Vec::from_iter(1..=1_500));
+        let longer = [content(), "x".into()].concat().into();
+        for (at, damaged) in [(0, content().slice(..content().len() - 1)), (1_400, longer)] {
+            let storage = Arc::new(InMemory::new());
+            let chain = chain(storage.clone());
+            write(&chain, &names).await;
+            storage.put(&names[at].to_string().into(), damaged.into()).await.unwrap();
+            let hole = Hole { number: names[at].number, last: names[1_499] };
+            assert_eq!(audit(&chain).await, Restorable::Broken(hole.to_string()));
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -153,6 +153,11 @@ impl FileEncoder {
     }
 }
 
+/// Returns whether a file is exactly one zstd frame, without decompressing it.
+pub(crate) fn is_whole(compressed: &[u8]) -> bool {
+    zstd::zstd_safe::find_frame_compressed_size(compressed) == Ok(compressed.len())
+}
+
 /// Calls `each` for every record and returns the trailer. `expected` is the number of rows.
 pub(crate) fn read(
     compressed: &[u8],
