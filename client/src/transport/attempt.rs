@@ -12,7 +12,7 @@ use platbook_protocol::problem::Code;
 use tokio::time::{Instant, timeout_at};
 
 use super::call::Call;
-use super::connect::{Connections, HttpClient};
+use super::connect::{Connections, HttpClient, start};
 use super::credentials::Credentials;
 use super::endpoints::Endpoints;
 use super::retry::Failure;
@@ -91,7 +91,7 @@ impl Attempts {
     ) -> Result<Response<Incoming>, Failure> {
         let token = self.credentials.header().await.map_err(Failure::again)?;
         let request = request(endpoint, call, token.clone(), until)?;
-        let sent = timeout_at(until, self.http.request(request)).await;
+        let sent = timeout_at(until, start(&self.http, request)).await;
         let endpoint = endpoint.to_string();
         let response = match sent {
             Ok(Ok(response)) => response,

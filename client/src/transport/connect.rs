@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::Full;
-use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::{Client, ResponseFuture};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 
 use crate::error::ArgumentError;
@@ -19,6 +19,13 @@ type Connector = HttpConnector;
 
 /// A pool of connections.
 pub(crate) type HttpClient = Client<Connector, Full<Bytes>>;
+
+/// Starts a request. Inside an `async fn`, this call would compile hyper's client again in every
+/// crate that awaits it.
+#[inline(never)]
+pub(crate) fn start(pool: &HttpClient, request: http::Request<Full<Bytes>>) -> ResponseFuture {
+    pool.request(request)
+}
 
 /// The version of HTTP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,6 +1,8 @@
 //! The HTTP client of the AWS SDK.
 
-use aws_config::{BehaviorVersion, ConfigLoader};
+use std::pin::Pin;
+
+use aws_config::{BehaviorVersion, ConfigLoader, SdkConfig};
 use aws_smithy_http_client::proxy::ProxyConfig;
 use aws_smithy_http_client::tls::Provider;
 use aws_smithy_http_client::tls::rustls_provider::CryptoMode;
@@ -22,6 +24,12 @@ pub fn config_loader() -> ConfigLoader {
         connector.tls_provider(Provider::Rustls(CryptoMode::Ring)).build()
     });
     aws_config::defaults(BehaviorVersion::latest()).http_client(client)
+}
+
+/// Loads the default configuration. The box keeps other crates from compiling the loader again.
+#[inline(never)]
+pub(crate) fn load_config() -> Pin<Box<dyn Future<Output = SdkConfig> + Send>> {
+    Box::pin(config_loader().load())
 }
 
 /// Returns the proxy for HTTPS requests. `ProxyConfig::from_env` would also send plain HTTP to a

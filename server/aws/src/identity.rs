@@ -9,7 +9,7 @@ use aws_credential_types::provider::{ProvideCredentials, SharedCredentialsProvid
 use tokio::sync::{Mutex, OnceCell};
 use tokio::time::Instant;
 
-use crate::connector::config_loader;
+use crate::connector::load_config;
 
 /// Credentials are refreshed this long before they expire.
 const EXPIRY_MARGIN: Duration = Duration::from_secs(300);
@@ -159,7 +159,7 @@ impl Identity {
     }
 
     async fn config(&self) -> &SdkConfig {
-        self.config.get_or_init(|| config_loader().load()).await
+        self.config.get_or_init(load_config).await
     }
 }
 

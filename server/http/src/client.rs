@@ -158,10 +158,16 @@ impl Client {
         request: Request<RequestBody>,
         call: &str,
     ) -> Result<Response<Incoming>, Error> {
-        self.pool.request(request).await.map_err(|error| {
+        self.request(request).await.map_err(|error| {
             let kind = if error.is_connect() { ErrorKind::Connect } else { ErrorKind::Request };
             Error::caused_by(kind, call, &error)
         })
+    }
+
+    /// An `async fn` would compile hyper's client again in every crate that awaits it.
+    #[inline(never)]
+    fn request(&self, request: Request<RequestBody>) -> legacy::ResponseFuture {
+        self.pool.request(request)
     }
 }
 
