@@ -30,6 +30,7 @@ mod matching;
 pub mod migrate;
 mod model;
 mod postgres;
+mod program;
 mod render;
 pub mod serve;
 mod strategy;
@@ -38,5 +39,5 @@ mod users;
 
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::deliver::probe::{ProbeArgs, probe};
+    pub use crate::program::main;
 }

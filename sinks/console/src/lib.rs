@@ -38,6 +38,7 @@ mod operations;
 mod photos;
 mod places;
 mod preload;
+mod program;
 mod public;
 mod report;
 mod search;
@@ -50,13 +51,8 @@ mod timeline;
 mod valuations;
 mod warehouse;
 
-/// What the program needs beyond [`serve`]. It is not part of the public API.
+/// What the executable needs. It is not part of the public API.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::members::invite::{InviteArgs, invite};
-
-    /// Fails if the settings would prevent a start.
-    pub async fn probe(args: crate::serve::ServeArgs) -> anyhow::Result<()> {
-        crate::serve::probe(args).await
-    }
+    pub use crate::program::main;
 }

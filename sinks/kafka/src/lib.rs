@@ -18,8 +18,15 @@ mod layout;
 pub mod message;
 mod peers;
 mod position;
+mod program;
 mod publisher;
 mod recent;
 mod tail;
 mod topic;
 pub mod verify;
+
+/// What the executable needs. It is not part of the public API.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::program::main;
+}

@@ -1,3 +1,3 @@
 //! What the executable needs from this library. It is not a stable interface.
 
-pub use crate::search_command::{FindArgs, run as find};
+pub use crate::program::main;

@@ -35,6 +35,7 @@ pub mod internal;
 mod inventory;
 mod page;
 mod planner;
+mod program;
 mod progress;
 mod provenance;
 mod query;

@@ -21,7 +21,7 @@ const LIMITS: Limits = Limits { timeout: Duration::from_secs(60), response_bytes
 
 /// Arguments of `platbook search find`.
 #[derive(Debug, clap::Args)]
-pub struct FindArgs {
+pub(crate) struct FindArgs {
     /// Search text, such as `3 bed house under 600k`
     #[arg(value_name = "TEXT")]
     text: Vec<String>,
@@ -136,7 +136,7 @@ impl FindArgs {
 /// # Errors
 ///
 /// Fails if the service is unreachable or refuses the search.
-pub async fn run(args: FindArgs) -> anyhow::Result<()> {
+pub(crate) async fn run(args: FindArgs) -> anyhow::Result<()> {
     let tls = args.tls.clone().map(Into::into);
     let flags = ClientFlags { tls, bearer_file: args.bearer_file.clone(), ..Default::default() };
     let service = Remote::new(&args.search, &flags)?;

@@ -9,6 +9,7 @@ pub use crate::cutover::imports_assumed_until;
 use crate::derive::Watermark;
 use crate::error::WarehouseError;
 use crate::lookup::Locator;
+pub use crate::program::main;
 use crate::table::Table;
 
 /// The derived table with the listings whose history differs from their rows in `listing_changes`.

@@ -48,6 +48,7 @@ pub mod month;
 mod origin;
 mod pending;
 mod position;
+mod program;
 pub mod progress;
 mod ranges;
 pub mod rebuild;

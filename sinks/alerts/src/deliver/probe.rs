@@ -12,7 +12,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The flags of `platbook alerts probe`.
 #[derive(Debug, clap::Args)]
-pub struct ProbeArgs {
+pub(crate) struct ProbeArgs {
     /// Email relay to try
     #[arg(long, value_name = "URL", env = "PLATBOOK_SMTP", value_parser = RelayParser)]
     #[arg(hide_env_values = true, hide_default_value = true)]
@@ -31,7 +31,7 @@ pub struct ProbeArgs {
 /// # Errors
 ///
 /// Names the step that failed, with the relay's reply.
-pub async fn probe(ProbeArgs { smtp, from, recipient }: ProbeArgs) -> Result<()> {
+pub(crate) async fn probe(ProbeArgs { smtp, from, recipient }: ProbeArgs) -> Result<()> {
     let Transport::Smtp(client) = Transport::open(&smtp, TIMEOUT).await? else {
         return output::line("Emails are written to the maildir.");
     };

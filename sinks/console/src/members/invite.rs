@@ -13,7 +13,7 @@ use crate::{auth, serve};
 
 /// The flags of `platbook console invite`.
 #[derive(Debug, clap::Args)]
-pub struct InviteArgs {
+pub(crate) struct InviteArgs {
     /// Print nothing if there is an administrator already
     #[arg(long)]
     first: bool,
@@ -38,7 +38,7 @@ pub struct InviteArgs {
 /// # Errors
 ///
 /// Fails if the alerts service is unavailable, or if the credentials lack `users`.
-pub async fn invite(args: InviteArgs) -> anyhow::Result<()> {
+pub(crate) async fn invite(args: InviteArgs) -> anyhow::Result<()> {
     let origin = auth::origin(&args.public_url).context("invalid --public-url")?;
     let alerts = serve::service("alerts", args.alerts.expose(), &args.client);
     let mut alerts = alerts.context("invalid --alerts")?;
