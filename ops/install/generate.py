@@ -52,10 +52,14 @@ def programs_of(package: Package) -> dict[str, str]:
     return {one["name"]: os.path.relpath(one["src_path"], HERE) for one in binaries if one["name"] in PROGRAMS}
 
 
+def has_library(package: Package) -> bool:
+    return any(target["kind"] == ["lib"] for target in package["targets"])
+
+
 def dependencies(members: list[Package]) -> dict[str, object]:
     found: dict[str, Dependency] = {}
     for package in filter(programs_of, members):
-        if any(target["kind"] == ["lib"] for target in package["targets"]):
+        if has_library(package):
             path = os.path.relpath(Path(package["manifest_path"]).parent, HERE)
             found[package["name"]] = Dependency({"path": path}, has_default_features=True)
         for used in package["dependencies"]:
@@ -78,15 +82,16 @@ def crates(directory: Path, *selection: str) -> set[str]:
     return {line.removesuffix(" (*)") for line in tree.splitlines() if line}
 
 
-def manifest(members: list[Package], libraries: set[str]) -> str:
+def manifest(members: list[Package]) -> str:
     workspace = tomllib.loads((ROOT / "Cargo.toml").read_text())
     # `cargo install` uses the release profile, so that gets the settings of packages.
     profile = workspace["profile"]["release"] | workspace["profile"]["dist"]
     del profile["inherits"]
     overrides = profile.pop("package")
-    # Here, "*" also matches Platbook's own libraries.
-    for name in sorted(libraries):
-        overrides[name] = {key: profile[key] for key in overrides["*"]} | overrides.get(name, {})
+    # Here, the programs without a library are parts of this package, and cannot have a level each.
+    for package in filter(programs_of, members):
+        if not has_library(package):
+            overrides.pop(package["name"], None)
     programs = sorted(program for package in members for program in programs_of(package).items())
     tables = [
         ("[package]", {"name": "platbook-all", **workspace["workspace"]["package"], "build": "../cli/build.rs"}),
@@ -105,8 +110,7 @@ def main() -> None:
         sys.exit(__doc__)
     members = json.loads(cargo(ROOT, "metadata", "--no-deps", "--format-version=1"))["packages"]
     packaged = crates(ROOT, *(f"--package={package['name']}" for package in filter(programs_of, members)))
-    libraries = {one["name"] for one in members if any(target["kind"] == ["lib"] for target in one["targets"])}
-    text = manifest(members, libraries & {crate.split()[0] for crate in packaged})
+    text = manifest(members)
     if not sys.argv[1:]:
         (HERE / "Cargo.toml").write_text(text)
         # Cargo keeps the locked versions, and drops the crates that only tests use.
