@@ -52,14 +52,10 @@ def programs_of(package: Package) -> dict[str, str]:
     return {one["name"]: os.path.relpath(one["src_path"], HERE) for one in binaries if one["name"] in PROGRAMS}
 
 
-def has_library(package: Package) -> bool:
-    return any(target["kind"] == ["lib"] for target in package["targets"])
-
-
 def dependencies(members: list[Package]) -> dict[str, object]:
     found: dict[str, Dependency] = {}
     for package in filter(programs_of, members):
-        if has_library(package):
+        if any(target["kind"] == ["lib"] for target in package["targets"]):
             path = os.path.relpath(Path(package["manifest_path"]).parent, HERE)
             found[package["name"]] = Dependency({"path": path}, has_default_features=True)
         for used in package["dependencies"]:
@@ -88,10 +84,6 @@ def manifest(members: list[Package]) -> str:
     profile = workspace["profile"]["release"] | workspace["profile"]["dist"]
     del profile["inherits"]
     overrides = profile.pop("package")
-    # Here, the programs without a library are parts of this package, and cannot have a level each.
-    for package in filter(programs_of, members):
-        if not has_library(package):
-            overrides.pop(package["name"], None)
     programs = sorted(program for package in members for program in programs_of(package).items())
     tables = [
         ("[package]", {"name": "platbook-all", **workspace["workspace"]["package"], "build": "../cli/build.rs"}),
