@@ -26,6 +26,8 @@ elif [ "$(id -u)" -ne 0 ]; then
 fi
 say "installing ${missing[*]}"
 "${sudo[@]}" apt-get update --quiet=2 >&2
+# A new server often installs its updates in the background, and holds the lock meanwhile.
+install+=(--option DPkg::Lock::Timeout=600)
 # dpkg prints several lines per package, which matter only if the installation fails.
 output=$("${sudo[@]}" env DEBIAN_FRONTEND=noninteractive "${install[@]}" --quiet=2 2>&1) || {
     echo "$output" >&2
