@@ -5,6 +5,7 @@ use std::io::{self, IsTerminal, Write};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::csv;
 use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::arrow::error::ArrowError;
 use datafusion::arrow::json;
 use datafusion::arrow::json::writer::{JsonArray, LineDelimited};
 use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
@@ -43,7 +44,7 @@ pub(crate) async fn print(
     mut rows: SendableRecordBatchStream,
     format: Format,
 ) -> anyhow::Result<()> {
-    let out = io::BufWriter::new(io::stdout());
+    let mut out = io::BufWriter::new(io::stdout());
     // Every object has every column.
     let objects = json::WriterBuilder::new().with_explicit_nulls(true);
     match format {
@@ -51,31 +52,44 @@ pub(crate) async fn print(
         Format::Ndjson => {
             let mut writer = objects.build::<_, LineDelimited>(out);
             while let Some(batch) = rows.try_next().await? {
-                writer.write(&batch)?;
+                writer.write(&batch).map_err(cause)?;
             }
-            writer.finish()?;
+            writer.finish().map_err(cause)?;
             Ok(writer.into_inner().flush()?)
         }
         Format::Json => {
             let mut writer = objects.build::<_, JsonArray>(out);
             while let Some(batch) = rows.try_next().await? {
-                writer.write(&batch)?;
+                writer.write(&batch).map_err(cause)?;
             }
-            writer.finish()?;
+            writer.finish().map_err(cause)?;
             let mut out = writer.into_inner();
             Ok(out.write_all(b"\n").and_then(|()| out.flush())?)
         }
         Format::Csv => {
-            let builder = csv::WriterBuilder::new().with_header(true);
-            let builder = builder.with_timestamp_tz_format(TIMES.to_string());
-            let mut writer = builder.build(out);
-            writer.write(&RecordBatch::new_empty(rows.schema()))?;
+            write_csv(&mut out, &RecordBatch::new_empty(rows.schema()), true)?;
             while let Some(batch) = rows.try_next().await? {
-                writer.write(&batch)?;
+                write_csv(&mut out, &batch, false)?;
             }
-            Ok(writer.into_inner().flush()?)
+            Ok(())
         }
     }
+}
+
+/// Unwraps an I/O error, so that a closed pipe is recognised.
+fn cause(error: ArrowError) -> anyhow::Error {
+    match error {
+        ArrowError::IoError(_, error) => error.into(),
+        error => error.into(),
+    }
+}
+
+fn write_csv(out: &mut impl Write, rows: &RecordBatch, has_header: bool) -> anyhow::Result<()> {
+    // Arrow's CSV writer would keep only the message of an I/O error.
+    let mut text = Vec::new();
+    let builder = csv::WriterBuilder::new().with_header(has_header);
+    builder.with_timestamp_tz_format(TIMES.to_string()).build(&mut text).write(rows)?;
+    Ok(out.write_all(&text).and_then(|()| out.flush())?)
 }
 
 async fn print_table(mut rows: SendableRecordBatchStream) -> anyhow::Result<()> {

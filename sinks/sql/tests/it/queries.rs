@@ -1,8 +1,9 @@
 //! `platbook sql` agrees with DuckDB, and with the store at earlier points in time.
 
 use std::collections::BTreeMap;
+use std::io::Read;
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::{Command, Output, Stdio};
 
 use crate::store::{Warehouse, client, cluster, id, put, quiet_moment};
 use platbook_chaos_tests::beside::{package_text, program, suggested};
@@ -68,6 +69,19 @@ fn predefined_queries(warehouse: &Warehouse) {
     assert!(String::from_utf8_lossy(&drawn.stdout).contains("</svg>"), "{drawn:?}");
 }
 
+/// Checks that a reader such as `head` may close the pipe.
+fn closed_pipes(tables: &Path) {
+    for format in ["csv", "json", "ndjson"] {
+        let mut command = Command::new(BINARY);
+        command.args(["SELECT * FROM range(200000)", "-o", format, "--at"]).arg(tables);
+        let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+        let mut child = child.expect("the program runs");
+        child.stdout.take().expect("a pipe").read_exact(&mut [0; 100]).expect("the first rows");
+        let output = child.wait_with_output().expect("the program ends");
+        assert!(output.status.success() && output.stderr.is_empty(), "{format}: {output:?}");
+    }
+}
+
 /// Runs the example queries of the manual.
 fn documented_queries(warehouse: &Warehouse) {
     let page = package_text("../../docs/sql.md");
@@ -129,6 +143,7 @@ async fn results_match_duckdb_and_the_history_of_the_store() {
     }
     documented_queries(&warehouse);
     predefined_queries(&warehouse);
+    closed_pipes(&warehouse.dir);
     let gaps = "SELECT count(*) AS n, sum(last - first) AS o FROM warehouse_gaps";
     assert_eq!(rows(tables, gaps), json!([[0, null]]));
     let ago = "SELECT count(*) AS n FROM listings_at(now() - INTERVAL '1 day')";
