@@ -10,6 +10,7 @@ use platbook_warehouse::changes;
 use platbook_warehouse::internal::CORRECTIONS_TABLE;
 
 use crate::engine::TABLES;
+use crate::listings_at::Selection;
 use crate::query::{NOW, Query, SALES, SALES_SQL};
 use crate::{gaps, listings_at};
 
@@ -50,13 +51,14 @@ pub(crate) fn translate(at: &Location, query: &Query) -> anyhow::Result<String> 
             continue;
         }
         let is_corrected = has_corrections && name == listings_at::NAME;
-        let select = if is_corrected { listings_at::select } else { listings_at::select_known };
+        let select =
+            |rows: Selection<'_>| if is_corrected { rows.corrected() } else { rows.known() };
         let time = format!(
             "CASE WHEN t::VARCHAR = '{NOW}' THEN now() ELSE coalesce(to_timestamp(\
              TRY_CAST(t::VARCHAR AS BIGINT) / 1e3), t::VARCHAR::TIMESTAMPTZ) END"
         );
-        let [now, then] =
-            ["now()", &time].map(|time| select(time, &format!("strftime({time}, '%Y-%m')")));
+        let [now, then] = ["now()", &time]
+            .map(|time| select(Selection::new(time, &format!("strftime({time}, '%Y-%m')"))));
         lines.push(format!("CREATE MACRO {name}() AS TABLE ({now}), (t) AS TABLE ({then});"));
         // Platbook reads more forms of a time than DuckDB does.
         for (at, value) in query.values.iter_mut().enumerate() {

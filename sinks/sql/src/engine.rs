@@ -183,13 +183,15 @@ impl Engine {
             let view = session.context.sql(SALES_SQL).await?.into_view();
             session.context.register_table(SALES, view)?;
         }
+        let corrections = session.pins.get(CORRECTIONS_TABLE);
         let function = ListingsAt {
             name: listings_at::NAME,
             state: session.context.state(),
             changes: session.table(changes::TABLE),
             history: session.table(history::TABLE),
+            has_corrections: corrections.is_some_and(|table| table.files().next().is_some()),
             now: Clock::system().wall(),
-            values: query.values.clone(),
+            query: query.clone(),
         };
         let known = ListingsAt { name: listings_at::KNOWN_NAME, ..function.clone() };
         session.context.register_udtf(known.name, Arc::new(known));

@@ -35,6 +35,10 @@ pub(crate) const UNCORRECTED: &str = "listing_changes LEFT JOIN \
     (SELECT zip AS corrected_zip, id AS corrected_id, revision AS corrected \
     FROM listing_corrections) AS corrections ON zip = corrected_zip AND id = corrected_id \
     WHERE reason <> 'late' AND (corrected IS NULL OR revision > corrected)";
+/// The same without corrections.
+const PUNCTUAL: &str = "listing_changes WHERE reason <> 'late'";
+/// The columns that select a listing's latest row.
+const KEYS: [&str; 3] = ["zip", "id", "revision"];
 /// Ranks the rows from the store above imports, and both above `listing_history`.
 const SOURCE: &str = "op, CASE reason WHEN 'import' THEN 1 ELSE 2 END AS source";
 
@@ -51,9 +55,10 @@ pub(crate) struct ListingsAt {
     pub(crate) state: SessionState,
     pub(crate) changes: Weak<Pinned>,
     pub(crate) history: Weak<Pinned>,
+    pub(crate) has_corrections: bool,
     pub(crate) now: TimeMs,
-    /// The query parameters `$1`, `$2` and so on.
-    pub(crate) values: Vec<String>,
+    /// The query that calls the function.
+    pub(crate) query: Query,
 }
 
 impl fmt::Debug for ListingsAt {
@@ -81,7 +86,7 @@ impl TableFunctionImpl for ListingsAt {
                 self.name
             );
         };
-        let query = self.query(at);
+        let query = self.sql(at);
         // All tables are registered, so planning completes without waiting.
         let planned = self.state.create_logical_plan(&query).boxed().now_or_never();
         let Some(plan) = planned else {
@@ -95,75 +100,98 @@ impl ListingsAt {
     /// Returns the value of a placeholder such as `$2`.
     fn value(&self, place: &str) -> Option<&str> {
         let number: usize = place.strip_prefix('$')?.parse().ok()?;
-        self.values.get(number.checked_sub(1)?).map(String::as_str)
+        self.query.values.get(number.checked_sub(1)?).map(String::as_str)
     }
 
-    fn query(&self, at: TimeMs) -> String {
+    fn sql(&self, at: TimeMs) -> String {
         let time = format!("to_timestamp_millis({})", at.0);
         let month = format!("'{}'", Month::of(at));
+        // Planning takes longer than reading one ZIP, and grows with every column and join.
+        let rows = Selection {
+            names: names(|name| KEYS.contains(&name) || self.query.may_read_column(name)),
+            changes: if self.has_corrections { UNCORRECTED } else { PUNCTUAL },
+            time: &time,
+            month: &month,
+        };
         if self.name == KNOWN_NAME {
-            return select_known(&time, &month);
+            return rows.known();
         }
         let Some((changes, history)) = self.changes.upgrade().zip(self.history.upgrade()) else {
-            return latest(&changed(&time, &month));
+            return rows.latest(&rows.changed());
         };
         // A change of any later month can have been sent before `at`.
         let Some(whole) = last_whole_month(&changes, &history, self.now) else {
-            return select(&time, &month);
+            return rows.corrected();
         };
-        latest(&format!(
+        rows.latest(&format!(
             "{} AND month > '{whole}' UNION ALL {} AND month >= '{}'",
-            changed(&time, &month),
-            derived(&time, &month),
+            rows.changed(),
+            rows.derived(),
             whole.min(Month::of(at))
         ))
     }
 }
 
-fn names() -> String {
+fn names(is_wanted: impl Fn(&str) -> bool) -> String {
     let names = history::columns_of_changes().map(|column| column.name);
-    names.filter(|name| *name != "op").collect::<Vec<_>>().join(", ")
+    names.filter(|name| *name != "op" && is_wanted(name)).collect::<Vec<_>>().join(", ")
 }
 
-/// Returns `listings_at` as a query that other engines can run too. The arguments are expressions
-/// for the time and for its partition.
-pub(crate) fn select(time: &str, month: &str) -> String {
-    latest(&format!("{} UNION ALL {}", changed(time, month), derived(time, month)))
+/// Writes the queries of the listings at one time, in SQL that other engines can run too.
+pub(crate) struct Selection<'a> {
+    names: String,
+    /// [`UNCORRECTED`], or an equivalent.
+    changes: &'static str,
+    time: &'a str,
+    month: &'a str,
 }
 
-/// The same for `listings_known_at`.
-pub(crate) fn select_known(time: &str, month: &str) -> String {
-    latest(&format!(
-        "SELECT {}, {SOURCE} FROM listing_changes \
-         WHERE reason <> 'late' AND month <= {month} AND changed_at <= {time}",
-        names()
-    ))
-}
+impl<'a> Selection<'a> {
+    /// Selects every column. The arguments are expressions for the time and for its partition.
+    pub(crate) fn new(time: &'a str, month: &'a str) -> Selection<'a> {
+        Selection { names: names(|_| true), changes: UNCORRECTED, time, month }
+    }
 
-/// Selects the versions that were current according to the last round.
-pub(crate) fn derived(time: &str, month: &str) -> String {
-    format!(
-        "SELECT {}, 'upsert' AS op, 0 AS source FROM listing_history \
-         WHERE month <= {month} AND valid_from <= {time} AND valid_to > {time}",
-        names().replace("changed_at", "version_from AS changed_at")
-    )
-}
+    /// Returns the query of `listings_at`.
+    pub(crate) fn corrected(&self) -> String {
+        self.latest(&format!("{} UNION ALL {}", self.changed(), self.derived()))
+    }
 
-fn changed(time: &str, month: &str) -> String {
-    format!(
-        "SELECT {}, {SOURCE} FROM {UNCORRECTED} \
-         AND (effective_at <= {time} OR (month <= {month} AND changed_at <= {time}))",
-        names().replace("changed_at", "coalesce(effective_at, changed_at) AS changed_at")
-    )
-}
+    /// Returns the query of `listings_known_at`.
+    pub(crate) fn known(&self) -> String {
+        let Selection { names, time, month, .. } = self;
+        self.latest(&format!(
+            "SELECT {names}, {SOURCE} FROM {PUNCTUAL} AND month <= {month} AND changed_at <= {time}"
+        ))
+    }
 
-fn latest(rows: &str) -> String {
-    format!(
-        "SELECT {} FROM (SELECT *, row_number() OVER \
-         (PARTITION BY zip, id ORDER BY source DESC, revision DESC) AS place FROM ({rows})) \
-         WHERE place = 1 AND op = 'upsert'",
-        names()
-    )
+    /// Selects the versions that were current according to the last round.
+    pub(crate) fn derived(&self) -> String {
+        let Selection { names, time, month, .. } = self;
+        format!(
+            "SELECT {}, 'upsert' AS op, 0 AS source FROM listing_history \
+             WHERE month <= {month} AND valid_from <= {time} AND valid_to > {time}",
+            names.replace("changed_at", "version_from AS changed_at")
+        )
+    }
+
+    fn changed(&self) -> String {
+        let Selection { names, changes, time, month } = self;
+        format!(
+            "SELECT {}, {SOURCE} FROM {changes} \
+             AND (effective_at <= {time} OR (month <= {month} AND changed_at <= {time}))",
+            names.replace("changed_at", "coalesce(effective_at, changed_at) AS changed_at")
+        )
+    }
+
+    fn latest(&self, rows: &str) -> String {
+        format!(
+            "SELECT {} FROM (SELECT *, row_number() OVER \
+             (PARTITION BY zip, id ORDER BY source DESC, revision DESC) AS place FROM ({rows})) \
+             WHERE place = 1 AND op = 'upsert'",
+            self.names
+        )
+    }
 }
 
 /// Evaluates a constant expression, such as `now() - INTERVAL '7 days'`, to a time.

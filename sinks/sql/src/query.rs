@@ -160,6 +160,13 @@ impl Query {
         self.sql.to_lowercase().contains(name)
     }
 
+    /// Returns false if the query is known not to read a column. Only predefined queries are known,
+    /// because others can also refer to columns by position, or need all names for an error message.
+    pub(crate) fn may_read_column(&self, name: &str) -> bool {
+        let is_known = ALL.iter().any(|predefined| predefined.sql == self.sql);
+        !is_known || self.sql.contains('*') || self.mentions(name)
+    }
+
     /// Returns whether the query names a table, or a view of it.
     pub(crate) fn reads(&self, table: &str) -> bool {
         self.mentions(table) || (self.mentions(SALES) && SALES_SQL.contains(table))
@@ -214,6 +221,14 @@ mod tests {
         ] {
             assert!(predefined(text, values).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn only_a_predefined_query_rules_out_columns() {
+        let market = predefined("@market", &["98103"]).unwrap();
+        assert!(market.may_read_column("list_price") && !market.may_read_column("city"));
+        let own = predefined("SELECT id FROM listings_at() NATURAL JOIN zip_days", &[]).unwrap();
+        assert!(own.may_read_column("city"));
     }
 
     #[test]

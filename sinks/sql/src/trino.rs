@@ -6,7 +6,7 @@
 use anyhow::Context;
 use platbook_protocol::listing::parse_time;
 
-use crate::listings_at;
+use crate::listings_at::Selection;
 use crate::query::{NOW, Query, SALES, SALES_SQL};
 
 const REPLACEMENTS: [(&str, &str); 3] = [
@@ -28,9 +28,9 @@ pub(crate) fn translate(query: &Query) -> anyhow::Result<String> {
     }
     if let Some(time) = query.values.get(1).filter(|_| sql.contains(LISTINGS_AT)) {
         // Neither form needs `listing_corrections`, which a catalog may not have registered.
-        let select = if time == NOW { listings_at::select_known } else { listings_at::derived };
+        let select = |rows: Selection<'_>| if time == NOW { rows.known() } else { rows.derived() };
         let time = timestamp(time)?;
-        let rows = select(&time, &format!("date_format({time}, '%Y-%m')"));
+        let rows = select(Selection::new(&time, &format!("date_format({time}, '%Y-%m')")));
         sql = sql.replace(LISTINGS_AT, &format!("({rows}) WHERE"));
     }
     // Parameters come last and in one pass, so no rule ever applies to their text.
