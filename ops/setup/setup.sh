@@ -91,6 +91,8 @@ duckdb_command() {
 exec "$venv/bin/duckdb" -cmd "SET extension_directory = '$venv/duckdb'" "\$@"
 END
     chmod +x "$cache/bin/duckdb"
+    # Loading checks the extension's signature, so that the tests need not do so for every query.
+    "$cache/bin/duckdb" -bail -c "LOAD delta" >&2
 }
 
 # Installs the Python test tools, including an SQS server and a server-sent events client.

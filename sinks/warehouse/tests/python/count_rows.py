@@ -18,7 +18,8 @@ place = sys.argv[1]
 is_bucket = place.startswith("s3://")
 options = {"AWS_ENDPOINT_URL": os.environ["AWS_ENDPOINT_URL"], "AWS_ALLOW_HTTP": "true"} if is_bucket else None
 (extension,) = Path(duckdb_extension_delta.__file__).parent.glob("extensions/*/*.duckdb_extension")
-connection = duckdb.connect()
+# `make setup` has checked the extension's signature, which takes longer than the queries.
+connection = duckdb.connect(config={"allow_unsigned_extensions": True})
 # On a slow machine, even LOAD would print a progress bar and corrupt the output.
 connection.execute("SET enable_progress_bar_print = false")
 connection.execute(f"LOAD '{extension}'")

@@ -14,7 +14,8 @@ import duckdb_extension_delta
 
 directory, queries = Path(sys.argv[1]), sys.argv[2:]
 (extension,) = Path(duckdb_extension_delta.__file__).parent.glob("extensions/*/*.duckdb_extension")
-connection = duckdb.connect()
+# `make setup` has checked the extension's signature, which takes longer than the queries.
+connection = duckdb.connect(config={"allow_unsigned_extensions": True})
 # On a slow machine, even LOAD would print a progress bar and corrupt the output.
 connection.execute("SET enable_progress_bar_print = false")
 connection.execute(f"LOAD '{extension}'")

@@ -16,7 +16,8 @@ table = sys.argv[1]
 found = {}
 
 (extension,) = Path(duckdb_extension_delta.__file__).parent.glob("extensions/*/*.duckdb_extension")
-connection = duckdb.connect()
+# `make setup` has checked the extension's signature, which takes longer than the queries.
+connection = duckdb.connect(config={"allow_unsigned_extensions": True})
 connection.execute("SET enable_progress_bar_print = false")  # It would be mixed into the output.
 connection.execute(f"LOAD '{extension}'")
 rows = connection.execute(
