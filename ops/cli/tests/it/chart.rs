@@ -29,9 +29,20 @@ const REPLICATED: &str = "zoneSpread=required,serviceAccount.perComponent=true,\
                           alerts.replicas=2,alerts.database.secret=database,alerts.smtpRate=7,\
                           alerts.envFrom[0].secretRef.name=smtp";
 
+/// Helm exits within a moment, so collecting garbage and idle threads only cost CPU time.
+const GO_SETTINGS: [(&str, &str); 2] = [("GOGC", "off"), ("GOMAXPROCS", "1")];
+
+/// Runs the validator, which would otherwise parse all of Kubernetes' schemas for each manifest.
+const VALIDATE: &str = "\
+import functools, sys
+from kubernetes_validate import __main__, utils
+utils.schema_contents = functools.cache(utils.schema_contents)
+sys.exit(__main__.main())";
+
 fn helm(words: &[&str]) -> Output {
     let chart = package_path("../helm/platbook");
     let mut command = Command::new("helm");
+    command.envs(GO_SETTINGS);
     command.arg(words[0]).args(["platbook"].iter().filter(|_| words[0] == "template"));
     command.arg(chart).args(&words[1..]).output().expect("`helm` is in PATH: run `make setup`")
 }
@@ -48,7 +59,7 @@ fn render(values: &str) -> Result<String, String> {
 fn check(documents: &str, release: &str) {
     let python = std::env::var("PLATBOOK_PYTHON").expect("`make test` sets PLATBOOK_PYTHON");
     let mut validator = Command::new(python)
-        .args(["-m", "kubernetes_validate", "--strict", "-k", release, "-"])
+        .args(["-c", VALIDATE, "--strict", "-k", release, "-"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -91,7 +102,8 @@ fn passes(name: &str) {
     let python = std::env::var("PLATBOOK_PYTHON").expect("`make test` sets PLATBOOK_PYTHON");
     let script = &package_file("tests/python/chart.py");
     let values = format!("{ALL},{REPLICATED}");
-    let output = Command::new(python).args([script, name, &values]).output().expect("Python runs");
+    let output = Command::new(python).args([script, name, &values]).envs(GO_SETTINGS).output();
+    let output = output.expect("Python runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
