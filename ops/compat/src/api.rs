@@ -99,7 +99,7 @@ impl Api {
                 breaks.push(path.to_string());
                 continue;
             };
-            for fact in released.split(" | ") {
+            for fact in released.split(" | ").filter(|fact| !current.contains(*fact)) {
                 if !current.iter().any(|current| self.is_equivalent(fact, current)) {
                     breaks.push(format!("{path} {fact}"));
                 }

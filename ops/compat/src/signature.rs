@@ -68,9 +68,11 @@ pub(crate) fn derives(attributes: &[Attribute]) -> Vec<String> {
     traits.map(|path| text(&path)).collect()
 }
 
-/// Whether an attribute such as `cfg(test)` is present.
+/// Whether an attribute such as `cfg(test)` is present. The form `name = value` is ignored.
 pub(crate) fn has_attribute(attributes: &[Attribute], wanted: &str) -> bool {
-    attributes.iter().any(|attribute| text(&attribute.meta) == wanted)
+    // Most attributes are lines of documentation, which need not be rendered.
+    let mut others = attributes.iter().filter(|it| !matches!(it.meta, syn::Meta::NameValue(_)));
+    others.any(|attribute| text(&attribute.meta) == wanted)
 }
 
 /// Whether an item is hidden from users. The old name of a renamed item is hidden too, but it is

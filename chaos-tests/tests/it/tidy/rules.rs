@@ -69,15 +69,16 @@ fn sizes(file: &Source) -> Vec<Finding> {
 
 fn function_lengths(file: &Source) -> Vec<Finding> {
     let code: Vec<char> = file.code.chars().collect();
+    let breaks: Vec<usize> = (0..code.len()).filter(|&at| code[at] == '\n').collect();
+    let text: Vec<&str> = file.text.lines().collect();
     let mut found = Vec::new();
     for (start, name) in functions(&code) {
         let Some(end) = function_end(&code, start) else { continue };
-        let lines = 1 + code[start..end].iter().filter(|&&c| c == '\n').count();
-        let line = 1 + code[..start].iter().filter(|&&c| c == '\n').count();
-        let lines = count_without_comments(file.text.lines().skip(line - 1).take(lines));
+        let [first, last] = [start, end].map(|offset| breaks.partition_point(|&at| at < offset));
+        let lines = count_without_comments(text[first..=last].iter().copied());
         if lines > FUNCTION_LINES_MAX {
             let broken = format!("`{name}` has {lines} lines, the limit is {FUNCTION_LINES_MAX}");
-            found.push(finding(file, line, broken, "extract smaller functions"));
+            found.push(finding(file, first + 1, broken, "extract smaller functions"));
         }
     }
     found
@@ -86,7 +87,7 @@ fn function_lengths(file: &Source) -> Vec<Finding> {
 /// Returns the offset and name of every function.
 fn functions(code: &[char]) -> Vec<(usize, String)> {
     let mut found = Vec::new();
-    for at in 0..code.len() {
+    for at in (0..code.len()).filter(|&at| code[at] == 'f') {
         let starts_word = at == 0 || !is_word(code[at - 1]);
         if starts_word && code[at..].starts_with(&['f', 'n', ' ']) {
             let name: String = code[at + 3..].iter().copied().take_while(|&c| is_word(c)).collect();
@@ -132,10 +133,12 @@ fn file_name(file: &Source) -> Vec<Finding> {
 
 fn imports(file: &Source) -> Vec<Finding> {
     let mut found = Vec::new();
-    for (at, line) in file.code.lines().enumerate() {
-        for (library, homes, remedy) in HIDDEN {
-            let at_home = homes.iter().any(|home| file.path.starts_with(home));
-            if !at_home && names_library(line, library) && !is_derive_import(line) {
+    for (library, homes, remedy) in HIDDEN {
+        if homes.iter().any(|home| file.path.starts_with(home)) || !file.code.contains(library) {
+            continue;
+        }
+        for (at, line) in file.code.lines().enumerate() {
+            if names_library(line, library) && !is_derive_import(line) {
                 let broken = format!("`{library}` is imported outside {}", homes.join(", "));
                 found.push(finding(file, at + 1, broken, remedy));
             }
@@ -172,8 +175,8 @@ fn is_derive_import(line: &str) -> bool {
 fn leftovers(file: &Source) -> Vec<Finding> {
     let marks = ["todo!", "unimplemented!", "dbg!", "#[ignore]"];
     let mut found = Vec::new();
-    for (at, line) in file.code.lines().enumerate() {
-        for mark in marks.iter().filter(|mark| line.contains(**mark)) {
+    for mark in marks.into_iter().filter(|mark| file.code.contains(mark)) {
+        for (at, _) in file.code.lines().enumerate().filter(|(_, line)| line.contains(mark)) {
             let broken = format!("`{mark}` is left over");
             found.push(finding(file, at + 1, broken, "finish the code or remove it"));
         }
