@@ -161,7 +161,7 @@ impl Query {
     }
 
     /// Returns false if the query is known not to read a column. Only predefined queries are known,
-    /// because others can also refer to columns by position, or need all names for an error message.
+    /// because others can refer to columns by position, or need all names for an error message.
     pub(crate) fn may_read_column(&self, name: &str) -> bool {
         let is_known = ALL.iter().any(|predefined| predefined.sql == self.sql);
         !is_known || self.sql.contains('*') || self.mentions(name)
