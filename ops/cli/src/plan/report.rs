@@ -7,7 +7,7 @@ use crate::output;
 use crate::table::{self, Column};
 
 /// The fields shown in table output, in order.
-const ROWS: [&str; 25] = [
+const ROWS: [&str; 24] = [
     "listings",
     "messages_per_second",
     "changes_per_second",
@@ -32,7 +32,6 @@ const ROWS: [&str; 25] = [
     "network_bytes_per_second",
     "cpu_us_per_change",
     "full_load_seconds",
-    "dollars_a_month",
 ];
 
 /// The same for one server.
@@ -130,6 +129,10 @@ fn print_inputs(plan: &Value) -> anyhow::Result<()> {
 /// Prints the estimate for a cluster, followed by its inputs.
 pub(super) fn cluster(plan: &Value) -> anyhow::Result<()> {
     ROWS.iter().try_for_each(|name| print_row(name, &plan[name]))?;
+    print_row("dollars a month for nodes and routers", &plan["dollars_a_month"])?;
+    if plan["day"]["changes"].as_f64() < plan["day"]["events"].as_f64() {
+        output::line("\n--rate is too low for this market's events; set it to your feed's peak")?;
+    }
     print_components(plan)?;
     print_limits(plan)?;
     print_bill(plan)?;
