@@ -156,9 +156,11 @@ impl Counts {
             Counts { opportunities: 0, .. } => {
                 format!("No home for sale asks far enough below its estimate. {details}")
             }
-            Counts { .. } => "Some listings are flagged, but the filters exclude them. Try fewer \
-                              filters, `--kind all`, `--distressed` or `--level suspect`."
-                .to_string(),
+            Counts { .. } => format!(
+                "Some listings are flagged, but the filters exclude them. Try fewer filters, \
+                 `--kind all`, `--distressed` or `--level suspect`.\nIf you named a place, check \
+                 its spelling, and that its past sales are loaded. {details}"
+            ),
         }
     }
 }
@@ -242,6 +244,7 @@ mod tests {
             ([9, 0, 0, 0], "enough comparable"),
             ([9, 1, 0, 0], "far enough below"),
             ([9, 1, 1, 2], "the filters exclude"),
+            ([9, 1, 0, 2], "its past sales are loaded"),
         ] {
             let counts = Counts { listings, markets, pending_markets, opportunities };
             assert!(counts.explain_no_match().contains(expected), "{expected}");
