@@ -250,7 +250,8 @@ class Experiment:
                 traffic.cut(probe)
             self.wait_for_probes()
         with self.phase("sales"):
-            traffic.change(3, closings=100)
+            # A second sale in a large market would wait for the whole interval between refits.
+            traffic.change(3 if settings.is_test else 1, closings=100)
             drain("sales", ["comps"])
             if not settings.is_test:
                 self.wait_for_refits()
