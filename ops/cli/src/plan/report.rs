@@ -131,7 +131,7 @@ pub(super) fn cluster(plan: &Value) -> anyhow::Result<()> {
     ROWS.iter().try_for_each(|name| print_row(name, &plan[name]))?;
     print_row("dollars a month for nodes and routers", &plan["dollars_a_month"])?;
     if plan["day"]["changes"].as_f64() < plan["day"]["events"].as_f64() {
-        output::line("\n--rate is too low for this market's events; set it to your feed's peak")?;
+        output::line("\nfewer changes than events; check --rate, --rate-changed and --events")?;
     }
     print_components(plan)?;
     print_limits(plan)?;

@@ -388,7 +388,7 @@ fn a_replica_of_the_national_plan_fits_in_the_defaults_of_the_chart() {
 
 #[test]
 fn the_table_reports_a_rate_that_cannot_carry_the_events() {
-    let warns = |flags| text(flags, "table").contains("--rate is too low");
+    let warns = |flags| text(flags, "table").contains("fewer changes than events");
     assert!(warns("--listings 200M"));
     assert!(!warns("--listings 2M") && !warns("--nodes 10") && !warns(MISSION));
 }
