@@ -101,8 +101,7 @@ async fn an_outage_leaves_one_email_per_search_which_says_only_what_is_then_news
     // The relay returns in quiet hours, during which a digest that has gained this ZIP is sent.
     let quiet = format!("{}-{}", (hour + 23) % 24, (hour + 3) % 24);
     save(&alerts, "ada/searches/home", json!({"zip": "98103", "quiet": quiet})).await;
-    alerts.wait_for_metric("in_flight", |running| running == 0.0).await;
-    alerts.relay.set_reply("MAIL", "");
+    alerts.end_outage().await;
     save(&alerts, "bob/searches/home", search.clone()).await;
     alerts.expect_events("bob", "a1:price b1:status").await;
     alerts.expect_events("ada", "").await;

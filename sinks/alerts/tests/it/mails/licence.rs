@@ -103,11 +103,7 @@ async fn after_a_relay_outage_emails_show_only_what_is_still_permitted() {
     let report = "Content-Type: message/delivery-status\n\nAction: failed\nStatus: 5.1.1\n\
                   Final-Recipient: rfc822; bounced@example.com\n";
     assert_eq!(alerts.call(None, "POST /v1/bounces", report).await.0, 200);
-    // The attempts that were running during these changes must end before the relay recovers.
-    let delayed = alerts.metric("delayed_total").await;
-    alerts.wait_for_metric("delayed_total", |count| count > delayed).await;
-    alerts.wait_for_metric("in_flight", |running| running == 0.0).await;
-    alerts.relay.set_reply("MAIL", "");
+    alerts.end_outage().await;
 
     let (mails, ids) = drain(&alerts).await;
     assert_eq!(ids, ["address", "control", "other", OVERLAPPING]);

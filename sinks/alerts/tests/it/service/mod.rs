@@ -16,6 +16,8 @@ use self::postgres::Postgres;
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(90);
 pub(crate) const LISTING_PAGE: &str = "https://homes.example.com/{id}";
+/// The sum of `VALID_FOR` and `RENDER_TIME_MAX` in `deliver::recheck`.
+const CHECK_LIFETIME: Duration = Duration::from_millis(5_500);
 
 /// The database that a test runs on.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -314,6 +316,13 @@ impl Alerts {
             if holds(value) { Ok(()) } else { Err(format!("{value}\n{}", self.log())) }
         };
         wait::until(name, TIMEOUT, check).await.unwrap();
+    }
+
+    /// Lets the relay accept `MAIL` again, once every email that was checked before this call needs
+    /// another check. No metric counts an email between its check and its attempt.
+    pub(crate) async fn end_outage(&self) {
+        tokio::time::sleep(CHECK_LIFETIME).await;
+        self.relay.set_reply("MAIL", "");
     }
 
     /// Waits until at least `count` emails have arrived, and returns all of them.
