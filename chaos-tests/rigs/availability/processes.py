@@ -111,7 +111,8 @@ class Postgres:
     def __init__(self, programs: Path, directory: Path, options: str = "") -> None:
         self.programs = programs
         self.data = directory / "postgres"
-        self.data.mkdir()
+        is_new = not self.data.exists()
+        self.data.mkdir(exist_ok=True)
         self.user = "nobody" if os.geteuid() == 0 else None
         if self.user:
             directory.chmod(0o755)
@@ -119,7 +120,8 @@ class Postgres:
         port = free_port()
         self.url = f"postgres://platbook@127.0.0.1:{port}/postgres"
         self.options = f"-p {port} -h 127.0.0.1 -k {self.data} {options}"
-        self.run("initdb", "--username=platbook", "--auth=trust", "--no-sync", "--encoding=UTF8")
+        if is_new:
+            self.run("initdb", "--username=platbook", "--auth=trust", "--no-sync", "--encoding=UTF8")
         self.start()
 
     def run(self, program: str, *arguments: str) -> None:

@@ -91,10 +91,10 @@ def places(regions: int) -> pl.DataFrame:
 
 
 class Country:
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: Settings, now: float | None = None) -> None:
         self.settings = settings
         self.places = places(max(1, round(settings.listings / REGION_LISTINGS)))
-        self.today = pl.lit(int(time.time()) // 86_400, pl.Int32)
+        self.today = pl.lit(int(now or time.time()) // 86_400, pl.Int32)
         self.bounds = self.places["weight"].cum_sum() / self.places["weight"].sum()
         self.offers = self.homes(0, round(settings.listings * OFFER_SHARE))
         # The offers are, in this order: probes, those that are cut before the peak, those that have

@@ -2,6 +2,7 @@
 
 import contextlib
 import math
+import shutil
 import threading
 import time
 from collections import Counter
@@ -15,6 +16,7 @@ from .country import Country, covering
 from .deployment import Relay, client
 from .mailboxes import Mailboxes
 from .morning import Batch, Morning
+from .progress import Progress, Step
 from .results import Check, Cut, Delays, Kill, Phase, Usage, Usages, Work
 from .settings import TRIAL_S
 from .supervision import ARCHIVES, SINKS, Abort, Installation
@@ -34,20 +36,21 @@ PROMPT = [name for name in SINKS if name not in ARCHIVES]
 
 
 class Experiment:
-    def __init__(self, site: Installation, is_loaded: bool) -> None:
+    def __init__(self, site: Installation, progress: Progress) -> None:
         self.site = site
-        self.is_loaded = is_loaded
+        self.progress = progress
         self.results = site.results
         self.settings = site.settings
-        self.country = Country(self.settings)
+        self.country = Country(self.settings, progress.began)
         self.traffic = Traffic(site, self.country)
         self.morning = Morning(self.traffic)
         self.sent_until: float | None = None
         self.loaded_sales = 0.0
 
     def run(self) -> None:
-        self.measure_acceptance()
-        self.load()
+        """Measures and verifies the system, which `load` has started."""
+        self.prepare_traffic()
+        Progress.discard(self.site.directory)
         self.site.is_sampling_lag = True
         self.traffic.observe()
         self.measure_units()
@@ -125,14 +128,54 @@ class Experiment:
                    f"{accepted / pairs:.1%}; a price cut matches {matches / len(offers):.0f} instant searches")
 
     def load(self) -> None:
-        site = self.site
-        with self.phase("load the store"):
+        """Starts every process, and takes the steps of the load that an earlier run has not finished."""
+        site, done = self.site, self.progress.done
+        self.record()
+        if "store" in done:
+            site.say("start the loaded store")
             site.start_cluster()
+        else:
+            self.measure_acceptance()
+            self.fill_store()
+            self.record("store")
+        if "searches" in done:
+            site.start_database()
+        else:
+            self.load_searches()
+            self.record("searches")
+        if "services begun" in done:
+            self.resume_services()
+        else:
+            self.record("services begun")
+            with self.phase("load the services"):
+                site.start_services(Relay(self.traffic.receive).url)
+                for name, seconds in self.await_services().items():
+                    site.component(name).first_load_seconds = seconds
+        self.record("services")
+        with self.phase("finish loading"):
+            self.settle()
+        self.loaded_sales = client.metrics(site["comps"])["comps_sales"]
+        if "replica" not in done:
+            self.add_replica()
+            self.record("replica")
+
+    def record(self, *steps: Step) -> None:
+        self.progress.save(self.site.directory, *steps)
+
+    def fill_store(self) -> None:
+        marker = self.site.directory / "loaded"
+        with self.phase("load the store"):
+            self.site.start_cluster()
             # Writing the offers again undoes the changes of an earlier run.
-            self.load_store(len(self.country.offers) if self.is_loaded else self.settings.listings)
-        if not self.is_loaded:
-            site.component("nodes").first_load_seconds = self.results.phases["load the store"].seconds
-            (site.directory / "loaded").write_text(f"{self.settings.listings} {self.settings.shards}")
+            self.load_store(len(self.country.offers) if marker.exists() else self.settings.listings)
+        if not marker.exists():
+            self.site.component("nodes").first_load_seconds = self.results.phases["load the store"].seconds
+            marker.write_text(f"{self.settings.listings} {self.settings.shards}")
+
+    def load_searches(self) -> None:
+        site = self.site
+        # An interrupted restore starts again.
+        shutil.rmtree(site.directory / "postgres", ignore_errors=True)
         site.start_database()
         with self.phase("load the searches"):
             file = site.directory / "searches.ndjson"
@@ -144,24 +187,35 @@ class Experiment:
             # An aged database has statistics, and no vacuum pending that would distort a phase.
             site.query("VACUUM ANALYZE")
         site.component("PostgreSQL").first_load_seconds = self.results.phases["load the searches"].seconds
-        with self.phase("load the services"):
-            self.load_services()
-        with self.phase("finish loading"):
-            self.settle()
-        self.loaded_sales = client.metrics(site["comps"])["comps_sales"]
+
+    def resume_services(self) -> None:
+        if "services" not in self.progress.done:
+            self.results.notes.append("The first load of the services was interrupted, so it has no figures.")
+        with self.phase("resume the services"):
+            self.site.start_services(Relay(self.traffic.receive).url)
+            if "replica" in self.progress.done:
+                self.site.add_comps()
+            self.await_services()
+
+    def add_replica(self) -> None:
+        site = self.site
+        # What an interrupted attempt has loaded would shorten this one.
+        shutil.rmtree(site.directory / f"comps-{len(site.servers['comps'])}", ignore_errors=True)
         with self.phase("add a comps replica"):
             moment, replica = time.time(), site.add_comps()
             late = site.wait(lambda: [] if site.has_reached(replica, moment) else [replica.name],
                              self.settings.load_seconds_max)
         seconds = self.results.phases["add a comps replica"].seconds
         self.check("a new comps replica serves within ten minutes", not late and seconds <= 600, f"{seconds:.0f} s")
+
+    def prepare_traffic(self) -> None:
         with self.phase("settle"):
             self.morning.survey()
             self.traffic.choose_probes()
-            site.query("VACUUM ANALYZE; CHECKPOINT")
+            self.site.query("VACUUM ANALYZE; CHECKPOINT")
             self.settle()
         for name, component in self.results.components.items():
-            component.loaded_disk_bytes = site.disk_bytes(name)
+            component.loaded_disk_bytes = self.site.disk_bytes(name)
 
     def load_store(self, count: int) -> None:
         bodies, lock = self.country.listings(count), threading.Lock()
@@ -181,21 +235,22 @@ class Experiment:
 
         self.traffic.together(*[send] * LOAD_THREADS)
 
-    def load_services(self) -> None:
-        """All services load at once, so their CPU time says more than their duration."""
+    def await_services(self) -> dict[str, float]:
+        """Returns the seconds that each took. All load at once, so their CPU time says more."""
         site, moment = self.site, time.time()
-        site.start_services(Relay(self.traffic.receive).url)
+        seconds = {}
         loading = [name for name in SINKS if name in site.servers]
 
         def pending() -> list[str]:
             for name in set(loading) - set(site.behind(loading, moment)):
                 loading.remove(name)
-                site.component(name).first_load_seconds = round(time.time() - moment, 1)
+                seconds[name] = round(time.time() - moment, 1)
                 site.say(f"  {name} is loaded")
             return loading
 
         if late := site.wait(pending, self.settings.load_seconds_max):
             self.check("every service loads", False, f"still behind: {', '.join(late)}")
+        return seconds
 
     def settle(self) -> None:
         if not self.settings.is_test and (busy := self.site.wait(self.busy, self.settings.load_seconds_max / 4)):

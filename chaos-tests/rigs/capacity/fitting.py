@@ -118,8 +118,9 @@ def plan_inputs(results: Results, recorded: dict[str, float]) -> dict[str, float
         "postgresql_written_bytes_per_change": written("change in a burst", "PostgreSQL"),
         "postgresql_written_bytes_per_email": written("email", "PostgreSQL"),
         "postgresql_bytes_per_search": results.phases["load the searches"].database_bytes / settings.searches,
-        "postgresql_bytes_per_listing": results.phases["load the services"].database_bytes / settings.listings,
     }
+    if load := results.phases.get("load the services"):
+        inputs["postgresql_bytes_per_listing"] = load.database_bytes / settings.listings
     if not settings.is_production:
         inputs |= {
             "alerts_us_per_instant_match": cpu("match", "alerts"),

@@ -21,6 +21,7 @@ os.environ["POLARS_MAX_THREADS"] = "1"
 from . import accounting, fitting, report, settings
 from .deployment import isolate_environment
 from .experiment import Experiment
+from .progress import FILE, Progress
 from .results import Check, Results
 from .supervision import Abort, Environment, Installation
 
@@ -41,8 +42,13 @@ def parser() -> argparse.ArgumentParser:
     run.add_argument("--postgres", type=Path, metavar="DIR", help="PostgreSQL's programs (default: installed)")
     run.add_argument("--scratch", type=Path, metavar="DIR", help="where to create the data (default: TMPDIR)")
     run.add_argument("--keep", action="store_true", help="keep the data")
-    run.add_argument("--reuse", type=Path, metavar="DIR",
-                     help="use and keep the store that --keep has left here, and replace the services' data")
+    run.add_argument("--load-only", action="store_true", help="stop after the load, and keep the data for --resume")
+    kept = run.add_mutually_exclusive_group()
+    kept.add_argument("--reuse", type=Path, metavar="DIR",
+                      help="use and keep the store that --keep has left here, and replace the services' data")
+    kept.add_argument("--resume", type=Path, metavar="DIR",
+                      help="continue the run in this directory, which stopped before its traffic began, "
+                           "and keep its data")
     run.add_argument("--cgroup", type=Path, metavar="DIR",
                      help="an empty, writable cgroup in which to enforce the memory caps")
     run.add_argument("--opensearch", metavar="URL", default=os.environ.get("SEARCH_ENGINE"),
@@ -51,7 +57,7 @@ def parser() -> argparse.ArgumentParser:
     sizes = run.add_argument_group("settings, whose defaults follow from --listings (default: 10M) and --mix")
     for field in dataclasses.fields(settings.Settings):
         if field.name == "mix":
-            sizes.add_argument("--mix", choices=settings.MIXES, default=settings.MIXES[0], help=field.metadata["help"])
+            sizes.add_argument("--mix", choices=settings.MIXES, help=field.metadata["help"])
             continue
         sizes.add_argument(f"--{field.name.replace('_', '-')}", metavar="N", help=field.metadata["help"],
                            type=settings.count if field.type is int else settings.amount)
@@ -68,6 +74,9 @@ def parser() -> argparse.ArgumentParser:
 
 
 def prepare_directory(options: argparse.Namespace, chosen: settings.Settings) -> Path:
+    if options.resume:
+        check_space(options.resume, chosen.disk_bytes - accounting.disk_bytes(options.resume))
+        return options.resume.resolve()
     if not options.reuse:
         parent = options.scratch or Path(tempfile.gettempdir())
         check_space(parent, chosen.disk_bytes)
@@ -108,25 +117,49 @@ def omissions(options: argparse.Namespace, results: Results) -> list[str]:
     return [note for applies, note in notes if applies]
 
 
-def run_experiment(options: argparse.Namespace, platbook: str) -> bool:
+def starting_point(options: argparse.Namespace, platbook: str) -> Progress:
     given = {field.name: value for field in dataclasses.fields(settings.Settings)
              if (value := getattr(options, field.name)) is not None}
-    defaults = settings.for_size(given.get("listings", 10**7), options.searches, options.mix)
-    chosen = dataclasses.replace(defaults, **given)
-    settings.check(chosen)
-    postgres = options.postgres or Path(subprocess.check_output([ROOT / "ops/setup/postgresql.sh"], text=True).strip())
     version = "{version}, commit {commit}, build {build}".format_map(
         json.loads(subprocess.check_output([platbook, "version", "-o", "json"])))
-    results = Results(chosen, version, len(os.sched_getaffinity(0)), accounting.machine_memory())
-    results.notes = omissions(options, results)
+    if (options.resume or options.load_only) and (options.opensearch or options.kafka):
+        raise ValueError("a run with --opensearch or --kafka cannot be resumed")
+    if not options.resume:
+        defaults = settings.for_size(given.get("listings", 10**7), options.searches, options.mix or settings.MIXES[0])
+        chosen = dataclasses.replace(defaults, **given)
+        settings.check(chosen)
+        results = Results(chosen, version, len(os.sched_getaffinity(0)), accounting.machine_memory())
+        results.notes = omissions(options, results)
+        return Progress(results)
+    progress = Progress.read(options.resume)
+    results = progress.results
+    for name, value in given.items():
+        if value != (kept := getattr(results.settings, name)):
+            raise ValueError(f"--resume: the run has --{name.replace('_', '-')} {kept}, which cannot change")
+    results.notes.append("The run was stopped before its traffic began, and resumed.")
+    if version != results.version:
+        results.notes.append(f"Until then, it ran Platbook {results.version}.")
+        results.version = version
+    return progress
+
+
+def run_experiment(options: argparse.Namespace, platbook: str) -> bool:
+    progress = starting_point(options, platbook)
+    results = progress.results
+    postgres = options.postgres or Path(subprocess.check_output([ROOT / "ops/setup/postgresql.sh"], text=True).strip())
     cgroups = accounting.Cgroups(options.cgroup) if options.cgroup else None
     (options.to / "logs").mkdir(parents=True, exist_ok=True)
-    directory = prepare_directory(options, chosen)
+    directory = prepare_directory(options, results.settings)
     print(f"The data and the logs are in {directory}.", flush=True)
     site = Installation(Environment(platbook, postgres, directory, cgroups, options.opensearch, options.kafka), results)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
-        Experiment(site, is_loaded=bool(options.reuse)).run()
+        experiment = Experiment(site, progress)
+        experiment.load()
+        if options.load_only:
+            results.notes.append("With --load-only, no traffic was sent and nothing was verified.")
+        else:
+            experiment.run()
     except (Exception, KeyboardInterrupt) as error:
         if not isinstance(error, Abort | KeyboardInterrupt):
             traceback.print_exc()
@@ -135,15 +168,19 @@ def run_experiment(options: argparse.Namespace, platbook: str) -> bool:
         site.close()
     if cgroups and (left := cgroups.remove()):
         print(f"cannot remove {len(left)} cgroups in {options.cgroup}", file=sys.stderr)
+    # A run that is resumed twice repeats its notes.
+    results.notes = list(dict.fromkeys(results.notes))
     results.costs = fitting.unit_costs(results)
     results.write(options.to / "results.json")
     (options.to / "summary.txt").write_text(summary := report.summary(results))
     (options.to / "lag.svg").write_text(report.plot(results))
     for log in [*directory.glob("*.log"), *directory.glob("postgres/log")]:
         shutil.copy(log, options.to / "logs" / (log.name if log.suffix else "postgres.log"))
-    if not options.keep and not options.reuse:
+    if not (options.keep or options.reuse or options.resume or options.load_only):
         shutil.rmtree(directory)
     print(f"\n{summary}The results are in {options.to}.")
+    if (directory / FILE).exists() and not (options.opensearch or options.kafka):
+        print(f"To continue the run, pass --resume {directory}")
     return all(check.passed for check in results.checks)
 
 

@@ -81,7 +81,8 @@ class Installation(Site):
         self.settings = results.settings
         self.caps = memory_caps(self.platbook, self.settings.listings)
         self.niceness = 0 if self.settings.is_test else NICENESS
-        self.started = time.monotonic()
+        # The clock of a resumed run continues from its last phase.
+        self.started = time.monotonic() - max((one.started + one.seconds for one in results.phases.values()), default=0)
         # Why the run must end, as a background thread has found.
         self.failure: str | None = None
         self.is_sampling_lag = False
@@ -140,7 +141,7 @@ class Installation(Site):
 
     def serve(self, component: str, *arguments: str, port: int | None = None) -> Server:
         server = super().serve(component, *arguments, port=port)
-        self.component(component).replicas += 1
+        self.component(component).replicas = len(self.servers[component])
         self.confine(component, server.name, [server.process.pid])
         return server
 
@@ -158,11 +159,13 @@ class Installation(Site):
                 *(["--log-segment-bytes", str(8 << 20)] if self.settings.is_test else timers)]
 
     def start_cluster(self) -> None:
-        # The addresses of the nodes are part of their data.
+        # The addresses of the nodes are part of their data, and the ports of comps decide its markets.
         file = self.directory / "ports.json"
-        ports = json.loads(file.read_text()) if file.exists() else [free_port() for _ in range(NODES)]
-        file.write_text(json.dumps(ports))
-        self.start_store(ports, 2, *self.node_flags())
+        kept = json.loads(file.read_text()) if file.exists() else []
+        # All are drawn in any case, so that no other process is given one that an earlier run drew.
+        self.ports = kept + [free_port() for _ in range(NODES + COMPS_REPLICAS)][len(kept):]
+        file.write_text(json.dumps(self.ports))
+        self.start_store(self.ports[:NODES], 2, *self.node_flags())
 
     def start_database(self) -> None:
         self.database = self.start_postgres(self.environment.postgres, self.caps["PostgreSQL"])
@@ -175,7 +178,8 @@ class Installation(Site):
 
     def add_comps(self) -> Server:
         return self.serve("comps", "comps", "--data", "NAME", "--group", "comps", "--member", "PORT",
-                          "--member-url", "http://127.0.0.1:{member}")
+                          "--member-url", "http://127.0.0.1:{member}",
+                          port=self.ports[NODES + len(self.servers.get("comps", []))])
 
     def start_services(self, relay: str) -> None:
         """Starts two members of each. The first ones will be killed, so they serve only each other."""

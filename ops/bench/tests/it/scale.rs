@@ -25,9 +25,16 @@ fn the_whole_system_passes_and_its_results_can_be_compared_and_fitted() {
     let dir = scratch.path();
     // PostgreSQL runs as another user if the test runs as root.
     std::fs::set_permissions(dir, PermissionsExt::from_mode(0o755)).expect("the mode is set");
-    let (code, text) = rig(dir, "run --listings 5k --scratch . --to .");
+    let (code, text) = rig(dir, "run --listings 5k --scratch . --to . --load-only");
+    assert!(code == Some(0) && !text.contains("verify comps"), "{text}");
+    let (_, data) = text.split_once("pass --resume ").expect(&text);
+    let resume = format!("run --to . --resume {}", data.lines().next().expect("a directory"));
+    let (code, text) = rig(dir, &format!("{resume} --listings 6k"));
+    assert!(code == Some(2) && text.contains("the run has --listings 5000"), "{text}");
+    let (code, text) = rig(dir, &resume);
     assert_eq!(code, Some(0), "{text}");
     for check in [
+        "a new comps replica serves",
         "verify comps",
         "verify alerts",
         "every event reaches the searches",
@@ -39,6 +46,8 @@ fn the_whole_system_passes_and_its_results_can_be_compared_and_fitted() {
     }
     let plot = std::fs::read_to_string(dir.join("lag.svg")).expect("the plot");
     assert_eq!(plot.matches("<polyline").count(), 7, "a line for each service: {plot}");
+    let (code, text) = rig(dir, &resume);
+    assert!(code == Some(2) && text.contains("no run that stopped before its traffic"), "{text}");
 
     let results = std::fs::read(dir.join("results.json")).expect("the results");
     let mut results: Value = serde_json::from_slice(&results).expect("JSON");

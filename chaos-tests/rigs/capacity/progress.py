@@ -1,0 +1,48 @@
+"""Records how far a scale run has loaded its system, so that `--resume` can continue from there.
+
+Loading takes most of a large run. Traffic changes what the services remember, so the record is
+removed before the first change is sent."""
+
+import time
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Literal
+
+from pydantic import TypeAdapter
+
+from .results import Results
+
+FILE = "progress.json"
+# The saved searches have digests and quiet hours that become due 19 hours after the load at the earliest.
+AGE_HOURS_MAX = 15
+
+Step = Literal["store", "searches", "services begun", "services", "replica"]
+
+
+@dataclass
+class Progress:
+    results: Results
+    # The dates of the generated listings are relative to this time.
+    began: float = field(default_factory=time.time)
+    done: list[Step] = field(default_factory=list)
+
+    def save(self, directory: Path, *steps: Step) -> None:
+        self.done += [step for step in steps if step not in self.done]
+        draft = directory / f"{FILE}.new"
+        draft.write_bytes(TypeAdapter(Progress).dump_json(self))
+        draft.replace(directory / FILE)
+
+    @staticmethod
+    def discard(directory: Path) -> None:
+        (directory / FILE).unlink()
+
+    @staticmethod
+    def read(directory: Path) -> "Progress":
+        if not (directory / FILE).exists():
+            raise ValueError(f"--resume: {directory} has no run that stopped before its traffic began; "
+                             "--reuse keeps the store of any other run")
+        progress = TypeAdapter(Progress).validate_json((directory / FILE).read_bytes())
+        if time.time() - progress.began > AGE_HOURS_MAX * 3_600:
+            raise ValueError(f"--resume: the run began over {AGE_HOURS_MAX} hours ago, so all its digests "
+                             "would become due; use --reuse")
+        return progress
