@@ -274,6 +274,7 @@ impl Costs {
         }
         let costs = Costs::take(&mut values)?;
         ensure!(costs.burst_seconds <= 86_400.0, "--costs: burst_seconds must be at most a day");
+        ensure!(costs.event_peak_factor >= 1.0, "--costs: event_peak_factor must be at least 1");
         let unknown = Vec::from_iter(values.into_keys()).join(", ");
         ensure!(
             unknown.is_empty(),

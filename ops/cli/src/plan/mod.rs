@@ -337,7 +337,9 @@ fn describe(args: &PlanArgs, system: &System, plan: &mut Value) {
         ("listings_shown_per_second", system.listings_shown()),
         ("searches_per_zip", system.searches_per_zip()),
     ] {
-        plan[name] = value.round().into();
+        // A small installation has less than one email or request per second, but not none.
+        let scale = if value < 1.0 { 1_000.0 } else { 1.0 };
+        plan[name] = ((value * scale).round() / scale).into();
     }
     plan["day"] = json!({
         "changes": system.changes_per_day().round(),

@@ -51,6 +51,8 @@ const SERVER_ROWS: [&str; 13] = [
     "alerts_smtp_connections",
 ];
 
+const PEAK_NOTE: &str = "\nthese rates are peaks; the totals of a day are under \"day\" below";
+
 const SOURCE_COLUMNS: [Column; 3] =
     [table::text("assumed", 38), table::text("", 10), table::text("source of the default", 60)];
 const COLUMNS: [Column; 2] = [table::text("", 38), table::text("", 24)];
@@ -130,6 +132,7 @@ fn print_inputs(plan: &Value) -> anyhow::Result<()> {
 pub(super) fn cluster(plan: &Value) -> anyhow::Result<()> {
     ROWS.iter().try_for_each(|name| print_row(name, &plan[name]))?;
     print_row("dollars a month for nodes and routers", &plan["dollars_a_month"])?;
+    output::line(PEAK_NOTE)?;
     if plan["day"]["changes"].as_f64() < plan["day"]["events"].as_f64() {
         output::line("\nfewer changes than events; check --rate, --rate-changed and --events")?;
     }
@@ -146,6 +149,7 @@ pub(super) fn server(plan: &Value) -> anyhow::Result<()> {
         let whole = plan[name].as_u64().map(|number| Value::from(number.to_string()));
         print_row(name, whole.as_ref().unwrap_or(&plan[name]))?;
     }
+    output::line(PEAK_NOTE)?;
     print_limits(plan)?;
     if plan["fits"] == false {
         output::line("the workload does not fit this server; omit --serve to size a cluster")?;

@@ -341,7 +341,8 @@ fn comps_has_enough_replicas_to_fit_on_small_machines() {
 #[test]
 fn inputs_that_would_be_misread_are_refused() {
     let dir = tempfile::tempdir().expect("a directory");
-    let cases: [(&str, &[u8], &str); 12] = [
+    let cases: [(&str, &[u8], &str); 13] = [
+        ("", br#"{"event_peak_factor": 0.1}"#, "must be at least 1"),
         ("--emails many", b"{}", "or give `auto`"),
         ("--serve --log-hours 24", b"{}", "cannot be used with"),
         ("", br#"{"burst_seconds": 0}"#, "burst_seconds must be above 0"),
