@@ -90,6 +90,18 @@ def places(regions: int) -> pl.DataFrame:
     return pl.DataFrame(rows)
 
 
+def reserved_offers(settings: Settings) -> int:
+    """Returns the number of offers that are probes, are cut before the peak or have a market event."""
+    events = settings.total(settings.events) + len(EVENTS) if settings.events else 0
+    return settings.probes + settings.earlier_cuts + events
+
+
+def check(settings: Settings) -> None:
+    """Raises `ValueError` unless half of the offers are left for edits."""
+    if settings.listings < (needed := round(2 * reserved_offers(settings) / OFFER_SHARE)):
+        raise ValueError(f"--listings must be at least {needed} for so long a run")
+
+
 class Country:
     def __init__(self, settings: Settings, now: float | None = None) -> None:
         self.settings = settings
@@ -100,8 +112,7 @@ class Country:
         # The offers are, in this order: probes, those that are cut before the peak, those that have
         # one market event each, and those that are edited in turn.
         self.cut_earlier = range(settings.probes, settings.probes + settings.earlier_cuts)
-        events = settings.total(settings.events) + len(EVENTS) if settings.events else 0
-        self.eventful = range(self.cut_earlier.stop, self.cut_earlier.stop + events)
+        self.eventful = range(self.cut_earlier.stop, reserved_offers(settings))
         # Probes are far more frequent than real events, and the earlier cuts stand for a whole day.
         # Lots just below the minimum keep both from flooding the instant searches.
         self.small_lots = self.cut_earlier.stop if settings.is_production else 0

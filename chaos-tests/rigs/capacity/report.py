@@ -20,6 +20,8 @@ def short(value: float | None) -> str:
 
 def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     lines = [head, *rows]
+    if len(lines) == 1:
+        return ""
     widths = [max(map(len, column)) for column in zip(*lines)]
     return "\n".join("  ".join(
         cell.rjust(width) if at else cell.ljust(width) for at, (cell, width) in enumerate(zip(line, widths))

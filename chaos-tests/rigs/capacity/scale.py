@@ -4,6 +4,7 @@
 
 import argparse
 import dataclasses
+import fcntl
 import json
 import os
 import shutil
@@ -18,7 +19,7 @@ ROOT = Path(__file__).resolve().parents[3]
 # The generator must leave the cores to the system that it measures.
 os.environ["POLARS_MAX_THREADS"] = "1"
 
-from . import accounting, fitting, report, settings
+from . import accounting, country, fitting, report, settings
 from .deployment import isolate_environment
 from .experiment import Experiment
 from .progress import FILE, Progress
@@ -27,6 +28,12 @@ from .supervision import Abort, Environment, Installation
 
 # What `--reuse` keeps.
 REUSED = ("nodes-0", "nodes-1", "nodes-2", "ports.json", "loaded")
+
+
+def existing_directory(text: str) -> Path:
+    if not Path(text).is_dir():
+        raise argparse.ArgumentTypeError(f"{text} is not a directory")
+    return Path(text)
 
 
 def parser() -> argparse.ArgumentParser:
@@ -40,13 +47,14 @@ def parser() -> argparse.ArgumentParser:
     run.add_argument("--to", required=True, type=Path, metavar="DIR",
                      help="directory for results.json, summary.txt, lag.svg and the logs")
     run.add_argument("--postgres", type=Path, metavar="DIR", help="PostgreSQL's programs (default: installed)")
-    run.add_argument("--scratch", type=Path, metavar="DIR", help="where to create the data (default: TMPDIR)")
+    run.add_argument("--scratch", type=existing_directory, metavar="DIR",
+                     help="where to create the data (default: TMPDIR)")
     run.add_argument("--keep", action="store_true", help="keep the data")
     run.add_argument("--load-only", action="store_true", help="stop after the load, and keep the data for --resume")
     kept = run.add_mutually_exclusive_group()
-    kept.add_argument("--reuse", type=Path, metavar="DIR",
+    kept.add_argument("--reuse", type=existing_directory, metavar="DIR",
                       help="use and keep the store that --keep has left here, and replace the services' data")
-    kept.add_argument("--resume", type=Path, metavar="DIR",
+    kept.add_argument("--resume", type=existing_directory, metavar="DIR",
                       help="continue the run in this directory, which stopped before its traffic began, "
                            "and keep its data")
     run.add_argument("--cgroup", type=Path, metavar="DIR",
@@ -80,7 +88,9 @@ def prepare_directory(options: argparse.Namespace, chosen: settings.Settings) ->
     if not options.reuse:
         parent = options.scratch or Path(tempfile.gettempdir())
         check_space(parent, chosen.disk_bytes)
-        return Path(tempfile.mkdtemp(prefix="platbook-scale-", dir=parent.resolve()))
+        directory = Path(tempfile.mkdtemp(prefix="platbook-scale-", dir=parent.resolve()))
+        lock(directory)
+        return directory
     marker = options.reuse / "loaded"
     if not marker.exists() or marker.read_text() != f"{chosen.listings} {chosen.shards}":
         raise ValueError(f"--reuse: {options.reuse} has no loaded store with these --listings and --shards")
@@ -89,6 +99,14 @@ def prepare_directory(options: argparse.Namespace, chosen: settings.Settings) ->
         if path.name not in REUSED:
             shutil.rmtree(path) if path.is_dir() else path.unlink()
     return options.reuse.resolve()
+
+
+def lock(directory: Path) -> None:
+    """Keeps other runs out of a data directory until this process ends."""
+    try:
+        fcntl.flock(os.open(directory, os.O_RDONLY), fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        raise ValueError(f"another run is using {directory}") from None
 
 
 def check_space(directory: Path, needed: int) -> None:
@@ -128,6 +146,7 @@ def starting_point(options: argparse.Namespace, platbook: str) -> Progress:
         defaults = settings.for_size(given.get("listings", 10**7), options.searches, options.mix or settings.MIXES[0])
         chosen = dataclasses.replace(defaults, **given)
         settings.check(chosen)
+        country.check(chosen)
         results = Results(chosen, version, len(os.sched_getaffinity(0)), accounting.machine_memory())
         results.notes = omissions(options, results)
         return Progress(results)
@@ -144,6 +163,8 @@ def starting_point(options: argparse.Namespace, platbook: str) -> Progress:
 
 
 def run_experiment(options: argparse.Namespace, platbook: str) -> bool:
+    if kept := options.resume or options.reuse:
+        lock(kept)
     progress = starting_point(options, platbook)
     results = progress.results
     postgres = options.postgres or Path(subprocess.check_output([ROOT / "ops/setup/postgresql.sh"], text=True).strip())

@@ -89,8 +89,6 @@ class Traffic:
         self.rng = random.Random(1)
         crowded, count = settings.crowded_probes, settings.probes
         self.probes_needed = settings.total(PROBES_PER_S)
-        if country.eventful.stop > len(country.offers) // 2:
-            raise ValueError("too few listings for so long a run; raise --listings")
         watchers = max(1, round(settings.emails / PROBES_PER_S))
         # Other prices are multiples of 500. That of a probe is unique in its ZIP, so only its own cut
         # matches a watcher.

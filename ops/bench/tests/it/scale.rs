@@ -71,12 +71,18 @@ fn the_whole_system_passes_and_its_results_can_be_compared_and_fitted() {
 #[test]
 fn a_run_that_cannot_succeed_is_refused_before_it_starts() {
     let dir = tempfile::tempdir().expect("a directory");
+    std::fs::create_dir(dir.path().join("busy")).expect("a directory");
+    let busy = std::fs::File::open(dir.path().join("busy")).expect("it opens");
+    busy.lock().expect("a lock");
     for (flags, message) in [
         ("--listings 10", "--listings must be"),
         ("--listings 5k --rate 0", "--rate must be above 0"),
         ("--listings 5k --scratch . --disk-bytes 1000000G", "GB free"),
         ("--listings 5k --reuse .", "has no loaded store"),
         ("--listings 5k --cgroup .", "is not a cgroup"),
+        ("--listings 5k --peak-seconds 600", "for so long a run"),
+        ("--resume missing", "is not a directory"),
+        ("--resume busy", "another run is using"),
     ] {
         let (code, text) = rig(dir.path(), &format!("run --to . {flags}"));
         assert!(code == Some(2) && text.contains(message), "{flags}: {text}");
