@@ -16,8 +16,8 @@ use self::postgres::Postgres;
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(90);
 pub(crate) const LISTING_PAGE: &str = "https://homes.example.com/{id}";
-/// The sum of `VALID_FOR` and `RENDER_TIME_MAX` in `deliver::recheck`.
-const CHECK_LIFETIME: Duration = Duration::from_millis(5_500);
+/// The sum of `VALID_FOR` and `RENDER_TIME_MAX` in `deliver::recheck`, rounded up.
+const CHECK_SECONDS_MAX: f64 = 6.0;
 
 /// The database that a test runs on.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -321,7 +321,8 @@ impl Alerts {
     /// Lets the relay accept `MAIL` again, once every email that was checked before this call needs
     /// another check. No metric counts an email between its check and its attempt.
     pub(crate) async fn end_outage(&self) {
-        tokio::time::sleep(CHECK_LIFETIME).await;
+        let expiry = self.metric("delivery_stalled_seconds").await + CHECK_SECONDS_MAX;
+        self.wait_for_metric("delivery_stalled_seconds", |seconds| seconds > expiry).await;
         self.relay.set_reply("MAIL", "");
     }
 
