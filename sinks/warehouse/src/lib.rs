@@ -14,6 +14,7 @@
 //!
 //! [Delta Lake]: https://github.com/delta-io/delta/blob/master/PROTOCOL.md
 
+mod allocator;
 mod audit;
 mod calendar;
 pub mod changes;

@@ -11,6 +11,7 @@ use platbook_program::shutdown::{interruptible, serve};
 use platbook_storage::LocationError;
 use platbook_storage::internal::is_outage;
 
+use crate::allocator;
 use crate::follow::{self, FollowArgs};
 use crate::forget::{self, ForgetArgs};
 use crate::housekeeping::{self, CompactArgs};
@@ -55,16 +56,9 @@ enum Action {
     Rebuild(RebuildArgs),
 }
 
-/// Makes glibc reuse Parquet's page buffers instead of returning each one to the kernel, which
-/// would double the page faults. Freeing a large block raises its dynamic mmap and trim thresholds;
-/// see mallopt(3).
-fn raise_allocator_thresholds() {
-    drop(std::hint::black_box(Vec::<u8>::with_capacity(16 << 20)));
-}
-
 /// Runs the program and exits.
 pub fn main() {
-    raise_allocator_thresholds();
+    allocator::raise_thresholds();
     let scope = Scope { command: "warehouse", ..Scope::default() };
     run::run(scope, act, |error| {
         let is_usage = error.is::<LocationError>() && !is_outage(error.as_ref());
@@ -77,7 +71,10 @@ fn act(invocation: Invocation<Cli>) -> anyhow::Result<()> {
     logging::start(&logging)?;
     platbook_listing::configure(|name| invocation.file.table(name))?;
     match action {
-        None => serve(|stop| follow::run(follow, stop)),
+        None => {
+            allocator::share_heaps();
+            serve(|stop| follow::run(follow, stop))
+        }
         Some(Action::Status(args)) => interruptible(status::run(args), true),
         Some(Action::Import(args)) => interruptible(import::run(args), true),
         Some(Action::Verify(args)) => interruptible(verify::run(args), true),
