@@ -197,21 +197,34 @@ async fn keep_up(
     publish: watch::Sender<State>,
 ) {
     let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+    let mut is_hung = false;
     while !publish.is_closed() {
         let limit = Duration::from_millis(CONNECT_MS_MAX);
-        let reason = match tokio::time::timeout(limit, connect(&address, &dialer, traffic)).await {
+        let connecting = async {
+            // The kernel accepts connections for a hung node, and without TLS the handshake waits
+            // for no reply. A call on such a connection would wait for another ping timeout.
+            if is_hung {
+                return connect_and_probe(&address, &dialer, traffic).await;
+            }
+            let (sender, connection) = connect(&address, &dialer, traffic).await?;
+            Ok((sender, tokio::spawn(connection)))
+        };
+        let reason = match tokio::time::timeout(limit, connecting).await {
             Err(_) => format!("connecting took more than {CONNECT_MS_MAX} ms"),
             Ok(Err(error)) => error,
-            Ok(Ok((sender, connection))) => {
+            Ok(Ok((sender, mut driver))) => {
                 info!(node = %address, ?traffic, "connected");
                 backoff.reset();
+                is_hung = false;
                 publish.send_replace(State::Up(sender));
-                let mut driver = tokio::spawn(connection);
                 loop {
                     tokio::select! {
                         ended = &mut driver => break match ended {
                             Ok(Ok(())) => "the node closed the connection".to_string(),
-                            Ok(Err(error)) => describe(&error),
+                            Ok(Err(error)) => {
+                                is_hung = error.is_timeout();
+                                describe(&error)
+                            }
                             Err(panicked) => panicked.to_string(),
                         },
                         () = publish.closed() => return,
@@ -251,14 +264,7 @@ type Driver = JoinHandle<hyper::Result<()>>;
 async fn renew(address: &str, dialer: &Dialer, traffic: Traffic) -> (Sender, Driver) {
     dialer.renewed().await;
     loop {
-        let proven = async {
-            let (mut sender, connection) = connect(address, dialer, traffic).await?;
-            let driver = tokio::spawn(connection);
-            let request = Request::get(format!("http://{address}/healthz")).body(Full::default());
-            let request = request.map_err(|error| error.to_string())?;
-            sender.send_request(request).await.map_err(|error| describe(&error))?;
-            Ok::<_, String>((sender, driver))
-        };
+        let proven = connect_and_probe(address, dialer, traffic);
         match tokio::time::timeout(Duration::from_millis(CONNECT_MS_MAX), proven).await {
             Ok(Ok(renewed)) => {
                 info!(node = %address, ?traffic, "reconnected with renewed certificates");
@@ -271,6 +277,20 @@ async fn renew(address: &str, dialer: &Dialer, traffic: Traffic) -> (Sender, Dri
         }
         tokio::time::sleep(RENEWAL_PAUSE).await;
     }
+}
+
+/// Returns a connection once the node has answered a request on it.
+async fn connect_and_probe(
+    address: &str,
+    dialer: &Dialer,
+    traffic: Traffic,
+) -> Result<(Sender, Driver), String> {
+    let (mut sender, connection) = connect(address, dialer, traffic).await?;
+    let driver = tokio::spawn(connection);
+    let request = Request::get(format!("http://{address}/healthz")).body(Full::default());
+    let request = request.map_err(|error| error.to_string())?;
+    sender.send_request(request).await.map_err(|error| describe(&error))?;
+    Ok((sender, driver))
 }
 
 const TLS_ADVICE: &str = "check that the node also runs with --tls, and with the same CA";
@@ -321,7 +341,43 @@ fn describe(error: &dyn std::error::Error) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::convert::Infallible;
+
+    use hyper::server::conn::http2::Builder;
+    use hyper::service::service_fn;
+    use tokio::net::TcpListener;
+
     use super::*;
+
+    async fn call(link: &Link) -> Result<Response<Incoming>, LinkError> {
+        let request = Request::post("http://node/rpc/map").body(Full::default()).unwrap();
+        link.send(Traffic::Calls, request, Instant::now() + Duration::from_secs(60)).await
+    }
+
+    #[tokio::test]
+    async fn a_hung_node_gets_no_further_call_until_it_answers() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let link = Link::start(&listener.local_addr().unwrap().to_string(), Dialer::default());
+        let _first = listener.accept().await.unwrap();
+        assert!(matches!(call(&link).await, Err(LinkError::Broken { .. })));
+
+        // The router has completed its handshake when its first bytes arrive.
+        let (second, _) = listener.accept().await.unwrap();
+        second.peek(&mut [0]).await.unwrap();
+        let error = call(&link).await.expect_err("the node is still hung");
+        assert!(matches!(error, LinkError::NotSent { .. }), "{error}");
+
+        drop(second);
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let answer = |_| async { Ok::<_, Infallible>(Response::<Full<Bytes>>::default()) };
+                let server = Builder::new(TokioExecutor::new());
+                tokio::spawn(server.serve_connection(TokioIo::new(stream), service_fn(answer)));
+            }
+        });
+        link.calls.clone().wait_for(|state| matches!(state, State::Up(_))).await.unwrap();
+        assert!(call(&link).await.is_ok());
+    }
 
     #[tokio::test]
     async fn a_request_to_a_dead_node_is_known_not_to_be_sent() {
@@ -329,10 +385,7 @@ mod tests {
         let address = listener.local_addr().unwrap().to_string();
         drop(listener);
         let link = Link::start(&address, Dialer::default());
-        let request = Request::post("http://node/rpc/map").body(Full::default()).unwrap();
-        let deadline = Instant::now() + Duration::from_secs(5);
-        let error =
-            link.send(Traffic::Calls, request, deadline).await.expect_err("the port is closed");
+        let error = call(&link).await.expect_err("the port is closed");
         assert!(matches!(error, LinkError::NotSent { .. }), "{error}");
     }
 }
