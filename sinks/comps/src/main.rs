@@ -30,6 +30,7 @@ mod value;
 mod verify;
 
 use clap::{Parser, Subcommand};
+use platbook_program::internal::allocator::share_heaps;
 use platbook_program::logging::{self, LoggingArgs};
 use platbook_program::run::{self, EXIT_FAILURE};
 use platbook_program::settings::{Invocation, Scope, SettingsArgs};
@@ -79,7 +80,10 @@ fn act(Invocation { cli, file }: Invocation<Cli>) -> anyhow::Result<()> {
     logging::start(&cli.logging)?;
     platbook_listing::configure(|name| file.table(name))?;
     match cli.action {
-        None => shutdown::serve(|stop| serve::run(cli.serve, stop)),
+        None => {
+            share_heaps();
+            shutdown::serve(|stop| serve::run(cli.serve, stop))
+        }
         Some(Action::Estimate(args)) => interruptible(cli::estimate::run(args), true),
         Some(Action::Opportunities(args)) => interruptible(cli::opportunities::run(args), true),
         Some(Action::Backtest(args)) => backtest::run(&args),

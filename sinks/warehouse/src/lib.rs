@@ -14,7 +14,6 @@
 //!
 //! [Delta Lake]: https://github.com/delta-io/delta/blob/master/PROTOCOL.md
 
-mod allocator;
 mod audit;
 mod calendar;
 pub mod changes;

@@ -4,6 +4,7 @@
 //! much of the library again.
 
 use clap::{Parser, Subcommand};
+use platbook_program::internal::allocator::share_heaps;
 use platbook_program::logging::{self, LoggingArgs};
 use platbook_program::run::{self, EXIT_FAILURE, EXIT_USAGE};
 use platbook_program::settings::{Invocation, Scope, SettingsArgs};
@@ -11,7 +12,6 @@ use platbook_program::shutdown::{interruptible, serve};
 use platbook_storage::LocationError;
 use platbook_storage::internal::is_outage;
 
-use crate::allocator;
 use crate::follow::{self, FollowArgs};
 use crate::forget::{self, ForgetArgs};
 use crate::housekeeping::{self, CompactArgs};
@@ -56,9 +56,16 @@ enum Action {
     Rebuild(RebuildArgs),
 }
 
+/// Makes glibc reuse Parquet's page buffers instead of returning each one to the kernel, which
+/// would double the page faults. Freeing a large block raises its dynamic mmap and trim thresholds;
+/// see mallopt(3).
+fn raise_allocator_thresholds() {
+    drop(std::hint::black_box(Vec::<u8>::with_capacity(16 << 20)));
+}
+
 /// Runs the program and exits.
 pub fn main() {
-    allocator::raise_thresholds();
+    raise_allocator_thresholds();
     let scope = Scope { command: "warehouse", ..Scope::default() };
     run::run(scope, act, |error| {
         let is_usage = error.is::<LocationError>() && !is_outage(error.as_ref());
@@ -72,7 +79,7 @@ fn act(invocation: Invocation<Cli>) -> anyhow::Result<()> {
     platbook_listing::configure(|name| invocation.file.table(name))?;
     match action {
         None => {
-            allocator::share_heaps();
+            share_heaps();
             serve(|stop| follow::run(follow, stop))
         }
         Some(Action::Status(args)) => interruptible(status::run(args), true),

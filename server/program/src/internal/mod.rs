@@ -1,5 +1,6 @@
 //! Items that only Platbook's own crates use. They may change in any release.
 
+pub mod allocator;
 pub mod csv;
 
 use std::ffi::OsString;

@@ -1,19 +1,13 @@
 //! Settings of glibc's allocator, which mallopt(3) describes.
 
-/// Makes glibc reuse Parquet's page buffers instead of returning each one to the kernel, which
-/// would double the page faults. Freeing a large block raises its dynamic mmap and trim thresholds.
-pub(crate) fn raise_thresholds() {
-    drop(std::hint::black_box(Vec::<u8>::with_capacity(16 << 20)));
-}
-
 /// Makes all threads share two heaps, unless the operator has set `MALLOC_ARENA_MAX`. Call this
 /// before starting the runtime.
 ///
 /// By default there are up to eight heaps per core, and memory that is freed in one cannot be used
-/// in another. Each step of a round runs on any thread of the blocking pool, so in time every heap
-/// would grow to the size of the largest step.
+/// in another. A large job, such as a refit or a step of a round, runs on any thread of the
+/// blocking pool, so in time every heap would grow to the size of the largest job.
 #[allow(unsafe_code, reason = "glibc's `mallopt` has no safe wrapper")]
-pub(crate) fn share_heaps() {
+pub fn share_heaps() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     if std::env::var_os("MALLOC_ARENA_MAX").is_none() {
         // SAFETY: this parameter is an integer that glibc reads when a thread needs a heap.
