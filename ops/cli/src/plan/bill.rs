@@ -9,6 +9,8 @@ use super::system::{Component, DAY_SECONDS, MONTH_DAYS, System, ZONES, streams};
 const QUEUE_BATCH: f64 = 10.0;
 /// The queue bills each started part of this size as a request.
 const QUEUE_REQUEST_BYTES: f64 = 65_536.0;
+/// A call crosses zones unless it happens to reach its own.
+const CROSSING_SHARE: f64 = 1.0 - 1.0 / ZONES as f64;
 
 /// The prices that are flags.
 #[derive(Clone, Copy, Debug)]
@@ -34,11 +36,13 @@ pub(crate) fn items(
     prices: Prices,
 ) -> Vec<Item> {
     let System { workload, cost, .. } = system;
-    let busy_seconds = MONTH_DAYS * DAY_SECONDS * cost.average_share_of_peak;
+    let feed_seconds = MONTH_DAYS * DAY_SECONDS * system.feed_share_of_peak;
+    let read_seconds = MONTH_DAYS * DAY_SECONDS * cost.average_share_of_peak;
     let emails = system.emails_per_day() * MONTH_DAYS;
     let receives = (QUEUE_BATCH * workload.bytes / QUEUE_REQUEST_BYTES).ceil();
-    let queue_requests = workload.rate / QUEUE_BATCH * (receives + 1.0) * busy_seconds;
-    let crossing_gb = crossing_bytes_per_second(system, components) * busy_seconds / 1e9;
+    let queue_requests = workload.rate / QUEUE_BATCH * (receives + 1.0) * feed_seconds;
+    let fed_bytes = feed_crossing(system, components) * feed_seconds;
+    let crossing_gb = (fed_bytes + read_crossing(system) * read_seconds) / 1e9;
     let mut all = vec![("nodes", nodes as f64 * prices.machine)];
     all.extend(components.iter().map(|one| (one.name, machines(system, one) * prices.machine)));
     all.extend([
@@ -65,10 +69,10 @@ fn machines(system: &System, component: &Component) -> f64 {
         .max(total(component.disk_bytes) / system.machine.disk_bytes)
 }
 
-/// Returns the traffic between zones at the peak. Replication always crosses them, and any other
-/// call does unless it happens to reach its own zone. Responses to users are not included.
-fn crossing_bytes_per_second(system: &System, components: &[Component]) -> f64 {
-    let System { workload, zip_reads, audience, cost, .. } = system;
+/// Returns the bytes per second that the feed sends between zones at its peak. Replication always
+/// crosses them.
+fn feed_crossing(system: &System, components: &[Component]) -> f64 {
+    let System { workload, cost, .. } = system;
     let frames = workload.log_rate() / COPIES;
     let frame_bytes = workload.bytes * COMPRESSED_RATIO;
     // Consoles follow the changes without their bodies.
@@ -78,9 +82,15 @@ fn crossing_bytes_per_second(system: &System, components: &[Component]) -> f64 {
         (streams(components) - consoles) * frame_bytes + consoles * cost.summary_bytes_per_change;
     // A stream goes from a node to a router, and from there to the service.
     let streamed = 2.0 * workload.changes() * change_bytes;
+    (COPIES - 1.0) * frames + (workload.rate * workload.bytes + frames + streamed) * CROSSING_SHARE
+}
+
+/// Returns the same for reads at their peak. Responses to users are not included.
+fn read_crossing(system: &System) -> f64 {
+    let System { workload, zip_reads, audience, cost, .. } = system;
+    let frame_bytes = workload.bytes * COMPRESSED_RATIO;
     // A listing that is read by its ID reaches the router as stored, and the service as JSON.
     let by_id = audience.requests * cost.listings_per_request + system.listings_shown();
     let read = zip_reads.row_bytes_per_second(workload) + by_id * (frame_bytes + workload.bytes);
-    let calls = workload.rate * workload.bytes + frames + streamed + read;
-    (COPIES - 1.0) * frames + calls * (1.0 - 1.0 / ZONES as f64)
+    read * CROSSING_SHARE
 }

@@ -238,7 +238,8 @@ inputs! {
         flagged_share = 0.015,
         /// A busy backup starts a new series when its changes outnumber the rows of its snapshot.
         snapshot_rows_per_change = 1.0,
-        /// The traffic of a month as a share of what the peak rates would add up to.
+        /// The traffic of a month as a share of what the peak rates would add up to. `--daily`
+        /// replaces it for the feed.
         average_share_of_peak = 0.1,
         /// The full snapshots that a backup keeps, each with the changes that follow it.
         backup_series = 2.0,
@@ -278,8 +279,8 @@ impl Costs {
         let unknown = Vec::from_iter(values.into_keys()).join(", ");
         ensure!(
             unknown.is_empty(),
-            "--costs has names that are not inputs of a service: {unknown}; the inputs of the \
-             store are fixed, or have flags"
+            "--costs has names that are not inputs of a service: {unknown}; spell them as \
+             `-o json` does; the inputs of the store are fixed, or have flags"
         );
         Ok(costs)
     }

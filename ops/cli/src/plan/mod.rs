@@ -12,13 +12,14 @@ mod system;
 use std::path::PathBuf;
 
 use anyhow::ensure;
+use clap::{Args, FromArgMatches};
 use platbook_node::default_log_bytes;
 use serde_json::{Value, json};
 
 use self::bill::Prices;
 use self::inputs::Costs;
 use self::model::{Bottleneck, Machine, Workload};
-use self::system::{Audience, Component, Emails, System, ZipFormat, ZipReads};
+use self::system::{Audience, Component, DAY_SECONDS, Emails, System, ZipFormat, ZipReads};
 use crate::output::{self, Format, OutputArgs};
 use crate::servers::Strategy;
 
@@ -47,6 +48,10 @@ pub(crate) struct PlanArgs {
     /// Messages per second in a burst, such as 16667/s
     #[arg(long, value_name = "N/s", value_parser = quantity::rate, default_value = "1/s")]
     rate: f64,
+    /// Messages per day, for the bill and the warehouse's growth [default: --rate for a tenth of
+    /// the day]
+    #[arg(long, value_name = "N", value_parser = quantity::count, conflicts_with = "nodes")]
+    daily: Option<f64>,
     /// Percentage of the messages that change their listing; use about 2 to size for a reload
     #[arg(long, value_name = "PERCENT", default_value_t = 100)]
     #[arg(value_parser = quantity::percent)]
@@ -124,7 +129,7 @@ pub(crate) struct PlanArgs {
     #[arg(value_parser = quantity::throughput)]
     network: f64,
     /// Monthly cost of a machine
-    #[arg(long, value_name = "DOLLARS", default_value_t = 1_000)]
+    #[arg(long, value_name = "DOLLARS", value_parser = quantity::dollars, default_value_t = 1_000)]
     node_price: u32,
     /// Percentage of listings that change between the snapshots of --history; for a reload, see
     /// --rate-changed
@@ -145,7 +150,8 @@ fn parse_emails(text: &str) -> Result<Emails, String> {
     if text == "auto" {
         return Ok(Emails::FromEvents);
     }
-    quantity::count(text).map(Emails::PerDay).map_err(|error| format!("{error} (or give `auto`)"))
+    let expected = "expected the emails per user and day, such as 0.5 (or give `auto`)";
+    quantity::count(text).map(Emails::PerDay).map_err(|_| expected.to_string())
 }
 
 /// Prints the estimate with the measurements and assumptions behind it.
@@ -164,8 +170,12 @@ pub(crate) fn run(args: &PlanArgs) -> anyhow::Result<()> {
         args.price.is_finite() && args.price >= 0.0,
         "--price must be a finite, non-negative number"
     );
+    if let Some(daily) = args.daily {
+        let least = (daily / DAY_SECONDS).ceil();
+        ensure!(daily <= args.rate * DAY_SECONDS, "--daily needs a --rate of at least {least}/s");
+    }
     let cost = Costs::load(args.costs.as_deref())?;
-    let mut plan = if args.serve { server_plan(args, &cost) } else { cluster_plan(args, &cost) };
+    let mut plan = if args.serve { server_plan(args, &cost) } else { cluster_plan(args, &cost) }?;
     if !args.serve && !matches!(args.output.format(), Format::Table) {
         cost.add_deprecated(&mut plan);
     }
@@ -210,6 +220,10 @@ fn system(args: &PlanArgs, cost: &Costs, workload: Workload, nodes: u64) -> Syst
         cost: *cost,
         shards: workload.shards(machine.cores * nodes as f64) as f64,
         zips: args.zips.unwrap_or((workload.listings / LISTINGS_PER_ZIP).min(ZIPS_MAX)).max(1.0),
+        feed_share_of_peak: match args.daily {
+            Some(daily) if workload.rate > 0.0 => daily / (workload.rate * DAY_SECONDS),
+            Some(_) | None => cost.average_share_of_peak,
+        },
         market_events_per_day: args.events.unwrap_or(usual_events),
         warehouse_bytes: warehouse_bytes(args, &workload),
     }
@@ -230,14 +244,15 @@ fn store(args: &PlanArgs) -> (Workload, u64, Bottleneck) {
     }
 }
 
-fn server_plan(args: &PlanArgs, cost: &Costs) -> Value {
+fn server_plan(args: &PlanArgs, cost: &Costs) -> anyhow::Result<Value> {
     let system = system(args, cost, workload(args), 1);
     let mut plan = json!(system.server());
-    describe(args, &system, &mut plan);
-    plan
+    describe(&system, &mut plan);
+    add_inputs(args, &system, &mut plan)?;
+    Ok(plan)
 }
 
-fn cluster_plan(args: &PlanArgs, cost: &Costs) -> Value {
+fn cluster_plan(args: &PlanArgs, cost: &Costs) -> anyhow::Result<Value> {
     let (workload, nodes, limit) = store(args);
     let system = system(args, cost, workload, nodes);
     let System { machine, zip_reads, .. } = system;
@@ -247,6 +262,7 @@ fn cluster_plan(args: &PlanArgs, cost: &Costs) -> Value {
     let listings_per_node = workload.listings * model::COPIES / nodes as f64;
     let table_bytes = workload.copy_bytes() * model::COPIES * machine.space_factor();
     let (log_bytes, log_seconds) = log_size(&workload, nodes, &machine);
+    let limits = system.limits();
     let mut plan = json!({
         "nodes": nodes,
         "limited_by": limit.name(),
@@ -266,12 +282,15 @@ fn cluster_plan(args: &PlanArgs, cost: &Costs) -> Value {
         "alerts_log_text_days": system.log_text_days(),
         "smtp_connections": system.smtp_connections(),
         "alerts_smtp_connections": system.smtp_connections_each(system.alerts().replicas),
-        "limits": system.limits(),
+        "warehouse_bytes_per_month": system.warehouse_bytes_per_month().round(),
+        "fits": system::fits(&limits),
+        "limits": limits,
     });
     plan["components"] = json!(components);
     add_bill(args, &system, nodes, &components, &mut plan);
-    describe(args, &system, &mut plan);
-    plan
+    describe(&system, &mut plan);
+    add_inputs(args, &system, &mut plan)?;
+    Ok(plan)
 }
 
 fn add_bill(
@@ -323,8 +342,8 @@ fn audience(args: &PlanArgs, cost: &Costs) -> Audience {
     }
 }
 
-/// Adds the demand at the peak and in a day, and the inputs, to a `plan` that has its limits.
-fn describe(args: &PlanArgs, system: &System, plan: &mut Value) {
+/// Adds the demand at the peak and in a day to a `plan` that has its limits.
+fn describe(system: &System, plan: &mut Value) {
     for (name, value) in [
         ("listings", system.workload.listings),
         ("messages_per_second", system.workload.rate),
@@ -345,6 +364,7 @@ fn describe(args: &PlanArgs, system: &System, plan: &mut Value) {
         "changes": system.changes_per_day().round(),
         "events": system.events_per_day().round(),
         "emails": system.emails_per_day().round(),
+        "digests_from_events": system.digests_from_events().round(),
         "emails_from_events": system.emails_from_events().round(),
     });
     let ZipReads { per_second, listings, cached, format } = system.zip_reads;
@@ -356,19 +376,39 @@ fn describe(args: &PlanArgs, system: &System, plan: &mut Value) {
             "format": format,
             "response_bytes": response_bytes.round(),
             "cached_percent": (cached * 100.0).round(),
-            // Any router can get any ZIP, so with even reads each must hold that share of all.
-            "cache_bytes_per_router": (cached * system.zips * response_bytes).round(),
+            "cache_bytes_per_router": system.router_cache_bytes().round(),
             "router_links_filled": (system.router_links() * 10.0).round() / 10.0,
         });
     }
     plan["first_bottleneck"] = plan["limits"][0].clone();
-    plan["measured"] = measured(&system.machine);
-    plan["assumed"] = assumed(args, system);
-    plan["sources"] = sources::by_input();
+}
+
+/// Returns the inputs of the model, under `measured` and `assumed`.
+fn inputs(args: &PlanArgs, system: &System) -> Value {
+    let mut all = json!({"measured": measured(&system.machine), "assumed": assumed(args, system)});
+    system.cost.describe(&mut all);
+    all
+}
+
+/// Returns the inputs that a workload of the same size has if the user gives no other.
+fn default_inputs(args: &PlanArgs, given: &System) -> anyhow::Result<Value> {
+    let command = PlanArgs::augment_args(clap::Command::new("plan"));
+    let flags = command.try_get_matches_from(["plan", "--listings=0"])?;
+    let usual = PlanArgs { listings: args.listings, ..PlanArgs::from_arg_matches(&flags)? };
+    Ok(inputs(&usual, &system(&usual, &Costs::load(None)?, given.workload, 1)))
+}
+
+/// Adds the inputs, and the source of each assumption.
+fn add_inputs(args: &PlanArgs, system: &System, plan: &mut Value) -> anyhow::Result<()> {
+    let mut given = inputs(args, system);
+    plan["measured"] = given["measured"].take();
+    plan["assumed"] = given["assumed"].take();
+    plan["sources"] =
+        sources::by_input(&plan["assumed"], &default_inputs(args, system)?["assumed"]);
     if matches!(args.emails, Emails::FromEvents) {
         plan["sources"]["emails_per_user_and_day"] = "derived from the events".into();
     }
-    system.cost.describe(plan);
+    Ok(())
 }
 
 /// Returns each node's `--log-bytes-max`, and the seconds of changes that the log then retains.
@@ -417,6 +457,7 @@ fn assumed(args: &PlanArgs, system: &System) -> Value {
         "dollars_a_month_per_gb": args.price,
         "saved_searches_per_user": args.searches,
         "emails_per_user_and_day": system.emails_per_user_day(),
+        "messages_per_day": (system.workload.rate * DAY_SECONDS * system.feed_share_of_peak).round(),
         "market_events_per_day": system.market_events_per_day,
         "zips": system.zips.round(),
         "zip_reads_per_second": system.zip_reads.per_second,

@@ -60,6 +60,13 @@ pub(crate) fn count(text: &str) -> Result<f64, String> {
     parse(text, "").ok_or_else(|| expected(text, "a number such as 200M"))
 }
 
+/// Parses a whole number of dollars, with or without its sign.
+pub(crate) fn dollars(text: &str) -> Result<u32, String> {
+    let number = without_separators(text.strip_prefix('$').unwrap_or(text), false);
+    let dollars = number.and_then(|number| number.parse().ok());
+    dollars.ok_or_else(|| expected(text, "whole dollars, such as 1000"))
+}
+
 /// Parses a rate per second.
 pub(crate) fn rate(text: &str) -> Result<f64, String> {
     parse(text, "/s").ok_or_else(|| expected(text, "a rate such as 16667/s"))
@@ -104,6 +111,12 @@ mod tests {
         assert_eq!(count("2,0000,0000"), Ok(2e8));
         assert_eq!(rate("1,66,667/s"), Ok(166_667.0));
         assert_eq!(bytes("1,00,000GB"), Ok(1e14));
+    }
+
+    #[test]
+    fn a_price_can_have_a_dollar_sign_and_separators() {
+        assert_eq!(["1200", "$1,200"].map(dollars), [Ok(1_200), Ok(1_200)]);
+        assert!(dollars("12.50").is_err() && dollars("-1").is_err());
     }
 
     #[test]

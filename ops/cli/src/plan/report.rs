@@ -7,7 +7,7 @@ use crate::output;
 use crate::table::{self, Column};
 
 /// The fields shown in table output, in order.
-const ROWS: [&str; 24] = [
+const ROWS: [&str; 25] = [
     "listings",
     "messages_per_second",
     "changes_per_second",
@@ -32,6 +32,7 @@ const ROWS: [&str; 24] = [
     "network_bytes_per_second",
     "cpu_us_per_change",
     "full_load_seconds",
+    "warehouse_bytes_per_month",
 ];
 
 /// The same for one server.
@@ -54,7 +55,7 @@ const SERVER_ROWS: [&str; 13] = [
 const PEAK_NOTE: &str = "\nthese rates are peaks; the totals of a day are under \"day\" below";
 
 const SOURCE_COLUMNS: [Column; 3] =
-    [table::text("assumed", 38), table::text("", 10), table::text("source of the default", 60)];
+    [table::text("assumed", 38), table::text("", 10), table::text("source", 60)];
 const COLUMNS: [Column; 2] = [table::text("", 38), table::text("", 24)];
 const COMPONENT_COLUMNS: [Column; 6] = [
     table::text("COMPONENT", 12),
@@ -81,7 +82,10 @@ fn print_components(plan: &Value) -> anyhow::Result<()> {
     output::line(&format!("\n{}", table::head(&COMPONENT_COLUMNS)))?;
     for row in plan["components"].as_array().into_iter().flatten() {
         let fields = ["name", "replicas", "cores", "disk_bytes", "memory_bytes", "shards"];
-        output::line(&table::row(&COMPONENT_COLUMNS, fields.map(|field| shown(&row[field]))))?;
+        // A number of shards is copied into a setting, which takes no unit.
+        let cell =
+            |field| if field == "shards" { table::shown(&row[field]) } else { shown(&row[field]) };
+        output::line(&table::row(&COMPONENT_COLUMNS, fields.map(cell)))?;
     }
     Ok(())
 }
@@ -138,6 +142,9 @@ pub(super) fn cluster(plan: &Value) -> anyhow::Result<()> {
     }
     print_components(plan)?;
     print_limits(plan)?;
+    if plan["fits"] == false {
+        output::line("the workload does not fit; more replicas cannot lift a limit above 100%")?;
+    }
     print_bill(plan)?;
     print_inputs(plan)
 }

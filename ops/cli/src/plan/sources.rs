@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 /// Each source, with the names of its inputs.
-const SOURCES: [(&str, &str); 12] = [
+const SOURCES: [(&str, &str); 13] = [
     ("estimate from Realtor.com's listing counts and NAR's sales", "market_events_per_day"),
     ("estimate from the US population in Eastern time", "morning_share"),
     ("estimate: a burst has no events beyond the market's", "cut_share"),
@@ -15,8 +15,9 @@ const SOURCES: [(&str, &str); 12] = [
     ),
     ("worst case", "changed_percent_of_messages zip_cached_percent homes_bytes_per_search"),
     ("estimate, as in the scale run", "searches_per_zip zips_per_search digest_share"),
+    ("estimate: --rate for average_share_of_peak of the day", "messages_per_day"),
     ("Platbook's behaviour", "copies snapshot_rows_per_change"),
-    ("compaction benchmark", "times_that_tables_are_written_again"),
+    ("compaction benchmark", REWRITES),
     (
         "example machine",
         "cores memory_bytes disk_bytes disk_bytes_per_second disk_operations_per_second \
@@ -37,10 +38,15 @@ const SOURCES: [(&str, &str); 12] = [
     ),
 ];
 
-/// Returns an object with the source of each input.
-pub(super) fn by_input() -> Value {
+/// This input has no default of its own, because it follows from `--compaction`.
+const REWRITES: &str = "times_that_tables_are_written_again";
+
+/// Returns an object with the source of each `assumed` input. One that differs from its value in
+/// `defaults` comes from the user.
+pub(super) fn by_input(assumed: &Value, defaults: &Value) -> Value {
+    let is_given = |name: &str| name != REWRITES && assumed[name] != defaults[name];
     let pairs = SOURCES
         .iter()
         .flat_map(|(source, names)| names.split(' ').map(move |name| (name, *source)));
-    pairs.collect()
+    pairs.map(|(name, source)| (name, if is_given(name) { "given" } else { source })).collect()
 }

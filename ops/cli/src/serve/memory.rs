@@ -12,6 +12,8 @@ use crate::setup::{Service, set};
 
 /// The node gets one of this many parts of the budget.
 pub(crate) const NODE_DIVISOR: i64 = 4;
+/// The same for the router's cache of ZIPs.
+pub(crate) const CACHE_DIVISOR: i64 = 32;
 pub(crate) const DEFAULT_MIB: u32 = 4_096;
 pub(super) const MIB_MIN: u32 = 2_048;
 pub(super) const WATCH_INTERVAL: Duration = Duration::from_secs(60);
@@ -24,7 +26,7 @@ pub(super) fn configure(installation: &Installation, tables: &mut Table) {
     set(tables, &["node", "memory_max"], bytes / NODE_DIVISOR);
     set(tables, &["sql", "memory_mib"], mib / 8);
     set(tables, &["router", "limits", "request_bytes_in_flight_max"], bytes / 32);
-    set(tables, &["router", "limits", "cache_bytes_max"], bytes / 32);
+    set(tables, &["router", "limits", "cache_bytes_max"], bytes / CACHE_DIVISOR);
     let queues = installation.processes.iter().filter(|one| one.service == Service::Ingest).count();
     if let Some(share) = (bytes / 16).checked_div(queues as i64) {
         set(tables, &["ingest", "held_bytes_max"], share.max(QUEUE_BYTES_MIN));

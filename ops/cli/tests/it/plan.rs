@@ -94,12 +94,57 @@ fn every_assumption_names_its_source() {
 }
 
 #[test]
+fn an_input_that_the_user_gives_is_not_credited_to_another_source() {
+    let given = |plan: Value| {
+        let sources = plan["sources"].as_object().expect("the sources").iter();
+        Vec::from_iter(sources.filter(|(_, from)| *from == "given").map(|(name, _)| name.clone()))
+    };
+    for flags in [SERVER, "--nodes 10", "--listings 1k --rate 50 --compaction universal"] {
+        assert_eq!(given(plan(flags)), [""; 0], "{flags}");
+    }
+    let own = with_costs(&format!("{SERVER} --events 9 --memory 8GB"), r#"{"cut_share": 0.1}"#);
+    assert_eq!(given(own), ["cut_share", "market_events_per_day", "memory_bytes"]);
+}
+
+#[test]
+fn the_messages_of_a_day_change_the_bill_for_the_feed_but_not_for_reads() {
+    let [usual, quiet, silent] =
+        ["", " --daily 14400288", " --daily 0"].map(|daily| plan(&format!("{MISSION}{daily}")));
+    assert_eq!(quiet["day"]["changes"], 14_400_288.0);
+    assert_eq!(quiet["components"], usual["components"]);
+    assert_eq!(quiet["warehouse_bytes_per_month"], (14_400_288.0 * 30.0 * 2_400.0_f64).round());
+    let dollars = |plan, item| number(plan, "bill", item, "dollars_a_month");
+    assert_eq!(
+        [&usual, &quiet, &silent].map(|one| dollars(one, "queue requests")),
+        [518.0, 52.0, 0.0]
+    );
+    let [usual, quiet, reads] =
+        [&usual, &quiet, &silent].map(|one| dollars(one, "cross-zone traffic"));
+    // The ZIP reads alone send 10.5 GB per second, two thirds of it across zones.
+    assert!(reads > 36_288.0, "{reads}");
+    assert!(((usual - reads) / 10.0 - (quiet - reads)).abs() < 2.0, "{usual} {quiet} {reads}");
+}
+
+#[test]
+fn the_cache_that_spares_the_nodes_must_fit_in_memory() {
+    let [small, large] = [25, 90].map(|percent| plan(&format!("{MISSION} --zip-cached {percent}")));
+    assert_eq!(number(&small, "components", "routers", "memory_bytes"), 10_250.0 * 10.5e6);
+    assert_eq!(small["fits"], true);
+    assert!(large["fits"] == false && large["first_bottleneck"]["name"] == "router cache");
+    assert!(text(&format!("{MISSION} --zip-cached 90"), "table").contains("does not fit"));
+    assert_eq!(plan(&format!("{MISSION} --zip-cached 90 --zip-reads 0"))["fits"], true);
+    // One server gives its router a 32nd of the budget, and half of 100 ZIPs take 525 MB.
+    assert_eq!(plan(&format!("{SERVER} --zips 100 --zip-cached 50"))["memory_mib"], 16 * 1_024);
+}
+
+#[test]
 fn emails_follow_the_events_of_a_day_and_not_the_rate_of_a_burst() {
     for rate in [1, 16_667] {
         let flags = format!("{SEARCHES} --events 100k --rate {rate}");
         let plan = with_costs(&flags, &format!("{{{SELECTIVITY}}}"));
         // With one match a day on average, 1/e of the 50 million digests are empty.
         assert_eq!(plan["day"]["emails"], 50e6 + 31_606_028.0);
+        assert_eq!(plan["day"]["digests_from_events"], 31_606_028.0);
         assert_eq!(plan["emails_per_second"], 5_787.0 + 3_951.0);
         assert_eq!(plan["listings_shown_per_second"], 5_787.0 + 6_250.0);
         assert_eq!(number(&plan, "bill", "email", "dollars_a_month"), 244_818.0);
@@ -341,7 +386,8 @@ fn comps_has_enough_replicas_to_fit_on_small_machines() {
 #[test]
 fn inputs_that_would_be_misread_are_refused() {
     let dir = tempfile::tempdir().expect("a directory");
-    let cases: [(&str, &[u8], &str); 13] = [
+    let cases: [(&str, &[u8], &str); 14] = [
+        ("--daily 5M", b"{}", "a --rate of at least 58/s"),
         ("", br#"{"event_peak_factor": 0.1}"#, "must be at least 1"),
         ("--emails many", b"{}", "or give `auto`"),
         ("--serve --log-hours 24", b"{}", "cannot be used with"),

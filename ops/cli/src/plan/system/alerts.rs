@@ -97,6 +97,11 @@ impl System {
         self.searches() * self.average(self.daily_emails())
     }
 
+    /// Returns the digests among those emails.
+    pub(crate) fn digests_from_events(&self) -> f64 {
+        self.searches() * self.cost.digest_share * self.daily_emails().digest
+    }
+
     pub(crate) fn emails_per_user_day(&self) -> f64 {
         match self.audience.emails {
             Emails::PerDay(count) => count,

@@ -33,6 +33,11 @@ pub(super) fn ranked(mut all: Vec<(&'static str, f64, &'static str)>) -> Vec<Lim
         .collect()
 }
 
+/// Returns whether the workload is within every limit.
+pub(crate) fn fits(limits: &[Limit]) -> bool {
+    limits.iter().all(|limit| limit.load <= 1.0)
+}
+
 impl System {
     fn warehouse_limits(&self) -> [(&'static str, f64, &'static str); 5] {
         let members = (needed(self.warehouse_cores()).max(REPLICAS_MIN) as f64).min(self.shards);
@@ -135,6 +140,13 @@ impl System {
                 "the number of shards is limited, and oversized shards move slowly",
             ),
         ];
+        if self.router_cache_bytes() > 0.0 {
+            all.push((
+                "router cache",
+                self.router_cache_bytes() / self.machine.memory_bytes,
+                "every router holds the cached share of all ZIPs in memory; lower --zip-cached",
+            ));
+        }
         all.extend(self.warehouse_limits());
         all.extend(self.disk_limits(held));
         ranked(all)

@@ -12,9 +12,10 @@ mod server;
 use serde::Serialize;
 
 pub(crate) use self::alerts::Emails;
+pub(crate) use self::limits::fits;
 pub(crate) use self::reads::{ZipFormat, ZipReads};
 use super::inputs::Costs;
-use super::model::{COMPRESSED_RATIO, Machine, UTILIZATION, Workload};
+use super::model::{COMPRESSED_RATIO, Machine, UTILIZATION, WAREHOUSE_RATIO, Workload};
 
 pub(crate) const MONTH_DAYS: f64 = 30.0;
 pub(crate) const DAY_SECONDS: f64 = 86_400.0;
@@ -81,6 +82,8 @@ pub(crate) struct System {
     pub(crate) cost: Costs,
     pub(crate) shards: f64,
     pub(crate) zips: f64,
+    /// The messages of a day as a share of what the peak rate would add up to.
+    pub(crate) feed_share_of_peak: f64,
     /// New listings, and changes of price or status.
     pub(crate) market_events_per_day: f64,
     /// The stored size of `listing_changes`.
@@ -117,7 +120,21 @@ pub(crate) fn streams(components: &[Component]) -> f64 {
 
 impl System {
     pub(crate) fn changes_per_day(&self) -> f64 {
-        self.workload.changes() * DAY_SECONDS * self.cost.average_share_of_peak
+        self.workload.changes() * DAY_SECONDS * self.feed_share_of_peak
+    }
+
+    pub(crate) fn warehouse_bytes_per_month(&self) -> f64 {
+        self.changes_per_day() * MONTH_DAYS * self.workload.bytes * WAREHOUSE_RATIO
+    }
+
+    /// Any router can get any ZIP, so with even reads each must hold the cached share of all ZIPs.
+    pub(crate) fn router_cache_bytes(&self) -> f64 {
+        if self.zip_reads.per_second == 0.0 {
+            return 0.0;
+        }
+        self.zip_reads.cached
+            * self.zips
+            * self.zip_reads.response_bytes(&self.workload, &self.cost)
     }
 
     fn per_kb(&self, cost_us: f64) -> f64 {
@@ -154,10 +171,9 @@ impl System {
             + self.per_change(self.cost.stream_us * streams(&all));
         // Large responses fill a router's network link before they occupy its cores.
         let links = self.router_links();
-        all.insert(
-            0,
-            Component::new("routers", needed(links.max(busy / self.machine.cores)), busy),
-        );
+        let routers = Component::new("routers", needed(links.max(busy / self.machine.cores)), busy);
+        let memory_bytes = Some(self.router_cache_bytes() as u64).filter(|bytes| *bytes > 0);
+        all.insert(0, Component { memory_bytes, ..routers });
         for component in &mut all {
             let busy = component.cores + self.batching(component.name) * component.replicas as f64;
             component.cores = if busy < 1.0 { (busy * 1e3).round() / 1e3 } else { rounded(busy) };

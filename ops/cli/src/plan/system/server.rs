@@ -6,12 +6,10 @@ use platbook_node::default_log_bytes;
 use serde::Serialize;
 
 use super::alerts::{LOG_DAYS, SMTP_CONNECTIONS_MAX};
-use super::limits::{Limit, ranked};
-use super::{COMPS_COMPACTION_FACTOR, CONSOLE_STREAMS_MAX, MONTH_DAYS, System, needed, rounded};
-use crate::plan::model::{
-    Bottleneck, COPIES, MEMORY_PER_LISTING, UTILIZATION, WAREHOUSE_RATIO, Workload,
-};
-use crate::serve::memory::{DEFAULT_MIB, NODE_DIVISOR};
+use super::limits::{Limit, fits, ranked};
+use super::{COMPS_COMPACTION_FACTOR, CONSOLE_STREAMS_MAX, System, needed, rounded};
+use crate::plan::model::{Bottleneck, COPIES, MEMORY_PER_LISTING, UTILIZATION, Workload};
+use crate::serve::memory::{CACHE_DIVISOR, DEFAULT_MIB, NODE_DIVISOR};
 
 const MIB: f64 = 1_048_576.0;
 const GIB: f64 = 1_024.0 * MIB;
@@ -41,7 +39,6 @@ pub(crate) struct Server {
 impl System {
     pub(crate) fn server(&self) -> Server {
         let limits = self.server_limits();
-        let monthly_bytes = self.changes_per_day() * MONTH_DAYS * self.workload.bytes;
         // The cores that would load everything in one second are the CPU seconds of that load.
         let load = Workload { rate: self.workload.listings, changed: 1.0, ..self.workload };
         Server {
@@ -50,10 +47,10 @@ impl System {
             memory_mib: (self.server_memory_bytes() / MIB) as u64,
             disk_bytes: (self.server_stored_bytes() / UTILIZATION / 1e9).ceil() * 1e9,
             backup_bytes: self.backup_bytes().round(),
-            warehouse_bytes_per_month: (monthly_bytes * WAREHOUSE_RATIO).round(),
+            warehouse_bytes_per_month: self.warehouse_bytes_per_month().round(),
             full_load_cpu_seconds: System { workload: load, ..*self }.load_cores().round(),
             alerts_smtp_connections: self.smtp_connections_each(1),
-            fits: limits.iter().all(|limit| limit.load <= 1.0),
+            fits: fits(&limits),
             limits,
         }
     }
@@ -90,15 +87,17 @@ impl System {
             + self.per_request(self.cost.embedded_query_us + self.cost.console_us_per_request)
     }
 
-    /// Returns the smallest budget, in whole GiB, whose shares suffice for the node and for the
-    /// services. It is never below the default.
+    /// Returns the smallest budget, in whole GiB, whose shares suffice for the node, the router's
+    /// cache and the services. It is never below the default.
     fn server_memory_bytes(&self) -> f64 {
         let System { workload: Workload { listings, .. }, cost, .. } = self;
         let node = listings * MEMORY_PER_LISTING;
         let services = cost.serve_services_bytes
             + listings * (cost.comps_bytes_per_listing + cost.index_bytes_per_searchable_listing)
             + self.live_streams() * cost.console_bytes_per_stream;
-        let budget = (node * NODE_DIVISOR as f64).max(services / SERVICES_SHARE);
+        let budget = (node * NODE_DIVISOR as f64)
+            .max(self.router_cache_bytes() * CACHE_DIVISOR as f64)
+            .max(services / SERVICES_SHARE);
         ((budget / GIB).ceil() * GIB).max(f64::from(DEFAULT_MIB) * MIB)
     }
 
