@@ -457,7 +457,8 @@ fn assumed(args: &PlanArgs, system: &System) -> Value {
         "dollars_a_month_per_gb": args.price,
         "saved_searches_per_user": args.searches,
         "emails_per_user_and_day": system.emails_per_user_day(),
-        "messages_per_day": (system.workload.rate * DAY_SECONDS * system.feed_share_of_peak).round(),
+        "messages_per_day":
+            (system.workload.rate * DAY_SECONDS * system.feed_share_of_peak).round(),
         "market_events_per_day": system.market_events_per_day,
         "zips": system.zips.round(),
         "zip_reads_per_second": system.zip_reads.per_second,
