@@ -36,12 +36,18 @@ macro_rules! inputs {
                 })
             }
 
-            pub(crate) fn describe(&self, plan: &mut Value) {
-                $(plan["measured"][stringify!($measured)] = self.$measured.into();)*
-                $(plan["assumed"][stringify!($assumed)] = self.$assumed.into();)*
+            pub(crate) fn describe(&self, all: &mut Inputs) {
+                $(all.measured[stringify!($measured)] = self.$measured.into();)*
+                $(all.assumed[stringify!($assumed)] = self.$assumed.into();)*
             }
         }
     };
+}
+
+/// The inputs of a plan. Each part is a JSON object of numbers, by name.
+pub(crate) struct Inputs {
+    pub(crate) measured: Value,
+    pub(crate) assumed: Value,
 }
 
 inputs! {

@@ -17,7 +17,7 @@ use platbook_node::default_log_bytes;
 use serde_json::{Value, json};
 
 use self::bill::Prices;
-use self::inputs::Costs;
+use self::inputs::{Costs, Inputs};
 use self::model::{Bottleneck, Machine, Workload};
 use self::system::{Audience, Component, DAY_SECONDS, Emails, System, ZipFormat, ZipReads};
 use crate::output::{self, Format, OutputArgs};
@@ -383,15 +383,14 @@ fn describe(system: &System, plan: &mut Value) {
     plan["first_bottleneck"] = plan["limits"][0].clone();
 }
 
-/// Returns the inputs of the model, under `measured` and `assumed`.
-fn inputs(args: &PlanArgs, system: &System) -> Value {
-    let mut all = json!({"measured": measured(&system.machine), "assumed": assumed(args, system)});
+fn inputs(args: &PlanArgs, system: &System) -> Inputs {
+    let mut all = Inputs { measured: measured(&system.machine), assumed: assumed(args, system) };
     system.cost.describe(&mut all);
     all
 }
 
 /// Returns the inputs that a workload of the same size has if the user gives no other.
-fn default_inputs(args: &PlanArgs, given: &System) -> anyhow::Result<Value> {
+fn default_inputs(args: &PlanArgs, given: &System) -> anyhow::Result<Inputs> {
     let command = PlanArgs::augment_args(clap::Command::new("plan"));
     let flags = command.try_get_matches_from(["plan", "--listings=0"])?;
     let usual = PlanArgs { listings: args.listings, ..PlanArgs::from_arg_matches(&flags)? };
@@ -400,11 +399,11 @@ fn default_inputs(args: &PlanArgs, given: &System) -> anyhow::Result<Value> {
 
 /// Adds the inputs, and the source of each assumption.
 fn add_inputs(args: &PlanArgs, system: &System, plan: &mut Value) -> anyhow::Result<()> {
-    let mut given = inputs(args, system);
-    plan["measured"] = given["measured"].take();
-    plan["assumed"] = given["assumed"].take();
-    plan["sources"] =
-        sources::by_input(&plan["assumed"], &default_inputs(args, system)?["assumed"]);
+    let Inputs { measured, assumed } = inputs(args, system);
+    let sources = sources::by_input(&assumed, &default_inputs(args, system)?.assumed);
+    plan["measured"] = measured;
+    plan["assumed"] = assumed;
+    plan["sources"] = sources;
     if matches!(args.emails, Emails::FromEvents) {
         plan["sources"]["emails_per_user_and_day"] = "derived from the events".into();
     }
