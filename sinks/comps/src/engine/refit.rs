@@ -8,11 +8,16 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::Result;
+use platbook_program::internal::allocator::release_free_pages;
 use platbook_valuation::{BlockId, MarketId};
 
 use super::fitted::Evidence;
 use super::{Engine, Fitted, Summary, Tenure, own_blocks};
 use crate::row::{Source, key};
+
+/// A smaller market leaves little scratch space, and may be fitted faster than the heaps are
+/// searched for it.
+const LARGE_MARKET_LISTINGS: u64 = 50_000;
 
 /// When a new model estimates the offers of its market.
 #[derive(Clone, Copy, PartialEq)]
@@ -80,6 +85,10 @@ impl Engine {
         // From here on the market keeps its blocks, but it may have lost some since it was queued.
         let is_stored = self.database.catalog().has_market(id);
         let result = if is_stored { work() } else { Ok(()) };
+        let listings = self.database.catalog().listings_read_by(id);
+        if listings >= LARGE_MARKET_LISTINGS {
+            release_free_pages();
+        }
         let mut state = self.state_mut();
         state.rescored.clear();
         state.refitting = None;
