@@ -8,6 +8,7 @@ mod quantity;
 mod report;
 mod sources;
 mod system;
+mod warnings;
 
 use std::path::PathBuf;
 
@@ -19,7 +20,7 @@ use serde_json::{Value, json};
 use self::bill::Prices;
 use self::inputs::{Costs, Inputs};
 use self::model::{Bottleneck, Machine, Workload};
-use self::system::{Audience, Component, DAY_SECONDS, Emails, System, ZipFormat, ZipReads};
+use self::system::{Audience, Component, DAY_SECONDS, Emails, Node, System, ZipFormat, ZipReads};
 use crate::output::{self, Format, OutputArgs};
 use crate::servers::Strategy;
 
@@ -42,7 +43,7 @@ pub(crate) struct PlanArgs {
     /// Number of listings, such as 200M
     #[arg(long, value_name = "N", value_parser = quantity::count, group = "load")]
     listings: Option<f64>,
-    /// Size one server that runs everything, instead of a cluster
+    /// Size one server that runs everything, instead of a cluster; this plan has no bill
     #[arg(long, conflicts_with_all = ["nodes", "log_hours"])]
     serve: bool,
     /// Messages per second in a burst, such as 16667/s
@@ -137,7 +138,7 @@ pub(crate) struct PlanArgs {
     #[arg(value_parser = quantity::percent)]
     changed: u32,
     /// Monthly cost of 1 GB of warehouse or backup storage
-    #[arg(long, value_name = "DOLLARS", default_value_t = 0.023)]
+    #[arg(long, value_name = "DOLLARS", value_parser = quantity::price, default_value_t = 0.023)]
     price: f64,
     /// JSON object that replaces inputs of the services, such as {"flagged_share": 0.05}
     #[arg(long, value_name = "FILE")]
@@ -262,7 +263,11 @@ fn cluster_plan(args: &PlanArgs, cost: &Costs) -> anyhow::Result<Value> {
     let listings_per_node = workload.listings * model::COPIES / nodes as f64;
     let table_bytes = workload.copy_bytes() * model::COPIES * machine.space_factor();
     let (log_bytes, log_seconds) = log_size(&workload, nodes, &machine);
-    let limits = system.limits();
+    let node = Node {
+        memory_bytes: model::NODE_BYTES + listings_per_node * model::MEMORY_PER_LISTING,
+        network_rate: zip_reads.node_bytes_per_second(&workload) / nodes as f64,
+    };
+    let limits = system.limits(node, &components);
     let mut plan = json!({
         "nodes": nodes,
         "limited_by": limit.name(),
@@ -271,8 +276,7 @@ fn cluster_plan(args: &PlanArgs, cost: &Costs) -> anyhow::Result<Value> {
         "disk_bytes_per_node": (table_bytes / nodes as f64).round(),
         "log_bytes_per_node": log_bytes,
         "log_window_seconds": log_seconds.round(),
-        "memory_bytes_per_node":
-            (model::NODE_BYTES + listings_per_node * model::MEMORY_PER_LISTING).round(),
+        "memory_bytes_per_node": node.memory_bytes.round(),
         "dollars_a_month": nodes.saturating_add(routers).saturating_mul(args.node_price.into()),
         "network_bytes_per_second": (workload.rate * workload.bytes + workload.log_rate()
             + zip_reads.bytes_per_second(&workload, cost)).round(),
@@ -381,6 +385,7 @@ fn describe(system: &System, plan: &mut Value) {
         });
     }
     plan["first_bottleneck"] = plan["limits"][0].clone();
+    plan["warnings"] = warnings::of(system).into();
 }
 
 fn inputs(args: &PlanArgs, system: &System) -> Inputs {

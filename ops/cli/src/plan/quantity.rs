@@ -57,7 +57,7 @@ fn expected(text: &str, example: &str) -> String {
 
 /// Parses a count.
 pub(crate) fn count(text: &str) -> Result<f64, String> {
-    parse(text, "").ok_or_else(|| expected(text, "a number such as 200M"))
+    parse(text, "").ok_or_else(|| expected(text, "a number such as 500k, 200M or 1G"))
 }
 
 /// Parses a whole number of dollars, with or without its sign.
@@ -67,14 +67,20 @@ pub(crate) fn dollars(text: &str) -> Result<u32, String> {
     dollars.ok_or_else(|| expected(text, "whole dollars, such as 1000"))
 }
 
+/// Parses dollars with any number of decimal places, with or without their sign.
+pub(crate) fn price(text: &str) -> Result<f64, String> {
+    let number = text.strip_prefix('$').unwrap_or(text);
+    number.parse().map_err(|_| "expected dollars, such as 0.023".to_string())
+}
+
 /// Parses a rate per second.
 pub(crate) fn rate(text: &str) -> Result<f64, String> {
-    parse(text, "/s").ok_or_else(|| expected(text, "a rate such as 16667/s"))
+    parse(text, "/s").ok_or_else(|| expected(text, "a rate per second, such as 16667/s"))
 }
 
 /// Parses a size in bytes.
 pub(crate) fn bytes(text: &str) -> Result<f64, String> {
-    parse(text, "B").ok_or_else(|| expected(text, "a size such as 800TB"))
+    parse(text, "B").ok_or_else(|| expected(text, "a size such as 10KB or 64GB, in capitals"))
 }
 
 /// Parses bytes per second.
@@ -116,6 +122,7 @@ mod tests {
     #[test]
     fn a_price_can_have_a_dollar_sign_and_separators() {
         assert_eq!(["1200", "$1,200"].map(dollars), [Ok(1_200), Ok(1_200)]);
+        assert_eq!(["0.023", "$0.023"].map(price), [Ok(0.023), Ok(0.023)]);
         assert!(dollars("12.50").is_err() && dollars("-1").is_err());
     }
 

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::model::UTILIZATION;
 use super::quantity::short;
 use crate::output;
 use crate::table::{self, Column};
@@ -36,7 +37,7 @@ const ROWS: [&str; 25] = [
 ];
 
 /// The same for one server.
-const SERVER_ROWS: [&str; 13] = [
+const SERVER_ROWS: [&str; 14] = [
     "listings",
     "changes_per_second",
     "users",
@@ -48,6 +49,7 @@ const SERVER_ROWS: [&str; 13] = [
     "disk_bytes",
     "backup_bytes",
     "warehouse_bytes_per_month",
+    "days_until_disk_is_full",
     "full_load_cpu_seconds",
     "alerts_smtp_connections",
 ];
@@ -101,6 +103,27 @@ fn print_limits(plan: &Value) -> anyhow::Result<()> {
     output::line(&format!("\nfirst bottleneck: {name}, at {} of its capacity", percent(first)))
 }
 
+/// Says whether the workload fits, with a `remedy` if it does not.
+fn print_verdict(plan: &Value, remedy: &str) -> anyhow::Result<()> {
+    let load = plan["first_bottleneck"]["load"].as_f64().unwrap_or_default();
+    output::line(&if plan["fits"] == false {
+        format!("the workload does not fit {remedy}")
+    } else if load > UTILIZATION {
+        format!(
+            "the workload fits, but with less than {:.0}% to spare",
+            100.0 - UTILIZATION * 100.0
+        )
+    } else {
+        "the workload fits".to_string()
+    })
+}
+
+fn print_notes(plan: &Value) -> anyhow::Result<()> {
+    output::line(PEAK_NOTE)?;
+    let mut warnings = plan["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    warnings.try_for_each(|warning| output::line(&format!("warning: {warning}")))
+}
+
 fn print_bill(plan: &Value) -> anyhow::Result<()> {
     let line = |name: String, dollars: &Value| {
         let dollars = format!("{:.0}", dollars.as_f64().unwrap_or_default());
@@ -136,15 +159,10 @@ fn print_inputs(plan: &Value) -> anyhow::Result<()> {
 pub(super) fn cluster(plan: &Value) -> anyhow::Result<()> {
     ROWS.iter().try_for_each(|name| print_row(name, &plan[name]))?;
     print_row("dollars a month for nodes and routers", &plan["dollars_a_month"])?;
-    output::line(PEAK_NOTE)?;
-    if plan["day"]["changes"].as_f64() < plan["day"]["events"].as_f64() {
-        output::line("\nfewer changes than events; check --rate, --rate-changed and --events")?;
-    }
+    print_notes(plan)?;
     print_components(plan)?;
     print_limits(plan)?;
-    if plan["fits"] == false {
-        output::line("the workload does not fit; more replicas cannot lift a limit above 100%")?;
-    }
+    print_verdict(plan, "these machines; see the reason of each limit above 100%")?;
     print_bill(plan)?;
     print_inputs(plan)
 }
@@ -156,10 +174,8 @@ pub(super) fn server(plan: &Value) -> anyhow::Result<()> {
         let whole = plan[name].as_u64().map(|number| Value::from(number.to_string()));
         print_row(name, whole.as_ref().unwrap_or(&plan[name]))?;
     }
-    output::line(PEAK_NOTE)?;
+    print_notes(plan)?;
     print_limits(plan)?;
-    if plan["fits"] == false {
-        output::line("the workload does not fit this server; omit --serve to size a cluster")?;
-    }
+    print_verdict(plan, "this server; describe a larger one, or omit --serve to size a cluster")?;
     print_inputs(plan)
 }

@@ -439,3 +439,45 @@ fn the_table_reports_a_rate_that_cannot_carry_the_events() {
     assert!(warns("--listings 200M"));
     assert!(!warns("--listings 2M") && !warns("--nodes 10") && !warns(MISSION));
 }
+
+#[test]
+fn a_workload_does_not_fit_if_a_node_or_a_replica_exceeds_its_machine() {
+    for (flags, limit) in [
+        ("--nodes 3 --zip-reads 800/s --zip-format frames", "node network"),
+        ("--listings 12M --rate 2000 --memory 2GB", "node memory"),
+        ("--listings 12M --rate 2000 --disk 5GB", "replica disk"),
+        ("--listings 1k --users 100M --memory 100MB", "replica memory"),
+    ] {
+        let plan = plan(flags);
+        assert!(plan["fits"] == false && number(&plan, "limits", limit, "load") > 1.0, "{flags}");
+    }
+    assert_eq!(plan("--nodes 3 --zip-reads 100/s --zip-format frames")["fits"], true);
+}
+
+#[test]
+fn a_server_does_not_fit_if_its_disk_fills_within_a_month() {
+    let busy = "--serve --listings 350k --rate 50/s";
+    // 432,000 changes add 1.04 GB a day to the 4.4 GB of the first day.
+    let small = plan(&format!("{busy} --disk 20GB"));
+    assert!(small["fits"] == false && small["first_bottleneck"]["name"] == "disk space");
+    assert_eq!(small["days_until_disk_is_full"], 15);
+    assert_eq!(plan(&format!("{busy} --disk {}", small["disk_bytes"]))["fits"], true);
+    assert!(plan(&format!("{busy} --daily 0"))["days_until_disk_is_full"].is_null());
+}
+
+#[test]
+fn a_probable_mistake_gets_a_warning_in_every_format() {
+    for (flags, warning) in [
+        ("--listings 350.000", "for 350 listings"),
+        ("--serve --listings 350k --bytes 10", "only 10 bytes"),
+        ("--listings 1M --network 10G", "for 10 Gbit/s, give 1250MB/s"),
+        ("--serve --listings 1M --events 70k", "fewer changes than events"),
+        ("--listings 1.2M --rate 100 --events 70k --users 1M", "check --emails"),
+    ] {
+        assert!(plan(flags)["warnings"].to_string().contains(warning), "{flags}");
+        assert!(text(flags, "table").contains(warning), "{flags}");
+    }
+    for flags in [MISSION, SERVER, "--nodes 10", "--listings 0"] {
+        assert!(rows(&plan(flags), "warnings").is_empty(), "{flags}");
+    }
+}

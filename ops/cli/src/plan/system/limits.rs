@@ -7,7 +7,7 @@ use platbook_protocol::map::SHARD_BYTES_MAX;
 use platbook_protocol::token::SHARDS_MAX;
 use serde::Serialize;
 
-use super::{DAY_SECONDS, HOLDERS, REPLICAS_MIN, System, cores, needed, rounded};
+use super::{Component, DAY_SECONDS, HOLDERS, REPLICAS_MIN, System, cores, needed, rounded};
 
 /// The size of a warehouse writer's buffer, and of a compacted file.
 const WAREHOUSE_FILE_BYTES: f64 = (128 << 20) as f64;
@@ -23,6 +23,14 @@ pub(crate) struct Limit {
     /// Demand divided by capacity. Above 1, the workload cannot be served.
     pub(crate) load: f64,
     pub(crate) reason: &'static str,
+}
+
+/// What each storage node needs.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Node {
+    pub(crate) memory_bytes: f64,
+    /// Bytes per second.
+    pub(crate) network_rate: f64,
 }
 
 /// Turns names, loads and reasons into limits, starting with the highest load.
@@ -94,8 +102,44 @@ impl System {
         ]
     }
 
+    /// Returns the resources of which a node or a replica needs more than one machine has. Sizing
+    /// avoids that, unless the number of nodes is given or the machine is very small.
+    fn overloads(
+        &self,
+        node: Node,
+        components: &[Component],
+    ) -> impl Iterator<Item = (&'static str, f64, &'static str)> {
+        // These two have limits of their own.
+        let others = components.iter().filter(|one| !["routers", "PostgreSQL"].contains(&one.name));
+        let disk_bytes = others.clone().filter_map(|one| one.disk_bytes).max().unwrap_or(0);
+        let memory_bytes = others.filter_map(|one| one.memory_bytes).max().unwrap_or(0);
+        let all = [
+            (
+                "node network",
+                node.network_rate / self.machine.network_rate,
+                "the nodes send the log and the rows of ZIP reads; raise --nodes or --network",
+            ),
+            (
+                "node memory",
+                node.memory_bytes / self.machine.memory_bytes,
+                "a node needs memory for itself and its listings; raise --memory",
+            ),
+            (
+                "replica disk",
+                disk_bytes as f64 / self.machine.disk_bytes,
+                "a component's DISK EACH must fit on one machine; raise --disk",
+            ),
+            (
+                "replica memory",
+                memory_bytes as f64 / self.machine.memory_bytes,
+                "a component's MEMORY EACH must fit on one machine; raise --memory",
+            ),
+        ];
+        all.into_iter().filter(|(_, load, _)| *load > 1.0)
+    }
+
     /// Returns the limits, starting with the highest load.
-    pub(crate) fn limits(&self) -> Vec<Limit> {
+    pub(crate) fn limits(&self, node: Node, components: &[Component]) -> Vec<Limit> {
         let shards_bytes = SHARDS_MAX as f64 * SHARD_BYTES_MAX as f64;
         let held = HOLDERS / self.comps().replicas as f64;
         let mut all = vec![
@@ -149,6 +193,7 @@ impl System {
         }
         all.extend(self.warehouse_limits());
         all.extend(self.disk_limits(held));
+        all.extend(self.overloads(node, components));
         ranked(all)
     }
 }

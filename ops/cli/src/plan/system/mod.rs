@@ -12,7 +12,7 @@ mod server;
 use serde::Serialize;
 
 pub(crate) use self::alerts::Emails;
-pub(crate) use self::limits::fits;
+pub(crate) use self::limits::{Node, fits};
 pub(crate) use self::reads::{ZipFormat, ZipReads};
 use super::inputs::Costs;
 use super::model::{COMPRESSED_RATIO, Machine, UTILIZATION, WAREHOUSE_RATIO, Workload};

@@ -49,9 +49,14 @@ impl ZipReads {
         self.per_second * (1.0 - self.cached) * self.listings * workload.bytes * COMPRESSED_RATIO
     }
 
-    /// Returns the number of nodes whose links carry the log and the rows of uncached reads.
+    /// Returns the traffic of all nodes: the log, and the rows of uncached reads.
+    pub(crate) fn node_bytes_per_second(&self, workload: &Workload) -> f64 {
+        self.row_bytes_per_second(workload) + workload.log_rate()
+    }
+
+    /// Returns the number of nodes whose links carry that traffic.
     pub(crate) fn nodes(&self, workload: &Workload, machine: &Machine) -> u64 {
-        needed((self.row_bytes_per_second(workload) + workload.log_rate()) / machine.network_rate)
+        needed(self.node_bytes_per_second(workload) / machine.network_rate)
     }
 
     pub(super) fn cores(&self, workload: &Workload, cost: &Costs) -> f64 {

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::alerts::{LOG_DAYS, SMTP_CONNECTIONS_MAX};
 use super::limits::{Limit, fits, ranked};
-use super::{COMPS_COMPACTION_FACTOR, CONSOLE_STREAMS_MAX, System, needed, rounded};
+use super::{COMPS_COMPACTION_FACTOR, CONSOLE_STREAMS_MAX, MONTH_DAYS, System, needed, rounded};
 use crate::plan::model::{Bottleneck, COPIES, MEMORY_PER_LISTING, UTILIZATION, Workload};
 use crate::serve::memory::{CACHE_DIVISOR, DEFAULT_MIB, NODE_DIVISOR};
 
@@ -30,6 +30,8 @@ pub(crate) struct Server {
     disk_bytes: f64,
     backup_bytes: f64,
     warehouse_bytes_per_month: f64,
+    /// When the warehouse fills the given disk, unless it does not grow.
+    days_until_disk_is_full: Option<u64>,
     full_load_cpu_seconds: f64,
     alerts_smtp_connections: u64,
     fits: bool,
@@ -45,9 +47,10 @@ impl System {
             cores: needed(self.server_cores()).max(CORES_MIN),
             busy_cores: rounded(self.server_cores()),
             memory_mib: (self.server_memory_bytes() / MIB) as u64,
-            disk_bytes: (self.server_stored_bytes() / UTILIZATION / 1e9).ceil() * 1e9,
+            disk_bytes: (self.first_month_bytes() / UTILIZATION / 1e9).ceil() * 1e9,
             backup_bytes: self.backup_bytes().round(),
             warehouse_bytes_per_month: self.warehouse_bytes_per_month().round(),
+            days_until_disk_is_full: self.days_until_disk_is_full(),
             full_load_cpu_seconds: System { workload: load, ..*self }.load_cores().round(),
             alerts_smtp_connections: self.smtp_connections_each(1),
             fits: fits(&limits),
@@ -114,6 +117,16 @@ impl System {
             + self.warehouse_bytes
     }
 
+    fn first_month_bytes(&self) -> f64 {
+        self.server_stored_bytes() + self.warehouse_bytes_per_month()
+    }
+
+    fn days_until_disk_is_full(&self) -> Option<u64> {
+        let daily = self.warehouse_bytes_per_month() / MONTH_DAYS;
+        let free = (self.machine.disk_bytes - self.server_stored_bytes()).max(0.0);
+        (daily > 0.0).then(|| (free / daily) as u64)
+    }
+
     fn server_limits(&self) -> Vec<Limit> {
         let System { workload, machine, cost, .. } = self;
         let store = |resource| workload.share(resource, machine) / COPIES;
@@ -133,8 +146,8 @@ impl System {
             ),
             (
                 "disk space",
-                self.server_stored_bytes() / machine.disk_bytes,
-                "all processes share --disk",
+                self.first_month_bytes() / machine.disk_bytes,
+                "all processes share --disk, which must last at least a month",
             ),
             ("disk writes", writes, "the node and alerts share --disk-writes"),
             ("disk operations", store(Bottleneck::DiskOperations), "the node needs --disk-iops"),
