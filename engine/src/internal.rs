@@ -4,10 +4,13 @@ pub use crate::follow::events::{Event, Events, FollowedReport, read_events};
 pub use crate::history::{CONTENTS_LEVEL, ops_counted, ops_in_era, rewind};
 pub use crate::store::capture::{Capture, RangeHash};
 pub use crate::store::checkpoints::{change_checkpoint, checkpoint_names, checkpoint_of};
+pub use crate::store::command_sum::{CommandSum, command_sum_of};
 pub use crate::store::contents::check::{Check, is_counted, is_intact, lose_slots_for_test};
 pub use crate::store::contents::condemned::Condemned;
 pub use crate::store::contents::doubt::{Doubt, doubt_of};
 pub use crate::store::eras::eras_of;
 pub use crate::store::lists::{standing, suspects};
-pub use crate::store::silent_loss::{count_rows_for_test, lose_zip_for_test};
+pub use crate::store::silent_loss::{
+    count_rows_for_test, lose_zip_for_test, store_command_sum_for_test,
+};
 pub use crate::store::usage::{SlotUsage, compact_all, compact_slots, slot_usage};

@@ -21,6 +21,7 @@ pub(crate) mod capture;
 mod census;
 mod changes;
 pub(crate) mod checkpoints;
+pub(crate) mod command_sum;
 mod compaction;
 mod config;
 mod consumer_groups;

@@ -2,9 +2,12 @@
 
 use platbook_protocol::Zip;
 
+use super::ShardStore;
+use super::command_sum::CommandSum;
 use super::db::{Access, Batch};
 use super::key::{self, Key};
 use super::node::Store;
+use super::value::state::State;
 use crate::error::StoreError;
 
 /// Durably deletes the rows of a ZIP outside the log, as a stray range deletion would. Every
@@ -23,6 +26,19 @@ pub fn lose_zip_for_test(store: &Store, zip: Zip, with_totals: bool) -> Result<(
     }
     store.shared.db.write(batch)?;
     store.flush()
+}
+
+/// Stores another command sum, which makes different contents look like the result of damage.
+/// The running `store` keeps its own.
+///
+/// # Errors
+///
+/// Fails if the database cannot be written.
+pub fn store_command_sum_for_test(store: &ShardStore, sum: CommandSum) -> Result<(), StoreError> {
+    let state = State { command_sum: Some(sum), ..store.inner.shown_state() };
+    let mut batch = Batch::default();
+    batch.put(&Key::State(store.id()).encode(), &state.encode());
+    store.inner.db().write(batch)
 }
 
 /// Counts the stored rows of a ZIP, whichever shard owns them, without consulting any totals.

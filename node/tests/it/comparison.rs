@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use platbook_engine::internal::{eras_of, ops_in_era};
+use platbook_engine::internal::{command_sum_of, eras_of, ops_counted, store_command_sum_for_test};
 use platbook_engine::store::{Entry, EntryBody, Position, Store, StoreConfig};
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::op::{OpList, Stamp};
@@ -34,9 +34,10 @@ fn falsify(cluster: &Cluster, map: &ShardMap, (node, shard): (NodeId, ShardId), 
     ops.push(&write_op("false", ZIP, Revision::at(TimeMs(now_ms())), frame));
     let (clock, recreate) = (TimeMs(now_ms()), Recreate::BothClocks);
     let stamp = Stamp { clock, skew_ms: 0, recreate, tombstone_retention_ms: 0 };
-    // With another era, the replica would notice at startup that its history is not the shard's.
+    // With another era or sum, the replica would notice that its history is not the shard's.
+    let (_, sum) = command_sum_of(&state).expect("it has one");
     let era = eras_of(&state).expect("they are readable").era_of(applied.seq).expect("it has one");
-    let command = ops_in_era(stamp, 0, era, &[ops.bytes()]);
+    let command = ops_counted(stamp, 0, era, &[ops.bytes()]);
     // The store has no way to write outside the log, so build another history of the same length.
     let entry = |index| match members_at.filter(|at| at.index == index) {
         Some(position) => Entry { position, body: EntryBody::Membership(members.clone()) },
@@ -48,6 +49,7 @@ fn falsify(cluster: &Cluster, map: &ShardMap, (node, shard): (NodeId, ShardId), 
     let scratch = tempfile::tempdir().expect("a directory");
     let (_other_store, other) = open(scratch.path().to_path_buf());
     other.apply((0..=last.index).map(entry).collect()).expect("they apply");
+    store_command_sum_for_test(&other, sum).expect("it is writable");
     let mut snapshot = other.snapshot().expect("a snapshot");
     let mut installer = state.install().expect("an installer");
     while let Some(chunk) = snapshot.next_chunk(1 << 20).expect("it can be read") {

@@ -9,6 +9,7 @@ use platbook_protocol::Zip;
 use super::ApplyBatch;
 use super::sweep::behind;
 use crate::error::StoreError;
+use crate::store::command_sum::CommandSum;
 use crate::store::contents::ledger::is_zip_lost;
 use crate::store::contents::{ZIP_LOST, require};
 use crate::store::key::{self, Key};
@@ -23,6 +24,8 @@ impl ApplyBatch<'_> {
     pub(super) fn start_counting(&mut self) -> Result<(), StoreError> {
         if self.state.contents.is_none() {
             self.state.contents = Some(Tally::default());
+            // Every replica gets here at the same entry, so their sums cover the same commands.
+            self.state.command_sum = Some(CommandSum::default());
             self.ledger.end = match self.slots {
                 Some(slots) => key::slots_range(slots).lower,
                 // The system shard is small, and has no sweeps.

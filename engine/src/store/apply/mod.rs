@@ -155,6 +155,7 @@ impl<'a> ApplyBatch<'a> {
                 }
             }
         };
+        self.state.command_sum = self.state.command_sum.map(|sum| sum.with(entry));
         self.state.position = Some(entry.position);
         Ok(applied)
     }

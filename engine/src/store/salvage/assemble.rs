@@ -123,6 +123,7 @@ fn initial_state(source: &ShardSource, now: TimeMs) -> State {
         // The repair bypasses the ledger, so the new cluster counts again.
         contents: None,
         horizon_before_reset: None,
+        command_sum: None,
         ..old
     }
 }

@@ -5,8 +5,9 @@ use platbook_protocol::internal::{DeclareRewind, Era};
 use platbook_protocol::map::{ClusterId, Node, ShardMap};
 use platbook_protocol::{NodeId, Seq};
 
+use super::contents::counted;
 use super::*;
-use crate::internal::{checkpoint_names, eras_of, ops_in_era, rewind};
+use crate::internal::{CommandSum, checkpoint_names, command_sum_of, eras_of, ops_in_era, rewind};
 use crate::system::SystemCommand;
 
 fn in_era(era: u32, op: Op<'_>) -> EntryBody {
@@ -33,6 +34,26 @@ fn an_era_begins_with_its_first_change_and_survives_a_split() {
     fixture.push(EntryBody::Command(command::split(&split)));
     let child = fixture.store.shard(child, Some(slots), replica).unwrap();
     assert_eq!(eras_of(&child).unwrap(), eras);
+}
+
+#[test]
+fn the_command_sum_begins_with_the_ledger_and_does_not_depend_on_batches() {
+    let mut fixture = Fixture::new();
+    fixture.push(in_era(7, write("a", ZIP_A, at(NOW), b"1")));
+    assert_eq!(command_sum_of(&fixture.shard), None);
+    fixture.push(counted(in_era(7, write("b", ZIP_A, at(NOW), b"1"))));
+    let (_, first) = command_sum_of(&fixture.shard).unwrap();
+    assert_eq!(first.without(&fixture.log[1]), CommandSum::default());
+    fixture.push(EntryBody::Blank);
+    // A new leader may briefly use an earlier level.
+    fixture.push(in_era(8, Op::Sweep { collect_max: 1 }));
+    let (position, last) = command_sum_of(&fixture.shard).unwrap();
+    assert_ne!(last, first);
+    assert_eq!(fixture.log[2..].iter().fold(last, CommandSum::without), first);
+
+    let other = Fixture::new();
+    other.shard.apply(fixture.log.clone()).unwrap();
+    assert_eq!(command_sum_of(&other.shard), Some((position, last)));
 }
 
 #[test]

@@ -6,6 +6,7 @@ use platbook_protocol::{ReplicaId, Revision, Seq, Slot, SlotRange, TimeMs};
 
 use super::tally::Tally;
 use crate::store::Position;
+use crate::store::command_sum::CommandSum;
 use crate::store::layout::{LayoutError, Reader, Writer};
 
 /// Encoding version of the membership and replica ID.
@@ -23,7 +24,10 @@ const COUNTED_VERSIONS_OFFSET: u8 = 4;
 const STATE_VERSION_COUNTED_MAX: u8 = STATE_VERSION_CLOCKED_SPLIT + COUNTED_VERSIONS_OFFSET;
 /// Versions 10 to 13 add the horizon before a reset to versions 6 to 9.
 const RESET_VERSIONS_OFFSET: u8 = 4;
-const STATE_VERSION_MAX: u8 = STATE_VERSION_COUNTED_MAX + RESET_VERSIONS_OFFSET;
+const STATE_VERSION_RESET_MAX: u8 = STATE_VERSION_COUNTED_MAX + RESET_VERSIONS_OFFSET;
+/// Versions 14 to 21 add the sum of the commands to versions 6 to 13.
+const SUMMED_VERSIONS_OFFSET: u8 = 8;
+const STATE_VERSION_MAX: u8 = STATE_VERSION_RESET_MAX + SUMMED_VERSIONS_OFFSET;
 
 /// A shard's replicated metadata, written with every batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -55,6 +59,9 @@ pub(in crate::store) struct State {
     pub(in crate::store) contents: Option<Tally>,
     /// The highest horizon that a reset has lowered. It is set only if `contents` is.
     pub(in crate::store) horizon_before_reset: Option<Revision>,
+    /// The sum of the commands that were applied since the ledger began. It is set only if
+    /// `contents` is.
+    pub(in crate::store) command_sum: Option<CommandSum>,
 }
 
 /// The state of a shard that was the parent or child of a split.
@@ -93,7 +100,7 @@ impl State {
     /// `[version][position][seq][horizon][floor][register horizon][quarantine count, bytes]
     /// [dictionary u32][markers behind]`, all other numbers u64 LE. After a split also `[first slot
     /// u16][last slot u16][born][parted]`. From format level 5, `[retention clock]` follows,
-    /// and from level 7 `[count][hash]` and, after a reset, `[earlier horizon]`.
+    /// and from level 7 `[count][hash]`, after a reset `[earlier horizon]`, and `[command sum]`.
     pub(in crate::store) fn encode(&self) -> Vec<u8> {
         let version = match (self.retention_clock, self.split) {
             (None, None) => STATE_VERSION,
@@ -103,6 +110,7 @@ impl State {
         };
         let version = version + self.contents.map_or(0, |_| COUNTED_VERSIONS_OFFSET);
         let version = version + self.horizon_before_reset.map_or(0, |_| RESET_VERSIONS_OFFSET);
+        let version = version + self.command_sum.map_or(0, |_| SUMMED_VERSIONS_OFFSET);
         let mut writer = write_position(Writer::versioned(version), self.position)
             .u64(self.seq.0)
             .u64(self.horizon.0)
@@ -122,6 +130,9 @@ impl State {
         if let Some(horizon) = self.horizon_before_reset {
             writer = writer.u64(horizon.0);
         }
+        if let Some(sum) = self.command_sum {
+            writer = writer.u64(sum.0);
+        }
         writer.done()
     }
 
@@ -132,6 +143,8 @@ impl State {
             _ => STATE_VERSION_MAX,
         };
         let mut reader = Reader::versioned(bytes, known)?;
+        let is_summed = known > STATE_VERSION_RESET_MAX;
+        let known = if is_summed { known - SUMMED_VERSIONS_OFFSET } else { known };
         let is_reset = known > STATE_VERSION_COUNTED_MAX;
         let known = if is_reset { known - RESET_VERSIONS_OFFSET } else { known };
         let is_counted = known > STATE_VERSION_CLOCKED_SPLIT;
@@ -150,6 +163,7 @@ impl State {
             retention_clock: None,
             contents: None,
             horizon_before_reset: None,
+            command_sum: None,
         };
         // Version 1 does not record which tombstones were collected, so assume that all were.
         state.markers_behind = if is_old { state.seq } else { Seq(reader.u64()?) };
@@ -163,6 +177,7 @@ impl State {
         }
         state.contents = is_counted.then(|| Tally::read(&mut reader)).transpose()?;
         state.horizon_before_reset = is_reset.then(|| reader.u64().map(Revision)).transpose()?;
+        state.command_sum = is_summed.then(|| reader.u64().map(CommandSum)).transpose()?;
         reader.end()?;
         Ok(state)
     }
@@ -238,6 +253,7 @@ mod tests {
             retention_clock: None,
             contents: None,
             horizon_before_reset: None,
+            command_sum: None,
         };
         let mut golden = vec![2, 1];
         for number in 1..=8u64 {
@@ -271,12 +287,17 @@ mod tests {
                 let golden =
                     [&[version + 4], &counted.encode()[1..], &18u64.to_le_bytes()].concat();
                 assert_eq!((State::decode(&golden), reset.encode()), (Ok(reset), golden));
+                for (version, plain) in [(version + 8, counted), (version + 12, reset)] {
+                    let summed = State { command_sum: Some(CommandSum(19)), ..plain };
+                    let golden = [&[version], &plain.encode()[1..], &19u64.to_le_bytes()].concat();
+                    assert_eq!((State::decode(&golden), summed.encode()), (Ok(summed), golden));
+                }
             }
         }
         golden.push(0);
         assert_eq!(State::decode(&golden), Err(LayoutError::Trailing { bytes: 1 }));
-        golden[0] = 14;
-        assert_eq!(State::decode(&golden), Err(LayoutError::Version { found: 14, known: 13 }));
+        golden[0] = 22;
+        assert_eq!(State::decode(&golden), Err(LayoutError::Version { found: 22, known: 21 }));
     }
 
     #[test]
