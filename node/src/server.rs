@@ -56,7 +56,7 @@ fn needs(method: &Method, path: &str) -> RequiredAccess {
         (_, "/rpc/capture" | "/rpc/hash-range" | "/rpc/diverged" | "/rpc/lateness") => {
             RequiredAccess::Role(&[Role::Node])
         }
-        (_, "/rpc/check-contents" | "/rpc/applied-entries") => RequiredAccess::Role(&[Role::Node]),
+        (_, "/rpc/check-contents" | "/rpc/command-sum") => RequiredAccess::Role(&[Role::Node]),
         (_, path) if path.starts_with("/rpc/") => RequiredAccess::Role(&[Role::Node, Role::Router]),
         (_, _) => RequiredAccess::Role(&[Role::Node]),
     }

@@ -13,21 +13,21 @@
 //! but its leader starts an election, after which it can follow again.
 //!
 //! A leader may cut off the end of the lost history and leave the rest, so the comparison is
-//! repeated after every truncation. A replica whose contents differ from a majority's compares
-//! whole [`logs`].
+//! repeated after every truncation. From format level 7, the [`sums`] of the applied commands are
+//! compared on the same occasions, and whenever a replica's contents differ from a majority's.
 //!
 //! Only a majority can condemn a replica. A leader alone cannot, because it may itself be the one
 //! that was cut off while the others were rewound.
 //!
 //! A fenced replica proves that consumers may have seen lost changes, so it declares the rewind.
 
-pub(crate) mod logs;
+pub(crate) mod sums;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use platbook_engine::internal::eras_of;
+use platbook_engine::internal::{command_sum_of, eras_of};
 use platbook_engine::log::Record;
 use platbook_engine::store::Position;
 use platbook_protocol::internal::{AppliedHistory, DeclareRewind, EntryDigest, GetAppliedHistory};
@@ -56,6 +56,15 @@ enum Occasion {
     NewLeader(u64),
     /// A leader lacks an entry that the replica has applied.
     Contradiction,
+}
+
+/// What is compared.
+#[derive(Clone, Copy, Debug)]
+enum Evidence {
+    /// The positions, the eras and one entry of the logs.
+    Ends(Occasion),
+    /// The [`sums`], up to at least this index.
+    Sums(u64),
 }
 
 /// The result of the comparison with one voter.
@@ -149,7 +158,8 @@ async fn keep_comparing(node: &Node, shard: &Shard, shared: &mut DeclareRewind) 
     let mut applied_before = u64::MAX;
     let mut map_before = *shared;
     let mut incomplete_rounds = 0;
-    let mut cursors = logs::Cursors::default();
+    // The index up to which the sums remain to be compared.
+    let mut unsummed = None;
     loop {
         incomplete_rounds =
             if is_incomplete_leader(node, shard).await { incomplete_rounds + 1 } else { 0 };
@@ -159,25 +169,37 @@ async fn keep_comparing(node: &Node, shard: &Shard, shared: &mut DeclareRewind) 
         }
         let map = node.cluster_view().map();
         let state = group.raft_state();
-        if contents::is_outvoted(node, group.replica()) {
-            let differing = cursors.step(node, shard, &state.voters).await;
-            fence_if_outnumbered(node, shard, differing, state.voters.len());
-        }
         // The entries after this one are now the leader's, and would agree in any history.
         if let Some(kept) = group.take_truncation() {
             (index, compared) = (index.min(kept), None);
         }
         // A rewound leader can be elected for the same term again, but not without a silence.
         let leadership = Some((state.term, state.leader, group.leader_silences()));
+        // A leader may have truncated uncommitted entries.
+        let last = || group.log().state().last.map_or(0, |(_, last)| last);
+        if contents::is_outvoted(node, group.replica()) {
+            unsummed = unsummed.max(Some(state.applied));
+        }
+        if compared != leadership {
+            unsummed = unsummed.max(Some(index));
+        }
+        // This has its own state, because the entries may be applied only after `end_term` below.
+        if let Some(wanted) = unsummed
+            && (command_sum_of(shard.store()).is_none()
+                || compare(node, shard, &state.voters, Evidence::Sums(wanted.min(last()))).await)
+        {
+            unsummed = None;
+        }
         let contradiction = node.health().fenced_replicas().take_contradiction(group.replica());
         if let Some(Contradiction::Entry) = contradiction {
             // The replica accepts no entries, so its own list of voters may be outdated.
             let placed = map.iter().filter_map(|map| map.shard(shard.id()));
             let voters: Vec<_> = placed.flat_map(|one| &one.replicas).map(|one| one.id).collect();
-            compare(node, shard, &voters, Occasion::Contradiction).await;
+            compare(node, shard, &voters, Evidence::Ends(Occasion::Contradiction)).await;
         } else if compared == leadership {
             // The comparison comes first, because the replica could win this election.
-            if contradiction.is_some() {
+            let is_fenced = node.health().fenced_replicas().reason(group.replica()).is_some();
+            if contradiction.is_some() && !is_fenced {
                 group.end_term().await;
             }
             index = state.last_log;
@@ -185,9 +207,8 @@ async fn keep_comparing(node: &Node, shard: &Shard, shared: &mut DeclareRewind) 
                 *shared = map_before;
             }
         } else {
-            // A leader may have truncated uncommitted entries.
-            let last = group.log().state().last.map_or(0, |(_, last)| last);
-            if compare(node, shard, &state.voters, Occasion::NewLeader(index.min(last))).await {
+            let evidence = Evidence::Ends(Occasion::NewLeader(index.min(last())));
+            if compare(node, shard, &state.voters, evidence).await {
                 compared = leadership;
             }
         }
@@ -199,20 +220,22 @@ async fn keep_comparing(node: &Node, shard: &Shard, shared: &mut DeclareRewind) 
 
 /// Fences the replica if a majority of the voters differs from it. Returns `false` if the
 /// comparison has to be repeated.
-async fn compare(node: &Node, shard: &Shard, voters: &[ReplicaId], occasion: Occasion) -> bool {
+async fn compare(node: &Node, shard: &Shard, voters: &[ReplicaId], evidence: Evidence) -> bool {
     let own = shard.group().replica();
     let others = voters.iter().filter(|voter| **voter != own);
-    let findings = join_all(others.map(|voter| compare_with(node, shard, *voter, occasion))).await;
+    let find = |voter| async move {
+        match evidence {
+            Evidence::Ends(occasion) => compare_with(node, shard, voter, occasion).await,
+            Evidence::Sums(index) => sums::compare_with(node, shard, voter, index).await,
+        }
+    };
+    let findings = join_all(others.map(|voter| find(*voter))).await;
     let differing = findings.iter().filter(|found| **found == Some(Finding::Different)).count();
-    fence_if_outnumbered(node, shard, differing, voters.len());
-    differing == 0 && (findings.is_empty() || findings.contains(&Some(Finding::Same)))
-}
-
-fn fence_if_outnumbered(node: &Node, shard: &Shard, differing: usize, voters: usize) {
-    if differing > voters / 2 {
-        let reason = format!("{REASON}: {differing} of {voters} voters have other entries");
-        node.health().fenced_replicas().fence(shard.group().replica(), reason);
+    if differing > voters.len() / 2 {
+        let reason = format!("{REASON}: {differing} of {} voters have other entries", voters.len());
+        node.health().fenced_replicas().fence(own, reason);
     }
+    differing == 0 && (findings.is_empty() || findings.contains(&Some(Finding::Same)))
 }
 
 /// Compares the replica with a voter. Returns `None` if either cannot be read.

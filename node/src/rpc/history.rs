@@ -6,7 +6,7 @@ use bytes::Bytes;
 use platbook_engine::internal::{eras_of, rewind};
 use platbook_engine::system::SystemAnswer;
 use platbook_protocol::internal::{
-    AppliedHistory, CheckHistory, CheckSystemHistory, DeclareRewind, ERAS_LEVEL, EntryDigest, Eras,
+    AppliedHistory, CheckHistory, CheckSystemHistory, DeclareRewind, ERAS_LEVEL, Eras,
     GetAppliedHistory, HistoryEnd, Point, ZipEras,
 };
 use platbook_protocol::map::ShardMap;
@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::data::{if_present, read, shard_of};
 use super::service::{bad_request, deadline};
-use crate::lost_history::{self, logs};
+use crate::lost_history::{self, sums};
 use crate::node::Node;
 use crate::shard::Shard;
 
@@ -123,9 +123,8 @@ pub(super) async fn applied(node: &Node, body: Bytes) -> Result<AppliedHistory, 
     described.ok_or_else(|| unavailable(&shard, "the replica cannot be read"))
 }
 
-pub(super) async fn entries(node: &Node, body: Bytes) -> Result<Vec<EntryDigest>, RpcError> {
-    let request: logs::GetAppliedEntries = codec::decode(&body).map_err(bad_request)?;
-    let shard = shard_of(node, request.shard)?;
-    let entries = logs::applied_entries(&shard, request.from).await;
-    entries.ok_or_else(|| unavailable(&shard, "the log cannot be read"))
+/// Handles a [`sums::GetCommandSum`] request.
+pub(super) async fn command_sum(node: &Node, body: Bytes) -> Result<Option<sums::SumAt>, RpcError> {
+    let request: sums::GetCommandSum = codec::decode(&body).map_err(bad_request)?;
+    Ok(sums::sum_at(&shard_of(node, request.shard)?, request.index).await)
 }

@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
-use platbook_engine::log::Record;
+use platbook_engine::log::{GroupLog, Record};
+use platbook_engine::store::{Entry, EntryBody, Position, Store, StoreConfig};
+use platbook_protocol::map::ShardMap;
 use platbook_protocol::{NodeId, Zip};
 
 use crate::harness::Cluster;
@@ -15,7 +17,7 @@ const KEPT: &[u8] = br#"{"history":"kept"}"#;
 const LOST: &[u8] = br#"{"history":"lost"}"#;
 
 /// Returns a stopped cluster in which one node has missed a write, an election and more writes.
-async fn with_missed_entries() -> Cluster {
+async fn with_missed_entries() -> (Cluster, ShardMap) {
     let mut cluster = Cluster::start(3, 1).await;
     cluster.ready().await;
     cluster.put("first", ZIP, b"{}").await;
@@ -26,8 +28,9 @@ async fn with_missed_entries() -> Cluster {
     MAJORITY.into_iter().for_each(|node| cluster.start_node(node));
     cluster.ready().await;
     cluster.put("third", ZIP, b"{}").await;
+    let map = cluster.learn_map().await;
     cluster.stop_all().await;
-    cluster
+    (cluster, map)
 }
 
 /// Changes the body that the missed write stores, and returns the term of that write.
@@ -41,8 +44,35 @@ fn change_body(records: &mut [Record]) -> u64 {
     terms.max().expect("the write is in the log")
 }
 
+/// What the third node has done with the missed entries.
+#[derive(PartialEq)]
+enum Missed {
+    Appended,
+    AppliedAndPurged,
+}
+
+/// Applies the rest of a stopped replica's log, and purges all of it.
+async fn apply_and_purge(cluster: &Cluster, map: &ShardMap, log: &GroupLog) {
+    let shard = cluster.shard_of(ZIP);
+    let store = Store::open(StoreConfig::at(cluster.path(MINORITY).join("db"))).expect("it opens");
+    let state = store.shard(shard, map.first_slots(shard), log.replica()).expect("it opens");
+    let applied = state.applied().position.expect("it has applied entries");
+    let entry = |Record { term, index, payload, .. }| {
+        let body = if payload.is_empty() { EntryBody::Blank } else { EntryBody::Command(payload) };
+        Entry { position: Position { term, index }, body }
+    };
+    let rest = log.read(applied.index + 1..u64::MAX, usize::MAX).expect("it is readable");
+    state.apply(rest.into_iter().map(entry).collect()).expect("they apply");
+    store.flush().expect("it is writable");
+    let (term, index) = log.state().last.expect("it has entries");
+    log.purge(term, index).await.expect("it is purged");
+}
+
 /// Gives the third node the missed entries as `change` leaves them, and awaits its repair.
-async fn assert_rebuilt(mut cluster: Cluster, change: impl FnOnce(&mut Vec<Record>)) {
+async fn assert_rebuilt(how: Missed, change: impl FnOnce(&mut Vec<Record>)) {
+    let (mut cluster, map) = with_missed_entries().await;
+    // A replica must not serve a lost history until its contents happen to be compared.
+    cluster.tuning.comparison_interval = Duration::ZERO;
     let shard = cluster.shard_of(ZIP);
     let logs = [MAJORITY[0], MINORITY].map(|node| cluster.open_log(node));
     let [source, target] = logs.each_ref().map(|log| {
@@ -57,6 +87,9 @@ async fn assert_rebuilt(mut cluster: Cluster, change: impl FnOnce(&mut Vec<Recor
     target.truncate_after(Some(all[shared - 1].index)).await.expect("it is truncated");
     target.append(missed, Box::new(|synced| synced.expect("they are synced"))).await;
     target.save_vote(source.state().vote.expect("it has voted")).await.expect("it is saved");
+    if how == Missed::AppliedAndPurged {
+        apply_and_purge(&cluster, &map, &target).await;
+    }
     let wrong = target.replica();
     drop((source, target));
     for log in logs {
@@ -77,9 +110,7 @@ async fn assert_rebuilt(mut cluster: Cluster, change: impl FnOnce(&mut Vec<Recor
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lost_entries_that_survive_a_truncation_are_found_without_comparing_contents() {
-    let mut cluster = with_missed_entries().await;
-    cluster.tuning.comparison_interval = Duration::ZERO;
+async fn lost_entries_that_survive_a_truncation_are_found() {
     let change = |missed: &mut Vec<Record>| {
         let term = change_body(missed);
         missed.retain(|record| record.term <= term);
@@ -92,13 +123,21 @@ async fn lost_entries_that_survive_a_truncation_are_found_without_comparing_cont
         let extra = Record { index: last.index + 1, ..last.clone() };
         missed.push(extra);
     };
-    assert_rebuilt(cluster, change).await;
+    assert_rebuilt(Missed::Appended, change).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lost_entries_before_shared_ones_are_found_once_the_contents_differ() {
+async fn lost_entries_before_shared_ones_are_found() {
     let change = |missed: &mut Vec<Record>| {
         change_body(missed);
     };
-    assert_rebuilt(with_missed_entries().await, change).await;
+    assert_rebuilt(Missed::Appended, change).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_entries_are_found_after_they_have_been_purged() {
+    let change = |missed: &mut Vec<Record>| {
+        change_body(missed);
+    };
+    assert_rebuilt(Missed::AppliedAndPurged, change).await;
 }
