@@ -45,6 +45,7 @@ macro_rules! inputs {
 }
 
 /// The inputs of a plan. Each part is a JSON object of numbers, by name.
+#[derive(serde::Serialize)]
 pub(crate) struct Inputs {
     pub(crate) measured: Value,
     pub(crate) assumed: Value,

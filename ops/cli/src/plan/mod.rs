@@ -2,6 +2,7 @@
 //! given cluster.
 
 mod bill;
+mod estimate;
 mod inputs;
 mod model;
 mod quantity;
@@ -18,9 +19,10 @@ use platbook_node::default_log_bytes;
 use serde_json::{Value, json};
 
 use self::bill::Prices;
+use self::estimate::{Cluster, History, Plan};
 use self::inputs::{Costs, Inputs};
 use self::model::{Bottleneck, Machine, Workload};
-use self::system::{Audience, Component, DAY_SECONDS, Emails, Node, System, ZipFormat, ZipReads};
+use self::system::{Audience, DAY_SECONDS, Emails, Node, Server, System, ZipFormat, ZipReads};
 use crate::output::{self, Format, OutputArgs};
 use crate::servers::Strategy;
 
@@ -176,15 +178,20 @@ pub(crate) fn run(args: &PlanArgs) -> anyhow::Result<()> {
         ensure!(daily <= args.rate * DAY_SECONDS, "--daily needs a --rate of at least {least}/s");
     }
     let cost = Costs::load(args.costs.as_deref())?;
-    let mut plan = if args.serve { server_plan(args, &cost) } else { cluster_plan(args, &cost) }?;
-    if !args.serve && !matches!(args.output.format(), Format::Table) {
-        cost.add_deprecated(&mut plan);
-    }
-    match args.output.format() {
-        Format::Json => output::line(&serde_json::to_string_pretty(&plan)?),
-        Format::Ndjson => output::line(&plan.to_string()),
-        Format::Table if args.serve => report::server(&plan),
-        Format::Table => report::cluster(&plan),
+    let format = args.output.format();
+    let fields = match (args.serve, format) {
+        (true, Format::Table) => return report::server(&server_plan(args, &cost)?),
+        (false, Format::Table) => return report::cluster(&cluster_plan(args, &cost)?),
+        (true, _) => serde_json::to_value(server_plan(args, &cost)?)?,
+        (false, _) => {
+            let mut fields = serde_json::to_value(cluster_plan(args, &cost)?)?;
+            cost.add_deprecated(&mut fields);
+            fields
+        }
+    };
+    match format {
+        Format::Json => output::line(&serde_json::to_string_pretty(&fields)?),
+        Format::Ndjson | Format::Table => output::line(&fields.to_string()),
     }
 }
 
@@ -245,15 +252,12 @@ fn store(args: &PlanArgs) -> (Workload, u64, Bottleneck) {
     }
 }
 
-fn server_plan(args: &PlanArgs, cost: &Costs) -> anyhow::Result<Value> {
+fn server_plan(args: &PlanArgs, cost: &Costs) -> anyhow::Result<Plan<Server>> {
     let system = system(args, cost, workload(args), 1);
-    let mut plan = json!(system.server());
-    describe(&system, &mut plan);
-    add_inputs(args, &system, &mut plan)?;
-    Ok(plan)
+    Ok(Plan::new(&system, system.server(), system.server_limits(), sourced_inputs(args, &system)?))
 }
 
-fn cluster_plan(args: &PlanArgs, cost: &Costs) -> anyhow::Result<Value> {
+fn cluster_plan(args: &PlanArgs, cost: &Costs) -> anyhow::Result<Plan<Cluster>> {
     let (workload, nodes, limit) = store(args);
     let system = system(args, cost, workload, nodes);
     let System { machine, zip_reads, .. } = system;
@@ -268,53 +272,36 @@ fn cluster_plan(args: &PlanArgs, cost: &Costs) -> anyhow::Result<Value> {
         network_rate: zip_reads.node_bytes_per_second(&workload) / nodes as f64,
     };
     let limits = system.limits(node, &components);
-    let mut plan = json!({
-        "nodes": nodes,
-        "limited_by": limit.name(),
-        "routers": routers,
-        "shards": system.shards as u64,
-        "disk_bytes_per_node": (table_bytes / nodes as f64).round(),
-        "log_bytes_per_node": log_bytes,
-        "log_window_seconds": log_seconds.round(),
-        "memory_bytes_per_node": node.memory_bytes.round(),
-        "dollars_a_month": nodes.saturating_add(routers).saturating_mul(args.node_price.into()),
-        "network_bytes_per_second": (workload.rate * workload.bytes + workload.log_rate()
-            + zip_reads.bytes_per_second(&workload, cost)).round(),
-        "cpu_us_per_change": workload.change_us(),
-        "full_load_seconds": workload.load_seconds(nodes as f64, &machine).round(),
-        "node_cores": workload.node_cores() + system.batch_cores() + idle_cores,
-        "alerts_log_text_days": system.log_text_days(),
-        "smtp_connections": system.smtp_connections(),
-        "alerts_smtp_connections": system.smtp_connections_each(system.alerts().replicas),
-        "warehouse_bytes_per_month": system.warehouse_bytes_per_month().round(),
-        "fits": system::fits(&limits),
-        "limits": limits,
-    });
-    plan["components"] = json!(components);
-    add_bill(args, &system, nodes, &components, &mut plan);
-    describe(&system, &mut plan);
-    add_inputs(args, &system, &mut plan)?;
-    Ok(plan)
-}
-
-fn add_bill(
-    args: &PlanArgs,
-    system: &System,
-    nodes: u64,
-    components: &[Component],
-    plan: &mut Value,
-) {
     let prices = Prices { machine: args.node_price.into(), stored_gb: args.price };
-    let bill = bill::items(system, nodes, components, prices);
-    let total: f64 = bill.iter().map(|item| item.dollars_a_month).sum();
-    plan["total_dollars_a_month"] = total.into();
-    plan["bill"] = json!(bill);
-    if args.history.is_some() {
-        plan["history"] = json!({
-            "bytes": system.warehouse_bytes.round(),
-            "dollars_a_month": (system.warehouse_bytes / 1e9 * args.price).round(),
-        });
-    }
+    let bill = bill::items(&system, nodes, &components, prices);
+    let feed_rate = workload.rate * workload.bytes + workload.log_rate();
+    let cluster = Cluster {
+        nodes,
+        limited_by: limit.name(),
+        routers,
+        shards: system.shards as u64,
+        disk_bytes_per_node: (table_bytes / nodes as f64).round(),
+        log_bytes_per_node: log_bytes,
+        log_window_seconds: log_seconds.round(),
+        memory_bytes_per_node: node.memory_bytes.round(),
+        dollars_a_month: nodes.saturating_add(routers).saturating_mul(args.node_price.into()),
+        network_bytes_per_second: (feed_rate + zip_reads.bytes_per_second(&workload, cost)).round(),
+        cpu_us_per_change: workload.change_us(),
+        full_load_seconds: workload.load_seconds(nodes as f64, &machine).round(),
+        node_cores: workload.node_cores() + system.batch_cores() + idle_cores,
+        alerts_log_text_days: system.log_text_days(),
+        smtp_connections: system.smtp_connections(),
+        alerts_smtp_connections: system.smtp_connections_each(system.alerts().replicas),
+        warehouse_bytes_per_month: system.warehouse_bytes_per_month().round(),
+        components,
+        total_dollars_a_month: bill.iter().map(|item| item.dollars_a_month).sum(),
+        bill,
+        history: args.history.map(|_| History {
+            bytes: system.warehouse_bytes.round(),
+            dollars_a_month: (system.warehouse_bytes / 1e9 * args.price).round(),
+        }),
+    };
+    Ok(Plan::new(&system, cluster, limits, sourced_inputs(args, &system)?))
 }
 
 /// Returns the stored size of the history, or without one, of a single snapshot.
@@ -346,48 +333,6 @@ fn audience(args: &PlanArgs, cost: &Costs) -> Audience {
     }
 }
 
-/// Adds the demand at the peak and in a day to a `plan` that has its limits.
-fn describe(system: &System, plan: &mut Value) {
-    for (name, value) in [
-        ("listings", system.workload.listings),
-        ("messages_per_second", system.workload.rate),
-        ("changes_per_second", system.workload.changes()),
-        ("users", system.audience.users),
-        ("requests_per_second", system.audience.requests),
-        ("events_per_second", system.events()),
-        ("matches_per_second", system.matches()),
-        ("emails_per_second", system.emails()),
-        ("listings_shown_per_second", system.listings_shown()),
-        ("searches_per_zip", system.searches_per_zip()),
-    ] {
-        // A small installation has less than one email or request per second, but not none.
-        let scale = if value < 1.0 { 1_000.0 } else { 1.0 };
-        plan[name] = ((value * scale).round() / scale).into();
-    }
-    plan["day"] = json!({
-        "changes": system.changes_per_day().round(),
-        "events": system.events_per_day().round(),
-        "emails": system.emails_per_day().round(),
-        "digests_from_events": system.digests_from_events().round(),
-        "emails_from_events": system.emails_from_events().round(),
-    });
-    let ZipReads { per_second, listings, cached, format } = system.zip_reads;
-    if per_second > 0.0 {
-        let response_bytes = system.zip_reads.response_bytes(&system.workload, &system.cost);
-        plan["zip_reads"] = json!({
-            "per_second": per_second,
-            "listings": listings,
-            "format": format,
-            "response_bytes": response_bytes.round(),
-            "cached_percent": (cached * 100.0).round(),
-            "cache_bytes_per_router": system.router_cache_bytes().round(),
-            "router_links_filled": (system.router_links() * 10.0).round() / 10.0,
-        });
-    }
-    plan["first_bottleneck"] = plan["limits"][0].clone();
-    plan["warnings"] = warnings::of(system).into();
-}
-
 fn inputs(args: &PlanArgs, system: &System) -> Inputs {
     let mut all = Inputs { measured: measured(&system.machine), assumed: assumed(args, system) };
     system.cost.describe(&mut all);
@@ -402,27 +347,26 @@ fn default_inputs(args: &PlanArgs, given: &System) -> anyhow::Result<Inputs> {
     Ok(inputs(&usual, &system(&usual, &Costs::load(None)?, given.workload, 1)))
 }
 
-/// Adds the inputs, and the source of each assumption.
-fn add_inputs(args: &PlanArgs, system: &System, plan: &mut Value) -> anyhow::Result<()> {
-    let Inputs { measured, assumed } = inputs(args, system);
-    let sources = sources::by_input(&assumed, &default_inputs(args, system)?.assumed);
-    plan["measured"] = measured;
-    plan["assumed"] = assumed;
-    plan["sources"] = sources;
+/// Returns the inputs, and the source of each assumption.
+fn sourced_inputs(args: &PlanArgs, system: &System) -> anyhow::Result<(Inputs, Value)> {
+    let inputs = inputs(args, system);
+    let mut sources = sources::by_input(&inputs.assumed, &default_inputs(args, system)?.assumed);
     if matches!(args.emails, Emails::FromEvents) {
-        plan["sources"]["emails_per_user_and_day"] = "derived from the events".into();
+        sources["emails_per_user_and_day"] = "derived from the events".into();
     }
-    Ok(())
+    Ok((inputs, sources))
 }
 
 /// Returns each node's `--log-bytes-max`, and the seconds of changes that the log then retains.
 fn log_size(workload: &Workload, nodes: u64, machine: &Machine) -> (u64, f64) {
     let rate = workload.log_rate() / nodes as f64;
+    // A node keeps its default log within a quarter of a small disk.
+    let quarter = machine.disk_bytes as u64 / 4;
     if workload.log_seconds > 0.0 {
-        let smallest = default_log_bytes(0);
+        let smallest = default_log_bytes(0).min(quarter);
         return (smallest.max((rate * workload.log_seconds).ceil() as u64), workload.log_seconds);
     }
-    let bytes = default_log_bytes(machine.disk_bytes as u64);
+    let bytes = default_log_bytes(machine.disk_bytes as u64).min(quarter);
     (bytes, (bytes as f64 / rate).min(DEFAULT_LOG_SECONDS))
 }
 

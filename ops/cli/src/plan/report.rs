@@ -2,8 +2,10 @@
 
 use serde_json::Value;
 
+use super::estimate::{Cluster, Plan};
 use super::model::UTILIZATION;
 use super::quantity::short;
+use super::system::{Component, Limit, Server};
 use crate::output;
 use crate::table::{self, Column};
 
@@ -76,39 +78,40 @@ fn shown(value: &Value) -> String {
     value.as_f64().map_or_else(|| table::shown(value), short)
 }
 
-fn percent(limit: &Value) -> String {
-    format!("{:.0}%", limit["load"].as_f64().unwrap_or_default() * 100.0)
+fn percent(limit: &Limit) -> String {
+    format!("{:.0}%", limit.load * 100.0)
 }
 
-fn print_components(plan: &Value) -> anyhow::Result<()> {
+fn print_components(components: &[Component]) -> anyhow::Result<()> {
     output::line(&format!("\n{}", table::head(&COMPONENT_COLUMNS)))?;
-    for row in plan["components"].as_array().into_iter().flatten() {
-        let fields = ["name", "replicas", "cores", "disk_bytes", "memory_bytes", "shards"];
-        // A number of shards is copied into a setting, which takes no unit.
-        let cell =
-            |field| if field == "shards" { table::shown(&row[field]) } else { shown(&row[field]) };
-        output::line(&table::row(&COMPONENT_COLUMNS, fields.map(cell)))?;
+    for one in components {
+        let cells = [
+            one.name.to_string(),
+            shown(&one.replicas.into()),
+            shown(&one.cores.into()),
+            shown(&one.disk_bytes.into()),
+            shown(&one.memory_bytes.into()),
+            // A number of shards is copied into a setting, which takes no unit.
+            table::shown(&one.shards.into()),
+        ];
+        output::line(&table::row(&COMPONENT_COLUMNS, cells))?;
     }
     Ok(())
 }
 
-fn print_limits(plan: &Value) -> anyhow::Result<()> {
+/// Prints the limits and whether the workload fits, with a `remedy` if it does not.
+fn print_limits<S>(plan: &Plan<S>, remedy: &str) -> anyhow::Result<()> {
     output::line(&format!("\n{}", table::head(&LIMIT_COLUMNS)))?;
-    for row in plan["limits"].as_array().into_iter().flatten() {
-        let cells = [shown(&row["name"]), percent(row), shown(&row["reason"])];
+    for limit in &plan.limits {
+        let cells = [limit.name.to_string(), percent(limit), limit.reason.to_string()];
         output::line(&table::row(&LIMIT_COLUMNS, cells))?;
     }
-    let first = &plan["first_bottleneck"];
-    let name = shown(&first["name"]);
-    output::line(&format!("\nfirst bottleneck: {name}, at {} of its capacity", percent(first)))
-}
-
-/// Says whether the workload fits, with a `remedy` if it does not.
-fn print_verdict(plan: &Value, remedy: &str) -> anyhow::Result<()> {
-    let load = plan["first_bottleneck"]["load"].as_f64().unwrap_or_default();
-    output::line(&if plan["fits"] == false {
+    let first = &plan.first_bottleneck;
+    let (name, load) = (first.name, percent(first));
+    output::line(&format!("\nfirst bottleneck: {name}, at {load} of its capacity"))?;
+    output::line(&if !plan.fits {
         format!("the workload does not fit {remedy}")
-    } else if load > UTILIZATION {
+    } else if first.load > UTILIZATION {
         format!(
             "the workload fits, but with less than {:.0}% to spare",
             100.0 - UTILIZATION * 100.0
@@ -118,64 +121,61 @@ fn print_verdict(plan: &Value, remedy: &str) -> anyhow::Result<()> {
     })
 }
 
-fn print_notes(plan: &Value) -> anyhow::Result<()> {
+fn print_notes(warnings: &[String]) -> anyhow::Result<()> {
     output::line(PEAK_NOTE)?;
-    let mut warnings = plan["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
-    warnings.try_for_each(|warning| output::line(&format!("warning: {warning}")))
+    warnings.iter().try_for_each(|warning| output::line(&format!("warning: {warning}")))
 }
 
-fn print_bill(plan: &Value) -> anyhow::Result<()> {
-    let line = |name: String, dollars: &Value| {
-        let dollars = format!("{:.0}", dollars.as_f64().unwrap_or_default());
-        output::line(&table::row(&BILL_COLUMNS, [name, dollars]))
+fn print_bill(cluster: &Cluster) -> anyhow::Result<()> {
+    let line = |name: &str, dollars: f64| {
+        output::line(&table::row(&BILL_COLUMNS, [name.to_string(), format!("{dollars:.0}")]))
     };
     output::line(&format!("\n{}", table::head(&BILL_COLUMNS)))?;
-    for item in plan["bill"].as_array().into_iter().flatten() {
-        line(shown(&item["name"]), &item["dollars_a_month"])?;
-    }
-    line("total".to_string(), &plan["total_dollars_a_month"])
+    cluster.bill.iter().try_for_each(|item| line(item.name, item.dollars_a_month))?;
+    line("total", cluster.total_dollars_a_month)
 }
 
+/// Prints a field under its name in the JSON output.
 fn print_row(name: &str, value: &Value) -> anyhow::Result<()> {
     output::line(&table::row(&COLUMNS, [name.replace('_', " "), shown(value)]))
 }
 
-fn print_inputs(plan: &Value) -> anyhow::Result<()> {
+fn print_inputs(fields: &Value) -> anyhow::Result<()> {
     for group in ["day", "zip_reads", "history", "measured"] {
-        if let Some(values) = plan[group].as_object() {
+        if let Some(values) = fields[group].as_object() {
             output::line(&format!("\n{}", group.replace('_', " ")))?;
             values.iter().try_for_each(|(name, value)| print_row(name, value))?;
         }
     }
     output::line(&format!("\n{}", table::head(&SOURCE_COLUMNS)))?;
-    for (name, value) in plan["assumed"].as_object().into_iter().flatten() {
-        let cells = [name.replace('_', " "), shown(value), shown(&plan["sources"][name])];
+    for (name, value) in fields["assumed"].as_object().into_iter().flatten() {
+        let cells = [name.replace('_', " "), shown(value), shown(&fields["sources"][name])];
         output::line(&table::row(&SOURCE_COLUMNS, cells))?;
     }
     Ok(())
 }
 
 /// Prints the estimate for a cluster, followed by its inputs.
-pub(super) fn cluster(plan: &Value) -> anyhow::Result<()> {
-    ROWS.iter().try_for_each(|name| print_row(name, &plan[name]))?;
-    print_row("dollars a month for nodes and routers", &plan["dollars_a_month"])?;
-    print_notes(plan)?;
-    print_components(plan)?;
-    print_limits(plan)?;
-    print_verdict(plan, "these machines; see the reason of each limit above 100%")?;
-    print_bill(plan)?;
-    print_inputs(plan)
+pub(super) fn cluster(plan: &Plan<Cluster>) -> anyhow::Result<()> {
+    let fields = serde_json::to_value(plan)?;
+    ROWS.iter().try_for_each(|name| print_row(name, &fields[name]))?;
+    print_row("dollars a month for nodes and routers", &plan.size.dollars_a_month.into())?;
+    print_notes(&plan.warnings)?;
+    print_components(&plan.size.components)?;
+    print_limits(plan, "these machines; see the reason of each limit above 100%")?;
+    print_bill(&plan.size)?;
+    print_inputs(&fields)
 }
 
 /// Prints the estimate for one server, followed by its inputs.
-pub(super) fn server(plan: &Value) -> anyhow::Result<()> {
+pub(super) fn server(plan: &Plan<Server>) -> anyhow::Result<()> {
+    let fields = serde_json::to_value(plan)?;
     for name in SERVER_ROWS {
         // Whole numbers are copied into flags, which take no unit.
-        let whole = plan[name].as_u64().map(|number| Value::from(number.to_string()));
-        print_row(name, whole.as_ref().unwrap_or(&plan[name]))?;
+        let whole = fields[name].as_u64().map(|number| Value::from(number.to_string()));
+        print_row(name, whole.as_ref().unwrap_or(&fields[name]))?;
     }
-    print_notes(plan)?;
-    print_limits(plan)?;
-    print_verdict(plan, "this server; describe a larger one, or omit --serve to size a cluster")?;
-    print_inputs(plan)
+    print_notes(&plan.warnings)?;
+    print_limits(plan, "this server; describe a larger one, or omit --serve to size a cluster")?;
+    print_inputs(&fields)
 }

@@ -455,6 +455,14 @@ fn a_workload_does_not_fit_if_a_node_or_a_replica_exceeds_its_machine() {
 }
 
 #[test]
+fn the_log_takes_at_most_a_quarter_of_a_small_disk() {
+    for hours in ["", "--log-hours 1"] {
+        let plan = plan(&format!("--listings 40k --rate 5 --disk 1GB {hours}"));
+        assert_eq!(plan["log_bytes_per_node"], 250_000_000, "{hours}");
+    }
+}
+
+#[test]
 fn a_server_does_not_fit_if_its_disk_fills_within_a_month() {
     let busy = "--serve --listings 350k --rate 50/s";
     // 432,000 changes add 1.04 GB a day to the 4.4 GB of the first day.

@@ -12,8 +12,9 @@ mod server;
 use serde::Serialize;
 
 pub(crate) use self::alerts::Emails;
-pub(crate) use self::limits::{Node, fits};
+pub(crate) use self::limits::{Limit, Node, fits};
 pub(crate) use self::reads::{ZipFormat, ZipReads};
+pub(crate) use self::server::Server;
 use super::inputs::Costs;
 use super::model::{COMPRESSED_RATIO, Machine, UTILIZATION, WAREHOUSE_RATIO, Workload};
 

@@ -6,7 +6,7 @@ use platbook_node::default_log_bytes;
 use serde::Serialize;
 
 use super::alerts::{LOG_DAYS, SMTP_CONNECTIONS_MAX};
-use super::limits::{Limit, fits, ranked};
+use super::limits::{Limit, ranked};
 use super::{COMPS_COMPACTION_FACTOR, CONSOLE_STREAMS_MAX, MONTH_DAYS, System, needed, rounded};
 use crate::plan::model::{Bottleneck, COPIES, MEMORY_PER_LISTING, UTILIZATION, Workload};
 use crate::serve::memory::{CACHE_DIVISOR, DEFAULT_MIB, NODE_DIVISOR};
@@ -20,7 +20,7 @@ const CORES_MIN: u64 = 2;
 /// The components that read every change. The opportunity feed reads them once more.
 const CONSUMERS: [&str; 6] = ["search", "comps", "alerts", "console", "warehouse", "backup"];
 
-/// What one server needs, and the load that this is for the given machine.
+/// What one server needs.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Server {
     cores: u64,
@@ -34,13 +34,10 @@ pub(crate) struct Server {
     days_until_disk_is_full: Option<u64>,
     full_load_cpu_seconds: f64,
     alerts_smtp_connections: u64,
-    fits: bool,
-    limits: Vec<Limit>,
 }
 
 impl System {
     pub(crate) fn server(&self) -> Server {
-        let limits = self.server_limits();
         // The cores that would load everything in one second are the CPU seconds of that load.
         let load = Workload { rate: self.workload.listings, changed: 1.0, ..self.workload };
         Server {
@@ -53,8 +50,6 @@ impl System {
             days_until_disk_is_full: self.days_until_disk_is_full(),
             full_load_cpu_seconds: System { workload: load, ..*self }.load_cores().round(),
             alerts_smtp_connections: self.smtp_connections_each(1),
-            fits: fits(&limits),
-            limits,
         }
     }
 
@@ -127,7 +122,8 @@ impl System {
         (daily > 0.0).then(|| (free / daily) as u64)
     }
 
-    fn server_limits(&self) -> Vec<Limit> {
+    /// Returns the limits of the given machine, starting with the highest load.
+    pub(crate) fn server_limits(&self) -> Vec<Limit> {
         let System { workload, machine, cost, .. } = self;
         let store = |resource| workload.share(resource, machine) / COPIES;
         let sent = self.zip_reads.bytes_per_second(workload, cost);
