@@ -4,7 +4,7 @@ pub use crate::follow::events::{Event, Events, FollowedReport, read_events};
 pub use crate::history::{CONTENTS_LEVEL, ops_counted, ops_in_era, rewind};
 pub use crate::store::capture::{Capture, RangeHash};
 pub use crate::store::checkpoints::{change_checkpoint, checkpoint_names, checkpoint_of};
-pub use crate::store::command_sum::{CommandSum, command_sum_of};
+pub use crate::store::command_sum::{AppliedCommands, CommandSum, applied_commands};
 pub use crate::store::contents::check::{Check, is_counted, is_intact, lose_slots_for_test};
 pub use crate::store::contents::condemned::Condemned;
 pub use crate::store::contents::doubt::{Doubt, doubt_of};

@@ -20,6 +20,7 @@ use platbook_protocol::lineage::at_birth;
 use platbook_protocol::{ReplicaId, Seq, ShardId, Slot, SlotRange, TimeMs};
 
 use super::apply::ApplyBatch;
+use super::command_sum::CommandSum;
 use super::contents::ledger::Ledger;
 use super::db::{Access, Batch, MayWait};
 use super::key::{self, Due, DueKind, Key, SlotList};
@@ -62,6 +63,7 @@ impl Inner {
             quarantine_count: count,
             quarantine_bytes: bytes,
             split: Some(SplitState { slots: command.slots, born, parted: born }),
+            command_sum: state.command_sum.map(CommandSum::for_child),
             ..state
         };
         state.quarantine_count -= count;

@@ -21,13 +21,13 @@
 //!
 //! A fenced replica proves that consumers may have seen lost changes, so it declares the rewind.
 
-pub(crate) mod sums;
+mod sums;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use platbook_engine::internal::{command_sum_of, eras_of};
+use platbook_engine::internal::{applied_commands, eras_of};
 use platbook_engine::log::Record;
 use platbook_engine::store::Position;
 use platbook_protocol::internal::{AppliedHistory, DeclareRewind, EntryDigest, GetAppliedHistory};
@@ -185,7 +185,7 @@ async fn keep_comparing(node: &Node, shard: &Shard, shared: &mut DeclareRewind) 
         }
         // This has its own state, because the entries may be applied only after `end_term` below.
         if let Some(wanted) = unsummed
-            && (command_sum_of(shard.store()).is_none()
+            && (applied_commands(shard.store()).is_none()
                 || compare(node, shard, &state.voters, Evidence::Sums(wanted.min(last()))).await)
         {
             unsummed = None;

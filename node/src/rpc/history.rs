@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use platbook_engine::internal::{eras_of, rewind};
+use platbook_engine::internal::{AppliedCommands, applied_commands, eras_of, rewind};
 use platbook_engine::system::SystemAnswer;
 use platbook_protocol::internal::{
     AppliedHistory, CheckHistory, CheckSystemHistory, DeclareRewind, ERAS_LEVEL, Eras,
@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::data::{if_present, read, shard_of};
 use super::service::{bad_request, deadline};
-use crate::lost_history::{self, sums};
+use crate::lost_history;
 use crate::node::Node;
 use crate::shard::Shard;
 
@@ -123,8 +123,8 @@ pub(super) async fn applied(node: &Node, body: Bytes) -> Result<AppliedHistory, 
     described.ok_or_else(|| unavailable(&shard, "the replica cannot be read"))
 }
 
-/// Handles a [`sums::GetCommandSum`] request.
-pub(super) async fn command_sum(node: &Node, body: Bytes) -> Result<Option<sums::SumAt>, RpcError> {
-    let request: sums::GetCommandSum = codec::decode(&body).map_err(bad_request)?;
-    Ok(sums::sum_at(&shard_of(node, request.shard)?, request.index).await)
+/// Returns what the replica of the requested shard has applied, if it keeps a sum of that.
+pub(super) fn command_sum(node: &Node, body: &[u8]) -> Result<Option<AppliedCommands>, RpcError> {
+    let shard = shard_of(node, codec::decode(body).map_err(bad_request)?)?;
+    Ok(applied_commands(shard.store()))
 }

@@ -192,7 +192,7 @@ impl Service {
             "history-ends" => self.encoded(caller, history::ends(node, &body)),
             "system-history" => self.encoded(caller, history::check_system(node, body).await),
             "applied-history" => self.encoded(caller, history::applied(node, body).await),
-            "command-sum" => self.encoded(caller, history::command_sum(node, body).await),
+            "command-sum" => self.encoded(caller, history::command_sum(node, &body)),
             "declare-rewind" => self.encoded(caller, history::declare(node, body).await),
             "registers" => self.encoded(caller, data::registers(node, body).await),
             "listings" => self.encoded(caller, listings::listings(node, body).await),

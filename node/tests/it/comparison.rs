@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use platbook_engine::internal::{command_sum_of, eras_of, ops_counted, store_command_sum_for_test};
+use platbook_engine::internal::{
+    applied_commands, eras_of, ops_counted, store_command_sum_for_test,
+};
 use platbook_engine::store::{Entry, EntryBody, Position, Store, StoreConfig};
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::op::{OpList, Stamp};
@@ -35,7 +37,7 @@ fn falsify(cluster: &Cluster, map: &ShardMap, (node, shard): (NodeId, ShardId), 
     let (clock, recreate) = (TimeMs(now_ms()), Recreate::BothClocks);
     let stamp = Stamp { clock, skew_ms: 0, recreate, tombstone_retention_ms: 0 };
     // With another era or sum, the replica would notice that its history is not the shard's.
-    let (_, sum) = command_sum_of(&state).expect("it has one");
+    let sum = applied_commands(&state).expect("it has one").sum;
     let era = eras_of(&state).expect("they are readable").era_of(applied.seq).expect("it has one");
     let command = ops_counted(stamp, 0, era, &[ops.bytes()]);
     // The store has no way to write outside the log, so build another history of the same length.

@@ -155,7 +155,9 @@ impl<'a> ApplyBatch<'a> {
                 }
             }
         };
-        self.state.command_sum = self.state.command_sum.map(|sum| sum.with(entry));
+        if let Some(sum) = &mut self.state.command_sum {
+            sum.add(entry);
+        }
         self.state.position = Some(entry.position);
         Ok(applied)
     }

@@ -7,7 +7,7 @@ use platbook_protocol::{NodeId, Seq};
 
 use super::contents::counted;
 use super::*;
-use crate::internal::{CommandSum, checkpoint_names, command_sum_of, eras_of, ops_in_era, rewind};
+use crate::internal::{applied_commands, checkpoint_names, eras_of, ops_in_era, rewind};
 use crate::system::SystemCommand;
 
 fn in_era(era: u32, op: Op<'_>) -> EntryBody {
@@ -40,20 +40,17 @@ fn an_era_begins_with_its_first_change_and_survives_a_split() {
 fn the_command_sum_begins_with_the_ledger_and_does_not_depend_on_batches() {
     let mut fixture = Fixture::new();
     fixture.push(in_era(7, write("a", ZIP_A, at(NOW), b"1")));
-    assert_eq!(command_sum_of(&fixture.shard), None);
+    assert_eq!(applied_commands(&fixture.shard), None);
     fixture.push(counted(in_era(7, write("b", ZIP_A, at(NOW), b"1"))));
-    let (_, first) = command_sum_of(&fixture.shard).unwrap();
-    assert_eq!(first.without(&fixture.log[1]), CommandSum::default());
-    fixture.push(EntryBody::Blank);
+    let first = applied_commands(&fixture.shard).unwrap();
     // A new leader may briefly use an earlier level.
     fixture.push(in_era(8, Op::Sweep { collect_max: 1 }));
-    let (position, last) = command_sum_of(&fixture.shard).unwrap();
-    assert_ne!(last, first);
-    assert_eq!(fixture.log[2..].iter().fold(last, CommandSum::without), first);
+    let last = applied_commands(&fixture.shard).unwrap();
+    assert!(last.sum != first.sum && !last.contradict(&first));
 
     let other = Fixture::new();
     other.shard.apply(fixture.log.clone()).unwrap();
-    assert_eq!(command_sum_of(&other.shard), Some((position, last)));
+    assert_eq!(applied_commands(&other.shard), Some(last));
 }
 
 #[test]

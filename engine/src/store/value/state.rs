@@ -130,10 +130,7 @@ impl State {
         if let Some(horizon) = self.horizon_before_reset {
             writer = writer.u64(horizon.0);
         }
-        if let Some(sum) = self.command_sum {
-            writer = writer.u64(sum.0);
-        }
-        writer.done()
+        self.command_sum.iter().fold(writer, CommandSum::write).done()
     }
 
     pub(in crate::store) fn decode(bytes: &[u8]) -> Result<State, LayoutError> {
@@ -177,7 +174,7 @@ impl State {
         }
         state.contents = is_counted.then(|| Tally::read(&mut reader)).transpose()?;
         state.horizon_before_reset = is_reset.then(|| reader.u64().map(Revision)).transpose()?;
-        state.command_sum = is_summed.then(|| reader.u64().map(CommandSum)).transpose()?;
+        state.command_sum = is_summed.then(|| CommandSum::read(&mut reader)).transpose()?;
         reader.end()?;
         Ok(state)
     }
@@ -288,8 +285,8 @@ mod tests {
                     [&[version + 4], &counted.encode()[1..], &18u64.to_le_bytes()].concat();
                 assert_eq!((State::decode(&golden), reset.encode()), (Ok(reset), golden));
                 for (version, plain) in [(version + 8, counted), (version + 12, reset)] {
-                    let summed = State { command_sum: Some(CommandSum(19)), ..plain };
-                    let golden = [&[version], &plain.encode()[1..], &19u64.to_le_bytes()].concat();
+                    let summed = State { command_sum: Some(CommandSum::default()), ..plain };
+                    let golden = [&[version], &plain.encode()[1..], &[0; 17]].concat();
                     assert_eq!((State::decode(&golden), summed.encode()), (Ok(summed), golden));
                 }
             }
