@@ -385,16 +385,18 @@ impl Responses {
         loop {
             let ended = self.flow.is_ended();
             let is_waiting = self.flow.is_waiting();
-            if !is_waiting {
-                if ended {
-                    return None;
-                }
-                self.progress = Instant::now();
+            if !is_waiting && ended {
+                return None;
             }
             tokio::select! {
                 biased;
                 message = self.queue.recv() => return Some(self.on_message(message)),
-                () = self.flow.changed() => {}
+                () = self.flow.changed() => {
+                    // The time without a request is no stall.
+                    if !is_waiting {
+                        self.progress = Instant::now();
+                    }
+                }
                 () = tokio::time::sleep_until(self.progress + STALL_TIMEOUT), if is_waiting => {
                     return Some(Err(stalled(self.follower.node)));
                 }
@@ -427,6 +429,31 @@ mod tests {
             entries: Vec::new(),
             leader_commit: None,
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_stall_timeout_starts_with_the_first_request_after_a_pause() {
+        let follower = Follower {
+            node: NodeId(2),
+            replica: ReplicaId(2),
+            announced: AnnouncedCommit::default(),
+            lease: Lease::start(Clock::system(), false),
+            commits: Commits::new(Duration::ZERO),
+        };
+        let (sent, flow) = (follower.sent(&request()), Arc::new(Flow::default()));
+        let (began, pause) = (Instant::now(), 3 * STALL_TIMEOUT);
+        let sending = tokio::spawn({
+            let flow = flow.clone();
+            async move {
+                tokio::time::sleep(pause).await;
+                flow.sent(sent, 0);
+            }
+        });
+        let (_silent, queue) = mpsc::channel(1);
+        let _sending = AbortOnDrop(sending.abort_handle());
+        let mut responses = Responses { follower, queue, flow, progress: began, _sending };
+        assert!(matches!(responses.next().await, Some(Err(RPCError::Network(_)))));
+        assert_eq!(began.elapsed(), pause + STALL_TIMEOUT);
     }
 
     #[tokio::test]
