@@ -64,7 +64,9 @@ fn machines(system: &System, component: &Component) -> f64 {
     }
     let cores = replicas.max(component.cores / UTILIZATION);
     let total = |bytes: Option<u64>| replicas * bytes.unwrap_or(0) as f64;
+    let links = if component.name == "ingesters" { system.feed_links() } else { 0.0 };
     (cores / system.machine.cores)
+        .max(links / UTILIZATION)
         .max(total(component.memory_bytes) / system.machine.memory_bytes)
         .max(total(component.disk_bytes) / system.machine.disk_bytes)
 }

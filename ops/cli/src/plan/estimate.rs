@@ -6,7 +6,6 @@ use serde_json::Value;
 use super::bill::Item;
 use super::inputs::Inputs;
 use super::system::{Component, Limit, System, ZipFormat, ZipReads, fits};
-use super::warnings;
 
 /// An estimate whose size `S` is that of a [`Cluster`] or of one server.
 #[derive(Serialize)]
@@ -109,6 +108,7 @@ impl<S> Plan<S> {
         size: S,
         limits: Vec<Limit>,
         (inputs, sources): (Inputs, Value),
+        warnings: Vec<String>,
     ) -> Plan<S> {
         Plan {
             size,
@@ -116,7 +116,7 @@ impl<S> Plan<S> {
             fits: fits(&limits),
             first_bottleneck: limits[0].clone(),
             limits,
-            warnings: warnings::of(system),
+            warnings,
             inputs,
             sources,
         }

@@ -42,6 +42,9 @@ const EVENTS_PER_MILLION_LISTINGS: f64 = 350.0;
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("load").required(true))]
 pub(crate) struct PlanArgs {
+    // This comes first, because parsing the other fields removes their text.
+    #[command(flatten)]
+    dotted: warnings::Dotted,
     /// Number of listings, such as 200M
     #[arg(long, value_name = "N", value_parser = quantity::count, group = "load")]
     listings: Option<f64>,
@@ -254,7 +257,8 @@ fn store(args: &PlanArgs) -> (Workload, u64, Bottleneck) {
 
 fn server_plan(args: &PlanArgs, cost: &Costs) -> anyhow::Result<Plan<Server>> {
     let system = system(args, cost, workload(args), 1);
-    Ok(Plan::new(&system, system.server(), system.server_limits(), sourced_inputs(args, &system)?))
+    let (inputs, warnings) = (sourced_inputs(args, &system)?, warnings::of(args, &system));
+    Ok(Plan::new(&system, system.server(), system.server_limits(), inputs, warnings))
 }
 
 fn cluster_plan(args: &PlanArgs, cost: &Costs) -> anyhow::Result<Plan<Cluster>> {
@@ -301,7 +305,8 @@ fn cluster_plan(args: &PlanArgs, cost: &Costs) -> anyhow::Result<Plan<Cluster>> 
             dollars_a_month: (system.warehouse_bytes / 1e9 * args.price).round(),
         }),
     };
-    Ok(Plan::new(&system, cluster, limits, sourced_inputs(args, &system)?))
+    let (inputs, warnings) = (sourced_inputs(args, &system)?, warnings::of(args, &system));
+    Ok(Plan::new(&system, cluster, limits, inputs, warnings))
 }
 
 /// Returns the stored size of the history, or without one, of a single snapshot.

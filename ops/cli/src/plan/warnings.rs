@@ -1,24 +1,66 @@
 //! Finds inputs that are valid, but probably not what the user meant.
 
+use clap::{ArgMatches, Args, Command, FromArgMatches};
+
+use super::PlanArgs;
 use super::quantity::short;
 use super::system::System;
 
 /// The usual speeds of network links, in gigabits per second.
 const LINK_GIGABITS: [f64; 10] = [1.0, 2.5, 5.0, 10.0, 20.0, 25.0, 40.0, 50.0, 100.0, 200.0];
-/// A smaller number was probably typed with a point between its thousands.
-const USUAL_LISTINGS_MIN: f64 = 1_000.0;
+/// A smaller history was probably typed without its unit.
+const USUAL_HISTORY_BYTES_MIN: f64 = 1e6;
 /// A smaller size was probably typed without its unit.
 const USUAL_LISTING_BYTES_MIN: f64 = 100.0;
 /// Both numbers of emails are estimates, so only a difference by this factor is reported.
 const EMAILS_FACTOR: f64 = 2.0;
 
-pub(super) fn of(system: &System) -> Vec<String> {
-    let mut all = Vec::new();
-    let (listings, bytes) = (system.workload.listings, system.workload.bytes);
-    if listings > 0.0 && listings < USUAL_LISTINGS_MIN {
-        let listings = short(listings);
-        all.push(format!("the plan is for {listings} listings; only commas separate thousands"));
+/// The flags whose values look as if a point separated their thousands, with those values.
+#[derive(Debug)]
+pub(super) struct Dotted(Vec<(String, String)>);
+
+impl FromArgMatches for Dotted {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Dotted, clap::Error> {
+        let mut all = Dotted(Vec::new());
+        all.update_from_arg_matches(matches).map(|()| all)
     }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        for id in matches.ids().map(clap::Id::as_str) {
+            let values = matches.get_raw(id).into_iter().flatten().filter_map(|raw| raw.to_str());
+            let dotted = values.filter(|text| is_dotted(text));
+            self.0.extend(dotted.map(|text| (id.replace('_', "-"), text.to_string())));
+        }
+        Ok(())
+    }
+}
+
+impl Args for Dotted {
+    fn augment_args(command: Command) -> Command {
+        command
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        command
+    }
+}
+
+fn is_dotted(text: &str) -> bool {
+    let Some((whole, rest)) = text.trim_end_matches("/s").split_once('.') else { return false };
+    whole.parse().is_ok_and(|whole: u16| (1..1_000).contains(&whole))
+        && rest.len() == 3
+        && rest.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+pub(super) fn of(args: &PlanArgs, system: &System) -> Vec<String> {
+    let mut all = Vec::new();
+    for (flag, text) in &args.dotted.0 {
+        all.push(format!("--{flag} {text} is a decimal number; only commas separate thousands"));
+    }
+    if let Some(history) = args.history.filter(|bytes| *bytes < USUAL_HISTORY_BYTES_MIN) {
+        all.push(format!("the history has only {history} bytes; give --history a unit, as in 5TB"));
+    }
+    let bytes = system.workload.bytes;
     if bytes < USUAL_LISTING_BYTES_MIN {
         all.push(format!("a listing has only {bytes} bytes; give --bytes a unit, as in 10KB"));
     }

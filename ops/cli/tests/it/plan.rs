@@ -455,9 +455,20 @@ fn a_workload_does_not_fit_if_a_node_or_a_replica_exceeds_its_machine() {
 }
 
 #[test]
+fn the_links_of_ingesters_and_routers_carry_the_feed() {
+    // 300 MB per second fill 60% of 40 links, and half of the messages reach the routers.
+    let plan =
+        plan("--listings 6M --rate 30000 --rate-changed 50 --network 12.5MB/s --zip-reads 0");
+    let replicas =
+        ["ingesters", "routers"].map(|name| number(&plan, "components", name, "replicas"));
+    assert_eq!(replicas, [40.0, 20.0]);
+    assert_eq!(number(&plan, "bill", "ingesters", "dollars_a_month"), 40_000.0);
+}
+
+#[test]
 fn the_log_takes_at_most_a_quarter_of_a_small_disk() {
-    for hours in ["", "--log-hours 1"] {
-        let plan = plan(&format!("--listings 40k --rate 5 --disk 1GB {hours}"));
+    for hours in ["", " --log-hours 1"] {
+        let plan = plan(&format!("--listings 40k --rate 5 --disk 1GB{hours}"));
         assert_eq!(plan["log_bytes_per_node"], 250_000_000, "{hours}");
     }
 }
@@ -476,7 +487,9 @@ fn a_server_does_not_fit_if_its_disk_fills_within_a_month() {
 #[test]
 fn a_probable_mistake_gets_a_warning_in_every_format() {
     for (flags, warning) in [
-        ("--listings 350.000", "for 350 listings"),
+        ("--listings 350.000", "--listings 350.000 is a decimal number"),
+        ("--listings 6M --zip-reads 1.500/s", "--zip-reads 1.500/s is a decimal number"),
+        ("--listings 6M --history 5", "only 5 bytes"),
         ("--serve --listings 350k --bytes 10", "only 10 bytes"),
         ("--listings 1M --network 10G", "for 10 Gbit/s, give 1250MB/s"),
         ("--serve --listings 1M --events 70k", "fewer changes than events"),

@@ -157,7 +157,8 @@ impl System {
 
     /// Returns all components except the storage nodes. The routers come first.
     pub(crate) fn components(&self) -> Vec<Component> {
-        let mut all = vec![Component::divided("ingesters", self.ingest_cores())];
+        let (ingest, feed_links) = (self.ingest_cores(), self.feed_links());
+        let mut all = vec![Component::new("ingesters", needed(ingest.max(feed_links)), ingest)];
         all.extend(self.search());
         all.extend([self.alerts(), self.postgresql(), self.comps(), self.console()]);
         all.extend([
@@ -171,7 +172,7 @@ impl System {
             + self.per_change(self.cost.read_us)
             + self.per_change(self.cost.stream_us * streams(&all));
         // Large responses fill a router's network link before they occupy its cores.
-        let links = self.router_links();
+        let links = self.router_links().max(feed_links * self.workload.changed);
         let routers = Component::new("routers", needed(links.max(busy / self.machine.cores)), busy);
         let memory_bytes = Some(self.router_cache_bytes() as u64).filter(|bytes| *bytes > 0);
         all.insert(0, Component { memory_bytes, ..routers });
@@ -180,6 +181,12 @@ impl System {
             component.cores = if busy < 1.0 { (busy * 1e3).round() / 1e3 } else { rounded(busy) };
         }
         all
+    }
+
+    /// Returns the network links that the feed fills. Ingesters receive every message in full, and
+    /// pass on those that change their listing.
+    pub(crate) fn feed_links(&self) -> f64 {
+        self.workload.rate * self.workload.bytes / self.machine.network_rate
     }
 
     /// Returns the network links that the responses to ZIP reads fill.
