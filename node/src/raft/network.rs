@@ -442,17 +442,14 @@ mod tests {
         };
         let (sent, flow) = (follower.sent(&request()), Arc::new(Flow::default()));
         let (began, pause) = (Instant::now(), 3 * STALL_TIMEOUT);
-        let sending = tokio::spawn({
-            let flow = flow.clone();
-            async move {
-                tokio::time::sleep(pause).await;
-                flow.sent(sent, 0);
-            }
-        });
         let (_silent, queue) = mpsc::channel(1);
-        let _sending = AbortOnDrop(sending.abort_handle());
-        let mut responses = Responses { follower, queue, flow, progress: began, _sending };
-        assert!(matches!(responses.next().await, Some(Err(RPCError::Network(_)))));
+        let _sending = AbortOnDrop(tokio::spawn(async {}).abort_handle());
+        let mut responses =
+            Responses { follower, queue, flow: flow.clone(), progress: began, _sending };
+        let mut next = std::pin::pin!(responses.next());
+        assert!(tokio::time::timeout(pause, &mut next).await.is_err());
+        flow.sent(sent, 0);
+        assert!(matches!(next.await, Some(Err(RPCError::Network(_)))));
         assert_eq!(began.elapsed(), pause + STALL_TIMEOUT);
     }
 
