@@ -27,7 +27,8 @@ describe() (
     ' <(sources -type f -exec sha1sum {} +) \
         <(sources \( -type f -o -type d \) -printf '%T@\t%p\n' | LC_ALL=C sort --key=2)
 )
-save() { describe "$1" >"$record.new" && mv "$record.new" "$record"; }
+# Each process has its own temporary file, because two targets may start at once.
+save() { describe "$1" >"$record.$$" && mv "$record.$$" "$record"; }
 
 previous=$(cat "$mark" 2>/dev/null || true)
 if [ "${2:-}" = --record ]; then
