@@ -74,9 +74,28 @@ impl GroupMembers {
                 .map_err(|source| Error::File { path: path.clone(), source })?;
             received.extend(text.lines().filter_map(change));
         }
-        let missing = missing(&shown.shards, &status.shards, &received);
-        Ok((received.len(), missing))
+        let count = received.len();
+        if !missing(&shown.shards, &status.shards, &received).is_empty() {
+            received.extend(late_reports(router).await?);
+        }
+        Ok((count, missing(&shown.shards, &status.shards, &received)))
     }
+}
+
+/// Returns the shard and sequence number of each report of a late message. A write that is repeated
+/// after a kill can cause one. It takes a number, but is not a change.
+async fn late_reports(router: &str) -> Result<Vec<(u64, u64)>, Error> {
+    let path = "/v1/changes?live=false&mode=history&from=beginning&late=true";
+    let answer = http::get(router, path, &[]).await?;
+    if answer.status != 200 {
+        return Err(Error::Malformed { what: format!("GET {path}"), reason: answer.text() });
+    }
+    Ok(answer.text().lines().filter_map(late_report).collect())
+}
+
+fn late_report(line: &str) -> Option<(u64, u64)> {
+    let event: Value = serde_json::from_str(line).ok()?;
+    change(line).filter(|_| event["reason"] == "late")
 }
 
 fn member(cluster: &Cluster, name: &str, life: usize) -> Program {
@@ -121,6 +140,12 @@ mod tests {
     use platbook_protocol::status::{Progress, SplitOrigin};
 
     use super::*;
+
+    #[test]
+    fn only_a_late_report_explains_a_missing_number() {
+        assert_eq!(late_report(r#"{"shard":4,"seq":"196","reason":"late"}"#), Some((4, 196)));
+        assert_eq!(late_report(r#"{"shard":4,"seq":"197","reason":"feed"}"#), None);
+    }
 
     #[test]
     fn missing_changes_are_reported_unless_they_predate_the_split() {
