@@ -57,6 +57,8 @@ pub fn next_step(
     }
     let voters = match members.voters.as_slice() {
         [] => return None,
+        // A leader that has completed its own removal remains in office for a moment.
+        [voters] if !voters.contains(&own) => return None,
         [voters] => voters,
         // The previous leader failed during joint consensus. Complete its change.
         [.., next] => return Some(MemberStep::ChangeVoters(next.clone())),

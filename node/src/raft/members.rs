@@ -113,6 +113,11 @@ impl RaftGroup {
 
     /// Applies a membership change, provided that the membership is still `known`.
     async fn change(&self, known: &KnownMembers, change: Change) -> Result<(), RpcError> {
+        // openraft accepts a change from a removed leader that has yet to step down, and then fails
+        // an assertion.
+        if !known.members.voters.iter().any(|voters| voters.contains(&self.replica)) {
+            return Err(self.not_leader(None));
+        }
         let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: known.since };
         self.wake().await;
         match self.raft.change_membership_if(change, false, [unchanged]).await {

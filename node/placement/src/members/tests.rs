@@ -173,6 +173,9 @@ impl World {
             assert!(self.with_state.contains(voter), "{voter} votes without the state");
             assert!(placed.contains(voter), "{voter} votes, and its node deletes it");
         }
+        if !self.may_lead(self.leader) {
+            assert_eq!(self.next_step(), None, "{} acts after its removal", self.leader);
+        }
     }
 
     /// Asserts that the shard converges without further interference.
@@ -180,6 +183,9 @@ impl World {
         self.pending.clear();
         for _ in 0..STEPS_MAX {
             self.with_state.extend(self.members.learners.iter().copied());
+            if !self.may_lead(self.leader) {
+                self.leader = *self.members.voters[0].first().expect("somebody votes");
+            }
             let Some(step) = self.next_step() else {
                 let placed = self.shard().replicas.iter().map(|replica| replica.id).collect();
                 assert_eq!(self.members.voters, [placed], "the map and the members differ");
