@@ -158,8 +158,7 @@ async fn keep_comparing(node: &Node, shard: &Shard, shared: &mut DeclareRewind) 
     let mut applied_before = u64::MAX;
     let mut map_before = *shared;
     let mut incomplete_rounds = 0;
-    // The index up to which the sums remain to be compared.
-    let mut unsummed = None;
+    let mut unsummed = sums::Pending::default();
     loop {
         incomplete_rounds =
             if is_incomplete_leader(node, shard).await { incomplete_rounds + 1 } else { 0 };
@@ -178,17 +177,21 @@ async fn keep_comparing(node: &Node, shard: &Shard, shared: &mut DeclareRewind) 
         // A leader may have truncated uncommitted entries.
         let last = || group.log().state().last.map_or(0, |(_, last)| last);
         if contents::is_outvoted(node, group.replica()) {
-            unsummed = unsummed.max(Some(state.applied));
+            unsummed.want(state.applied);
         }
         if compared != leadership {
-            unsummed = unsummed.max(Some(index));
+            unsummed.want(index);
         }
         // This has its own state, because the entries may be applied only after `end_term` below.
-        if let Some(wanted) = unsummed
-            && (applied_commands(shard.store()).is_none()
-                || compare(node, shard, &state.voters, Evidence::Sums(wanted.min(last()))).await)
-        {
-            unsummed = None;
+        match applied_commands(shard.store()) {
+            None => unsummed = sums::Pending::default(),
+            Some(own) => {
+                if let Some(due) = unsummed.due(own.index)
+                    && compare(node, shard, &state.voters, Evidence::Sums(due)).await
+                {
+                    unsummed.agree(due, last());
+                }
+            }
         }
         let contradiction = node.health().fenced_replicas().take_contradiction(group.replica());
         if let Some(Contradiction::Entry) = contradiction {
