@@ -214,10 +214,10 @@ async fn keep_up(
             Ok(Err(error)) => error,
             Ok(Ok((sender, mut driver))) => {
                 info!(node = %address, ?traffic, "connected");
-                backoff.reset();
+                let connected = Instant::now();
                 is_hung = false;
                 publish.send_replace(State::Up(sender));
-                loop {
+                let reason = loop {
                     tokio::select! {
                         ended = &mut driver => break match ended {
                             Ok(Ok(())) => "the node closed the connection".to_string(),
@@ -235,7 +235,12 @@ async fn keep_up(
                             driver = connection;
                         }
                     }
+                };
+                // A proxy in front of a dead node accepts each connection and closes it at once.
+                if connected.elapsed() >= PAUSE_MAX {
+                    backoff.reset();
                 }
+                reason
             }
         };
         let changed = publish.send_if_modified(|state| {
@@ -377,6 +382,18 @@ mod tests {
         });
         link.calls.clone().wait_for(|state| matches!(state, State::Up(_))).await.unwrap();
         assert!(call(&link).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn the_backoff_grows_while_connections_are_closed_at_once() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let began = Instant::now();
+        let _link = Link::start(&listener.local_addr().unwrap().to_string(), Dialer::default());
+        for _ in 0..6 {
+            drop(listener.accept().await.unwrap());
+        }
+        // Five pauses take at least 275 ms if they grow, and at most 100 ms otherwise.
+        assert!(began.elapsed() >= PAUSE_MAX, "{:?}", began.elapsed());
     }
 
     #[tokio::test]
