@@ -20,6 +20,8 @@ const MOVE_EVERY: u64 = 3;
 const READ_ZIP_EVERY: u64 = 4;
 /// The result limit for ZIP queries, well above the number of listings that clients put in one ZIP.
 const ZIP_LIMIT: usize = 10_000;
+/// Attempts to read a listing in the final check.
+const FINAL_READS_MAX: u32 = 3;
 /// Filler text for listing bodies.
 const REMARKS: &str = "Light pours in through tall windows all day. ";
 
@@ -61,12 +63,7 @@ impl Client {
     /// Rereads every listing to detect the loss of acknowledged writes.
     pub(super) async fn check_for_lost_writes(&mut self) {
         for at in 0..self.keys.ids.len() {
-            let id = &self.keys.ids[at];
-            let response = self.connection.get(&format!("/v1/listings/{id}"), &[]).await;
-            let checked = match response.map_err(|error| error.to_string()).and_then(seen) {
-                Ok(found) => self.models[at].on_read(found),
-                Err(reason) => Err(reason),
-            };
+            let checked = self.read_finally(at).await.and_then(|now| self.models[at].on_read(now));
             if let Err(reason) = checked {
                 self.note(|tally| &mut tally.lost, at, &reason);
             }
@@ -74,6 +71,25 @@ impl Client {
         for zip in 0..2 {
             self.read_zip(zip).await;
         }
+    }
+
+    /// Reads a listing for the final check. A failed read says nothing about the listing, so it is
+    /// counted as such and repeated.
+    async fn read_finally(&mut self, at: usize) -> Result<Option<Observation>, String> {
+        for _ in 1..FINAL_READS_MAX {
+            match self.observe(at).await {
+                Ok(found) => return Ok(found),
+                Err(reason) => self.note(|tally| &mut tally.failed_reads, at, &reason),
+            }
+        }
+        let found = self.observe(at).await;
+        found.map_err(|reason| format!("unknown, because {FINAL_READS_MAX} reads failed: {reason}"))
+    }
+
+    async fn observe(&mut self, at: usize) -> Result<Option<Observation>, String> {
+        let path = format!("/v1/listings/{}", self.keys.ids[at]);
+        let response = self.connection.get(&path, &[]).await;
+        response.map_err(|error| error.to_string()).and_then(seen)
     }
 
     async fn write(&mut self, at: usize) {
@@ -111,9 +127,7 @@ impl Client {
     }
 
     async fn read(&mut self, at: usize) {
-        let path = format!("/v1/listings/{}", self.keys.ids[at]);
-        let response = self.connection.get(&path, &[]).await;
-        match response.map_err(|error| error.to_string()).and_then(seen) {
+        match self.observe(at).await {
             Err(reason) => self.note(|tally| &mut tally.failed_reads, at, &reason),
             Ok(found) => {
                 self.lock(|tally| tally.reads += 1);
@@ -213,7 +227,43 @@ fn rows(response: Answer) -> Result<Vec<Value>, String> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::{BufRead, BufReader, Write};
+    use std::net::TcpListener;
+
     use super::*;
+
+    /// Runs the final check against a server that drops the first `dropped` requests, and then has
+    /// no listing. Returns the tally of a client whose only write has been acknowledged.
+    async fn final_check(dropped: usize) -> Tally {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        std::thread::spawn(move || {
+            for (number, mut stream) in listener.incoming().flatten().enumerate() {
+                let mut lines = BufReader::new(&stream).lines().map_while(Result::ok);
+                lines.find(String::is_empty);
+                if number >= dropped {
+                    let head = "HTTP/1.1 404 Not Found\r\nconnection: close\r\n\r\n";
+                    write!(stream, r#"{head}{{"code":"listing_not_found"}}"#).unwrap();
+                }
+            }
+        });
+        let zips = ["10001".to_string(), "10002".to_string()];
+        let keys = ShardKeys { shard: None, ids: vec!["a".to_string()], zips };
+        let mut client = Client::new(&address, keys, Arc::default());
+        client.models[0].on_send();
+        client.models[0].on_done(1).unwrap();
+        client.check_for_lost_writes().await;
+        client.lock(|tally| tally.clone())
+    }
+
+    #[tokio::test]
+    async fn the_final_check_repeats_a_failed_read_and_never_passes_without_an_answer() {
+        let (answered, repeated) = (final_check(0).await, final_check(2).await);
+        assert_eq!((answered.lost.count, &answered.lost.first), (1, &repeated.lost.first));
+        assert_eq!(repeated.failed_reads.count, answered.failed_reads.count + 2);
+        let unanswered = final_check(3).await;
+        assert!(unanswered.lost.first[0].contains("unknown, because 3 reads failed"));
+    }
 
     fn respond(status: u16, body: &str) -> Result<Answer, Error> {
         Ok(Answer { status, headers: Default::default(), body: body.to_string().into() })
