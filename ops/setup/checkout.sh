@@ -14,6 +14,9 @@ mkdir -p "$1"
 target=$(realpath "$1")
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 mark=$target/checkout record=$target/checkout.sources
+# Two targets of make may start at once.
+exec 9<"$target"
+flock 9
 
 # Prints the hash, modification time and path of each source of the checkout $1. A directory's hash
 # is the list of its entries, because a build script may watch a directory.
@@ -27,8 +30,7 @@ describe() (
     ' <(sources -type f -exec sha1sum {} +) \
         <(sources \( -type f -o -type d \) -printf '%T@\t%p\n' | LC_ALL=C sort --key=2)
 )
-# Each process has its own temporary file, because two targets may start at once.
-save() { describe "$1" >"$record.$$" && mv "$record.$$" "$record"; }
+save() { describe "$1" >"$record.new" && mv "$record.new" "$record"; }
 
 previous=$(cat "$mark" 2>/dev/null || true)
 if [ "${2:-}" = --record ]; then

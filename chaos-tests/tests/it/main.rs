@@ -1,4 +1,5 @@
 //! The integration tests of `platbook-chaos-tests`.
 
+mod checkout;
 mod corpora;
 mod tidy;
