@@ -46,6 +46,7 @@ pub(super) struct Cluster {
     pub(super) alerts_log_text_days: u8,
     pub(super) smtp_connections: u64,
     pub(super) alerts_smtp_connections: u64,
+    pub(super) backup_bytes_per_month: f64,
     pub(super) warehouse_bytes_per_month: f64,
     pub(super) components: Vec<Component>,
     pub(super) bill: Vec<Item>,

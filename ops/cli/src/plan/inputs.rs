@@ -236,7 +236,7 @@ inputs! {
         /// The size of a change in a stream without bodies.
         summary_bytes_per_change = 250.0,
         /// The cores that one server uses without any load.
-        serve_idle_cores = 0.05,
+        serve_idle_cores = 0.1,
         /// The memory of its services apart from their indexes, models and live streams.
         serve_services_bytes = 1_073_741_824.0,
         /// The time for which a busy shard collects changes into one batch.

@@ -49,10 +49,10 @@ pub(crate) struct PlanArgs {
     #[arg(long, value_name = "N", value_parser = quantity::count, group = "load")]
     listings: Option<f64>,
     /// Size one server that runs everything, instead of a cluster; this plan has no bill
-    #[arg(long, conflicts_with_all = ["nodes", "log_hours"])]
+    #[arg(long, conflicts_with_all = ["nodes", "log_hours", "node_price", "price"])]
     serve: bool,
     /// Messages per second in a burst, such as 16667/s
-    #[arg(long, value_name = "N/s", value_parser = quantity::rate, default_value = "1/s")]
+    #[arg(long, value_name = "N/s", value_parser = parse_feed_rate, default_value = "1/s")]
     rate: f64,
     /// Messages per day, for the bill and the warehouse's growth [default: --rate for a tenth of
     /// the day]
@@ -150,6 +150,10 @@ pub(crate) struct PlanArgs {
     costs: Option<PathBuf>,
     #[command(flatten)]
     output: OutputArgs,
+}
+
+fn parse_feed_rate(text: &str) -> Result<f64, String> {
+    quantity::rate(text).map_err(|error| format!("{error}; for messages per day, use --daily"))
 }
 
 fn parse_emails(text: &str) -> Result<Emails, String> {
@@ -296,25 +300,31 @@ fn cluster_plan(args: &PlanArgs, cost: &Costs) -> anyhow::Result<Plan<Cluster>> 
         alerts_log_text_days: system.log_text_days(),
         smtp_connections: system.smtp_connections(),
         alerts_smtp_connections: system.smtp_connections_each(system.alerts().replicas),
+        backup_bytes_per_month: system.backup_bytes_per_month().round(),
         warehouse_bytes_per_month: system.warehouse_bytes_per_month().round(),
         components,
         total_dollars_a_month: bill.iter().map(|item| item.dollars_a_month).sum(),
         bill,
-        history: args.history.map(|_| History {
-            bytes: system.warehouse_bytes.round(),
-            dollars_a_month: (system.warehouse_bytes / 1e9 * args.price).round(),
+        history: history_bytes(args, &workload).map(|bytes| History {
+            bytes: bytes.round(),
+            dollars_a_month: (bytes / 1e9 * args.price).round(),
         }),
     };
     let (inputs, warnings) = (sourced_inputs(args, &system)?, warnings::of(args, &system));
     Ok(Plan::new(&system, cluster, limits, inputs, warnings))
 }
 
-/// Returns the stored size of the history, or without one, of a single snapshot.
-fn warehouse_bytes(args: &PlanArgs, workload: &Workload) -> f64 {
-    let first = workload.listings * workload.bytes;
-    let history = args.history.unwrap_or(first);
+/// Returns the stored size of `--history`.
+fn history_bytes(args: &PlanArgs, workload: &Workload) -> Option<f64> {
+    let (history, first) = (args.history?, workload.listings * workload.bytes);
     let changed = (history - first).max(0.0) * f64::from(args.changed) / 100.0;
-    (first.min(history) + changed) * model::WAREHOUSE_RATIO
+    Some((first.min(history) + changed) * model::WAREHOUSE_RATIO)
+}
+
+/// The warehouse holds every current listing, however small the history is.
+fn warehouse_bytes(args: &PlanArgs, workload: &Workload) -> f64 {
+    let current = workload.listings * workload.bytes * model::WAREHOUSE_RATIO;
+    history_bytes(args, workload).unwrap_or_default().max(current)
 }
 
 fn zip_reads(args: &PlanArgs) -> ZipReads {
@@ -358,6 +368,12 @@ fn sourced_inputs(args: &PlanArgs, system: &System) -> anyhow::Result<(Inputs, V
     let mut sources = sources::by_input(&inputs.assumed, &default_inputs(args, system)?.assumed);
     if matches!(args.emails, Emails::FromEvents) {
         sources["emails_per_user_and_day"] = "derived from the events".into();
+    }
+    if args.requests.is_some() {
+        sources["users_per_request_per_second"] = "unused with --requests".into();
+    }
+    if args.nodes.is_some() && args.zip_reads.is_none() {
+        sources["zip_reads_per_second"] = "none are assumed with --nodes".into();
     }
     Ok((inputs, sources))
 }

@@ -57,7 +57,10 @@ fn expected(text: &str, example: &str) -> String {
 
 /// Parses a count.
 pub(crate) fn count(text: &str) -> Result<f64, String> {
-    parse(text, "").ok_or_else(|| expected(text, "a number such as 500k, 200M or 1G"))
+    parse(text, "").ok_or_else(|| match parse(&text.to_uppercase(), "") {
+        Some(_) => format!("the unit must be a capital letter, as in {}", text.to_uppercase()),
+        None => expected(text, "a number such as 500k, 200M or 1G"),
+    })
 }
 
 /// Parses a whole number of dollars, with or without its sign.

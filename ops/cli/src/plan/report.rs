@@ -10,7 +10,7 @@ use crate::output;
 use crate::table::{self, Column};
 
 /// The fields shown in table output, in order.
-const ROWS: [&str; 25] = [
+const ROWS: [&str; 26] = [
     "listings",
     "messages_per_second",
     "changes_per_second",
@@ -35,11 +35,12 @@ const ROWS: [&str; 25] = [
     "network_bytes_per_second",
     "cpu_us_per_change",
     "full_load_seconds",
+    "backup_bytes_per_month",
     "warehouse_bytes_per_month",
 ];
 
 /// The same for one server.
-const SERVER_ROWS: [&str; 14] = [
+const SERVER_ROWS: [&str; 15] = [
     "listings",
     "changes_per_second",
     "users",
@@ -50,6 +51,7 @@ const SERVER_ROWS: [&str; 14] = [
     "memory_mib",
     "disk_bytes",
     "backup_bytes",
+    "backup_bytes_per_month",
     "warehouse_bytes_per_month",
     "days_until_disk_is_full",
     "full_load_cpu_seconds",

@@ -3,18 +3,17 @@
 use serde_json::Value;
 
 /// Each source, with the names of its inputs.
-const SOURCES: [(&str, &str); 13] = [
+const SOURCES: [(&str, &str); 16] = [
     ("estimate from Realtor.com's listing counts and NAR's sales", "market_events_per_day"),
     ("estimate from the US population in Eastern time", "morning_share"),
     ("estimate: a burst has no events beyond the market's", "cut_share"),
     ("estimate: half of the smallest memory budget", "serve_services_bytes"),
-    (
-        "design target",
-        "burst_seconds listing_bytes zip_reads_per_second \
-         users_per_request_per_second used_share_of_a_machine serve_idle_cores",
-    ),
+    ("estimate: the design assumes 6 to 20 KB", "listing_bytes"),
+    ("design target", "burst_seconds zip_reads_per_second users_per_request_per_second"),
+    ("benchmark of one server", "serve_idle_cores"),
+    ("the scale run's density, to which matches_per_cut refers", "searches_per_zip"),
     ("worst case", "changed_percent_of_messages zip_cached_percent homes_bytes_per_search"),
-    ("estimate, as in the scale run", "searches_per_zip zips_per_search digest_share"),
+    ("estimate, as in the scale run", "zips_per_search digest_share"),
     ("estimate: --rate for average_share_of_peak of the day", "messages_per_day"),
     ("Platbook's behaviour", "copies snapshot_rows_per_change"),
     ("compaction benchmark", REWRITES),
@@ -34,7 +33,7 @@ const SOURCES: [(&str, &str); 13] = [
          users_per_stream flagged_share average_share_of_peak changed_percent_of_a_copy zips \
          smtp_seconds warehouse_commit_seconds batch_seconds backup_series opensearch_shard_bytes \
          summary_bytes_per_change bytes_per_unchanged_message metadata_bytes_per_listing \
-         index_bytes_per_listing event_peak_factor zip_listings",
+         index_bytes_per_listing event_peak_factor zip_listings used_share_of_a_machine",
     ),
 ];
 

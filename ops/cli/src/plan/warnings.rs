@@ -2,9 +2,9 @@
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 
-use super::PlanArgs;
 use super::quantity::short;
-use super::system::System;
+use super::system::{Emails, System};
+use super::{PlanArgs, ZIPS_MAX};
 
 /// The usual speeds of network links, in gigabits per second.
 const LINK_GIGABITS: [f64; 10] = [1.0, 2.5, 5.0, 10.0, 20.0, 25.0, 40.0, 50.0, 100.0, 200.0];
@@ -14,6 +14,14 @@ const USUAL_HISTORY_BYTES_MIN: f64 = 1e6;
 const USUAL_LISTING_BYTES_MIN: f64 = 100.0;
 /// Both numbers of emails are estimates, so only a difference by this factor is reported.
 const EMAILS_FACTOR: f64 = 2.0;
+/// A search that sends more emails a day would soon be cancelled.
+const USUAL_EMAILS_PER_SEARCH_MAX: f64 = 10.0;
+/// This exceeds every count of the ZIPs of the United States, so it is probably a ZIP code.
+const USUAL_ZIPS_MAX: f64 = 45_000.0;
+/// ZIPs that are read are often larger than the average, but not by this factor.
+const ZIP_SIZE_FACTOR: f64 = 10.0;
+/// More changes per listing and day suggest that a daily total was given as the rate.
+const USUAL_CHANGES_PER_LISTING_MAX: f64 = 100.0;
 
 /// The flags whose values look as if a point separated their thousands, with those values.
 #[derive(Debug)]
@@ -80,5 +88,46 @@ pub(super) fn of(args: &PlanArgs, system: &System) -> Vec<String> {
             "the events would cause {caused} emails a day; check --emails and --zips"
         ));
     }
+    all.extend(
+        [frequent_changes(system), frequent_emails(system), odd_zips(args, system)]
+            .into_iter()
+            .flatten(),
+    );
     all
+}
+
+fn frequent_changes(system: &System) -> Option<String> {
+    let each = (system.changes_per_day() / system.workload.listings).round();
+    // The default rate alone exceeds the limit in a store of a few listings.
+    let is_odd =
+        system.workload.rate > 1.0 && each.is_finite() && each > USUAL_CHANGES_PER_LISTING_MAX;
+    is_odd.then(|| {
+        format!(
+            "each listing changes {each} times a day; --rate is per second, and --daily per day"
+        )
+    })
+}
+
+fn frequent_emails(system: &System) -> Option<String> {
+    let each = system.emails_per_user_day().round();
+    let most = USUAL_EMAILS_PER_SEARCH_MAX * system.audience.searches_per_user.max(1.0);
+    let advice = match system.audience.emails {
+        Emails::PerDay(_) => "--emails is per user, not a total",
+        Emails::FromEvents => "check --zips and --events",
+    };
+    (system.audience.users > 0.0 && each > most)
+        .then(|| format!("each user gets {each} emails a day; {advice}"))
+}
+
+fn odd_zips(args: &PlanArgs, system: &System) -> Option<String> {
+    let zips = args.zips?;
+    if zips > USUAL_ZIPS_MAX {
+        return Some(format!("--zips is a count, and the United States has about {ZIPS_MAX}"));
+    }
+    let (average, read) = ((system.workload.listings / zips).ceil(), system.zip_reads.listings);
+    (system.zip_reads.per_second > 0.0 && read > ZIP_SIZE_FACTOR * average).then(|| {
+        format!(
+            "the average ZIP has {average} listings, but a read has {read}; check --zip-listings"
+        )
+    })
 }

@@ -104,6 +104,12 @@ fn an_input_that_the_user_gives_is_not_credited_to_another_source() {
     }
     let own = with_costs(&format!("{SERVER} --events 9 --memory 8GB"), r#"{"cut_share": 0.1}"#);
     assert_eq!(given(own), ["cut_share", "market_events_per_day", "memory_bytes"]);
+    for (flags, input) in [
+        ("--nodes 3", "zip_reads_per_second"),
+        ("--listings 1M --requests 50", "users_per_request_per_second"),
+    ] {
+        assert_ne!(plan(flags)["sources"][input], "design target", "{flags}");
+    }
 }
 
 #[test]
@@ -386,7 +392,10 @@ fn comps_has_enough_replicas_to_fit_on_small_machines() {
 #[test]
 fn inputs_that_would_be_misread_are_refused() {
     let dir = tempfile::tempdir().expect("a directory");
-    let cases: [(&str, &[u8], &str); 14] = [
+    let cases: [(&str, &[u8], &str); 17] = [
+        ("--rate 50000/day", b"{}", "use --daily"),
+        ("--users 1.2m", b"{}", "a capital letter, as in 1.2M"),
+        ("--serve --node-price 300", b"{}", "cannot be used with"),
         ("--daily 5M", b"{}", "a --rate of at least 58/s"),
         ("", br#"{"event_peak_factor": 0.1}"#, "must be at least 1"),
         ("--emails many", b"{}", "or give `auto`"),
@@ -485,6 +494,24 @@ fn a_server_does_not_fit_if_its_disk_fills_within_a_month() {
 }
 
 #[test]
+fn a_backup_grows_by_its_changes_and_by_the_snapshots_that_they_cause() {
+    // A listing takes 2,100 bytes, and a month has 30 days.
+    let rows_per_day = |flags: &str| figure(&plan(flags)["backup_bytes_per_month"]) / 63_000.0;
+    for kind in ["--serve --listings 700k", "--listings 700k"] {
+        assert_eq!(rows_per_day(&format!("{kind} --daily 0")), 100_000.0, "weekly snapshots");
+        assert_eq!(rows_per_day(&format!("{kind} --rate 100 --daily 1M")), 2e6, "earlier ones");
+    }
+    assert_eq!(rows_per_day("--listings 1k --rate 100 --daily 1M"), 1_024_000.0, "hourly ones");
+}
+
+#[test]
+fn a_small_history_does_not_shrink_the_warehouse() {
+    let disk = |flags: &str| figure(&plan(&format!("--serve --listings 12M{flags}"))["disk_bytes"]);
+    assert_eq!(disk(" --history 10GB"), disk(""));
+    assert_eq!(plan("--listings 12M --history 10GB")["history"]["bytes"], 2.4e9);
+}
+
+#[test]
 fn a_probable_mistake_gets_a_warning_in_every_format() {
     for (flags, warning) in [
         ("--listings 350.000", "--listings 350.000 is a decimal number"),
@@ -494,11 +521,20 @@ fn a_probable_mistake_gets_a_warning_in_every_format() {
         ("--listings 1M --network 10G", "for 10 Gbit/s, give 1250MB/s"),
         ("--serve --listings 1M --events 70k", "fewer changes than events"),
         ("--listings 1.2M --rate 100 --events 70k --users 1M", "check --emails"),
+        ("--serve --listings 500k --rate 50000", "changes 864 times a day"),
+        ("--listings 15M --users 400k --emails 50000", "per user, not a total"),
+        (
+            "--listings 45k --users 3000 --events 2000 --emails auto",
+            "28 emails a day; check --zips",
+        ),
+        ("--listings 1.2M --zips 98103", "--zips is a count"),
+        ("--listings 45k --zips 300", "has 150 listings, but a read has 5000"),
     ] {
         assert!(plan(flags)["warnings"].to_string().contains(warning), "{flags}");
         assert!(text(flags, "table").contains(warning), "{flags}");
     }
-    for flags in [MISSION, SERVER, "--nodes 10", "--listings 0"] {
+    let active = "--listings 45k --users 3000 --events 2000 --emails auto --zips 300 --zip-reads 0";
+    for flags in [MISSION, SERVER, active, "--nodes 10", "--listings 0", "--listings 10"] {
         assert!(rows(&plan(flags), "warnings").is_empty(), "{flags}");
     }
 }

@@ -30,6 +30,8 @@ const COMPS_COMPACTION_FACTOR: f64 = 3.0;
 const CONSOLE_STREAMS_MAX: f64 = 12_000.0;
 /// The changes per second from which a service works in every one of its intervals.
 const STEADY_RATE: f64 = 100.0;
+/// A backup starts a series at least this often, which is the default of its `--base-days`.
+const SERIES_DAYS: f64 = 7.0;
 /// Every component has at least this many replicas, so that one can fail.
 const REPLICAS_MIN: u64 = 2;
 /// A primary and one replica of each OpenSearch shard, on nodes in three zones.
@@ -212,6 +214,16 @@ impl System {
     pub(crate) fn backup_bytes(&self) -> f64 {
         let copies = self.cost.backup_series * (1.0 + self.cost.snapshot_rows_per_change);
         copies * self.workload.listings * self.workload.bytes * COMPRESSED_RATIO
+    }
+
+    /// Returns what a month adds to a backup that deletes nothing, as by default.
+    pub(crate) fn backup_bytes_per_month(&self) -> f64 {
+        let Workload { listings, bytes, .. } = self.workload;
+        // Many changes cause earlier snapshots, but at most one an hour.
+        let snapshot_rows = (self.changes_per_day() * self.cost.snapshot_rows_per_change)
+            .max(listings / SERIES_DAYS)
+            .min(listings * DAY_SECONDS / HOUR_SECONDS);
+        (self.changes_per_day() + snapshot_rows) * MONTH_DAYS * bytes * COMPRESSED_RATIO
     }
 
     /// A rebuild needs space for a second index.

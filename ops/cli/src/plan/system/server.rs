@@ -29,6 +29,7 @@ pub(crate) struct Server {
     memory_mib: u64,
     disk_bytes: f64,
     backup_bytes: f64,
+    backup_bytes_per_month: f64,
     warehouse_bytes_per_month: f64,
     /// When the warehouse fills the given disk, unless it does not grow.
     days_until_disk_is_full: Option<u64>,
@@ -46,6 +47,7 @@ impl System {
             memory_mib: (self.server_memory_bytes() / MIB) as u64,
             disk_bytes: (self.first_month_bytes() / UTILIZATION / 1e9).ceil() * 1e9,
             backup_bytes: self.backup_bytes().round(),
+            backup_bytes_per_month: self.backup_bytes_per_month().round(),
             warehouse_bytes_per_month: self.warehouse_bytes_per_month().round(),
             days_until_disk_is_full: self.days_until_disk_is_full(),
             full_load_cpu_seconds: System { workload: load, ..*self }.load_cores().round(),
