@@ -32,6 +32,14 @@ class Progress:
         draft.write_bytes(TypeAdapter(Progress).dump_json(self))
         draft.replace(directory / FILE)
 
+    def save_components(self, directory: Path) -> None:
+        """Adds the peaks of memory to the record, if there is one. The rest of an unfinished step is dropped,
+        but a resumed run might never use that much memory again."""
+        if (directory / FILE).exists():
+            recorded = TypeAdapter(Progress).validate_json((directory / FILE).read_bytes())
+            recorded.results.components = self.results.components
+            recorded.save(directory)
+
     @staticmethod
     def discard(directory: Path) -> None:
         (directory / FILE).unlink()

@@ -187,6 +187,7 @@ def run_experiment(options: argparse.Namespace, platbook: str) -> bool:
         results.checks.append(Check("the run finishes", False, site.failure or str(error) or "interrupted"))
     finally:
         site.close()
+    progress.save_components(directory)
     if cgroups and (left := cgroups.remove()):
         print(f"cannot remove {len(left)} cgroups in {options.cgroup}", file=sys.stderr)
     # A run that is resumed twice repeats its notes.

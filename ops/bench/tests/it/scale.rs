@@ -1,20 +1,28 @@
 //! Runs the rig of `make scale` at its smallest size.
 
+use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde_json::Value;
 
-/// Runs a command of the rig in `dir`, and returns its exit code and everything that it printed.
-fn rig(dir: &Path, arguments: &str) -> (Option<i32>, String) {
+fn command(dir: &Path, arguments: &str) -> Command {
     let python = std::env::var("PLATBOOK_PYTHON").expect("`make test-long` sets PLATBOOK_PYTHON");
     // All programs come out of one build of the workspace.
     let programs = Path::new(env!("CARGO_BIN_EXE_platbook-bench")).parent().expect("a directory");
     let mut command = Command::new(python);
     command.args(["-B", "-m", "rigs.capacity.scale"]);
     command.args(arguments.split(' ')).arg("--programs").arg(programs);
-    let output = command.current_dir(dir).env_remove("SEARCH_ENGINE").output().expect("it runs");
+    command.current_dir(dir).env_remove("SEARCH_ENGINE");
+    command
+}
+
+/// Runs a command of the rig in `dir`, and returns its exit code and everything that it printed.
+fn rig(dir: &Path, arguments: &str) -> (Option<i32>, String) {
+    let output = command(dir, arguments).output().expect("it runs");
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     (output.status.code(), text)
 }
@@ -66,6 +74,32 @@ fn the_whole_system_passes_and_its_results_can_be_compared_and_fitted() {
     assert!(code == Some(2) && text.contains("is not the results.json of a scale run"), "{text}");
     let (code, text) = rig(dir, "fit results.json --write");
     assert!(code == Some(2) && text.contains("optimised programs"), "{text}");
+}
+
+#[test]
+fn the_memory_that_an_interrupted_load_used_still_counts() {
+    let scratch = tempfile::tempdir().expect("a directory");
+    let dir = scratch.path();
+    std::fs::set_permissions(dir, PermissionsExt::from_mode(0o755)).expect("the mode is set");
+    let mut load = command(dir, "run --listings 5k --scratch . --to . --load-only");
+    let mut load = load.stdout(Stdio::piped()).spawn().expect("it runs");
+    let output = BufReader::new(load.stdout.take().expect("its output"));
+    let mut lines = output.lines().map(|line| line.expect("text"));
+    lines.find(|line| line.ends_with(" is loaded")).expect("the first service loads");
+    let pid = Pid::from_raw(load.id().try_into().expect("a process ID"));
+    kill(pid, Signal::SIGTERM).expect("it is running");
+    let last = lines.last().expect("the summary");
+    assert_eq!(load.wait().expect("it ends").code(), Some(1), "{last}");
+
+    let read = |path: &Path| -> Value {
+        serde_json::from_slice(&std::fs::read(path).expect("the file")).expect("JSON")
+    };
+    let (_, data) = last.split_once("pass --resume ").expect(&last);
+    let kept = &read(&Path::new(data).join("progress.json"))["results"];
+    let seen = &read(&dir.join("results.json"))["components"];
+    assert!(seen["comps"].is_object(), "{seen}");
+    assert_eq!(&kept["components"], seen);
+    assert!(!kept["checks"].to_string().contains("the run finishes"), "{kept}");
 }
 
 #[test]
