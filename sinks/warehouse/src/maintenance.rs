@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use platbook_program::internal::background;
 use platbook_protocol::SlotRange;
 use platbook_runtime::{Gap, Monitor};
 use tokio::sync::watch;
@@ -39,6 +40,8 @@ const VACUUM_ROUNDS: u32 = 24;
 const LOG_COMMITS: u32 = 5;
 /// The maximum time between two checks of which shards this member holds.
 const SHARE_MAX: Duration = Duration::from_secs(10);
+/// The round of a smaller range is too short to delay other work.
+const LARGE_RANGE_LISTINGS: usize = 50_000;
 
 pub(crate) struct Maintenance {
     /// `listing_changes`, without its files.
@@ -69,6 +72,8 @@ struct Rounds {
 struct Schedule {
     due: Instant,
     load: FirstLoad,
+    /// The listings that the derived tables have in the range.
+    listings: usize,
     /// The versions of `listing_changes` and the ledger before the last round, if it succeeded.
     seen: Option<(u64, u64)>,
 }
@@ -238,26 +243,30 @@ impl Maintenance {
         schedules.retain(|range, _| own.contains(range));
         for range in own {
             let now = Instant::now();
-            let mut load = match schedules.get(&range) {
-                Some(Schedule { due, load, seen }) => {
+            let (mut load, listings) = match schedules.get(&range) {
+                Some(Schedule { due, load, listings, seen }) => {
                     let has_news = seen.is_some_and(|seen| seen != versions);
                     if *due > now && !(has_news && load.is_running(now)) {
                         continue;
                     }
-                    *load
+                    (*load, *listings)
                 }
-                None => FirstLoad::new(derive::listings_in(changes, range).await?),
+                None => {
+                    let listings = derive::listings_in(changes, range).await?;
+                    (FirstLoad::new(listings), listings)
+                }
             };
             let due = self.after(ROUND_COMMITS);
-            let schedule = match self.round(changes, range).await {
+            let schedule = match self.round(changes, range, listings).await {
                 Ok(()) => {
-                    load.observe(derive::listings_in(changes, range).await?, Instant::now());
-                    Schedule { due, load, seen: Some(versions) }
+                    let listings = derive::listings_in(changes, range).await?;
+                    load.observe(listings, Instant::now());
+                    Schedule { due, load, listings, seen: Some(versions) }
                 }
                 // One failing range must not starve the others.
                 Err(error) => {
                     self.report(error, "housekeeping failed");
-                    Schedule { due: self.after(RETRY_COMMITS), load, seen: None }
+                    Schedule { due: self.after(RETRY_COMMITS), load, listings, seen: None }
                 }
             };
             schedules.insert(range, schedule);
@@ -281,13 +290,21 @@ impl Maintenance {
         Ok(())
     }
 
-    async fn round(&self, changes: &mut Table, range: SlotRange) -> Result<(), WarehouseError> {
+    async fn round(
+        &self,
+        changes: &mut Table,
+        range: SlotRange,
+        listings: usize,
+    ) -> anyhow::Result<()> {
         if range.first == ranges::ALL.first {
             cutover::mark_complete(changes).await?;
             cutover::finish(changes).await?;
         }
-        let derive::Derived { rows, months } =
-            derive::derive_range(changes, range, Mode::Incremental).await?;
+        let table = changes.clone();
+        let job = async move { derive::derive_range(&table, range, Mode::Incremental).await };
+        let is_large = listings >= LARGE_RANGE_LISTINGS;
+        let derived = if is_large { background::spawn(job).await? } else { job.await };
+        let derive::Derived { rows, months } = derived?;
         self.metrics.derived_rows.add(rows as u64);
         self.metrics.derived_at.set((changes.clock().wall().0 / 1_000) as i64);
         tracing::info!(slots = %range, rows, months, "housekeeping");

@@ -1,6 +1,7 @@
 //! Items that only Platbook's own crates use. They may change in any release.
 
 pub mod allocator;
+pub mod background;
 pub mod csv;
 
 use std::ffi::OsString;

@@ -9,14 +9,15 @@ use std::time::Instant;
 
 use anyhow::Result;
 use platbook_program::internal::allocator::release_free_pages;
+use platbook_program::internal::background;
 use platbook_valuation::{BlockId, MarketId};
 
 use super::fitted::Evidence;
-use super::{Engine, Fitted, Summary, Tenure, own_blocks};
+use super::{Engine, Fitted, State, Summary, Tenure, own_blocks};
 use crate::row::{Source, key};
 
-/// A smaller market leaves little scratch space, and may be fitted faster than the heaps are
-/// searched for it.
+/// A smaller market is fitted too quickly to delay other work. It also leaves little scratch space,
+/// and may be fitted faster than the heaps are searched for it.
 const LARGE_MARKET_LISTINGS: u64 = 50_000;
 
 /// When a new model estimates the offers of its market.
@@ -26,6 +27,16 @@ enum Offers {
     First,
     /// When a ranking needs them, so that a restart stays short.
     OnDemand,
+}
+
+impl State {
+    /// Returns whether every market of this replica has a model that serves until its refit.
+    /// Refits run one at a time, so a slow one would also delay the first model of another market.
+    pub(super) fn can_wait(&self) -> bool {
+        let pending = self.pending();
+        let is_served = |id| self.held.contains_key(id) && self.sales.markets.contains_key(id);
+        self.unscored.is_empty() && self.held.keys().chain(&pending).all(is_served)
+    }
 }
 
 impl Engine {
@@ -135,6 +146,13 @@ impl Engine {
         Ok(())
     }
 
+    /// Runs a long step of a refit, which must not exclude commits. It yields the cores to other
+    /// work if the market is large, and its present model serves meanwhile.
+    fn step<T: Send>(&self, id: MarketId, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+        let is_large = self.database.catalog().listings_read_by(id) >= LARGE_MARKET_LISTINGS;
+        if is_large && self.state().can_wait() { background::run(work)? } else { work() }
+    }
+
     /// Fits a market, makes commits use the model, and scores the rows that waited for it.
     fn publish(
         &self,
@@ -146,15 +164,16 @@ impl Engine {
         let mut blocks = Vec::new();
         for block in id.blocks() {
             let current = self.state_mut().layer_mut(tenure).current_block(block);
-            let loaded = current.map_or_else(|| self.load(block, tenure.sources()), Ok)?;
+            let load = || self.step(id, || self.load(block, tenure.sources()));
+            let loaded = current.map_or_else(load, Ok)?;
             self.state_mut().layer_mut(tenure).blocks.insert(block, loaded.clone());
             blocks.push((block, loaded));
         }
         let evidence = Vec::from_iter(blocks.iter().map(|(_, block)| block.clone()));
         let fit = || self.fit(tenure, id, &evidence, today);
         let fitted = if offers == Offers::First {
-            let fitted = fit()?;
-            self.prepare(id, &fitted)?;
+            let fitted = self.step(id, fit)?;
+            self.step(id, || self.prepare(id, &fitted))?;
             fitted
         } else {
             // The request that asked for the model is fitting it too. A change to the market would
@@ -194,8 +213,10 @@ impl Engine {
             let board = &self.state().boards[&id];
             board.flagged_at.range(keys.clone()).map(|(key, _)| (*key, None)).collect()
         };
-        self.database.scan(keys, &mut |row| {
-            results.extend(fitted.assess(&row).map(|found| (key(&row.sale), Some(found))));
+        self.step(id, || {
+            self.database.scan(keys, &mut |row| {
+                results.extend(fitted.assess(&row).map(|found| (key(&row.sale), Some(found))));
+            })
         })?;
         let mut state = self.state_mut();
         for (key, opportunity) in results {

@@ -43,3 +43,20 @@ fn a_postponed_market_stays_pending_until_a_restart_or_a_new_day_refits_it() {
         assert_eq!(round(&engine, TODAY + 1), (32, false));
     }
 }
+
+#[test]
+fn refits_yield_the_cores_only_while_every_market_has_a_model() {
+    let dir = tempfile::tempdir().unwrap();
+    let (engine, position) = open(dir.path());
+    engine.commit(feed(30, 1, &["Closed"]), position).unwrap();
+    assert!(!engine.state().can_wait(), "before the first fit");
+    round(&engine, TODAY);
+    postpone_a_sale(&engine, 100);
+    assert!(engine.state().can_wait());
+    engine.save_ledger().unwrap();
+    drop(engine);
+    let (engine, _) = open(dir.path());
+    assert!(!engine.state().can_wait(), "a restart forgets the models");
+    round(&engine, TODAY + 1);
+    assert!(engine.state().can_wait());
+}
