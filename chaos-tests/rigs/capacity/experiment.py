@@ -30,6 +30,8 @@ BURST_SHARE = 0.25
 # A trial may use this share of the limit on delays.
 TRIAL_DELAY_SHARE = 0.6
 TRIAL_STEP = 0.7
+# The changes of `measure_units` would last for at most this many periods of `--unit-seconds`.
+UNIT_PERIODS = 15
 # The longest time for which comps postpones a refit.
 REFIT_INTERVAL_S = 900
 PROMPT = [name for name in SINKS if name not in ARCHIVES]
@@ -50,7 +52,7 @@ class Experiment:
     def run(self) -> None:
         """Measures and verifies the system, which `load` has started."""
         self.prepare_traffic()
-        Progress.discard(self.site.directory)
+        self.progress.note_traffic(self.site.directory)
         self.site.is_sampling_lag = True
         self.traffic.observe()
         self.measure_units()
@@ -68,6 +70,7 @@ class Experiment:
         with self.phase("verify"):
             verification.verify_services()
             self.check_sales()
+        Progress.discard(self.site.directory)
         with self.phase("restore"):
             verification.restore()
         self.check_memory()
@@ -138,6 +141,8 @@ class Experiment:
             self.measure_acceptance()
             self.fill_store()
             self.record("store")
+        if "traffic" in done:
+            self.undo_traffic()
         if "searches" in done:
             site.start_database()
         else:
@@ -171,6 +176,19 @@ class Experiment:
         if not marker.exists():
             self.site.component("nodes").first_load_seconds = self.results.phases["load the store"].seconds
             marker.write_text(f"{self.settings.listings} {self.settings.shards}")
+
+    def undo_traffic(self) -> None:
+        """Writes the offers again whose price or status an earlier attempt may have changed."""
+        settings, count = self.settings, len(self.country.offers)
+        if not settings.cuts and not settings.closings:
+            # Offers are edited in turn, and only `measure_units` does more to them.
+            edited = UNIT_PERIODS * math.ceil(settings.unit_rate * settings.unit_seconds + 1)
+            count = min(count, self.country.eventful.stop + edited)
+        with self.phase("undo the traffic"):
+            self.load_store(count)
+        self.results.notes.append("An earlier attempt sent traffic. Only its peaks of memory are kept.")
+        self.progress.done.remove("traffic")
+        self.record()
 
     def load_searches(self) -> None:
         site = self.site

@@ -1,7 +1,7 @@
 """Records how far a scale run has loaded its system, so that `--resume` can continue from there.
 
-Loading takes most of a large run. Traffic changes what the services remember, so the record is
-removed before the first change is sent."""
+Loading takes most of a large run. The record also notes that traffic has begun, which a resumed run
+must undo. It is removed before the restore, which may delete the data of services."""
 
 import time
 from dataclasses import dataclass, field
@@ -16,7 +16,7 @@ FILE = "progress.json"
 # The saved searches have digests and quiet hours that become due 19 hours after the load at the earliest.
 AGE_HOURS_MAX = 15
 
-Step = Literal["store", "searches", "services begun", "services", "replica"]
+Step = Literal["store", "searches", "services begun", "services", "replica", "traffic"]
 
 
 @dataclass
@@ -31,6 +31,11 @@ class Progress:
         draft = directory / f"{FILE}.new"
         draft.write_bytes(TypeAdapter(Progress).dump_json(self))
         draft.replace(directory / FILE)
+
+    def note_traffic(self, directory: Path) -> None:
+        """Alerts remembers what it has sent, so the searches of a resumed run must be loaded again."""
+        self.done.remove("searches")
+        self.save(directory, "traffic")
 
     def save_components(self, directory: Path) -> None:
         """Adds the peaks of memory to the record, if there is one. The rest of an unfinished step is dropped,
@@ -47,7 +52,7 @@ class Progress:
     @staticmethod
     def read(directory: Path) -> "Progress":
         if not (directory / FILE).exists():
-            raise ValueError(f"--resume: {directory} has no run that stopped before its traffic began; "
+            raise ValueError(f"--resume: {directory} has no run that stopped before its restore began; "
                              "--reuse keeps the store of any other run")
         progress = TypeAdapter(Progress).validate_json((directory / FILE).read_bytes())
         if time.time() - progress.began > AGE_HOURS_MAX * 3_600:

@@ -55,7 +55,7 @@ def parser() -> argparse.ArgumentParser:
     kept.add_argument("--reuse", type=existing_directory, metavar="DIR",
                       help="use and keep the store that --keep has left here, and replace the services' data")
     kept.add_argument("--resume", type=existing_directory, metavar="DIR",
-                      help="continue the run in this directory, which stopped before its traffic began, "
+                      help="continue the run in this directory, which stopped before its restore began, "
                            "and keep its data")
     run.add_argument("--cgroup", type=Path, metavar="DIR",
                      help="an empty, writable cgroup in which to enforce the memory caps")
@@ -155,7 +155,7 @@ def starting_point(options: argparse.Namespace, platbook: str) -> Progress:
     for name, value in given.items():
         if value != (kept := getattr(results.settings, name)):
             raise ValueError(f"--resume: the run has --{name.replace('_', '-')} {kept}, which cannot change")
-    results.notes.append("The run was stopped before its traffic began, and resumed.")
+    results.notes.append("The run was stopped, and resumed.")
     if version != results.version:
         results.notes.append(f"Until then, it ran Platbook {results.version}.")
         results.version = version

@@ -27,6 +27,19 @@ fn rig(dir: &Path, arguments: &str) -> (Option<i32>, String) {
     (output.status.code(), text)
 }
 
+/// Stops a run when it prints a line with this ending, and returns its last line.
+fn interrupt(dir: &Path, arguments: &str, ending: &str) -> String {
+    let mut run = command(dir, arguments).stdout(Stdio::piped()).spawn().expect("it runs");
+    let output = BufReader::new(run.stdout.take().expect("its output"));
+    let mut lines = output.lines().map(|line| line.expect("text"));
+    lines.find(|line| line.ends_with(ending)).expect(ending);
+    let pid = Pid::from_raw(run.id().try_into().expect("a process ID"));
+    kill(pid, Signal::SIGTERM).expect("it is running");
+    let last = lines.last().expect("the summary");
+    assert_eq!(run.wait().expect("it ends").code(), Some(1), "{last}");
+    last
+}
+
 #[test]
 fn the_whole_system_passes_and_its_results_can_be_compared_and_fitted() {
     let scratch = tempfile::tempdir().expect("a directory");
@@ -39,8 +52,11 @@ fn the_whole_system_passes_and_its_results_can_be_compared_and_fitted() {
     let resume = format!("run --to . --resume {}", data.lines().next().expect("a directory"));
     let (code, text) = rig(dir, &format!("{resume} --listings 6k"));
     assert!(code == Some(2) && text.contains("the run has --listings 5000"), "{text}");
+    // By then, probes have been emailed and sales have closed, which the next attempt repeats.
+    interrupt(dir, &resume, "schedule the morning");
     let (code, text) = rig(dir, &resume);
     assert_eq!(code, Some(0), "{text}");
+    assert!(text.contains("Note: An earlier attempt sent traffic"), "{text}");
     for check in [
         "a new comps replica serves",
         "verify comps",
@@ -55,7 +71,7 @@ fn the_whole_system_passes_and_its_results_can_be_compared_and_fitted() {
     let plot = std::fs::read_to_string(dir.join("lag.svg")).expect("the plot");
     assert_eq!(plot.matches("<polyline").count(), 7, "a line for each service: {plot}");
     let (code, text) = rig(dir, &resume);
-    assert!(code == Some(2) && text.contains("no run that stopped before its traffic"), "{text}");
+    assert!(code == Some(2) && text.contains("no run that stopped before its restore"), "{text}");
 
     let results = std::fs::read(dir.join("results.json")).expect("the results");
     let mut results: Value = serde_json::from_slice(&results).expect("JSON");
@@ -81,15 +97,7 @@ fn the_memory_that_an_interrupted_load_used_still_counts() {
     let scratch = tempfile::tempdir().expect("a directory");
     let dir = scratch.path();
     std::fs::set_permissions(dir, PermissionsExt::from_mode(0o755)).expect("the mode is set");
-    let mut load = command(dir, "run --listings 5k --scratch . --to . --load-only");
-    let mut load = load.stdout(Stdio::piped()).spawn().expect("it runs");
-    let output = BufReader::new(load.stdout.take().expect("its output"));
-    let mut lines = output.lines().map(|line| line.expect("text"));
-    lines.find(|line| line.ends_with(" is loaded")).expect("the first service loads");
-    let pid = Pid::from_raw(load.id().try_into().expect("a process ID"));
-    kill(pid, Signal::SIGTERM).expect("it is running");
-    let last = lines.last().expect("the summary");
-    assert_eq!(load.wait().expect("it ends").code(), Some(1), "{last}");
+    let last = interrupt(dir, "run --listings 5k --scratch . --to . --load-only", " is loaded");
 
     let read = |path: &Path| -> Value {
         serde_json::from_slice(&std::fs::read(path).expect("the file")).expect("JSON")
