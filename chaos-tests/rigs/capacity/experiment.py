@@ -233,7 +233,8 @@ class Experiment:
             self.site.query("VACUUM ANALYZE; CHECKPOINT")
             self.settle()
         for name, component in self.results.components.items():
-            component.loaded_disk_bytes = self.site.disk_bytes(name)
+            # The traffic of an earlier attempt has added to the data.
+            component.loaded_disk_bytes = component.loaded_disk_bytes or self.site.disk_bytes(name)
 
     def load_store(self, count: int) -> None:
         bodies, lock = self.country.listings(count), threading.Lock()

@@ -52,6 +52,9 @@ class Progress:
     @staticmethod
     def read(directory: Path) -> "Progress":
         if not (directory / FILE).exists():
+            if not (directory / "loaded").exists():
+                raise ValueError(f"--resume: {directory} has no data of a run, which is in a directory named "
+                                 "platbook-scale-XXXXXXXX")
             raise ValueError(f"--resume: {directory} has no run that stopped before its restore began; "
                              "--reuse keeps the store of any other run")
         progress = TypeAdapter(Progress).validate_json((directory / FILE).read_bytes())

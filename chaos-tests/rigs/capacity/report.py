@@ -44,7 +44,7 @@ def summary(results: Results) -> str:
         "\n".join(f"Note: {note}" for note in results.notes),
         table(["COMPONENT", "REPLICAS", "MEMORY EACH", "CAP", "WITH FILES", "DISK LOADED", "AT THE END", "LOAD S"], (
             [name, *map(short, [one.replicas, one.peak_memory_bytes, one.memory_bytes_max or None,
-                                one.peak_resident_bytes, one.loaded_disk_bytes, one.disk_bytes,
+                                one.peak_resident_bytes, one.loaded_disk_bytes or None, one.disk_bytes or None,
                                 one.first_load_seconds])]
             for name, one in results.components.items())),
         table(["CPU SECONDS IN", "DURATION", *names], (

@@ -49,7 +49,7 @@ def parser() -> argparse.ArgumentParser:
     run.add_argument("--postgres", type=Path, metavar="DIR", help="PostgreSQL's programs (default: installed)")
     run.add_argument("--scratch", type=existing_directory, metavar="DIR",
                      help="where to create the data (default: TMPDIR)")
-    run.add_argument("--keep", action="store_true", help="keep the data")
+    run.add_argument("--keep", action="store_true", help="keep the data, so that an interrupted run can be resumed")
     run.add_argument("--load-only", action="store_true", help="stop after the load, and keep the data for --resume")
     kept = run.add_mutually_exclusive_group()
     kept.add_argument("--reuse", type=existing_directory, metavar="DIR",

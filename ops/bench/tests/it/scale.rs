@@ -54,8 +54,15 @@ fn the_whole_system_passes_and_its_results_can_be_compared_and_fitted() {
     assert!(code == Some(2) && text.contains("the run has --listings 5000"), "{text}");
     // By then, probes have been emailed and sales have closed, which the next attempt repeats.
     interrupt(dir, &resume, "schedule the morning");
+    let loaded_bytes = || {
+        let results = std::fs::read(dir.join("results.json")).expect("the results");
+        let results: Value = serde_json::from_slice(&results).expect("JSON");
+        results["components"]["nodes"]["loaded_disk_bytes"].as_u64().expect("a size")
+    };
+    let before_traffic = loaded_bytes();
     let (code, text) = rig(dir, &resume);
     assert_eq!(code, Some(0), "{text}");
+    assert_eq!(loaded_bytes(), before_traffic);
     assert!(text.contains("Note: An earlier attempt sent traffic"), "{text}");
     for check in [
         "a new comps replica serves",
@@ -124,6 +131,7 @@ fn a_run_that_cannot_succeed_is_refused_before_it_starts() {
         ("--listings 5k --cgroup .", "is not a cgroup"),
         ("--listings 5k --peak-seconds 600", "for so long a run"),
         ("--resume missing", "is not a directory"),
+        ("--resume .", "has no data of a run"),
         ("--resume busy", "another run is using"),
     ] {
         let (code, text) = rig(dir.path(), &format!("run --to . {flags}"));
