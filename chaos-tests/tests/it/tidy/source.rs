@@ -25,7 +25,8 @@ impl Source {
         // By convention, unit tests come last in a file. The attribute on a `mod tests;`
         // declaration does not apply to the lines that follow.
         let lines: Vec<&str> = self.code.lines().map(str::trim).collect();
-        let begins = |pair: &[&str]| pair[0] == "#[cfg(test)]" && !pair[1].ends_with(';');
+        let is_attribute = |l: &str| l == "#[cfg(test)]" || l.starts_with("#[cfg(all(test,");
+        let begins = |pair: &[&str]| is_attribute(pair[0]) && !pair[1].ends_with(';');
         let tests_from = lines.windows(2).position(begins);
         in_test_tree || tests_from.is_some_and(|from| line > from)
     }
@@ -168,6 +169,8 @@ mod tests {
         let file = Source::new("a/src/b.rs", "fn a() {}\n#[cfg(test)]\nmod tests {}\n");
         assert!(!file.is_test(1));
         assert!(file.is_test(3));
+        assert!(Source::new("a/src/b.rs", "#[cfg(all(test, unix))]\nmod tests {}\n").is_test(2));
+        assert!(!Source::new("a/src/b.rs", "#[cfg(any(test, unix))]\nmod c {}\n").is_test(2));
         let apart = Source::new("a/src/b.rs", "#[cfg(test)]\nmod tests;\nuse crate::c;\n");
         assert!(!apart.is_test(3), "the tests are in another file");
         assert!(Source::new("a/tests/b.rs", "fn a() {}").is_test(1));
