@@ -73,7 +73,7 @@ SERVICES := $(addprefix --bin platbook-,search comps alerts console warehouse sq
 # The programs in the package and the image.
 PACKED := $(addprefix --bin ,$(shell cat ops/package/programs.txt))
 # The released commits that `make compat` upgrades from.
-RELEASES ?= 21cce93 2d7497f eae539f a201da72 61b3f478
+RELEASES ?= 21cce93 2d7497f eae539f a201da72 61b3f478 25d5e924
 IMAGE ?= platbook
 # Most tests wait for timers and other processes, so one test per core would leave the cores idle.
 export NEXTEST_TEST_THREADS ?= $(shell echo $$(($$(nproc) * 4)))
