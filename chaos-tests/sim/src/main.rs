@@ -8,7 +8,7 @@
 //!
 //! [`incidents`] wipe, damage and replace nodes. [`promise`] checks each claim of health against
 //! the replicas' true [`progress`], and [`copies`] checks that repairs keep a correct copy. A
-//! failed run saves its [`story`].
+//! failed run saves its [`story`], and the [`watchdog`] ends one that hangs.
 
 mod audit;
 mod clients;
@@ -29,14 +29,14 @@ mod starvation;
 mod story;
 mod swarm;
 mod trace_event;
+mod watchdog;
 mod work;
 mod world;
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::mpsc::{self, RecvTimeoutError};
-use std::time::Duration;
+use std::sync::mpsc;
 
 use clap::{Parser, Subcommand};
 use faults::Fault;
@@ -46,8 +46,6 @@ use serde_json::json;
 
 /// Stack size of the simulation thread, which runs the entire cluster.
 const STACK_BYTES: usize = 64 << 20;
-/// A run that exceeds this time is considered hung. Most finish within seconds.
-const RUN_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(Parser)]
 #[command(about = "Simulate a cluster deterministically in one process")]
@@ -195,17 +193,10 @@ fn simulate(plan: &Plan, root: &Path, trace: Option<File>) -> Result<drive::Outc
         let _ = sender.send(drive::run(&plan, &root, trace));
     });
     let run = run.map_err(|e| e.to_string())?;
-    match ended.recv_timeout(RUN_TIMEOUT) {
-        Ok(outcome) => {
-            run.join().map_err(|_| "a thread of the simulation did not end cleanly")?;
-            Ok(outcome)
-        }
-        // A panic drops the sender without an outcome.
-        Err(RecvTimeoutError::Disconnected) => Err("the simulation panicked".to_string()),
-        Err(RecvTimeoutError::Timeout) => {
-            Err(format!("the simulation timed out after {} s", RUN_TIMEOUT.as_secs()))
-        }
-    }
+    let outcome = watchdog::wait(&ended, watchdog::LIMITS, || watchdog::cpu_time(&run));
+    let outcome = outcome.map_err(|failure| failure.to_string())?;
+    run.join().map_err(|_| "a thread of the simulation did not end cleanly")?;
+    Ok(outcome)
 }
 
 /// Exits without running C and C++ destructors. A hung simulation is still running and would use

@@ -76,7 +76,7 @@ impl Swarm {
     }
 }
 
-/// Executes runs until none remain. A hung run exits by itself after `RUN_TIMEOUT`.
+/// Executes runs until none remain. A hung run is ended by its own watchdog.
 fn work(
     program: &Path,
     runs: &[(u64, bool)],
