@@ -43,6 +43,8 @@ INSTALLATIONS: dict[str, dict[str, str | None]] = {
     "a201da72": {"platbook": "", "embedded": EMBEDDED, "defaults": None, "proxied": NO_SIGN_IN, "restoring": RESTORING},
     "61b3f478": {"platbook": "", "embedded": EMBEDDED, "defaults": None, "proxied": NO_SIGN_IN, "restoring": RESTORING,
                  "routed": GATEWAYS},
+    "25d5e924": {"platbook": "", "embedded": EMBEDDED, "defaults": None, "proxied": NO_SIGN_IN, "restoring": RESTORING,
+                 "routed": GATEWAYS, "private": "console.members={pin-console-members@example.com}"},
 }
 MARKER = re.compile(r"pin-[a-z-]+|\b11\d\d(?=\b|Gi|h)")
 # Alternatives for the values that are neither markers nor booleans.

@@ -1,0 +1,314 @@
+# Every chart value of release 25d5e924. A word that starts with `pin-` and a number from 1100 to 1199
+# are markers, which chart.py requires in the same resources as in that release.
+image: {repository: pin-image-repository, tag: pin-image-tag, pullPolicy: IfNotPresent}
+imagePullSecrets:
+- {name: pin-imagepullsecrets}
+tls:
+  source: certManager
+  identities: perService
+  trustDomain: pin-tls-trustdomain
+  issuer: {name: pin-tls-issuer, kind: ClusterIssuer}
+  duration: 1100h
+finishedJobSeconds: 1129
+settings: '# pin-settings'
+access: '# pin-access'
+zoneSpread: required
+pods:
+  podAnnotations: {key: pin-pods-podannotations}
+  priorityClassName: pin-pods-priorityclassname
+  podSecurityContext: {runAsUser: 1122}
+  extraEnv:
+  - {name: KEY, value: pin-pods-extraenv}
+  extraVolumeMounts:
+  - {name: extra, mountPath: /pin-pods-extravolumemounts}
+  extraVolumes:
+  - name: extra
+    configMap: {name: pin-pods-extravolumes}
+nodes:
+  replicas: 3
+  storage: 1101Gi
+  storageClass: pin-nodes-storageclass
+  resources:
+    limits: {example.com/pin-nodes-resources: 1}
+  spreadOverZones: true
+  spreadOverHosts: true
+  stopWait: 1190
+  drain: auto
+  nodeSelector: {key: pin-nodes-nodeselector}
+  tolerations:
+  - {key: pin-nodes-tolerations}
+  affinity:
+    podAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+      - {topologyKey: pin-nodes-affinity}
+routers:
+  replicas: 1103
+  autoscaling: {enabled: true, min: 1104, max: 1105, cpuPercent: 60}
+  resources:
+    limits: {example.com/pin-routers-resources: 1}
+  service:
+    type: ClusterIP
+    port: 1106
+    annotations: {key: pin-routers-service-annotations}
+  hosts: [pin-routers-hosts]
+  ingress:
+    host: pin-routers-ingress-host.example
+    className: pin-routers-ingress-classname
+    tlsSecret: pin-routers-ingress-tlssecret
+    annotations: {key: pin-routers-ingress-annotations}
+    gateway:
+      name: ''
+      namespace: pin-routers-gateway-namespace
+      sectionName: pin-routers-gateway-sectionname
+      caConfigMap: pin-routers-gateway-caconfigmap
+  nodeSelector: {key: pin-routers-nodeselector}
+  tolerations:
+  - {key: pin-routers-tolerations}
+  affinity:
+    podAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+      - {topologyKey: pin-routers-affinity}
+ingesters:
+  queueUrl: https://example.com/pin-ingesters-queueurl
+  replicas: 1107
+  resources:
+    limits: {example.com/pin-ingesters-resources: 1}
+  envFrom:
+  - secretRef: {name: pin-ingesters-envfrom}
+  nodeSelector: {key: pin-ingesters-nodeselector}
+  tolerations:
+  - {key: pin-ingesters-tolerations}
+  affinity:
+    podAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+      - {topologyKey: pin-ingesters-affinity}
+warehouse:
+  to: s3://bucket/pin-warehouse-to
+  replicas: 1108
+  job: {command: verify, parts: 1123, parallelism: 1124, storage: 1125Gi, storageClass: pin-warehouse-job-storageclass}
+  resources:
+    limits: {example.com/pin-warehouse-resources: 1}
+  envFrom:
+  - secretRef: {name: pin-warehouse-envfrom}
+  nodeSelector: {key: pin-warehouse-nodeselector}
+  tolerations:
+  - {key: pin-warehouse-tolerations}
+  affinity:
+    podAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+      - {topologyKey: pin-warehouse-affinity}
+sql:
+  enabled: true
+  replicas: 1130
+  resources:
+    limits: {example.com/pin-sql-resources: 1}
+  envFrom:
+  - secretRef: {name: pin-sql-envfrom}
+  nodeSelector: {key: pin-sql-nodeselector}
+  tolerations:
+  - {key: pin-sql-tolerations}
+  affinity:
+    podAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+      - {topologyKey: pin-sql-affinity}
+backup:
+  to: s3://bucket/pin-backup-to
+  replicas: 1109
+  group: pin-backup-group
+  resources:
+    limits: {example.com/pin-backup-resources: 1}
+  envFrom:
+  - secretRef: {name: pin-backup-envfrom}
+  nodeSelector: {key: pin-backup-nodeselector}
+  tolerations:
+  - {key: pin-backup-tolerations}
+  affinity:
+    podAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+      - {topologyKey: pin-backup-affinity}
+restore:
+  from: ''
+  at: pin-restore-at
+  parts: 2
+  exchange: s3://bucket/pin-restore-exchange
+  storage: 1127Gi
+  storageClass: pin-restore-storageclass
+  resources:
+    limits: {example.com/pin-restore-resources: 1}
+pull:
+  sources:
+    metro: {preset: spark, url: 'https://example.com/pin-pull-url', secret: pin-pull-secret, args: [pin-pull-args]}
+  photos: s3://bucket/pin-pull-photos
+  replicas: 1131
+  resources:
+    limits: {example.com/pin-pull-resources: 1}
+  envFrom:
+  - secretRef: {name: pin-pull-envfrom}
+  nodeSelector: {key: pin-pull-nodeselector}
+  tolerations:
+  - {key: pin-pull-tolerations}
+  affinity:
+    podAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+      - {topologyKey: pin-pull-affinity}
+kafka:
+  brokers: pin-kafka-brokers
+  topic: pin-kafka-topic
+  parts: 2
+  replicas: 1110
+  secret: pin-kafka-secret
+  resources:
+    limits: {example.com/pin-kafka-resources: 1}
+  envFrom:
+  - secretRef: {name: pin-kafka-envfrom}
+  nodeSelector: {key: pin-kafka-nodeselector}
+  tolerations:
+  - {key: pin-kafka-tolerations}
+  affinity:
+    podAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+      - {topologyKey: pin-kafka-affinity}
+search:
+  enabled: true
+  replicas: 1111
+  engine:
+    url: https://example.com/pin-search-engine-url
+    index: pin-search-engine-index
+    shards: 1112
+    awsRegion: pin-search-engine-awsregion
+    caSecret: pin-search-engine-casecret
+    buildOnly: false
+  indexers:
+    replicas: 1113
+    resources:
+      limits: {example.com/pin-search-indexers-resources: 1}
+  envFrom:
+  - secretRef: {name: pin-search-envfrom}
+  storage: 1114Gi
+  storageClass: pin-search-storageclass
+  resources:
+    limits: {example.com/pin-search-resources: 1}
+  nodeSelector: {key: pin-search-nodeselector}
+  tolerations:
+  - {key: pin-search-tolerations}
+  affinity:
+    podAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+      - {topologyKey: pin-search-affinity}
+comps:
+  enabled: true
+  replicas: 2
+  group: pin-comps-group
+  storage: 1116Gi
+  storageClass: pin-comps-storageclass
+  resources:
+    limits: {example.com/pin-comps-resources: 1}
+  nodeSelector: {key: pin-comps-nodeselector}
+  tolerations:
+  - {key: pin-comps-tolerations}
+  affinity:
+    podAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+      - {topologyKey: pin-comps-affinity}
+alerts:
+  enabled: true
+  replicas: 1117
+  database: {secret: pin-alerts-database-secret, key: pin-alerts-database-key, migrate: false}
+  smtpConnections: 1118
+  smtpRate: 1119
+  ingress:
+    host: pin-alerts-ingress-host.example
+    className: pin-alerts-ingress-classname
+    tlsSecret: pin-alerts-ingress-tlssecret
+    annotations: {key: pin-alerts-ingress-annotations}
+    gateway:
+      name: ''
+      namespace: pin-alerts-gateway-namespace
+      sectionName: pin-alerts-gateway-sectionname
+      caConfigMap: pin-alerts-gateway-caconfigmap
+  pictures: true
+  disclaimer: pin-alerts-disclaimer
+  storage: 1120Gi
+  storageClass: pin-alerts-storageclass
+  resources:
+    limits: {example.com/pin-alerts-resources: 1}
+  envFrom:
+  - secretRef: {name: pin-alerts-envfrom}
+  nodeSelector: {key: pin-alerts-nodeselector}
+  tolerations:
+  - {key: pin-alerts-tolerations}
+  affinity:
+    podAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+      - {topologyKey: pin-alerts-affinity}
+console:
+  enabled: true
+  exposed: true
+  ingress:
+    host: pin-console-ingress-host.example
+    className: pin-console-ingress-classname
+    tlsSecret: pin-console-ingress-tlssecret
+    annotations: {key: pin-console-ingress-annotations}
+    gateway:
+      name: ''
+      namespace: pin-console-gateway-namespace
+      sectionName: pin-console-gateway-sectionname
+  pictures: true
+  disclaimer: pin-console-disclaimer
+  proxyAuthenticates: true
+  operator: true
+  members: []
+  replicas: 1121
+  signIn:
+    email: true
+    oidcIssuer: https://example.com/pin-console-signin-oidcissuer
+    oidcClientId: pin-console-signin-oidcclientid
+    publicUrl: https://pin-console-signin-publicurl.example
+    administrators: [pin-console-signin-administrators@example.com]
+  envFrom:
+  - secretRef: {name: pin-console-envfrom}
+  monitor: true
+  warehouse: true
+  outlines: /map/pin-console-outlines
+  tiles: /map/pin-console-tiles
+  mapAttribution: pin-console-mapattribution
+  mapVolume:
+    configMap: {name: pin-console-mapvolume}
+  resources:
+    limits: {example.com/pin-console-resources: 1}
+  nodeSelector: {key: pin-console-nodeselector}
+  tolerations:
+  - {key: pin-console-tolerations}
+  affinity:
+    podAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+      - {topologyKey: pin-console-affinity}
+admin:
+  enabled: true
+  replicas: 1128
+  resources:
+    limits: {example.com/pin-admin-resources: 1}
+  envFrom:
+  - secretRef: {name: pin-admin-envfrom}
+  nodeSelector: {key: pin-admin-nodeselector}
+  tolerations:
+  - {key: pin-admin-tolerations}
+  affinity:
+    podAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+      - {topologyKey: pin-admin-affinity}
+serviceAccount:
+  annotations: {key: pin-serviceaccount-annotations}
+  perComponent: true
+networkPolicy:
+  enabled: true
+  prometheus:
+    namespaceSelector:
+      matchLabels: {key: pin-networkpolicy-prometheus-namespaceselector}
+    podSelector:
+      matchLabels: {key: pin-networkpolicy-prometheus-podselector}
+monitoring:
+  scrape: true
+  alarms: true
+  dashboard: true
+  labels: {key: pin-monitoring-labels}
