@@ -10,10 +10,11 @@ from typing import Any
 
 from . import _values
 from ._errors import InvalidArgument, PlatbookError, Refused, UnknownOutcome
+from ._history import History
 from ._json import decode_object, encode
-from ._projections import Projections
+from ._projections import compare
 from ._retry import OUTCOMES, TEMPORARY_CODES, UNKNOWN_CODES, Failure, Retry
-from ._rows import Fields, record
+from ._rows import Fields, Row, as_dict, record
 from ._transport import NDJSON, Call, Transport
 from ._write import CLOCK
 
@@ -102,6 +103,9 @@ class _Line:
     text: bytes | InvalidArgument
     in_doubt: bool = False
     is_unchanged: bool = False
+    has_failed: bool = False
+    changed: list[str] | None = None
+    """The fields that the line changes, if they are known."""
 
 
 @dataclass(frozen=True)
@@ -113,16 +117,28 @@ class _Response:
 
 
 def write_many(
-    router: Transport, messages: Iterable[Any], id_field: str, projections: Projections | None
+    router: Transport, history: History, messages: Iterable[Any], id_field: str, is_checked: bool
 ) -> BulkReport:
     report = BulkReport()
     for batch in _batches(messages, id_field):
-        if not _send(router, batch, report, projections, id_field):
+        can_continue = _send(router, batch, report, history if is_checked else None, id_field)
+        _note(history, batch)
+        if not can_continue:
             report.stopped_at = batch[-1].index + 1
             break
     if report.failures:
         raise BulkError(report)
     return report
+
+
+def _note(history: History, batch: list[_Line]) -> None:
+    for line in batch:
+        if line.id is None or line.has_failed or not history.frames_with(line.id):
+            continue
+        if isinstance(line.message, Delete):
+            history.note_delete(line.id)
+        else:
+            history.note_put(line.id, encode(line.message.listing), line.changed)
 
 
 def _batches(
@@ -134,8 +150,8 @@ def _batches(
     size = 0
     for index, item in enumerate(messages):
         message = item if isinstance(item, Upsert | Delete) else Upsert(item)
-        if isinstance(message, Upsert) and _values.is_series(message.listing):
-            message = replace(message, listing=record(message.listing))
+        if isinstance(item, Upsert) and (row := record(item.listing)) is not item.listing:
+            message = replace(item, listing=row)
         listing_id = _id_of(message, id_field)
         if listing_id in ids or len(batch) == BATCH_MESSAGES or size >= BATCH_BYTES:
             yield batch
@@ -193,7 +209,9 @@ def _encode(message: Upsert | Delete) -> bytes | InvalidArgument:
     return text
 
 
-def _compare(projections: Projections, batch: list[_Line], id_field: str) -> PlatbookError | None:
+def _compare(
+    router: Transport, history: History, batch: list[_Line], id_field: str
+) -> PlatbookError | None:
     """Marks the lines that are not to be sent. Returns the error if the store cannot be read."""
     upserts = [
         (line, line.message.listing)
@@ -202,13 +220,13 @@ def _compare(projections: Projections, batch: list[_Line], id_field: str) -> Pla
     ]
     try:
         writes = [(line.id, one) for line, one in upserts]
-        for position, refusal in projections.withheld(writes, id_field):
-            line = upserts[position][0]
-            if refusal is not None:
-                line.text = refusal
-            else:
-                # The store must learn of an explicit send time, to order other writes by it.
-                line.is_unchanged = line.message.sent is None
+        for comparison in compare(router, history, writes, id_field):
+            line = upserts[comparison.position][0]
+            line.changed = comparison.changed
+            if comparison.refusal is not None:
+                line.text = comparison.refusal
+            # The store must learn of an explicit send time, to order other writes by it.
+            line.is_unchanged = comparison.is_unchanged and line.message.sent is None
     except PlatbookError as error:
         return error
     return None
@@ -218,15 +236,15 @@ def _send(
     router: Transport,
     batch: list[_Line],
     report: BulkReport,
-    projections: Projections | None,
+    history: History | None,
     id_field: str,
 ) -> bool:
     """Sends a batch until every message has an outcome. Returns false if the call must stop."""
     # The time precedes the comparison, so that a write which the comparison misses is the newer.
     sent = CLOCK.next_ms()
-    outage = None if projections is None else _compare(projections, batch, id_field)
+    outage = None if history is None else _compare(router, history, batch, id_field)
     headers = {"Content-Type": NDJSON, "Platbook-Sent": str(sent)}
-    if projections is None:
+    if history is None:
         headers["Prefer"] = "replace"
     lines = []
     for line in batch:
@@ -303,7 +321,11 @@ def _parse(body: bytes, count: int) -> _Response:
 
 
 def _record(report: BulkReport, line: _Line, error: PlatbookError, *, is_rejection: bool) -> None:
-    count_failure(report, BulkFailure(line.index, line.message, error), is_rejection)
+    line.has_failed = True
+    message = line.message
+    if isinstance(message, Upsert) and isinstance(message.listing, Row):
+        message = replace(message, listing=as_dict(message.listing))
+    count_failure(report, BulkFailure(line.index, message, error), is_rejection)
 
 
 def count_failure(report: BulkReport, failure: BulkFailure, is_rejection: bool) -> None:

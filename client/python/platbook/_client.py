@@ -4,7 +4,17 @@ import datetime
 import os
 import time
 from collections.abc import Generator, Iterable, Iterator
-from typing import TYPE_CHECKING, Literal, Self, SupportsFloat, SupportsIndex, TypedDict, Unpack
+from contextlib import closing
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Literal,
+    Self,
+    SupportsFloat,
+    SupportsIndex,
+    TypedDict,
+    Unpack,
+)
 
 from . import _bulk, _changes, _export, _reads, _services, _settings, _update, _values, _write
 from ._bulk import BulkReport, Delete, Update, Upsert
@@ -13,9 +23,10 @@ from ._connections import Connections
 from ._errors import BrokenStream, InvalidArgument
 from ._frames import identified, to_frame
 from ._group import Group
-from ._json import Listing, present
-from ._origins import ATTRIBUTE
-from ._projections import Projections
+from ._history import History
+from ._json import Listing, field_list, present
+from ._origins import ATTRIBUTE, Origin
+from ._projections import compare
 from ._reads import Versioned
 from ._retry import Failure, Retry
 from ._rows import ID_FIELD, Fields, record, records
@@ -80,7 +91,7 @@ class Client:
         self._connections = Connections(self._settings)
         self._router = Transport(self._connections, self._settings.router)
         self._services: dict[tuple[str, ...], Transport] = {}
-        self._projections = Projections(self._router)
+        self._history = History()
 
     def __enter__(self) -> Self:
         return self
@@ -95,7 +106,9 @@ class Client:
     def get(self, listing_id: Key, *, fields: Iterable[str] | None = None) -> Listing | None:
         """Returns a listing, or `None` if it does not exist."""
         key = _values.listing_id(listing_id)
-        found = _reads.get(self._router, key, self._projections.select(fields))
+        selected = field_list(fields)
+        found = _reads.get(self._router, key, selected)
+        self._history.selection(selected).add_ids([] if found is None else [key])
         return None if found is None else found.listing
 
     def get_versioned(self, listing_id: Key) -> Versioned | None:
@@ -106,16 +119,20 @@ class Client:
         self, ids: Iterable[Key], *, fields: Iterable[str] | None = None
     ) -> list[Listing | None]:
         """Returns any number of listings in the order of `ids`, with `None` for absent ones."""
-        keys = map(_values.listing_id, _values.listed(ids))
-        return _reads.get_many(self._router, keys, self._projections.select(fields))
+        keys = [_values.listing_id(one) for one in _values.listed(ids)]
+        selected = field_list(fields)
+        found = _reads.get_many(self._router, keys, selected)
+        returned = (key for key, one in zip(keys, found, strict=True) if one is not None)
+        self._history.selection(selected).add_ids(returned)
+        return found
 
     def zip(self, zip_code: Key, **options: Unpack[ZipOptions]) -> list[Listing]:
         """Returns a snapshot of a ZIP, ordered by ID. An interrupted read starts again."""
         retry = Retry(self._router.deadline_s)
-        params = self._zip_params(options)
+        params = _zip_params(options)
         while True:
             try:
-                return list(_reads.iter_zip(self._router, _values.zip_code(zip_code), params))
+                return list(self._iter_zip(_values.zip_code(zip_code), params))
             except BrokenStream as error:
                 delay_s = retry.delay_s(Failure(error, in_doubt=False))
                 if delay_s is None:
@@ -124,20 +141,20 @@ class Client:
 
     def iter_zip(self, zip_code: Key, **options: Unpack[ZipOptions]) -> Iterator[Listing]:
         """Streams a snapshot of a ZIP. Raises `BrokenStream` if it is interrupted."""
-        return _reads.iter_zip(self._router, _values.zip_code(zip_code), self._zip_params(options))
+        return self._iter_zip(_values.zip_code(zip_code), _zip_params(options))
 
     def zip_frame(
         self, zip_code: Key, *, id_field: str = ID_FIELD, **options: Unpack[ZipOptions]
     ) -> "pandas.DataFrame":
         """Returns a snapshot of a ZIP as a pandas frame."""
-        selected = self._projections.select(options.get("fields"))
+        selected = field_list(options.get("fields"))
         if selected is not None:
             # An iterator can be read only once.
             options["fields"] = selected
         listings = self.zip(zip_code, **options)
         found = {key: one for one in listings if (key := _bulk.id_in(one, id_field))}
         frame = to_frame(listings, id_field=id_field)
-        frame.attrs[ATTRIBUTE] = self._projections.note_frame(found, selected)
+        frame.attrs[ATTRIBUTE] = self._note_frame(found, selected)
         return frame
 
     def export(
@@ -148,7 +165,10 @@ class Client:
         The result includes every write that was acknowledged before the call. An interrupted read
         resumes. For more listings than fit in memory, use `changes(live=False)`.
         """
-        return _export.export(self._router, _zip_list(zips), self._projections.select(fields))
+        selected = field_list(fields)
+        found = _export.export(self._router, _zip_list(zips), selected)
+        self._history.selection(selected).add_ids(found)
+        return found
 
     def export_frame(
         self,
@@ -158,11 +178,11 @@ class Client:
         id_field: str = ID_FIELD,
     ) -> "pandas.DataFrame":
         """Returns the result of `export` as a pandas frame, with the IDs in `id_field`."""
-        selected = self._projections.select(fields)
+        selected = field_list(fields)
         found = self.export(zips=zips, fields=selected)
         rows = (identified(one, key, id_field) for key, one in found.items())
         frame = to_frame(rows, id_field=id_field)
-        frame.attrs[ATTRIBUTE] = self._projections.note_frame(found, selected)
+        frame.attrs[ATTRIBUTE] = self._note_frame(found, selected)
         return frame
 
     def put(
@@ -180,19 +200,21 @@ class Client:
         replaces the current time, in Unix milliseconds, for a change that already has one.
 
         Raises:
-            WouldEraseFields: `listing` is a projection of the stored one, and `replace` is false.
-            StaleRow: `listing` is an outdated row of a frame, and `replace` is false.
+            WouldEraseFields: Unless `replace`, `listing` is a projection or lacks an opt-out.
+            StaleRow: Unless `replace`, `listing` is a row that another writer has overtaken.
             PreconditionFailed: The condition did not hold.
             UnknownOutcome: The write may have been applied. Any other error means it was not.
         """
         if listing is None:
             raise InvalidArgument("expected a listing, not None")
         write = Write.create(listing_id, listing, only_if=only_if, sent=sent)
+        changed = None
         if not replace and not (isinstance(only_if, str) and only_if == "absent"):
-            for _, refusal in self._projections.withheld([(write.id, record(listing))]):
-                if refusal is not None:
-                    raise refusal
-        return self.send(write)
+            for comparison in compare(self._router, self._history, [(write.id, record(listing))]):
+                if comparison.refusal is not None:
+                    raise comparison.refusal
+                changed = comparison.changed
+        return self._send(write, changed)
 
     def update(
         self,
@@ -213,7 +235,7 @@ class Client:
             UnknownOutcome: The update may have been applied. Any other error means it was not.
         """
         change = Update(listing_id, {} if fields is None else fields, remove)
-        return _update.update(self._router, change, only_if)
+        return _update.update(self._router, self._history, change, only_if)
 
     def delete(
         self, listing_id: Key, *, only_if: Condition | None = None, sent: Time | None = None
@@ -223,7 +245,7 @@ class Client:
 
     def send(self, write: Write) -> Written:
         """Sends a write, such as that of an `UnknownOutcome`."""
-        return _write.send(self._router, write)
+        return self._send(write, None)
 
     def write_many(
         self,
@@ -237,15 +259,16 @@ class Client:
         Messages with the same ID, found under `id_field`, are sent in order. The deadline applies
         to each batch. A rejected message does not stop the others.
 
-        Each listing replaces the stored one. Unless `replace`, a projection or a row that would
-        erase stored fields is rejected with `WouldEraseFields`, a row that would undo a later
-        change with `StaleRow`, and a row that equals the stored listing is not sent.
+        Each listing replaces the stored one. Unless `replace`, a projection or a row without a
+        stored opt-out is rejected with `WouldEraseFields`, and a row that would undo another
+        writer's change with `StaleRow`. A row that loses other data is written with a warning, and
+        one that equals the stored listing is not sent.
 
         Raises:
             BulkError: Some messages failed or have an unknown outcome; its `report` lists them.
         """
-        projections = None if replace else self._projections
-        return _bulk.write_many(self._router, records(messages, id_field), id_field, projections)
+        rows = records(messages, id_field)
+        return _bulk.write_many(self._router, self._history, rows, id_field, not replace)
 
     def update_many(
         self, rows: "Iterable[Fields | Update] | pandas.DataFrame", *, id_field: str = ID_FIELD
@@ -257,7 +280,7 @@ class Client:
         Raises:
             BulkError: Some rows failed or have an unknown outcome; its `report` lists them.
         """
-        return _update.update_many(self._router, records(rows, id_field), id_field)
+        return _update.update_many(self._router, self._history, records(rows, id_field), id_field)
 
     def search(
         self,
@@ -324,7 +347,10 @@ class Client:
         seconds without a connection. If the position has expired, or the store was restored or
         rewound, a new snapshot begins with `Batch.reset`.
         """
-        selection = present(zip=_zip_list(zips) or None, fields=self._projections.select(fields))
+        listed = _zip_list(zips)
+        selected = field_list(fields)
+        self._history.selection(selected).add_zips(listed)
+        selection = present(zip=listed or None, fields=selected)
         if token is not None and not isinstance(token, str):
             token = _values.zoned("token", token).isoformat()
         start = token or _changes.BEGINNING
@@ -339,8 +365,10 @@ class Client:
         fields: Iterable[str] | None = None,
     ) -> Group:
         """Names a consumer group. Its first member creates it with `start` and `zips`."""
-        selected = self._projections.select(fields)
-        return Group(self._router, name, start, tuple(_zip_list(zips)), selected)
+        listed = _zip_list(zips)
+        selected = field_list(fields)
+        self._history.selection(selected).add_zips(listed)
+        return Group(self._router, name, start, tuple(listed), selected)
 
     @property
     def _search(self) -> Transport:
@@ -356,9 +384,36 @@ class Client:
             self._services[urls] = Transport(self._connections, urls)
         return self._services[urls]
 
-    def _zip_params(self, options: ZipOptions) -> dict[str, object]:
-        fields = self._projections.select(options.get("fields"))
-        return _values.parameters({**options, "fields": fields})
+    def _iter_zip(self, zip_code: str, params: dict[str, Any]) -> Generator[Listing, None, None]:
+        selection = self._history.selection(params.get("fields"))
+        with closing(_reads.iter_zip(self._router, zip_code, params)) as listings:
+            for listing in listings:
+                if not selection.has_all:
+                    if key := _bulk.id_in(listing, ID_FIELD):
+                        selection.add_ids([key])
+                    else:
+                        selection.add_zips([zip_code])
+                yield listing
+
+    def _note_frame(self, listings: dict[str, Listing], fields: str | None) -> Origin:
+        origin = Origin.create(_reads.cluster(self._router), listings, fields)
+        self._history.note_frame(origin)
+        self._history.selection(fields).add_ids(listings)
+        return origin
+
+    def _send(self, write: Write, changed: list[str] | None) -> Written:
+        written = _write.send(self._router, write)
+        # After any other outcome, the stored state is that of an earlier or a later write.
+        if written.outcome in ("applied", "duplicate", "suspect"):
+            if write.body is None:
+                self._history.note_delete(write.id)
+            else:
+                self._history.note_put(write.id, write.body, changed)
+        return written
+
+
+def _zip_params(options: ZipOptions) -> dict[str, Any]:
+    return _values.parameters({**options, "fields": field_list(options.get("fields"))})
 
 
 def _zip_list(zips: Iterable[Key] | None) -> list[str]:

@@ -21,7 +21,7 @@ class InvalidArgument(PlatbookError, ValueError):
 
 
 class WouldEraseFields(InvalidArgument):
-    """A write has only a part of the listing that it would replace. It was not sent."""
+    """A write is a projection of the stored listing, or lacks its opt-out. It was not sent."""
 
     def __init__(self, listing_id: str, fields: list[str]) -> None:
         super().__init__(listing_id, fields)
@@ -30,15 +30,12 @@ class WouldEraseFields(InvalidArgument):
         """The stored fields that the write lacks."""
 
     def __str__(self) -> str:
-        names = ", ".join(self.fields[:FIELDS_SHOWN_MAX])
-        if len(self.fields) > FIELDS_SHOWN_MAX:
-            names += f" and {len(self.fields) - FIELDS_SHOWN_MAX} more"
         remedy = "use update or update_many to merge, or pass replace=True"
-        return f"writing {self.id} would erase {names}; {remedy}"
+        return f"writing {self.id} would erase {field_names(self.fields)}; {remedy}"
 
 
 class StaleRow(InvalidArgument):
-    """A row would undo a change that was made after its frame was read. It was not sent."""
+    """A row would undo an opt-out or another writer's change since its read. It was not sent."""
 
     def __init__(self, listing_id: str, fields: list[str]) -> None:
         super().__init__(listing_id, fields)
@@ -100,6 +97,13 @@ class BadResponse(PlatbookError):
 
 class BrokenStream(PlatbookError):
     """A response ended early. What it delivered is correct but incomplete."""
+
+
+def field_names(fields: list[str]) -> str:
+    """Lists the first few of `fields` for a message."""
+    names = ", ".join(fields[:FIELDS_SHOWN_MAX])
+    more = len(fields) - FIELDS_SHOWN_MAX
+    return f"{names} and {more} more" if more > 0 else names
 
 
 def refusal(status: int, problem: Mapping[str, Any]) -> Refused:

@@ -22,6 +22,9 @@ class Origin(str):
 
     cluster: str
     fields: frozenset[str] | None
+    # A frame that release 0.4.0 has pickled lacks this attribute.
+    names: frozenset[str] = frozenset()
+    """The fields that any of the listings had."""
     cells: "dict[str, array[int]]"
 
     @classmethod
@@ -29,8 +32,9 @@ class Origin(str):
         origin = cls(secrets.token_hex(8))
         origin.cluster = cluster
         origin.fields = frozenset(fields.split(",")) if fields else None
+        origin.names = frozenset().union(*listings.values())
         origin.cells = {
-            key: array("I", map(_checksum, one, one.values())) for key, one in listings.items()
+            key: array("I", map(checksum, one, one.values())) for key, one in listings.items()
         }
         return origin
 
@@ -47,17 +51,22 @@ class Origin(str):
             old, new = stored.get(name), written.get(name)
             if self.fields is not None and name not in self.fields:
                 continue
-            if _checksum(name, old) in read or _checksum(name, old) == _checksum(name, new):
+            if checksum(name, old) in read or checksum(name, old) == checksum(name, new):
                 continue
             # `fillna` and `astype` make an outdated flag look edited. An object may hold flags.
             may_be_flag = isinstance(old, dict) or str(old).lower() in FLAG_WORDS
-            if new is None or may_be_flag or _checksum(name, new) in read:
+            if new is None or may_be_flag or checksum(name, new) in read:
                 names.append(name)
         return names
 
 
-def _checksum(name: str, value: object) -> int:
+def checksum(name: str, value: object) -> int:
     return zlib.crc32(repr((name, whole(value))).encode())
+
+
+def changed_fields(stored: Listing, record: Mapping[str, Any]) -> list[str]:
+    written = decode_object(encode(record))
+    return [name for name in stored | written if stored.get(name) != written.get(name)]
 
 
 def is_same(row: Mapping[str, Any], stored: Listing, id_field: str) -> bool:

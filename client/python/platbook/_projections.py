@@ -1,135 +1,169 @@
-"""Keeps a part of a listing from replacing the whole, which could erase a seller's opt-out.
+"""Keeps a write from losing data by accident.
 
-A mark on the results of a read would not survive `{**row}`, a join or a CSV file. A record that
-may be a part is therefore compared with the stored listing. There are three kinds:
+A mark on the results of a read would not survive `{**row}`, a join or a CSV file. A record is
+therefore compared with the stored listing if it may be only a part of it, or outdated:
 
-- A row of a frame, which says nothing about the fields that have no column.
+- A row of a frame, or a record of a listing that this client has read into one.
 - The public projection or a summary, which is recognized by its computed fields.
-- A record that repeats nothing of the stored listing beyond `fields` that this client has read.
+- A record with one of the `fields` that this client has read.
 
-A record of a listing that was read into a frame is also checked for outdated values. Any other
-record is a whole listing, and is written without a read.
+It is refused if it comes from a projection, lifts an opt-out, or undoes another writer's change.
+Any other loss may be deliberate, and gets a warning. Any other record is written without a read.
 """
 
 import re
 import warnings
-from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from functools import cache, partial
 from typing import Any
 
 from . import _reads
-from ._errors import AccessDenied, InvalidArgument, StaleRow, WouldEraseFields
-from ._json import Listing, decode_object, encode, field_list
-from ._origins import Origin, is_same
+from ._errors import AccessDenied, InvalidArgument, StaleRow, WouldEraseFields, field_names
+from ._history import Frame, History, Selection
+from ._json import Listing, decode_object, encode
+from ._opt_outs import is_opt_out
+from ._origins import changed_fields, is_same
 from ._rows import ID_FIELD, Row
 from ._transport import Transport
 
-SELECTIONS_MAX = 256
-FRAMES_MAX = 256
-FRAME_ROWS_MAX = 500_000
 ID_BYTES_MAX = 255
 CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 
 
-class Projections:
-    """Remembers the latest selections of fields and the latest frames that a client has read."""
+@dataclass(frozen=True)
+class Loss:
+    """What a write loses, possibly on purpose."""
 
-    def __init__(self, router: Transport) -> None:
-        self._router = router
-        self._selections: deque[frozenset[str]] = deque(maxlen=SELECTIONS_MAX)
-        self._origins: deque[Origin] = deque(maxlen=FRAMES_MAX)
-
-    def note_frame(self, listings: Mapping[str, Listing], fields: str | None) -> Origin:
-        """Returns the origin of a frame, and remembers it for records that lose theirs."""
-        origin = Origin.create(_reads.cluster(self._router), listings, fields)
-        self._origins.append(origin)
-        while len(kept := self._origins.copy()) > 1:
-            if sum(len(one.cells) for one in kept) <= FRAME_ROWS_MAX:
-                break
-            # Another thread may have removed it.
-            with suppress(ValueError):
-                self._origins.remove(kept[0])
-        return origin
-
-    def select(self, fields: Iterable[str] | None) -> str | None:
-        """Notes the `fields` of a read, and returns them as its parameter."""
-        text = field_list(fields)
-        # Unlike the deque, its copy cannot be changed by another thread.
-        if text and (names := frozenset(text.split(","))) not in self._selections.copy():
-            self._selections.append(names)
-        return text
-
-    def withheld(
-        self, writes: Sequence[tuple[str | None, Mapping[str, Any]]], id_field: str = ID_FIELD
-    ) -> Iterator[tuple[int, InvalidArgument | None]]:
-        """Yields the position of each pair of an ID and a record that is not to be written.
-
-        It comes with the error, or with `None` for a row that equals the stored listing.
-        """
-        origins = list(self._origins.copy())
-        cluster = cache(partial(_reads.cluster, self._router))
-        selections = list(self._selections.copy())
-        doubtful = []
-        for position, (key, record) in enumerate(writes):
-            was_read = any(key in one.cells for one in origins)
-            if not was_read and not _may_be_part(record, selections):
-                continue
-            if key is None:
-                _warn("a record has no ID under `id_field`")
-            # The router rejects the write of an invalid ID, but would fail the read of all others.
-            elif len(key.encode()) <= ID_BYTES_MAX and not CONTROL.search(key):
-                doubtful.append((position, key, record))
-        for start in range(0, len(doubtful), _reads.IDS_MAX):
-            chunk = doubtful[start : start + _reads.IDS_MAX]
-            try:
-                found = _reads.get_many(self._router, [key for _, key, _ in chunk], None)
-            except AccessDenied as error:
-                if error.status != 403:
-                    raise
-                # A loader needs no permission but `ingest`.
-                _warn("the client lacks the `read` permission")
-                return
-            for (position, key, record), stored in zip(chunk, found, strict=True):
-                if stored and (lost := erased(key, record, stored, selections)):
-                    yield position, WouldEraseFields(key, lost)
-                elif stored and isinstance(record, Row) and is_same(record, stored, id_field):
-                    yield position, None
-                elif not isinstance(record, Row) or record.origin is None:
-                    _warn_if_derived(key, record, stored, origins)
-                elif error_of_row := stale(record.origin, key, record, stored, cluster):
-                    yield position, error_of_row
+    effect: str
+    """Continues "writing ID", and is followed by the fields."""
+    fields: Sequence[str] = ()
 
 
-def stale(
-    origin: Origin,
+@dataclass(frozen=True)
+class Comparison:
+    position: int
+    """The position among the writes that were compared."""
+    refusal: InvalidArgument | None
+    is_unchanged: bool
+    """Whether the record is a row that equals the stored listing."""
+    changed: list[str] | None
+    """The fields that the record changes, if its listing is stored and in a recent frame."""
+
+
+def compare(
+    router: Transport,
+    history: History,
+    writes: Sequence[tuple[str | None, Mapping[str, Any]]],
+    id_field: str = ID_FIELD,
+) -> list[Comparison]:
+    """Compares those pairs of an ID and a record that need it, and issues the warnings."""
+    cluster = cache(partial(_reads.cluster, router))
+    selections = list(history.selections.copy())
+    doubtful = {}
+    for position, (key, record) in enumerate(writes):
+        if not history.frames_with(key) and not _may_be_part(record, selections):
+            continue
+        if key is None:
+            _warn_unchecked("a record has no ID under `id_field`")
+        # The router rejects the write of an invalid ID, but would fail the read of all others.
+        elif len(key.encode()) <= ID_BYTES_MAX and not CONTROL.search(key):
+            doubtful[position] = key
+    comparisons = []
+    losses = []
+    for position, key, stored in _stored(router, doubtful):
+        record = writes[position][1]
+        findings = _findings(history, selections, key, record, stored, cluster)
+        refusal = next((one for one in findings if isinstance(one, InvalidArgument)), None)
+        is_unchanged = False
+        if stored and isinstance(record, Row) and refusal is None:
+            is_unchanged = is_same(record, stored, id_field)
+        changed = None
+        if stored is not None and history.frames_with(key):
+            changed = changed_fields(stored, record)
+        comparisons.append(Comparison(position, refusal, is_unchanged, changed))
+        if refusal is None and not is_unchanged:
+            losses += [(key, one) for one in findings if isinstance(one, Loss)]
+    warn(losses, "pass replace=True if this is intended")
+    return comparisons
+
+
+def _stored(router: Transport, keys: dict[int, str]) -> Iterator[tuple[int, str, Listing | None]]:
+    """Yields each position and ID with the stored listing."""
+    pairs = list(keys.items())
+    try:
+        for start in range(0, len(pairs), _reads.IDS_MAX):
+            chunk = pairs[start : start + _reads.IDS_MAX]
+            found = _reads.get_many(router, [key for _, key in chunk], None)
+            for (position, key), stored in zip(chunk, found, strict=True):
+                yield position, key, stored
+    except AccessDenied as error:
+        if error.status != 403:
+            raise
+        # A loader needs no permission but `ingest`.
+        _warn_unchecked("the client lacks the `read` permission")
+
+
+def _findings(
+    history: History,
+    selections: list[Selection],
     key: str,
     record: Mapping[str, Any],
     stored: Listing | None,
     cluster: Callable[[], str],
-) -> StaleRow | None:
-    """Returns the error if `record` would undo a change in the cluster from which it was read."""
+) -> list[InvalidArgument | Loss]:
+    erasure = _erased(key, record, stored, selections) if stored else None
+    undoing: StaleRow | Loss | None = None
+    if isinstance(record, Row) and record.origin is not None:
+        undoing = stale(history.frame(record.origin), key, record, stored, cluster)
+    else:
+        _warn_if_derived(key, record, stored, history.frames_with(key), erasure)
+    # The frame has no column for a field that another writer has added.
+    if isinstance(undoing, StaleRow) and isinstance(erasure, Loss):
+        if not set(undoing.fields).isdisjoint(erasure.fields):
+            return [WouldEraseFields(key, list(erasure.fields))]
+    return [one for one in (erasure, undoing) if one is not None]
+
+
+def stale(
+    frame: Frame,
+    key: str,
+    record: Mapping[str, Any],
+    stored: Listing | None,
+    cluster: Callable[[], str],
+) -> StaleRow | Loss | None:
+    """Finds the changes since the read that `record` would undo, in the cluster that was read."""
+    origin = frame.origin
     if key not in origin.cells:
         return None
     fields = [] if stored is None else origin.undone(key, record, stored)
-    is_stale = (stored is None or fields) and origin.cluster == cluster()
-    return StaleRow(key, fields) if is_stale else None
+    if (stored is not None and not fields) or origin.cluster != cluster():
+        return None
+    if stored is None:
+        return Loss("undoes this client's delete") if key in frame.deleted else StaleRow(key, [])
+    kept = [
+        name
+        for name in fields
+        if not frame.has_written(key, name, stored.get(name)) or is_opt_out(name, stored.get(name))
+    ]
+    return StaleRow(key, kept) if kept else Loss("undoes this client's change to", fields)
 
 
 def _warn_if_derived(
-    key: str, record: Mapping[str, Any], stored: Listing | None, origins: list[Origin]
+    key: str,
+    record: Mapping[str, Any],
+    stored: Listing | None,
+    frames: list[Frame],
+    erasure: WouldEraseFields | Loss | None,
 ) -> None:
     """Only warns, because a provider's new version can look like a record from an earlier frame."""
-    known = [one for one in origins if key in one.cells]
-    if not known:
+    if not frames or isinstance(erasure, WouldEraseFields):
         return
-    lost = [name for name, one in (stored or {}).items() if one is not None and name not in record]
     if stored is None:
         effect = "undoes a later delete"
-    elif lost and not isinstance(record, Row):
+    elif erasure is None and not isinstance(record, Row) and (lost := _lacking(record, stored)):
         effect = f"erases {', '.join(lost)}"
-    elif undone := {name for one in known for name in one.undone(key, record, stored)}:
+    elif undone := {name for one in frames for name in one.origin.undone(key, record, stored)}:
         effect = f"undoes a later change to {', '.join(sorted(undone))}"
     else:
         return
@@ -137,13 +171,23 @@ def _warn_if_derived(
     warnings.warn(f"{key} was read into a frame, and this write {effect}; {remedy}", stacklevel=2)
 
 
-def _warn(reason: str) -> None:
+def warn(losses: Sequence[tuple[str, Loss]], remedy: str) -> None:
+    """Issues one warning for each effect, because a column is missing in all rows of a frame."""
+    for effect in dict.fromkeys(loss.effect for _, loss in losses):
+        alike = [(key, loss) for key, loss in losses if loss.effect == effect]
+        others = f" and {len(alike) - 1} more" if len(alike) > 1 else ""
+        fields = field_names([*dict.fromkeys(name for _, loss in alike for name in loss.fields)])
+        text = f"writing {alike[0][0]}{others} {effect} {fields}".rstrip()
+        warnings.warn(f"{text}; {remedy}", stacklevel=2)
+
+
+def _warn_unchecked(reason: str) -> None:
     text = f"cannot check whether the write erases stored fields, because {reason}"
     warnings.warn(f"{text}; pass replace=True if the listings are whole", stacklevel=2)
 
 
-def _may_be_part(record: Mapping[str, Any], selections: list[frozenset[str]]) -> bool:
-    is_selected = any(name in record for names in selections for name in names)
+def _may_be_part(record: Mapping[str, Any], selections: list[Selection]) -> bool:
+    is_selected = any(name in record for one in selections for name in one.names)
     return is_selected or isinstance(record, Row) or is_computed(record)
 
 
@@ -157,16 +201,43 @@ def is_computed(record: Mapping[str, Any]) -> bool:
     )
 
 
-def erased(
-    key: str, record: Mapping[str, Any], stored: Listing, selections: list[frozenset[str]]
-) -> list[str]:
-    """Returns the stored fields that `record` lacks only because it is a part of the listing."""
-    lost = [name for name, value in stored.items() if value is not None and name not in record]
+def _lacking(record: Mapping[str, Any], stored: Listing) -> list[str]:
+    return [name for name, value in stored.items() if value is not None and name not in record]
+
+
+def _erased(
+    key: str, record: Mapping[str, Any], stored: Listing, selections: list[Selection]
+) -> WouldEraseFields | Loss | None:
+    """Finds the stored fields that `record` may lack only because it is a part of the listing."""
+    lost = _lacking(record, stored)
+    if not lost:
+        return None
     # A source may use the same names as the computed forms.
-    if not lost or (is_computed(record) and not is_computed(stored)):
-        return lost
-    if isinstance(record, Row) and (absent := set(lost).difference(record.columns)):
-        return [name for name in lost if name in absent]
+    if is_computed(record) and not is_computed(stored):
+        return WouldEraseFields(key, lost)
+    absent = []
+    if isinstance(record, Row):
+        # An empty cell erases its field on purpose, but a missing column says nothing.
+        columns = set(record.columns)
+        absent = [name for name in lost if name not in columns]
+        selected = None if record.origin is None else record.origin.fields
+        if selected is not None and not selected.issuperset(absent):
+            return WouldEraseFields(key, absent)
+    doubtful = absent
+    for selection in _matching(key, record, stored, selections):
+        unread = [name for name in lost if name not in selection.names]
+        if unread and selection.includes(key, stored):
+            return WouldEraseFields(key, absent or unread)
+        doubtful = doubtful or unread
+    if any(is_opt_out(name, stored[name]) for name in doubtful):
+        return WouldEraseFields(key, doubtful)
+    return Loss("erases", doubtful) if doubtful else None
+
+
+def _matching(
+    key: str, record: Mapping[str, Any], stored: Listing, selections: list[Selection]
+) -> list[Selection]:
+    """Returns the selections beyond which `record` repeats nothing of the stored listing."""
     # A caller knows the ID and the ZIP that it has asked for, without reading them.
     repeated = {
         name
@@ -174,8 +245,4 @@ def erased(
         if value is not None and stored.get(name) == value
         if str(value) != key and name != "PostalCode"
     }
-    for names in selections:
-        unread = [name for name in lost if name not in names]
-        if unread and repeated <= names and not names.isdisjoint(record):
-            return unread
-    return []
+    return [one for one in selections if repeated <= one.names and not one.names.isdisjoint(record)]

@@ -22,9 +22,11 @@ from ._errors import (
     Refused,
     Unavailable,
 )
+from ._history import History
 from ._json import Listing, decode_object, segment
 from ._merge import merge
-from ._projections import is_computed, stale
+from ._origins import changed_fields
+from ._projections import Loss, is_computed, stale, warn
 from ._retry import Failure, Retry
 from ._rows import Row, record
 from ._transport import Call, Transport
@@ -33,7 +35,7 @@ from ._write import Write, Written
 CONCURRENT_UPDATES = 16
 
 
-def update(router: Transport, change: Update, only_if: object = None) -> Written:
+def update(router: Transport, history: History, change: Update, only_if: object = None) -> Written:
     key = _values.listing_id(change.id)
     fields, remove = _arguments(change)
     required = _values.plain(only_if)
@@ -55,14 +57,17 @@ def update(router: Transport, change: Update, only_if: object = None) -> Written
             )
         if origin is not None:
             named = {name: value for name, value in stored.items() if name in fields}
-            if error := stale(origin, key, fields, named, lambda: _reads.cluster(router)):
-                raise error
+            found = stale(history.frame(origin), key, fields, named, lambda: _reads.cluster(router))
+            if isinstance(found, Loss):
+                warn([(key, found)], "pass only the columns that you have changed")
+            elif found is not None:
+                raise found
         merged = merge(body, fields, remove)
         if merged is None:
             return Written("unchanged", revision)
         write = replace(Write.create(key, {}, only_if=revision), body=merged)
         try:
-            return _write.send(router, write)
+            written = _write.send(router, write)
         except PreconditionFailed as conflict:
             # A conflict after a lost response is an `UnknownOutcome`, so this write had no effect.
             if required is not None:
@@ -71,6 +76,9 @@ def update(router: Transport, change: Update, only_if: object = None) -> Written
             if delay_s is None:
                 raise Unavailable(f"listing {key} changed during every attempt") from conflict
             time.sleep(delay_s)
+        else:
+            history.note_put(key, merged, changed_fields(stored, decode_object(merged)))
+            return written
 
 
 def _arguments(change: Update) -> tuple[Listing, set[str]]:
@@ -88,12 +96,14 @@ def _parse(body: bytes, headers: httpx.Headers) -> tuple[bytes, Listing, int]:
     return body, decode_object(body), int(headers["Platbook-Revision"])
 
 
-def update_many(router: Transport, rows: Iterable[Any], id_field: str) -> BulkReport:
+def update_many(
+    router: Transport, history: History, rows: Iterable[Any], id_field: str
+) -> BulkReport:
     def attempt(change: Update) -> Written | PlatbookError:
         if not change.id:
             return InvalidArgument(f"expected a record with an ID in {id_field}")
         try:
-            return update(router, change)
+            return update(router, history, change)
         except PlatbookError as error:
             return error
 

@@ -133,6 +133,9 @@ class Api(unittest.TestCase):
         frame = client.zip_frame(2137)
         self.assertEqual(client.write_many(frame.iloc[:, ::-1]).outcomes, {"unchanged": 1})
         client.delete(7)
+        self.assertWarnsRegex(UserWarning, "undoes this client's delete", client.write_many, frame)
+        self.assertEqual(client.get(7), everything["7"])
+        self.cluster.run("delete 7")
         self.assertRaisesRegex(platbook.BulkError, "was deleted", client.write_many, frame)
 
     def test_a_batch_is_acknowledged_only_after_it_was_handled(self) -> None:

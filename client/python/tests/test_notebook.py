@@ -5,21 +5,25 @@ import io
 import json
 import pickle
 import unittest
+import warnings
+from contextlib import suppress
 from typing import Any
 from unittest import mock
 
 import numpy
 import pandas
+import yaml  # type: ignore[import-untyped]
 from test_scripted import APPLIED, LOST, Scripted, change, stream, token
 
 import platbook
-from platbook import _json, _merge, _values
+from platbook import _json, _merge, _rows, _values
 
 FLAG = "InternetEntireListingDisplayYN"
 PART = {"ListingKey": "a", "ListPrice": 5}
 STORED = {**PART, "PostalCode": "98103", "Beds": 3, FLAG: False, "Pool": None}
 CONFLICT = (412, {"code": "precondition_failed", "revision": "8"})
 DONE = (200, {"applied": 1})
+PUBLIC = {**STORED, FLAG: True}
 
 
 class Updates(Scripted):
@@ -66,7 +70,7 @@ class Projections(Scripted):
         self.assertFalse(any(request.body for request in self.requests))
         return failure
 
-    def test_a_frame_without_a_stored_column_is_refused_whatever_its_origin(self) -> None:
+    def test_a_frame_without_a_stored_opt_out_is_refused_whatever_its_origin(self) -> None:
         client = self.serve((200, [STORED]))
         part = platbook.to_frame([STORED]).drop(columns=FLAG)
         for rows in [
@@ -161,6 +165,168 @@ class WritingBack(Scripted):
         client, frame = self.read([{**STORED, FLAG: True, "Beds": 3.0}])
         self.assertEqual(client.write_many(frame.iloc[:, ::-1]).outcomes, {"unchanged": 1})
         self.assertEqual(len(self.requests), 1)
+
+
+class DeliberateWrites(Scripted):
+    def read(self, *responses: tuple[int, Any], **options: Any) -> tuple[platbook.Client, Any]:
+        """Reads a frame of `PUBLIC`, before the server sends `responses`."""
+        self.enterContext(mock.patch("platbook._reads.cluster", return_value="1"))
+        client = self.serve(*responses)
+        listing = {name: PUBLIC[name] for name in options.get("fields", PUBLIC)}
+        with mock.patch.object(client, "export", return_value={"a": listing}):
+            return client, client.export_frame(**options)
+
+    def assert_written(self, client: platbook.Client, rows: Any, warning: str) -> None:
+        with self.assertWarnsRegex(UserWarning, warning):
+            self.assertEqual(client.write_many(rows).outcomes, {"applied": 1})
+
+    def test_a_providers_frame_or_a_dropped_column_erases_fields_with_a_warning(self) -> None:
+        client = self.serve((200, [PUBLIC]), DONE)
+        self.assert_written(client, pandas.DataFrame([PART]), f"PostalCode, Beds, {FLAG}")
+        client, frame = self.read((200, [PUBLIC]), DONE)
+        self.assert_written(client, frame.drop(columns="Beds"), "erases Beds")
+
+    def test_a_batch_has_one_warning(self) -> None:
+        client = self.serve((200, [PUBLIC] * 3), (200, {"applied": 3}))
+        with warnings.catch_warnings(record=True) as caught:
+            warnings.simplefilter("always", UserWarning)
+            client.write_many(pandas.DataFrame({"ListingKey": list("abc")}))
+        [warning] = [one for one in caught if one.category is UserWarning]
+        self.assertIn("a and 2 more", str(warning.message))
+
+    def test_only_a_missing_field_that_restricts_display_is_an_opt_out(self) -> None:
+        opt_outs: list[dict[str, Any]] = [
+            {FLAG: "N"},
+            {FLAG: "unknown"},
+            {"InternetAddressDisplayYN": 0},
+            {"ACT_IDXOptInYN": "false"},
+            {"Owner Opt Out": "Yes"},
+            {"DoNotPublish": True},
+            {"Block Internet": True},
+            {"ShowOnWeb": "Do not display"},
+            {"MlgCanView": False},
+            {"MlgCanUse": ["VOW"]},
+            {"address": {"display": False}},
+            {"flags": [{"is_hidden": True}]},
+        ]
+        others: list[dict[str, Any]] = [
+            {FLAG: "Y"},
+            {"IDXOptOutYN": False},
+            {"MlgCanUse": ["IDX"]},
+            {"PoolPrivateYN": True},
+            {"WaterfrontYN": False},
+            {"DisplayAddress": "1 Ash St"},
+            {"PrivateRemarks": "No showings"},
+            {"Media": [{"Hidden": True}]},
+        ]
+        for field in opt_outs + others:
+            client = self.serve((200, [PART | field]), APPLIED)
+            with self.subTest(field), warnings.catch_warnings(action="ignore"):
+                try:
+                    client.put("a", pandas.Series(PART))
+                except platbook.WouldEraseFields:
+                    self.assertIn(field, opt_outs)
+                else:
+                    self.assertIn(field, others)
+
+    def test_a_selection_concerns_only_the_listings_that_it_returned(self) -> None:
+        other = {**PART, "ListingKey": "b"}
+        price = {"ListPrice": 5}
+        # The response, the read, and whether it has returned the listing `a`.
+        reads: list[tuple[Any, Any, bool]] = [
+            (b"", lambda client: client.zip(98103, fields=PART), False),
+            (stream(other)[1], lambda client: client.zip(98103, fields=PART), False),
+            (stream(PART)[1], lambda client: list(client.iter_zip(98103, fields=PART)), True),
+            (stream(price)[1], lambda client: client.zip(98199, fields=price), False),
+            (stream(price)[1], lambda client: client.zip(98103, fields=price), True),
+            (other, lambda client: client.get("b", fields=PART), False),
+            ([None, other], lambda client: client.get_many(["a", "b"], fields=PART), False),
+            ([price], lambda client: client.get_many(iter("a"), fields=price), True),
+            (None, lambda client: client.group("g", zips=[98199], fields=PART), False),
+            (None, lambda client: client.group("g", zips=["98103-0001"], fields=PART), True),
+            (None, lambda client: client.changes(fields=PART), True),
+        ]
+        for number, (response, read, is_projection) in enumerate(reads):
+            first = [] if response is None else [(200, response)]
+            client = self.serve(*first, (200, [PUBLIC]), APPLIED)
+            read(client)
+            with self.subTest(number):
+                if is_projection:
+                    self.assertRaises(platbook.WouldEraseFields, client.put, "a", PART)
+                else:
+                    self.assertWarnsRegex(UserWarning, "erases", client.put, "a", PART)
+
+    def test_a_projected_frame_is_refused_without_an_opt_out(self) -> None:
+        client, frame = self.read((200, [PUBLIC]), fields=PART)
+        other = platbook.Client(self.url)
+        self.addCleanup(other.close)
+        from_csv = pandas.read_csv(io.StringIO(frame.to_csv(index=False)))
+        for writer, rows in [(client, from_csv), (other, frame.assign(Beds=3))]:
+            self.assertRaisesRegex(platbook.BulkError, "would erase", writer.write_many, rows)
+
+    def test_a_frame_undoes_the_clients_own_changes_with_a_warning(self) -> None:
+        cut = {**PUBLIC, "ListPrice": 4}
+        added = {**PUBLIC, "Score": 1}
+        shorter = {name: value for name, value in PUBLIC.items() if name != "Beds"}
+        # The responses to a change, the change, and the listing after it.
+        changes: list[tuple[list[tuple[int, Any]], Any, Any]] = [
+            ([APPLIED], lambda client: client.delete("a"), None),
+            ([DONE], lambda client: client.write_many([platbook.Delete("a")]), None),
+            ([(200, [PUBLIC]), APPLIED], lambda client: client.put("a", cut), cut),
+            ([(200, [PUBLIC]), DONE], lambda client: client.write_many([added]), added),
+            ([APPLIED], lambda client: client.put("a", shorter, replace=True), shorter),
+            ([DONE], lambda client: client.write_many([cut], replace=True), cut),
+            ([APPLIED], lambda client: client.send(platbook.Write.create("a", cut)), cut),
+            ([(200, PUBLIC), APPLIED], lambda client: client.update("a", {"ListPrice": 4}), cut),
+            ([(200, PUBLIC), APPLIED], lambda client: client.update("a", remove="Beds"), shorter),
+        ]
+        for number, (responses, make_change, stored) in enumerate(changes):
+            client, frame = self.read(*responses, (200, [stored]), DONE)
+            make_change(client)
+            with self.subTest(number):
+                self.assert_written(client, frame, "undoes this client's")
+        client, frame = self.read((200, PUBLIC), APPLIED, (200, cut), APPLIED)
+        client.update("a", {"ListPrice": 4})
+        self.assertWarnsRegex(UserWarning, "undoes this client's", client.update_many, frame)
+
+    def test_an_own_write_excuses_neither_an_opt_out_nor_another_writers_change(self) -> None:
+        cut = {**PUBLIC, "ListPrice": 4}
+        both = {**cut, "Beds": 4}
+        rejected = (200, {"rejected": [{"line": 1, "code": "bad_id"}]})
+        # As above, with the reason for refusing the frame. Another writer has cut the price.
+        changes: list[tuple[list[tuple[int, Any]], Any, Any, str]] = [
+            ([(200, cut), APPLIED], lambda one: one.update("a", {"Beds": 4}), both, "in ListPrice"),
+            ([(200, [cut]), APPLIED], lambda one: one.put("a", both), both, "in ListPrice"),
+            ([(200, PUBLIC), APPLIED], lambda one: one.update("a", {FLAG: False}), STORED, FLAG),
+            ([CONFLICT], lambda one: one.delete("a", only_if=1), None, "deleted"),
+            ([rejected], lambda one: one.write_many([platbook.Delete("a")]), None, "deleted"),
+        ]
+        for responses, make_change, stored, reason in changes:
+            client, frame = self.read(*responses, (200, [stored]))
+            with suppress(platbook.PreconditionFailed, platbook.BulkError):
+                make_change(client)
+            self.assertRaisesRegex(platbook.BulkError, reason, client.write_many, frame)
+
+        client, frame = self.read(APPLIED, (200, [None]), DONE, (200, [None]))
+        client.delete("a")
+        self.assert_written(client, frame, "delete")
+        self.assertRaisesRegex(platbook.BulkError, "was deleted", client.write_many, frame)
+
+    def test_rows_are_plain_dicts_that_are_still_checked(self) -> None:
+        client, frame = self.read((200, [STORED]))
+        [row] = platbook.from_frame(frame)
+        self.assertIs(type(row), dict)
+        self.assertEqual(yaml.safe_load(yaml.safe_dump(row)), row)
+        row["Score"] = 1
+        self.assertRaises(platbook.StaleRow, client.put, row.pop("ListingKey"), row)
+        with self.assertRaises(platbook.BulkError) as caught:
+            client.write_many(frame)
+        self.assertIs(type(caught.exception.report.failures[0].message.listing), dict)
+
+    def test_a_dict_at_the_address_of_a_freed_row_is_not_a_row(self) -> None:
+        rows = platbook.from_frame(pandas.DataFrame([PART] * 100))
+        copies = [{**row} for row in rows]
+        self.assertEqual({type(_rows.record(one)) for one in copies}, {dict})
 
 
 class Reads(Scripted):
