@@ -59,6 +59,11 @@ TARGETS ?=
 QUICK ?=
 # `make smoke RECORD=1` records a new baseline, after an intended slowdown or a hardware change.
 RECORD ?=
+# `make test-changed`: the commit to compare with, and SHOW=1 to print the selection without running it.
+BASE ?=
+SHOW ?=
+# `make record-tests`: the tiers whose rows are replaced. `quick` is that of `make test`.
+TIERS ?= quick long
 # `make scale`: the size of the run, and the directory of its results.
 LISTINGS ?= 10M
 RESULTS ?= $(DIST)/scale-$(LISTINGS)
@@ -85,6 +90,10 @@ LINT_STEPS := \
     "web"        "sinks/console/check-web.sh" \
     "python"     "$(PLATBOOK_PYTHON) -m ruff check --no-cache; \
                   $(PLATBOOK_PYTHON) -m mypy --config-file=.config/mypy.ini --cache-dir=$(PLATBOOK_CACHE)/mypy"
+QUICK_STEPS := $(LINT_STEPS) \
+    "ci scripts" "python3 -m unittest discover --start-directory ops/ci" \
+    "tiers"      "python3 ops/ci/orphans.py" \
+    "doc tests"  "$(TEST) --doc --quiet"
 # The test tools are installed while the compiler runs.
 BUILD_STEP := "build and clippy" \
     'ops/setup/setup.sh tools & status=0; ops/ci/lint-build.sh $(TEST) --no-run || status=$$?; \
@@ -98,13 +107,20 @@ FAULT_STEP := "privileged and simulation" \
 SMOKE = $(CARGO_TARGET_DIR)/debug/platbook bench compare --etcd $$(ops/setup/etcd.sh) --quick \
     --rounds $(if $(RECORD),3,2) --without live,restart,queue,other-reads \
     $(if $(RECORD),-o json >docs/benchmarks/smoke.json,--against docs/benchmarks/smoke.json -o table)
+SIM_STEP := "simulator" "ops/ci/lint-build.sh $(BUILD) $(SIM_TARGET); \
+    ops/ci/lint-build.sh $(TEST) $(SIM_TARGET) --no-run; $(TEST) $(SIM_TARGET) --quiet"
 # Runs the tier named $(1), and reports its slowest tests even if one fails. Both tiers use one profile
-# of .config/nextest.toml; the arguments $(2) can invert its filter.
-TIER = mkdir -p target/nextest; : >target/nextest/$(1).cpu; status=0; \
-    $(NEXTEST) --profile quick $(2) --config "target.\"cfg(unix)\".runner = \
-        [\"$(CURDIR)/ops/ci/timed.sh\", \"$(CURDIR)/target/nextest/$(1).cpu\"]" || status=$$?; \
-    mv target/nextest/quick/junit.xml target/nextest/$(1).xml; \
-    python3 ops/ci/slowest.py target/nextest/$(1).xml target/nextest/$(1).cpu; exit $$status
+# of .config/nextest.toml; the arguments $(2) can change its filter. $(3) is a prefix for the reports.
+TIER = mkdir -p target/nextest; : >target/nextest/$(3)$(1).cpu; status=0; \
+    python3 ops/ci/schedule.py >target/nextest/schedule.toml; \
+    python3 ops/ci/observe.py $(1) target/nextest/$(3)$(1).xml \
+        $(NEXTEST) --profile quick $(2) --tool-config-file "schedule:$(CURDIR)/target/nextest/schedule.toml" \
+        --config "target.\"cfg(unix)\".runner = \
+        [\"$(CURDIR)/ops/ci/timed.sh\", \"$(CURDIR)/target/nextest/$(3)$(1).cpu\"]" || status=$$?; \
+    python3 ops/ci/slowest.py target/nextest/$(3)$(1).xml target/nextest/$(3)$(1).cpu; exit $$status
+# Runs the part of the tier $(1) that ops/ci/changed.py has selected. $(2) is the tier's own filter.
+CHANGED_TIER = $(call TIER,$(1),--no-tests=pass --ignore-default-filter \
+    -E "$(2) & ($$(<target/nextest/changed-$(1).filter))",changed-)
 
 # Every documented target is phony.
 .PHONY: setup-build setup-programs setup-package build-dist build-bench \
@@ -155,18 +171,31 @@ serve: setup-build ## Run the whole product for your own listings, in ./platbook
 ##@ Tests and lints
 
 test: setup-programs ## Run every lint, and the tests of every crate and service
-	@trap '$(RECORD_SOURCES)' EXIT; ops/ci/steps.sh "make test" $(BUILD_STEP) $(LINT_STEPS) \
-	    "tiers"      "python3 ops/ci/orphans.py" \
-	    "doc tests"  "$(TEST) --doc --quiet" \
+	@trap '$(RECORD_SOURCES)' EXIT; python3 ops/ci/passed.py ops/ci/steps.sh "make test" \
+	    $(BUILD_STEP) $(QUICK_STEPS) \
 	    "tests"      '$(call TIER,quick)'
 
 test-long: setup-programs ## Run the remaining tests: scenarios, faults, browser, package, simulator, speed
 	@trap '$(RECORD_SOURCES)' EXIT; ops/ci/steps.sh "make test-long" $(BUILD_STEP) \
 	    "tests"      '$(call TIER,long,--ignore-default-filter -E "not default()")' \
-	    "simulator"  "ops/ci/lint-build.sh $(BUILD) $(SIM_TARGET); \
-	                  ops/ci/lint-build.sh $(TEST) $(SIM_TARGET) --no-run; $(TEST) $(SIM_TARGET) --quiet" \
+	    $(SIM_STEP) \
 	    $(FAULT_STEP) \
 	    "speed"      '$(SMOKE)'
+
+test-changed: $(if $(SHOW),,setup-programs) ## Lint and test what has changed since `make test` passed, in both tiers (BASE=COMMIT, SHOW=1)
+	@python3 ops/ci/changed.py $(if $(BASE),"$(BASE)")
+ifeq ($(SHOW),)
+	@trap '$(RECORD_SOURCES)' EXIT; ops/ci/steps.sh --skip target/nextest/changed.skip "make test-changed" \
+	    $(BUILD_STEP) $(QUICK_STEPS) \
+	    "tests"      '$(call CHANGED_TIER,quick,default())' \
+	    "long tests" '$(call CHANGED_TIER,long,not default())' \
+	    $(SIM_STEP) \
+	    $(FAULT_STEP) \
+	    "speed"      '$(SMOKE)'
+endif
+
+record-tests: ## Record each test's CPU time and programs from the last runs (TIERS="quick long")
+	@python3 ops/ci/records.py $(TIERS)
 
 test-privileged: setup ## Run the disk-full, fsync-failure and power-loss tests (needs root)
 	@ops/ci/privileged.sh $(PRIVILEGED)
