@@ -11,11 +11,14 @@ It is refused if it comes from a projection, lifts an opt-out, or undoes another
 Any other loss may be deliberate, and gets a warning. Any other record is written without a read.
 """
 
+import inspect
 import re
+import traceback
 import warnings
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache, partial
+from itertools import takewhile
 from typing import Any
 
 from . import _reads
@@ -168,7 +171,7 @@ def _warn_if_derived(
     else:
         return
     remedy = "pass the frame itself, or replace=True if this is intended"
-    warnings.warn(f"{key} was read into a frame, and this write {effect}; {remedy}", stacklevel=2)
+    _issue(f"{key} was read into a frame, and this write {effect}; {remedy}")
 
 
 def warn(losses: Sequence[tuple[str, Loss]], remedy: str) -> None:
@@ -178,12 +181,19 @@ def warn(losses: Sequence[tuple[str, Loss]], remedy: str) -> None:
         others = f" and {len(alike) - 1} more" if len(alike) > 1 else ""
         fields = field_names([*dict.fromkeys(name for _, loss in alike for name in loss.fields)])
         text = f"writing {alike[0][0]}{others} {effect} {fields}".rstrip()
-        warnings.warn(f"{text}; {remedy}", stacklevel=2)
+        _issue(f"{text}; {remedy}")
 
 
 def _warn_unchecked(reason: str) -> None:
     text = f"cannot check whether the write erases stored fields, because {reason}"
-    warnings.warn(f"{text}; pass replace=True if the listings are whole", stacklevel=2)
+    _issue(f"{text}; pass replace=True if the listings are whole")
+
+
+def _issue(text: str) -> None:
+    """Issues a warning that names the caller's line, and not one of this package."""
+    stack = (frame for frame, _ in traceback.walk_stack(inspect.currentframe()))
+    inside = takewhile(lambda frame: frame.f_globals.get("__package__") == __package__, stack)
+    warnings.warn(text, stacklevel=len(list(inside)) + 1)
 
 
 def _may_be_part(record: Mapping[str, Any], selections: list[Selection]) -> bool:

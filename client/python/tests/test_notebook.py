@@ -186,13 +186,14 @@ class DeliberateWrites(Scripted):
         client, frame = self.read((200, [PUBLIC]), DONE)
         self.assert_written(client, frame.drop(columns="Beds"), "erases Beds")
 
-    def test_a_batch_has_one_warning(self) -> None:
+    def test_a_batch_has_one_warning_at_the_callers_line(self) -> None:
         client = self.serve((200, [PUBLIC] * 3), (200, {"applied": 3}))
         with warnings.catch_warnings(record=True) as caught:
             warnings.simplefilter("always", UserWarning)
             client.write_many(pandas.DataFrame({"ListingKey": list("abc")}))
         [warning] = [one for one in caught if one.category is UserWarning]
         self.assertIn("a and 2 more", str(warning.message))
+        self.assertEqual(warning.filename, __file__)
 
     def test_only_a_missing_field_that_restricts_display_is_an_opt_out(self) -> None:
         opt_outs: list[dict[str, Any]] = [
