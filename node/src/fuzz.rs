@@ -1,12 +1,12 @@
 //! Fuzz targets for the bytes that a node receives from a peer.
 
 use bytes::Bytes;
-use platbook_protocol::codec;
+use platbook_protocol::{ReplicaId, codec};
 
 use crate::peer::confirm;
 use crate::peer::message::{Kind, Reassembler};
 use crate::raft::beats::Beat;
-use crate::raft::wire;
+use crate::raft::{Vote, wire};
 
 /// Reassembles and decodes the messages of a link. The first input byte sets the chunk size.
 pub fn link(input: &[u8]) {
@@ -46,10 +46,12 @@ fn body(kind: Kind, bytes: Bytes) {
     match kind {
         Kind::Append => drop(wire::decode_append(bytes.into())),
         Kind::Vote | Kind::PreVote => {
-            if let Ok(request) = wire::decode_vote_request(&bytes) {
+            let own = Vote::new_committed(1, ReplicaId(1));
+            if let Ok(request) = wire::decode_vote_request(&bytes, own) {
                 // Integers have non-canonical encodings, so compare the re-encoded forms.
                 let sent = wire::encode_vote_request(&request);
-                let again = wire::decode_vote_request(&sent).expect("the value was just decoded");
+                let again =
+                    wire::decode_vote_request(&sent, own).expect("the value was just decoded");
                 assert_eq!(wire::encode_vote_request(&again), sent, "round trip changed the vote");
             }
         }

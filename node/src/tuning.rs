@@ -29,6 +29,9 @@ pub struct Tuning {
     /// Whether the node may take another address, provided that it is alone in its cluster.
     #[doc(hidden)]
     pub may_readdress: bool,
+    /// Whether a ready node becomes unready without a majority, or while a shard has no leader.
+    #[doc(hidden)]
+    pub has_strict_readiness: bool,
 }
 
 impl Default for Tuning {
@@ -41,6 +44,7 @@ impl Default for Tuning {
             lag_max: Duration::from_secs(3),
             away_max: None,
             may_readdress: false,
+            has_strict_readiness: false,
         }
     }
 }

@@ -34,6 +34,11 @@ pub(crate) fn behind(node: &Node, map: &ShardMap) -> Option<String> {
     let assessed = assess_replicas(map, &BTreeMap::from([(node.config().node(), report)]));
     let has_caught_up = &node.catch_up().has_caught_up;
     if has_caught_up.load(Ordering::Relaxed) {
+        if node.tuning().has_strict_readiness
+            && let Some(reason) = lacking_quorum(node, map)
+        {
+            return Some(reason);
+        }
         let is_far_behind = |id| node.shards().get(id).is_some_and(|it| it.group().is_far_behind());
         let short = assessed.iter().filter(|one| one.falls_short);
         let mut set_back = short.filter(|one| is_setback(map, one) || is_far_behind(one.shard));
@@ -50,19 +55,25 @@ fn starting(node: &Node, map: &ShardMap) -> Option<String> {
     if missing > 0 {
         return Some(format!("{missing} replicas do not run"));
     }
-    if !node.reaches_majority(map) {
-        return Some("a majority of nodes is unreachable".into());
+    if let Some(reason) = lacking_quorum(node, map) {
+        return Some(reason);
     }
     let system = node.shards().get(ShardId::SYSTEM);
     if system.is_some_and(|system| matches!(system.store().map(), Ok(None))) {
         return Some("the initial shard map is not stored yet".into());
     }
     let shards = node.shards().all();
-    if let Some(shard) = shards.iter().find(|it| it.group().raft_state().leader.is_none()) {
-        return Some(format!("shard {} has no leader", shard.id()));
-    }
     let replaying = shards.iter().find(|shard| !shard.group().has_recovered());
     replaying.map(|shard| format!("shard {} is replaying its log", shard.id()))
+}
+
+fn lacking_quorum(node: &Node, map: &ShardMap) -> Option<String> {
+    if !node.reaches_majority(map) {
+        return Some("a majority of nodes is unreachable".into());
+    }
+    let shards = node.shards().all();
+    let leaderless = shards.iter().find(|it| it.group().raft_state().leader.is_none());
+    leaderless.map(|shard| format!("shard {} has no leader", shard.id()))
 }
 
 /// Returns whether a replica that falls short has to be copied before its shard is whole again.

@@ -15,6 +15,7 @@ use super::commits::Commits;
 use super::lease::Lease;
 use super::liveness::Liveness;
 use super::machine::Machine;
+use super::network::STALL_TIMEOUT;
 use super::types::Types;
 use super::{contradiction, wire};
 use crate::fenced_replicas::Contradiction;
@@ -55,6 +56,17 @@ impl LocalReplica {
     /// between installing a snapshot and purging the entries that it replaces.
     fn is_applied(&self, end: End) -> bool {
         self.store.applied().position.is_some_and(|applied| applied.index + 1 >= end)
+    }
+
+    /// Waits until the entries that are now in the log are synced or truncated.
+    async fn await_synced(&self) {
+        let last = || self.log.state().last.map(|(_, index)| index);
+        let target = last();
+        let mut durable = self.log.durable_index();
+        // The wait also ends if the log is closed, which openraft then reports.
+        while { *durable.borrow_and_update() } < target.min(last())
+            && durable.changed().await.is_ok()
+        {}
     }
 
     /// Returns whether the sender's log lacks an entry that the replica has applied, or the replica
@@ -128,6 +140,11 @@ pub(super) fn requests(
         own.lease.on_leader_heard();
         if is_current {
             own.liveness.contacts().on_append(openraft::Instant::now());
+        }
+        // openraft answers a heartbeat without waiting for the disk. A leader whose followers'
+        // disks hang would take them for a quorum, and keep accepting writes that cannot commit.
+        if request.entries.is_empty() && own.health.is_disk_slow() {
+            tokio::time::timeout(STALL_TIMEOUT, own.await_synced()).await.ok()?;
         }
         Some((request, (own, queue)))
     })

@@ -1,16 +1,23 @@
 //! Handles vote requests and leadership transfers.
 
 use bytes::Bytes;
-use openraft::raft::TransferLeaderRequest;
+use openraft::async_runtime::WatchReceiver;
+use openraft::raft::{TransferLeaderRequest, VoteRequest};
 
 use super::group::RaftGroup;
 use super::lease::PROMISED;
+use super::types::Types;
 use super::wire;
 
 impl RaftGroup {
+    fn vote_request(&self, body: &[u8]) -> Result<VoteRequest<Types>, String> {
+        let own = self.raft.metrics().borrow_watched().vote;
+        wire::decode_vote_request(body, own).map_err(|e| e.to_string())
+    }
+
     pub(crate) async fn on_vote(&self, body: &[u8]) -> Result<Bytes, String> {
-        let request = wire::decode_vote_request(body).map_err(|e| e.to_string())?;
-        let is_handed_over = request.leadership_transfer;
+        let request = self.vote_request(body)?;
+        let is_handed_over = request.leadership_transfer_from.is_some();
         if !is_handed_over && (!self.lease.may_vote() || self.is_led_quietly()) {
             return Err(PROMISED.into());
         }
@@ -24,7 +31,7 @@ impl RaftGroup {
     }
 
     pub(crate) async fn on_pre_vote(&self, body: &[u8]) -> Result<Bytes, String> {
-        let request = wire::decode_vote_request(body).map_err(|e| e.to_string())?;
+        let request = self.vote_request(body)?;
         if !self.lease.may_vote() || self.is_led_quietly() {
             return Err(PROMISED.into());
         }

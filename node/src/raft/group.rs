@@ -125,6 +125,8 @@ impl RaftGroup {
             max_append_entries: Some(APPEND_ENTRIES_MAX),
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: u64::MAX,
+            // The node's timer triggers the heartbeats.
+            enable_tick: false,
             enable_pre_vote: Some(true),
             enable_leader_restore: Some(false),
             ..openraft::Config::default()
@@ -142,6 +144,7 @@ impl RaftGroup {
             lease: lease.clone(),
             commits: commits.clone(),
             holds: holds.clone(),
+            timing,
         };
         observer.synced(log.state().last.map_or(0, |(_, index)| index));
         let syncs = Syncs::default();
@@ -333,9 +336,9 @@ impl RaftGroup {
 
     /// Waits until the replica stops. Returns the fatal error, or `None` after a normal shutdown.
     pub(crate) async fn fault(&self) -> Option<String> {
-        // The full metrics contain the error but change on every heartbeat. Wait on the server
-        // metrics instead, which rarely change and close at the same time.
-        let mut seldom = self.raft.server_metrics();
+        // The metrics contain the error but change on every heartbeat. Wait on the vote instead,
+        // which rarely changes and whose channel closes at the same time.
+        let mut seldom = self.raft.watch_vote_progress();
         while seldom.changed().await.is_ok() {}
         match self.raft.metrics().borrow_watched().running_state.as_ref() {
             Ok(()) | Err(Fatal::Stopped) => None,

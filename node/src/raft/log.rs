@@ -5,13 +5,13 @@
 
 use std::fmt::Debug;
 use std::io;
-use std::ops::{Bound, RangeBounds, RangeInclusive};
+use std::ops::{Bound, Range, RangeBounds, RangeInclusive};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use futures_util::{Stream, StreamExt};
-use openraft::OptionalSend;
+use futures_util::{Stream, StreamExt, TryStreamExt};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
+use openraft::{EntryPayload, OptionalSend};
 use platbook_engine::log::{GroupLog, LogError, Record};
 use platbook_protocol::planted::Bug;
 use platbook_server::blocking::blocking;
@@ -64,16 +64,29 @@ impl RaftLog {
     ) -> RaftLog {
         RaftLog { group, sent_end: None, observer, lease, syncs, truncation: Truncation::default() }
     }
+}
 
-    async fn read(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<Entry>, io::Error> {
-        let group = self.group.clone();
-        let read = move || group.read(from..to, bytes_max);
-        let records = match self.group.is_in_memory(from) {
-            true => read(),
-            false => blocking(read).await.map_err(io::Error::other)?,
-        };
-        let records = records.map_err(io_error)?;
-        records.into_iter().map(|r| wire::entry_of(r).map_err(io::Error::other)).collect()
+/// Reads the entries in `range`, up to `bytes_max` of payload but at least one if any exists.
+pub(super) async fn read(
+    group: &GroupLog,
+    range: Range<u64>,
+    bytes_max: usize,
+) -> Result<Vec<Entry>, io::Error> {
+    let records = if group.is_in_memory(range.start) {
+        group.read(range, bytes_max)
+    } else {
+        let group = group.clone();
+        blocking(move || group.read(range, bytes_max)).await.map_err(io::Error::other)?
+    };
+    let records = records.map_err(io_error)?;
+    records.into_iter().map(|r| wire::entry_of(r).map_err(io::Error::other)).collect()
+}
+
+/// Drops an entry's command. A membership stays, because openraft returns it to the proposer.
+fn without_command(entry: Entry) -> Entry {
+    match entry.payload {
+        EntryPayload::Normal(_) => Entry::new_blank(entry.log_id),
+        EntryPayload::Blank | EntryPayload::Membership(_) => entry,
     }
 }
 
@@ -101,7 +114,7 @@ impl RaftLogReader<Types> for RaftLog {
         range: RB,
     ) -> Result<Vec<Entry>, io::Error> {
         let (from, to) = bounds(&range);
-        self.read(from, to, usize::MAX).await
+        read(&self.group, from..to, usize::MAX).await
     }
 
     async fn limited_get_log_entries(
@@ -113,14 +126,17 @@ impl RaftLogReader<Types> for RaftLog {
             true => READ_BYTES_MAX,
             false => PROBE_BYTES_MAX,
         };
-        let entries = self.read(start, end, bytes_max).await?;
+        let entries = read(&self.group, start..end, bytes_max).await?;
         self.sent_end = entries.last().map(|last| last.log_id.index + 1);
         Ok(entries)
     }
 
-    /// Streams the entries to apply, reading them in chunks. A failed log lacks the entries
-    /// appended after the failure, so its stream ends with an error; otherwise openraft would treat
-    /// the missing entries as applied.
+    /// Streams the entries to apply, without their commands. openraft collects this stream in
+    /// memory, and a backlog can be as large as the log, so the [machine](super::machine) reads the
+    /// commands itself.
+    ///
+    /// A failed log lacks the entries appended after the failure, so its stream ends with an error;
+    /// otherwise openraft would treat the missing entries as applied.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
@@ -129,28 +145,28 @@ impl RaftLogReader<Types> for RaftLog {
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let (from, to) = bounds(&range);
-        let begin = Some((self.clone(), from, Vec::new().into_iter()));
+        let begin = Some((self.group.clone(), from, Vec::new().into_iter()));
         let stream = futures_util::stream::unfold(begin, move |state| async move {
-            let (log, at, mut read) = state?;
-            if let Some(entry) = read.next() {
-                return Some((Ok(entry), Some((log, at, read))));
+            let (log, at, mut rest) = state?;
+            if let Some(entry) = rest.next() {
+                return Some((Ok(entry), Some((log, at, rest))));
             }
             if at >= to {
                 return None;
             }
-            let chunk = match log.read(at, to, READ_BYTES_MAX).await {
+            let chunk = match read(&log, at..to, READ_BYTES_MAX).await {
                 Ok(chunk) => chunk,
                 Err(error) => return Some((Err(error), None)),
             };
             let next = chunk.last().map_or(to, |last| last.log_id.index + 1);
-            let mut read = chunk.into_iter();
-            match (read.next(), log.group.fault()) {
-                (Some(first), _) => Some((Ok(first), Some((log, next, read)))),
+            let mut rest = chunk.into_iter();
+            match (rest.next(), log.fault()) {
+                (Some(first), _) => Some((Ok(first), Some((log, next, rest)))),
                 (None, Some(fault)) => Some((Err(io::Error::other(fault)), None)),
                 (None, None) => None,
             }
         });
-        stream.fuse()
+        stream.map_ok(without_command).fuse()
     }
 
     /// By default, openraft reads several entries from disk for each term, so a restart would take

@@ -6,7 +6,7 @@
 
 use std::io;
 
-use futures_util::{FutureExt, Stream, StreamExt};
+use futures_util::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
 use platbook_engine::error::StoreError;
@@ -17,7 +17,7 @@ use platbook_server::blocking::blocking;
 use platbook_server::internal::catch_panic;
 
 use super::types::{self, Entry, LogId, RaftResponse, SnapshotMeta, StoredMembership, Types};
-use super::wire;
+use super::{log, wire};
 
 use crate::observer::ObservedReplica;
 use crate::peer::snapshot::Source;
@@ -26,11 +26,10 @@ use crate::peer::snapshot::Source;
 const APPLY_ENTRIES_MAX: usize = 64;
 /// Maximum command bytes to apply inline instead of on the blocking pool.
 const AT_ONCE_BYTES_MAX: usize = 16 << 10;
-/// A RocksDB batch is closed once it holds this many command bytes.
+/// Maximum command bytes per RocksDB batch, unless its first entry is larger.
 const APPLY_BYTES_MAX: usize = 4 << 20;
 
 type Snapshot = openraft::alias::SnapshotOf<Types, SnapshotData>;
-type Responder = openraft::storage::ApplyResponder<Types>;
 
 /// An outgoing snapshot, which is scanned lazily, or an incoming one that awaits installation.
 pub(crate) enum SnapshotData {
@@ -71,14 +70,28 @@ impl Machine {
         reached.map(|_| ()).map_err(|_| io::Error::other("the log was closed"))
     }
 
+    /// Reads the first entries of `committed`, which is not empty, with their commands. Reading a
+    /// batch at a time keeps a backlog out of memory.
+    async fn read_batch(
+        &self,
+        committed: &[EntryResponder<Types>],
+    ) -> Result<Vec<store::Entry>, io::Error> {
+        let given = committed.iter().map(|(entry, _)| entry);
+        let Some(group) = &self.log else { return Ok(given.cloned().map(engine_entry).collect()) };
+        let first = committed[0].0.log_id.index;
+        let read = log::read(group, first..first + committed.len() as u64, APPLY_BYTES_MAX).await?;
+        if read.is_empty()
+            || read.iter().zip(given).any(|(read, given)| read.log_id != given.log_id)
+        {
+            return Err(io::Error::other(format!("the log lacks committed entries from {first}")));
+        }
+        Ok(read.into_iter().map(engine_entry).collect())
+    }
+
     /// Applies a small batch inline if it does not block, which is cheaper than switching threads.
     /// Other batches run on the blocking pool.
-    async fn apply_batch(
-        &self,
-        entries: Vec<store::Entry>,
-        bytes: usize,
-    ) -> Result<Vec<Applied>, io::Error> {
-        if bytes <= AT_ONCE_BYTES_MAX {
+    async fn apply_batch(&self, entries: Vec<store::Entry>) -> Result<Vec<Applied>, io::Error> {
+        if entries.iter().map(command_bytes).sum::<usize>() <= AT_ONCE_BYTES_MAX {
             match catch_panic(|| self.shard.apply_at_once(&entries)).ok_or_else(panicked)? {
                 Err(StoreError::WouldBlock) => {}
                 done => return done.map_err(io::Error::other),
@@ -127,26 +140,10 @@ pub(crate) fn engine_entry(entry: Entry) -> store::Entry {
     store::Entry { position: Position { term, index }, body }
 }
 
-/// The entries of one batch and the responders that await their results.
-#[derive(Default)]
-struct Batch {
-    entries: Vec<store::Entry>,
-    responders: Vec<Option<Responder>>,
-    bytes: usize,
-}
-
-impl Batch {
-    fn push(&mut self, (entry, responder): EntryResponder<Types>) {
-        let entry = engine_entry(entry);
-        if let EntryBody::Command(bytes) = &entry.body {
-            self.bytes += bytes.len();
-        }
-        self.entries.push(entry);
-        self.responders.push(responder);
-    }
-
-    fn is_full(&self) -> bool {
-        self.entries.len() >= APPLY_ENTRIES_MAX || self.bytes >= APPLY_BYTES_MAX
+fn command_bytes(entry: &store::Entry) -> usize {
+    match &entry.body {
+        EntryBody::Command(bytes) => bytes.len(),
+        EntryBody::Blank | EntryBody::Membership(_) => 0,
     }
 }
 
@@ -159,31 +156,32 @@ impl RaftStateMachine<Types> for Machine {
         Ok((applied.position.map(log_id_of), membership_of(applied.membership)?))
     }
 
-    async fn apply<Strm>(&mut self, mut entries: Strm) -> Result<(), io::Error>
+    async fn apply<Strm>(&mut self, entries: Strm) -> Result<(), io::Error>
     where
         Strm: Stream<Item = Result<EntryResponder<Types>, io::Error>> + Unpin + OptionalSend,
     {
-        while let Some(first) = entries.next().await {
-            let mut batch = Batch::default();
-            batch.push(first?);
-            while !batch.is_full() {
-                match entries.next().now_or_never() {
-                    Some(Some(next)) => batch.push(next?),
-                    Some(None) | None => break,
-                }
+        let mut entries = entries.fuse();
+        let mut committed = Vec::new();
+        loop {
+            while committed.len() < APPLY_ENTRIES_MAX
+                && let Some(next) = entries.next().await
+            {
+                committed.push(next?);
             }
-            let last = batch.entries.last().expect("a batch holds at least its first entry");
+            if committed.is_empty() {
+                return Ok(());
+            }
+            let batch = self.read_batch(&committed).await?;
+            let last = batch.last().expect("a batch holds at least its first entry");
             self.await_durable(last.position.index).await?;
-            self.observer.applies(&batch.entries);
-            let Batch { entries, responders, bytes } = batch;
-            let responses = self.apply_batch(entries, bytes).await?;
-            for (responder, response) in responders.into_iter().zip(responses) {
+            self.observer.applies(&batch);
+            let responses = self.apply_batch(batch).await?;
+            for ((_, responder), response) in committed.drain(..responses.len()).zip(responses) {
                 if let Some(responder) = responder {
                     responder.send(RaftResponse(response));
                 }
             }
         }
-        Ok(())
     }
 
     async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<SnapshotBuilder> {

@@ -34,7 +34,7 @@ impl RaftGroup {
         let membership = stored.membership();
         let members = Members {
             voters: membership.get_joint_config().clone(),
-            learners: membership.learner_ids().collect(),
+            learners: membership.non_write_voter_ids().collect(),
         };
         KnownMembers { members, since: *stored.log_id() }
     }
@@ -102,7 +102,8 @@ impl RaftGroup {
         self.change(known, ChangeMembers::RemoveNodes(ids)).await
     }
 
-    /// Makes exactly these replicas the voters, by joint consensus; others leave the group.
+    /// Makes exactly these replicas the voters; others leave the group. Joint consensus is skipped
+    /// if every old quorum intersects every new one, as when one voter is added or removed.
     pub(crate) async fn change_voters(
         &self,
         known: &KnownMembers,
@@ -118,6 +119,10 @@ impl RaftGroup {
         if !known.members.voters.iter().any(|voters| voters.contains(&self.replica)) {
             return Err(self.not_leader(None));
         }
+        // openraft refuses a change, and logs an error, until an entry of this term is committed.
+        if !self.has_applied_own_term() {
+            return Err(self.unavailable("no entry of this term has been applied yet".into()));
+        }
         let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: known.since };
         self.wake().await;
         match self.raft.change_membership_if(change, false, [unchanged]).await {
@@ -125,6 +130,10 @@ impl RaftGroup {
             Err(RaftError::APIError(e)) => Err(self.refusal_of(e)),
             Err(RaftError::Fatal(e)) => Err(self.unavailable(e.to_string())),
         }
+    }
+
+    fn has_applied_own_term(&self) -> bool {
+        self.store.applied().position.map(|applied| applied.term) >= self.voted_term()
     }
 
     /// Waits until `other` has everything that the log holds at the time of the call.

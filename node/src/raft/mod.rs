@@ -9,7 +9,7 @@
 //! The leader appends a batch of operations to its log and pipelines it to the followers. Once a
 //! majority has synced the entry, each replica applies it, and the leader returns the result. Reads
 //! bypass the log: the leader serves them under a lease or after a majority confirms its term.
-//! Elections use pre-vote, and membership changes use joint consensus. A snapshot is a view of the
+//! Elections use pre-vote, and replacing a voter uses joint consensus. A snapshot is a view of the
 //! live store that is scanned only when a follower needs it.
 //!
 //! # Invariants
@@ -72,3 +72,4 @@ pub(crate) use liveness::Liveness;
 pub(crate) use machine::engine_entry;
 pub(crate) use members::KnownMembers;
 pub(crate) use timing::Timing;
+pub(crate) use types::Vote;

@@ -14,8 +14,8 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use platbook_protocol::planted::Bug;
 use platbook_protocol::{NodeId, ReplicaId, ShardId};
@@ -28,6 +28,7 @@ use super::holds::LogHolds;
 use super::lease::{Lease, PROMISED};
 use super::machine::SnapshotData;
 use super::reads::AnnouncedCommit;
+use super::timing::Timing;
 use super::types::{LogId, Types, Vote};
 use super::wire;
 use crate::peer::link::{Channel, ChannelSender, Link, LinkError, response_of};
@@ -35,7 +36,7 @@ use crate::peer::message::{Kind, Message};
 use crate::peer::{Peers, snapshot};
 
 /// A stream whose oldest request waits longer than this is broken.
-const STALL_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bounds on the leader's backoff before it retries an unreachable replica.
 const BACKOFF_MIN: Duration = Duration::from_millis(10);
 const BACKOFF_MAX: Duration = Duration::from_millis(100);
@@ -51,6 +52,7 @@ pub(crate) struct Network {
     pub(crate) lease: Lease,
     pub(crate) commits: Commits,
     pub(crate) holds: LogHolds,
+    pub(crate) timing: Timing,
 }
 
 /// The RPC client for one member of a group.
@@ -62,6 +64,8 @@ pub(crate) struct Client {
     holds: LogHolds,
     /// A reusable channel for requests without entries, which are sent one at a time.
     single: Option<Channel>,
+    /// How long such a request waits for its response.
+    single_timeout: Duration,
 }
 
 impl RaftNetworkFactory<Types> for Network {
@@ -77,7 +81,13 @@ impl RaftNetworkFactory<Types> for Network {
             target: Follower { node: *node, replica: target, announced, lease, commits },
             holds: self.holds.clone(),
             single: None,
+            single_timeout: STALL_TIMEOUT,
         }
+    }
+
+    async fn new_heartbeat_client(&mut self, target: ReplicaId, node: &NodeId) -> Client {
+        let client = self.new_client(target, node).await;
+        Client { single_timeout: self.timing.heartbeat_timeout(), ..client }
     }
 }
 
@@ -119,8 +129,8 @@ impl Client {
         let sent = self.target.sent(&request);
         let message = self.target.message(request);
         channel.sender.send(Kind::Append, message).await.map_err(rpc_error)?;
-        let response = tokio::time::timeout(STALL_TIMEOUT, channel.responses.recv()).await;
-        let response = response.map_err(|_| stalled(self.target.node))?;
+        let response = tokio::time::timeout(self.single_timeout, channel.responses.recv()).await;
+        let response = response.map_err(|_| stalled(self.target.node, self.single_timeout))?;
         let response = self.target.on_response(Some(sent), response)?;
         if response.is_ok() {
             self.single = Some(channel);
@@ -148,7 +158,7 @@ impl Client {
 }
 
 /// The result of an append.
-type Appended = Result<StreamAppendResult<Types>, RaftRpcError>;
+type Appended = Result<AppendResult<Types>, RaftRpcError>;
 
 /// A stream of appends. openraft opens a new stream for every heartbeat, so requests without
 /// entries reuse an open channel instead of setting up a pipeline.
@@ -193,11 +203,11 @@ impl RaftNetworkV2<Types> for Client {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RaftRpcError> {
+    ) -> Appended {
         let once = futures_util::stream::iter([rpc]);
         let mut responses = RaftNetworkV2::stream_append(self, once, option).await?;
         match responses.next().await {
-            Some(response) => response.map(AppendEntriesResponse::from),
+            Some(response) => response,
             None => Err(RPCError::Network(NetworkError::from_string("no response to an append"))),
         }
     }
@@ -206,10 +216,7 @@ impl RaftNetworkV2<Types> for Client {
         &'s mut self,
         input: S,
         _option: RPCOption,
-    ) -> BoxFuture<
-        's,
-        Result<BoxStream<'s, Result<StreamAppendResult<Types>, RaftRpcError>>, RaftRpcError>,
-    >
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Appended>, RaftRpcError>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
@@ -238,7 +245,7 @@ impl RaftNetworkV2<Types> for Client {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RaftRpcError> {
-        if !rpc.leadership_transfer {
+        if rpc.leadership_transfer_from.is_none() {
             self.target.check_promise()?;
         }
         let response = self.call(Kind::Vote, wire::encode_vote_request(&rpc), &option).await?;
@@ -348,8 +355,8 @@ impl Follower {
     }
 }
 
-fn stalled(peer: NodeId) -> RaftRpcError {
-    rpc_error(LinkError::Timeout { peer, after: STALL_TIMEOUT })
+fn stalled(peer: NodeId, after: Duration) -> RaftRpcError {
+    rpc_error(LinkError::Timeout { peer, after })
 }
 
 async fn forward<S>(mut input: S, channel: ChannelSender, flow: Arc<Flow>, follower: Follower)
@@ -398,7 +405,7 @@ impl Responses {
                     }
                 }
                 () = tokio::time::sleep_until(self.progress + STALL_TIMEOUT), if is_waiting => {
-                    return Some(Err(stalled(self.follower.node)));
+                    return Some(Err(stalled(self.follower.node, STALL_TIMEOUT)));
                 }
             }
         }
@@ -464,6 +471,7 @@ mod tests {
             lease: Lease::start(Clock::system(), false),
             commits: Commits::new(Duration::ZERO),
             holds: LogHolds::default(),
+            timing: Timing::new(75, 500),
         };
         let mut client = network.new_client(ReplicaId(2), &NodeId(2)).await;
         let taken = Arc::new(AtomicUsize::new(0));

@@ -10,7 +10,7 @@ use openraft::entry::RaftEntry;
 use openraft::raft::AppendEntriesRequest;
 use openraft::storage::{EntryResponder, RaftLogReader, RaftStateMachine};
 use openraft::testing::log::{StoreBuilder, Suite};
-use openraft::{OptionalSend, StorageError};
+use openraft::{EntryPayload, OptionalSend, StorageError};
 use platbook_engine::log::faults::{Faults, FaultyFiles};
 use platbook_engine::log::{GroupLog, LogConfig, OsFiles, SharedLog, WriterKind};
 use platbook_engine::store::{ShardStore, Store, StoreConfig};
@@ -161,6 +161,69 @@ async fn nothing_is_applied_before_this_replicas_own_log_has_it() {
     assert_eq!(alone.state.applied().position, None);
 }
 
+/// Returns whether a follower passes a heartbeat on to openraft.
+async fn takes_heartbeat(log: &GroupLog, store: &ShardStore, health: &Health, acked: u64) -> bool {
+    let own = LocalReplica {
+        liveness: super::Liveness::new(super::Timing::new(75, 500)),
+        log: log.clone(),
+        store: store.clone(),
+        health: health.clone(),
+        lease: lease(),
+        commits: super::Commits::new(Duration::ZERO),
+        is_split: false,
+    };
+    let (sender, queue) = tokio::sync::mpsc::channel(1);
+    let request = AppendEntriesRequest {
+        vote: Vote::new_committed(1, ReplicaId(1)),
+        prev_log_id: None,
+        entries: Vec::new(),
+        leader_commit: None,
+    };
+    let body = bytes::Bytes::from(wire::encode_append(request, acked).concat()).into();
+    sender.send(body).await.expect("it is read");
+    Box::pin(appends::requests(own, queue)).next().await.is_some()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_whose_disk_hangs_answers_no_heartbeat() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let SingleReplica { _store, _log, files, group, state, .. } = SingleReplica::open(dir.path());
+    let health = Health::default();
+    health.set_disk_slow(true);
+    assert!(takes_heartbeat(&group, &state, &health, 0).await, "nothing awaits a sync");
+    files.set_faults(Faults { sync_delay: Duration::MAX, ..Faults::default() });
+    let blank = wire::record_of(Entry::new_blank(types::log_id(1, 0)));
+    group.append(vec![blank], Box::new(|_| ())).await;
+    assert!(!takes_heartbeat(&group, &state, &health, 0).await);
+    health.set_disk_slow(false);
+    assert!(takes_heartbeat(&group, &state, &health, 0).await, "one late sync is no hang");
+}
+
+/// openraft collects all committed entries before it applies the first.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backlog_is_applied_without_passing_its_commands_through_openraft() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let SingleReplica { _store, _log, group, state, mut machine, .. } =
+        SingleReplica::open(dir.path());
+    // The blank entries fill several batches. No store can decode the command that follows them.
+    let mut entries: Vec<_> = (0..150).map(|i| Entry::new_blank(types::log_id(1, i))).collect();
+    entries.push(Entry::new_normal(types::log_id(1, 150), Command(vec![0xff; 1_000].into())));
+    group.append(entries.into_iter().map(wire::record_of).collect(), Box::new(|_| ())).await;
+    let mut log = RaftLog::new(group, ObservedReplica::default(), lease(), Syncs::default());
+    let given: Vec<_> = log.entries_stream(0..151).await.try_collect().await.unwrap();
+    assert_eq!(given.len(), 151);
+    assert!(given.iter().all(|entry| entry.payload == EntryPayload::Blank));
+    let mut apply = async |entries: &[Entry]| {
+        let entries: Vec<_> = entries.iter().map(|entry| Ok((entry.clone(), None))).collect();
+        machine.apply(futures_util::stream::iter(entries)).await
+    };
+    apply(&given[..150]).await.unwrap();
+    assert_eq!(state.applied().position.map(|applied| applied.index), Some(149));
+    let other_term = Entry::new_blank(types::log_id(2, 150));
+    assert!(apply(&[other_term]).await.unwrap_err().to_string().contains("the log lacks"));
+    assert!(apply(&given[150..]).await.is_err(), "the command was taken for a blank entry");
+}
+
 /// A snapshot is installed and acknowledged before the entries that it replaces are purged.
 #[tokio::test(flavor = "multi_thread")]
 async fn entries_are_lost_only_if_missing_from_both_log_and_state() {
@@ -175,27 +238,7 @@ async fn entries_are_lost_only_if_missing_from_both_log_and_state() {
     let log = _log.group(ReplicaId(2), ShardId(1));
     let takes = async |acked| {
         let health = Health::default();
-        let (log, store) = (log.clone(), state.clone());
-        let commits = super::Commits::new(std::time::Duration::ZERO);
-        let own = LocalReplica {
-            liveness: super::Liveness::new(super::Timing::new(75, 500)),
-            log,
-            store,
-            health: health.clone(),
-            lease: lease(),
-            commits,
-            is_split: false,
-        };
-        let (sender, queue) = tokio::sync::mpsc::channel(1);
-        let request = AppendEntriesRequest {
-            vote: Vote::new_committed(1, ReplicaId(1)),
-            prev_log_id: None,
-            entries: Vec::new(),
-            leader_commit: None,
-        };
-        let body = bytes::Bytes::from(wire::encode_append(request, acked).concat()).into();
-        sender.send(body).await.expect("it is read");
-        let is_taken = Box::pin(appends::requests(own, queue)).next().await.is_some();
+        let is_taken = takes_heartbeat(&log, &state, &health, acked).await;
         assert_eq!(health.log_lost().now_or_never().is_none(), is_taken);
         is_taken
     };

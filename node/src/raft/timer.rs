@@ -1,8 +1,8 @@
 //! The one timer that drives all Raft groups of a node.
 //!
-//! openraft wakes each replica five times per heartbeat interval. Those ticks are turned off while
-//! a group has a leader. This timer sends the leaders' heartbeats or [beats](super::beats) instead,
-//! and turns a follower's ticks on when its leader is overdue. Elections remain openraft's.
+//! openraft's heartbeat timer is off, and so is its election timer while a group has a leader. This
+//! timer sends the leaders' heartbeats or [beats](super::beats) instead, and turns a follower's
+//! election timer on when its leader is overdue. Elections remain openraft's.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -79,7 +79,11 @@ impl RaftGroup {
         let is_following = !is_leader && metrics.current_leader.is_some();
         let until = self.liveness.contacts().patient_until();
         let until = until.filter(|until| is_following && now < *until);
-        self.raft.runtime_config().tick(!is_leader && until.is_none());
+        let may_campaign = !is_leader && until.is_none();
+        // Setting the switch wakes the group, even if its value stays the same.
+        if self.raft.runtime_config().is_elect_enabled() != may_campaign {
+            self.raft.runtime_config().elect(may_campaign);
+        }
         if is_leader && round.is_some_and(|round| !self.add_beats(&metrics, now, round)) {
             drop(metrics);
             // A group whose queue is full skips this heartbeat. Tokio's budget must not have the

@@ -22,7 +22,8 @@ impl Timing {
     pub(crate) fn new(heartbeat_ms: u64, election_ms: u64) -> Timing {
         let quarter = election_ms / 4;
         let (election_ms_min, election_ms_max) = (quarter, election_ms - quarter);
-        // Leave the margin that openraft requires, as it checks five times per heartbeat interval.
+        // openraft requires a gap between heartbeats below the shortest timeout. A quarter of an
+        // interval is left for a late timer.
         let heartbeat_ms_min = election_ms_min.saturating_sub(heartbeat_ms + heartbeat_ms / 4);
         Timing { heartbeat_ms, heartbeat_ms_min, election_ms, election_ms_min, election_ms_max }
     }
@@ -32,8 +33,14 @@ impl Timing {
         Duration::from_millis(self.election_ms_max)
     }
 
+    /// How long a heartbeat waits for its response. openraft sends no other one meanwhile, so the
+    /// wait must end well before the lease does.
+    pub(super) fn heartbeat_timeout(self) -> Duration {
+        self.raft_lease() / 2
+    }
+
     /// Returns a silence after which a follower campaigns. The last fifth of the range is left for
-    /// the delays of the node's timer and of openraft's next tick.
+    /// the delay of the node's timer.
     pub(super) fn patience(self, random: u64) -> Duration {
         Duration::from_millis(self.election_ms + random % (self.election_ms * 2 / 5 + 1))
     }
@@ -54,8 +61,10 @@ mod tests {
             assert_eq!(lease_ms + election_ms_min, election_ms);
             assert!(lease_ms + election_ms_max <= election_ms * 3 / 2 + 2);
             assert!(heartbeat_ms < election_ms_min, "openraft refuses it otherwise");
-            let longest = heartbeat_ms_min + heartbeat_ms + heartbeat_ms * 13 / 64;
+            let longest = heartbeat_ms_min + heartbeat_ms;
             assert!(heartbeat_ms_min == 0 || longest < election_ms_min, "and this");
+            let gap = timing.heartbeat_timeout().as_millis() as u64 + heartbeat_ms;
+            assert!(gap < lease_ms, "one lost heartbeat would end the lease");
         }
     }
 }

@@ -7,9 +7,7 @@ use bincode::{Decode, Encode};
 use bytes::{Bytes, BytesMut};
 use openraft::entry::RaftEntry;
 use openraft::impls::leader_id_std;
-use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, VoteRequest, VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest, VoteResponse};
 use openraft::vote::RaftVote;
 use openraft::{EntryPayload, RaftTypeConfig};
 use platbook_engine::log::Record;
@@ -191,27 +189,28 @@ enum AppendResponse {
     HigherVote(VoteBytes),
 }
 
-pub(crate) fn encode_append_response(response: &StreamAppendResult<Types>) -> Bytes {
+pub(crate) fn encode_append_response(response: &AppendResult<Types>) -> Bytes {
     let response = match response {
         Ok(matched) => AppendResponse::Matched(log_id_out(matched.as_ref())),
-        Err(StreamAppendError::Conflict(at)) => AppendResponse::Conflict(log_id_out(Some(at))),
-        Err(StreamAppendError::HigherVote(vote)) => AppendResponse::HigherVote(vote.into()),
+        // Earlier releases cannot decode a hint. Without one, the leader bisects the log.
+        Err(AppendError::Conflict { log_id, hint: _ }) => {
+            AppendResponse::Conflict(log_id_out(Some(log_id)))
+        }
+        Err(AppendError::HigherVote(vote)) => AppendResponse::HigherVote(vote.into()),
     };
     codec::encode(&response).into()
 }
 
-pub(crate) fn decode_append_response(
-    bytes: &[u8],
-) -> Result<StreamAppendResult<Types>, CodecError> {
+pub(crate) fn decode_append_response(bytes: &[u8]) -> Result<AppendResult<Types>, CodecError> {
     match codec::decode::<AppendResponse>(bytes)? {
         AppendResponse::Matched(id) => Ok(Ok(log_id_in(id))),
         AppendResponse::Conflict(Some(id)) => {
-            Ok(Err(StreamAppendError::Conflict(types::log_id(id.0, id.1))))
+            Ok(Err(AppendError::Conflict { log_id: types::log_id(id.0, id.1), hint: None }))
         }
         AppendResponse::Conflict(None) => {
             Err(CodecError::Malformed { reason: "conflict without a log id".into() })
         }
-        AppendResponse::HigherVote(vote) => Ok(Err(StreamAppendError::HigherVote(vote.vote()))),
+        AppendResponse::HigherVote(vote) => Ok(Err(AppendError::HigherVote(vote.vote()))),
     }
 }
 
@@ -226,15 +225,23 @@ pub(crate) fn encode_vote_request(request: &VoteRequest<Types>) -> Bytes {
     let bytes = VoteRequestBytes {
         vote: (&request.vote).into(),
         last: log_id_out(request.last_log_id.as_ref()),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
     };
     codec::encode(&bytes).into()
 }
 
-pub(crate) fn decode_vote_request(bytes: &[u8]) -> Result<VoteRequest<Types>, CodecError> {
+/// Decodes a request for the replica whose vote is `own`.
+///
+/// openraft wants to know which leader has handed over, but the message only says that one has. The
+/// voter's own leader can stand in: a successor asks for the term after its predecessor's, and a
+/// voter that follows any later leader has already voted in that term.
+pub(crate) fn decode_vote_request(
+    bytes: &[u8],
+    own: Vote,
+) -> Result<VoteRequest<Types>, CodecError> {
     let found: VoteRequestBytes = codec::decode(bytes)?;
     let mut request = VoteRequest::new(found.vote.vote(), log_id_in(found.last));
-    request.leadership_transfer = found.leadership_transfer;
+    request.leadership_transfer_from = found.leadership_transfer.then_some(own);
     Ok(request)
 }
 
@@ -313,7 +320,26 @@ pub(crate) fn decode_snapshot_head(
 
 #[cfg(test)]
 mod tests {
+    use openraft::raft::ConflictHint;
+
     use super::*;
+
+    #[test]
+    fn a_handover_and_a_conflict_keep_the_bytes_of_earlier_releases() {
+        let leader = Vote::new_committed(4, ReplicaId(1));
+        let mut request = VoteRequest::new(Vote::new(5, ReplicaId(2)), Some(types::log_id(4, 9)));
+        for (from, flag) in [(None, 0), (Some(leader), 1)] {
+            request.leadership_transfer_from = from;
+            // The codec's version, the vote, the last entry and the flag.
+            let released = [1, 5, 2, 0, 1, 4, 9, flag];
+            assert_eq!(encode_vote_request(&request), released[..]);
+            assert_eq!(decode_vote_request(&released, leader), Ok(request.clone()));
+        }
+        let hint = Some(ConflictHint::new(vec![types::log_id(3, 7)]));
+        let conflict = Err(AppendError::Conflict { log_id: types::log_id(4, 9), hint });
+        // The codec's version, the variant and the entry.
+        assert_eq!(encode_append_response(&conflict), [1, 1, 1, 4, 9][..]);
+    }
 
     /// The log tail accounts only for payload bytes, so pinned buffers would far exceed its budget.
     #[test]

@@ -26,6 +26,15 @@ struct World {
     with_state: BTreeSet<ReplicaId>,
     pending: Vec<(MemberStep, u64, u64)>,
     changes: u8,
+    /// Releases up to 0.4.0 use joint consensus for every voter change.
+    skips_joint: bool,
+}
+
+/// Returns whether a majority of `old` and a majority of `new` can have no member in common.
+fn has_disjoint_quorums(old: &BTreeSet<ReplicaId>, new: &BTreeSet<ReplicaId>) -> bool {
+    let shared = (old & new).len();
+    let shared_needed = |set: &BTreeSet<_>| (set.len() / 2 + 1).saturating_sub(set.len() - shared);
+    shared_needed(old) + shared_needed(new) <= shared
 }
 
 impl World {
@@ -43,6 +52,7 @@ impl World {
             version: 0,
             pending: Vec::new(),
             changes: 0,
+            skips_joint: false,
         }
     }
 
@@ -51,7 +61,7 @@ impl World {
     }
 
     fn key(&self) -> String {
-        let World { map, members, version, leader, with_state, pending, changes } = self;
+        let World { map, members, version, leader, with_state, pending, changes, .. } = self;
         let (shard, transitions) = (&map.shards[0].replicas, &map.transitions);
         format!(
             "{shard:?}{transitions:?}{members:?}{version}{leader}{with_state:?}{pending:?}{changes}"
@@ -64,7 +74,7 @@ impl World {
     }
 
     /// Executes a step if its preconditions still hold. A voter change stops in joint consensus, as
-    /// if the leader had crashed.
+    /// if the leader had crashed, unless it needs none.
     fn carry_out(&mut self, step: MemberStep, version: u64, epoch: u64) {
         let is_current = version == self.version;
         match step {
@@ -78,8 +88,9 @@ impl World {
             }
             MemberStep::ChangeVoters(wanted) if is_current => {
                 let now = self.members.voters.last().expect("somebody votes").clone();
+                let is_direct = self.skips_joint && !has_disjoint_quorums(&now, &wanted);
                 self.members.voters = match self.members.voters.len() {
-                    1 => vec![now, wanted.clone()],
+                    1 if !is_direct => vec![now, wanted.clone()],
                     _ => vec![wanted.clone()],
                 };
                 self.members.learners = &self.members.learners - &wanted;
@@ -215,6 +226,12 @@ fn explore(start: World) -> usize {
 #[test]
 fn empty_or_deleted_replicas_never_vote_during_a_move() {
     assert!(explore(World::new(4, 3)) > 5_000);
+}
+
+#[test]
+fn a_move_is_safe_if_voter_changes_skip_joint_consensus() {
+    assert!(explore(World { skips_joint: true, ..World::new(4, 3) }) > 5_000);
+    assert!(explore(World { skips_joint: true, ..World::new(3, 1) }) > 100);
 }
 
 #[test]

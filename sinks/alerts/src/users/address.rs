@@ -52,6 +52,12 @@ mod tests {
         }
     }
 
+    /// Such domains are not host names, but internal networks have them.
+    #[test]
+    fn a_domain_may_contain_an_underscore() {
+        assert_eq!(parse("ada@mail_host.internal").unwrap(), "ada@mail_host.internal");
+    }
+
     #[test]
     fn internationalized_domains_are_converted_to_punycode() {
         for domain in ["häuser", "HÄUSER", "ha\u{308}user", "xn--huser-gra"] {
