@@ -2,13 +2,14 @@
 //! function from text to findings, with a test showing that it detects violations.
 //!
 //! [`source`] loads the files. [`rules`] checks individual files, [`folders`] import cycles,
-//! [`crates`] the dependency graph, and [`docs`] documentation links.
+//! [`crates`] the dependency graph, [`versions`] pre-releases, and [`docs`] documentation links.
 
 mod crates;
 mod docs;
 mod folders;
 mod rules;
 mod source;
+mod versions;
 
 use std::fmt;
 use std::path::Path;
@@ -53,6 +54,11 @@ fn no_two_folders_of_a_crate_import_from_each_other() {
 fn crates_depend_only_in_the_designed_direction() {
     let graph = crates::Graph::of_workspace(root());
     report(&graph.check());
+}
+
+#[test]
+fn every_pre_release_dependency_has_a_stated_reason() {
+    report(&versions::check(root()));
 }
 
 #[test]
