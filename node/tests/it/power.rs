@@ -27,6 +27,10 @@ async fn all_nodes_lose_power_at_once_and_nothing_acknowledged_is_missing() {
         let missing: Vec<_> = acknowledged.difference(&found).collect();
         assert!(missing.is_empty(), "after {loss} losses, of {}: {missing:?}", acknowledged.len());
 
+        // On busy cores, the time below may not suffice for a single write.
+        let first = format!("first-{loss}");
+        cluster.put(&first, ZIP, b"{}").await;
+        acknowledged.insert(first);
         let writing = async {
             for number in 0.. {
                 let id = format!("listing-{loss}-{number}");
