@@ -3,7 +3,8 @@ use std::path::Path;
 use crate::Api;
 use crate::index::Index;
 
-const RELEASES: [&str; 5] = ["21cce93", "2d7497f", "eae539f", "a201da72", "61b3f478"];
+/// `61b3f478` has no file, because that of `25d5e924` has all of its lines.
+const RELEASES: [&str; 5] = ["21cce93", "2d7497f", "eae539f", "a201da72", "25d5e924"];
 
 fn read(name: &str) -> String {
     std::fs::read_to_string(format!("api/{name}.txt")).unwrap()
