@@ -5,6 +5,7 @@ pub use crate::completeness::{Completeness, Findings, has_fixed_columns};
 pub use crate::source::{OnContradiction, collect_findings};
 pub use crate::suggest::{Suggestion, for_files as suggestion_for, unused_columns};
 pub use crate::unclear_flags::{check_flags_ahead, check_flags_of};
+pub use crate::verbatim::{VerbatimArgs, as_listing, as_upsert, is_verbatim};
 use crate::{Source, SourceMapping};
 
 /// The rules for replacing a stored listing.

@@ -11,6 +11,7 @@
 //! - `suggest` writes a mapping from the names and values of a file.
 //! - `completeness` finds the signs that pages or files are missing from a copy.
 //! - `replacement` decides whether a record may replace the stored listing with its key.
+//! - `verbatim` takes a record as a whole listing, without any of the above.
 
 #![deny(missing_docs)]
 
@@ -35,6 +36,7 @@ mod suggest;
 #[cfg(test)]
 mod tests;
 mod unclear_flags;
+mod verbatim;
 
 pub use mapping::SourceMapping;
 pub use records::Records;

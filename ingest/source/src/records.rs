@@ -22,6 +22,7 @@ use crate::date_order::Evidence;
 use crate::dates::{DateFormat, NumericDate, is_date, to_iso};
 use crate::object::{Object, Pointer, text};
 use crate::source::OnContradiction;
+use crate::verbatim::as_upsert;
 use crate::{Keys, Source, SourceMapping, suggest};
 
 const SAMPLE_RECORDS: usize = 500;
@@ -125,7 +126,11 @@ impl<R: Read> Records<R> {
         let has_key = records.read_sample(false);
         let contents = records.sample.iter().filter_map(|one| one.content.as_ref().ok());
         let sample: Vec<Bytes> = contents.map(|json| records.unwrapped(json)).collect();
-        if sample.is_empty() {
+        ensure!(
+            !(source.is_verbatim && records.reader.is_table()),
+            "--verbatim reads only JSON, because the cells of a table must be converted"
+        );
+        if sample.is_empty() || source.is_verbatim {
             records.open_gate();
             return Ok(records);
         }
@@ -220,6 +225,10 @@ impl<R: Read> Records<R> {
     }
 
     fn translate(&mut self, Record { line, content }: Record) -> (Record, Vec<Claim>) {
+        if self.source.is_verbatim {
+            let content = content.and_then(|json| as_upsert(&json));
+            return (Record { line, content }, Vec::new());
+        }
         let row_id = self.is_keyless.then(|| match &self.source.keys {
             Keys::Given(id) => id.clone(),
             _ => format!("row-{}", self.source.rows.fetch_add(1, Ordering::Relaxed) + 1),

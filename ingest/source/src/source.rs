@@ -34,6 +34,8 @@ pub struct SourceArgs {
     accept: Vec<Check>,
     #[arg(skip)]
     reporting: Option<(Findings, OnContradiction)>,
+    #[arg(skip)]
+    pub(crate) is_verbatim: bool,
 }
 
 /// What a command does when the values clearly contradict the way they are read.
@@ -71,12 +73,14 @@ pub struct Source {
     pub(crate) rows: Arc<AtomicU64>,
     pub(crate) accepted: Vec<Check>,
     pub(crate) reporting: Option<(Findings, OnContradiction)>,
+    pub(crate) is_verbatim: bool,
 }
 
 impl SourceArgs {
     /// Returns the path of the mapping file.
     pub fn mapping(&self) -> Option<&Path> {
-        self.mapping.as_deref()
+        // The configuration file can name a mapping for all commands.
+        self.mapping.as_deref().filter(|_| !self.is_verbatim)
     }
 
     /// Reads the mapping.
@@ -100,6 +104,7 @@ impl SourceArgs {
             rows: Arc::default(),
             accepted: self.accept.clone(),
             reporting: self.reporting.clone(),
+            is_verbatim: self.is_verbatim,
         })
     }
 }

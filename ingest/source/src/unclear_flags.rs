@@ -97,6 +97,9 @@ pub fn check_flags_of(record: &[u8]) -> Result<()> {
 /// Fails if a file has an unclear display flag. Other problems are left for the real pass to
 /// report.
 pub fn check_flags_ahead(source: &Source, files: &[PathBuf]) -> Result<()> {
+    if source.is_verbatim {
+        return Ok(());
+    }
     // The real pass must number the rows from the start, and count each finding once.
     let mut source = source.clone();
     source.rows = Default::default();

@@ -13,7 +13,7 @@ use platbook_input::internal::ends_inside_row;
 use platbook_input::{BadRecord, Shape};
 use platbook_protocol::listing::Zone;
 use platbook_source::internal::{Completeness, has_fixed_columns, id_prefix};
-use platbook_source::internal::{check_flags_ahead, check_flags_of};
+use platbook_source::internal::{check_flags_ahead, check_flags_of, is_verbatim};
 use platbook_source::{Keys, Source, SourceArgs};
 
 use crate::screen::Screen;
@@ -122,7 +122,8 @@ impl Records {
                 let is_list = matches!(reader.input().shape(), Some(Shape::List | Shape::Page));
                 let number = if is_list { self.count } else { record.line };
                 let place = (self.at, number);
-                let checked = record.content.as_deref().map_or(Ok(()), check_flags_of);
+                let content = record.content.as_deref().ok().filter(|_| !is_verbatim(&self.source));
+                let checked = content.map_or(Ok(()), check_flags_of);
                 checked.with_context(|| format!("stopped at {}:{number}", path.display()))?;
                 return Ok(Some(FileRecord { place, content: record.content }));
             }

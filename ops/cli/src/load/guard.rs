@@ -17,6 +17,7 @@ use platbook_client::answer::Rejection;
 use platbook_protocol::TimeMs;
 use platbook_protocol::listing::{Listing, Order, Parsed, Parser};
 use platbook_protocol::problem::Code;
+use platbook_source::internal::as_listing;
 use platbook_source::internal::replacement::{
     Columns, Objection, Profile, Width, is_older, lacking_fields, lacks_columns, objection,
 };
@@ -59,6 +60,8 @@ enum Action {
     Delete(ListingId),
     /// It comes from an undo file, and must restore whatever was stored.
     Restore,
+    /// It is not a valid message, but would be this listing if it were written with `PUT`.
+    Ambiguous(Box<Listing<'static>>),
     /// It is sent without a comparison.
     Pass,
     Reject(Rejection),
@@ -98,11 +101,16 @@ impl Rules {
         let mut actions: Vec<_> = block_in_place(|| {
             chunk.rows.iter_mut().map(|row| self.prepare(row, &mut columns)).collect()
         });
+        self.recognize_stored(&mut chunk.rows, &mut actions, &mut columns).await?;
         let replacements: Vec<_> = actions
             .iter_mut()
             .filter_map(|action| match action {
                 Action::Replace(replacement) => Some(replacement),
-                Action::Delete(_) | Action::Restore | Action::Pass | Action::Reject(_) => None,
+                Action::Delete(_)
+                | Action::Restore
+                | Action::Ambiguous(_)
+                | Action::Pass
+                | Action::Reject(_) => None,
             })
             .collect();
         let ids: Vec<_> = replacements.iter().map(|one| &one.id).collect();
@@ -121,6 +129,30 @@ impl Rules {
         });
         let is_narrow = width.is_narrow() || chunk.has_fixed_columns;
         Ok(Compared { chunk, actions, columns, is_narrow })
+    }
+
+    /// Turns each ambiguous row that equals its stored listing into an upsert. Such a row comes
+    /// from an export, and a field like `"Removed":"Y"` in it names no operation.
+    async fn recognize_stored(
+        &self,
+        rows: &mut [Row],
+        actions: &mut [Action],
+        columns: &mut Columns,
+    ) -> anyhow::Result<()> {
+        let Some(stored) = &self.stored else { return Ok(()) };
+        let mut ambiguous = Vec::new();
+        for (at, action) in actions.iter().enumerate() {
+            if let Action::Ambiguous(listing) = action {
+                ambiguous.push((at, listing.as_ref().clone()));
+            }
+        }
+        let listings: Vec<_> = ambiguous.iter().map(|(_, listing)| listing).collect();
+        let matches = stored.holds(&listings).await?;
+        for ((at, listing), _) in ambiguous.iter().zip(matches).filter(|(_, is_held)| *is_held) {
+            rows[*at].record = batch::upsert(listing, None, None);
+            actions[*at] = self.prepare(&mut rows[*at], columns);
+        }
+        Ok(())
     }
 
     /// Gives a row the times that its version and `--copy-wins` call for, and returns its action.
@@ -142,7 +174,9 @@ impl Rules {
                 Action::Delete(id)
             }
             // The router explains these.
-            Ok(Parsed::Pointer { .. }) | Err(_) => Action::Pass,
+            Ok(Parsed::Pointer { .. }) => Action::Pass,
+            Err(_) => as_listing(&self.parser, &record)
+                .map_or(Action::Pass, |listing| Action::Ambiguous(Box::new(listing))),
         }
     }
 
@@ -221,7 +255,7 @@ impl Guard {
                     self.remember(&id, Profile::default());
                     Ok(false)
                 }
-                Action::Restore | Action::Pass => Ok(false),
+                Action::Restore | Action::Ambiguous(_) | Action::Pass => Ok(false),
                 Action::Reject(rejection) => Err(rejection),
             };
             match verdict {

@@ -26,3 +26,4 @@ mod survey;
 pub(crate) use batch::{Batch, winning};
 pub(crate) use run::{LoadArgs, now, run, time};
 pub(crate) use send::{Loaded, Sending, load_batch};
+pub(crate) use stored::Stored;

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use platbook_client::answer::Rejection;
 use platbook_protocol::listing::{Parsed, Parser};
 use platbook_protocol::problem::Code;
+use platbook_source::internal::as_listing;
 use tokio::sync::{mpsc, oneshot};
 
 use super::batch::rejection;
@@ -133,7 +134,11 @@ fn examine(
         return Err(key_only());
     }
     // The router has the last word on a record that cannot be parsed with this configuration.
-    let Ok(parsed) = parsed else { return Ok(Some(0)) };
+    let Ok(parsed) = parsed else {
+        // The guard sends it as a listing if it equals the stored one, so it needs a version.
+        let listing = as_listing(brief, record).map(Parsed::Upsert);
+        return Ok(Some(listing.map_or(0, |one| survey.census.repeats.add(&one, Some(record)))));
+    };
     let is_skipped = plan.superseded.contains(&parsed, number);
     let version = survey.census.repeats.add(&parsed, (!is_skipped).then_some(record));
     if version == VERSIONS_MAX && is_undated(&parsed) {

@@ -14,7 +14,7 @@ use platbook_client::{Client, ClientFlags};
 use platbook_protocol::TimeMs;
 use platbook_protocol::listing::parse_time;
 use platbook_source::Keys;
-use platbook_source::internal::{OnContradiction, ValueFindings, collect_findings};
+use platbook_source::internal::{OnContradiction, ValueFindings, VerbatimArgs, collect_findings};
 use serde_json::json;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -54,7 +54,7 @@ pub(crate) struct LoadArgs {
     #[arg(long)]
     dry_run: bool,
     /// Print a commented mapping for the files, to review and pass to --mapping; needs no cluster
-    #[arg(long, conflicts_with_all = ["dry_run", "mapping"])]
+    #[arg(long, conflicts_with_all = ["dry_run", "mapping", "verbatim"])]
     suggest_mapping: bool,
     /// Time at which the export was taken, for instance `2026-12-01T02:00:00Z`; messages sent
     /// after it take precedence, even if they are still in the queue [default: now]
@@ -76,6 +76,8 @@ pub(crate) struct LoadArgs {
     /// other homes that have the same keys
     #[arg(long)]
     pub(super) overwrite: bool,
+    #[command(flatten)]
+    verbatim: VerbatimArgs,
     /// Maximum number of lines per request
     #[arg(long, value_name = "N", default_value_t = 500)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=100_000))]
@@ -148,6 +150,7 @@ pub(super) fn all_superseded(lines: u64) -> String {
 
 /// Runs `platbook load`.
 pub(crate) async fn run(mut args: LoadArgs, stop: CancellationToken) -> anyhow::Result<()> {
+    args.verbatim.apply_to(&mut args.input.source);
     if args.suggest_mapping {
         return tokio::task::block_in_place(|| dry_run::suggest(&args, &stop));
     }

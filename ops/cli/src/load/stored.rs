@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use platbook_client::{Client, Listing, ListingId};
+use platbook_protocol::listing::Listing as Record;
 use platbook_protocol::problem::Code;
 
 use crate::lookup::Request;
@@ -13,7 +14,7 @@ use crate::screen::Screen;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Looks up listings by ID for one load.
-pub(super) struct Stored {
+pub(crate) struct Stored {
     client: Client,
     /// The maximum time to retry without progress.
     timeout: Duration,
@@ -22,12 +23,22 @@ pub(super) struct Stored {
 }
 
 impl Stored {
-    pub(super) fn new(client: Client, timeout: Duration) -> Stored {
+    pub(crate) fn new(client: Client, timeout: Duration) -> Stored {
         Stored { client, timeout, cannot_read: AtomicBool::new(false) }
     }
 
+    /// Returns for each record whether it equals the stored listing.
+    pub(crate) async fn holds(&self, records: &[&Record<'_>]) -> anyhow::Result<Vec<bool>> {
+        let ids: Vec<_> = records.iter().map(|record| &record.id).collect();
+        let mut stored = self.read(&ids).await?.into_iter();
+        let is_held = |record: &&Record<'_>| {
+            stored.next().flatten().is_some_and(|listing| listing.body()[..] == record.body[..])
+        };
+        Ok(records.iter().map(is_held).collect())
+    }
+
     /// Returns the listing of each ID, or nothing if this identity may not read.
-    pub(super) async fn read(&self, wanted: &[&ListingId]) -> anyhow::Result<Vec<Option<Listing>>> {
+    pub(crate) async fn read(&self, wanted: &[&ListingId]) -> anyhow::Result<Vec<Option<Listing>>> {
         let mut stored = Vec::with_capacity(wanted.len());
         let mut last_progress = Instant::now();
         let mut ids_max = usize::MAX;

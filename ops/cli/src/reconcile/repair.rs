@@ -8,6 +8,7 @@ use bytes::Bytes;
 use platbook_client::Client;
 use platbook_protocol::Digest;
 use platbook_protocol::listing::Parser;
+use platbook_source::internal::as_upsert;
 use serde_json::json;
 
 use super::changes;
@@ -75,8 +76,11 @@ impl Repair<'_> {
         if self.parser.key_only(line).is_some() {
             return None;
         }
-        let digest = sides::listing(self.parser, line).ok()?.digest();
+        let digest = sides::listing(self.parser, line)?.digest();
         let is_missing = *self.write.get(&hash(digest))?;
+        // A record that is no valid message has been recognized as a listing, or no repair runs.
+        let line =
+            &if self.parser.message(line).is_ok() { line.clone() } else { as_upsert(line).ok()? };
         match is_missing || self.args.copy_wins {
             true => winning(self.parser, line, self.sending.sent),
             false => Some(line.clone()),

@@ -9,9 +9,11 @@ use platbook_client::internal::replacing;
 use platbook_client::{Client, ClientFlags};
 use platbook_program::max_deletes::MaxDeletes;
 use platbook_protocol::TimeMs;
-use platbook_protocol::listing::Parser;
+use platbook_protocol::listing::{Listing, Parser};
+use platbook_source::internal::VerbatimArgs;
 use platbook_source::internal::replacement::Objection;
 use serde::Serialize;
+use tokio::runtime::Handle;
 
 use super::changes::Changes;
 use super::compare::{self, Comparison};
@@ -23,7 +25,7 @@ use super::spill::Spill;
 use super::{limit, undo};
 use crate::export::Listings;
 use crate::input::InputArgs;
-use crate::load::{Loaded, Sending, now, time};
+use crate::load::{Loaded, Sending, Stored, now, time};
 use crate::output::OutputArgs;
 use crate::screen::Screen;
 
@@ -66,6 +68,8 @@ pub(crate) struct ReconcileArgs {
     /// Replace listings even with partial records, or with other homes that have the same keys
     #[arg(long)]
     pub(super) overwrite: bool,
+    #[command(flatten)]
+    pub(super) verbatim: VerbatimArgs,
     /// Maximum number of listings that --apply deletes without confirmation, or a percentage such
     /// as `20%` [default: 5%; in a small store, 20% but at most 100]
     #[arg(long, value_name = "N")]
@@ -111,7 +115,8 @@ struct Listed<'a> {
 }
 
 /// Runs `platbook reconcile`.
-pub(crate) async fn run(args: ReconcileArgs) -> anyhow::Result<()> {
+pub(crate) async fn run(mut args: ReconcileArgs) -> anyhow::Result<()> {
+    args.verbatim.apply_to(&mut args.input.source);
     // Take the timestamp before reading, so that later feed changes take precedence.
     let sent = args.as_of.unwrap_or_else(now);
     ensure!(
@@ -125,8 +130,10 @@ pub(crate) async fn run(args: ReconcileArgs) -> anyhow::Result<()> {
     let mut screen = Screen::new();
 
     screen.say("reading the copy");
+    let stored = Stored::new(client.clone(), RETRY_TIMEOUT);
+    let holds = |listings: &[&Listing<'_>]| Handle::current().block_on(stored.holds(listings));
     let copy = tokio::task::block_in_place(|| {
-        sides::read_copy(&args, &parser, Spill::try_new(scratch.path())?, &mut screen)
+        sides::read_copy(&args, &parser, &holds, Spill::try_new(scratch.path())?, &mut screen)
     })?;
     screen.say("reading the store");
     let mut store = StoreReader::new(Spill::try_new(scratch.path())?);

@@ -4,17 +4,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use platbook_protocol::listing::{Listing, Order, Parsed, Parser, WarningKind};
-use platbook_protocol::{Digest, TimeMs};
+use platbook_protocol::{Digest, ListingId, TimeMs};
 use platbook_source::Keys;
-use platbook_source::internal::Completeness;
 use platbook_source::internal::replacement::{Columns, Profile};
+use platbook_source::internal::{Completeness, as_listing};
 
 use super::run::ReconcileArgs;
 use super::spill::{Side, Spill, Spilled};
+use crate::input::Place;
 use crate::screen::Screen;
 
 /// The maximum number of unreadable records to print.
 const UNREADABLE_SHOWN: u64 = 10;
+/// The number of ambiguous records that are compared with the store at once.
+const AMBIGUOUS_MAX: usize = 100;
 
 /// The provider's copy.
 pub(super) struct ProviderCopy {
@@ -40,18 +43,15 @@ pub(super) struct CopyCounts {
     pub(super) oldest: Option<TimeMs>,
 }
 
-/// Parses a listing, which may consist of only a key if it comes from the store.
-pub(super) fn listing<'a>(parser: &Parser, line: &'a [u8]) -> Result<Listing<'a>, String> {
-    let wrapped = parser
-        .key_only(line)
-        .map(|_| [&b"{\"op\":\"upsert\",\"listing\":"[..], line, b"}"].concat());
-    let parsed = match &wrapped {
-        Some(wrapped) => parser.message(wrapped).map(Parsed::into_owned),
-        None => parser.message(line),
-    };
-    match parsed.map_err(|error| error.to_string())? {
-        Parsed::Upsert(listing) => Ok(listing),
-        Parsed::Delete { .. } | Parsed::Pointer { .. } => Err("not a listing".to_string()),
+/// Parses a listing. One from the store may consist of only a key, or look like an operation.
+pub(super) fn listing<'a>(parser: &Parser, line: &'a [u8]) -> Option<Listing<'a>> {
+    if parser.key_only(line).is_some() {
+        return as_listing(parser, line);
+    }
+    match parser.message(line) {
+        Ok(Parsed::Upsert(listing)) => Some(listing),
+        Ok(Parsed::Delete { .. } | Parsed::Pointer { .. }) => None,
+        Err(_) => as_listing(parser, line),
     }
 }
 
@@ -61,62 +61,131 @@ fn side(listing: &Listing<'_>, digest: Option<Digest>, profile: Profile) -> Side
     Side { digest, profile: Profile { modified, ..profile }, is_deleted: false }
 }
 
+/// Returns for each listing whether it equals the stored one.
+pub(super) type Holds<'a> = dyn Fn(&[&Listing<'_>]) -> anyhow::Result<Vec<bool>> + 'a;
+
 /// Reads the files of the copy. Blocks.
 pub(super) fn read_copy(
     args: &ReconcileArgs,
     parser: &Parser,
-    mut spill: Spill,
+    holds: &Holds<'_>,
+    spill: Spill,
     screen: &mut Screen,
 ) -> anyhow::Result<ProviderCopy> {
-    let mut counts = CopyCounts::default();
-    let mut columns = Columns::default();
+    let mut reader = CopyReader {
+        args,
+        parser,
+        holds,
+        spill,
+        screen,
+        counts: CopyCounts::default(),
+        columns: Columns::default(),
+        ambiguous: Vec::new(),
+    };
     let mut records = args.input.records(&args.files, Keys::Required, Arc::default())?;
     while let Some(record) = records.try_next()? {
-        let read = record.content.map_err(|bad| bad.detail).and_then(|line| {
-            if let Some(id) = parser.key_only(&line) {
-                counts.keys += 1;
-                let profile = Profile::of_record(id.as_str(), &line, &mut Columns::default());
-                return Ok((id, Side { digest: None, profile, is_deleted: false }));
-            }
-            let listing = match parser.message(&line).map_err(|error| error.to_string())? {
-                Parsed::Upsert(listing) => listing,
-                // A delete with its own time belongs to a log of messages, and not to a copy.
-                Parsed::Delete { id, order } if order == Order::default() => {
-                    return Ok((
-                        id,
-                        Side { digest: None, profile: Profile::default(), is_deleted: true },
-                    ));
-                }
-                Parsed::Delete { .. } | Parsed::Pointer { .. } => {
-                    return Err("not a listing".to_string());
-                }
-            };
-            for kind in listing.warnings.iter().map(|warning| warning.kind) {
-                if kind != WarningKind::TimeWithoutZone || args.input.time_zone.is_none() {
-                    *counts.warnings.entry(kind.as_str()).or_default() += 1;
-                }
-            }
-            let profile = Profile::of_record(listing.id.as_str(), &listing.body, &mut columns);
-            Ok((listing.id.clone(), side(&listing, Some(listing.digest()), profile)))
-        });
-        match read {
-            Ok((id, side)) => {
-                counts.readable += u64::from(!side.is_deleted);
-                counts.oldest = counts.oldest.into_iter().chain(side.profile.modified).min();
-                spill.put(id.as_str(), side)?;
-            }
-            Err(reason) => {
-                counts.unreadable += 1;
-                if counts.unreadable <= UNREADABLE_SHOWN {
-                    let (file, number) = record.place;
-                    screen.say(&format!("{}:{number}: {reason}", args.files[file].display()));
-                }
-            }
+        match record.content {
+            Ok(line) => reader.add(record.place, &line)?,
+            Err(bad) => reader.reject(record.place, &bad.detail),
         }
     }
+    reader.settle_ambiguous()?;
+    let CopyReader { spill, counts, columns, .. } = reader;
     let id_prefix = records.id_prefix().map(String::from);
     let completeness = records.completeness;
     Ok(ProviderCopy { listings: spill.finish()?, completeness, id_prefix, counts, columns })
+}
+
+/// A record that is not a valid message. It is a listing only if it equals the stored one, as a
+/// line of an export with `"Removed":"Y"` does.
+struct Ambiguous {
+    place: Place,
+    listing: Listing<'static>,
+    /// Why it is not a valid message.
+    reason: String,
+}
+
+/// The records of the copy that have been read so far.
+struct CopyReader<'a> {
+    args: &'a ReconcileArgs,
+    parser: &'a Parser,
+    holds: &'a Holds<'a>,
+    spill: Spill,
+    screen: &'a mut Screen,
+    counts: CopyCounts,
+    columns: Columns,
+    /// The records that have yet to be compared with the store.
+    ambiguous: Vec<Ambiguous>,
+}
+
+impl CopyReader<'_> {
+    fn add(&mut self, place: Place, line: &[u8]) -> anyhow::Result<()> {
+        if let Some(id) = self.parser.key_only(line) {
+            self.counts.keys += 1;
+            let profile = Profile::of_record(id.as_str(), line, &mut Columns::default());
+            return self.put(&id, Side { digest: None, profile, is_deleted: false });
+        }
+        match self.parser.message(line) {
+            Ok(Parsed::Upsert(listing)) => self.put_listing(&listing)?,
+            // A delete with its own time belongs to a log of messages, and not to a copy.
+            Ok(Parsed::Delete { id, order }) if order == Order::default() => {
+                self.put(
+                    &id,
+                    Side { digest: None, profile: Profile::default(), is_deleted: true },
+                )?;
+            }
+            Ok(Parsed::Delete { .. } | Parsed::Pointer { .. }) => {
+                self.reject(place, "not a listing")
+            }
+            Err(error) => match as_listing(self.parser, line) {
+                Some(listing) => {
+                    self.ambiguous.push(Ambiguous { place, listing, reason: error.to_string() });
+                }
+                None => self.reject(place, &error.to_string()),
+            },
+        }
+        if self.ambiguous.len() >= AMBIGUOUS_MAX { self.settle_ambiguous() } else { Ok(()) }
+    }
+
+    fn settle_ambiguous(&mut self) -> anyhow::Result<()> {
+        let ambiguous = std::mem::take(&mut self.ambiguous);
+        let listings: Vec<_> = ambiguous.iter().map(|one| &one.listing).collect();
+        for (one, is_held) in ambiguous.iter().zip((self.holds)(&listings)?) {
+            if is_held {
+                self.put_listing(&one.listing)?;
+            } else {
+                self.reject(one.place, &one.reason);
+            }
+        }
+        Ok(())
+    }
+
+    fn put_listing(&mut self, listing: &Listing<'_>) -> anyhow::Result<()> {
+        for kind in listing.warnings.iter().map(|warning| warning.kind) {
+            if kind != WarningKind::TimeWithoutZone || self.args.input.time_zone.is_none() {
+                *self.counts.warnings.entry(kind.as_str()).or_default() += 1;
+            }
+        }
+        let profile = Profile::of_record(listing.id.as_str(), &listing.body, &mut self.columns);
+        self.put(&listing.id, side(listing, Some(listing.digest()), profile))
+    }
+
+    fn put(&mut self, id: &ListingId, side: Side) -> anyhow::Result<()> {
+        // The last record of a key counts, so an earlier one must not be put after this one.
+        if self.ambiguous.iter().any(|one| one.listing.id == *id) {
+            self.settle_ambiguous()?;
+        }
+        self.counts.readable += u64::from(!side.is_deleted);
+        self.counts.oldest = self.counts.oldest.into_iter().chain(side.profile.modified).min();
+        self.spill.put(id.as_str(), side)
+    }
+
+    fn reject(&mut self, (file, number): Place, reason: &str) {
+        self.counts.unreadable += 1;
+        if self.counts.unreadable <= UNREADABLE_SHOWN {
+            self.screen.say(&format!("{}:{number}: {reason}", self.args.files[file].display()));
+        }
+    }
 }
 
 /// The listings of the store that have been read so far.
@@ -140,7 +209,9 @@ impl StoreReader {
         copy: &ProviderCopy,
         line: &[u8],
     ) -> anyhow::Result<()> {
-        let Ok(listing) = listing(parser, line) else {
+        let found =
+            if args.verbatim.is_set() { as_listing(parser, line) } else { listing(parser, line) };
+        let Some(listing) = found else {
             self.unreadable += 1;
             return Ok(());
         };

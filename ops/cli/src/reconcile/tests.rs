@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use clap::Parser;
+use platbook_protocol::listing::Listing;
 use platbook_source::SourceMapping;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -216,7 +217,8 @@ fn repairs(
 ) -> anyhow::Result<Vec<Differing>> {
     let parser = platbook_listing::parser();
     let memory = || Spill::Memory(Vec::new());
-    let copy = read_copy(args, &parser, memory(), &mut Screen::new())?;
+    let holds = |listings: &[&Listing<'_>]| Ok(vec![false; listings.len()]);
+    let copy = read_copy(args, &parser, &holds, memory(), &mut Screen::new())?;
     anyhow::ensure!(copy.counts.unreadable == 0, "a record is unreadable");
     let mut reader = StoreReader::new(memory());
     store.values().try_for_each(|body| reader.add(args, &parser, &copy, body))?;

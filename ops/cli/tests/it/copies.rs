@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-use platbook_chaos_tests::beside;
+use platbook_chaos_tests::{beside, http};
 use serde_json::{Value, json};
 
 use crate::installation::report;
@@ -100,6 +100,53 @@ async fn a_copy_changes_only_what_it_is_evidence_for() {
     the_last_row_of_a_key_wins(&site);
     a_marked_delete_needs_its_mapping(&site);
     a_backlog_outranks_an_older_export(&site);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_store_loads_and_reconciles_its_own_export() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = beside::store(dir.path(), 1).await.unwrap();
+    let site = Site { dir: dir.path(), router: format!("http://{}", cluster.router_address) };
+    let put = async |key: usize, name: &str, value: &str| {
+        let mut listing = home(key, "metro");
+        listing[name] = value.into();
+        let path = format!("/v1/listings/{key}");
+        let mut router = http::Connection::to(&cluster.router_address);
+        let response = router.put(&path, &[], listing.to_string()).await;
+        assert_eq!(response.unwrap().status, 200);
+    };
+    put(1, "Removed", "Y").await;
+    put(2, "action", "merge").await;
+    put(3, "op", "sale").await;
+    put(4, "Roof", "Tile").await;
+    site.run("export --to all.ndjson", 0);
+    assert_eq!(site.load("all.ndjson", 0).0["unchanged"], 4);
+    site.run("load all.ndjson --overwrite", 0);
+    assert_eq!(report(&site.run("reconcile all.ndjson --apply", 0))["equal"], 4);
+
+    // Once the stored listing differs, the record may well be an operation.
+    put(1, "Roof", "Slate").await;
+    assert_eq!(site.load("all.ndjson", 1).0["rejected"], 1);
+    assert!(site.error("reconcile all.ndjson --apply").contains("all.ndjson:"));
+    assert_eq!(site.count("97053", "Slate"), 1);
+
+    // Without the flag, these would be a delete, a record to convert, and a reason to stop.
+    put(5, "op", "delete").await;
+    put(6, "CloseDate", "31/01/2026").await;
+    put(7, "Private", "Y").await;
+    put(8, "Removed", "Y").await;
+    site.run("export --to all.ndjson", 0);
+    let exported = site.listings();
+    for restore in ["load --copy-wins", "reconcile --apply"] {
+        for key in 1..=8 {
+            site.run(&format!("delete {key}"), 0);
+        }
+        site.run(&format!("{restore} all.ndjson --verbatim"), 0);
+        assert_eq!(site.listings(), exported, "{restore}");
+    }
+    assert_eq!(report(&site.run("reconcile all.ndjson --verbatim", 0))["equal"], 8);
+    site.write("table.csv", "ListingKey,PostalCode,ListPrice\n9,97053,500000\n");
+    assert!(site.error("load table.csv --verbatim").contains("only JSON"));
 }
 
 fn an_export_may_drop_a_column_but_not_a_display_flag(site: &Site<'_>) {

@@ -68,6 +68,9 @@ impl Version {
 pub(super) struct Comparison {
     stored: Spill<VERSION_BYTES>,
     snapshot: SpillWriter<VERSION_BYTES>,
+    /// The digests of the records that are not valid messages, but could be listings. Most
+    /// snapshots have none, and need no files for them.
+    ambiguous: Option<SpillWriter<8>>,
 }
 
 impl Comparison {
@@ -95,7 +98,8 @@ impl Comparison {
         .await?;
         result?;
         let stored = stored.finish()?;
-        Ok(Comparison { stored, snapshot: SpillWriter::create(&std::env::temp_dir())? })
+        let snapshot = SpillWriter::create(&std::env::temp_dir())?;
+        Ok(Comparison { stored, snapshot, ambiguous: None })
     }
 
     /// Adds the listing in the snapshot's record number `ordinal`.
@@ -107,13 +111,24 @@ impl Comparison {
         self.snapshot.push(listing.id.as_str(), version)
     }
 
+    /// Adds a record that looks like an operation. It is a listing only if it equals the one that
+    /// was imported before.
+    pub(super) fn add_ambiguous(&mut self, listing: &Listing<'_>) -> anyhow::Result<()> {
+        let spill = match &mut self.ambiguous {
+            Some(spill) => spill,
+            none => none.insert(SpillWriter::create(&std::env::temp_dir())?),
+        };
+        spill.push(listing.id.as_str(), digest(&listing.body).to_le_bytes())
+    }
+
     /// Adds a record that deletes a listing.
     pub(super) fn delete(&mut self, ordinal: usize, id: &str) -> anyhow::Result<()> {
         self.snapshot.push(id, Version::encode(ordinal as u64, 0, false, UNDATED, "")?)
     }
 
     pub(super) fn finish(self) -> anyhow::Result<Sides> {
-        Ok(Sides { stored: self.stored, snapshot: self.snapshot.finish()? })
+        let ambiguous = self.ambiguous.map(SpillWriter::finish).transpose()?;
+        Ok(Sides { stored: self.stored, snapshot: self.snapshot.finish()?, ambiguous })
     }
 }
 
@@ -121,6 +136,7 @@ impl Comparison {
 pub(super) struct Sides {
     stored: Spill<VERSION_BYTES>,
     snapshot: Spill<VERSION_BYTES>,
+    ambiguous: Option<Spill<8>>,
 }
 
 /// The result of joining one partition.
@@ -128,6 +144,8 @@ pub(super) struct Sides {
 pub(super) struct Differences {
     /// The number of listings that are live on either side.
     pub(super) known: u64,
+    /// The number of ambiguous records that are unchanged listings.
+    pub(super) recognized: usize,
     /// The ordinals of the records with new or changed listings.
     pub(super) changed: Vec<usize>,
     /// The listings that the snapshot moves or deletes.
@@ -183,6 +201,15 @@ impl Sides {
                 None => differences.known += u64::from(record.is_live),
             }
             differences.changed.extend(record.is_live.then_some(record.position as usize));
+        }
+        if let Some(ambiguous) = &self.ambiguous {
+            ambiguous.read(partition, |id, bytes| {
+                if unseen.get(&id).is_some_and(|before| before.digest == i64::from_le_bytes(bytes))
+                {
+                    unseen.remove(&id);
+                    differences.recognized += 1;
+                }
+            })?;
         }
         for (id, before) in unseen {
             let change = Difference::Delete;

@@ -21,7 +21,9 @@ use platbook_program::spill::PARTITIONS;
 use platbook_protocol::listing::{Listing, Parsed, Parser, read_time};
 use platbook_protocol::{ListingId, Revision, TimeMs};
 use platbook_server::Clock;
-use platbook_source::internal::{Completeness, check_flags_of, id_prefix};
+use platbook_source::internal::{
+    Completeness, VerbatimArgs, as_listing, check_flags_of, id_prefix,
+};
 use platbook_source::{Keys, SourceArgs};
 use platbook_storage::Location;
 use platbook_storage::internal::Forgotten;
@@ -66,6 +68,8 @@ pub struct ImportArgs {
     at: Location,
     #[command(flatten)]
     source: SourceArgs,
+    #[command(flatten)]
+    verbatim: VerbatimArgs,
     #[command(flatten)]
     zone: ZoneArgs,
 }
@@ -113,7 +117,8 @@ struct Import {
 }
 
 /// Imports one snapshot and prints a report.
-pub async fn run(args: ImportArgs) -> anyhow::Result<()> {
+pub async fn run(mut args: ImportArgs) -> anyhow::Result<()> {
+    args.verbatim.apply_to(&mut args.source);
     let as_of = read_time(&args.as_of).with_context(|| {
         format!("invalid --as-of {:?}; use a date such as 2024-05-06", args.as_of)
     })?;
@@ -154,7 +159,7 @@ pub async fn run(args: ImportArgs) -> anyhow::Result<()> {
     let id_prefix = id_prefix(&source).unwrap_or_default();
     let mut comparison = Comparison::start(&import.table, at, id_prefix).await?;
     for input in &mut inputs {
-        import.scan(input, &parser, &mut comparison)?;
+        import.scan(input, &parser, &mut comparison, args.verbatim)?;
     }
     let changed = import.compare(comparison, &args).await?;
     if import.counts.listings > import.counts.unchanged {
@@ -190,6 +195,7 @@ impl Import {
         input: &mut Input,
         parser: &Parser,
         comparison: &mut Comparison,
+        verbatim: VerbatimArgs,
     ) -> anyhow::Result<()> {
         let file = input.name();
         let first = self.counts.records;
@@ -198,7 +204,8 @@ impl Import {
             let ordinal = self.counts.records;
             self.counts.records += 1;
             self.counts.raw_bytes += content.as_ref().map_or(0, |json| json.len());
-            let checked = content.as_deref().map_or(Ok(()), check_flags_of);
+            let flagged = content.as_deref().ok().filter(|_| !verbatim.is_set());
+            let checked = flagged.map_or(Ok(()), check_flags_of);
             checked.with_context(|| format!("nothing was imported: {file}:{line}"))?;
             let json = content.as_ref().map_err(|error| error.to_string());
             match json.and_then(|json| parse(parser, json)) {
@@ -218,6 +225,10 @@ impl Import {
                     self.counts.unreadable += 1;
                     if self.counts.unreadable <= REASONS_MAX {
                         tracing::warn!(%file, line, reason, "not imported");
+                    }
+                    let json = content.as_deref().ok().filter(|it| parser.key_only(it).is_none());
+                    if let Some(listing) = json.and_then(|json| as_listing(parser, json)) {
+                        comparison.add_ambiguous(&listing)?;
                     }
                 }
             }
@@ -241,6 +252,9 @@ impl Import {
         for partition in 0..PARTITIONS {
             let differences = sides.differences(partition)?;
             known += differences.known;
+            self.counts.unreadable -= differences.recognized;
+            self.counts.listings += differences.recognized;
+            self.counts.unchanged += differences.recognized;
             self.counts.unchanged -= differences.changed.len();
             differences.changed.into_iter().for_each(|ordinal| changed.insert(ordinal));
             for row in differences.departures {

@@ -79,6 +79,25 @@ fn an_import_does_not_bring_a_forgotten_listing_back() {
 }
 
 #[test]
+fn a_listing_that_looks_like_an_operation_is_imported_verbatim_and_then_recognized() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let warehouse = Warehouse::offline(dir.path());
+    let file = dir.path().join("export.ndjson").display().to_string();
+    let import = |day: &str, price: u32, flags: &[&str]| {
+        let plain = json!({"ListingKey": "A", "PostalCode": "98101", "ListPrice": 500_000});
+        let marked =
+            json!({"ListingKey": "B", "PostalCode": "98101", "ListPrice": price, "Removed": "Y"});
+        std::fs::write(&file, format!("{plain}\n{marked}\n")).expect("is written");
+        let report = warehouse.act(&[&["import", &file, "--as-of", day], flags].concat());
+        ["listings", "unchanged", "gone", "unreadable"].map(|name| report[name].clone())
+    };
+    assert_eq!(import("2024-05-01", 400_000, &[]), [1, 0, 0, 1]);
+    assert_eq!(import("2024-05-02", 400_000, &["--verbatim"]), [2, 1, 0, 0]);
+    assert_eq!(import("2024-05-03", 400_000, &[]), [2, 2, 0, 0]);
+    assert_eq!(import("2024-05-04", 390_000, &["--partial"]), [1, 1, 0, 1]);
+}
+
+#[test]
 fn invalid_records_are_counted_and_logged_with_their_line() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("copy.ndjson");
