@@ -54,9 +54,10 @@ pub(crate) struct PullArgs {
     #[arg(long, value_name = "SECONDS")]
     pub(crate) overlap: Option<u32>,
     /// Seconds between sweeps, which compare all keys to find deleted and missed listings. With 0,
-    /// every poll is followed by one
-    #[arg(long, value_name = "SECONDS", default_value_t = 86_400)]
-    pub(crate) sweep_every: u32,
+    /// every poll is followed by one. Setting this turns off the default of --key-sweep-every
+    /// [default: 86400]
+    #[arg(long, value_name = "SECONDS")]
+    pub(crate) sweep_every: Option<u32>,
     /// Seconds between the cheaper sweeps that only find deleted listings [default: 3600, or none
     /// for MLS Grid, which announces deletions]
     #[arg(long, value_name = "SECONDS")]
@@ -77,6 +78,9 @@ pub(crate) struct PullArgs {
     /// Which photos to copy
     #[arg(long, value_enum, default_value_t = Scope::All)]
     pub(crate) photo_scope: Scope,
+    /// Give a listing the paths of all its photos at once, instead of null until each is copied
+    #[arg(long)]
+    pub(crate) early_photo_links: bool,
     /// Separate budget for downloads, which otherwise count against --budget [default: the
     /// preset's, unless --budget is set]
     #[arg(long, value_name = "N/PERIOD", value_delimiter = ',')]

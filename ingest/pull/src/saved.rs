@@ -4,6 +4,9 @@
 //! release `61b3f478`, each version is a consumer group named `pull-SOURCE.VERSION`, whose `status`
 //! filter holds the JSON. Such a position is read while there is no checkpoint, and its groups are
 //! deleted after the checkpoint has been written. A restore or a rewind removes both forms.
+//!
+//! A checkpoint is written only by a member of the group `pull-SOURCE`. If it exists without that
+//! group, an operator has deleted the group to retire the source, and the position is void.
 
 use anyhow::{Context, Result, bail, ensure};
 use platbook_client::Client;
@@ -11,6 +14,7 @@ use platbook_client::changes::Filter;
 use platbook_client::group::GroupOptions;
 use platbook_client::internal::{CheckpointError, CheckpointVersion, Checkpoints};
 use platbook_protocol::problem::Code;
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
@@ -98,6 +102,33 @@ impl SavedPosition {
         self.group_number = number;
         self.may_have_groups = true;
         Ok(Some(text))
+    }
+
+    /// Returns the version of the checkpoint if its source was retired by deleting its group.
+    pub(crate) async fn retired_version(&self) -> Result<Option<CheckpointVersion>> {
+        // The checkpoint is read first, so that it cannot be from a process that has just started.
+        let saved = match self.checkpoints.get::<IgnoredAny>(&self.checkpoint_name()).await {
+            Ok(None) | Err(CheckpointError::Unsupported) => return Ok(None),
+            Ok(Some(saved)) => saved,
+            Err(error) => return Err(error).context("cannot read the position"),
+        };
+        let election = self.client.group(group_of(&self.source)).status().await?;
+        Ok(election.is_none().then_some(saved.version))
+    }
+
+    /// Deletes what a retired source has left behind. Call it before creating the group again.
+    pub(crate) async fn forget_if_retired(&self) -> Result<()> {
+        let Some(version) = self.retired_version().await? else { return Ok(()) };
+        let group = group_of(&self.source);
+        tracing::warn!("the group {group} was deleted; copying the source again");
+        // The checkpoint goes last, so that the next process completes an interrupted removal.
+        platbook_watch::internal::forget(&self.client, &group).await?;
+        self.remove_groups(&self.groups().await?).await?;
+        match self.checkpoints.delete(&self.checkpoint_name(), version).await {
+            // Another process has deleted it, and has begun the new copy.
+            Err(CheckpointError::Conflict) => Ok(()),
+            deleted => deleted.context("cannot delete the position"),
+        }
     }
 
     /// Saves the next version, or fails with [`Superseded`].

@@ -23,7 +23,7 @@ use tracing::{info, warn};
 use crate::args::PullArgs;
 use crate::provider::{FeedReplaced, NoToken, Rejected};
 use crate::puller::Puller;
-use crate::saved::Superseded;
+use crate::saved::{SavedPosition, Superseded};
 use crate::settings::{Fatal, Settings};
 use crate::status::Status;
 use crate::sweep::withheld;
@@ -33,6 +33,7 @@ const FIRST_SHARD: ShardId = ShardId(1);
 const ELECTION_GRACE: Duration = Duration::from_secs(3);
 /// How long `--until-now` waits for the session of a killed process to expire.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(20);
+const JOIN_PAUSE: Duration = Duration::from_secs(1);
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(120));
 const INTERRUPTED: &str = "interrupted; run the command again to continue";
 
@@ -88,9 +89,11 @@ pub(crate) async fn run(args: PullArgs, stop: CancellationToken) -> Result<()> {
     let (sender, mut assignment) = watch::channel(Assignment::default());
     let roster = Roster::new(&puller.client, &settings.group(), &member);
     let leave = CancellationToken::new();
-    let membership =
-        tokio::spawn(attend(roster, sender, puller.status.clone(), monitor.clone(), leave.clone()));
-    let watching = tokio::spawn(feed_watch.clone().run());
+    let saved = SavedPosition::new(&puller.client, &settings.source);
+    let attending =
+        attend(roster, saved, sender, puller.status.clone(), monitor.clone(), leave.clone());
+    let membership = tokio::spawn(attending);
+    let watching = tokio::spawn(watch_feed(feed_watch.clone(), assignment.clone()));
     let work = lead(&mut puller, &mut assignment, &monitor, args.until_now);
     let result = stop.run_until_cancelled(work).await;
     watching.abort();
@@ -115,6 +118,7 @@ pub(crate) async fn run(args: PullArgs, stop: CancellationToken) -> Result<()> {
 /// Keeps the membership until `leave`.
 async fn attend(
     roster: Roster,
+    saved: SavedPosition,
     sender: watch::Sender<Assignment>,
     status: Arc<Status>,
     monitor: Monitor,
@@ -128,9 +132,34 @@ async fn attend(
             sleep(Duration::from_millis(500)).await;
         }
     };
+    let take_part = async {
+        // Joining creates the group, which would hide that it has been deleted.
+        if leave.run_until_cancelled(forget_if_retired(&saved)).await.is_some() {
+            roster.run(&sender, &monitor, &leave).await;
+        }
+    };
     tokio::select! {
-        () = roster.run(&sender, &monitor, &leave) => {}
+        () = take_part => {}
         () = keep_current => {}
+    }
+}
+
+/// Waits for the store as long as necessary, as joining the group does.
+async fn forget_if_retired(saved: &SavedPosition) {
+    let mut has_failed = false;
+    while let Err(error) = saved.forget_if_retired().await {
+        if !std::mem::replace(&mut has_failed, true) {
+            warn!(error = format!("{error:#}"), "cannot join the group; retrying");
+        }
+        sleep(JOIN_PAUSE).await;
+    }
+}
+
+/// Runs the watch once this process has joined. Until then, the stored shape may be that of a
+/// retired source.
+async fn watch_feed(feed_watch: Watch, mut assignment: watch::Receiver<Assignment>) {
+    if assignment.wait_for(|assignment| !assignment.members.is_empty()).await.is_ok() {
+        feed_watch.run().await;
     }
 }
 

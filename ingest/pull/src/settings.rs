@@ -19,6 +19,7 @@ use crate::provider::service_url;
 use crate::record::SYSTEM_FIELD;
 
 const SOURCE_BYTES_MAX: usize = 32;
+const SWEEP_SECONDS: u32 = 86_400;
 const KEY_SWEEP_SECONDS: u32 = 3_600;
 
 /// An error that only the operator can resolve.
@@ -55,6 +56,8 @@ pub(crate) struct Settings {
     pub(crate) response_timeout: Duration,
     pub(crate) copies_photos: bool,
     pub(crate) photo_scope: Scope,
+    /// Whether a listing may link to copies that do not exist yet.
+    pub(crate) links_early: bool,
     pub(crate) is_dry_run: bool,
     /// A hash of all that determines what is stored. If it changes, the source is copied again.
     pub(crate) parsed_fingerprint: String,
@@ -94,7 +97,7 @@ impl Settings {
         );
         let mapping = args.reading.mapping().map(std::fs::read).transpose()?;
         let hash = |mapping| format!("{:016x}", xxh3_64(format!("{stored} {mapping}").as_bytes()));
-        let key_sweeps = preset.live_filter.is_none().then_some(KEY_SWEEP_SECONDS);
+        let (sweep_every_ms, key_sweep_every_ms) = sweep_periods_ms(args, &preset);
         let photo_quota = preset.photo_budget.filter(|_| args.budget.is_empty());
         Ok(Settings {
             preset,
@@ -115,12 +118,13 @@ impl Settings {
             photo_budget: limits(&args.photo_budget, photo_quota),
             overlap_ms: u64::from(args.overlap.unwrap_or(preset.overlap_seconds)) * 1_000,
             poll_every: Duration::from_secs(args.poll_every),
-            sweep_every_ms: (!args.no_sweep).then_some(u64::from(args.sweep_every) * 1_000),
-            key_sweep_every_ms: args.key_sweep_every.or(key_sweeps).map(|s| u64::from(s) * 1_000),
+            sweep_every_ms,
+            key_sweep_every_ms,
             max_deletes: args.max_deletes,
             response_timeout: Duration::from_secs(args.response_timeout),
             copies_photos: photos.is_some(),
             photo_scope: args.photo_scope,
+            links_early: args.early_photo_links,
             is_dry_run: args.dry_run,
             parsed_fingerprint: hash(mapping.as_deref().map(canonical).unwrap_or_default()),
             fingerprint: hash(format!("{mapping:?}")),
@@ -146,6 +150,16 @@ impl Settings {
     pub(crate) fn listings_url(&self) -> String {
         format!("{}/{}", self.url, self.resource)
     }
+}
+
+/// Returns the periods of the full sweeps and of the key sweeps.
+fn sweep_periods_ms(args: &PullArgs, preset: &Preset) -> (Option<u64>, Option<u64>) {
+    let full = (!args.no_sweep).then_some(args.sweep_every.unwrap_or(SWEEP_SECONDS));
+    // An operator who sets the period may have to spare the provider's quota, which both kinds use.
+    let has_key_sweeps = preset.live_filter.is_none() && args.sweep_every.is_none();
+    let keys = args.key_sweep_every.or(has_key_sweeps.then_some(KEY_SWEEP_SECONDS));
+    let to_ms = |seconds| u64::from(seconds) * 1_000;
+    (full.map(to_ms), keys.map(to_ms))
 }
 
 pub(crate) fn group_of(source: &str) -> String {
@@ -252,6 +266,18 @@ pub(crate) mod tests {
         ] {
             let error = format!("{:#}", settings(words).unwrap_err());
             assert!(error.contains(expected) && !error.contains("hunter2"), "{error}");
+        }
+    }
+
+    #[test]
+    fn an_explicit_period_limits_key_sweeps_unless_they_have_their_own() {
+        for (flags, full, keys) in [
+            ("", 86_400_000, Some(3_600_000)),
+            ("--sweep-every 86400", 86_400_000, None),
+            ("--sweep-every 604800 --key-sweep-every 60", 604_800_000, Some(60_000)),
+        ] {
+            let found = settings(&format!("--preset spark {flags}")).unwrap();
+            assert_eq!((found.sweep_every_ms, found.key_sweep_every_ms), (Some(full), keys));
         }
     }
 

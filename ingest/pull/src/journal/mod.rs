@@ -95,7 +95,9 @@ impl Journal {
     /// Replaces the position with the saved one.
     pub(crate) async fn load(&mut self) -> Result<()> {
         self.reserved = None;
-        let latest = self.saved.read().await?;
+        // A real run has deleted such a position at its start.
+        let is_retired = self.settings.is_dry_run && self.saved.retired_version().await?.is_some();
+        let latest = self.saved.read().await?.filter(|_| !is_retired);
         // A write would make a new cluster unusable as the target of a restore.
         let state = self.client.admin().restore_status().await?.state;
         let is_replaced = state == RestoreState::Empty && self.was_serving && latest.is_none();

@@ -70,6 +70,11 @@ fn a_source_is_migrated_keeps_its_feed_through_new_tokens_and_is_retired() {
 }
 
 #[test]
+fn a_source_whose_group_was_deleted_is_copied_again() {
+    run(&["deleted_group"]);
+}
+
+#[test]
 fn budgets_filters_and_photos_follow_the_rules_of_each_provider() {
     run(&["providers"]);
 }

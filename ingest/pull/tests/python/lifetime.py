@@ -124,6 +124,23 @@ def lifetime(stage: Stage) -> None:
     assert "there is no source" in stage.run(*retire).stderr
 
 
+def deleted_group(stage: Stage) -> None:
+    provider = Provider("mlsgrid")
+    provider.fill(3)
+    stage.pull(provider)
+    stage.pull(provider)
+    assert copies(stage) == 1
+
+    assert stage.run("group", "delete", "pull-mlsgrid").returncode == 0
+    before = checkpoints(stage)
+    stage.pull(provider, "--dry-run")
+    assert copies(stage) == 2 and checkpoints(stage) == before
+    stage.pull(provider)
+    assert copies(stage) == 3 and len(stage.listings()) == 3
+    stage.pull(provider)
+    assert copies(stage) == 3
+
+
 def shared_token(stage: Stage) -> None:
     provider = Provider("mlsgrid")
     processes = []
@@ -184,7 +201,20 @@ def photo_order(stage: Stage) -> None:
     assert not failure.parent.exists()
 
 
+def early_links(stage: Stage) -> None:
+    provider = Provider()
+    provider.put("early", provider.now(9000), StandardStatus="Active")
+    for key in ("cover", "second"):
+        provider.add_photo("early", key, ModificationTimestamp=provider.now(9000))
+    flags = ("--source", "early", "--photos", "early", "--photo-scope", "covers", "--early-photo-links")
+    stage.pull(provider, *flags)
+    urls = [media["MediaURL"] for media in stage.listings("early")["early"]["Media"]]
+    assert len(urls) == 2 and all(url.startswith("/photos/early/") for url in urls), urls
+    assert [one.path for one in provider.requests if one.path.startswith("/img/")] == ["/img/cover"]
+
+
 def providers(stage: Stage) -> None:
     shared_token(stage)
     replication_without_time_filters(stage)
     photo_order(stage)
+    early_links(stage)

@@ -19,7 +19,7 @@ from typing import Any
 from urllib.parse import unquote
 
 from deployments import bucket, installed
-from lifetime import SWEEP, lifetime, providers, selection
+from lifetime import SWEEP, deleted_group, lifetime, providers, selection
 from rigs.pull.odata import Record
 from rigs.pull.provider import JPEG, SECRET, Provider, Response, document
 from rigs.pull.stage import Stage, get, wait_until
@@ -414,7 +414,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix="platbook-pull-") as directory:
         stage = Stage(Path(programs), Path(directory))
         try:
-            imported = {one.__name__: one for one in (bucket, installed, lifetime, providers, selection)}
+            imported = {one.__name__: one for one in (bucket, deleted_group, installed, lifetime, providers, selection)}
             scenario: Callable[..., None] = imported.get(name) or globals()[name]
             if scenario is not installed:
                 stage.start_store()
