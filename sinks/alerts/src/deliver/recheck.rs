@@ -207,9 +207,11 @@ impl Checker {
             return Err(Obstacle::Empty(receipt));
         }
         let mentions = std::mem::take(&mut selection.mentions);
+        // An opportunity that was only counted may be reported later.
+        let read = selection.listed.len();
         match app.composer.alert(&origin.saved, selection, &queued.message_id) {
             Ok(email) => {
-                receipt.opportunities.extend(email.listings.iter().filter_map(opportunity));
+                receipt.opportunities.extend(email.listings[..read].iter().filter_map(opportunity));
                 let email = Arc::new(Email { attempts: queued.attempts, ..email });
                 Ok((email, Some(Receipt { mentions, ..receipt })))
             }

@@ -93,7 +93,9 @@ impl Composer {
         selection: Selection,
         message_id: &str,
     ) -> Result<Email, ComposeError> {
-        let Selection { mut cards, listed, shown, more, unchecked, also_matching, .. } = selection;
+        let Selection { mut cards, mut listed, shown, more, unchecked, also_matching, .. } =
+            selection;
+        listed.extend(selection.unread);
         for card in &mut cards {
             let id = platbook_http::encode(&card.id);
             card.page = self.listing_page.as_ref().map(|page| page.replace("{id}", &id));

@@ -60,6 +60,8 @@ pub(crate) struct Selection {
     pub(crate) shown: Vec<Shown>,
     /// The listings that were read and whose event still holds, starting with the shown ones.
     pub(crate) listed: Vec<(String, Notification)>,
+    /// The listings that were counted without being read, for the delivery log.
+    pub(crate) unread: Vec<(String, Notification)>,
     /// The number of listings that are not shown.
     pub(crate) more: usize,
     /// The number of further listings that may not meet the search's strategy.
@@ -120,9 +122,12 @@ pub(crate) async fn select(
         }
     }
     let Selector { mut found, flagging, .. } = selector;
-    let has_strategy = draft.saved.refinements.strategy.is_some();
-    let rest = if has_strategy { &mut found.unchecked } else { &mut found.more };
-    *rest += unread.len() + draft.overflow;
+    if draft.saved.refinements.strategy.is_some() {
+        found.unchecked += unread.len() + draft.overflow;
+    } else {
+        found.more += unread.len() + draft.overflow;
+        found.unread = unread.iter().map(|&pending| pending.clone()).collect();
+    }
     let shown = found.cards.iter().map(|card| card.id.as_str());
     found.also_matching = recipient.also_matching(shown, &flagging);
     Ok(found)
@@ -396,6 +401,6 @@ mod tests {
             client.put(id, r#"{"ListPrice":5,"PostalCode":98103}"#).await.unwrap();
         }
         let found = choose(&pending[..SHOWN_MAX + 7]).await;
-        assert_eq!((found.cards.len(), found.more), (SHOWN_MAX, 7));
+        assert_eq!((found.cards.len(), found.more, found.unread.len()), (SHOWN_MAX, 7, 7));
     }
 }

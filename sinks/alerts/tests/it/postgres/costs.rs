@@ -77,7 +77,10 @@ async fn matches_are_packed_and_bounded_and_a_search_stays_small() {
     alerts.wait_for_logged(2).await;
     let entry = alerts.get("/v1/users/u0/mails").await["mails"][0].take();
     assert_eq!(entry["subject"], "180 updates for your search: other");
-    assert_eq!(entry["listings"].as_array().unwrap().len(), 20);
+    // The log names every listing that the subject counts, and has the state of the shown ones.
+    let listings = entry["listings"].as_array().unwrap();
+    let shown = listings.iter().take_while(|listing| !listing["shown"].is_null()).count();
+    assert_eq!((listings.len(), shown), (180, 20));
 }
 
 #[tokio::test(flavor = "multi_thread")]
