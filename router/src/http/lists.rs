@@ -236,9 +236,10 @@ pub(crate) async fn retry(
     let leaders = app.shards.leaders();
     let found = find_quarantined(leaders, &message_id, deadline).await?;
     let record = found.ok_or_else(|| not_quarantined(&message_id))?;
-    if corrected.is_empty() || !params::prefers(&headers, MAPPED_PREFERENCE) {
-        check_mapping(&record, !corrected.is_empty())?;
+    if corrected.is_empty() {
+        check_mapping(&record)?;
     }
+    let is_declared_mapped = params::prefers(&headers, MAPPED_PREFERENCE);
     let sequence = record.attributes.iter().find(|(name, _)| name == SEQUENCE);
     let sequence = sequence.filter(|_| app.preparer.is_sequenced());
     let sequence = sequence.and_then(|(_, text)| text.trim().parse().ok());
@@ -249,6 +250,9 @@ pub(crate) async fn retry(
         Some((_, read)) => read?,
         None => return Err(ApiError::new(Code::BadJson, "the message has no body")),
     };
+    if !is_declared_mapped {
+        check_prefix(&record.attributes, message.prepared.id.as_str())?;
+    }
     let delivery = Delivery::new(message.prepared, true).vetted(message.sketch, Policy::Check);
     let response = write_one(&app, delivery, deadline).await?;
     propose_one(&app, &message_id, Op::Unquarantine { message_id: &message_id }, deadline).await?;
@@ -257,16 +261,30 @@ pub(crate) async fn retry(
 
 /// Refuses to retry a body that needs its source's mapping, which only the client has. Without it,
 /// the listing would lack its ID's prefix and its display flags.
-fn check_mapping(record: &QuarantineRecord, is_corrected: bool) -> Result<(), ApiError> {
+fn check_mapping(record: &QuarantineRecord) -> Result<(), ApiError> {
     let has = |wanted| record.attributes.iter().any(|(name, _)| name == wanted);
-    // Earlier ingesters set no attribute, and their operators corrected bodies by hand.
-    let was_rejected = record.detail.contains("rejected by the mapping") && !is_corrected;
+    // Earlier ingesters set no attribute.
+    let was_rejected = record.detail.contains("rejected by the mapping");
     if has(UNMAPPED_ATTRIBUTE) || was_rejected && !has(MAPPED_ATTRIBUTE) {
         let detail = "the message comes from a source with a mapping; retry it with \
                       `platbook quarantine retry --all --mapping FILE`";
         return Err(ApiError::new(Code::BadField, detail));
     }
     Ok(())
+}
+
+/// A corrected body is taken to be mapped already. Refuses one whose ID shows that it is not,
+/// because it would be stored beside the listing that it is meant for, or replace another source's.
+fn check_prefix(attributes: &[(String, String)], id: &str) -> Result<(), ApiError> {
+    let unmapped = attributes.iter().find(|(name, _)| name == UNMAPPED_ATTRIBUTE);
+    let Some((_, prefix)) = unmapped.filter(|(_, prefix)| !id.starts_with(prefix)) else {
+        return Ok(());
+    };
+    let detail = format!(
+        "the ID {id:?} lacks the prefix {prefix:?} of its source; send a mapped listing, or pass \
+         the source's --mapping"
+    );
+    Err(ApiError::new(Code::BadField, detail))
 }
 
 /// `DELETE /v1/quarantine/{message_id}`.

@@ -63,7 +63,7 @@ struct MessageArgs {
 #[derive(Debug, clap::Args)]
 struct RetryArgs {
     /// File with a replacement body, such as a corrected message or the S3 object it refers to; `-`
-    /// is standard input
+    /// is standard input. Without --mapping, it must be mapped already
     #[arg(long, value_name = "FILE")]
     body: Option<PathBuf>,
     /// Mapping of the source that sent the messages; those with another `id_prefix` stay in

@@ -12,6 +12,8 @@ use platbook_source::internal::prefix_of;
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::screen::Screen;
+
 #[derive(Deserialize)]
 struct Quarantined {
     /// Absent if the body is not text.
@@ -37,6 +39,15 @@ pub(super) async fn retry(
         let found = admin.quarantine_get(id).await?;
         let found = found.ok_or_else(|| rejected("not_found", &super::missing(id)))?;
         body = mapped_body(serde_json::from_value(found)?, body, mapping)?;
+    } else if body.is_some()
+        && let Ok(Some(found)) = admin.quarantine_get(id).await
+        && let Ok(message) = serde_json::from_value::<Quarantined>(found)
+        && message.attributes.contains_key(UNMAPPED_ATTRIBUTE)
+    {
+        Screen::new().say(
+            "warning: the message's source has a mapping, and the body is taken to be mapped \
+             already, including its display flags; pass --mapping if it is not",
+        );
     }
     Ok(admin.quarantine_retry(id, body).await?)
 }

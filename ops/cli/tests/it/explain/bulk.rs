@@ -72,3 +72,29 @@ async fn suspects_are_counted_and_cleared_without_changing_listings() {
     store.explains("A", "live", &[]);
     store.explains("E", "deleted", &[]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_corrected_body_counts_as_mapped_unless_it_lacks_the_prefix_of_its_source() {
+    let store = Store::start("clocked").await;
+    for id in ["command", "route"] {
+        let message = json!({
+            "message_id": id, "code": "bad_field", "detail": "rejected by the mapping",
+            "body": "{}", "sent": store.hour(1), "attributes": {"platbook.unmapped": "x-"},
+        });
+        store.post("/v1/quarantine", message).await;
+    }
+    let listing = |id: &str| json!({"ListingKey": id, "PostalCode": "98103", "ListPrice": 500_000});
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let retry = |id: &str, code| {
+        std::fs::write(&file, listing(id).to_string()).unwrap();
+        let words = format!("quarantine retry command --body {}", file.path().display());
+        String::from_utf8(store.run(&words, code).stderr).unwrap()
+    };
+    store.run("quarantine retry command", 1);
+    assert!(retry("1", 1).contains(r#"lacks the prefix "x-""#));
+    assert!(retry("x-1", 0).contains("taken to be mapped"));
+    store.post("/v1/quarantine/route/retry", listing("x-2")).await;
+    store.explains("x-1", "live", &[]);
+    store.explains("x-2", "live", &[]);
+    assert_eq!(store.json("quarantine list", 0), json!([]));
+}
