@@ -42,6 +42,40 @@ fn the_openapi_document_lists_exactly_the_routes() {
     assert_eq!(described.collect::<BTreeMap<String, BTreeSet<String>>>(), routes());
 }
 
+/// Returns whether a schema, or one that it contains or refers to, rejects unknown fields.
+fn is_closed<'a>(schema: &'a Value, document: &'a Value, seen: &mut BTreeSet<&'a str>) -> bool {
+    match schema {
+        Value::Array(items) => items.iter().any(|item| is_closed(item, document, seen)),
+        Value::Object(members) => {
+            members.iter().any(|(name, value)| match (name.as_str(), value) {
+                ("additionalProperties" | "unevaluatedProperties", Value::Bool(false)) => true,
+                ("$ref", Value::String(path)) if seen.insert(path) => {
+                    let target = document.pointer(path.trim_start_matches('#')).expect(path);
+                    is_closed(target, document, seen)
+                }
+                _ => is_closed(value, document, seen),
+            })
+        }
+        _ => false,
+    }
+}
+
+#[test]
+fn a_validating_client_accepts_the_response_fields_of_later_releases() {
+    for dir in
+        ["router/src/http", "sinks/alerts/src/api", "sinks/comps/src/api", "sinks/search/src"]
+    {
+        let document: Value = read(&format!("{dir}/openapi.json")).parse().expect("JSON");
+        for (path, item) in document["paths"].as_object().expect("paths") {
+            for method in METHODS {
+                let responses = &item[method]["responses"];
+                let is_closed = is_closed(responses, &document, &mut BTreeSet::new());
+                assert!(!is_closed, "{dir}: {method} {path} has `additionalProperties: false`");
+            }
+        }
+    }
+}
+
 #[test]
 fn the_guide_explains_every_error_code() {
     let guide = read("docs/reference/errors.md");

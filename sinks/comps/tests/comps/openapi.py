@@ -3,12 +3,23 @@
 usage: openapi.py HOST:PORT LISTING_ID"""
 
 import sys
+from typing import Any
 
 import requests
 from jsonschema import Draft202012Validator
 from openapi_spec_validator import validate
 
 TERMS = {"plan": "home", "down": "20", "mortgage": "6"}
+
+
+def closed(schema: Any) -> Any:
+    """Returns a version of the schema that rejects undocumented fields."""
+    if not isinstance(schema, dict):
+        return schema
+    found = {name: closed(value) for name, value in schema.items()}
+    if isinstance(schema.get("properties"), dict):
+        found.setdefault("additionalProperties", False)
+    return found
 
 
 def check(url: str, listing: str) -> None:
@@ -24,7 +35,7 @@ def check(url: str, listing: str) -> None:
             content = operation["responses"][str(response.status_code)].get("content")
             if content:
                 schema = content[response.headers["content-type"]]["schema"]
-                schema = schema | {"components": document["components"]}
+                schema = closed(schema | {"components": document["components"]})
                 Draft202012Validator(schema).validate(response.json())
 
 
