@@ -38,6 +38,8 @@ pub(crate) struct App {
     pub(crate) reports: Option<PathBuf>,
     pub(crate) live: Live,
     pub(crate) freshness: Freshness,
+    /// Whether an outage of the store makes the service unready.
+    pub(crate) has_strict_readiness: bool,
     /// Whether listing pages name the agent.
     pub(crate) with_agents: bool,
     pub(crate) streams: Streams,

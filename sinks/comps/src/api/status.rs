@@ -90,8 +90,9 @@ impl ServiceStatus for App {
     fn unready(&self, monitor: &Monitor) -> Option<String> {
         // A failed database suspends the engine. Any other stall comes from the store, and would
         // take all replicas out of service at once.
-        let own_stall = || monitor.unready().filter(|_| !self.engine.state().is_current());
-        monitor.pending_restore().or_else(|| self.startup_progress()).or_else(own_stall)
+        let counts = || self.has_strict_readiness || !self.engine.state().is_current();
+        let stall = || monitor.unready().filter(|_| counts());
+        monitor.pending_restore().or_else(|| self.startup_progress()).or_else(stall)
     }
 
     fn write_metrics(&self, page: &mut Page) {
