@@ -10,6 +10,13 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
+# The timers that .config/nextest.toml gives to a test, for rigs that build their own environment.
+TIMERS = {
+    name: os.environ[name]
+    for name in ("PLATBOOK_HEARTBEAT_MS", "PLATBOOK_ELECTION_MS", "PLATBOOK_DEADLINE_MS")
+    if name in os.environ
+}
+
 
 def claimed_ports() -> Iterator[int]:
     """Yields ports from ranges of a hundred, claimed as by `free_addresses` in chaos-tests/src/cluster.rs."""

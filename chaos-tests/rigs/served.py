@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from .launcher import Process, free_port, run
+from .launcher import TIMERS, Process, free_port, run
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -23,7 +23,7 @@ class Server:
         self.port = free_port()
         self.env = {
             "PATH": f"{program.parent}:/usr/bin:/bin", "HOME": str(work), "TMPDIR": str(work),
-            "PLATBOOK_PARENT": str(os.getpid()), "AWS_EC2_METADATA_DISABLED": "true",
+            "PLATBOOK_PARENT": str(os.getpid()), "AWS_EC2_METADATA_DISABLED": "true", **TIMERS,
         }
         # The root of the public certificate, if the server has one.
         self.root: Path | None = None

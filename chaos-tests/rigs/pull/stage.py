@@ -13,6 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from ..launcher import TIMERS
 from .odata import Record
 from .provider import SECRET, Provider
 
@@ -64,6 +65,7 @@ class Stage:
         self.router = f"http://{self.router_address}"
         self.env = {"PATH": os.environ["PATH"], "PLATBOOK_ROUTER": self.router, "TMPDIR": str(directory)}
         self.env["AWS_EC2_METADATA_DISABLED"] = "true"
+        self.env |= TIMERS
         self.log = directory / "pull.log"
 
     def start(self, *words: str, log: str = "", env: dict[str, str] | None = None) -> subprocess.Popen[bytes]:

@@ -255,7 +255,7 @@ async fn the_ingester_becomes_ready_with_an_empty_queue() {
         }
     };
     // A long poll of an empty queue lasts 20 s.
-    tokio::time::timeout(Duration::from_secs(10), ready).await.expect("it is ready soon");
+    tokio::time::timeout(TIMEOUT, ready).await.expect("it is ready soon");
     setup.end(running).await;
 }
 

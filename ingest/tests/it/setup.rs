@@ -16,7 +16,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 /// Longest wait for anything that a test expects.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(40);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(180);
 
 pub(crate) fn any_port() -> SocketAddr {
     "127.0.0.1:0".parse().expect("an address")

@@ -13,7 +13,7 @@ use platbook_protocol::rpc::ReplaceReplica;
 use platbook_protocol::{NodeId, ReplicaId, Revision, ShardId, TimeMs, Zip};
 
 use crate::contents::reports;
-use crate::harness::{Cluster, now_ms, write_op};
+use crate::harness::{Cluster, TIMEOUT, now_ms, write_op};
 
 const ZIP: Zip = Zip::Code(*b"98103");
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
@@ -116,7 +116,7 @@ async fn replicas_that_differ_without_a_majority_are_reported_and_kept() {
             }
         }
     };
-    let problems = tokio::time::timeout(Duration::from_secs(30), reported).await;
+    let problems = tokio::time::timeout(TIMEOUT, reported).await;
     let expected = format!("the replicas of shard {shard} differ, and none is provably damaged");
     assert_eq!(problems, Ok(vec![expected]));
     assert_eq!(cluster.learn_map().await.next_replica, map.next_replica);

@@ -10,7 +10,7 @@ use platbook_protocol::rpc::{Consistency, ReadZipState, ZipState};
 use platbook_protocol::{NodeId, ShardId, Slot, SlotRange, Zip};
 use serde_json::json;
 
-use crate::harness::Cluster;
+use crate::harness::{Cluster, TIMEOUT};
 
 const LOST: Zip = Zip::Code(*b"98103");
 const KEPT: Zip = Zip::Code(*b"98115");
@@ -46,7 +46,7 @@ pub(crate) async fn reports(cluster: &Cluster, node: NodeId, text: &str) {
             problems = cluster.try_call(node, "/rpc/problems", &()).await.unwrap_or_default();
         }
     };
-    let reported = tokio::time::timeout(Duration::from_secs(60), reported).await;
+    let reported = tokio::time::timeout(TIMEOUT, reported).await;
     assert!(reported.is_ok(), "node {node} reports {problems:?}");
 }
 

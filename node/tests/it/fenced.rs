@@ -3,15 +3,13 @@
 use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
-use crate::harness::Cluster;
+use crate::harness::{Cluster, TIMEOUT};
 use platbook_protocol::rpc::ReplaceReplica;
 use platbook_protocol::{NodeId, ReplicaId, ShardId, Zip};
 use serde_json::json;
 
 const ZIP: Zip = Zip::Code(*b"98103");
 const MARK: &[u8] = b"a body that can be found in the log";
-/// Maximum wait for an election or for a replica to fail.
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_cannot_read_its_log_is_fenced_and_rebuilt_while_others_lead() {

@@ -1,8 +1,6 @@
 //! Tests of the change stream RPC, called as a router would call it.
 
-use std::time::Duration;
-
-use crate::harness::Cluster;
+use crate::harness::{Cluster, TIMEOUT};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -14,7 +12,6 @@ use platbook_protocol::{NodeId, Seq, ShardId, TimeMs, Zip, codec};
 use tokio::net::TcpStream;
 
 const ZIP: Zip = Zip::Code(*b"98103");
-const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A change stream from one shard on one node.
 struct Stream {

@@ -4,7 +4,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::harness::Cluster;
+use crate::harness::{Cluster, TIMEOUT};
 use platbook_engine::internal::compact_all;
 use platbook_engine::store::{Store, StoreConfig};
 use platbook_protocol::codec;
@@ -108,7 +108,7 @@ async fn corruption_found_by_a_read_blocks_leadership_until_a_rebuild() {
 /// would replace tables while they are being damaged, or encounter the damage and stop the node.
 async fn compact(cluster: &Cluster, stopped: NodeId) {
     let mut poll = tokio::time::interval(Duration::from_millis(20));
-    let deadline = poll.tick().await + Duration::from_secs(30);
+    let deadline = poll.tick().await + TIMEOUT;
     // The node ran in this process, where a blocking read can outlive it and keep RocksDB's lock.
     let store = loop {
         match Store::open(StoreConfig::at(cluster.path(stopped).join("db"))) {

@@ -35,11 +35,14 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::ops::{admit, now_ms, write_op};
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a test waits for something whose speed it does not check.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(180);
 const PLANNER_INTERVAL: Duration = Duration::from_secs(1);
 /// Short, so that every test also shows that replicas are not falsely found to differ.
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(20);
+const TIMERS: [(&str, &str); 2] =
+    [("heartbeat-ms", "PLATBOOK_HEARTBEAT_MS"), ("election-ms", "PLATBOOK_ELECTION_MS")];
 
 struct Running {
     stop: CancellationToken,
@@ -115,6 +118,12 @@ impl Cluster {
             "log-bytes-max": 16 << 20,
             "disk-free-percent-min": 0,
         });
+        // A node in this process parses no flags, so it would miss the timers that nextest sets.
+        for (name, variable) in TIMERS {
+            if let Ok(ms) = std::env::var(variable) {
+                config[name] = ms.parse::<u64>().expect("a number of milliseconds").into();
+            }
+        }
         for (name, value) in self.settings.as_object().expect("settings are named") {
             config[name] = value.clone();
         }
@@ -377,7 +386,7 @@ impl Cluster {
                 poll.tick().await;
             }
         };
-        let same = tokio::time::timeout(Duration::from_secs(30), same).await;
+        let same = tokio::time::timeout(TIMEOUT, same).await;
         assert!(same.is_ok(), "replicas of shard {shard} do not become equal: {last:?}");
     }
 

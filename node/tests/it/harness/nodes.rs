@@ -98,7 +98,7 @@ impl Cluster {
                 poll.tick().await;
             }
         };
-        let reached = tokio::time::timeout(TIMEOUT * 2, reached).await;
+        let reached = tokio::time::timeout(TIMEOUT, reached).await;
         reached.unwrap_or_else(|_| panic!("the map stays {last:?}"))
     }
 

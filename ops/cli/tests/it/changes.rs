@@ -1,10 +1,10 @@
 //! Tests the change stream over HTTP against a real cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use crate::installation::{ZIPS, cluster, command, listing};
 use futures_util::StreamExt;
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::{Cluster, http};
 use platbook_client::Client;
 use platbook_client::changes::Event;
@@ -238,7 +238,7 @@ async fn a_snapshot_completes_even_if_its_rows_are_sparse() {
     let client = Client::new(format!("http://{}", cluster.router_address)).expect("a valid url");
     let mut changes = client.changes().without_bodies().follow().expect("valid");
     let ends = async { while !matches!(changes.next().await, Some(Ok(Event::StateEnd { .. }))) {} };
-    tokio::time::timeout(Duration::from_secs(60), ends).await.expect("the snapshot completes");
+    tokio::time::timeout(TIMEOUT, ends).await.expect("the snapshot completes");
 }
 
 /// Runs `platbook changes` and returns its output.

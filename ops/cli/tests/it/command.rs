@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::{Process, Program, http, wait};
 
 const BINARY: &str = env!("CARGO_BIN_EXE_platbook");
-const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn platbook(args: &[&str]) -> Output {
     Command::new(BINARY).args(args).output().expect("the binary runs")

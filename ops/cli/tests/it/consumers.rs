@@ -4,17 +4,16 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 use crate::installation::{ZIPS, cluster, listing};
 use crate::python;
 use platbook_chaos_tests::beside::package_file;
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::{Cluster, http, wait};
 use serde_json::Value;
 
 const EXAMPLE: &str = "../../docs/examples/follow.py";
 const SSE: &str = "tests/python/sse.py";
-const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn url(cluster: &Cluster) -> String {
     format!("http://{}", cluster.router_address)

@@ -2,14 +2,13 @@
 
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use platbook_chaos_tests::cluster::free_addresses;
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::operator::{now_ms, timestamp};
 use platbook_chaos_tests::{Process, Program, http, wait};
 
 const BINARY: &str = env!("CARGO_BIN_EXE_platbook");
-const TIMEOUT: Duration = Duration::from_secs(60);
 /// Three nodes, a router, a feed and an ingester.
 const PARTS: usize = 6;
 

@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
-use std::time::Duration;
 
 use crate::installation::{ZIPS, cluster, listing};
 use platbook_chaos_tests::Cluster;
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_client::Client;
 use serde_json::Value;
 use tokio::io::AsyncBufReadExt;
@@ -76,7 +76,7 @@ async fn the_median_follows(cluster: &Cluster, client: &Client) {
     let stdout = service.stdout.take().expect("is piped");
     let mut stdout = tokio::io::BufReader::new(stdout).lines();
     let mut until = async |wanted: String| {
-        let found = timeout(Duration::from_secs(30), async {
+        let found = timeout(TIMEOUT, async {
             let mut seen = Vec::new();
             while let Some(line) = stdout.next_line().await.expect("text") {
                 if line == wanted {

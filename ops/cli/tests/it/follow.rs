@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::installation::{ZIPS, client, cluster, linked_cluster, listing};
 use platbook_chaos_tests::Cluster;
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::links::{Endpoint, Links};
 use platbook_chaos_tests::scrape::Scrape;
 use platbook_chaos_tests::status::{Slots, Status};
@@ -15,8 +16,6 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 const LISTINGS: usize = 1_200;
-/// The maximum time to wait for an expected event.
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn price(listing: &Listing) -> u64 {
     listing.json::<Value>().expect("JSON")["ListPrice"].as_u64().expect("a price")

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use crate::installation::{client, cluster, put};
 use platbook_chaos_tests::http::{self, Connection};
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::{Cluster, wait};
 use platbook_client::group::{Batch, Group, GroupOptions, Handler};
 use platbook_client::{Client, Token};
@@ -16,7 +17,6 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::Value;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
 /// The shard and sequence number of a change.
 type ChangeKey = (u64, u64);
 

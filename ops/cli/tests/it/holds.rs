@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::installation::{client, cluster, put};
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::wait;
 use platbook_client::Token;
 use platbook_client::changes::Change;
@@ -12,7 +13,6 @@ use platbook_client::group::{AckGuard, Batch, Group, GroupOptions, Handler};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
 /// The shard and sequence number of a change.
 type ChangeKey = (u32, u64);
 

@@ -1,9 +1,9 @@
 //! Listings that move and return, writes that their senders abandon, and `cluster republish`.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use platbook_chaos_tests::http::{self, Answer, Connection};
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::operator::now_ms;
 use platbook_chaos_tests::{Cluster, wait};
 use platbook_protocol::frame::Compressor;
@@ -15,8 +15,6 @@ use platbook_protocol::{ListingId, Revision, ShardId, TimeMs, codec};
 use serde_json::{Value, json};
 
 use crate::installation::{cluster_with_clocks, report, run};
-
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn listing(id: &str, zip: &str, price: u64) -> Value {
     json!({"ListingKey": id, "PostalCode": zip, "ListPrice": price})

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::{http, wait};
 use platbook_client::Client;
 use platbook_client::changes::{ChangeOp, Event};
@@ -45,7 +45,7 @@ fn message(id: usize, step: usize, start: u64) -> String {
 async fn post(router: &str, lines: &[String], is_promised: bool) {
     let headers = [("content-type", "application/x-ndjson"), ("platbook-resend", "promised")];
     let headers = &headers[..1 + usize::from(is_promised)];
-    let acknowledged = wait::until("all are acknowledged", Duration::from_secs(60), async || {
+    let acknowledged = wait::until("all are acknowledged", TIMEOUT, async || {
         let answer = http::post(router, "/v1/listings", headers, lines.concat()).await.unwrap();
         let is_done = answer.json()["busy"].as_array().is_none_or(Vec::is_empty);
         if answer.status == 200 && is_done { Ok(()) } else { Err(answer.text()) }
@@ -124,7 +124,7 @@ async fn a_shuffled_feed_has_its_true_history_for_consumers_that_ask() {
         handled.lock().unwrap().insert(batch.changes().count());
         std::future::ready(Ok::<_, std::io::Error>(()))
     };
-    let caught_up = wait::until("the group has no lag", Duration::from_secs(60), async || {
+    let caught_up = wait::until("the group has no lag", TIMEOUT, async || {
         let shown = group.show().await.unwrap().unwrap();
         if shown["lag"] == "0" { Ok(()) } else { Err(shown.to_string()) }
     });

@@ -2,9 +2,9 @@
 //! later list.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use crate::installation::{ZIPS, cluster, listing};
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_client::changes::{ChangeOp, Event, Filter};
 use platbook_client::{Client, Listing, Token};
 use platbook_protocol::token::{Position, Token as Vector};
@@ -19,7 +19,6 @@ const WRITERS: usize = 3;
 const WRITES_MIN: usize = 40;
 const WRITES_MAX: usize = 90;
 const CASES: u32 = 24;
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A listing number with its new ZIP index and price, or `None` to delete it.
 type Step = (usize, Option<(usize, usize)>);

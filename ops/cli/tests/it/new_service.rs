@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::Path;
-use std::time::Duration;
 
 use platbook_chaos_tests::authenticated::AuthenticatedStore;
 use platbook_chaos_tests::beside::package_file;
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::{Process, Program, wait};
 use platbook_client::Client;
 use serde_json::json;
@@ -14,8 +14,6 @@ use tempfile::TempDir;
 
 use crate::consumers::mirrored_prices;
 use crate::python;
-
-const TIMEOUT: Duration = Duration::from_secs(40);
 
 /// A store, and the ZIP and price that each of its listings should have.
 struct Scenario {

@@ -5,16 +5,15 @@ use std::fs;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use platbook_chaos_tests::beside::package_path;
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::{Process, Program, http, wait};
 use serde_json::Value;
 
 /// Replaces 127.0.0.1 in the packaged settings, so that the test can use their real ports.
 const HOST: &str = "127.0.0.89";
 const PATH: &str = "/usr/bin:/bin";
-const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn repository() -> PathBuf {
     package_path("../..")

@@ -3,15 +3,14 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use crate::installation::{cluster, listing, sinks};
 use platbook_chaos_tests::beside::package_path;
 use platbook_chaos_tests::cluster::free_addresses;
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::{Cluster, Process, Program, http, wait};
 use serde_json::{Value, json};
 
-const SCRAPED_WITHIN: Duration = Duration::from_secs(30);
 /// The exit code of `promtool check metrics` for valid metrics with naming warnings.
 const LINT_EXIT_CODE: i32 = 3;
 
@@ -114,7 +113,7 @@ async fn prometheus_scrapes_every_server_and_promtool_reads_its_metrics() {
         check_metrics(server).await;
     }
     let (mut process, address) = prometheus(dir.path(), &servers);
-    let scraped = wait::until("a scrape of each server", SCRAPED_WITHIN, async || {
+    let scraped = wait::until("a scrape of each server", TIMEOUT, async || {
         process.check().map_err(|error| error.to_string())?;
         let up = query(&address, "up").await?;
         for (server, metric) in &servers {
@@ -137,9 +136,8 @@ async fn alert_rules_load_and_every_dashboard_panel_has_data() {
     let cluster = cluster(dir.path()).await;
     let sinks = sinks(&cluster, dir.path()).await;
     let (_process, address) = prometheus(dir.path(), &servers(&cluster, &sinks));
-    let responses = wait::until("Prometheus", SCRAPED_WITHIN, async || {
-        api_get(&address, "/api/v1/rules").await
-    });
+    let responses =
+        wait::until("Prometheus", TIMEOUT, async || api_get(&address, "/api/v1/rules").await);
     let rules = responses.await.expect("the server responds");
     let loaded = rules["groups"][0]["rules"].as_array().expect("a list").len();
     assert_eq!(loaded, platbook_health::internal::alarms_file().matches("- alert: ").count());
@@ -149,7 +147,7 @@ async fn alert_rules_load_and_every_dashboard_panel_has_data() {
     let targets = panels.flat_map(|panel| panel["targets"].as_array().into_iter().flatten());
     let expressions: Vec<&str> = targets.filter_map(|target| target["expr"].as_str()).collect();
     assert!(expressions.len() > 20, "{}", expressions.len());
-    let shown = wait::until("data for every panel", SCRAPED_WITHIN, async || {
+    let shown = wait::until("data for every panel", TIMEOUT, async || {
         let body = format!("{{\"op\":\"upsert\",\"listing\":{}}}", listing(1, 1));
         let _ = http::post(&cluster.router_address, "/v1/listings", &[], body).await;
         let _ = http::get(&cluster.router_address, "/v1/zips/98103/listings", &[]).await;

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 use crate::installation;
 use crate::installation::{ZIPS, client, cluster_with, listing, split};
 use platbook_chaos_tests::beside::package_file;
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::run::Clocks;
 use platbook_chaos_tests::scrape::Scrape;
 use platbook_chaos_tests::{Cluster, Process, Program, http, wait};
@@ -24,7 +24,6 @@ const FLAGS: [&str; 6] =
 /// The number of listings that overflow the log, at about `BALLAST_BYTES` each.
 const BALLAST: usize = 400;
 const BALLAST_BYTES: usize = 80_000;
-const TIMEOUT: Duration = Duration::from_secs(60);
 const BINARY: &str = env!("CARGO_BIN_EXE_platbook");
 const DAY_SECONDS: i64 = 24 * 60 * 60;
 

@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::internal::{Machines, Processes};
 use platbook_chaos_tests::{Cluster, beside, http, wait};
 use platbook_client::group::{Batch, GroupOptions};
@@ -15,8 +16,6 @@ use platbook_protocol::rpc::{Propose, Proposed, RpcError};
 use platbook_protocol::{Digest, Revision, ShardId, Zip, codec};
 
 use crate::installation::{client, report, run};
-
-const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Returns a listing of about 7 KB, so that a thousand of them train a dictionary.
 fn listing(number: usize) -> String {

@@ -5,12 +5,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::installation::{client, cluster, command, put, split};
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::wait;
 use platbook_client::group::{Batch, GroupOptions, Handler};
 use platbook_client::{Client, Token};
 use serde_json::{Value, json};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
 const LISTINGS: usize = 12;
 
 /// The results of two group members, stored atomically with their positions.

@@ -3,13 +3,12 @@
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
-use std::time::Duration;
 
 use platbook_chaos_tests::cluster::free_addresses;
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::{Process, Program, http, wait};
 
 const BINARY: &str = env!("CARGO_BIN_EXE_platbook");
-const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The flags of one node.
 #[derive(Clone)]

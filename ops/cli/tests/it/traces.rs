@@ -2,17 +2,16 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use crate::installation::{cluster_of, listing};
 use platbook_chaos_tests::cluster::free_addresses;
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::{Cluster, Process, Program, http, wait};
 use serde_json::json;
 
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 /// The ID of the sender's span.
 const SENDER: &str = "00f067aa0ba902b7";
-const SHOWN_WITHIN: Duration = Duration::from_secs(30);
 
 /// Each expected span and its parent.
 const STEPS: [(&str, &str); 8] = [
@@ -101,7 +100,7 @@ async fn a_message_is_one_trace_from_the_queue_to_the_disk() {
     std::fs::set_permissions(&script, executable).expect("the script becomes executable");
     let cluster = cluster_of(dir.path(), &script).await;
     send(&cluster).await;
-    let shown = wait::until("the whole trace", SHOWN_WITHIN, async || {
+    let shown = wait::until("the whole trace", TIMEOUT, async || {
         collector.check().map_err(|error| error.to_string())?;
         check(&spans(&std::fs::read_to_string(collector.log()).expect("a log")))
     });

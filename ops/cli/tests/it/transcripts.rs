@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use platbook_chaos_tests::beside::package_path;
 use platbook_chaos_tests::cluster::free_addresses;
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::{Process, Program, http, wait};
 
 const BINARY: &str = env!("CARGO_BIN_EXE_platbook");
-const READY_WITHIN: Duration = Duration::from_secs(60);
 /// The router address used in the documentation.
 const ROUTER: &str = "127.0.0.1:8080";
 /// The queue address used in the documentation.
@@ -113,7 +113,7 @@ pub(crate) async fn installation(dir: &Path) -> (Process, String, String) {
         logs: dir.join("logs"),
     };
     let mut dev = Process::start(program).expect("it starts");
-    wait::until("the installation is ready", READY_WITHIN, async || {
+    wait::until("the installation is ready", TIMEOUT, async || {
         dev.check().map_err(|e| e.to_string())?;
         match http::get(router, "/readyz", &[]).await {
             Ok(response) if response.status == 200 => Ok(()),

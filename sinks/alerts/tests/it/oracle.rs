@@ -3,10 +3,10 @@
 //! exactly one must report each change.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use crate::service::{Alerts, client};
 use platbook_chaos_tests::beside::store;
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::wait;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -143,7 +143,7 @@ async fn wait_for_events(
         let found = log().await;
         if found.len() >= count { Ok(()) } else { Err(format!("{found:?}")) }
     };
-    wait::until("the emails of the round arrive", Duration::from_secs(60), check).await.unwrap();
+    wait::until("the emails of the round arrive", TIMEOUT, check).await.unwrap();
     alerts.wait_for_metric("outbox", |queued| queued == 0.0).await;
     log().await
 }

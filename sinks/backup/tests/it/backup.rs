@@ -4,16 +4,14 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::time::Duration;
 
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::{Cluster, Layout, wait};
 use platbook_client::Client;
 use platbook_client::changes::{ChangeOp, Event};
 use serde_json::Value;
 
 use crate::store::{program, succeeded};
-
-const WITHIN: Duration = Duration::from_secs(60);
 
 /// Prices by id.
 pub(crate) type Listings = BTreeMap<String, u64>;
@@ -57,7 +55,7 @@ impl Backup {
     /// Waits until the given time is restorable.
     pub(crate) async fn reaches(&self, moment: u64) {
         let moment = i64::try_from(moment).expect("a time");
-        wait::until("the time is restorable", WITHIN, async || {
+        wait::until("the time is restorable", TIMEOUT, async || {
             let (output, rows) = self.verify();
             let until = rows.last().and_then(|row| row["until"].as_str()?.parse().ok());
             let until = until.map_or(0, |until: jiff::Timestamp| until.as_millisecond());

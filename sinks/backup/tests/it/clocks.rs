@@ -1,7 +1,6 @@
 //! A backup that ran while most clocks were ahead is complete and restorable after the correction.
 
-use std::time::Duration;
-
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::operator::now_ms;
 use platbook_chaos_tests::run::Clocks;
 use platbook_chaos_tests::{Cluster, Layout, http, wait};
@@ -14,7 +13,7 @@ const HOUR_SECONDS: i64 = 3_600;
 /// Sets the clocks of two nodes ahead, and waits until the router follows them.
 async fn set_clocks(cluster: &Cluster, clocks: &Clocks, seconds: i64) {
     (0..2).for_each(|at| clocks.set(at, seconds).expect("the clock is set"));
-    wait::until("the cluster time changes", Duration::from_secs(60), async || {
+    wait::until("the cluster time changes", TIMEOUT, async || {
         let now = client(cluster).admin().cluster_status().await.ok().and_then(|status| status.now);
         let expected = now_ms().saturating_add_signed(seconds * 1_000);
         now.filter(|now| now.0.abs_diff(expected) < 5_000).ok_or("it has not")

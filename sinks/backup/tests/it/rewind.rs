@@ -1,8 +1,8 @@
 //! A backup meets a store whose disk was restored, or that has only declared a rewind.
 
 use std::process::Stdio;
-use std::time::Duration;
 
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::internal::{Machines, Processes};
 use platbook_chaos_tests::{Cluster, Process, Program, wait};
 
@@ -44,7 +44,7 @@ async fn a_member_exits_when_the_store_has_lost_what_it_has_backed_up() {
         cluster.ready().await.expect("the cluster is ready");
     }
     let mut member = command.stderr(Stdio::piped()).spawn().expect("the member starts");
-    let ended = wait::until("the member exits", Duration::from_secs(60), async || {
+    let ended = wait::until("the member exits", TIMEOUT, async || {
         member.try_wait().expect("a status").ok_or("it is running")
     })
     .await;
@@ -88,7 +88,7 @@ async fn a_running_backup_takes_a_new_snapshot_after_a_rewind_that_lost_nothing(
     }
     declare_rewind(&running[0].0, &cluster);
     for (backup, _) in &running {
-        let renewed = wait::until("a second series", Duration::from_secs(90), async || {
+        let renewed = wait::until("a second series", TIMEOUT, async || {
             let rows = backup.verify().1;
             let new = rows.iter().filter(|row| row["series"] == 2 && row["until"].is_string());
             if 2 * new.count() == rows.len() { Ok(()) } else { Err(format!("{rows:?}")) }

@@ -1,18 +1,16 @@
 //! A one-node store whose log can be trimmed, and which can be replaced at the same address.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use platbook_chaos_tests::cluster::free_addresses;
+pub(crate) use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::{Process, Program, beside, http, wait};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 
-/// The deadline of every wait in the suite.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(90);
 const SMALL_LOG: &str =
     "--log-segment-bytes=8388608 --log-bytes-max=8388608 --memory-max=134217728";
 /// Incompressible writes that exceed two log segments.

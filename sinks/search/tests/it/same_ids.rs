@@ -1,11 +1,11 @@
 //! Compares random searches with a brute-force reference implementation.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use crate::service::naive::{Listing, Search};
 use crate::service::{Service, client};
 use platbook_chaos_tests::beside::store;
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::operator::{Messages, Queue, Sales, now_ms};
 use platbook_chaos_tests::{Cluster, wait};
 use platbook_client::changes::{ChangeOp, Event};
@@ -31,12 +31,11 @@ async fn fill(cluster: &Cluster) {
         }
         queue.send(&batch).await.expect("the batch is queued");
     }
-    let drained =
-        wait::until("an empty queue", Duration::from_secs(60), async || match queue.left().await {
-            Ok(0) => Ok(()),
-            Ok(left) => Err(format!("{left} messages are left")),
-            Err(error) => Err(error.to_string()),
-        });
+    let drained = wait::until("an empty queue", TIMEOUT, async || match queue.left().await {
+        Ok(0) => Ok(()),
+        Ok(left) => Err(format!("{left} messages are left")),
+        Err(error) => Err(error.to_string()),
+    });
     drained.await.expect("the queue drains");
     // Add cases that the county data lacks.
     let client = client(cluster);

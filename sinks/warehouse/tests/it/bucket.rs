@@ -1,12 +1,9 @@
 //! Writes tables to an S3-compatible server and reads them with independent readers.
 
-use std::time::Duration;
-
 use crate::store::{Warehouse, client, cluster, put, python, s3, succeeded};
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::wait;
 use serde_json::json;
-
-const WITHIN: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tables_in_a_bucket_equal_the_store() {
@@ -28,7 +25,7 @@ async fn tables_in_a_bucket_equal_the_store() {
 
     // The store accepts writes while the bucket is stalled, and none of them is lost.
     let mut process = warehouse.follow();
-    wait::until("the process commits", WITHIN, async || {
+    wait::until("the process commits", TIMEOUT, async || {
         put(&client, 0, 1).await;
         match warehouse.run("status")["rows"].as_u64() {
             Some(91..) => Ok(()),

@@ -1,15 +1,14 @@
 //! The warehouse owns its consumer group when it runs with an ordinary client certificate.
 
 use std::path::Path;
-use std::time::Duration;
 
 use platbook_chaos_tests::authenticated::AuthenticatedStore;
 use platbook_chaos_tests::beside::{program, suggested};
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::{Process, Program, wait};
 use platbook_conformance::replace_dir;
 use serde_json::{Value, json};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
 const CATCH_UP: &str = "warehouse --to tables --until-now";
 const VERIFY: &str = "warehouse verify --at tables";
 

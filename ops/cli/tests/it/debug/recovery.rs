@@ -4,16 +4,14 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use platbook_chaos_tests::beside::{package_file, suggested};
 use platbook_chaos_tests::http::{self, Connection};
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::{Cluster, Process, beside};
 use serde_json::Value;
 
 use crate::installation::{cluster, listing, split};
-
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs `platbook` in `dir`, checks its exit code, and returns its standard output and error.
 fn run(dir: &Path, line: &str, code: i32) -> (String, String) {

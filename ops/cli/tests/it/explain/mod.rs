@@ -7,15 +7,14 @@ mod copies;
 mod outcomes;
 
 use std::process::{Command, Output};
-use std::time::Duration;
 
 use platbook_chaos_tests::cluster::free_addresses;
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::operator::now_ms;
 use platbook_chaos_tests::{Process, Program, http, wait};
 use serde_json::{Value, json};
 
 const BINARY: &str = env!("CARGO_BIN_EXE_platbook");
-const TIMEOUT: Duration = Duration::from_secs(60);
 const HOUR_MS: u64 = 3_600_000;
 
 /// A node with three shards and an embedded router.

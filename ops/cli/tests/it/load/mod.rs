@@ -9,9 +9,9 @@ mod spellings;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use crate::installation::{ZIPS, cluster, command, listing, report};
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::{Cluster, http, wait};
 use serde_json::{Value, json};
 
@@ -106,7 +106,7 @@ async fn an_interrupted_load_continues_where_it_stopped() {
         let kept = std::fs::read(&state).unwrap_or_default();
         serde_json::from_slice::<Value>(&kept).ok().and_then(|state| state["lines"].as_u64())
     };
-    wait::until("some lines are loaded", Duration::from_secs(30), async || {
+    wait::until("some lines are loaded", TIMEOUT, async || {
         lines().filter(|lines| *lines > 0).ok_or("none yet")
     })
     .await

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::{beside, http, wait};
 use platbook_listing::Date;
 use serde_json::{Value, json};
@@ -26,7 +26,7 @@ async fn expect(address: &str, path: &str, pointer: &str, expected: Value) -> Va
         let page = response.json();
         if page.pointer(pointer) == Some(&expected) { Ok(page) } else { Err(response.text()) }
     };
-    wait::until(path, Duration::from_secs(60), poll).await.expect("the expected value")
+    wait::until(path, TIMEOUT, poll).await.expect("the expected value")
 }
 
 /// Returns 150 sales with coordinates in one ZIP and 150 without in another, at $250 per foot.

@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 use platbook_chaos_tests::cluster::free_addresses;
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::{Process, Program, beside, http, wait};
 use platbook_listing::spellings::Sample;
 use platbook_listing::{Market, Status};
@@ -14,7 +14,6 @@ use serde_json::{Value, json};
 
 const BINARY: &str = env!("CARGO_BIN_EXE_platbook");
 const SPELLINGS: usize = 12;
-const TIMEOUT: Duration = Duration::from_secs(120);
 const KINDS: [(Market, Status); 5] = [
     (Market::Sale, Status::Active),
     (Market::Sale, Status::Closed),

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use platbook_chaos_tests::beside::package_path;
 use platbook_chaos_tests::beside::{self, program};
+pub(crate) use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::{Cluster, Process, Program, cluster, http, wait};
 use platbook_client::Client;
 use serde_json::{Value, json};
 
 use self::postgres::Postgres;
 
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(90);
 pub(crate) const LISTING_PAGE: &str = "https://homes.example.com/{id}";
 /// The sum of `VALID_FOR` and `RENDER_TIME_MAX` in `deliver::recheck`, rounded up.
 const CHECK_SECONDS_MAX: f64 = 6.0;

@@ -1,14 +1,12 @@
 //! A backup that has lost a file takes a new snapshot.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::{Process, Program, wait};
 
 use crate::backup::{Backup, empty_cluster, listings, report};
 use crate::store::{client, program, put};
-
-const WITHIN: Duration = Duration::from_secs(90);
 
 fn first_file(series: &Path) -> PathBuf {
     let files = series.read_dir().expect("it exists").map(|file| file.expect("a file").path());
@@ -77,7 +75,7 @@ async fn an_idle_member_of_a_group_renews_only_the_pruned_partition() {
     let _member = member.expect("it starts");
     backup.reaches(0).await;
     prune(&backup.place.join("slots/00000-32767/00000001"));
-    let renewed = wait::until("the partition has a new snapshot", WITHIN, async || {
+    let renewed = wait::until("the partition has a new snapshot", TIMEOUT, async || {
         let rows = backup.verify().1;
         let complete = rows.iter().filter(|row| row["until"].is_string());
         let series: Vec<_> = complete.filter_map(|row| row["series"].as_u64()).collect();

@@ -144,7 +144,7 @@ async fn every_route_refuses_a_stranger_and_all_that_a_removed_member_held() {
     assert_shut_out(&firm, "console", &analyst).await;
     for stream in streams {
         assert_eq!(stream.status(), 200);
-        let end = tokio::time::timeout(TIMEOUT / 2, stream.into_body().collect()).await;
+        let end = tokio::time::timeout(TIMEOUT / 4, stream.into_body().collect()).await;
         assert!(end.expect("the stream ends").is_err(), "the stream looks complete");
     }
     for (service, user) in [("replica", &analyst), ("public", &analyst), ("public", &reader)] {

@@ -4,12 +4,13 @@ use std::collections::HashMap;
 use std::fs;
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use http::{Request, Response};
 use http_body_util::BodyExt;
 use platbook_chaos_tests::beside::program;
+pub(crate) use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::{Process, Program, cluster, wait};
 use platbook_http::{Client, StreamingBody};
 use platbook_server::access::crypto;
@@ -17,7 +18,6 @@ use platbook_tls::{Identity, IdentityUsage, Source};
 use serde_json::json;
 use tempfile::TempDir;
 
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(90);
 const GUARD: &str = "--auth --access access.toml";
 
 /// The processes and their working directory. Dropping it kills them.

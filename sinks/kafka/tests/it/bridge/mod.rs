@@ -13,6 +13,7 @@ use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use platbook_chaos_tests::beside::{package_path, program, suggested};
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::internal::{Machines, Processes};
 use platbook_chaos_tests::{Cluster, Process, Program, beside, wait};
 use platbook_client::Client;
@@ -27,8 +28,6 @@ const BINARY: &str = env!("CARGO_BIN_EXE_platbook-kafka");
 const LISTINGS: usize = 40;
 const KILLS: usize = 4;
 const TOPIC: &str = "homes";
-/// The deadline for steps whose duration is not under test.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 type Brokers = MockCluster<'static, DefaultProducerContext>;
 
@@ -290,7 +289,7 @@ async fn a_new_topic_is_compacted_and_an_expiring_one_is_reported() {
         logs: setting.dir.path().join("logs"),
     })
     .expect("the bridge starts");
-    wait::until("the policy is reported", Duration::from_secs(60), async || {
+    wait::until("the policy is reported", TIMEOUT, async || {
         let log = std::fs::read_to_string(bridge.log()).unwrap_or_default();
         if log.contains("has cleanup.policy=delete") { Ok(()) } else { Err(log) }
     })

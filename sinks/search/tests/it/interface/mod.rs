@@ -6,6 +6,7 @@ mod typed;
 
 use crate::service::{Service, client};
 use platbook_chaos_tests::beside::store;
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::operator::now_ms;
 use platbook_chaos_tests::{http, wait};
 use serde_json::{Value, json};
@@ -54,14 +55,14 @@ async fn the_api_searches_rebuilds_and_verifies() {
     let before = index().await;
     let response = http::post(&service.address, "/v1/search/rebuild", &[], "").await;
     assert_eq!(response.expect("the service responds").status, 202);
-    let rebuilt = wait::until("another index", std::time::Duration::from_secs(30), async || {
+    let rebuilt = wait::until("another index", TIMEOUT, async || {
         assert_eq!(ids(&service.get("/v1/search?q=roof").await), ["b"]);
         if index().await == before { Err("not yet") } else { Ok(()) }
     });
     rebuilt.await.expect("the index is replaced");
     let response = http::post(&service.address, "/v1/search/verify", &[], "").await;
     assert_eq!(response.expect("the service responds").status, 202);
-    let verified = wait::until("a comparison", std::time::Duration::from_secs(60), async || {
+    let verified = wait::until("a comparison", TIMEOUT, async || {
         let run = service.get("/v1/search/status").await["verified"].clone();
         if run["found"].is_null() { Err(run.to_string()) } else { Ok(run["found"].clone()) }
     });

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 use platbook_chaos_tests::beside::{package_path, package_text, program, store};
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::{Cluster, http, wait};
 use serde_json::{Value, json};
 
@@ -101,7 +101,7 @@ async fn a_released_index_refuses_the_filters_until_it_has_been_rebuilt() {
     assert_eq!(service.error("/v1/search?source=coast").await, (503, "not_ready".to_string()));
 
     std::fs::remove_dir(&obstacle).expect("the directory is removed");
-    let rebuilt = wait::until("the new index", Duration::from_secs(60), async || {
+    let rebuilt = wait::until("the new index", TIMEOUT, async || {
         let status = service.get("/v1/search/status").await;
         if status["current"]["outdated"] == false { Ok(()) } else { Err(status.to_string()) }
     });

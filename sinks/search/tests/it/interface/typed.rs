@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 use platbook_chaos_tests::beside::store;
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::{Cluster, http, wait};
 use platbook_http::encode;
 use serde_json::{Value, json};
@@ -158,7 +158,7 @@ async fn a_new_mapping_rebuilds_the_index_and_hides_listings_immediately() {
         assert_eq!(service.error("/v1/clusters?bounds=1,1,2,2&zoom=8").await.0, 503);
     }
     fs::remove_dir(obstacle).unwrap();
-    let rebuilt = wait::until("the new index", Duration::from_secs(60), async || {
+    let rebuilt = wait::until("the new index", TIMEOUT, async || {
         if service.ids("max_price=7").await.1 == 2 { Ok(()) } else { Err("prices are missing") }
     });
     rebuilt.await.unwrap();

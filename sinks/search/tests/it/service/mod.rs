@@ -7,13 +7,11 @@ use std::process::Command;
 use std::time::Duration;
 
 use platbook_chaos_tests::beside::{self, program};
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::{Cluster, Process, Program, cluster, http, wait};
 use platbook_client::Client;
 use platbook_protocol::problem::Problem;
 use serde_json::Value;
-
-/// Time allowed for an index to catch up.
-const BUILT_WITHIN: Duration = Duration::from_secs(60);
 
 /// Returns a client whose deadline outlasts the injected faults.
 pub(crate) fn client(cluster: &Cluster) -> Client {
@@ -121,7 +119,7 @@ impl Service {
 
     /// Waits until the index includes every write acknowledged before `now`.
     pub(crate) async fn catch_up(&self, now: u64) {
-        let caught_up = wait::until("the index", BUILT_WITHIN, async || {
+        let caught_up = wait::until("the index", TIMEOUT, async || {
             let at = self.get("/v1/search/status").await["current"]["at"].as_u64();
             if at.is_some_and(|at| at > now) { Ok(()) } else { Err(format!("it is at {at:?}")) }
         });

@@ -3,6 +3,7 @@
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::{beside, http, wait};
 use platbook_client::Client;
 use platbook_program::output;
@@ -14,7 +15,6 @@ use serde_json::{Value, json};
 
 use crate::store::{Warehouse, client, id};
 
-const WITHIN: Duration = Duration::from_secs(90);
 const BACKLOG: &str = "platbook_warehouse_compaction_backlog_files";
 const COMPACTED: &str = "platbook_warehouse_compacted_files_total";
 const DERIVED_AT: &str = "platbook_warehouse_derived_timestamp_seconds";
@@ -67,7 +67,7 @@ fn listing(rng: &mut StdRng, listings: usize, words: usize) -> (String, String) 
 
 /// Keeps writing until any of the members has a positive value of a metric.
 async fn write_until(client: &Client, rng: &mut StdRng, members: &[Member], metric: &str) {
-    wait::until(metric, WITHIN, async || {
+    wait::until(metric, TIMEOUT, async || {
         for _ in 0..4 {
             let (id, body) = listing(rng, 60, 1);
             client.put(id.clone(), body).await.expect("is written");

@@ -1,14 +1,13 @@
 //! An S3-compatible test server: moto, or the MinIO program that `MINIO` names.
 
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 use platbook_chaos_tests::cluster::free_addresses;
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::{http, wait};
 
 use super::{python, succeeded};
 
-const WITHIN: Duration = Duration::from_secs(60);
 const CREATE: &str = "import boto3, sys; boto3.client('s3').create_bucket(Bucket=sys.argv[1])";
 
 /// The environment variables that point a client at the server.
@@ -54,7 +53,7 @@ pub(crate) async fn start(bucket: &str) -> (Server, Env) {
     let command = command.stdout(Stdio::null()).stderr(Stdio::null());
     let server = Server(command.spawn().expect("it starts"), dir);
     let probe = if minio.is_some() { "/minio/health/cluster" } else { "/" };
-    wait::until("the bucket's server answers", WITHIN, async || {
+    wait::until("the bucket's server answers", TIMEOUT, async || {
         let response = http::get(&address, probe, &[]).await.map_err(|error| error.to_string())?;
         if response.status == 200 { Ok(()) } else { Err(response.text()) }
     })

@@ -10,7 +10,7 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::{Site, WITHIN};
+use super::{Site, TIMEOUT};
 use crate::backup::{listings, report, time};
 use crate::store::{id, put, quiet_moment, succeeded};
 
@@ -44,7 +44,7 @@ pub(super) async fn catch_up(site: &Site, members: usize, shards: usize) {
         ensure!(current.count() == shards, "{rows:?}");
         Ok(())
     };
-    wait::until("the group has caught up", WITHIN, check).await.expect("it does");
+    wait::until("the group has caught up", TIMEOUT, check).await.expect("it does");
 }
 
 /// Forwards connections to the router, and counts the acknowledgements in them.
@@ -83,14 +83,14 @@ async fn the_batches_of_one_file_are_acknowledged_together() {
         ensure!(shown["lag"] == "0" && shown["members"][0].is_object(), "{shown}");
         Ok(())
     };
-    wait::until("the member has joined", WITHIN, has_no_lag).await.expect("it does");
+    wait::until("the member has joined", TIMEOUT, has_no_lag).await.expect("it does");
 
     // The router ends a batch every second.
     let started = Instant::now();
     for price in (1..).take_while(|_| started.elapsed() < Duration::from_secs(18)) {
         put(&site.client, 0, price).await;
     }
-    wait::until("the group has caught up", WITHIN, has_no_lag).await.expect("it does");
+    wait::until("the group has caught up", TIMEOUT, has_no_lag).await.expect("it does");
     let sent = count.load(Ordering::Relaxed);
     assert!((1..=10).contains(&sent), "{sent} acknowledgements");
 }
@@ -124,5 +124,5 @@ async fn a_group_backs_up_through_a_split_and_a_killed_member() {
         report(&site.run("platbook-restore", &["--at", &at]));
         assert_eq!(listings(&site.client).await, expected);
     }
-    assert!(!second.ended_within(WITHIN).await.expect("it refuses the new cluster").success());
+    assert!(!second.ended_within(TIMEOUT).await.expect("it refuses the new cluster").success());
 }

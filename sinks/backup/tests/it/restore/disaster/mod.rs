@@ -9,16 +9,14 @@ mod services;
 
 use std::path::PathBuf;
 use std::process::{Command, Output};
-use std::time::Duration;
 
 use platbook_chaos_tests::cluster::free_addresses;
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::{Process, Program, http, wait};
 use platbook_client::Client;
 use serde_json::Value;
 
 use crate::store::{program, succeeded};
-
-const WITHIN: Duration = Duration::from_secs(90);
 
 struct Site {
     node: Option<Process>,
@@ -42,7 +40,7 @@ impl Site {
             router: None,
             client: Client::new(format!("http://{}", free[0]))
                 .expect("a URL")
-                .with_deadline(WITHIN),
+                .with_deadline(TIMEOUT),
             address: free.remove(0),
             node_address: free.remove(0),
             ordering,
@@ -113,6 +111,6 @@ impl Site {
             anyhow::ensure!(response.status == 503 && text.contains(cause), text);
             Ok(())
         };
-        wait::until("the router reports the cause", WITHIN, check).await.expect("it does");
+        wait::until("the router reports the cause", TIMEOUT, check).await.expect("it does");
     }
 }

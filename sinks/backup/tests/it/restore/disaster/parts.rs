@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::group::{catch_up, member};
 use super::ordering::{contents, deliver, feed, quarantine};
-use super::{Site, WITHIN};
+use super::{Site, TIMEOUT};
 use crate::backup::time;
 use crate::store::{quiet_moment, succeeded};
 
@@ -25,7 +25,7 @@ async fn logged(process: &Process, text: &str) -> String {
         let log = std::fs::read_to_string(process.log()).expect("it has a log");
         log.lines().find(|line| line.contains(text)).map(String::from).ok_or(log)
     };
-    wait::until(text, WITHIN, find).await.expect("it is logged")
+    wait::until(text, TIMEOUT, find).await.expect("it is logged")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -67,7 +67,7 @@ async fn parts_share_the_bytes_and_keep_the_ordering_through_kills_and_a_split()
         parts[..2].iter_mut().for_each(|part| part.start_again().unwrap());
         let mut bytes = Vec::new();
         for part in &mut parts {
-            assert!(part.ended_within(WITHIN).await.unwrap().success());
+            assert!(part.ended_within(TIMEOUT).await.unwrap().success());
             let report: Value = serde_json::from_str(&logged(part, r#""bytes""#).await).unwrap();
             bytes.push(report["bytes"].as_f64().unwrap());
         }

@@ -12,7 +12,7 @@ use platbook_server::Clock;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::{Site, WITHIN};
+use super::{Site, TIMEOUT};
 use crate::store::put;
 
 /// A sink that records what it receives.
@@ -57,7 +57,7 @@ impl Recorder {
     /// Waits for `count` events and takes them, sorted by name.
     async fn take(&self, count: usize) -> String {
         let mut seen = self.seen.subscribe();
-        drop(tokio::time::timeout(WITHIN, seen.wait_for(|seen| seen.len() >= count)).await);
+        drop(tokio::time::timeout(TIMEOUT, seen.wait_for(|seen| seen.len() >= count)).await);
         let mut seen = self.seen.send_replace(Vec::new());
         seen.sort_unstable();
         seen.join(" ")
@@ -130,7 +130,7 @@ async fn routers_name_the_cause_and_sinks_receive_restored_rows_as_state() {
     let newcomer = Recorder::start(&site, Some(GapPolicy::Skip));
     assert_eq!(newcomer.take(2).await, "begin end");
     let pending = async || copy.monitor.pending_restore().ok_or("no restore is pending");
-    let waiting = platbook_chaos_tests::wait::until("a restore is pending", WITHIN, pending);
+    let waiting = platbook_chaos_tests::wait::until("a restore is pending", TIMEOUT, pending);
     waiting.await.expect("the sink reports the pending restore");
 
     // The restore is interrupted, and the whole cluster restarts.

@@ -4,6 +4,7 @@
 //! sales keep the market refitting throughout.
 
 use std::cell::Cell;
+use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use tokio::time::{Instant, interval};

@@ -11,16 +11,15 @@ mod strategy;
 use std::fs::File;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 use platbook_chaos_tests::beside::{self, program};
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::operator::now_ms;
 use platbook_chaos_tests::{Cluster, Process, Program, cluster, http, wait};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 const SALES: &str = "../../ops/demo/data/king-county-sales.csv.gz";
-const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Returns the sales whose ZIP starts with `prefix` as closed listings, by date.
 fn sales(prefix: &str) -> Vec<Value> {

@@ -5,9 +5,9 @@ use std::fmt::Debug;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
 use platbook_chaos_tests::beside::{program, store};
+pub(super) use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::internal::{Machines, Processes};
 use platbook_chaos_tests::operator::now_ms;
 use platbook_chaos_tests::{Cluster, Scrape, http, wait};
@@ -16,8 +16,6 @@ use tempfile::TempDir;
 
 use super::TestEngine;
 use crate::service::{Service, client};
-
-pub(super) const TIMEOUT: Duration = Duration::from_secs(90);
 
 pub(super) struct Site {
     pub(super) engine: TestEngine,
