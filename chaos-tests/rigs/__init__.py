@@ -6,5 +6,6 @@
 - `pull` imitates a RESO Web API.
 - `truth` compares every answer with a simulated market.
 - `availability` and `kubernetes` kill the processes of replicated installations.
+- `released` runs the tests of earlier releases.
 - `capacity` measures the whole system.
 """

@@ -20,6 +20,8 @@ class Failure:
     output: list[str]
     """Texts that the failed test prints."""
     reason: str
+    is_race: bool = False
+    """Whether the failure depends on timing, so that the test may also pass."""
 
 
 @dataclass(frozen=True)
@@ -106,7 +108,7 @@ def judge(status: int | None, output: str, listed: Failure | None) -> Verdict:
         # `unittest` reports success for a test that it has not run.
         if re.search(r"^OK \(skipped", output, re.MULTILINE):
             return Verdict.SKIPPED
-        return Verdict.PASSED if listed is None else Verdict.PASSED_BUT_LISTED
+        return Verdict.PASSED if listed is None or listed.is_race else Verdict.PASSED_BUT_LISTED
     if listed is None:
         return Verdict.FAILED
     # A listed failure must not hide that of another subtest.

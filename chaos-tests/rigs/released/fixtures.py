@@ -63,7 +63,8 @@ class Fixtures:
         self.processes: list[Process] = []
 
     def _start(self, name: str, *words: str, log: Path | None = None) -> Process:
-        env = os.environ | {"PLATBOOK_PARENT": str(os.getpid())}
+        # Routine log lines would bury the script's own output.
+        env = os.environ | {"PLATBOOK_PARENT": str(os.getpid()), "PLATBOOK_LOG": "warn"}
         self.processes.append(Process(name, [self.platbook, name, *words], log, env=env))
         return self.processes[-1]
 
@@ -81,8 +82,8 @@ class Fixtures:
             self._start("node", *flags.split(), "--shards=4")
         router = self._serve("router", f"--nodes={','.join(addresses.values())}")
         os.environ["PLATBOOK_ROUTER"] = f"http://{router}"
-        # A router is ready before every shard has a leader.
-        until("the store serves", lambda: call(f"http://{router}/v1/export") is not None)
+        # A router is ready before the shards have leaders.
+        until("the store serves", lambda: call(f"http://{router}/v1/listings?ids=a,b,c,d,e,f,g,h"))
         return router
 
     def _put(self, router: str, listings: Iterable[Mapping[str, object]]) -> None:

@@ -38,6 +38,12 @@ class Rules(unittest.TestCase):
         accepted = [one for one in Verdict if not one.is_error]
         self.assertEqual(accepted, [Verdict.PASSED, Verdict.EXCUSED])
 
+    def test_a_race_may_pass_but_not_fail_otherwise(self) -> None:
+        text = LIST.replace("output =", "is_race = true\noutput =")
+        listed = Exceptions.parse(text).failure("old", "pull.py photos")
+        self.assertIs(judge(0, "", listed), Verdict.PASSED)
+        self.assertIs(judge(1, "ValueError", listed), Verdict.FAILED_OTHERWISE)
+
     def test_a_script_is_run_or_listed_and_an_entry_names_something(self) -> None:
         exceptions = Exceptions.parse(LIST)
         self.assertEqual([*exceptions.mistakes("old", ["pull.py photos"], ["bench/a.py"])], [])
