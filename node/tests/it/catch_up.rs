@@ -8,11 +8,10 @@ use platbook_protocol::{NodeId, Seq, ShardId, Zip};
 use serde_json::json;
 use tokio::time::Instant;
 
-use crate::harness::Cluster;
+use crate::harness::{Cluster, TIMEOUT};
 
 const ZIP: Zip = Zip::Code(*b"98103");
 const SHARD: ShardId = ShardId(1);
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn retained(cluster: &Cluster, node: NodeId) -> ReplicaReport {
     let report: NodeReport = cluster.call(node, "/rpc/measures", &GetMeasures {}).await;
@@ -106,6 +105,24 @@ async fn a_wiped_node_is_ready_only_once_it_votes_and_then_stays_ready_alone() {
     cluster.stop(NodeId(2)).await;
     cluster.until(wiped, "platbook_node_replicas_behind", |behind| behind >= 2.0).await;
     assert_eq!(readiness(&cluster, wiped).await, "ready\n");
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_strict_readiness_a_node_is_unready_while_it_is_alone() {
+    let mut cluster = Cluster::start(3, 1).await;
+    cluster.ready().await;
+    let strict = NodeId(3);
+    cluster.stop(strict).await;
+    cluster.tuning.has_strict_readiness = true;
+    cluster.start_node(strict);
+    cluster.until(strict, "platbook_node_ready", |ready| ready == 1.0).await;
+
+    cluster.stop(NodeId(1)).await;
+    cluster.stop(NodeId(2)).await;
+    cluster.until(strict, "platbook_node_ready", |ready| ready == 0.0).await;
+    cluster.start_node(NodeId(1));
+    cluster.until(strict, "platbook_node_ready", |ready| ready == 1.0).await;
     cluster.stop_all().await;
 }
 

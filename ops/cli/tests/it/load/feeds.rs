@@ -1,10 +1,10 @@
 //! Loads of real-world inputs: portal exports, mapped fields and copies with repeated listings.
 
 use std::process::{Command, Output};
-use std::time::Duration;
 
 use platbook_chaos_tests::beside::package_path;
 use platbook_chaos_tests::cluster::free_addresses;
+use platbook_chaos_tests::internal::TIMEOUT;
 use platbook_chaos_tests::{Process, Program, beside, http, wait};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -36,6 +36,10 @@ impl Site {
     }
 
     async fn start(&self) -> Process {
+        self.start_with(&[]).await
+    }
+
+    async fn start_with(&self, flags: &[String]) -> Process {
         let dir = self.dir.path().display();
         let mut args = vec![
             "dev".to_string(),
@@ -46,6 +50,7 @@ impl Site {
             format!("--feed={}", free_addresses(1).unwrap()[0]),
         ];
         args.extend(["search", "alerts", "warehouse", "console"].map(|s| format!("--without={s}")));
+        args.extend_from_slice(flags);
         let process = Process::start(Program {
             name: "dev".to_string(),
             binary: BINARY.into(),
@@ -241,18 +246,21 @@ fn a_dry_run_shows_where_a_mapping_puts_a_column() {
 #[tokio::test]
 async fn dev_prints_the_services_for_explain_to_check() {
     let site = Site::new("");
-    let dev = site.start().await;
+    // Comps listens eight ports above the base port.
+    let comps = free_addresses(1).unwrap().remove(0);
+    let base_port = comps.parse::<std::net::SocketAddr>().unwrap().port() - 8;
+    let dev = site.start_with(&[format!("--base-port={base_port}")]).await;
     site.run("load redfin.csv");
     let printed = async || {
         let log = std::fs::read_to_string(dev.log()).unwrap();
         let value = log.lines().find_map(|line| line.split_once("export PLATBOOK_MONITOR="));
         value.map(|(_, value)| value.to_string()).ok_or(log.clone())
     };
-    let monitor = wait::until("dev has started", Duration::from_secs(60), printed).await.unwrap();
+    let monitor = wait::until("dev has started", TIMEOUT, printed).await.unwrap();
     let explained = site.run(&format!("explain R1 --monitor {monitor}"));
     assert!(String::from_utf8_lossy(&explained.stdout).contains("comps"), "{explained:?}");
     let log = std::fs::read_to_string(dev.log()).unwrap();
     assert!(log.contains(&format!("export PLATBOOK_ROUTER=http://{}\n", site.router)), "{log}");
-    assert!(log.contains("export PLATBOOK_COMPS=http://"), "{log}");
+    assert!(log.contains(&format!("export PLATBOOK_COMPS=http://{comps}\n")), "{log}");
     beside::ready(monitor.rsplit_once("ingest=http://").unwrap().1).await.unwrap();
 }
