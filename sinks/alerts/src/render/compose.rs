@@ -319,9 +319,10 @@ mod tests {
 
     #[test]
     fn a_dot_between_bare_line_endings_does_not_end_the_message() {
-        let body = SinglePart::plain("a home\r.\rRSET\n.\nRSET".to_string());
-        let written = String::from_utf8(body.formatted()).unwrap();
-        let message = normalize_line_endings(&written);
+        let text = "a home\r.\rRSET\n.\nRSET";
+        // lettre encodes a bare CR in a body, but the normalization does not rely on that.
+        let written = String::from_utf8(SinglePart::plain(text.to_string()).formatted()).unwrap();
+        let message = normalize_line_endings(&(written + text));
         assert!(message.split("\r\n").all(|line| !line.contains(['\r', '\n'])), "{message:?}");
         assert!(message.contains("a home\r\n.\r\nRSET\r\n.\r\nRSET"), "{message:?}");
     }
