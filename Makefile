@@ -227,6 +227,8 @@ compat: setup ## Check compatibility with each release, including a live upgrade
 	    "$(CARGO_TARGET_DIR)/debug/platbook" chaos upgrade --from "$$old" --seed $(SEED); \
 	done
 	@old=$$(ops/setup/released.sh a201da72); PLATBOOK_RELEASED=$$old $(TEST) --test cli -- production::
+	@"$(PLATBOOK_PYTHON)" -B -m unittest --quiet rigs.released.test_exceptions
+	@"$(PLATBOOK_PYTHON)" -B -m rigs.released --programs "$(CARGO_TARGET_DIR)/debug" $(RELEASES)
 
 ##@ Packages and documentation
 
