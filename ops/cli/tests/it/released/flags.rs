@@ -6,12 +6,13 @@ use std::net::TcpListener;
 use std::process::{Command, Output, Stdio};
 
 /// The arguments of each release, in the format that `flags.py` describes.
-const RELEASES: [&str; 5] = [
+const RELEASES: [&str; 6] = [
     include_str!("../../released/flags-21cce93.txt"),
     include_str!("../../released/flags-2d7497f.txt"),
     include_str!("../../released/flags-eae539f.txt"),
     include_str!("../../released/flags-a201da72.txt"),
     include_str!("../../released/flags-61b3f478.txt"),
+    include_str!("../../released/flags-25d5e924.txt"),
 ];
 /// The flags that every program accepts.
 const GLOBAL: [&str; 3] = ["--config", "--log-format", "--log"];
