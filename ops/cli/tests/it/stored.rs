@@ -1,6 +1,7 @@
 //! The current programs open the data of each release, continue from it and upgrade it.
 //! `stored/make.sh` creates the sample of 21cce93, `stored/format_2.py` that of 2d7497f, and
-//! `stored/release_COMMIT.py` those of later releases.
+//! `stored/release_COMMIT.py` those of later releases. `stored/serve_COMMIT.py` creates the data
+//! directory and the backup of `platbook serve`.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -142,10 +143,25 @@ fn the_data_of_the_fourth_release_keeps_working() {
     run_sample("tests/stored/release_a201da72.py", "check-data");
 }
 
-/// This also checks the interfaces of the third and the fourth release.
 #[test]
-fn the_data_and_interfaces_of_the_fifth_release_keep_working() {
-    run_sample("tests/stored/release_61b3f478.py", "check");
+fn the_data_of_the_fifth_release_keeps_working() {
+    run_sample("tests/stored/release_61b3f478.py", "check-data");
+}
+
+/// This also checks the interfaces of the third to the fifth release.
+#[test]
+fn the_data_and_interfaces_of_the_sixth_release_keep_working() {
+    run_sample("tests/stored/release_25d5e924.py", "check");
+}
+
+#[test]
+fn a_server_of_the_sixth_release_starts_with_its_members_keys_and_upload() {
+    run_sample("tests/stored/serve_25d5e924.py", "check");
+}
+
+#[test]
+fn a_server_of_the_sixth_release_is_restored_from_its_backup() {
+    run_sample("tests/stored/serve_25d5e924.py", "check-restore");
 }
 
 #[test]
@@ -153,6 +169,7 @@ fn the_data_and_interfaces_of_the_fifth_release_keep_working() {
 fn the_interfaces_of_earlier_releases_work_on_their_own_data() {
     run_sample("tests/stored/release_eae539f.py", "check");
     run_sample("tests/stored/release_a201da72.py", "check");
+    run_sample("tests/stored/release_61b3f478.py", "check");
 }
 
 #[tokio::test]

@@ -114,6 +114,8 @@ def metrics(server: str) -> Iterator[str]:
             for label in re.findall(r'\w+="[^"]*"', line):
                 # Every release has another version.
                 label = "version" if label.startswith("version=") else label
+                # `released.sh` builds without debug assertions, unlike the tests.
+                label = 'build="development"' if label == 'build="release"' else label
                 yield f"{server} series {sample[0]} {label}"
 
 

@@ -17,7 +17,7 @@ from rigs.launcher import Process, until
 host = ""
 SERVERS = """node router search alerts console ingest feed tls-router empty-node empty-router
 comps warehouse backup public-console postgres postgres-alerts restored-alerts relay
-provider pull""".split()
+provider pull acme-console serve""".split()
 TABLES = ["listing_changes", "listing_history", "zip_days"]
 # The tables store the member's name, which would otherwise be the host name.
 WAREHOUSE = "warehouse --to warehouse --member one"

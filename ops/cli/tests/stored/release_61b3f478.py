@@ -2,6 +2,7 @@
 
     release_61b3f478.py create PROGRAMS    writes release-61b3f478.tar.gz and its contract
     release_61b3f478.py check PROGRAMS
+    release_61b3f478.py check-data PROGRAMS    omits the contract, which a later sample covers
 
 PROGRAMS is a directory; `ops/setup/released.sh --all 61b3f478` builds the release's programs.
 PYTHONPATH must have the Python client that belongs to them.
@@ -104,7 +105,7 @@ def update_mirror(site: Installation) -> int:
 
 class FifthRelease(FourthRelease):
     level = 6
-    covers = ("release-eae539f", "release-a201da72")
+    covers: tuple[str, ...] = ("release-eae539f", "release-a201da72")
     env = {"PLATBOOK_PHOTOS": "photos"}
 
     def fill_store(self) -> None:

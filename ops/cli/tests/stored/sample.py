@@ -1,6 +1,7 @@
 """The steps that the samples of all releases share: archiving, comparing and the command line."""
 
 import json
+import re
 import shutil
 import subprocess
 import sys
@@ -11,6 +12,9 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from installation import Installation, address, changes, listings, put
+
+# Comps used to declare that its responses have no further fields, although a release can add some.
+CLOSED_RESPONSE = re.compile(r"comps components\.schemas\.\S+\.additionalProperties False")
 
 
 def includes(found: Any, released: Any) -> bool:
@@ -95,4 +99,5 @@ class Sample(NamedTuple):
         observed = self.observe(programs)
         files = [contract, *(contract.with_name(f"{name}-contract.txt") for name in self.covers)]
         missing = sorted({line for file in files for line in file.read_text().splitlines()} - observed)
+        missing = [line for line in missing if not CLOSED_RESPONSE.fullmatch(line)]
         assert not missing, "released interfaces are missing or changed:\n" + "\n".join(missing)
