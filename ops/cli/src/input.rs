@@ -7,15 +7,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, ensure};
 use bytes::Bytes;
 use platbook_input::internal::ends_inside_row;
 use platbook_input::{BadRecord, Shape};
 use platbook_protocol::listing::Zone;
-use platbook_source::internal::{Completeness, has_fixed_columns, id_prefix};
+use platbook_source::internal::{Completeness, VerbatimArgs, has_fixed_columns, id_prefix};
 use platbook_source::internal::{check_flags_ahead, check_flags_of, is_verbatim};
 use platbook_source::{Keys, Source, SourceArgs};
 
+use crate::own_files::{VERBATIM_HINT, undo_message};
 use crate::screen::Screen;
 
 /// The location of a record: the index of its file, and its line or record number.
@@ -30,9 +31,30 @@ pub(crate) struct InputArgs {
     /// router's]
     #[arg(long, value_name = "ZONE")]
     pub(crate) time_zone: Option<Zone>,
+    /// The advice to pass `--verbatim`, where that flag could help.
+    #[arg(skip)]
+    pub(crate) hint: Option<&'static str>,
+}
+
+/// Adds a hint to the error about an unclear display flag.
+fn with_hint(error: anyhow::Error, hint: Option<&str>) -> anyhow::Error {
+    match hint {
+        Some(hint) => anyhow!("{error:#}\nhint: {hint}"),
+        None => error,
+    }
 }
 
 impl InputArgs {
+    /// Applies the `--verbatim` flag of a command that reads `files`.
+    pub(crate) fn set_verbatim(&mut self, verbatim: VerbatimArgs, files: &[PathBuf]) {
+        verbatim.apply_to(&mut self.source);
+        let is_table = |file: &PathBuf| {
+            file.extension().is_some_and(|end| end == "csv" || end == "tsv" || end == "xlsx")
+        };
+        let could_help = !verbatim.is_set() && !files.iter().all(is_table);
+        self.hint = could_help.then_some(VERBATIM_HINT);
+    }
+
     /// Returns the records of `files` in order; `-` is standard input. `bytes_read` counts the
     /// bytes consumed, before decompression.
     pub(crate) fn records(
@@ -42,7 +64,7 @@ impl InputArgs {
         bytes_read: Arc<AtomicU64>,
     ) -> anyhow::Result<Records> {
         let source = self.source.open(keys)?;
-        check_flags_ahead(&source, files)?;
+        check_flags_ahead(&source, files).map_err(|error| with_hint(error, self.hint))?;
         Ok(Records {
             files: files.to_vec(),
             source,
@@ -55,6 +77,8 @@ impl InputArgs {
             completeness: Completeness::default(),
             has_fixed_columns: false,
             rejects_blank: false,
+            hint: self.hint,
+            is_undo_file: false,
         })
     }
 }
@@ -82,6 +106,9 @@ pub(crate) struct Records {
     /// Set once a file is seen to be a table or a `$select` page.
     pub(crate) has_fixed_columns: bool,
     rejects_blank: bool,
+    hint: Option<&'static str>,
+    /// Whether `--verbatim` has found only undo messages in the current file.
+    is_undo_file: bool,
 }
 
 /// One record of a file.
@@ -116,7 +143,7 @@ impl Records {
             if (self.count == 0) == next.is_some() && has_fixed_columns(reader) {
                 self.has_fixed_columns = true;
             }
-            if let Some(record) = next {
+            if let Some(mut record) = next {
                 self.count += 1;
                 // A JSON array may be on a single line, so number its elements instead.
                 let is_list = matches!(reader.input().shape(), Some(Shape::List | Shape::Page));
@@ -124,7 +151,15 @@ impl Records {
                 let place = (self.at, number);
                 let content = record.content.as_deref().ok().filter(|_| !is_verbatim(&self.source));
                 let checked = content.map_or(Ok(()), check_flags_of);
-                checked.with_context(|| format!("stopped at {}:{number}", path.display()))?;
+                checked
+                    .map_err(|error| with_hint(error, self.hint))
+                    .with_context(|| format!("stopped at {}:{number}", path.display()))?;
+                // In an undo file, it is the listings inside the messages that are verbatim.
+                if is_verbatim(&self.source) && (self.count == 1 || self.is_undo_file) {
+                    let message = record.content.as_ref().ok().and_then(undo_message);
+                    self.is_undo_file = message.is_some();
+                    record.content = message.map_or(record.content, Ok);
+                }
                 return Ok(Some(FileRecord { place, content: record.content }));
             }
             self.mapped_columns.extend(reader.mapped_columns());

@@ -25,6 +25,7 @@ mod lists;
 mod load;
 mod lookup;
 mod nodes;
+mod own_files;
 mod plan;
 mod program;
 mod reconcile;

@@ -47,6 +47,8 @@ struct Report {
     /// The check of the values at which a load would stop.
     #[serde(skip_serializing_if = "Option::is_none")]
     failed_check: Option<&'static str>,
+    #[serde(skip)]
+    has_unknown_op: bool,
     #[serde(flatten)]
     survey: Survey,
 }
@@ -74,6 +76,7 @@ impl Report {
         batch.unsent.sort_by_key(|(place, _)| *place);
         for ((file, line), reason) in batch.unsent {
             self.rejected += 1;
+            self.has_unknown_op |= reason.code == Code::UnknownOp.as_str();
             if self.rejected <= REJECTED_SHOWN {
                 let file = files[file].display();
                 screen.say(&format!("{file}:{line}: {}: {}", reason.code, reason.detail));
@@ -145,10 +148,11 @@ pub(super) async fn run(mut args: LoadArgs, stop: &CancellationToken) -> anyhow:
         Format::Ndjson => output::line(&serde_json::to_string(&report)?)?,
         Format::Table => print_table(&report)?,
     }
-    for advice in
-        report.survey.all_advice(&findings, &input.source).into_iter().chain(guard.advice())
-    {
+    for advice in report.survey.all_advice(&findings, &args).into_iter().chain(guard.advice()) {
         screen.say(&format!("warning: {advice}"));
+    }
+    if let Some(hint) = input.hint.filter(|_| report.has_unknown_op) {
+        screen.say(&format!("hint: {hint}"));
     }
     let Report { lines, rejected, stale, .. } = report;
     if let Some(check) = report.failed_check {

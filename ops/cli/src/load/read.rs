@@ -128,7 +128,11 @@ fn examine(
     let parsed = if is_surveyed { &plan.parser } else { brief }.message(record);
     let has_price = match &parsed {
         Ok(Parsed::Upsert(upsert)) => survey.add(brief, upsert, is_surveyed),
-        _ => false,
+        Ok(Parsed::Delete { id, .. }) => {
+            survey.doubtful_deletes.add(brief, record, id);
+            false
+        }
+        Ok(Parsed::Pointer { .. }) | Err(_) => false,
     };
     if !has_price && brief.key_only(record).is_some() {
         return Err(key_only());

@@ -13,6 +13,7 @@ use platbook_client::internal::replacing;
 use platbook_client::{Client, ClientFlags};
 use platbook_protocol::TimeMs;
 use platbook_protocol::listing::parse_time;
+use platbook_protocol::problem::Code;
 use platbook_source::Keys;
 use platbook_source::internal::{OnContradiction, ValueFindings, VerbatimArgs, collect_findings};
 use serde_json::json;
@@ -77,7 +78,7 @@ pub(crate) struct LoadArgs {
     #[arg(long)]
     pub(super) overwrite: bool,
     #[command(flatten)]
-    verbatim: VerbatimArgs,
+    pub(super) verbatim: VerbatimArgs,
     /// Maximum number of lines per request
     #[arg(long, value_name = "N", default_value_t = 500)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=100_000))]
@@ -150,7 +151,10 @@ pub(super) fn all_superseded(lines: u64) -> String {
 
 /// Runs `platbook load`.
 pub(crate) async fn run(mut args: LoadArgs, stop: CancellationToken) -> anyhow::Result<()> {
-    args.verbatim.apply_to(&mut args.input.source);
+    // The console has no way to pass the flag, so its loads get no hint.
+    if args.verbatim.is_set() || !args.for_console {
+        args.input.set_verbatim(args.verbatim, &args.files);
+    }
     if args.suggest_mapping {
         return tokio::task::block_in_place(|| dry_run::suggest(&args, &stop));
     }
@@ -207,6 +211,7 @@ pub(crate) async fn run(mut args: LoadArgs, stop: CancellationToken) -> anyhow::
         tally: BulkAnswer::default(),
         rejects: rejects.transpose()?,
         shown: 0,
+        has_unknown_op: false,
         warnings: BTreeMap::new(),
         warned_shown: 0,
         findings,
@@ -236,6 +241,7 @@ struct Load {
     tally: BulkAnswer,
     rejects: Option<std::fs::File>,
     shown: u64,
+    has_unknown_op: bool,
     warnings: BTreeMap<String, u64>,
     warned_shown: usize,
     findings: ValueFindings,
@@ -297,12 +303,15 @@ impl Load {
             State::remove(path)?;
         }
         let survey = survey?;
-        let advice = survey.all_advice(&self.findings, &self.args.input.source);
+        let advice = survey.all_advice(&self.findings, &self.args);
         for advice in advice.into_iter().chain(guard.advice()) {
             self.screen.say(&format!("warning: {advice}"));
         }
         if survey.census.has_assumed_offers() {
             self.screen.say(&survey.census.line());
+        }
+        if let Some(hint) = self.args.input.hint.filter(|_| self.has_unknown_op) {
+            self.screen.say(&format!("hint: {hint}"));
         }
         self.finish(&survey)
     }
@@ -348,6 +357,7 @@ impl Load {
             let record = json!({"file": file, "line": line, "code": code, "detail": detail});
             writeln!(rejects, "{record}").context("cannot write the rejected lines")?;
         }
+        self.has_unknown_op |= code == Code::UnknownOp.as_str();
         self.shown += 1;
         match self.shown {
             1..=REJECTED_SHOWN => self.screen.say(&format!("{file}:{line}: {code}: {detail}")),

@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, HashMap};
 use platbook_listing::internal::{Verdict, display_flags};
 use platbook_listing::{Field, Kind, Listing, Visibility, json, names, value};
 use platbook_protocol::listing::{Listing as Upsert, Parser, WarningKind};
-use platbook_source::SourceArgs;
 use platbook_source::internal::{ValueFindings, unused_columns};
 use serde::Serialize;
 use serde_json::Value;
 
 use super::census::Census;
 use super::coverage::Coverage;
+use super::run::LoadArgs;
+use crate::own_files::DoubtfulDeletes;
 use crate::table;
 
 /// The maximum number of distinct columns in a report.
@@ -51,6 +52,8 @@ pub(super) struct Survey {
     pub(super) census: Census,
     /// It covers the whole input too.
     pub(super) coverage: Coverage,
+    #[serde(skip)]
+    pub(super) doubtful_deletes: DoubtfulDeletes,
     #[serde(skip)]
     positions: HashMap<String, usize>,
 }
@@ -144,17 +147,28 @@ impl Survey {
     }
 
     /// Returns all warnings about the input, the most serious first.
-    pub(super) fn all_advice(&self, findings: &ValueFindings, source: &SourceArgs) -> Vec<String> {
+    pub(super) fn all_advice(&self, findings: &ValueFindings, args: &LoadArgs) -> Vec<String> {
+        let source = &args.input.source;
         // The author of a mapping can settle the question, so it is worth asking.
         let assumed = (source.mapping().is_some() && self.census.has_assumed_offers()).then(|| {
             "listings without a status are taken to be offers, which alerts may email; set status \
              to \"Active\" or \"Closed\" under [constants]"
                 .to_string()
         });
+        if args.verbatim.is_set() {
+            // The flag excludes a mapping, so only the finding before such a remedy is of use.
+            let finding = |advice: String| match advice.split_once("; ") {
+                Some((finding, remedy)) if remedy.contains("--mapping") => finding.to_string(),
+                Some(_) | None => advice,
+            };
+            return self.advice().into_iter().chain(self.census.advice()).map(finding).collect();
+        }
         let mapped = self.columns.iter().filter(|one| !one.mapped_to.is_empty());
         let mapped: Vec<_> = mapped.map(|one| one.column.as_str()).collect();
         let unused = unused_columns(&self.coverage.sample, &mapped);
-        [findings.warnings(), Vec::from_iter(assumed), self.advice(), unused, self.census.advice()]
+        let (deletes, assumed) =
+            (Vec::from_iter(self.doubtful_deletes.advice()), Vec::from_iter(assumed));
+        [deletes, findings.warnings(), assumed, self.advice(), unused, self.census.advice()]
             .concat()
     }
 

@@ -142,7 +142,8 @@ pub(super) fn verdict(
 ) -> anyhow::Result<()> {
     let Comparison { unreadable, lost, .. } = *comparison;
     let untouched = if args.apply && repaired.is_none() { ", so nothing was repaired" } else { "" };
-    ensure!(unreadable == 0, "{unreadable} lines could not be read{untouched}");
+    let lines = counted(unreadable, "line", "lines");
+    ensure!(unreadable == 0, "{lines} could not be read{untouched}; the reasons are above");
     let Some(Repaired { loaded, .. }) = repaired else {
         let differences = comparison.missing + comparison.deletes(args) + comparison.different;
         ensure!(differences == 0, counted(differences, "listing differs", "listings differ"));

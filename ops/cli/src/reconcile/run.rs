@@ -116,7 +116,7 @@ struct Listed<'a> {
 
 /// Runs `platbook reconcile`.
 pub(crate) async fn run(mut args: ReconcileArgs) -> anyhow::Result<()> {
-    args.verbatim.apply_to(&mut args.input.source);
+    args.input.set_verbatim(args.verbatim, &args.files);
     // Take the timestamp before reading, so that later feed changes take precedence.
     let sent = args.as_of.unwrap_or_else(now);
     ensure!(
@@ -146,6 +146,7 @@ pub(crate) async fn run(mut args: ReconcileArgs) -> anyhow::Result<()> {
         })?;
         screen.progress(count, 0, &format!("{count} listings of the store have been read"));
     }
+    store.notes(&args, &copy).iter().for_each(|note| screen.say(note));
     let (comparison, changes) =
         tokio::task::block_in_place(|| compare(&args, &copy, store, scratch.path()))?;
 
@@ -215,7 +216,7 @@ async fn repair(
     }
     let undo = args.undo_file(sent);
     undo::write(client, changes, &undo, sent, screen).await?;
-    screen.say(&format!("to undo the repair: platbook load {}", undo.display()));
+    screen.say(&format!("to undo the repair: platbook load {} --verbatim", undo.display()));
     let sending = Sending { sent, zone: args.input.time_zone.clone(), timeout: RETRY_TIMEOUT };
     let client = &if args.overwrite { replacing(client) } else { client.clone() };
     let write = &comparison.write;

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use platbook_protocol::listing::{Listing, Order, Parsed, Parser, WarningKind};
+use platbook_protocol::listing::{Listing, ListingError, Order, Parsed, Parser, WarningKind};
+use platbook_protocol::problem::Code;
 use platbook_protocol::{Digest, ListingId, TimeMs};
 use platbook_source::Keys;
 use platbook_source::internal::replacement::{Columns, Profile};
@@ -12,9 +13,10 @@ use platbook_source::internal::{Completeness, as_listing};
 use super::run::ReconcileArgs;
 use super::spill::{Side, Spill, Spilled};
 use crate::input::Place;
+use crate::own_files::DoubtfulDeletes;
 use crate::screen::Screen;
 
-/// The maximum number of unreadable records to print.
+/// The maximum number of unreadable records to print for each side.
 const UNREADABLE_SHOWN: u64 = 10;
 /// The number of ambiguous records that are compared with the store at once.
 const AMBIGUOUS_MAX: usize = 100;
@@ -41,6 +43,9 @@ pub(super) struct CopyCounts {
     pub(super) warnings: BTreeMap<&'static str, u64>,
     /// The earliest modification time.
     pub(super) oldest: Option<TimeMs>,
+    /// Whether a record was rejected because it looks like an operation.
+    has_unknown_op: bool,
+    doubtful_deletes: DoubtfulDeletes,
 }
 
 /// Parses a listing. One from the store may consist of only a key, or look like an operation.
@@ -102,7 +107,7 @@ struct Ambiguous {
     place: Place,
     listing: Listing<'static>,
     /// Why it is not a valid message.
-    reason: String,
+    reason: ListingError,
 }
 
 /// The records of the copy that have been read so far.
@@ -129,6 +134,7 @@ impl CopyReader<'_> {
             Ok(Parsed::Upsert(listing)) => self.put_listing(&listing)?,
             // A delete with its own time belongs to a log of messages, and not to a copy.
             Ok(Parsed::Delete { id, order }) if order == Order::default() => {
+                self.counts.doubtful_deletes.add(self.parser, line, &id);
                 self.put(
                     &id,
                     Side { digest: None, profile: Profile::default(), is_deleted: true },
@@ -139,7 +145,7 @@ impl CopyReader<'_> {
             }
             Err(error) => match as_listing(self.parser, line) {
                 Some(listing) => {
-                    self.ambiguous.push(Ambiguous { place, listing, reason: error.to_string() });
+                    self.ambiguous.push(Ambiguous { place, listing, reason: error });
                 }
                 None => self.reject(place, &error.to_string()),
             },
@@ -154,7 +160,8 @@ impl CopyReader<'_> {
             if is_held {
                 self.put_listing(&one.listing)?;
             } else {
-                self.reject(one.place, &one.reason);
+                self.counts.has_unknown_op |= one.reason.code() == Code::UnknownOp;
+                self.reject(one.place, &one.reason.to_string());
             }
         }
         Ok(())
@@ -188,17 +195,43 @@ impl CopyReader<'_> {
     }
 }
 
+/// Explains why a stored listing is not compared.
+fn why_unreadable(parser: &Parser, line: &[u8]) -> String {
+    match as_listing(parser, line) {
+        Some(listing) => format!(
+            "the stored listing {:?} looks like a delete, and is compared only with --verbatim",
+            listing.id.as_str()
+        ),
+        None => format!(
+            "a stored listing is not compared, because it has no {} or is not a valid listing: \
+             {:.200}",
+            parser.id_name(),
+            String::from_utf8_lossy(line).trim_end().replace(char::is_control, " ")
+        ),
+    }
+}
+
 /// The listings of the store that have been read so far.
 pub(super) struct StoreReader {
     pub(super) spill: Spill,
     pub(super) unreadable: u64,
     /// The number of listings that lack the mapping's `id_prefix`.
     pub(super) unprefixed: u64,
+    /// Why the first unreadable listings are not compared.
+    reasons: Vec<String>,
 }
 
 impl StoreReader {
     pub(super) fn new(spill: Spill) -> StoreReader {
-        StoreReader { spill, unreadable: 0, unprefixed: 0 }
+        StoreReader { spill, unreadable: 0, unprefixed: 0, reasons: Vec::new() }
+    }
+
+    /// Explains the unreadable listings of the store, and whether `--verbatim` would help the copy.
+    pub(super) fn notes(&self, args: &ReconcileArgs, copy: &ProviderCopy) -> Vec<String> {
+        let deletes = copy.counts.doubtful_deletes.advice().map(|text| format!("warning: {text}"));
+        let hint = args.input.hint.filter(|_| copy.counts.has_unknown_op);
+        let hint = hint.map(|hint| format!("hint: {hint}"));
+        self.reasons.iter().cloned().chain(deletes).chain(hint).collect()
     }
 
     /// Adds a stored listing. Blocks.
@@ -213,6 +246,9 @@ impl StoreReader {
             if args.verbatim.is_set() { as_listing(parser, line) } else { listing(parser, line) };
         let Some(listing) = found else {
             self.unreadable += 1;
+            if self.unreadable <= UNREADABLE_SHOWN {
+                self.reasons.push(why_unreadable(parser, line));
+            }
             return Ok(());
         };
         let id = listing.id.as_str();

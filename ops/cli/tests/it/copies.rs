@@ -128,6 +128,7 @@ async fn the_store_loads_and_reconciles_its_own_export() {
     put(1, "Roof", "Slate").await;
     assert_eq!(site.load("all.ndjson", 1).0["rejected"], 1);
     assert!(site.error("reconcile all.ndjson --apply").contains("all.ndjson:"));
+    each_command_suggests_verbatim_once(&site);
     assert_eq!(site.count("97053", "Slate"), 1);
 
     // Without the flag, these would be a delete, a record to convert, and a reason to stop.
@@ -137,6 +138,7 @@ async fn the_store_loads_and_reconciles_its_own_export() {
     put(8, "Removed", "Y").await;
     site.run("export --to all.ndjson", 0);
     let exported = site.listings();
+    each_command_suggests_verbatim_once(&site);
     for restore in ["load --copy-wins", "reconcile --apply"] {
         for key in 1..=8 {
             site.run(&format!("delete {key}"), 0);
@@ -147,6 +149,52 @@ async fn the_store_loads_and_reconciles_its_own_export() {
     assert_eq!(report(&site.run("reconcile all.ndjson --verbatim", 0))["equal"], 8);
     site.write("table.csv", "ListingKey,PostalCode,ListPrice\n9,97053,500000\n");
     assert!(site.error("load table.csv --verbatim").contains("only JSON"));
+    an_undo_restores_any_listing(&site);
+    a_listing_that_is_read_as_a_delete_is_reported(&site);
+}
+
+fn each_command_suggests_verbatim_once(site: &Site<'_>) {
+    for command in ["load", "load --dry-run", "reconcile"] {
+        let error = site.error(&format!("{command} all.ndjson"));
+        assert_eq!(error.matches("pass --verbatim").count(), 1, "{command}: {error}");
+    }
+}
+
+fn an_undo_restores_any_listing(site: &Site<'_>) {
+    let before = site.listings();
+    site.write("new.ndjson", &home(20, "metro").to_string());
+    // Only --verbatim compares the stored listing with "op":"delete", so the other run fails.
+    for (flags, code, left) in [("--undo u1 --verbatim", 0, 1), ("--undo u2", 1, 2)] {
+        let command = format!("reconcile new.ndjson --apply --complete --max-deletes=100% {flags}");
+        let messages = String::from_utf8(site.run(&command, code).stderr).unwrap();
+        assert_eq!(site.listings().len(), left, "{messages}");
+        for text in ["1 line could not be read", r#"the stored listing "5" looks like a delete"#] {
+            assert_eq!(messages.contains(text), code == 1, "{messages}");
+        }
+        site.run(&beside::suggested(&messages, "load"), 0);
+        assert_eq!(site.listings(), before, "{flags}");
+    }
+}
+
+fn a_listing_that_is_read_as_a_delete_is_reported(site: &Site<'_>) {
+    let listing = json!({
+        "ListingKey": "30", "PostalCode": "97053", "op": "delete", "id": "4", "type": "Residential",
+        "StandardStatus": "Unheard of",
+    });
+    site.write("odd.ndjson", &listing.to_string());
+    let warnings = site.load("odd.ndjson --verbatim", 0).1;
+    assert!(
+        warnings.contains("unrecognised status") && !warnings.contains("--mapping"),
+        "{warnings}"
+    );
+    assert_eq!(site.count("97053", "Tile"), 1);
+
+    let warning = r#"1 delete also has the fields of a whole listing, such as the delete of "4""#;
+    assert!(site.error("reconcile odd.ndjson").contains(warning));
+    assert!(site.load("odd.ndjson", 0).1.contains(warning));
+    assert_eq!(site.count("97053", "Tile"), 0);
+    site.write("plain.ndjson", r#"{"op":"delete","ListingKey":"3"}"#);
+    assert_eq!(site.load("plain.ndjson", 0).1, "");
 }
 
 fn an_export_may_drop_a_column_but_not_a_display_flag(site: &Site<'_>) {
