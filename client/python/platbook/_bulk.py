@@ -8,15 +8,22 @@ from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from typing import Any
 
-from . import _values
-from ._errors import InvalidArgument, PlatbookError, Refused, UnknownOutcome
+from . import _values, _write
+from ._errors import (
+    AccessDenied,
+    InvalidArgument,
+    PlatbookError,
+    Refused,
+    Unavailable,
+    UnknownOutcome,
+)
 from ._history import History
-from ._json import decode_object, encode
-from ._projections import compare
+from ._json import Listing, decode_object, encode
+from ._projections import before_deletes, compare
 from ._retry import OUTCOMES, TEMPORARY_CODES, UNKNOWN_CODES, Failure, Retry
 from ._rows import Fields, Row, as_dict, record
 from ._transport import NDJSON, Call, Transport
-from ._write import CLOCK
+from ._write import CLOCK, Write
 
 BATCH_MESSAGES = 1_000
 BATCH_BYTES = 4 << 20
@@ -104,6 +111,7 @@ class _Line:
     in_doubt: bool = False
     is_unchanged: bool = False
     has_failed: bool = False
+    restores: bool = False
     changed: list[str] | None = None
     """The fields that the line changes, if they are known."""
 
@@ -121,8 +129,14 @@ def write_many(
 ) -> BulkReport:
     report = BulkReport()
     for batch in _batches(messages, id_field):
-        can_continue = _send(router, batch, report, history if is_checked else None, id_field)
-        _note(history, batch)
+        # The time precedes the reads, so that a write which they miss is the newer.
+        sent = CLOCK.next_ms()
+        deletes = (one.id for one in batch if one.id and isinstance(one.message, Delete))
+        before = before_deletes(router, history, deletes)
+        stale = report.outcomes["stale"]
+        can_continue = _send(router, batch, report, history if is_checked else None, id_field, sent)
+        # The response does not say which messages were stale, so any delete may have been.
+        _note(history, batch, before if report.outcomes["stale"] == stale else {})
         if not can_continue:
             report.stopped_at = batch[-1].index + 1
             break
@@ -131,12 +145,12 @@ def write_many(
     return report
 
 
-def _note(history: History, batch: list[_Line]) -> None:
+def _note(history: History, batch: list[_Line], before: Mapping[str, Listing | None]) -> None:
     for line in batch:
         if line.id is None or line.has_failed or not history.frames_with(line.id):
             continue
         if isinstance(line.message, Delete):
-            history.note_delete(line.id)
+            history.note_delete(line.id, before)
         else:
             history.note_put(line.id, encode(line.message.listing), line.changed)
 
@@ -220,8 +234,10 @@ def _compare(
     ]
     try:
         writes = [(line.id, one) for line, one in upserts]
-        for comparison in compare(router, history, writes, id_field):
+        ordered = {at for at, (line, _) in enumerate(upserts) if line.message.sent is not None}
+        for comparison in compare(router, history, writes, id_field, ordered):
             line = upserts[comparison.position][0]
+            line.restores = comparison.restores
             line.changed = comparison.changed
             if comparison.refusal is not None:
                 line.text = comparison.refusal
@@ -238,16 +254,18 @@ def _send(
     report: BulkReport,
     history: History | None,
     id_field: str,
+    sent: int,
 ) -> bool:
     """Sends a batch until every message has an outcome. Returns false if the call must stop."""
-    # The time precedes the comparison, so that a write which the comparison misses is the newer.
-    sent = CLOCK.next_ms()
     outage = None if history is None else _compare(router, history, batch, id_field)
     headers = {"Content-Type": NDJSON, "Platbook-Sent": str(sent)}
     if history is None:
         headers["Prefer"] = "replace"
     lines = []
     for line in batch:
+        if line.restores:
+            outage = _restore(router, line, report, outage)
+            continue
         if line.message.sent is None:
             line.message = replace(line.message, sent=sent)
         if line.is_unchanged:
@@ -277,6 +295,28 @@ def _send(
             return False
         time.sleep(delay_s)
     return True
+
+
+def _restore(
+    router: Transport, line: _Line, report: BulkReport, outage: PlatbookError | None
+) -> PlatbookError | None:
+    """Undoes a delete with a conditional write. Returns the error that stops the call, if any."""
+    assert line.id is not None and isinstance(line.message, Upsert)
+    if outage is not None:
+        _record(report, line, outage, is_rejection=False)
+        return outage
+    try:
+        written = _write.send(router, Write.create(line.id, line.message.listing, only_if="absent"))
+    except PlatbookError as error:
+        is_refused = isinstance(error, Refused) and error.status < 500
+        is_rejection = is_refused and not isinstance(error, AccessDenied)
+        _record(report, line, error, is_rejection=is_rejection)
+        if isinstance(error, UnknownOutcome):
+            # The messages that follow are not sent, so their outcome is known.
+            return Unavailable(f"not sent after the write of {line.id} failed")
+        return None if is_rejection else error
+    report.outcomes[written.outcome] += 1
+    return None
 
 
 def _attempt(

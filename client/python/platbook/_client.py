@@ -1,5 +1,6 @@
 """The entry point of the library."""
 
+import dataclasses
 import datetime
 import os
 import time
@@ -26,7 +27,7 @@ from ._group import Group
 from ._history import History
 from ._json import Listing, field_list, present
 from ._origins import ATTRIBUTE, Origin
-from ._projections import compare
+from ._projections import before_deletes, compare
 from ._reads import Versioned
 from ._retry import Failure, Retry
 from ._rows import ID_FIELD, Fields, record, records
@@ -152,9 +153,13 @@ class Client:
             # An iterator can be read only once.
             options["fields"] = selected
         listings = self.zip(zip_code, **options)
-        found = {key: one for one in listings if (key := _bulk.id_in(one, id_field))}
         frame = to_frame(listings, id_field=id_field)
-        frame.attrs[ATTRIBUTE] = self._note_frame(found, selected)
+        if options.get("view") == "summary":
+            ids = (one["id"] for one in listings)
+            frame.attrs[ATTRIBUTE] = Origin.of_summaries(_reads.cluster(self._router), ids)
+        else:
+            found = {key: one for one in listings if (key := _bulk.id_in(one, id_field))}
+            frame.attrs[ATTRIBUTE] = self._note_frame(found, selected)
         return frame
 
     def export(
@@ -210,10 +215,14 @@ class Client:
         write = Write.create(listing_id, listing, only_if=only_if, sent=sent)
         changed = None
         if not replace and not (isinstance(only_if, str) and only_if == "absent"):
-            for comparison in compare(self._router, self._history, [(write.id, record(listing))]):
+            ordered = [] if only_if is None and sent is None else [0]
+            writes = [(write.id, record(listing))]
+            for comparison in compare(self._router, self._history, writes, ordered=ordered):
                 if comparison.refusal is not None:
                     raise comparison.refusal
                 changed = comparison.changed
+                if comparison.restores:
+                    write = dataclasses.replace(write, condition="absent")
         return self._send(write, changed)
 
     def update(
@@ -402,11 +411,12 @@ class Client:
         return origin
 
     def _send(self, write: Write, changed: list[str] | None) -> Written:
+        before = before_deletes(self._router, self._history, [] if write.body else [write.id])
         written = _write.send(self._router, write)
         # After any other outcome, the stored state is that of an earlier or a later write.
         if written.outcome in ("applied", "duplicate", "suspect"):
             if write.body is None:
-                self._history.note_delete(write.id)
+                self._history.note_delete(write.id, before)
             else:
                 self._history.note_put(write.id, write.body, changed)
         return written

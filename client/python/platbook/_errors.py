@@ -49,6 +49,20 @@ class StaleRow(InvalidArgument):
         return f"{self.id} {change} after the frame was read; read it again"
 
 
+class StaleUndo(StaleRow):
+    """A row differs in `lost` from the listing that this client has deleted."""
+
+    def __init__(self, listing_id: str, lost: list[str]) -> None:
+        super().__init__(listing_id, [])
+        self.args = (listing_id, lost)
+        self.lost = lost
+
+    def __str__(self) -> str:
+        loss = f"this row would not restore its last {field_names(self.lost)}"
+        remedy = 'correct the row, and use put with only_if="absent"'
+        return f"{self.id} was deleted after the frame was read, and {loss}; {remedy}"
+
+
 class Refused(PlatbookError):
     """The server rejected the request, which had no effect."""
 

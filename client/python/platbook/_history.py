@@ -5,7 +5,7 @@ Each list is copied before it is searched, because another thread may append to 
 
 import re
 from collections import deque
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 
@@ -55,7 +55,8 @@ class Frame:
     origin: Origin
     written: dict[str, dict[str, int]] = field(default_factory=dict)
     """The checksum of the latest value, by ID and field. A removed field has that of `None`."""
-    deleted: set[str] = field(default_factory=set)
+    deleted: dict[str, Listing] = field(default_factory=dict)
+    """The listings that this client has deleted, as they were just before."""
 
     def has_written(self, key: str, name: str, value: object) -> bool:
         return self.written.get(key, {}).get(name) == checksum(name, value)
@@ -95,9 +96,17 @@ class History:
     def frames_with(self, key: str | None) -> list[Frame]:
         return [one for one in self.frames.copy() if key in one.origin.cells]
 
-    def note_delete(self, key: str) -> None:
+    def can_restore(self, key: str) -> bool:
+        """Returns whether a frame has the whole listing."""
+        return any(one.origin.fields is None for one in self.frames_with(key))
+
+    def note_delete(self, key: str, before: Mapping[str, Listing | None]) -> None:
+        """Notes a delete. `before` lacks the ID if it is unknown what the delete has removed."""
         for frame in self.frames_with(key):
-            frame.deleted.add(key)
+            if key not in before:
+                frame.deleted.pop(key, None)
+            elif (removed := before[key]) is not None and frame.origin.fields is None:
+                frame.deleted[key] = removed
 
     def note_put(self, key: str, body: bytes, changed: Collection[str] | None) -> None:
         """Notes a whole listing, whose fields beyond `changed` may be another writer's work."""
@@ -107,7 +116,7 @@ class History:
         with suppress(ValueError, RecursionError):
             after = decode_object(body) if frames else {}
         for frame in frames:
-            frame.deleted.discard(key)
+            frame.deleted.pop(key, None)
             names = frame.origin.names.union(after) if changed is None else changed
             read = set(frame.origin.cells[key])
             for name in names:

@@ -4,7 +4,7 @@ import json
 import secrets
 import zlib
 from array import array
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, Self
 
 from ._json import Listing, decode_object, encode
@@ -22,6 +22,7 @@ class Origin(str):
 
     cluster: str
     fields: frozenset[str] | None
+    """The stored fields that were read: `None` for all, and none for summaries."""
     # A frame that release 0.4.0 has pickled lacks this attribute.
     names: frozenset[str] = frozenset()
     """The fields that any of the listings had."""
@@ -37,6 +38,16 @@ class Origin(str):
             key: array("I", map(checksum, one, one.values())) for key, one in listings.items()
         }
         return origin
+
+    @classmethod
+    def of_summaries(cls, cluster: str, ids: Iterable[str]) -> Self:
+        origin = cls.create(cluster, {key: {} for key in ids}, None)
+        origin.fields = frozenset()
+        return origin
+
+    @property
+    def is_summary(self) -> bool:
+        return self.fields == frozenset()
 
     def __deepcopy__(self, _: object) -> Self:
         # pandas copies the attributes in nearly every operation.

@@ -26,7 +26,7 @@ from ._history import History
 from ._json import Listing, decode_object, segment
 from ._merge import merge
 from ._origins import changed_fields
-from ._projections import Loss, is_computed, stale, warn
+from ._projections import Loss, is_computed, missing_id, stale, warn
 from ._retry import Failure, Retry
 from ._rows import Row, record
 from ._transport import Call, Transport
@@ -50,7 +50,8 @@ def update(router: Transport, history: History, change: Update, only_if: object 
             detail = f"listing {key} has revision {revision}, not {required}"
             problem = {"code": "precondition_failed", "detail": detail, "revision": str(revision)}
             raise PreconditionFailed(412, problem)
-        if is_computed(fields) and not is_computed(stored):
+        is_summary = origin is not None and origin.is_summary and "revision" in fields
+        if (is_computed(fields) or is_summary) and not is_computed(stored):
             raise InvalidArgument(
                 f"the computed values of a search result or summary would overwrite those of {key};"
                 " pass only the fields that you have changed"
@@ -101,7 +102,7 @@ def update_many(
 ) -> BulkReport:
     def attempt(change: Update) -> Written | PlatbookError:
         if not change.id:
-            return InvalidArgument(f"expected a record with an ID in {id_field}")
+            return InvalidArgument(missing_id(change.fields, id_field))
         try:
             return update(router, history, change)
         except PlatbookError as error:

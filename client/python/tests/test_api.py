@@ -138,6 +138,14 @@ class Api(unittest.TestCase):
         self.cluster.run("delete 7")
         self.assertRaisesRegex(platbook.BulkError, "was deleted", client.write_many, frame)
 
+        modified = "2020-01-05T10:00:00Z"
+        old = {"ListingKey": "S1", "PostalCode": "02138", "ModificationTimestamp": modified}
+        client.put("S1", old)
+        frame = client.zip_frame(2138)
+        client.delete("S1")
+        self.assertWarnsRegex(UserWarning, "undoes this client's delete", client.write_many, frame)
+        self.assertEqual(client.get("S1"), old)
+
     def test_a_batch_is_acknowledged_only_after_it_was_handled(self) -> None:
         self.cluster.start()
         self.client.write_many(map(home, range(5)))

@@ -24,6 +24,8 @@ STORED = {**PART, "PostalCode": "98103", "Beds": 3, FLAG: False, "Pool": None}
 CONFLICT = (412, {"code": "precondition_failed", "revision": "8"})
 DONE = (200, {"applied": 1})
 PUBLIC = {**STORED, FLAG: True}
+DELETE = platbook.Delete("a")
+ABSENT = (200, [None])
 
 
 class Updates(Scripted):
@@ -271,8 +273,6 @@ class DeliberateWrites(Scripted):
         shorter = {name: value for name, value in PUBLIC.items() if name != "Beds"}
         # The responses to a change, the change, and the listing after it.
         changes: list[tuple[list[tuple[int, Any]], Any, Any]] = [
-            ([APPLIED], lambda client: client.delete("a"), None),
-            ([DONE], lambda client: client.write_many([platbook.Delete("a")]), None),
             ([(200, [PUBLIC]), APPLIED], lambda client: client.put("a", cut), cut),
             ([(200, [PUBLIC]), DONE], lambda client: client.write_many([added]), added),
             ([APPLIED], lambda client: client.put("a", shorter, replace=True), shorter),
@@ -293,14 +293,15 @@ class DeliberateWrites(Scripted):
     def test_an_own_write_excuses_neither_an_opt_out_nor_another_writers_change(self) -> None:
         cut = {**PUBLIC, "ListPrice": 4}
         both = {**cut, "Beds": 4}
+        found = (200, [PUBLIC])
         rejected = (200, {"rejected": [{"line": 1, "code": "bad_id"}]})
         # As above, with the reason for refusing the frame. Another writer has cut the price.
         changes: list[tuple[list[tuple[int, Any]], Any, Any, str]] = [
             ([(200, cut), APPLIED], lambda one: one.update("a", {"Beds": 4}), both, "in ListPrice"),
             ([(200, [cut]), APPLIED], lambda one: one.put("a", both), both, "in ListPrice"),
             ([(200, PUBLIC), APPLIED], lambda one: one.update("a", {FLAG: False}), STORED, FLAG),
-            ([CONFLICT], lambda one: one.delete("a", only_if=1), None, "deleted"),
-            ([rejected], lambda one: one.write_many([platbook.Delete("a")]), None, "deleted"),
+            ([found, CONFLICT], lambda one: one.delete("a", only_if=1), None, "deleted"),
+            ([found, rejected], lambda one: one.write_many([DELETE]), None, "deleted"),
         ]
         for responses, make_change, stored, reason in changes:
             client, frame = self.read(*responses, (200, [stored]))
@@ -308,10 +309,102 @@ class DeliberateWrites(Scripted):
                 make_change(client)
             self.assertRaisesRegex(platbook.BulkError, reason, client.write_many, frame)
 
-        client, frame = self.read(APPLIED, (200, [None]), DONE, (200, [None]))
+    def test_undoing_a_delete_restores_the_listing_once_and_only_if_it_is_absent(self) -> None:
+        for is_bulk in (False, True):
+            done = DONE if is_bulk else APPLIED
+            client, frame = self.read((200, [PUBLIC]), done, ABSENT, APPLIED, ABSENT)
+            if is_bulk:
+                client.write_many([DELETE], replace=True)
+                self.assert_written(client, frame, "undoes this client's delete; .*absent")
+            else:
+                client.delete("a")
+                self.assertWarnsRegex(UserWarning, "delete", client.put, "a", frame.iloc[0])
+            self.assertEqual(self.requests[3].headers["If-None-Match"], "*")
+            self.assertRaisesRegex(platbook.BulkError, "was deleted", client.write_many, frame)
+        client, frame = self.read((200, [PUBLIC]), APPLIED, ABSENT, CONFLICT, ABSENT, APPLIED)
         client.delete("a")
-        self.assert_written(client, frame, "delete")
+        with warnings.catch_warnings(action="ignore"):
+            self.assertRaisesRegex(platbook.BulkError, "precondition", client.write_many, frame)
+        with self.assertWarnsRegex(UserWarning, "may leave it deleted"):
+            client.put("a", frame.iloc[0], sent=1)
+        self.assertNotIn("If-None-Match", self.requests[-1].headers)
+
+    def test_an_own_delete_excuses_nothing_that_preceded_it(self) -> None:
+        # The response to the read before the delete, its outcome, and the reason for the refusal.
+        cases: list[tuple[tuple[int, Any], str, str]] = [
+            ((200, [STORED]), "applied", FLAG),
+            ((200, [{**PUBLIC, "ListPrice": 4}]), "applied", "was deleted.* ListPrice"),
+            ((200, [{**PUBLIC, "Score": 1}]), "applied", "was deleted.* Score"),
+            (ABSENT, "applied", "was deleted"),
+            ((403, {"code": "forbidden"}), "applied", "was deleted"),
+            ((200, [PUBLIC]), "stale", "was deleted"),
+        ]
+        for before, outcome, reason in cases:
+            client, frame = self.read(before, (200, {"outcome": outcome}), ABSENT)
+            self.assertEqual(client.delete("a").outcome, outcome)
+            self.assertRaisesRegex(platbook.InvalidArgument, reason, client.put, "a", frame.iloc[0])
+            client, frame = self.read(before, (200, {outcome: 1}), ABSENT)
+            client.write_many([DELETE])
+            self.assertRaisesRegex(platbook.BulkError, reason, client.write_many, frame)
+
+    def test_undoing_a_delete_may_undo_own_changes_but_no_opt_out(self) -> None:
+        for fields in ({"ListPrice": 4}, {FLAG: False}):
+            before = (200, [PUBLIC | fields])
+            client, frame = self.read((200, PUBLIC), APPLIED, before, APPLIED, ABSENT, APPLIED)
+            client.update("a", fields)
+            client.delete("a")
+            if FLAG in fields:
+                self.assertRaisesRegex(platbook.BulkError, FLAG, client.write_many, frame)
+            else:
+                self.assert_written(client, frame, "undoes this client's delete")
+        client = self.serve(stream(STORED), (200, [STORED]), APPLIED, ABSENT)
+        frame = client.zip_frame(98103)
+        client.delete("a")
+        for value in (True, None):
+            edited = frame.assign(**{FLAG: value})
+            self.assertRaisesRegex(platbook.BulkError, FLAG, client.write_many, edited)
+
+    def test_a_delete_needs_no_read_unless_a_frame_could_undo_it(self) -> None:
+        client, frame = self.read(APPLIED, APPLIED, ABSENT, fields=PART)
+        client.delete("a")
+        client.delete("b")
+        self.assertEqual(len(self.requests), 2)
         self.assertRaisesRegex(platbook.BulkError, "was deleted", client.write_many, frame)
+
+    def test_a_summary_is_refused_under_other_names(self) -> None:
+        self.enterContext(mock.patch("platbook._reads.cluster", return_value="1"))
+        summary = stream({"id": "a", "revision": "1", "price": 5})
+        client = self.serve(summary, *[(200, [PUBLIC])] * 4, ABSENT, (200, PUBLIC))
+        frame = client.zip_frame(98103, view="summary").rename(columns={"id": "ListingKey"})
+        for rows in [
+            frame,
+            frame.drop(columns="revision").rename(columns={"price": "ListPrice"}),
+            frame.to_dict("records"),
+            pandas.read_csv(io.StringIO(frame.to_csv(index=False))),
+        ]:
+            self.assertRaisesRegex(platbook.BulkError, "would erase", client.write_many, rows)
+        self.assertRaisesRegex(platbook.BulkError, "was deleted", client.write_many, frame)
+        self.assertRaisesRegex(platbook.BulkError, "computed", client.update_many, frame)
+
+    def test_a_missing_value_never_lifts_an_opt_out_silently(self) -> None:
+        client = self.serve((200, [STORED]))
+        joined = pandas.concat([pandas.DataFrame([PART]), pandas.DataFrame([{FLAG: True}])])
+        self.assertRaisesRegex(platbook.BulkError, FLAG, client.write_many, joined.head(1))
+        for value in (None, numpy.nan, pandas.NA, ""):
+            frame = pandas.DataFrame([{**STORED, FLAG: value}])
+            client = self.serve((200, [STORED]), DONE)
+            self.assert_written(client, frame, f"lifts the opt-out {FLAG}")
+
+    def test_a_frame_that_was_read_without_its_ids_says_so(self) -> None:
+        self.enterContext(mock.patch("platbook._reads.cluster", return_value="1"))
+        rejected = (200, {"rejected": [{"line": 1, "code": "no_id"}]})
+        client = self.serve(stream({"ListPrice": 5}), rejected)
+        frame = client.zip_frame(98103, fields=["ListPrice"])
+        cause = "`fields` that do not include ListingKey"
+        with self.assertWarnsRegex(UserWarning, cause) as caught:
+            self.assertRaisesRegex(platbook.BulkError, "no_id", client.write_many, frame)
+        self.assertNotIn("replace", str(caught.warning))
+        self.assertRaisesRegex(platbook.BulkError, cause, client.update_many, frame)
 
     def test_rows_are_plain_dicts_that_are_still_checked(self) -> None:
         client, frame = self.read((200, [STORED]))
