@@ -168,8 +168,13 @@ async fn matches_beyond_the_limit_of_a_search_are_counted() {
     alerts.process.start_again().unwrap();
     let count = |mail: &Value| subject(mail).split(' ').next().unwrap().parse::<u32>().unwrap_or(1);
     let mut mails = alerts.wait_for(1).await;
-    while mails.iter().map(count).sum::<u32>() < 2_100 {
+    // Matches that exceed the limit while an email is being drafted are counted in the next one.
+    assert_eq!(
+        http::post(&cluster.router_address, "/v1/listings", &[], line(2_100)).await.unwrap().status,
+        200
+    );
+    while mails.iter().map(count).sum::<u32>() < 2_101 {
         mails = alerts.wait_for(mails.len() + 1).await;
     }
-    assert_eq!(mails.iter().map(count).sum::<u32>(), 2_100);
+    assert_eq!(mails.iter().map(count).sum::<u32>(), 2_101);
 }
