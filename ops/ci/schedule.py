@@ -13,6 +13,8 @@ from records import CPU_SECONDS_MIN, TIMES, Time, read_times
 
 # The Makefile provides four slots per core.
 CORES_PER_SLOT = 0.25
+# An expensive test shared the cores in its recorded run, so its share understates what it needs.
+CPU_SECONDS_PER_SLOT = 12
 # On two cores, this leaves room for two busy tests and two others.
 SLOTS_MAX = 3
 # Tests whose durations differ by less keep their order, which mixes busy and waiting ones.
@@ -30,7 +32,8 @@ DEFAULT = Reservation(slots=1, priority=0)
 
 def reservation(time: Time) -> Reservation:
     cores = time.cpu_seconds / time.seconds if time.cpu_seconds >= CPU_SECONDS_MIN else 0
-    slots = max(1, min(round(cores / CORES_PER_SLOT), SLOTS_MAX))
+    needed = max(round(cores / CORES_PER_SLOT), int(time.cpu_seconds // CPU_SECONDS_PER_SLOT))
+    slots = max(1, min(needed, SLOTS_MAX))
     return Reservation(slots, min(int(time.seconds // SECONDS_PER_PRIORITY), PRIORITY_MAX))
 
 

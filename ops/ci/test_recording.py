@@ -68,6 +68,9 @@ class Schedule(unittest.TestCase):
         # Over 20 s: a waiting test, a quarter, a half, one core, and two cores, which exceed the cap.
         self.assertEqual([reservation(time(cpu, 20)).slots for cpu in (1, 5, 10, 20, 40)], [1, 1, 2, 3, 3])
 
+    def test_an_expensive_test_reserves_slots_even_if_it_got_a_small_share(self) -> None:
+        self.assertEqual([reservation(time(cpu, 1000)).slots for cpu in (23, 24, 36, 200)], [1, 2, 3, 3])
+
     def test_a_long_test_starts_early_even_if_it_only_waits(self) -> None:
         self.assertEqual(reservation(time(1, 95)), Reservation(slots=1, priority=3))
 
