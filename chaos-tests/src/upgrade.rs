@@ -1,7 +1,7 @@
 //! Upgrades a cluster under load, rolls it back, upgrades it again and finalises the upgrade.
 //!
 //! Clients use one router from each release throughout, and no request may fail. Once the upgrade
-//! is finalised, the old release must refuse to open the data.
+//! is finalised, the old release must refuse to open the data, unless it has the same format level.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -74,13 +74,27 @@ pub async fn run(
     }
     let report = Report { old: through_old.end().await?, new: through_new.end().await? };
     cluster.verify().await?;
-    refused(&mut cluster, &old).await?;
-    progress("the old release refuses the data");
-    cluster.nodes[0].start_as(&plan.new)?;
+    let old_format = format_of(&old).await;
+    if old_format.is_some() && old_format == format_of(&plan.new).await {
+        cluster.roll_node_to(0, &old).await?;
+        cluster.verify().await?;
+        progress("the old release has the same format level, and opens the data");
+    } else {
+        refused(&mut cluster, &old).await?;
+        progress("the old release refuses the data");
+        cluster.nodes[0].start_as(&plan.new)?;
+    }
     cluster.ready().await?;
     router.terminate(REFUSED_WITHIN).await?;
     cluster.stop().await?;
     Ok(report)
+}
+
+/// Returns the newest format level of a release, or `None` if it does not report one.
+async fn format_of(binary: &Path) -> Option<u64> {
+    let output = tokio::process::Command::new(binary).arg("version").output().await.ok()?;
+    let version: serde_json::Value = serde_json::from_slice(&output.stdout).ok()?;
+    version.get("format")?.as_u64()
 }
 
 async fn finish(router: &str) -> Result<(), Error> {
