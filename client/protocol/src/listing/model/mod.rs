@@ -16,6 +16,7 @@ mod mapping;
 pub mod names;
 mod number;
 mod property;
+mod recent;
 mod record;
 mod status;
 pub mod value;

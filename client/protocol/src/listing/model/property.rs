@@ -1,6 +1,7 @@
 //! Property types, markets and payment periods.
 
 use super::names::{contains_any, is_any, same};
+use super::recent::Recent;
 use super::value::unqualified;
 
 /// A group of listings whose prices are comparable.
@@ -110,13 +111,22 @@ pub(super) fn sub_type(text: &str) -> Option<&'static str> {
 /// Returns whether a type, status or transaction type describes a rental.
 pub(super) fn mentions_lease(text: &str) -> bool {
     const SALES: &str = "sale|sold|leasehold|release|purchase|option|income|leasedland|landlease";
-    is_any(text, "rent|rntd")
-        || contains_any(text, "lease|rental|rented|forrent") && !contains_any(text, SALES)
+    thread_local!(static RECENT: Recent<bool> = const { Recent::new() });
+    let interpret = |text: &str| {
+        is_any(text, "rent|rntd")
+            || contains_any(text, "lease|rental|rented|forrent") && !contains_any(text, SALES)
+    };
+    RECENT.with(|recent| recent.get(text, interpret))
 }
 
 impl PropertyType {
     /// Parses a standard type in any spelling, a local synonym, or a subtype such as `Townhouse`.
     pub fn parse(text: &str) -> Option<PropertyType> {
+        thread_local!(static RECENT: Recent<Option<PropertyType>> = const { Recent::new() });
+        RECENT.with(|recent| recent.get(text, PropertyType::interpret))
+    }
+
+    fn interpret(text: &str) -> Option<PropertyType> {
         match find(&TYPES, text).or_else(|| find(&SUB_TYPES, text)) {
             Some(entry) => Some(entry.0),
             None if !mentions_lease(text) => None,

@@ -1,6 +1,7 @@
 //! The life cycle of a listing.
 
 use super::names::{contains_any, is_any, same};
+use super::recent::Recent;
 use super::value::unqualified;
 
 /// A RESO `StandardStatus`.
@@ -72,6 +73,11 @@ const KEYWORDS: [(&str, Status); 11] = [
 impl Status {
     /// Parses a standard status in any spelling, or a common local one such as `Sold`.
     pub fn parse(text: &str) -> Option<Status> {
+        thread_local!(static RECENT: Recent<Option<Status>> = const { Recent::new() });
+        RECENT.with(|recent| recent.get(text, Status::interpret))
+    }
+
+    fn interpret(text: &str) -> Option<Status> {
         let text = unqualified(text.trim());
         let standard = NAMES.iter().find(|(_, name, _)| same(text, name));
         if let Some(entry) = standard.or_else(|| NAMES.iter().find(|entry| is_any(text, entry.2))) {
