@@ -10,7 +10,9 @@
 use bincode::{BorrowDecode, Decode, Encode};
 
 use crate::codec::{self, CodecError};
-use crate::listing::{Clocks, Listing, Order, Prepared, WrittenTime, Zone, prepared};
+use crate::listing::{
+    Clocks, Listing, Order, Parsed, Parser, Prepared, WrittenTime, Zone, prepared,
+};
 use crate::register::{Message, Upsert};
 use crate::{Digest, ListingId, Revision, TimeMs, Zip};
 
@@ -75,6 +77,17 @@ impl ListingDigest {
         }
     }
 
+    /// Hashes the listing in a message, or returns `None` if the message is not an upsert.
+    ///
+    /// Most of the JSON is not validated. A router has validated every stored listing, so a digest
+    /// that the store accepts is always the one that parsing the message would give.
+    pub fn of_message(parser: &Parser, message: &str) -> Option<ListingDigest> {
+        match parser.unvalidated_message(message) {
+            Ok(Parsed::Upsert(listing)) => Some(ListingDigest::of(&listing)),
+            Ok(Parsed::Delete { .. } | Parsed::Pointer { .. }) | Err(_) => None,
+        }
+    }
+
     /// Returns the message that the whole listing would produce, without a body.
     pub fn prepare(self, clocks: Clocks, zone: Option<&Zone>) -> Prepared {
         let modified =
@@ -130,10 +143,11 @@ pub fn decode_forwarded(bytes: &[u8]) -> Result<(u64, Vec<Forwarded<'_>>), Codec
 #[cfg(test)]
 mod tests {
     use rand::rngs::StdRng;
+    use rand::seq::IndexedRandom;
     use rand::{RngExt, SeedableRng};
 
     use super::*;
-    use crate::listing::{Parsed, Parser};
+    use crate::listing::{FieldMap, minify};
 
     const ORDER: QueueOrder = QueueOrder { sent: TimeMs(1_714_980_000_000), sequence: Some(7) };
 
@@ -162,6 +176,68 @@ mod tests {
                 assert_eq!(from_digest, expected, "{json}");
             }
         }
+    }
+
+    /// Returns a listing with some of the fields that decide its digest or its rejection.
+    fn random_listing(random: &mut StdRng) -> String {
+        const FIELDS: [&str; 18] = [
+            r#""ListingKey":"a""#,
+            r#""listing_key":7"#,
+            r#""PostalCode":"98103""#,
+            r#""PostalCode":2134,"StateOrProvince":"MA""#,
+            r#""Address":{"PostalCode":"10001"}"#,
+            r#""ListPrice":450000"#,
+            r#""ListPrice":"$450,000""#,
+            r#""\u004cistPrice":"450.000""#,
+            r#""ModificationTimestamp":"2024-05-06T07:08:09Z""#,
+            r#""Media":[{"ListingKey":"b","ListPrice":1,"ModificationTimestamp":5}]"#,
+            r#""Remarks":"é }, \"ListPrice\":\\""#,
+            r#""Rooms":[1, 2]"#,
+            r#""action":"delete""#,
+            r#""meta":{"deleted":true}"#,
+            r#""OpenHouseKey":"1""#,
+            r#""op":"upsert","listing":{"ListingKey":"c"}"#,
+            r#""data":{"ListingKey":"d","ListPrice":1}"#,
+            r#""Type":"Notification","Message":"{\"id\":\"e\"}""#,
+        ];
+        let mut fields: Vec<String> = (0..12).map(|number| format!(r#""F{number}":[1]"#)).collect();
+        for (at, field) in FIELDS.iter().enumerate() {
+            if random.random_bool(if at < 11 { 0.6 } else { 0.08 }) {
+                fields.insert(random.random_range(0..=fields.len()), (*field).to_string());
+            }
+        }
+        format!("{{{}}}{}", fields.join(","), ["", "\r\n"][random.random_range(0..2)])
+    }
+
+    #[test]
+    fn a_digest_without_validation_is_that_of_the_parsed_message_or_of_an_invalid_body() {
+        let nested = FieldMap { zip: "/Address/PostalCode".to_string(), ..FieldMap::default() };
+        let parsers = [Parser::default(), Parser::try_new(nested).unwrap().without_summaries()];
+        let (mut random, mut valid, mut unnoticed) = (StdRng::seed_from_u64(1), 0, 0);
+        for round in 0..20_000 {
+            let mut bytes = random_listing(&mut random).into_bytes();
+            for _ in 0..round % 3 {
+                let at = random.random_range(0..bytes.len());
+                bytes[at] = *b"{}[],:\"\\ \n\0u1".choose(&mut random).unwrap();
+            }
+            let (text, parser) = (String::from_utf8_lossy(&bytes), &parsers[round % 2]);
+            let found = ListingDigest::of_message(parser, &text);
+            match (parser.message(text.as_bytes()), found) {
+                (Ok(Parsed::Upsert(listing)), found) => {
+                    assert_eq!(found, Some(ListingDigest::of(&listing)), "{text}");
+                    valid += 1;
+                }
+                (_, None) => {}
+                (_, Some(_)) => {
+                    let Ok(Parsed::Upsert(listing)) = parser.unvalidated_message(&text) else {
+                        unreachable!()
+                    };
+                    assert!(minify(&listing.body).is_err(), "{text}");
+                    unnoticed += 1;
+                }
+            }
+        }
+        assert!(valid > 4_000 && unnoticed > 100, "{valid} valid, {unnoticed} unnoticed");
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Chooses the form in which each message goes to the router, so that it is parsed only once.
 //!
 //! A listing is normally forwarded unread, and the router parses it. During a reload the ingester
-//! parses it instead, and sends only its digest. A message that the router does not accept in
+//! sends only its digest instead. A message that the router does not accept in
 //! either form is parsed here and sent as a line, which every release understands.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use platbook_client::answer::BulkAnswer;
 use platbook_protocol::internal::{Forwarded, ListingDigest, QueueOrder};
-use platbook_protocol::listing::{Parsed, Parser};
+use platbook_protocol::listing::Parser;
 use tokio::time::Instant;
 use tracing::info;
 
@@ -104,10 +104,7 @@ impl Forms {
         if state.unchanged < UNCHANGED_MIN {
             return Some(Form::Body(order));
         }
-        match parser.message(body) {
-            Ok(Parsed::Upsert(listing)) => Some(Form::Digest(order, ListingDigest::of(&listing))),
-            Ok(Parsed::Delete { .. } | Parsed::Pointer { .. }) | Err(_) => None,
-        }
+        ListingDigest::of_message(parser, &message.body).map(|digest| Form::Digest(order, digest))
     }
 
     pub(super) fn on_response(&self, response: &BulkAnswer) {

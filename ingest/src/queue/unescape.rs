@@ -57,7 +57,7 @@ fn split_with(response: &[u8], scratch: &mut [u8]) -> Option<(Vec<u8>, Vec<Strin
         let literal = &response[at..at + 1 + read];
         if is_body {
             outline.extend_from_slice(bodies.len().to_string().as_bytes());
-            bodies.push(std::str::from_utf8(&scratch[..written]).ok()?.to_owned());
+            bodies.push(simdutf8::basic::from_utf8(&scratch[..written]).ok()?.to_owned());
         } else {
             outline.extend_from_slice(literal);
         }

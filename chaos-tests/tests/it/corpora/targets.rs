@@ -6,7 +6,7 @@ use platbook_input::{Input, Layout, Options, ShapeError};
 use platbook_protocol::codec;
 use platbook_protocol::follow::{Follow, FollowStart, NewestChange};
 use platbook_protocol::frame::{Decompressor, FrameHead};
-use platbook_protocol::internal::{decode_message, split_record};
+use platbook_protocol::internal::{ListingDigest, decode_message, split_record};
 use platbook_protocol::listing::{Parsed, Parser, Summary, minify};
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::op::{OpIter, OpOutcome};
@@ -156,7 +156,10 @@ fn listing(input: &[u8]) {
         // nesting.
         (Err(_), _) => {}
     }
-    if let Ok(Parsed::Upsert(listing)) = Parser::default().message(input) {
+    let parser = Parser::default();
+    let digest = str::from_utf8(input).ok().and_then(|it| ListingDigest::of_message(&parser, it));
+    if let Ok(Parsed::Upsert(listing)) = parser.message(input) {
+        assert_eq!(digest, Some(ListingDigest::of(&listing)), "a reload finds another digest");
         let summary = Summary::decode(&listing.summary).expect("a summary of our own");
         assert_eq!(summary.encode(), listing.summary);
     }

@@ -10,7 +10,7 @@ use super::extract::{
 use super::minify::{JsonError, JsonProblem};
 use super::model::{Mapping, Record, json, names};
 use super::plan::Plan;
-use super::scan::{Found, Scanned, Value, scan};
+use super::scan::{Found, Scanned, Value, scan, skim};
 use super::time::WrittenTime;
 use super::warning::Warning;
 use super::{LISTING_BYTES_MAX, ListingError, MESSAGE_BYTES_MAX, Notification, Order, digest};
@@ -163,6 +163,25 @@ impl Parser {
     /// Reads a queue message or a line of a bulk request. An SNS envelope around it is unwrapped.
     pub fn message<'a>(&self, raw: &'a [u8]) -> Result<Parsed<'a>, ListingError> {
         self.delivery(raw).map(|(parsed, _)| parsed)
+    }
+
+    /// Like `message`, but may also accept a listing that is not valid JSON. Its body is then the
+    /// whole text, so its digest is not that of any stored listing.
+    pub(crate) fn unvalidated_message<'a>(
+        &self,
+        text: &'a str,
+    ) -> Result<Parsed<'a>, ListingError> {
+        let trimmed = text.trim_end_matches(['\r', '\n']);
+        // An envelope has few fields, and its listing would be read twice.
+        let skimmed = skim(trimmed, &self.plan, KEY_ONLY_MEMBERS_MAX).filter(|scanned| {
+            text.len() <= MESSAGE_BYTES_MAX && Notification::of(&scanned.found).is_none()
+        });
+        match skimmed.map(|scanned| self.understand(trimmed.as_bytes(), scanned)) {
+            Some(Ok(Parsed::Upsert(listing))) if listing.body.len() == trimmed.len() => {
+                Ok(Parsed::Upsert(listing))
+            }
+            _ => self.message(text.as_bytes()),
+        }
     }
 
     /// Like `message`, but also returns the metadata of the SNS envelope, if any.

@@ -93,14 +93,17 @@ static ENDS: LazyLock<[u64; 64]> = LazyLock::new(|| {
     set
 });
 
+/// Every field of every message gets here, and its ends rule out nearly all of them.
+#[inline]
+fn may_have_role(name: &str) -> bool {
+    ends_of(name).is_some_and(|ends| {
+        let (word, bit) = place_of(ends);
+        ENDS[word] & bit != 0 || !ends.iter().all(u8::is_ascii_alphabetic)
+    })
+}
+
 fn role(name: &str) -> Option<Role> {
-    // Every field of every message gets here, and its ends rule out nearly all of them.
-    let ends = ends_of(name)?;
-    let (word, bit) = place_of(ends);
-    if ENDS[word] & bit == 0 && ends.iter().all(u8::is_ascii_alphabetic) {
-        return None;
-    }
-    look_up_role(name)
+    may_have_role(name).then(|| look_up_role(name))?
 }
 
 fn look_up_role(name: &str) -> Option<Role> {
@@ -201,7 +204,8 @@ pub(super) fn check(
     mapping: &Mapping,
     is_listing: bool,
 ) -> Result<(), ListingError> {
-    let markers = fields.members().iter().filter_map(|(name, raw)| Marker::of(name, raw));
+    let candidates = fields.members().iter().filter(|(name, _)| may_have_role(name));
+    let markers = candidates.filter_map(|(name, raw)| Marker::of(name, raw));
     let Some(marker) = markers.min_by_key(|marker| marker.operation) else { return Ok(()) };
     let is_other = marker.operation == Operation::Other;
     if is_other && (!is_listing || fields.zip() != crate::Zip::Unknown) {

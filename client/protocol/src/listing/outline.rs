@@ -18,15 +18,16 @@ pub fn for_each_field(object: &[u8], mut visit: impl FnMut(&[u8], &[u8])) -> Opt
         return Some(());
     }
     let mut start = 1;
-    for end in field_ends(object)? {
+    for end in field_ends::<false>(object)? {
         visit(&name_at(object, start)?, &object[start..end]);
         start = end + 1;
     }
     Some(())
 }
 
-/// Returns the offsets of the object's own commas and of its closing brace.
-fn field_ends(object: &[u8]) -> Option<Vec<usize>> {
+/// Returns the offsets of the object's own commas and of its closing brace. With `CHECKS_SPACE`,
+/// returns `None` if there is whitespace outside strings.
+pub(super) fn field_ends<const CHECKS_SPACE: bool>(object: &[u8]) -> Option<Vec<usize>> {
     object.strip_prefix(b"{")?;
     let (blocks, rest) = object.as_chunks::<BLOCK>();
     let mut last = [0; BLOCK];
@@ -36,6 +37,14 @@ fn field_ends(object: &[u8]) -> Option<Vec<usize>> {
     let mut depth = 0_usize;
     for (number, block) in blocks.iter().chain([&last]).enumerate() {
         let outside = !strings.next(block);
+        // Subtracting one leaves out the zeros that pad the last block.
+        let is_space = |bytes: u8x16| {
+            let below = bytes - u8x16::splat(1);
+            below.simd_eq(below.min(u8x16::splat(b' ' - 1)))
+        };
+        if CHECKS_SPACE && mask(block, is_space) & outside != 0 {
+            return None;
+        }
         let mut commas = mask(block, |bytes| bytes.simd_eq(b',')) & outside;
         // Square brackets differ from braces in one bit.
         let is_bracket = |bytes: u8x16| bytes.simd_eq(b'{') | bytes.simd_eq(b'}');

@@ -75,16 +75,20 @@ impl Node {
     }
 
     /// Returns the child for a field name. `inside` is the raw text between the quotes.
+    #[inline]
     pub(super) fn member(&self, inside: &str, escaped: bool) -> Option<&Node> {
-        if escaped {
-            let name = string::unescape(inside);
-            return self.children.iter().find(|c| *c.name == *name).map(|c| &c.node);
-        }
+        // Most names end here, without a call.
         let (word, bit) = sketch(inside);
-        if self.sketches[word] & bit == 0 {
+        if !escaped && self.sketches[word] & bit == 0 {
             return None;
         }
-        self.children.iter().find(|c| &*c.name == inside).map(|c| &c.node)
+        self.find(inside, escaped)
+    }
+
+    #[inline(never)]
+    fn find(&self, inside: &str, escaped: bool) -> Option<&Node> {
+        let name = if escaped { string::unescape(inside) } else { inside.into() };
+        self.children.iter().find(|c| *c.name == *name).map(|c| &c.node)
     }
 
     /// Returns the child for an array index.

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use super::minify::{JsonError, JsonProblem};
 use super::plan::{Node, Plan, SLOTS_MAX};
-use super::{DEPTH_MAX, string};
+use super::{DEPTH_MAX, outline, string};
 
 /// The listing depth limit plus one level for an envelope.
 const SCAN_DEPTH_MAX: usize = DEPTH_MAX + 1;
@@ -91,21 +91,9 @@ impl<'a> Value<'a> {
 
 /// Validates `raw` against RFC 8259 and extracts the values in `plan`.
 pub(super) fn scan<'a>(raw: &'a [u8], plan: &Plan) -> Result<Scanned<'a>, JsonError> {
-    let text = std::str::from_utf8(raw)
+    let text = simdutf8::compat::from_utf8(raw)
         .map_err(|e| JsonError { offset: e.valid_up_to(), problem: JsonProblem::Utf8 })?;
-    let mut scan = Scan {
-        text,
-        bytes: raw,
-        at: 0,
-        copied: 0,
-        out: Vec::new(),
-        beyond_depth: None,
-        found: Found {
-            present: 0,
-            values: [Value::default(); SLOTS_MAX],
-            lists: Default::default(),
-        },
-    };
+    let mut scan = Scan::new(text);
     scan.space();
     let members = scan.value(Some(&plan.root), 0)?;
     let end = scan.at;
@@ -121,6 +109,32 @@ pub(super) fn scan<'a>(raw: &'a [u8], plan: &Plan) -> Result<Scanned<'a>, JsonEr
         Cow::Owned(scan.out)
     };
     Ok(Scanned { minified, members, beyond_depth: scan.beyond_depth, found: scan.found })
+}
+
+/// Like [`scan`] for a valid and minified object, but validates only the names of its fields and
+/// the values in `plan`. Returns `None` for other text that it notices, and for an object with at
+/// most `few` fields.
+pub(super) fn skim<'a>(text: &'a str, plan: &Plan, few: usize) -> Option<Scanned<'a>> {
+    let ends = outline::field_ends::<true>(text.as_bytes()).filter(|ends| ends.len() > few)?;
+    let (mut scan, mut fields) = (Scan::new(text), Vec::with_capacity(ends.len()));
+    for &end in &ends {
+        // This is the opening brace, or the comma that ends the previous field.
+        scan.at += 1;
+        scan.peek().filter(|byte| *byte == b'"')?;
+        let (name, escaped) = scan.string().ok()?;
+        scan.peek().filter(|byte| *byte == b':')?;
+        scan.at += 1;
+        let raw = text.get(scan.at..end).filter(|raw| !raw.is_empty())?;
+        if let Some(node) = plan.root.member(name, escaped) {
+            scan.value(Some(node), 1).ok().filter(|_| scan.at == end)?;
+        }
+        fields.push((if escaped { string::unescape(name) } else { Cow::Borrowed(name) }, raw));
+        scan.at = end;
+    }
+    let Scan { mut found, beyond_depth, .. } = scan;
+    found.lists[plan.root.list?] = fields;
+    let minified = Cow::Borrowed(text.as_bytes());
+    Some(Scanned { minified, members: ends.len(), beyond_depth, found })
 }
 
 #[inline(always)]
@@ -140,6 +154,13 @@ struct Scan<'a> {
 }
 
 impl<'a> Scan<'a> {
+    fn new(text: &'a str) -> Scan<'a> {
+        let values = [Value::default(); SLOTS_MAX];
+        let found = Found { present: 0, values, lists: Default::default() };
+        let bytes = text.as_bytes();
+        Scan { text, bytes, at: 0, copied: 0, out: Vec::new(), beyond_depth: None, found }
+    }
+
     #[inline(always)]
     fn peek(&self) -> Option<u8> {
         self.bytes.get(self.at).copied()

@@ -36,14 +36,19 @@ struct Message {
 }
 
 fn listing(id: &str, version: u64, began: u64) -> Value {
-    json!({
+    let mut listing = json!({
         "ListingKey": id,
         "PostalCode": ZIPS[(version / 2) as usize % ZIPS.len()],
         "ListPrice": 100_000 + version,
         // Some versions have no time, and are ordered by their send time alone.
         "ModificationTimestamp": (version % 3 != 2).then_some(began + version),
         "PublicRemarks": "x".repeat(2_100),
-    })
+    });
+    // The ingester validates all of a message with few fields, and only part of the others.
+    for number in 0..version % 2 * 12 {
+        listing[format!("Rooms{number}")] = json!([{"ListingKey": "other", "ListPrice": "$1"}]);
+    }
+    listing
 }
 
 /// Returns a first load, followed by a reload that is delivered out of order.

@@ -180,6 +180,7 @@ async fn the_data_of_the_first_release_opens_and_upgrades() {
     queued_messages_are_ingested(&stored).await;
     reloading_fixes_misparsed_listings(&stored).await;
     the_upgrade_is_finished_and_survives_a_restart(&mut stored).await;
+    a_reload_from_the_queue_corrects_only_what_was_misread(&stored).await;
     the_cluster_grows_like_any_other(&mut stored).await;
 }
 
@@ -314,6 +315,51 @@ async fn the_upgrade_is_finished_and_survives_a_restart(stored: &mut Stored) {
         let identity = std::fs::read_to_string(identity).expect("a file");
         assert!(identity.starts_with(&format!("format {newest}\n")), "{identity}");
     }
+}
+
+/// During a reload the ingester sends digests, which must match those that the release stored.
+async fn a_reload_from_the_queue_corrects_only_what_was_misread(stored: &Stored) {
+    const STATUS: &str = "127.0.0.87:6113";
+    let (queue, router) =
+        (format!("http://{FEED}/000000000000/listings"), format!("http://{ROUTER}"));
+    let client = platbook_client::Client::builder(&router).build().expect("a client");
+    let bodies = async |zip: &str| -> Vec<String> {
+        let rows = client.zip(zip).collect().await.expect("a response");
+        rows.iter().map(|row| String::from_utf8_lossy(row.body()).into_owned()).collect()
+    };
+    let is_misread = |text: &String| text.contains("\"N2\"");
+    let others = async || listings().await.into_iter().filter(|line| !is_misread(line));
+    let (before, unchanged): (Vec<_>, _) = (others().await.collect(), bodies("98105").await);
+    let misread =
+        bodies("unknown").await.into_iter().find(is_misread).expect("its ZIP was misread");
+    let data = stored.dir.path().join("reload").display().to_string();
+    let _feed = start(&stored.dir, &words(&["feed", "serve", "--listen", FEED, "--data", &data]));
+    ready(FEED).await;
+    let flags = ["--no-sign-request", "--queue-url", &queue];
+    let ingest = ["ingest", "--listen", STATUS, "--router", &router];
+    let ingest = start(&stored.dir, &words(&[&ingest[..], &flags].concat()));
+    let send = |messages: &[String]| {
+        let file = stored.dir.path().join("reload.ndjson").display().to_string();
+        std::fs::write(&file, messages.join("\n")).expect("a file");
+        let sent = platbook(&[&["feed", "send", &file][..], &flags].concat());
+        assert!(sent.status.success(), "{sent:?}");
+    };
+    send(&unchanged.iter().cycle().take(1_500).cloned().collect::<Vec<_>>());
+    let begun = wait::until("the ingester detects the reload", TIMEOUT, async || {
+        let log = std::fs::read_to_string(ingest.log()).expect("its log");
+        if log.contains("a reload has begun") { Ok(()) } else { Err(log) }
+    });
+    begun.await.expect("1,500 repetitions are a reload");
+    // Only messages of 2 KiB or more are sent as digests. The padding is not stored.
+    let padded = misread.replacen(',', &format!(",{}", " ".repeat(2 << 10)), 1);
+    send(&[unchanged, vec![padded]].concat());
+    let corrected = wait::until("the listing is in its ZIP", TIMEOUT, async || {
+        let is_moved =
+            bodies("98103").await.contains(&misread) && !bodies("unknown").await.contains(&misread);
+        if is_moved { Ok(()) } else { Err("it has not moved") }
+    });
+    corrected.await.expect("the reload corrects it");
+    assert_eq!(others().await.collect::<Vec<_>>(), before);
 }
 
 /// Splits shards, adds a node, and drains and removes an original node.
