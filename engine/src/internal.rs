@@ -9,7 +9,11 @@ pub use crate::store::contents::check::{Check, is_counted, is_intact, lose_slots
 pub use crate::store::contents::condemned::Condemned;
 pub use crate::store::contents::doubt::{Doubt, doubt_of};
 pub use crate::store::eras::eras_of;
+pub use crate::store::headcount::{Headcount, headcount};
 pub use crate::store::lists::{standing, suspects};
+pub use crate::store::ordering_cache::{
+    OrderingCacheUsage, limit_ordering_cache, ordering_cache_usage,
+};
 pub use crate::store::silent_loss::{
     count_rows_for_test, lose_zip_for_test, store_command_sum_for_test,
 };

@@ -1,11 +1,14 @@
 //! Divides the node's memory budget, and keeps the process within it.
 //!
 //! The program itself, compaction buffers and heap fragmentation are outside the fixed shares. On a
-//! small node they can exceed the remainder, so the block cache shrinks to make room for them.
+//! small node they can exceed the remainder, so the caches shrink to make room for them. The block
+//! cache has whatever the ordering cache does not use of their common share.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use platbook_engine::internal::{OrderingCacheUsage, limit_ordering_cache, ordering_cache_usage};
+use platbook_engine::store::Store;
 use platbook_server::blocking::blocking;
 use tokio::time::Instant;
 
@@ -14,7 +17,13 @@ use crate::node::Node;
 const GIB: u64 = 1 << 30;
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The share of the budget to fill. The rest absorbs growth between two checks.
-const TARGET_PERCENT: u64 = 88;
+const TARGET_PERCENT: u64 = 84;
+/// Above this share of the budget, the heap is trimmed after a shorter pause.
+const URGENT_PERCENT: u64 = 90;
+const URGENT_PAUSE_FACTOR: u32 = 10;
+/// The ordering cache gives way over this many checks. It is slow to refill, and most shortages
+/// end with the next trim.
+const YIELD_CHECKS: u64 = 64;
 /// The block cache shrinks by at most this factor.
 const CACHE_SHRINK_MAX: u64 = 8;
 /// Trimming locks the heap, so the next trim waits this many times the duration of the last.
@@ -28,7 +37,10 @@ const LOG_TAIL_BYTES_MAX: u64 = 128 << 20;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Memory {
     max: u64,
+    /// The share of both caches.
     pub(crate) block_cache_bytes: u64,
+    /// The most that the ordering cache takes of that share.
+    pub(crate) ordering_cache_bytes: u64,
     pub(crate) memtable_bytes: u64,
     pub(crate) log_tail_bytes: u64,
     pub(crate) request_bytes: u64,
@@ -42,14 +54,39 @@ impl Memory {
         Memory {
             max,
             block_cache_bytes: max * 40 / 100,
+            ordering_cache_bytes: max * 20 / 100,
             memtable_bytes: max * 25 / 100,
             log_tail_bytes: (max * 15 / 100).min(LOG_TAIL_BYTES_MAX),
             request_bytes: max * 10 / 100,
         }
     }
 
-    /// Returns the block cache size that keeps the process within its budget, given its resident
-    /// size and the part of it that the block cache and the memtables hold.
+    /// Replaces the default limit of the ordering cache.
+    pub(crate) fn with_ordering_cache(self, bytes: Option<u64>) -> Memory {
+        let wanted = bytes.unwrap_or(self.ordering_cache_bytes);
+        let ordering_cache_bytes = self.ordering_cache_limit(self.block_cache_bytes, wanted);
+        Memory { ordering_cache_bytes, ..self }
+    }
+
+    /// Returns how much of `wanted` the ordering cache may take if both caches have `size`.
+    fn ordering_cache_limit(&self, size: u64, wanted: u64) -> u64 {
+        // RocksDB needs the rest for its filters and indexes.
+        wanted.min(size.saturating_sub(self.block_cache_bytes / CACHE_SHRINK_MAX))
+    }
+
+    /// Returns the size of both caches without brief shortages, given its value at the last check.
+    fn lasting_size(&self, earlier: u64, size: u64) -> u64 {
+        size.max(earlier.saturating_sub(self.block_cache_bytes / YIELD_CHECKS))
+    }
+
+    /// Divides `size` between the caches of a store.
+    fn resize(&self, store: &Store, size: u64, lasting: u64) {
+        limit_ordering_cache(store, self.ordering_cache_limit(lasting, self.ordering_cache_bytes));
+        store.resize_block_cache(size.saturating_sub(ordering_cache_usage(store).bytes));
+    }
+
+    /// Returns the size of both caches that keeps the process within its budget, given its resident
+    /// size and the part of it that they and the memtables hold.
     fn block_cache_target(&self, resident: u64, cached: u64) -> u64 {
         let other = resident.saturating_sub(cached) + self.memtable_bytes;
         let available = (self.max / 100 * TARGET_PERCENT).saturating_sub(other);
@@ -57,34 +94,44 @@ impl Memory {
     }
 }
 
-/// Resizes the block cache until the task is cancelled.
+/// Resizes the caches until the task is cancelled.
 pub(crate) async fn watch(node: Arc<Node>) {
     if node.is_simulated() {
         return;
     }
     let memory = node.memory();
     let (mut size, mut next_trim) = (memory.block_cache_bytes, Instant::now());
+    let mut next_urgent_trim = next_trim;
+    let (mut lasting, mut ordering) = (size, OrderingCacheUsage::default());
     loop {
         tokio::time::sleep_until(node.clocks().ticks().next(INTERVAL)).await;
-        let (store, may_trim) = (node.disk().store.clone(), Instant::now() >= next_trim);
+        let store = node.disk().store.clone();
         let Some(resident) = resident_bytes() else { return };
-        if size == memory.block_cache_bytes
-            && memory.block_cache_target(resident, store.cache_bytes()) == size
-        {
+        // With the smallest caches, a node may stay above its budget, and trimming gains little.
+        let is_urgent = resident > memory.max / 100 * URGENT_PERCENT
+            && lasting > memory.block_cache_bytes / CACHE_SHRINK_MAX;
+        let may_trim = Instant::now() >= if is_urgent { next_urgent_trim } else { next_trim };
+        let earlier = std::mem::replace(&mut ordering, ordering_cache_usage(&store));
+        let is_short = size < memory.block_cache_bytes
+            || memory.block_cache_target(resident, store.cache_bytes() + ordering.bytes) < size;
+        // Any lookup may have changed what the ordering cache needs.
+        if !is_short && ordering == earlier {
             continue;
         }
         let resized = blocking(move || {
             // Freed blocks stay resident until the heap is trimmed.
-            let trimmed_in = may_trim.then(trim_heap);
+            let trimmed_in = (is_short && may_trim).then(trim_heap);
             let resident = resident_bytes().unwrap_or(resident);
-            let size = memory.block_cache_target(resident, store.cache_bytes());
-            store.resize_block_cache(size);
-            (size, trimmed_in)
+            let size = memory.block_cache_target(resident, store.cache_bytes() + ordering.bytes);
+            let lasting = memory.lasting_size(lasting, size);
+            memory.resize(&store, size, lasting);
+            ((size, lasting), trimmed_in)
         });
         let Ok((resized, trimmed_in)) = resized.await else { return };
-        size = resized;
+        (size, lasting) = resized;
         if let Some(took) = trimmed_in {
             next_trim = Instant::now() + (took * TRIM_PAUSE_FACTOR).max(TRIM_PAUSE_MIN);
+            next_urgent_trim = Instant::now() + took * URGENT_PAUSE_FACTOR;
         }
     }
 }
@@ -145,11 +192,32 @@ mod tests {
     fn the_block_cache_makes_room_for_other_memory() {
         let memory = Memory::divide(Some(1_000 * MIB));
         let target = |resident, cached| memory.block_cache_target(resident * MIB, cached * MIB);
-        assert_eq!(target(800, 650), 400 * MIB);
-        assert_eq!(target(950, 650), 330 * MIB);
+        assert_eq!(target(760, 650), 400 * MIB);
+        assert_eq!(target(950, 650), 290 * MIB);
         // Shrinking the cache does not change the target, so the size does not oscillate.
-        assert_eq!(target(880, 580), 330 * MIB);
+        assert_eq!(target(840, 540), 290 * MIB);
         assert_eq!(target(5_000, 650), 50 * MIB);
+    }
+
+    #[test]
+    fn the_ordering_cache_never_takes_the_least_block_cache() {
+        let memory = Memory::divide(Some(1_000 * MIB));
+        let limit = |wanted| memory.with_ordering_cache(wanted).ordering_cache_bytes / MIB;
+        // Both caches have 400 MiB, and the block cache keeps an eighth of that.
+        assert_eq!([None, Some(0), Some(u64::MAX)].map(limit), [200, 0, 350]);
+        let limit = |size| memory.ordering_cache_limit(size * MIB, 200 * MIB) / MIB;
+        assert_eq!([400, 250, 100, 50].map(limit), [200, 200, 50, 0]);
+    }
+
+    #[test]
+    fn only_a_lasting_shortage_shrinks_the_ordering_cache() {
+        let memory = Memory::divide(Some(1_000 * MIB));
+        let limit_after = |checks| {
+            let short = (0..checks).fold(400 * MIB, |was, _| memory.lasting_size(was, 50 * MIB));
+            memory.ordering_cache_limit(short, memory.ordering_cache_bytes) / MIB
+        };
+        assert_eq!([20, YIELD_CHECKS].map(limit_after), [200, 0]);
+        assert_eq!(memory.lasting_size(50 * MIB, 400 * MIB), 400 * MIB);
     }
 
     #[cfg(target_os = "linux")]

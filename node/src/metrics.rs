@@ -1,5 +1,6 @@
 //! A node's metrics, in Prometheus' text format.
 
+use platbook_engine::internal::{OrderingCacheUsage, ordering_cache_usage};
 use platbook_server::metrics::Page;
 use platbook_server::{FullResponse, Status};
 
@@ -144,6 +145,19 @@ fn put_disk(disk: &Disk, put: &mut impl FnMut(&str, &str, f64)) {
     put("platbook_store_file_bytes", "Total SST file size.", store.file_bytes as f64);
     put("platbook_store_memtable_bytes", "Memtable size.", store.memtable_bytes as f64);
     put("platbook_store_cache_bytes", "Block cache usage.", store.cache_bytes as f64);
+    let OrderingCacheUsage { bytes, keys, hits, misses } = ordering_cache_usage(&disk.store);
+    put("platbook_store_ordering_cache_bytes", "Ordering cache usage.", bytes as f64);
+    put("platbook_store_ordering_cache_keys", "Keys in the ordering cache.", keys as f64);
+    put(
+        "platbook_store_ordering_cache_hits_total",
+        "Lookups that the ordering cache has answered.",
+        hits as f64,
+    );
+    put(
+        "platbook_store_ordering_cache_misses_total",
+        "Lookups that the ordering cache has left to RocksDB, including those for new listings.",
+        misses as f64,
+    );
 }
 
 /// Writes the backlog and the consumer group lag for the shards that this node leads.

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use platbook_engine::internal::limit_ordering_cache;
 use platbook_engine::log::{Files, LogConfig, OsFiles, SharedLog, WriterKind};
 use platbook_engine::store::{Store, StoreConfig};
 use platbook_protocol::map::ShardMap;
@@ -98,7 +99,8 @@ impl Node {
         if let Some(damage) = data.damage()? {
             health.on_damage(damage);
         }
-        let memory = Memory::divide(config.memory_max);
+        let memory =
+            Memory::divide(config.memory_max).with_ordering_cache(tuning.ordering_cache_max);
         let cluster_view = ClusterView::new(config.node(), security.dialer());
         let shutdown = CancellationToken::new();
         let peers = Peers::new(cluster_view.clone(), shutdown.child_token())
@@ -207,6 +209,7 @@ impl Node {
         };
         let store =
             Store::open_with_compaction(config, self.tuning.compaction, budget.starts_paused)?;
+        limit_ordering_cache(&store, self.memory.ordering_cache_bytes);
         Ok(Disk { identity, log, store, budget })
     }
 

@@ -32,6 +32,9 @@ pub struct Tuning {
     /// Whether a ready node becomes unready without a majority, or while a shard has no leader.
     #[doc(hidden)]
     pub has_strict_readiness: bool,
+    /// Limits the ordering cache, which otherwise may take half of the memory for caches.
+    #[doc(hidden)]
+    pub ordering_cache_max: Option<u64>,
 }
 
 impl Default for Tuning {
@@ -45,6 +48,7 @@ impl Default for Tuning {
             away_max: None,
             may_readdress: false,
             has_strict_readiness: false,
+            ordering_cache_max: None,
         }
     }
 }

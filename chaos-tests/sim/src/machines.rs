@@ -319,6 +319,7 @@ fn tuning(plan: &Plan) -> Tuning {
     tuning.lag_max = Duration::from_millis(plan.limits.lag_ms);
     tuning.away_max = Some(Duration::from_millis(plan.limits.away_ms));
     tuning.snapshot_bytes_per_second = plan.limits.snapshot_bytes_per_second;
+    tuning.ordering_cache_max = Some(plan.limits.ordering_cache_bytes);
     tuning
 }
 

@@ -67,6 +67,8 @@ pub(crate) struct Limits {
     /// The absence after which a node's replicas are rebuilt elsewhere.
     pub(crate) away_ms: u64,
     pub(crate) snapshot_bytes_per_second: u64,
+    /// No cache, one with room for a few dozen keys, or one that holds them all.
+    pub(crate) ordering_cache_bytes: u64,
 }
 
 impl Limits {
@@ -78,6 +80,7 @@ impl Limits {
             lag_ms: draw(&mut rng, &[500, 1_000, 2_000]),
             away_ms: draw(&mut rng, &[2_000, 4_000, 1_800_000]),
             snapshot_bytes_per_second: draw(&mut rng, &[8 << 10, 32 << 10, 32 << 20]),
+            ordering_cache_bytes: draw(&mut rng, &[0, 8 << 10, 8 << 20]),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use platbook_protocol::{Slot, SlotRange};
 
-use super::db::Access;
+use super::db::{Access, Snapshot};
 use super::key::{self, SlotList};
 use super::layout::LayoutError;
 use super::shard::ShardStore;
@@ -27,34 +27,35 @@ impl ShardStore {
         weigh: impl Fn(&[u8]) -> Result<u64, LayoutError>,
     ) -> Result<u64, StoreError> {
         let mut count = 0;
-        self.visit(list, slots, |_, value| weigh(value).map(|weight| count += weight))?;
+        let snapshot = self.inner.db().snapshot();
+        visit(&snapshot, list, slots, |_, value| weigh(value).map(|weight| count += weight))?;
         Ok(count)
     }
+}
 
-    /// Passes each value of a list to `visit`, with its slot, in key order.
-    pub(super) fn visit(
-        &self,
-        list: SlotList,
-        slots: SlotRange,
-        mut visit: impl FnMut(Slot, &[u8]) -> Result<(), LayoutError>,
-    ) -> Result<(), StoreError> {
-        let all = key::slots_range(slots);
-        let mut cursor = self.inner.db().cursor(&all.lower, &all.upper, Access::Bulk)?;
-        while let Some((bytes, value)) = cursor.entry() {
-            let slot = key::slot_of(bytes).unwrap_or(slots.last);
-            let range = list.range(slot);
-            if range.contains(bytes) {
-                let stored = key::decode_stored(bytes)?;
-                visit(slot, value).map_err(|source| stored.corrupt(source))?;
-                cursor.advance()?;
-            } else if bytes < range.lower.as_slice() {
-                cursor.seek(&range.lower)?;
-            } else if slot < slots.last {
-                cursor.seek(&list.range(Slot(slot.0 + 1)).lower)?;
-            } else {
-                break;
-            }
+/// Passes each value of a list to `visit`, with its slot, in key order.
+pub(super) fn visit(
+    snapshot: &Snapshot,
+    list: SlotList,
+    slots: SlotRange,
+    mut visit: impl FnMut(Slot, &[u8]) -> Result<(), LayoutError>,
+) -> Result<(), StoreError> {
+    let all = key::slots_range(slots);
+    let mut cursor = snapshot.cursor(&all.lower, &all.upper, Access::Bulk)?;
+    while let Some((bytes, value)) = cursor.entry() {
+        let slot = key::slot_of(bytes).unwrap_or(slots.last);
+        let range = list.range(slot);
+        if range.contains(bytes) {
+            let stored = key::decode_stored(bytes)?;
+            visit(slot, value).map_err(|source| stored.corrupt(source))?;
+            cursor.advance()?;
+        } else if bytes < range.lower.as_slice() {
+            cursor.seek(&range.lower)?;
+        } else if slot < slots.last {
+            cursor.seek(&list.range(Slot(slot.0 + 1)).lower)?;
+        } else {
+            break;
         }
-        Ok(())
     }
+    Ok(())
 }

@@ -20,6 +20,7 @@ use super::compaction::{self, Compaction, Excused};
 use super::config::StoreConfig;
 use super::key::KeyRange;
 use super::options::options;
+use super::ordering_cache::{Cause, OrderingCache, OrderingWrites};
 use crate::error::StoreError;
 
 const BULK_READAHEAD_BYTES: usize = 1 << 20;
@@ -87,6 +88,7 @@ struct Inner {
     options: Options,
     only_memory: ReadOptions,
     cache: Cache,
+    ordering: OrderingCache,
     /// The part of the cache's capacity that is added for memtables, which are charged to it.
     memtable_bytes: usize,
     compaction: Compaction,
@@ -114,7 +116,7 @@ impl Db {
             options.set_disable_auto_compactions(true);
         }
         let db = DB::open(&options, path).map_err(failed("open the database"))?;
-        let db = Db::new(db, options, cache, config.memtable_bytes, compaction);
+        let db = Db::new(db, options, cache, config, compaction);
         // The node may have been stopped during a pause, for example to enlarge its disk.
         if !is_paused {
             db.excuse(|_, current| current)?;
@@ -130,20 +132,29 @@ impl Db {
         options.create_if_missing(false);
         let db = DB::open_for_read_only(&options, path, false);
         let db = db.map_err(failed("open the database read-only"))?;
-        Ok(Db::new(db, options, cache, 0, Compaction::default()))
+        let config = StoreConfig { memtable_bytes: 0, ..config };
+        Ok(Db::new(db, options, cache, &config, Compaction::default()))
     }
 
     fn new(
         db: DB,
         options: Options,
         cache: Cache,
-        memtable_bytes: usize,
+        config: &StoreConfig,
         compaction: Compaction,
     ) -> Db {
         let mut only_memory = ReadOptions::default();
         only_memory.set_read_tier(ReadTier::BlockCache);
-        let excused = Mutex::default();
-        let inner = Inner { db, options, only_memory, cache, memtable_bytes, compaction, excused };
+        let inner = Inner {
+            db,
+            options,
+            only_memory,
+            cache,
+            ordering: OrderingCache::new(config.simulated_flushes.is_some()),
+            memtable_bytes: config.memtable_bytes,
+            compaction,
+            excused: Mutex::default(),
+        };
         Db { inner: Arc::new(inner) }
     }
 
@@ -171,11 +182,31 @@ impl Db {
         Ok(found.map_err(failed("read a key"))?.map(|value| read(&value)))
     }
 
+    /// Like `get_with`, but asks the ordering cache first.
+    pub(super) fn get_cached<T>(
+        &self,
+        may_wait: MayWait,
+        key: &[u8],
+        read: impl Fn(&[u8]) -> T,
+    ) -> Result<Option<T>, StoreError> {
+        match self.inner.ordering.get(key, &read) {
+            Some(cached) => Ok(Some(cached)),
+            None => self.get_with(may_wait, key, read),
+        }
+    }
+
     /// Returns the values of `keys`, in their order.
-    pub(super) fn get_many(&self, keys: &[Vec<u8>]) -> Vec<Result<Option<Vec<u8>>, StoreError>> {
+    pub(super) fn get_many<'k>(
+        &self,
+        keys: impl Iterator<Item = &'k [u8]>,
+    ) -> Vec<Result<Option<Vec<u8>>, StoreError>> {
         stop_counting();
         let values = self.inner.db.multi_get(keys).into_iter();
         values.map(|value| value.map_err(failed("read a key"))).collect()
+    }
+
+    pub(super) fn ordering_cache(&self) -> &OrderingCache {
+        &self.inner.ordering
     }
 
     /// Returns the flushed value of `key`, which would survive a crash.
@@ -199,7 +230,9 @@ impl Db {
         // RocksDB keeps range deletions in a second list and uses one hint for both. A put that
         // follows one would join that list, and delete everything between its key and its value.
         options.set_memtable_insert_hint_per_batch(!batch.has_range);
-        self.inner.db.write_opt(batch.writes, &options).map_err(failed("write a batch"))
+        let Batch { writes, ordering, .. } = batch;
+        let write = || self.inner.db.write_opt(writes, &options).map_err(failed("write a batch"));
+        self.inner.ordering.write_through(&ordering, write)
     }
 
     /// Makes everything written so far durable.
@@ -339,7 +372,9 @@ impl Db {
         let mut options = IngestExternalFileOptions::default();
         options.set_move_files(true);
         options.set_snapshot_consistency(true);
-        self.inner.db.ingest_external_file_opts(&options, files).map_err(failed("ingest files"))
+        let ingested = self.inner.db.ingest_external_file_opts(&options, files);
+        self.inner.ordering.clear();
+        ingested.map_err(failed("ingest files"))
     }
 
     /// Creates an SST file for [`Db::ingest`].
@@ -447,27 +482,39 @@ impl Cursor {
 pub(super) struct Batch {
     writes: WriteBatch,
     has_range: bool,
+    ordering: OrderingWrites,
 }
 
 impl Batch {
     /// Creates a batch with capacity for `changes` writes totalling `bytes`.
     pub(super) fn of(changes: usize, bytes: usize) -> Batch {
         let capacity = BATCH_HEAD_BYTES + changes * CHANGE_BYTES + bytes;
-        Batch { writes: WriteBatch::with_capacity_bytes(capacity), has_range: false }
+        let writes = WriteBatch::with_capacity_bytes(capacity);
+        Batch { writes, has_range: false, ordering: OrderingWrites::default() }
     }
 
     pub(super) fn put(&mut self, key: &[u8], value: &[u8]) {
         self.writes.put(key, value);
+        self.ordering.note(key, None);
+    }
+
+    /// Like `put`, but the ordering cache may keep the value. The caller must hold the write lock
+    /// of the key's shard.
+    pub(super) fn put_applied(&mut self, key: &[u8], value: &[u8], cause: Cause) {
+        self.writes.put(key, value);
+        self.ordering.note(key, Some((value, cause)));
     }
 
     pub(super) fn delete(&mut self, key: &[u8]) {
         self.writes.delete(key);
+        self.ordering.note(key, None);
     }
 
     /// Deletes `lower..upper`.
     pub(super) fn delete_range(&mut self, lower: &[u8], upper: &[u8]) {
         self.writes.delete_range(lower, upper);
         self.has_range = true;
+        self.ordering.note_range(upper);
     }
 
     pub(super) fn bytes(&self) -> usize {

@@ -21,6 +21,9 @@ pub(super) use self::range::{
 use super::layout::{LayoutError, Reader, read_zip};
 use crate::error::StoreError;
 
+/// Initial buffer capacity, which is enough for most keys.
+const USUAL_BYTES: usize = 56;
+
 const SHARD_SCOPE: u8 = 0;
 const SLOT_SCOPE: u8 = 1;
 /// An upper bound for all keys.
@@ -153,45 +156,55 @@ impl DueKind {
 impl Key<'_> {
     /// Encodes the key.
     pub(super) fn encode(&self) -> Vec<u8> {
+        let mut key = Vec::with_capacity(USUAL_BYTES);
+        self.encode_into(&mut key);
+        key
+    }
+
+    /// Appends the encoded key to `out`.
+    pub(super) fn encode_into(&self, out: &mut Vec<u8>) {
         match *self {
-            Key::State(shard) => shard_key(shard, STATE),
-            Key::Membership(shard) => shard_key(shard, MEMBERSHIP),
-            Key::Effects(shard, index) => join(shard_key(shard, EFFECTS), &[&index.to_be_bytes()]),
-            Key::Journal(shard, index) => join(shard_key(shard, JOURNAL), &[&index.to_be_bytes()]),
-            Key::JournalStart(shard) => shard_key(shard, JOURNAL_START),
-            Key::Replica(shard) => shard_key(shard, REPLICA),
-            Key::Due(shard, due) => due.encode(shard),
-            Key::Swept(shard) => shard_key(shard, SWEPT),
-            Key::Migration(shard) => shard_key(shard, MIGRATION),
+            Key::State(shard) => in_shard(out, shard, STATE, &[]),
+            Key::Membership(shard) => in_shard(out, shard, MEMBERSHIP, &[]),
+            Key::Effects(shard, index) => in_shard(out, shard, EFFECTS, &[&index.to_be_bytes()]),
+            Key::Journal(shard, index) => in_shard(out, shard, JOURNAL, &[&index.to_be_bytes()]),
+            Key::JournalStart(shard) => in_shard(out, shard, JOURNAL_START, &[]),
+            Key::Replica(shard) => in_shard(out, shard, REPLICA, &[]),
+            Key::Due(shard, due) => due.encode_into(shard, out),
+            Key::Swept(shard) => in_shard(out, shard, SWEPT, &[]),
+            Key::Migration(shard) => in_shard(out, shard, MIGRATION, &[]),
             Key::Unconfirmed(shard, index) => {
-                join(shard_key(shard, UNCONFIRMED), &[&index.to_be_bytes()])
+                in_shard(out, shard, UNCONFIRMED, &[&index.to_be_bytes()]);
             }
-            Key::Eras(shard) => shard_key(shard, ERAS),
-            Key::Fences(shard) => shard_key(shard, FENCES),
+            Key::Eras(shard) => in_shard(out, shard, ERAS, &[]),
+            Key::Fences(shard) => in_shard(out, shard, FENCES, &[]),
             Key::Witness(shard, zip) => {
-                join(witnesses_range(shard, Slot::of_zip(&zip)).lower, &[zip.as_bytes()])
+                let slot = Slot::of_zip(&zip).0.to_be_bytes();
+                in_shard(out, shard, WITNESS, &[&slot, zip.as_bytes()]);
             }
-            Key::Counted(shard) => shard_key(shard, COUNTED),
-            Key::Tallies(shard, page) => join(shard_key(shard, TALLIES), &[&[page]]),
-            Key::Offset(shard, name) => join(shard_key(shard, OFFSET), &[name.as_bytes()]),
-            Key::Map(shard) => shard_key(shard, MAP),
-            Key::Dictionary(shard, id) => join(shard_key(shard, DICTIONARY), &[&id.to_be_bytes()]),
-            Key::Setting(shard, name) => join(shard_key(shard, SETTING), &[name.as_bytes()]),
-            Key::Group(shard, name) => join(shard_key(shard, GROUP), &[name.as_bytes()]),
-            Key::Checkpoint(shard, name) => join(shard_key(shard, CHECKPOINT), &[name.as_bytes()]),
-            Key::Register(id) => slot_key(Slot::of_id(id), REGISTER, &[id.as_bytes()]),
+            Key::Counted(shard) => in_shard(out, shard, COUNTED, &[]),
+            Key::Tallies(shard, page) => in_shard(out, shard, TALLIES, &[&[page]]),
+            Key::Offset(shard, name) => in_shard(out, shard, OFFSET, &[name.as_bytes()]),
+            Key::Map(shard) => in_shard(out, shard, MAP, &[]),
+            Key::Dictionary(shard, id) => in_shard(out, shard, DICTIONARY, &[&id.to_be_bytes()]),
+            Key::Setting(shard, name) => in_shard(out, shard, SETTING, &[name.as_bytes()]),
+            Key::Group(shard, name) => in_shard(out, shard, GROUP, &[name.as_bytes()]),
+            Key::Checkpoint(shard, name) => in_shard(out, shard, CHECKPOINT, &[name.as_bytes()]),
+            Key::Register(id) => in_slot(out, Slot::of_id(id), REGISTER, &[id.as_bytes()]),
             Key::Row(zip, id) => {
-                slot_key(Slot::of_zip(&zip), ROW, &[zip.as_bytes(), &[0], id.as_bytes()])
+                in_slot(out, Slot::of_zip(&zip), ROW, &[zip.as_bytes(), &[0], id.as_bytes()]);
             }
             Key::RowMetadata(zip, id) => {
-                slot_key(Slot::of_zip(&zip), ROW_METADATA, &[zip.as_bytes(), &[0], id.as_bytes()])
+                let slot = Slot::of_zip(&zip);
+                in_slot(out, slot, ROW_METADATA, &[zip.as_bytes(), &[0], id.as_bytes()]);
             }
-            Key::Zip(zip) => slot_key(Slot::of_zip(&zip), ZIP, &[zip.as_bytes()]),
+            Key::Zip(zip) => in_slot(out, Slot::of_zip(&zip), ZIP, &[zip.as_bytes()]),
             Key::Quarantine(message_id) => {
-                slot_key(Slot::of(message_id.as_bytes()), QUARANTINE, &[message_id.as_bytes()])
+                let id = message_id.as_bytes();
+                in_slot(out, Slot::of(id), QUARANTINE, &[id]);
             }
-            Key::Suspect(id) => slot_key(Slot::of_id(id), SUSPECT, &[id.as_bytes()]),
-            Key::Held(id) => slot_key(Slot::of_id(id), HELD, &[id.as_bytes()]),
+            Key::Suspect(id) => in_slot(out, Slot::of_id(id), SUSPECT, &[id.as_bytes()]),
+            Key::Held(id) => in_slot(out, Slot::of_id(id), HELD, &[id.as_bytes()]),
         }
     }
 
@@ -285,21 +298,27 @@ impl Key<'_> {
 }
 
 impl Due<'_> {
-    fn encode(&self, shard: ShardId) -> Vec<u8> {
+    fn encode_into(&self, shard: ShardId, out: &mut Vec<u8>) {
         match self {
-            Due::Marker { laid, zip, id } => join(
-                shard_key(shard, DUE),
-                &[&[DUE_MARKER], &laid.0.to_be_bytes(), zip.as_bytes(), &[0], id.as_bytes()],
-            ),
-            Due::Dead { touched, id } => {
-                join(shard_key(shard, DUE), &[&[DUE_DEAD], &touched.0.to_be_bytes(), id.as_bytes()])
+            Due::Marker { laid, zip, id } => {
+                let time = laid.0.to_be_bytes();
+                let parts = [&[DUE_MARKER][..], &time, zip.as_bytes(), &[0], id.as_bytes()];
+                in_shard(out, shard, DUE, &parts);
             }
-            Due::Unsettled { touched, id } => join(
-                shard_key(shard, DUE),
-                &[&[DUE_UNSETTLED], &touched.0.to_be_bytes(), id.as_bytes()],
-            ),
+            Due::Dead { touched, id } => {
+                in_shard(out, shard, DUE, &[&[DUE_DEAD], &touched.0.to_be_bytes(), id.as_bytes()]);
+            }
+            Due::Unsettled { touched, id } => {
+                let time = touched.0.to_be_bytes();
+                in_shard(out, shard, DUE, &[&[DUE_UNSETTLED], &time, id.as_bytes()]);
+            }
         }
     }
+}
+
+/// Returns whether an encoded key is that of a register or of a row's metadata.
+pub(super) fn is_ordering_state(key: &[u8]) -> bool {
+    matches!(key, [SLOT_SCOPE, _, _, REGISTER | ROW_METADATA, ..])
 }
 
 /// Decodes a key read from the database, treating failure as corruption.
@@ -315,20 +334,28 @@ pub(super) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
+fn in_shard(out: &mut Vec<u8>, shard: ShardId, kind: u8, parts: &[&[u8]]) {
+    let [a, b, c, d] = shard.0.to_be_bytes();
+    out.extend_from_slice(&[SHARD_SCOPE, a, b, c, d, kind]);
+    parts.iter().for_each(|part| out.extend_from_slice(part));
+}
+
+fn in_slot(out: &mut Vec<u8>, slot: Slot, kind: u8, parts: &[&[u8]]) {
+    let [high, low] = slot.0.to_be_bytes();
+    out.extend_from_slice(&[SLOT_SCOPE, high, low, kind]);
+    parts.iter().for_each(|part| out.extend_from_slice(part));
+}
+
 fn shard_key(shard: ShardId, kind: u8) -> Vec<u8> {
-    let mut key = Vec::with_capacity(64);
-    key.push(SHARD_SCOPE);
-    key.extend_from_slice(&shard.0.to_be_bytes());
-    key.push(kind);
+    let mut key = Vec::with_capacity(USUAL_BYTES);
+    in_shard(&mut key, shard, kind, &[]);
     key
 }
 
 fn slot_key(slot: Slot, kind: u8, parts: &[&[u8]]) -> Vec<u8> {
-    let mut key = Vec::with_capacity(4 + parts.iter().map(|part| part.len()).sum::<usize>());
-    key.push(SLOT_SCOPE);
-    key.extend_from_slice(&slot.0.to_be_bytes());
-    key.push(kind);
-    join(key, parts)
+    let mut key = Vec::with_capacity(USUAL_BYTES);
+    in_slot(&mut key, slot, kind, parts);
+    key
 }
 
 fn join(mut key: Vec<u8>, parts: &[&[u8]]) -> Vec<u8> {

@@ -12,8 +12,10 @@
 //!    `journal`: the export of ordering state for backups. `eras`: the identity of the history.
 //! 5. `stream`, `snapshot`, `install`: snapshot transfer between replicas.
 //! 6. `split`, `salvage`: shard splits, and recovery from quorum loss.
-//! 7. `db`, `compaction`, `prefetch`: the RocksDB wrapper and its tuning.
+//! 7. `db`, `compaction`: the RocksDB wrapper and its tuning. `ordering_cache`, `prefetch`,
+//!    `working_set`: how a batch avoids and combines lookups.
 //! 8. `capture`, `usage`: hashes for comparing replicas, and the space of deleted listings.
+//!    `census`, `headcount`: the numbers of listings and suspects.
 //! 9. `contents/`: the count and hash by which a replica checks itself.
 
 mod apply;
@@ -30,6 +32,7 @@ mod db;
 pub(crate) mod eras;
 #[doc(hidden)]
 pub mod fuzz;
+pub(crate) mod headcount;
 mod inspect;
 mod install;
 mod journal;
@@ -38,6 +41,7 @@ mod layout;
 pub(crate) mod lists;
 mod node;
 mod options;
+pub(crate) mod ordering_cache;
 mod phase;
 mod prefetch;
 mod ranges;
@@ -53,6 +57,7 @@ mod stream;
 mod tests;
 pub(crate) mod usage;
 mod value;
+mod working_set;
 
 use bytes::Bytes;
 use platbook_protocol::op::OpOutcome;

@@ -14,7 +14,8 @@ const MEMTABLES: usize = 4;
 const BLOCK_BYTES: usize = 16 << 10;
 pub(super) const FILE_BYTES: u64 = 64 << 20;
 const BYTES_PER_SYNC: u64 = 1 << 20;
-const BLOOM_BITS_PER_KEY: f64 = 10.0;
+/// A new listing is looked up in every sorted run, and each false positive reads a block.
+const BLOOM_BITS_PER_KEY: f64 = 16.0;
 const MEMTABLE_BLOOM_RATIO: f64 = 0.02;
 const INFO_LOG_BYTES_MAX: usize = 16 << 20;
 const INFO_LOG_FILES_MAX: usize = 4;

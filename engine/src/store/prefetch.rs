@@ -5,31 +5,39 @@
 //! disk, their keys are therefore divided among threads. The caller holds the shard's write lock
 //! throughout, so the values are those that applying would have read.
 
-use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, mpsc};
 
 use platbook_protocol::op::Op;
 use platbook_protocol::register::Message;
+use platbook_protocol::{Slot, SlotRange};
+use tokio::runtime::Handle;
 
 use super::db::Db;
 use super::key::Key;
+use super::working_set::{CellId, WorkingSet};
 use super::{Entry, EntryBody};
 use crate::command::{self, Command};
+use crate::error::StoreError;
 
 /// Maximum number of concurrent reads per shard.
 const THREADS_MAX: usize = 8;
-/// Minimum number of keys per thread, below which starting it costs more than it saves.
-const KEYS_PER_THREAD: usize = 32;
-/// The number of keys per lookup, which is RocksDB's own batch size.
+/// The number of keys per lookup, which is RocksDB's own batch size. A thread gets at least one.
 const KEYS_PER_CALL: usize = 32;
-/// Larger values are only loaded into the block cache. Registers and row metadata are smaller.
-pub(super) const VALUE_BYTES_MAX: usize = 1 << 10;
 /// Threads are used if a batch read at least one byte from disk per this many entry bytes.
 /// For typical listings, that is about one block per 30 updates.
 const ENTRY_BYTES_PER_READ_BYTE: u64 = 4;
+/// The keys that a batch uses for each prefetched one, and those that it uses once.
+const KEYS_PER_PREFETCHED: usize = 2;
+const KEYS_PER_BATCH: usize = 32;
 
-/// Stored values by key, with `None` for a key that is known to be absent.
-pub(super) type Prefetched = HashMap<Vec<u8>, Option<Vec<u8>>>;
+/// What a shard knows about the keys that a batch can read.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Reach {
+    pub(super) slots: Option<SlotRange>,
+    /// Whether a row without metadata cannot exist.
+    pub(super) has_all_metadata: bool,
+}
 
 /// The prefetching state of one shard.
 #[derive(Debug)]
@@ -37,30 +45,46 @@ pub(super) struct Prefetcher {
     may_use_threads: bool,
     /// Whether the previous batch read from disk.
     is_cold: AtomicBool,
+    /// Whether the previous batch found many of its listings suspect.
+    is_suspicious: AtomicBool,
 }
 
 impl Prefetcher {
     pub(super) fn new(may_use_threads: bool) -> Prefetcher {
-        Prefetcher { may_use_threads, is_cold: AtomicBool::new(false) }
+        Prefetcher { may_use_threads, is_cold: false.into(), is_suspicious: false.into() }
+    }
+
+    /// Notes how many admissions of a batch have looked up their listing among the suspects. That
+    /// is rare, but one fault of a feed can affect all its messages.
+    pub(super) fn on_applied(&self, admissions: u64, suspicions: u64) {
+        // A batch that only writes rows says nothing about the feed.
+        if admissions > 0 {
+            self.is_suspicious.store(suspicions * 4 > admissions, Ordering::Relaxed);
+        }
     }
 
     /// Calls `apply` with the values of the keys that `entries` will read.
-    pub(super) fn run<T>(
+    pub(super) fn run<'a, T>(
         &self,
         db: &Db,
         entries: &[Entry],
-        apply: impl FnOnce(Prefetched) -> T,
+        reach: Reach,
+        apply: impl FnOnce(WorkingSet<'a>) -> T,
     ) -> T {
         let before = thread_read_bytes();
         let is_cold = self.may_use_threads && self.is_cold.load(Ordering::Relaxed);
-        let keys = keys_of(entries);
-        let threads = if is_cold { (keys.len() / KEYS_PER_THREAD).min(THREADS_MAX) } else { 1 };
-        let (values, prefetched) = match threads {
-            0 | 1 => (read(db, &keys), 0),
-            _ => read_on_threads(db, &keys, threads),
-        };
-        let result = apply(values);
-        let read_bytes = prefetched + thread_read_bytes() - before;
+        let keys = keys_of(entries, reach, self.is_suspicious.load(Ordering::Relaxed));
+        let mut set = WorkingSet::with_capacity(keys.len() * KEYS_PER_PREFETCHED + KEYS_PER_BATCH);
+        let mut missed: Vec<CellId> = keys.iter().map(|key| set.cell(key)).collect();
+        db.ordering_cache().load(&mut set, &missed);
+        missed.retain(|id| set.stored(*id).is_none());
+        let mut helped_bytes = read(db, &mut set, missed, is_cold);
+        if !reach.has_all_metadata {
+            let rows = rows_without_metadata(&mut set, &keys);
+            helped_bytes += read(db, &mut set, rows, is_cold);
+        }
+        let result = apply(set);
+        let read_bytes = helped_bytes + thread_read_bytes() - before;
         let entry_bytes: usize = payloads(entries).map(<[u8]>::len).sum();
         let is_cold = read_bytes * ENTRY_BYTES_PER_READ_BYTE > entry_bytes as u64;
         self.is_cold.store(is_cold, Ordering::Relaxed);
@@ -75,72 +99,112 @@ fn payloads(entries: &[Entry]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// Returns the registers and row metadata that the entries will read, in key order.
-fn keys_of(entries: &[Entry]) -> Vec<Vec<u8>> {
+/// Returns the keys of listings that the entries will read.
+fn keys_of(entries: &[Entry], reach: Reach, with_suspects: bool) -> Vec<Key<'_>> {
     let mut keys = Vec::new();
     for payload in payloads(entries) {
         let Ok(Command::Ops { ops, .. }) = command::decode(payload) else { continue };
         let row = if command::is_level_4(payload) { Key::RowMetadata } else { Key::Row };
         for op in ops.flatten() {
-            if let Op::Admit { id, .. } | Op::Deliver { id, .. } = op {
-                keys.push(Key::Register(id).encode());
+            if let Op::Admit { id, .. } | Op::Deliver { id, .. } | Op::Settle { id, .. } = op {
+                keys.push(Key::Register(id));
+            }
+            if let Op::Admit { id, .. } | Op::Deliver { id, .. } = op
+                && with_suspects
+            {
+                keys.push(Key::Suspect(id));
             }
             if let Op::Write { id, zip, .. } | Op::Erase { id, zip, .. } = op {
-                keys.push(row(zip, id).encode());
+                keys.push(row(zip, id));
             }
-            // Without a body, as in a reload, only the register is read.
+            // Without a body, as in a reload, or with the row in another shard, only the register
+            // is read.
             if let Op::Deliver { id, admission, body: Some(_) } = op
                 && let Message::Upsert(upsert) = admission.message
+                && reach.slots.is_some_and(|slots| slots.contains(Slot::of_zip(&upsert.zip)))
             {
-                keys.push(row(upsert.zip, id).encode());
+                keys.push(row(upsert.zip, id));
             }
         }
     }
-    keys.sort_unstable();
     keys
 }
 
-fn read(db: &Db, keys: &[Vec<u8>]) -> Prefetched {
-    let mut values = Prefetched::with_capacity(keys.len());
-    read_into(db, keys, &mut values);
-    // A row without metadata is looked up under its own key. It is usually new, and absent.
-    let absent = keys.iter().filter(|key| values.get(*key) == Some(&None));
-    let rows = absent.filter_map(|key| match Key::decode(key) {
-        Ok(Key::RowMetadata(zip, id)) => Some(Key::Row(zip, id).encode()),
-        _ => None,
-    });
-    read_into(db, &rows.collect::<Vec<_>>(), &mut values);
-    values
+/// Returns the rows that must be looked up under their own key. They are usually new, and absent.
+fn rows_without_metadata(set: &mut WorkingSet<'_>, keys: &[Key<'_>]) -> Vec<CellId> {
+    let row = |key: &Key<'_>| {
+        let Key::RowMetadata(zip, id) = *key else { return None };
+        let metadata = set.cell(key);
+        (set.stored(metadata) == Some(None)).then(|| set.cell(&Key::Row(zip, id)))
+    };
+    keys.iter().filter_map(row).collect()
 }
 
-fn read_into(db: &Db, keys: &[Vec<u8>], values: &mut Prefetched) {
-    for keys in keys.chunks(KEYS_PER_CALL) {
-        for (key, value) in keys.iter().zip(db.get_many(keys)) {
-            // After an error, applying repeats the lookup and reports it.
-            if let Ok(value) = value
-                && value.as_ref().is_none_or(|value| value.len() <= VALUE_BYTES_MAX)
-            {
-                values.insert(key.clone(), value);
+/// The values of one call's keys.
+type Values = Vec<Result<Option<Vec<u8>>, StoreError>>;
+
+/// Reads `cells` from RocksDB, and returns the bytes that other threads have read from disk.
+fn read(db: &Db, set: &mut WorkingSet<'_>, mut cells: Vec<CellId>, is_cold: bool) -> u64 {
+    cells.sort_unstable_by(|one, other| set.key(*one).cmp(set.key(*other)));
+    cells.dedup();
+    let keep = |set: &mut WorkingSet<'_>, cells: &[CellId], values: Values| {
+        // After an error, applying repeats the lookup and reports it.
+        let found = cells.iter().zip(values).filter_map(|(id, value)| Some((*id, value.ok()?)));
+        found.for_each(|(id, value)| set.set_stored(id, value.as_deref()));
+    };
+    let threads = if is_cold { (cells.len() / KEYS_PER_CALL).min(THREADS_MAX) } else { 1 };
+    let Some(runtime) = Handle::try_current().ok().filter(|_| threads > 1) else {
+        for cells in cells.chunks(KEYS_PER_CALL) {
+            let values = db.get_many(cells.iter().map(|id| set.key(*id)));
+            keep(set, cells, values);
+        }
+        return 0;
+    };
+    let keys = cells.iter().map(|id| set.key(*id).to_vec()).collect();
+    let lookups = Arc::new(Lookups { db: db.clone(), keys, next: AtomicUsize::new(0) });
+    let mut claimed_by_helpers = cells.len().div_ceil(KEYS_PER_CALL);
+    let (sender, finished) = mpsc::sync_channel(claimed_by_helpers);
+    for _ in 1..threads {
+        // A helper that starts late must not keep the database open.
+        let (lookups, sender) = (Arc::downgrade(&lookups), sender.clone());
+        runtime.spawn_blocking(move || {
+            let mut before = thread_read_bytes();
+            while let Some((first, values)) = lookups.upgrade().and_then(|it| it.read_next()) {
+                let now = thread_read_bytes();
+                // The receiver waits for every call that has been claimed.
+                let _ = sender.send((first, values, now - std::mem::replace(&mut before, now)));
             }
-        }
+        });
     }
+    drop(sender);
+    // This thread claims calls too, so it never waits for a helper that the pool has not started.
+    while let Some((first, values)) = lookups.read_next() {
+        keep(set, &cells[first..], values);
+        claimed_by_helpers -= 1;
+    }
+    let mut helped_bytes = 0;
+    for (first, values, bytes) in finished.iter().take(claimed_by_helpers) {
+        keep(set, &cells[first..], values);
+        helped_bytes += bytes;
+    }
+    helped_bytes
 }
 
-/// Like [`read`], and also returns the number of bytes that came from disk.
-fn read_on_threads(db: &Db, keys: &[Vec<u8>], threads: usize) -> (Prefetched, u64) {
-    std::thread::scope(|scope| {
-        let spawn = |keys| {
-            let work = move || (read(db, keys), thread_read_bytes());
-            std::thread::Builder::new().spawn_scoped(scope, work).ok()
-        };
-        let readers: Vec<_> = keys.chunks(keys.len().div_ceil(threads)).filter_map(spawn).collect();
-        let (mut all, mut all_bytes) = (Prefetched::with_capacity(keys.len()), 0);
-        for (values, bytes) in readers.into_iter().filter_map(|reader| reader.join().ok()) {
-            all.extend(values);
-            all_bytes += bytes;
-        }
-        (all, all_bytes)
-    })
+/// Sorted keys that several threads look up.
+struct Lookups {
+    db: Db,
+    keys: Vec<Vec<u8>>,
+    /// The index of the first key that no thread has claimed.
+    next: AtomicUsize,
+}
+
+impl Lookups {
+    /// Claims and makes one call. Returns the index of its first key, and the values.
+    fn read_next(&self) -> Option<(usize, Values)> {
+        let first = self.next.fetch_add(KEYS_PER_CALL, Ordering::Relaxed);
+        let keys = self.keys.get(first..)?.chunks(KEYS_PER_CALL).next()?;
+        Some((first, self.db.get_many(keys.iter().map(Vec::as_slice))))
+    }
 }
 
 /// Returns the number of bytes that the calling thread has read from disk.
@@ -155,4 +219,38 @@ fn thread_read_bytes() -> u64 {
 #[cfg(not(target_os = "linux"))]
 fn thread_read_bytes() -> u64 {
     0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::db::Batch;
+    use crate::store::{Compaction, StoreConfig};
+
+    #[test]
+    fn every_key_gets_its_own_value_whether_or_not_the_pool_has_a_free_thread() {
+        let dir = tempfile::tempdir().unwrap();
+        let config = StoreConfig::at(dir.path());
+        let db = Db::open(&config, dir.path(), Compaction::Leveled, false).unwrap();
+        let ids: Vec<String> = (0..1_000).map(|number| number.to_string()).collect();
+        let mut batch = Batch::default();
+        for id in ids.iter().step_by(2) {
+            batch.put(&Key::Register(id).encode(), id.as_bytes());
+        }
+        db.write(batch).unwrap();
+        for threads in [1, THREADS_MAX] {
+            let mut builder = tokio::runtime::Builder::new_current_thread();
+            let runtime = builder.max_blocking_threads(threads).build().unwrap();
+            let (db, ids) = (db.clone(), ids.clone());
+            let check = runtime.spawn_blocking(move || {
+                let mut set = WorkingSet::default();
+                let cells: Vec<_> = ids.iter().map(|id| set.cell(&Key::Register(id))).collect();
+                read(&db, &mut set, cells.clone(), true);
+                for (at, (id, cell)) in ids.iter().zip(cells).enumerate() {
+                    assert_eq!(set.stored(cell), Some((at % 2 == 0).then_some(id.as_bytes())));
+                }
+            });
+            runtime.block_on(check).unwrap();
+        }
+    }
 }

@@ -21,14 +21,16 @@ use super::contents::condemned::Condemned;
 use super::contents::doubt::Doubt;
 use super::contents::ledger::{Ledger, is_zip_lost};
 use super::db::{Batch, Db, MayWait, Snapshot};
+use super::headcount::Counter;
 use super::key::{self, Key};
 use super::layout::LayoutError;
 use super::node::Shared;
-use super::prefetch::{Prefetched, Prefetcher};
+use super::prefetch::{Prefetcher, Reach};
 use super::value::map;
 use super::value::register::RegisterRecord;
 use super::value::row::{RowRecord, TotalsByZip, ZipTotals, decode_migration};
 use super::value::state::{Membership, State, decode_replica, encode_replica};
+use super::working_set::WorkingSet;
 use super::{Applied, AppliedState, Entry, Position};
 use crate::error::StoreError;
 
@@ -50,6 +52,7 @@ pub(super) struct Inner {
     shown: RwLock<VisibleState>,
     /// A cache of stored ZIP totals for the write path.
     pub(super) totals: Mutex<TotalsByZip>,
+    pub(super) counter: Counter,
     prefetcher: Prefetcher,
     pub(super) doubt: Doubt,
     pub(super) capture: CaptureSlot,
@@ -102,6 +105,7 @@ impl Inner {
             doubt.raise("it was found damaged before the node restarted");
         }
         let newest = watch::Sender::new(shown.state.seq);
+        let counter = Counter::new(shown.state.position.is_none());
         let (shown, writing) = (RwLock::new(shown), Mutex::new(Lifecycle::Alive));
         let totals = Mutex::default();
         let prefetcher = Prefetcher::new(!shared.is_simulated());
@@ -113,6 +117,7 @@ impl Inner {
             writing,
             shown,
             totals,
+            counter,
             prefetcher,
             doubt,
             capture: CaptureSlot::default(),
@@ -147,7 +152,7 @@ impl Inner {
             // Starting a flush can block on a previous one.
             Lifecycle::Alive if self.shared.flush_is_due() => Err(StoreError::WouldBlock),
             Lifecycle::Alive if entries.iter().any(Entry::is_split) => Err(StoreError::WouldBlock),
-            Lifecycle::Alive => self.apply(entries, MayWait::No, Prefetched::new()),
+            Lifecycle::Alive => self.apply(entries, MayWait::No, WorkingSet::default()),
             Lifecycle::Destroyed => Err(StoreError::Destroyed { shard: self.shard }),
         }
     }
@@ -181,6 +186,7 @@ impl Inner {
         let (before, shown) = (self.slots(), load(self.db(), self.shard)?);
         let newest = shown.state.seq;
         self.totals.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.counter.reset();
         *self.shown.write().unwrap_or_else(PoisonError::into_inner) = shown;
         self.tell_newest(newest);
         if self.slots() != before {
@@ -197,7 +203,7 @@ impl Inner {
         &self,
         entries: &[Entry],
         may_wait: MayWait,
-        prefetched: Prefetched,
+        prefetched: WorkingSet<'_>,
     ) -> Result<Vec<Applied>, StoreError> {
         let VisibleState { state: before, ledger, .. } = self.shown();
         let mut known = self.totals.lock().unwrap_or_else(PoisonError::into_inner);
@@ -223,6 +229,8 @@ impl Inner {
         let batch_bytes = outcome.batch.bytes() as u64;
         self.db().write_with(may_wait, outcome.batch)?;
         known.extend(outcome.totals);
+        self.counter.on_applied(&outcome.headcounts);
+        self.prefetcher.on_applied(outcome.admissions, outcome.suspicions);
         {
             let mut shown = self.shown.write().unwrap_or_else(PoisonError::into_inner);
             shown.state = outcome.state;
@@ -321,7 +329,9 @@ impl ShardStore {
                     [entry] if entry.is_split() => vec![self.inner.split(entry)?],
                     entries => {
                         let apply = |values| self.inner.apply(entries, MayWait::Yes, values);
-                        self.inner.prefetcher.run(self.inner.db(), entries, apply)?
+                        let has_all_metadata = self.inner.ledger().has_all_metadata();
+                        let reach = Reach { slots: self.inner.slots(), has_all_metadata };
+                        self.inner.prefetcher.run(self.inner.db(), entries, reach, apply)?
                     }
                 });
                 if let Some(last) = entries.last() {
@@ -454,9 +464,9 @@ impl Lookup<'_> {
     fn get<T>(
         &self,
         key: &Key<'_>,
-        decode: impl FnOnce(&[u8]) -> Result<T, LayoutError>,
+        decode: impl Fn(&[u8]) -> Result<T, LayoutError>,
     ) -> Result<Option<T>, StoreError> {
-        let found = self.db.get_with(self.may_wait, &key.encode(), decode)?;
+        let found = self.db.get_cached(self.may_wait, &key.encode(), decode)?;
         found.transpose().map_err(|source| key.corrupt(source))
     }
 }

@@ -91,6 +91,7 @@ impl Inner {
         self.db().write(batch)?;
         self.db().flush()?;
         self.forget_totals();
+        self.counter.reset();
         self.show(state, lower);
         self.shared.splits.send_modify(|count| *count += 1);
         Ok(Applied::Split(true))

@@ -6,6 +6,7 @@
 
 use platbook_protocol::{Slot, SlotRange};
 
+use super::census::visit;
 use super::key::{self, SlotList};
 use super::node::Store;
 use super::shard::ShardStore;
@@ -29,7 +30,7 @@ pub struct SlotUsage {
 /// Returns the usage of those of `slots` that have ever had a listing, in order. Reads no rows.
 pub fn slot_usage(store: &ShardStore, slots: SlotRange) -> Result<Vec<SlotUsage>, StoreError> {
     let mut totals: Vec<(Slot, u64, u64)> = Vec::new();
-    store.visit(SlotList::Zips, slots, |slot, value| {
+    visit(&store.inner.db().snapshot(), SlotList::Zips, slots, |slot, value| {
         let zip = ZipTotals::decode(value)?;
         match totals.last_mut().filter(|(last, ..)| *last == slot) {
             Some((_, count, bytes)) => (*count, *bytes) = (*count + zip.count, *bytes + zip.bytes),

@@ -103,6 +103,10 @@ pub(crate) struct NodeArgs {
     #[arg(default_value_t = Tuning::default().snapshot_bytes_per_second)]
     #[arg(value_parser = clap::value_parser!(u64).range(1 << 20..))]
     snapshot_bytes_per_second: u64,
+    /// Most memory for the ordering state of recently written listings, in bytes. It is taken from
+    /// the block cache, and 0 disables it [default: a fifth of --memory-max]
+    #[arg(long, env = "PLATBOOK_ORDERING_CACHE_MAX", value_name = "BYTES")]
+    ordering_cache_max: Option<u64>,
     /// Accept an address other than the registered one, if this is the only node of its cluster
     #[arg(long, env = "PLATBOOK_READDRESS")]
     readdress: bool,
@@ -140,6 +144,7 @@ pub(crate) fn run_node(args: NodeArgs, file: &File) -> anyhow::Result<()> {
     let mut tuning = Tuning::default();
     tuning.comparison_interval = Duration::from_secs(compare_seconds.into());
     tuning.snapshot_bytes_per_second = args.snapshot_bytes_per_second;
+    tuning.ordering_cache_max = args.ordering_cache_max;
     tuning.may_readdress = args.readdress;
     tuning.has_strict_readiness = args.strict_readiness;
     tuning.compaction = match compaction {

@@ -5,7 +5,8 @@ use platbook_protocol::TimeMs;
 use super::ApplyBatch;
 use crate::error::StoreError;
 use crate::store::key::Key;
-use crate::store::value::journal::{self, Update};
+use crate::store::layout::Writer;
+use crate::store::value::journal;
 
 /// The journal's state within a batch.
 #[derive(Default)]
@@ -13,13 +14,14 @@ pub(super) struct Journal {
     /// Whether the replica keeps a journal, once that has been looked up.
     is_started: Option<bool>,
     /// The updates of the current entry.
-    updates: Vec<Update>,
+    updates: Writer,
 }
 
 impl ApplyBatch<'_> {
     /// Notes the new value of a register or a quarantine entry. An empty value is a deletion.
     pub(super) fn journal(&mut self, key: &Key<'_>, value: &[u8]) {
-        self.journal.updates.push((key.encode(), value.to_vec()));
+        let earlier = std::mem::take(&mut self.journal.updates);
+        self.journal.updates = journal::push(earlier, &key.encode(), value);
     }
 
     /// Stores the updates of an entry. The first entry of format level 3 starts the journal. It
@@ -30,7 +32,7 @@ impl ApplyBatch<'_> {
         clock: TimeMs,
         may_start: bool,
     ) -> Result<(), StoreError> {
-        let updates = std::mem::take(&mut self.journal.updates);
+        let updates = std::mem::take(&mut self.journal.updates).done();
         let start = Key::JournalStart(self.shard);
         let was_started = match self.journal.is_started {
             Some(is_started) => is_started,

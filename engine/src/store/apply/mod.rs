@@ -31,12 +31,13 @@ use self::overlay::Overlay;
 use self::totals::Totals;
 use super::contents::ledger::Ledger;
 use super::db::{Batch, Db, MayWait};
+use super::headcount::Headcount;
 use super::key::Key;
-use super::prefetch::Prefetched;
 use super::value::effects::{Effect, EffectsRecord};
 use super::value::row::TotalsByZip;
 use super::value::state::{Membership, State};
 use super::value::unconfirmed::Unconfirmed;
+use super::working_set::WorkingSet;
 use super::{Applied, Entry, EntryBody, Position};
 use crate::command::{self, Command, CommandError};
 use crate::error::StoreError;
@@ -57,6 +58,8 @@ pub(super) struct ApplyBatch<'a> {
     state: State,
     membership: Option<Membership>,
     operations: u64,
+    admissions: u64,
+    suspicions: u64,
 }
 
 /// A write batch and the state that it produces.
@@ -66,6 +69,11 @@ pub(super) struct Outcome {
     /// The membership, where one of the entries set it.
     pub(super) membership: Option<Membership>,
     pub(super) operations: u64,
+    /// The messages that registers have decided on, and how many made their listing a suspect.
+    pub(super) admissions: u64,
+    pub(super) suspicions: u64,
+    /// The changes in the numbers of listings and suspects.
+    pub(super) headcounts: Vec<(Slot, Headcount)>,
     /// The ZIP totals that the batch changes.
     pub(super) totals: TotalsByZip,
     pub(super) ledger: Ledger,
@@ -100,7 +108,7 @@ impl<'a> ApplyBatch<'a> {
         ApplyBatch {
             shard,
             slots,
-            overlay: Overlay::new(db, may_wait),
+            overlay: Overlay::new(db, may_wait, stored_ledger.has_all_metadata()),
             totals: Totals::over(known),
             stored_ledger,
             ledger: stored_ledger.clone(),
@@ -111,12 +119,14 @@ impl<'a> ApplyBatch<'a> {
             state,
             membership: None,
             operations: 0,
+            admissions: 0,
+            suspicions: 0,
         }
     }
 
     /// Supplies values that were read under the same write lock.
-    pub(super) fn use_prefetched(&mut self, values: Prefetched) {
-        self.overlay.prefetched = values.into();
+    pub(super) fn use_prefetched(&mut self, values: WorkingSet<'a>) {
+        self.overlay.set = values.into();
     }
 
     /// Applies the next entry.
@@ -223,6 +233,8 @@ impl<'a> ApplyBatch<'a> {
 
     /// Ends the batch.
     pub(super) fn finish(mut self) -> Result<Outcome, StoreError> {
+        let mut headcounts = self.listing_changes()?;
+        headcounts.extend(self.overlay.suspect_changes()?);
         let totals = self.finish_totals();
         self.finish_ledger()?;
         let written =
@@ -236,6 +248,9 @@ impl<'a> ApplyBatch<'a> {
             state: self.state,
             membership: self.membership,
             operations: self.operations,
+            admissions: self.admissions,
+            suspicions: self.suspicions,
+            headcounts,
             totals,
             ledger: self.ledger,
             has_lost_zip: self.has_lost_zip,

@@ -2,47 +2,28 @@
 //! earlier ones.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 
 use platbook_protocol::row::Row;
-use platbook_protocol::{Seq, Zip};
+use platbook_protocol::{Seq, Slot, Zip};
 
 use crate::error::StoreError;
 use crate::store::contents::ledger::Ledger;
 use crate::store::db::{Access, Batch, Db, MayWait, Snapshot};
-use crate::store::key::{self, Key, KeyRange};
+use crate::store::headcount::Headcount;
+use crate::store::key::{Key, KeyRange, SlotList};
 use crate::store::layout::LayoutError;
-use crate::store::prefetch::{Prefetched, VALUE_BYTES_MAX};
+use crate::store::ordering_cache::Cause;
 use crate::store::value::row::RowRecord;
 use crate::store::value::tally::Tally;
+use crate::store::working_set::{CellId, WorkingSet, Write};
 
-/// Pending writes in key order, so that the batch is the same on every replica.
+/// The database as a batch sees it.
 pub(super) struct Overlay<'a> {
     db: &'a Db,
     may_wait: MayWait,
-    pending: BTreeMap<Vec<u8>, Pending<'a>>,
-    /// Values from before the batch, which spare a lookup in `db`.
-    pub(super) prefetched: RefCell<Prefetched>,
-}
-
-enum Pending<'a> {
-    Put(Vec<u8>),
-    /// The frame is a slice of the log entry.
-    PutRow {
-        head: Vec<u8>,
-        frame: &'a [u8],
-    },
-    Delete,
-}
-
-impl Pending<'_> {
-    fn value_bytes(&self) -> usize {
-        match self {
-            Pending::Put(value) => value.len(),
-            Pending::PutRow { head, frame } => head.len() + frame.len(),
-            Pending::Delete => 0,
-        }
-    }
+    /// Whether a row without metadata cannot exist.
+    has_all_metadata: bool,
+    pub(super) set: RefCell<WorkingSet<'a>>,
 }
 
 /// The state of a row before an operation.
@@ -65,28 +46,24 @@ impl KnownRow {
 }
 
 impl<'a> Overlay<'a> {
-    pub(super) fn new(db: &'a Db, may_wait: MayWait) -> Overlay<'a> {
-        Overlay { db, may_wait, pending: BTreeMap::new(), prefetched: RefCell::default() }
+    pub(super) fn new(db: &'a Db, may_wait: MayWait, has_all_metadata: bool) -> Overlay<'a> {
+        Overlay { db, may_wait, has_all_metadata, set: RefCell::default() }
     }
 
+    /// Passes the value from before the batch to `read`.
     fn stored<T>(
         &self,
-        key: &[u8],
+        set: &mut WorkingSet<'a>,
+        id: CellId,
         read: impl FnOnce(&[u8]) -> T,
     ) -> Result<Option<T>, StoreError> {
-        if let Some(value) = self.prefetched.borrow().get(key) {
-            return Ok(value.as_deref().map(read));
+        if let Some(value) = set.stored(id) {
+            return Ok(value.map(read));
         }
-        if key::bucket_of(key).is_none() {
-            return self.db.get_with(self.may_wait, key, read);
-        }
+        let value = self.db.get_cached(self.may_wait, set.key(id), <[u8]>::to_vec)?;
         // The ledger needs the value again if the batch replaces it.
-        let value = self.db.get_with(self.may_wait, key, <[u8]>::to_vec)?;
-        let found = value.as_deref().map(read);
-        if value.as_ref().is_none_or(|value| value.len() <= VALUE_BYTES_MAX) {
-            self.prefetched.borrow_mut().insert(key.to_vec(), value);
-        }
-        Ok(found)
+        set.set_stored(id, value.as_deref());
+        Ok(value.as_deref().map(read))
     }
 
     /// Returns the state before the batch, for a scan.
@@ -99,19 +76,53 @@ impl<'a> Overlay<'a> {
 
     /// Enters the pending writes in `ledger`, and returns the change of its sum.
     pub(super) fn enter_in(&self, ledger: &mut Ledger) -> Result<Tally, StoreError> {
+        let set = &mut *self.set.borrow_mut();
         let mut sum = Tally::default();
-        for (key, pending) in &self.pending {
-            let Some(at) = ledger.bucket_of(key) else { continue };
-            let new = match pending {
-                Pending::Put(value) => Tally::of(key, value),
-                Pending::Delete => Tally::default(),
-                Pending::PutRow { .. } => unreachable!("a row is counted by its metadata"),
+        for id in set.written().collect::<Vec<_>>() {
+            let Some(at) = ledger.bucket_of(set.key(id)) else { continue };
+            // Rows are counted by their metadata, so none of these keys has a frame.
+            let new = match set.pending(id) {
+                Some(Write::Put { head, .. }) => Tally::of(set.key(id), head),
+                Some(Write::Delete) | None => Tally::default(),
             };
-            let change = new - self.stored(key, |old| Tally::of(key, old))?.unwrap_or_default();
+            let old = match set.stored(id) {
+                Some(old) => old.map(|old| Tally::of(set.key(id), old)),
+                None => {
+                    self.stored(set, id, <[u8]>::to_vec)?.map(|old| Tally::of(set.key(id), &old))
+                }
+            };
+            let change = new - old.unwrap_or_default();
             ledger.buckets[at] = ledger.buckets[at] + change;
             sum = sum + change;
         }
         Ok(sum)
+    }
+
+    /// Returns the changes in the numbers of suspects.
+    pub(super) fn suspect_changes(&self) -> Result<Vec<(Slot, Headcount)>, StoreError> {
+        let set = &mut *self.set.borrow_mut();
+        let suspects = set.written().filter_map(|id| match SlotList::of(set.key(id)) {
+            Some((SlotList::Suspects, slot, _)) => Some((id, slot)),
+            Some(_) | None => None,
+        });
+        let count = |exists: bool| Headcount { listings: 0, suspects: exists.into() };
+        let mut changes = Vec::new();
+        for (id, slot) in suspects.collect::<Vec<_>>() {
+            let after = count(matches!(set.pending(id), Some(Write::Put { .. })));
+            changes.push((slot, after - count(self.stored(set, id, |_| ())?.is_some())));
+        }
+        Ok(changes)
+    }
+
+    /// Like [`Overlay::get`], but ignores the pending writes.
+    pub(super) fn get_before<T>(
+        &self,
+        key: &Key<'_>,
+        read: impl FnOnce(&[u8]) -> Result<T, LayoutError>,
+    ) -> Result<Option<T>, StoreError> {
+        let set = &mut *self.set.borrow_mut();
+        let id = set.cell(key);
+        self.stored(set, id, read)?.transpose().map_err(|source| key.corrupt(source))
     }
 
     /// Decodes the value of `key` with `read`. Use [`Overlay::row`] for rows.
@@ -120,12 +131,21 @@ impl<'a> Overlay<'a> {
         key: &Key<'_>,
         read: impl FnOnce(&[u8]) -> Result<T, LayoutError>,
     ) -> Result<Option<T>, StoreError> {
-        let bytes = key.encode();
-        let found = match self.pending.get(&bytes) {
-            Some(Pending::Put(value)) => Some(read(value)),
-            Some(Pending::PutRow { head, .. }) => Some(read(head)),
-            Some(Pending::Delete) => None,
-            None => self.stored(&bytes, read)?,
+        self.get_in_parts(key, |value, _| read(value))
+    }
+
+    /// Like [`Overlay::get`], but also passes the frame of a pending row, which follows its value.
+    fn get_in_parts<T>(
+        &self,
+        key: &Key<'_>,
+        read: impl FnOnce(&[u8], &[u8]) -> Result<T, LayoutError>,
+    ) -> Result<Option<T>, StoreError> {
+        let set = &mut *self.set.borrow_mut();
+        let id = set.cell(key);
+        let found = match set.pending(id) {
+            Some(Write::Put { head, frame, .. }) => Some(read(head, frame)),
+            Some(Write::Delete) => None,
+            None => self.stored(set, id, |value| read(value, &[]))?,
         };
         found.transpose().map_err(|source| key.corrupt(source))
     }
@@ -136,35 +156,31 @@ impl<'a> Overlay<'a> {
             let (record, frame_bytes) = RowRecord::decode_metadata(value)?;
             Ok(KnownRow::new(&record, frame_bytes, true))
         })?;
-        if metadata.is_some() {
+        if metadata.is_some() || self.has_all_metadata {
             return Ok(metadata);
         }
-        let key = Key::Row(zip, id);
-        let bytes = key.encode();
-        let read = |value: &[u8], pending: &[u8]| {
+        self.get_in_parts(&Key::Row(zip, id), |value, pending| {
             let (record, frame) = RowRecord::decode(value)?;
             Ok(KnownRow::new(&record, (frame.len() + pending.len()) as u64, false))
-        };
-        let found = match self.pending.get(&bytes) {
-            Some(Pending::PutRow { head, frame }) => Some(read(head, frame)),
-            Some(Pending::Put(value)) => Some(read(value, &[])),
-            Some(Pending::Delete) => None,
-            None => self.stored(&bytes, |value| read(value, &[]))?,
-        };
-        found.transpose().map_err(|source| key.corrupt(source))
+        })
     }
 
     pub(super) fn put(&mut self, key: &Key<'_>, value: Vec<u8>) {
-        self.pending.insert(key.encode(), Pending::Put(value));
+        self.put_for(Cause::Other, key, &value);
+    }
+
+    /// Writes a register or a row's metadata.
+    pub(super) fn put_for(&mut self, cause: Cause, key: &Key<'_>, value: &[u8]) {
+        self.set.get_mut().write(key, Write::Put { head: value, frame: &[], cause });
     }
 
     pub(super) fn put_row(&mut self, zip: Zip, id: &str, record: &RowRecord<'_>, frame: &'a [u8]) {
-        let pending = Pending::PutRow { head: record.encode_head(), frame };
-        self.pending.insert(Key::Row(zip, id).encode(), pending);
+        let write = Write::Put { head: &record.encode_head(), frame, cause: Cause::Other };
+        self.set.get_mut().write(&Key::Row(zip, id), write);
     }
 
     pub(super) fn delete(&mut self, key: &Key<'_>) {
-        self.pending.insert(key.encode(), Pending::Delete);
+        self.set.get_mut().write(key, Write::Delete);
     }
 
     /// Returns up to `max` keys of the range, in order. Pending writes are merged in so that sweeps
@@ -178,22 +194,19 @@ impl<'a> Overlay<'a> {
             return Err(StoreError::WouldBlock);
         }
         let mut stored = self.db.cursor(&range.lower, &range.upper, Access::Serve)?;
-        let mut pending = self.pending.range(range.lower.clone()..range.upper.clone()).peekable();
+        let set = self.set.borrow();
+        let mut pending = set.sorted_writes(|key| range.contains(key)).into_iter().peekable();
         while keys.len() < max {
             let next_stored = stored.entry().map(|(key, _)| key);
             let (key, from_stored) = match (next_stored, pending.peek()) {
                 (None, None) => break,
-                (Some(key), Some((overlaid, _))) if key < overlaid.as_slice() => (key, true),
+                (Some(key), Some((overlaid, _))) if key < *overlaid => (key, true),
                 (Some(key), None) => (key, true),
-                (found, Some((overlaid, _))) => {
-                    (overlaid.as_slice(), found == Some(overlaid.as_slice()))
-                }
+                (found, Some((overlaid, _))) => (*overlaid, found == Some(*overlaid)),
             };
             let key = key.to_vec();
-            let deleted = match pending.next_if(|(overlaid, _)| **overlaid == key) {
-                Some((_, Pending::Delete)) => true,
-                Some((_, Pending::Put(_) | Pending::PutRow { .. })) | None => false,
-            };
+            let overlaid = pending.next_if(|(overlaid, _)| **overlaid == *key);
+            let deleted = matches!(overlaid, Some((_, Write::Delete)));
             if from_stored {
                 stored.advance()?;
             }
@@ -204,22 +217,28 @@ impl<'a> Overlay<'a> {
         Ok(keys)
     }
 
-    /// Converts the pending writes to a batch.
+    /// Converts the pending writes to a batch. They are in key order, so that the batch is the same
+    /// on every replica.
     pub(super) fn into_batch(self) -> Batch {
-        let sizes = self.pending.iter().map(|(key, pending)| key.len() + pending.value_bytes());
-        let mut batch = Batch::of(self.pending.len(), sizes.sum());
+        let set = self.set.into_inner();
+        let writes = set.sorted_writes(|_| true);
+        let bytes = |(key, write): &(&[u8], Write<'_, '_>)| match write {
+            Write::Put { head, frame, .. } => key.len() + head.len() + frame.len(),
+            Write::Delete => key.len(),
+        };
+        let mut batch = Batch::of(writes.len(), writes.iter().map(bytes).sum());
         let mut value = Vec::new();
-        for (key, pending) in self.pending {
-            match pending {
-                Pending::Put(value) => batch.put(&key, &value),
-                Pending::Delete => batch.delete(&key),
-                Pending::PutRow { head, frame } => {
+        for (key, write) in writes {
+            match write {
+                Write::Put { head, frame: [], cause } => batch.put_applied(key, head, cause),
+                Write::Put { head, frame, .. } => {
                     // RocksDB requires a contiguous value.
                     value.clear();
-                    value.extend_from_slice(&head);
+                    value.extend_from_slice(head);
                     value.extend_from_slice(frame);
-                    batch.put(&key, &value);
+                    batch.put(key, &value);
                 }
+                Write::Delete => batch.delete(key),
             }
         }
         batch

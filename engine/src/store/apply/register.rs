@@ -15,6 +15,7 @@ use platbook_protocol::{Revision, Seq, TimeMs};
 use super::{ApplyBatch, Scope};
 use crate::error::StoreError;
 use crate::store::key::Key;
+use crate::store::ordering_cache::Cause;
 use crate::store::value::effects::Effect;
 use crate::store::value::list::{DUE, SuspectRecord};
 use crate::store::value::register::{RegisterRecord, encode_held};
@@ -126,6 +127,7 @@ impl<'a> ApplyBatch<'a> {
         body: Option<Body<'a>>,
     ) -> Result<Admitted, StoreError> {
         let Decided { before, register, admitted, message, trail, finding, vetted } = decided;
+        self.admissions += 1;
         self.publish(scope, finding);
         self.hold(id, &before.register, &register, &message, body);
         let is_new = register.revision != before.register.revision;
@@ -277,12 +279,15 @@ impl<'a> ApplyBatch<'a> {
             }
         }
         let value = after.encode();
+        let is_update =
+            !before.register.is_unknown() && after.register.revision != before.register.revision;
         if SavedRegister::of(&after.register) != SavedRegister::of(&before.register) {
             // Backups include neither the trail nor the sketch.
             let saved = RegisterRecord { trail: Trail::default(), sketch: None, ..after };
             self.journal(&Key::Register(id), &saved.encode());
         }
-        self.overlay.put(&Key::Register(id), value);
+        let cause = if is_update { Cause::Update } else { Cause::Other };
+        self.overlay.put_for(cause, &Key::Register(id), &value);
     }
 
     /// Records a suspect. Duplicates are skipped, because the original was recorded and may have
@@ -308,6 +313,7 @@ impl<'a> ApplyBatch<'a> {
         suspicion: SuspectReason,
         noticed: TimeMs,
     ) -> Result<(), StoreError> {
+        self.suspicions += 1;
         let known = self.overlay.get(&Key::Suspect(id), SuspectRecord::decode)?;
         let replaces = match known {
             None => true,

@@ -10,6 +10,7 @@ use super::overlay::KnownRow;
 use super::{ApplyBatch, Scope};
 use crate::error::StoreError;
 use crate::store::key::{Due, Key};
+use crate::store::ordering_cache::Cause;
 use crate::store::value::effects::{self, Change};
 use crate::store::value::list::DUE;
 use crate::store::value::row::{RowRecord, ZipTotals};
@@ -101,7 +102,8 @@ impl<'a> ApplyBatch<'a> {
         self.overlay.put_row(zip, id, &record, frame);
         if has_metadata {
             let metadata = record.encode_metadata(frame.len() as u64);
-            self.overlay.put(&Key::RowMetadata(zip, id), metadata);
+            let cause = if was.is_some() { Cause::Update } else { Cause::Other };
+            self.overlay.put_for(cause, &Key::RowMetadata(zip, id), &metadata);
         }
         Ok(())
     }

@@ -1,9 +1,10 @@
 //! Caches ZIP totals, which every row change updates, to avoid a database read per change.
 
-use platbook_protocol::Zip;
+use platbook_protocol::{Slot, Zip};
 
 use super::ApplyBatch;
 use crate::error::StoreError;
+use crate::store::headcount::Headcount;
 use crate::store::key::Key;
 use crate::store::value::row::{TotalsByZip, ZipTotals};
 
@@ -32,6 +33,20 @@ impl ApplyBatch<'_> {
 
     pub(super) fn put_totals(&mut self, zip: Zip, totals: ZipTotals) {
         self.totals.moved.insert(zip, totals);
+    }
+
+    /// Returns the changes in the numbers of listings.
+    pub(super) fn listing_changes(&self) -> Result<Vec<(Slot, Headcount)>, StoreError> {
+        let mut changes = Vec::new();
+        for (zip, after) in &self.totals.moved {
+            let before = match self.totals.known.get(zip) {
+                Some(known) => Some(*known),
+                None => self.overlay.get_before(&Key::Zip(*zip), ZipTotals::decode)?,
+            };
+            let listings = after.count.wrapping_sub(before.map_or(0, |totals| totals.count));
+            changes.push((Slot::of_zip(zip), Headcount { listings, suspects: 0 }));
+        }
+        Ok(changes)
     }
 
     /// Adds the changed totals to the batch and returns them for caching.

@@ -81,6 +81,12 @@ impl Ledger {
         self.end == key::END
     }
 
+    /// Returns whether every row has a metadata key. Counting passes no row without one, and every
+    /// write adds one once counting has begun.
+    pub(in crate::store) fn has_all_metadata(&self) -> bool {
+        self.is_complete()
+    }
+
     /// Returns the bucket in which `key` is counted, if it is.
     pub(in crate::store) fn bucket_of(&self, key: &[u8]) -> Option<usize> {
         key::bucket_of(key).filter(|_| key < self.end.as_slice())

@@ -50,7 +50,7 @@ fn filled() -> Fixture {
     f
 }
 
-fn stored(shard: &ShardStore, range: &KeyRange) -> Vec<(Vec<u8>, Vec<u8>)> {
+pub(super) fn stored(shard: &ShardStore, range: &KeyRange) -> Vec<(Vec<u8>, Vec<u8>)> {
     let mut cursor = shard.inner.db().cursor(&range.lower, &range.upper, Access::Serve).unwrap();
     let mut all = Vec::new();
     while let Some((key, value)) = cursor.entry() {
@@ -124,7 +124,7 @@ fn scan_registers(f: &Fixture) -> Result<(), StoreError> {
     })
 }
 
-fn split_at(f: &mut Fixture, first: Slot) -> ShardStore {
+pub(super) fn split_at(f: &mut Fixture, first: Slot) -> ShardStore {
     let (child, slots) = (ShardId(4), SlotRange { first, ..ALL });
     let replicas = vec![(REPLICA, ReplicaId(12))];
     let split = command::SplitShard { child, slots, replicas, membership: Vec::new() };

@@ -7,12 +7,14 @@ mod checkpoints;
 mod contents;
 mod feed;
 mod groups;
+mod headcount;
 mod history;
 mod lists;
 mod memtables;
 mod metadata;
 mod model;
 mod non_blocking;
+mod ordering_cache;
 mod recovery;
 mod repairs;
 mod rescan;
@@ -32,6 +34,7 @@ use tempfile::TempDir;
 
 use super::{Applied, Entry, EntryBody, Position, ShardStore, Store, StoreConfig};
 use crate::command;
+use crate::internal::limit_ordering_cache;
 
 const SHARD: ShardId = ShardId(3);
 const REPLICA: ReplicaId = ReplicaId(9);
@@ -43,6 +46,9 @@ const HOUR: u64 = 60 * MINUTE;
 const DAY: u64 = 24 * HOUR;
 /// The test clock, which is large enough that subtracting a retention period cannot underflow.
 const NOW: u64 = 1_000 * DAY;
+
+/// Sizes of the ordering cache: none, about one key per partition, and room for every key.
+const CACHES: [u64; 3] = [0, 4 << 10, 8 << 20];
 
 fn config(dir: &TempDir) -> StoreConfig {
     StoreConfig {
@@ -87,7 +93,12 @@ impl Fixture {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(config(&dir)).unwrap();
         let shard = store.shard(shard, slots, REPLICA).unwrap();
-        Fixture { dir, store, shard, log: Vec::new() }
+        Fixture { dir, store, shard, log: Vec::new() }.with_cache(CACHES[2])
+    }
+
+    fn with_cache(self, bytes: u64) -> Fixture {
+        limit_ordering_cache(&self.store, bytes);
+        self
     }
 
     fn push(&mut self, body: EntryBody) -> Applied {

@@ -329,8 +329,8 @@ fn changes_of(f: &Fixture) -> Vec<ModelChange> {
 #[test]
 fn random_operations_match_the_reference_model() {
     let (mut expired, mut collected, mut delivered) = (0, 0, 0);
-    for seed in 0..12 {
-        let mut f = Fixture::new();
+    for (seed, cache) in (0..12).flat_map(|seed| CACHES.map(|cache| (seed, cache))) {
+        let mut f = Fixture::new().with_cache(cache);
         let mut model = Model::default();
         for body in random_entries(seed, 120) {
             let EntryBody::Command(payload) = &body else { unreachable!() };
@@ -351,8 +351,8 @@ fn random_operations_match_the_reference_model() {
         model.check(&f, seed);
         assert_eq!(changes_of(&f), model.changes, "seed {seed}");
     }
-    assert!(expired > 20 && collected > 100, "{expired} expired, {collected} collected");
-    assert!(delivered > 500, "{delivered} delivered");
+    assert!(expired > 60 && collected > 300, "{expired} expired, {collected} collected");
+    assert!(delivered > 1_500, "{delivered} delivered");
 }
 
 #[test]

@@ -9,10 +9,14 @@ const VERSION: u8 = 1;
 /// An encoded key and its new value, which is empty if the key was deleted.
 pub(in crate::store) type Update = (Vec<u8>, Vec<u8>);
 
-/// `[version][clock]`, then for each update `[key length u32][key][value length u32][value]`.
-pub(in crate::store) fn encode(clock: TimeMs, updates: &[Update]) -> Vec<u8> {
-    let head = Writer::versioned(VERSION).u64(clock.0);
-    updates.iter().fold(head, |writer, (key, value)| writer.bytes32(key).bytes32(value)).done()
+/// Appends an update as `[key length u32][key][value length u32][value]`.
+pub(in crate::store) fn push(updates: Writer, key: &[u8], value: &[u8]) -> Writer {
+    updates.bytes32(key).bytes32(value)
+}
+
+/// `[version][clock]`, then the updates that [`push`] has encoded.
+pub(in crate::store) fn encode(clock: TimeMs, updates: &[u8]) -> Vec<u8> {
+    Writer::versioned(VERSION).u64(clock.0).bytes(updates).done()
 }
 
 pub(in crate::store) fn decode(bytes: &[u8]) -> Result<(TimeMs, Vec<Update>), LayoutError> {
@@ -45,7 +49,8 @@ mod tests {
     fn the_journal_matches_the_stored_format() {
         let updates = vec![(b"k".to_vec(), b"v".to_vec()), (b"d".to_vec(), Vec::new())];
         let golden = b"\x01\x07\0\0\0\0\0\0\0\x01\0\0\0k\x01\0\0\0v\x01\0\0\0d\0\0\0\0";
-        assert_eq!(encode(TimeMs(7), &updates), golden);
+        let pushed = updates.iter().fold(Writer::default(), |all, (k, v)| push(all, k, v));
+        assert_eq!(encode(TimeMs(7), &pushed.done()), golden);
         assert_eq!(decode(golden), Ok((TimeMs(7), updates)));
         assert_eq!(encode_start(7), golden[..9]);
         assert_eq!(decode_start(&golden[..9]), Ok(7));
