@@ -86,7 +86,7 @@ impl Store {
     pub(super) async fn start_with_env(
         dir: &Path,
         shards: u32,
-        env: &[(&str, &str)],
+        env: &[(&str, impl AsRef<str>)],
     ) -> anyhow::Result<Store> {
         Store::start_build(&platbook()?, dir, shards, env).await
     }
@@ -96,9 +96,10 @@ impl Store {
         binary: &Path,
         dir: &Path,
         shards: u32,
-        env: &[(&str, &str)],
+        env: &[(&str, impl AsRef<str>)],
     ) -> anyhow::Result<Store> {
-        Store::start_as(binary, RouterPlace::Separate, dir, 3, shards, None, env).await
+        let env: Vec<_> = env.iter().map(|(name, value)| (*name, value.as_ref())).collect();
+        Store::start_as(binary, RouterPlace::Separate, dir, 3, shards, None, &env).await
     }
 
     async fn start_as(

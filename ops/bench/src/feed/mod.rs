@@ -6,6 +6,7 @@
 //! caches hide the disk. PostgreSQL is fed by a [`consumer`] in this process, once for each
 //! [`Ordering`]. The [`read_cases`] follow on new servers.
 
+mod case;
 mod consumer;
 mod meter;
 pub(crate) mod paired;
@@ -26,13 +27,14 @@ use platbook_program::scratch::Scratch;
 use platbook_program::table::{self, Column};
 use serde_json::{Map, Value, json};
 
+use self::case::Case;
 use self::meter::{Measurement, Meter};
 use self::queue::{Phase, Queue};
 use self::read_cases::Comparison;
 use self::workload::{Traffic, Workload};
 use crate::ingest::shown;
 use crate::postgres::{Ordering, Postgres, Wal};
-use crate::store::{Store, usual_shards};
+use crate::store::Store;
 use crate::usage;
 
 const LATENCY: Duration = Duration::from_millis(20);
@@ -69,6 +71,8 @@ pub(crate) struct FeedArgs {
     /// Memory budget and compaction strategy of the nodes
     #[arg(long, value_enum, value_name = "SETTINGS", default_value_t = NodeSettings::Tuned)]
     node_settings: NodeSettings,
+    #[command(flatten)]
+    case: Case,
     /// Random seed for the generated listings
     #[arg(long, value_name = "N", default_value_t = 1)]
     seed: u64,
@@ -119,7 +123,8 @@ impl FeedArgs {
 
     fn updates(&self) -> Phase {
         let duration_max = Duration::from_secs(self.seconds);
-        Phase { traffic: Traffic::Updates, latency: LATENCY, messages_max: u64::MAX, duration_max }
+        let traffic = self.case.updates(Traffic::Updates);
+        Phase { traffic, latency: LATENCY, messages_max: u64::MAX, duration_max }
     }
 
     fn reload(&self) -> Phase {
@@ -183,18 +188,28 @@ async fn measure_platbook(
     tracing::info!("measuring Platbook");
     let rows = workload.large_zip_listings();
     let queue = Queue::start(workload).await?;
-    let store = Store::start_with_env(dir, usual_shards(), args.node_settings.env()).await?;
+    let env = args.case.env(args.node_settings, args.listings as usize);
+    let store = Store::start_with_env(dir, args.case.shards(), &env).await?;
     let ingester = start_ingester(&store, &queue, dir, &free_addresses(1)?[0])?;
     let meter =
         Meter { queue: &queue, servers: store.servers(dir), consumer: Some(ingester.pid()) };
     let mut figures = Figures::new();
     record(&mut figures, "load", meter.measure("load", args.load()).await?);
+    // Each listing has a register and the metadata of a row.
+    let cached = node_metrics(&store).await?.sum("platbook_store_ordering_cache_keys", "");
+    figures
+        .push(("load_cached_keys_percent".to_string(), 50.0 * cached / f64::from(args.listings)));
     for (name, phase) in [("update", args.updates()), ("reload", args.reload())] {
-        let logged = log_bytes(&store).await?;
+        let before = node_metrics(&store).await?;
         let measured = meter.measure(name, phase).await?;
         record(&mut figures, name, measured);
-        let logged = (log_bytes(&store).await? - logged) / measured.messages;
+        let after = node_metrics(&store).await?;
+        let grown = |metric| after.sum(metric, "") - before.sum(metric, "");
+        let logged = grown("platbook_log_bytes_total") / measured.messages;
         figures.push((format!("{name}_log_bytes"), logged));
+        let hits = grown("platbook_store_ordering_cache_hits_total");
+        let lookups = hits + grown("platbook_store_ordering_cache_misses_total");
+        figures.push((format!("{name}_cache_hit_percent"), 100.0 * hits / lookups.max(1.0)));
     }
     let short = Phase { duration_max: args.updates().duration_max / 6, ..args.updates() };
     let mut rates = [0.0; 2];
@@ -259,9 +274,9 @@ fn start_ingester(
     })?)
 }
 
-/// Returns the bytes that the first node has appended to its log.
-async fn log_bytes(store: &Store) -> anyhow::Result<f64> {
-    Ok(Scrape::of(&store.cluster.node_addresses[0]).await?.sum("platbook_log_bytes_total", ""))
+/// Returns the metrics of the first node, which has a replica of every shard.
+async fn node_metrics(store: &Store) -> anyhow::Result<Scrape> {
+    Ok(Scrape::of(&store.cluster.node_addresses[0]).await?)
 }
 
 async fn measure_postgres(
@@ -359,7 +374,7 @@ fn publish(
         "listings": args.listings, "listing_bytes": args.bytes, "seconds": args.seconds,
         "changed_percent": args.changed, "platbook": object(own), "postgresql": object(peer),
         "postgresql_same_job": object(same_job), "reads": reads,
-        "node_settings": args.node_settings,
+        "node_settings": args.node_settings, "case": args.case,
     });
     match args.output.format() {
         Format::Json => output::line(&serde_json::to_string_pretty(&report)?),

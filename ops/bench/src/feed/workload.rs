@@ -28,6 +28,8 @@ const OTHER_ZIPS: usize = 2_000;
 const MODIFIED_FROM: u64 = 1_760_000_000;
 /// A prime, so that its multiples visit each of any smaller number of listings once.
 const STRIDE: usize = 2_654_435_761;
+/// With skewed updates, one listing in this many gets all but one update in this many.
+const SKEW: usize = 10;
 const OWN_FIELDS: [&str; 4] = ["ListingKey", "PostalCode", "ModificationTimestamp", "ListPrice"];
 
 /// The kind of traffic in a phase.
@@ -38,8 +40,22 @@ pub(super) enum Traffic {
     /// A new version of every listing, in a scattered order. No message can overtake another for
     /// the same listing, so the number of changes does not depend on timing.
     DistinctUpdates,
+    /// New versions, of which nine in ten are of a tenth of the listings. Each group is visited
+    /// like those of `DistinctUpdates`.
+    SkewedUpdates,
     /// All listings in order, of which this share has changed.
     Reload(f64),
+}
+
+impl Traffic {
+    /// Returns a number of consecutive messages that are certain to be of different listings.
+    pub(super) fn distinct_messages(self, listings: usize) -> usize {
+        match self {
+            Traffic::Updates => 1,
+            Traffic::DistinctUpdates | Traffic::Reload(_) => listings,
+            Traffic::SkewedUpdates => listings.div_ceil(SKEW),
+        }
+    }
 }
 
 /// The state of the provider.
@@ -50,6 +66,8 @@ pub(super) struct Workload {
     versions: Vec<u32>,
     /// The next listing of a reload.
     cursor: usize,
+    /// The number of skewed updates so far.
+    skewed: usize,
     random: StdRng,
     large_zips: usize,
 }
@@ -82,6 +100,7 @@ impl Workload {
             templates,
             versions: vec![0; listings],
             cursor: 0,
+            skewed: 0,
             random,
             large_zips: LARGE_ZIPS,
         })
@@ -92,7 +111,8 @@ impl Workload {
     pub(super) fn restarted(&self, seed: u64, listings: usize) -> Workload {
         let templates = self.templates.clone();
         let random = StdRng::seed_from_u64(seed);
-        Workload { templates, versions: vec![0; listings], cursor: 0, random, large_zips: 0 }
+        let versions = vec![0; listings];
+        Workload { templates, versions, cursor: 0, skewed: 0, random, large_zips: 0 }
     }
 
     /// Returns the number of new versions so far.
@@ -124,12 +144,27 @@ impl Workload {
                 self.cursor = (self.cursor + STRIDE) % self.listings();
                 (self.cursor, true)
             }
+            Traffic::SkewedUpdates => (self.next_skewed(), true),
             Traffic::Reload(changed) => {
                 let next = (self.cursor + 1) % self.listings();
                 (std::mem::replace(&mut self.cursor, next), self.random.random_bool(changed))
             }
         };
         self.write(number, is_changed, out);
+    }
+
+    /// Returns the listing of the next skewed update. The popular ones are the multiples of
+    /// [`SKEW`], so that they are spread over all ZIPs.
+    fn next_skewed(&mut self) -> usize {
+        let popular = self.listings().div_ceil(SKEW);
+        let (round, place) = (self.skewed / SKEW, self.skewed % SKEW);
+        self.skewed += 1;
+        let scattered = |visit: usize, count: usize| visit % count * STRIDE % count;
+        if place < SKEW - 1 {
+            return scattered(round * (SKEW - 1) + place, popular) * SKEW;
+        }
+        let other = scattered(round, self.listings() - popular);
+        other + other / (SKEW - 1) + 1
     }
 
     /// Returns a new version of a listing.
@@ -206,6 +241,19 @@ mod tests {
             sent
         });
         assert_eq!(first, second);
+    }
+
+    #[test]
+    fn nine_in_ten_skewed_updates_go_to_a_tenth_of_the_listings() {
+        let mut workload = Workload::try_new(1, 3, 900).unwrap().restarted(7, 100);
+        let sent: Vec<usize> = (0..900).map(|_| workload.next_skewed()).collect();
+        for number in 0..100 {
+            // Ten listings share 810 updates, and the other 90 share 90.
+            let expected = if number % 10 == 0 { 81 } else { 1 };
+            assert_eq!(sent.iter().filter(|one| **one == number).count(), expected, "{number}");
+        }
+        let mut steps = sent.windows(Traffic::SkewedUpdates.distinct_messages(100));
+        assert!(steps.all(|step| !step[1..].contains(&step[0])));
     }
 
     #[test]

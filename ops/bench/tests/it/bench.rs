@@ -60,6 +60,8 @@ fn feed_drains_the_queue_in_every_phase() {
     for name in ["load_per_second", "update_consumer_cpu_us", "mixed_gzip_zips_per_second"] {
         assert!(figure(name) > 0.0, "{name}: {report}");
     }
+    assert_eq!(figure("load_cached_keys_percent"), 100.0, "{report}");
+    assert!(figure("update_cache_hit_percent") > 90.0, "{report}");
     let reads = report["reads"].as_array().expect("the read cases");
     assert!(reads.len() == 11 && reads.iter().all(|read| read["platbook"].is_number()), "{report}");
     assert!(reads.iter().all(|read| read["same_job"].is_number()), "{report}");
@@ -71,7 +73,10 @@ fn paired_measures_every_phase_of_both_builds() {
     let platbook = Path::new(BINARY).with_file_name("platbook").display().to_string();
     let small = ["--listings", "200", "--shards", "2", "--idle-shards", "2"];
     let short = ["--rounds", "1", "--seconds", "1"];
-    let (_, report) = bench(&[&["paired", "--baseline", &platbook], &small[..], &short].concat());
+    let case = ["--feed-shards", "2", "--cached-keys", "25", "--skewed"];
+    let paired = ["paired", "--baseline", &platbook];
+    let (_, report) = bench(&[&paired[..], &small, &short, &case].concat());
+    assert_eq!(report["case"]["cached_keys"], 25);
     let phases = report["phases"].as_array().expect("the phases");
     let names: Vec<_> = phases.iter().map(|phase| &phase["phase"]).collect();
     assert_eq!(names, ["load", "update", "reload", "idle_2", "trickle"]);

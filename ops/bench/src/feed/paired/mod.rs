@@ -25,8 +25,9 @@ use self::phases::{LISTING_BYTES, Scenario, WARM_UP_LISTINGS};
 use self::report::Sample;
 use self::side::Side;
 use super::NodeSettings;
+use super::case::Case;
 use super::workload::Workload;
-use crate::store::{Store, platbook, usual_shards};
+use crate::store::{Store, platbook};
 
 const SIDES: [&str; 2] = ["baseline", "candidate"];
 
@@ -53,6 +54,8 @@ pub(crate) struct PairedArgs {
     /// Memory budget and compaction strategy of the nodes in the feed. Other parts use the defaults
     #[arg(long, value_enum, value_name = "SETTINGS", default_value_t = NodeSettings::EqualMemory)]
     node_settings: NodeSettings,
+    #[command(flatten)]
+    case: Case,
     /// Duration of an idle phase and of the trickle, in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 20)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=3_600))]
@@ -105,6 +108,7 @@ pub(crate) async fn run(args: PairedArgs) -> anyhow::Result<()> {
         "candidate": describe(&builds[1]).context("--candidate")?,
         "rounds": args.rounds, "listings": args.listings, "seconds": args.seconds,
         "shards": args.shards, "node_settings": args.node_settings, "take_turns": args.take_turns,
+        "case": args.case,
     });
     let templates = Workload::try_new(1, WARM_UP_LISTINGS + args.listings as usize, LISTING_BYTES)?;
     let mut run = Run { args: &args, builds, templates, samples: Default::default() };
@@ -162,17 +166,21 @@ impl Run<'_> {
         together: &[usize],
     ) -> anyhow::Result<()> {
         let args = self.args;
-        let (shards, settings, listings) = match scenario {
-            Scenario::Feed => (usual_shards(), args.node_settings, args.listings as usize),
-            Scenario::Idle(shards) => (shards, NodeSettings::Default, 0),
-            Scenario::Trickle => (args.shards, NodeSettings::Default, 0),
+        let (shards, env, listings) = match scenario {
+            Scenario::Feed => {
+                let listings = args.listings as usize;
+                let env = args.case.env(args.node_settings, WARM_UP_LISTINGS + listings);
+                (args.case.shards(), env, listings)
+            }
+            Scenario::Idle(shards) => (shards, Vec::new(), 0),
+            Scenario::Trickle => (args.shards, Vec::new(), 0),
         };
         let start = async |at: usize| {
             let name = SIDES[at];
             let wanted =
                 args.data.as_ref().map(|dir| dir.join(format!("{scenario}-{round}-{name}")));
             let dir = Scratch::make("platbook-bench-", wanted.as_deref())?;
-            let store = Store::start_build(&self.builds[at], dir.path(), shards, settings.env());
+            let store = Store::start_build(&self.builds[at], dir.path(), shards, &env);
             let store = store.await.with_context(|| format!("starting the {name}"))?;
             let workload = self.templates.restarted(round.into(), WARM_UP_LISTINGS + listings);
             Side::start(name, store, workload, dir).await

@@ -12,6 +12,7 @@ use super::counters::{Cpu, Machine};
 use super::report::{Conditions, Sample};
 use super::side::Side;
 use crate::feed::LATENCY;
+use crate::feed::case::Case;
 use crate::feed::queue::Phase;
 use crate::feed::workload::Traffic;
 
@@ -24,11 +25,7 @@ const WARM_UP_STEP: usize = 200;
 /// Holding it back message by message would shrink its batches, and so raise its costs.
 const STEP_MESSAGES: u64 = 10_000;
 const ALL_CHANGED: Traffic = Traffic::Reload(1.0);
-const FEED: [(&str, Traffic); 3] = [
-    ("load", ALL_CHANGED),
-    ("update", Traffic::DistinctUpdates),
-    ("reload", Traffic::Reload(0.02)),
-];
+const RELOAD: Traffic = Traffic::Reload(0.02);
 const TRICKLE_PER_SECOND: u32 = 20;
 const GROUPS: usize = 10;
 
@@ -55,7 +52,7 @@ impl Scenario {
     /// Adds one sample per phase to each side.
     pub(super) async fn run(self, args: &PairedArgs, sides: &mut [Side]) -> anyhow::Result<()> {
         match self {
-            Scenario::Feed => feed(sides, args.listings.into()).await,
+            Scenario::Feed => feed(sides, args.listings.into(), args.case).await,
             Scenario::Idle(_) => idle(sides, &self.to_string(), args.seconds).await,
             Scenario::Trickle => trickle(sides, args.seconds).await,
         }
@@ -123,12 +120,16 @@ async fn warm_up(side: &mut Side) -> anyhow::Result<()> {
     side.store.trained().await
 }
 
-async fn feed(sides: &mut [Side], messages: u64) -> anyhow::Result<()> {
+async fn feed(sides: &mut [Side], messages: u64, case: Case) -> anyhow::Result<()> {
     try_join_all(sides.iter_mut().map(warm_up)).await?;
-    for (name, traffic) in FEED {
+    let updates = case.updates(Traffic::DistinctUpdates);
+    for (name, traffic) in [("load", ALL_CHANGED), ("update", updates), ("reload", RELOAD)] {
+        // Within a step, no listing may change twice, or one message could overtake the other.
+        let distinct = traffic.distinct_messages(WARM_UP_LISTINGS + messages as usize);
+        let step_messages = STEP_MESSAGES.min(distinct as u64);
         let work = async |sides: &[Side]| {
-            for sent in (0..messages).step_by(STEP_MESSAGES as usize) {
-                let step = phase(traffic, STEP_MESSAGES.min(messages - sent));
+            for sent in (0..messages).step_by(step_messages as usize) {
+                let step = phase(traffic, step_messages.min(messages - sent));
                 try_join_all(sides.iter().map(|side| side.consume(step))).await?;
             }
             try_join_all(sides.iter().map(Side::compacted)).await?;
