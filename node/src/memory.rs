@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use platbook_engine::internal::{OrderingCacheUsage, limit_ordering_cache, ordering_cache_usage};
 use platbook_engine::store::Store;
-use platbook_server::blocking::blocking;
 use tokio::time::Instant;
 
 use crate::node::Node;
@@ -118,7 +117,8 @@ pub(crate) async fn watch(node: Arc<Node>) {
         if !is_short && ordering == earlier {
             continue;
         }
-        let resized = blocking(move || {
+        // The work keeps the database open, so shutdown must wait for it as for a write.
+        let resized = node.write(move || {
             // Freed blocks stay resident until the heap is trimmed.
             let trimmed_in = (is_short && may_trim).then(trim_heap);
             let resident = resident_bytes().unwrap_or(resident);

@@ -145,8 +145,14 @@ fn put_disk(disk: &Disk, put: &mut impl FnMut(&str, &str, f64)) {
     put("platbook_store_file_bytes", "Total SST file size.", store.file_bytes as f64);
     put("platbook_store_memtable_bytes", "Memtable size.", store.memtable_bytes as f64);
     put("platbook_store_cache_bytes", "Block cache usage.", store.cache_bytes as f64);
-    let OrderingCacheUsage { bytes, keys, hits, misses } = ordering_cache_usage(&disk.store);
+    let OrderingCacheUsage { bytes, limit_bytes, keys, hits, misses } =
+        ordering_cache_usage(&disk.store);
     put("platbook_store_ordering_cache_bytes", "Ordering cache usage.", bytes as f64);
+    put(
+        "platbook_store_ordering_cache_limit_bytes",
+        "Current limit of the ordering cache, which falls while the cache does not pay.",
+        limit_bytes as f64,
+    );
     put("platbook_store_ordering_cache_keys", "Keys in the ordering cache.", keys as f64);
     put(
         "platbook_store_ordering_cache_hits_total",
@@ -155,7 +161,7 @@ fn put_disk(disk: &Disk, put: &mut impl FnMut(&str, &str, f64)) {
     );
     put(
         "platbook_store_ordering_cache_misses_total",
-        "Lookups that the ordering cache has left to RocksDB, including those for new listings.",
+        "Lookups by writes and reads that went to RocksDB, including those for new listings.",
         misses as f64,
     );
 }

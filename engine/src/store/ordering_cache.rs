@@ -22,8 +22,8 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use foldhash::fast::{FixedState, SeedableRandomState};
-use quick_cache::Weighter;
 use quick_cache::unsync::{Cache, DefaultLifecycle};
+use quick_cache::{OptionsBuilder, Weighter};
 
 use super::key;
 use super::node::Store;
@@ -36,6 +36,9 @@ const SAMPLE: usize = 0;
 /// The memory of an entry apart from its key and value: its slot, its index and the allocator's
 /// header and padding.
 const ENTRY_OVERHEAD_BYTES: u64 = 72;
+/// This part of a partition is for new keys that have yet to be updated again. Each resize derives
+/// the part from the previous one, so capacities are multiples of it, or rounding errors add up.
+const TRIAL_DIVISOR: u64 = 32;
 /// The number of counters of keys that are being written, far more than a batch has keys.
 const WRITING_COUNTERS: usize = 1 << 14;
 /// The number of updates in the sample from which one hit rate is calculated.
@@ -58,6 +61,8 @@ pub(super) enum Cause {
 pub struct OrderingCacheUsage {
     /// The memory in use.
     pub bytes: u64,
+    /// The memory up to which it accepts keys at present.
+    pub limit_bytes: u64,
     /// The number of entries. A listing has two.
     pub keys: u64,
     /// Lookups that the cache has answered.
@@ -139,7 +144,10 @@ impl Weighter<u64, Entry> for ByMemory {
 type Entries = Cache<u64, Entry, ByMemory, FixedState>;
 
 fn no_entries(bytes_max: u64) -> Entries {
-    Cache::with(bytes_max, ByMemory, FixedState::default(), DefaultLifecycle::default())
+    let mut options = OptionsBuilder::new();
+    options.weight_capacity(bytes_max).hot_allocation(1.0 - 1.0 / TRIAL_DIVISOR as f64);
+    let options = options.build().expect("the options are complete");
+    Cache::with_options(options, ByMemory, FixedState::default(), DefaultLifecycle::default())
 }
 
 struct Partition {
@@ -158,7 +166,12 @@ impl Partition {
             Cause::Update => self.entries.get_mut(&hash),
             Cause::Other => self.entries.peek_mut(&hash),
         };
-        found.map(|mut entry| entry.set(key, value)).is_some()
+        let is_found = found.map(|mut entry| entry.set(key, value)).is_some();
+        // A reload makes registers longer, and changing an entry evicts nothing by itself.
+        if self.entries.weight() > self.entries.capacity() {
+            self.entries.set_capacity(self.entries.capacity());
+        }
+        is_found
     }
 
     /// Counts an update, and returns the hits of the window if it ends one.
@@ -323,11 +336,17 @@ impl OrderingCache {
         // The sample starts again too. Its entries lie between those of the others in the heap, and
         // would leave no gap that is large enough for a block.
         let gives_up = !self.pays.load(Ordering::Relaxed) && has_others();
+        let each = bytes / PARTITIONS as u64 / TRIAL_DIVISOR * TRIAL_DIVISOR;
         for index in 0..PARTITIONS {
-            if bytes == 0 || gives_up {
+            if each == 0 || gives_up {
                 self.empty(index);
             }
-            self.lock(index).entries.set_capacity(bytes / PARTITIONS as u64);
+            let entries = &mut self.lock(index).entries;
+            match entries.capacity() {
+                // Without a capacity, the entries have forgotten how it is divided.
+                0 => *entries = no_entries(each),
+                _ => entries.set_capacity(each),
+            }
         }
     }
 
@@ -336,6 +355,8 @@ impl OrderingCache {
         for index in 0..PARTITIONS {
             let partition = self.lock(index);
             usage.bytes += partition.entries.weight();
+            let accepts = index == SAMPLE || self.pays.load(Ordering::Relaxed);
+            usage.limit_bytes += if accepts { partition.entries.capacity() } else { 0 };
             usage.keys += partition.entries.len() as u64;
             usage.hits += partition.hits;
             usage.misses += partition.misses;
@@ -449,12 +470,22 @@ mod tests {
         let (cache, bytes) = loaded(25);
         write(&cache, random(0, KEYS), Cause::Update);
         cache.limit(bytes);
-        assert_eq!(cache.usage().bytes, 0);
+        let usage = cache.usage();
+        assert!(usage.bytes == 0 && (1..=bytes / PARTITIONS as u64).contains(&usage.limit_bytes));
         write(&cache, random(0, KEYS + 1), Cause::Update);
         cache.limit(bytes);
         assert!((1..=bytes / PARTITIONS as u64).contains(&cache.usage().bytes), "only the sample");
         write(&cache, random(90, 3 * KEYS), Cause::Update);
         assert!(write(&cache, random(90, KEYS), Cause::Update) >= 88);
+    }
+
+    #[test]
+    fn values_that_grow_stay_within_the_limit() {
+        let (cache, bytes) = loaded(100);
+        let mut writes = OrderingWrites::default();
+        (0..KEYS).for_each(|key| writes.note(&register(key), Some((&[7; 150], Cause::Other))));
+        cache.write_through(&writes, || Ok(())).unwrap();
+        assert!((bytes / 10 * 9..=bytes).contains(&cache.usage().bytes));
     }
 
     #[test]

@@ -104,7 +104,8 @@ pub(crate) struct NodeArgs {
     #[arg(value_parser = clap::value_parser!(u64).range(1 << 20..))]
     snapshot_bytes_per_second: u64,
     /// Most memory for the ordering state of recently written listings, in bytes. It is taken from
-    /// the block cache, and 0 disables it [default: a fifth of --memory-max]
+    /// the block cache, so a value above 35% of --memory-max acts as 35%; 0 disables the cache
+    /// [default: a fifth of --memory-max]
     #[arg(long, env = "PLATBOOK_ORDERING_CACHE_MAX", value_name = "BYTES")]
     ordering_cache_max: Option<u64>,
     /// Accept an address other than the registered one, if this is the only node of its cluster
