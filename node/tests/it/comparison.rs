@@ -128,14 +128,17 @@ async fn replicas_that_differ_without_a_majority_are_reported_and_kept() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_stops_if_its_state_is_missing_and_its_log_cannot_rebuild_it() {
-    let mut cluster = Cluster::start(1, 1).await;
+    let mut cluster = Cluster::start(3, 1).await;
     cluster.ready().await;
     cluster.put("before", ZIP, b"{}").await;
     // Like a trimmed log, that of a split's child does not begin at an empty state.
     let child = cluster.split(cluster.shard_of(ZIP)).await;
     cluster.placement(child).await;
+    cluster.same_content_of(child, 3).await;
     cluster.stop_all().await;
     std::fs::remove_dir_all(cluster.path(NODES[0]).join("db")).expect("the state was there");
+    // The other nodes stay down. With a majority, the parent could replay the split in time, which
+    // does rebuild the child.
     for _ in 0..2 {
         cluster.start_node(NODES[0]);
         let error = cluster.ended(NODES[0]).await.expect_err("it refuses to run");
