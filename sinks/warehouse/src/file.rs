@@ -1,5 +1,7 @@
 //! Writes Parquet data files and collects the statistics that let readers skip them.
 
+use std::collections::BTreeMap;
+
 use arrow_array::RecordBatch;
 use arrow_array::cast::AsArray;
 use arrow_array::types::TimestampMicrosecondType;
@@ -10,7 +12,8 @@ use parquet::arrow::ArrowWriter;
 use parquet::basic::{Compression, ZstdLevel};
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::schema::types::ColumnPath;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::changes::{BODY, EFFECTIVE_AT, ORIGIN};
 use crate::error::WarehouseError;
@@ -48,6 +51,31 @@ pub(crate) struct Encoded {
     pub(crate) stats: String,
 }
 
+/// A file's statistics in the Delta log. The maps are by column.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Statistics {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    num_records: Option<usize>,
+    min_values: BTreeMap<String, Value>,
+    max_values: BTreeMap<String, Value>,
+    /// Trino and Spark ignore the bounds of a column that has no count.
+    pub(crate) null_count: BTreeMap<String, Value>,
+    /// The fields of other writers.
+    #[serde(flatten)]
+    others: BTreeMap<String, Value>,
+}
+
+impl Statistics {
+    pub(crate) fn has_bound(&self, column: &str) -> bool {
+        self.min_values.contains_key(column) || self.max_values.contains_key(column)
+    }
+
+    pub(crate) fn to_json(&self) -> String {
+        serde_json::to_string(self).expect("maps with string keys serialize")
+    }
+}
+
 /// Encodes one file. Rows should be sorted by `zip` so that queries can skip row groups.
 pub(crate) struct FileWriter {
     writer: ArrowWriter<Vec<u8>>,
@@ -56,6 +84,8 @@ pub(crate) struct FileWriter {
     rows: usize,
     zips: Option<(String, String)>,
     bounds: (i64, i64),
+    /// The number of nulls in each column that can have a bound.
+    nulls: BTreeMap<&'static str, usize>,
 }
 
 impl FileWriter {
@@ -95,7 +125,8 @@ impl FileWriter {
         }
         let writer = ArrowWriter::try_new(Vec::new(), schema, Some(properties.build()))?;
         let bounds = (i64::MAX, i64::MIN);
-        Ok(FileWriter { writer, times: (least, greatest), rows: 0, zips: None, bounds })
+        let nulls = ["zip", least, greatest].map(|name| (name, 0)).into();
+        Ok(FileWriter { writer, times: (least, greatest), rows: 0, zips: None, bounds, nulls })
     }
 
     pub(crate) fn write(&mut self, rows: &RecordBatch) -> Result<(), WarehouseError> {
@@ -119,6 +150,9 @@ impl FileWriter {
         let least = times(self.times.0).and_then(Iterator::min).unwrap_or(i64::MAX);
         let greatest = times(self.times.1).and_then(Iterator::max).unwrap_or(i64::MIN);
         self.bounds = (self.bounds.0.min(least), self.bounds.1.max(greatest));
+        for (name, nulls) in &mut self.nulls {
+            *nulls += rows.column_by_name(name).map_or(0, |column| column.null_count());
+        }
         self.rows += rows.num_rows();
         Ok(self.writer.write(rows)?)
     }
@@ -133,17 +167,18 @@ impl FileWriter {
     }
 
     pub(crate) fn finish(self) -> Result<Encoded, WarehouseError> {
-        let FileWriter { writer, times, rows, zips, bounds } = self;
-        let mut stats = json!({"numRecords": rows, "minValues": {}, "maxValues": {}});
-        if let Some((least, greatest)) = zips {
-            stats["minValues"]["zip"] = least.into();
-            stats["maxValues"]["zip"] = greatest.into();
+        let FileWriter { writer, times, rows, zips, bounds, nulls } = self;
+        let mut stats = Statistics { num_records: Some(rows), ..Statistics::default() };
+        let instants = format_time(bounds.0).zip(format_time(bounds.1));
+        for (names, values) in [(("zip", "zip"), zips), (times, instants)] {
+            let Some((least, greatest)) = values else { continue };
+            stats.min_values.insert(names.0.to_string(), least.into());
+            stats.max_values.insert(names.1.to_string(), greatest.into());
+            for name in [names.0, names.1] {
+                stats.null_count.insert(name.to_string(), nulls[name].into());
+            }
         }
-        if let (Some(least), Some(greatest)) = (format_time(bounds.0), format_time(bounds.1)) {
-            stats["minValues"][times.0] = least.into();
-            stats["maxValues"][times.1] = greatest.into();
-        }
-        Ok(Encoded { bytes: writer.into_inner()?.into(), stats: stats.to_string() })
+        Ok(Encoded { bytes: writer.into_inner()?.into(), stats: stats.to_json() })
     }
 }
 
@@ -158,4 +193,26 @@ pub(crate) fn encode_batch(rows: &RecordBatch) -> Result<Encoded, WarehouseError
 fn format_time(time: i64) -> Option<String> {
     let time = Timestamp::from_microsecond(time).ok()?;
     Some(time.strftime("%Y-%m-%dT%H:%M:%S%.3fZ").to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::column::{BatchBuilder, Column, Kind, Value};
+
+    #[test]
+    fn every_column_with_a_bound_has_its_number_of_nulls() {
+        let columns = [("zip", Kind::Text), (VALID_FROM, Kind::Time), (VALID_TO, Kind::Time)];
+        let columns = columns.into_iter().map(|(name, kind)| Column::new(name, kind));
+        let mut rows = BatchBuilder::new(columns, 2);
+        rows.extend([Value::Text("98103"), Value::Time(1), Value::Time(2)]);
+        rows.extend([Value::Text("98104"), Value::Time(3), Value::Null]);
+        let expected = concat!(
+            r#"{"numRecords":2,"#,
+            r#""minValues":{"valid_from":"1970-01-01T00:00:00.001Z","zip":"98103"},"#,
+            r#""maxValues":{"valid_to":"1970-01-01T00:00:00.002Z","zip":"98104"},"#,
+            r#""nullCount":{"valid_from":0,"valid_to":1,"zip":0}}"#,
+        );
+        assert_eq!(encode_batch(&rows.finish().unwrap()).unwrap().stats, expected);
+    }
 }

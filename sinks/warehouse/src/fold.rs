@@ -16,14 +16,20 @@ use crate::table::Table;
 /// Domain key prefix for a month's fingerprint.
 pub(crate) const SOURCE: &str = "platbook.source-";
 
-/// The path and the range of the files in each month.
-pub(crate) type Paths<'a> = BTreeMap<Month, Vec<(&'a str, SlotRange)>>;
+/// The paths of the files in each month, in order. Adjacent ones of the same range are grouped.
+pub(crate) type Paths<'a> = BTreeMap<Month, Vec<(SlotRange, Vec<&'a str>)>>;
+/// The domain keys and fingerprints with which each month is complete.
+pub(crate) type Expected = BTreeMap<Month, Vec<(String, String)>>;
 
 pub(crate) fn paths(changes: &Table) -> Paths<'_> {
     let mut paths = Paths::new();
     for (month, file) in changes.files() {
-        let files = paths.entry(month.unwrap_or(Month::of(TimeMs(0)))).or_default();
-        files.push((&file.path, ranges::of(&file.path)));
+        let groups = paths.entry(month.unwrap_or(Month::of(TimeMs(0)))).or_default();
+        let range = ranges::of(&file.path);
+        match groups.last_mut() {
+            Some((last, group)) if *last == range => group.push(&file.path),
+            _ => groups.push((range, vec![&file.path])),
+        }
     }
     paths
 }
@@ -35,9 +41,9 @@ pub(crate) fn key(month: Month, range: SlotRange) -> String {
 /// Returns a range's fingerprint of every month from its first change to the one before `now`.
 pub(crate) fn fingerprints(all: &Paths<'_>, range: SlotRange, now: TimeMs) -> Vec<(Month, String)> {
     let mut paths: BTreeMap<Month, Vec<&str>> = BTreeMap::new();
-    for (month, files) in all {
-        for (path, _) in files.iter().filter(|(_, own)| ranges::overlap(*own, range)) {
-            paths.entry(*month).or_default().push(path);
+    for (month, groups) in all {
+        for (_, group) in groups.iter().filter(|(own, _)| ranges::overlap(*own, range)) {
+            paths.entry(*month).or_default().extend(group);
         }
     }
     let mut fingerprints = Vec::new();
@@ -56,18 +62,32 @@ pub(crate) fn fingerprints(all: &Paths<'_>, range: SlotRange, now: TimeMs) -> Ve
 
 /// Returns the last month before that of `at` up to which `listing_history` is up to date.
 pub fn last_whole_month(changes: &Table, history: &Table, at: TimeMs) -> Option<Month> {
-    let domains = &history.snapshot().domains;
-    let keys = domains.keys().filter(|key| key.starts_with(SOURCE));
+    let now = at.min(changes.clock().wall());
+    last_match(&expected(changes, &ranges_of(history), now), history)
+}
+
+/// Returns the ranges for which `listing_history` needs fingerprints.
+pub(crate) fn ranges_of(history: &Table) -> Vec<SlotRange> {
+    let keys = history.snapshot().domains.keys().filter(|key| key.starts_with(SOURCE));
     let derived: HashSet<SlotRange> = keys.map(|key| ranges::of(key)).collect();
     // A range without fingerprints lies between the others.
     let starts = derived.iter().flat_map(|range| [range.first.0, range.last.0.wrapping_add(1)]);
+    ranges::Layout::new(starts).divide(ranges::ALL)
+}
+
+pub(crate) fn expected(changes: &Table, ranges: &[SlotRange], now: TimeMs) -> Expected {
     let paths = paths(changes);
-    let mut months: BTreeMap<Month, bool> = BTreeMap::new();
-    for range in ranges::Layout::new(starts).divide(ranges::ALL) {
-        for (month, fingerprint) in fingerprints(&paths, range, at.min(changes.clock().wall())) {
-            *months.entry(month).or_insert(true) &=
-                domains.get(&key(month, range)) == Some(&fingerprint);
+    let mut months = Expected::new();
+    for range in ranges {
+        for (month, fingerprint) in fingerprints(&paths, *range, now) {
+            months.entry(month).or_default().push((key(month, *range), fingerprint));
         }
     }
-    months.into_iter().take_while(|(_, is_whole)| *is_whole).last().map(|(month, _)| month)
+    months
+}
+
+/// Returns the last month up to which `listing_history` has the expected fingerprints.
+pub(crate) fn last_match(expected: &Expected, history: &Table) -> Option<Month> {
+    let has = |(key, text): &(String, String)| history.snapshot().domains.get(key) == Some(text);
+    expected.iter().take_while(|(_, all)| all.iter().all(has)).last().map(|(month, _)| *month)
 }

@@ -29,6 +29,7 @@ use crate::member::{Member, Pace};
 use crate::metrics::{Metrics, log_warnings};
 use crate::position::TablePosition;
 use crate::progress::{self, Replacement, cluster_number};
+use crate::retention::RetentionArgs;
 use crate::source::Source;
 use crate::succession::Succession;
 use crate::survival::Survival;
@@ -79,6 +80,8 @@ pub struct FollowArgs {
     #[command(flatten)]
     zone: ZoneArgs,
     #[command(flatten)]
+    retention: RetentionArgs,
+    #[command(flatten)]
     probes: ProbeArgs<Defaults>,
     #[command(flatten)]
     client: ClientFlags,
@@ -100,12 +103,13 @@ pub async fn run(args: FollowArgs, stop: CancellationToken) -> anyhow::Result<()
     outlast(&monitor, &stop, waits, || follow(&args, &monitor, metrics.clone(), &stop)).await
 }
 
-async fn open_changes(location: &Location, zone: &ZoneArgs) -> anyhow::Result<Table> {
+async fn open_changes(location: &Location, args: &FollowArgs) -> anyhow::Result<Table> {
     let storage = location.open_or_create().await?;
     let scope = Scope::header();
     let opening = Table::open_or_create(storage, changes::TABLE, Clock::system(), columns(), scope);
     let mut table = opening.await?;
-    zone.save(&mut table).await?;
+    args.zone.save(&mut table).await?;
+    args.retention.save(&mut table).await?;
     Ok(table)
 }
 
@@ -117,7 +121,7 @@ async fn follow(
 ) -> anyhow::Result<()> {
     let location = args.to.as_ref().context("--to is required")?;
     let every = Duration::from_secs(args.every);
-    let Some(table) = stop.run_until_cancelled(open_changes(location, &args.zone)).await else {
+    let Some(table) = stop.run_until_cancelled(open_changes(location, args)).await else {
         ensure!(!args.until_now, "interrupted before the tables were opened");
         return Ok(());
     };

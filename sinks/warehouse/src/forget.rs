@@ -22,12 +22,12 @@ use crate::late::Ledger;
 use crate::rewrite::remove_rows;
 use crate::stored::visit_file;
 use crate::table::{Committed, Table};
-use crate::{lookup, ranges};
+use crate::{by_zip, lookup, ranges};
 
 /// The copies that this command cannot change.
 const NOT_REACHED: [&str; 7] = [
     "the store, unless the listing was deleted there; its log for a day; its quarantine",
-    "the tables' replaced files for seven days, and any copy of the tables",
+    "the tables' replaced files for up to seven days, and any copy of the tables",
     "the files of backups, until their series expire",
     "the Kafka topic, until the broker compacts it",
     "sent emails, the delivery log and favourites of the alerts service, and its backups",
@@ -119,6 +119,7 @@ pub async fn run(args: ForgetArgs) -> anyhow::Result<()> {
             derive_slots(&header, range, Mode::Incremental).await?;
         }
     }
+    by_zip::erase(&header, &args.id, &slots).await?;
     // This comes last, because a round that reads a move writes a record of its ZIPs.
     Ledger::open(&header).await?.erase(&args.id).await?;
     if rows == 0 {

@@ -28,6 +28,11 @@ pub(crate) const VALID_TO: &str = "valid_to";
 /// The end of an open interval, in the year 9999.
 pub(crate) const OPEN_END: TimeMs = TimeMs(253_370_764_800_000);
 
+/// Returns the end of the intervals that are open at the end of a month.
+pub(crate) fn end_of(month: Month, present: Month) -> TimeMs {
+    if month == present { OPEN_END } else { month.next().start() }
+}
+
 const DAY_US: i64 = 24 * 60 * 60 * 1_000_000;
 
 /// The columns that precede the listing's fields.

@@ -13,10 +13,10 @@ use crate::derive::{Mode, STATE_TABLE, derive_slots};
 use crate::error::WarehouseError;
 use crate::source::Source;
 use crate::table::{Table, optional};
-use crate::vacuum::delete_unused;
-use crate::{audit, changes, cutover, history, internal, late, market, ranges};
+use crate::vacuum::{delete_unused, storage_time};
+use crate::{audit, by_zip, changes, cutover, history, internal, late, market, ranges};
 
-const TABLES: [&str; 8] = [
+pub(crate) const TABLES: [&str; 9] = [
     changes::TABLE,
     history::TABLE,
     market::TABLE,
@@ -25,6 +25,7 @@ const TABLES: [&str; 8] = [
     internal::CORRECTIONS_TABLE,
     STATE_TABLE,
     late::TABLE,
+    by_zip::TABLE,
 ];
 /// A checkpoint is due after this many commits.
 pub(crate) const CHECKPOINT_COMMITS: u64 = 100;
@@ -79,16 +80,23 @@ async fn maintain(changes: &Table, selection: Selection) -> Result<Value, Wareho
     let (merged, into) = merge_all(&mut table, &plan).await?;
     drop(table);
     let months = derive_slots(changes, ranges::ALL, Mode::Incremental).await?.months;
-    let deleted = vacuum(changes, &[ranges::ALL]).await? + shorten_logs(changes).await?;
+    let deleted = vacuum(changes, &TABLES, &[ranges::ALL]).await? + shorten_logs(changes).await?;
     Ok(json!({"merged": merged, "into": into, "deleted": deleted, "months": months}))
 }
 
 /// Deletes the expired data files of the ranges that start in `slots`, and returns their number.
-/// This lists every object of the warehouse, however few the ranges are.
-pub(crate) async fn vacuum(changes: &Table, slots: &[SlotRange]) -> Result<usize, WarehouseError> {
+/// This lists every object of the `tables`, however few the ranges are.
+pub(crate) async fn vacuum(
+    changes: &Table,
+    tables: &[&'static str],
+    slots: &[SlotRange],
+) -> Result<usize, WarehouseError> {
+    // The retention may have been raised since the handle was opened.
+    let changes = changes.header_of(changes::TABLE).await?;
+    let now = storage_time(&changes).await?;
     let mut deleted = 0;
-    for name in TABLES {
-        deleted += delete_unused(changes, name, slots).await?;
+    for name in tables {
+        deleted += delete_unused(&changes, name, slots, now).await?;
     }
     Ok(deleted)
 }

@@ -2,15 +2,23 @@
 
 use std::collections::BTreeSet;
 
+use platbook_delta::action::Add;
 use platbook_protocol::TimeMs;
 
 use crate::column::{Column, Kind};
 pub use crate::cutover::imports_assumed_until;
 use crate::derive::Watermark;
 use crate::error::WarehouseError;
-use crate::lookup::Locator;
+use crate::lookup::{self, Locator};
+use crate::month::Month;
 pub use crate::program::main;
 use crate::table::Table;
+pub use crate::whole_months::WholeMonths;
+
+/// The private table with copies of the derived tables that are sorted by ZIP.
+pub mod by_zip {
+    pub use crate::by_zip::{COPIED, Copies, SOURCE, TABLE, columns, source_id};
+}
 
 /// The derived table with the listings whose history differs from their rows in `listing_changes`.
 /// Up to its `revision`, only `listing_history` tells when each version was current.
@@ -36,9 +44,37 @@ pub async fn earlier_zips(
     state: &Table,
     ids: &[String],
 ) -> Result<Option<BTreeSet<String>>, WarehouseError> {
-    let has_index = |range| Watermark::of(state, range).is_some_and(|found| found.has_index);
-    if !Watermark::ranges(state).into_iter().all(has_index) {
+    if !has_index(state) {
         return Ok(None);
     }
     locator.earlier_zips(state, ids).await.map(Some)
+}
+
+/// Returns every ZIP in which the derived tables can have rows of a listing, or `None` if a part of
+/// the index is missing. `state` is the state table with at least the files of its index.
+pub async fn zips_of_listing(
+    state: &Table,
+    id: &str,
+) -> Result<Option<BTreeSet<String>>, WarehouseError> {
+    if !has_index(state) {
+        return Ok(None);
+    }
+    match lookup::zips_in_index(state, id).await {
+        Err(error) if error.is_data_loss() => Ok(None),
+        zips => zips.map(Some),
+    }
+}
+
+fn has_index(state: &Table) -> bool {
+    let has_index = |range| Watermark::of(state, range).is_some_and(|found| found.has_index);
+    Watermark::ranges(state).into_iter().all(has_index)
+}
+
+/// Returns the files that can have rows of the ZIPs in a month that `is_wanted`, among others.
+pub fn files_within<'a>(
+    table: &'a Table,
+    zips: &[String],
+    is_wanted: impl Fn(&str) -> bool,
+) -> Vec<(Option<Month>, &'a Add)> {
+    lookup::files_within(table, zips, is_wanted)
 }

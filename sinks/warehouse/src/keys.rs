@@ -12,6 +12,15 @@ use crate::scan::ZipRange;
 pub(crate) struct Keys(BTreeMap<String, BTreeSet<String>>);
 
 impl Keys {
+    /// Returns the listings of the rows.
+    pub(crate) fn of<'a>(batches: impl Iterator<Item = &'a RecordBatch>) -> Keys {
+        let rows = batches.flat_map(|rows| {
+            let [zips, ids] = ["zip", "id"].map(|name| rows[name].as_string::<i32>());
+            zips.iter().flatten().zip(ids.iter().flatten())
+        });
+        rows.collect()
+    }
+
     /// Returns whether the listing is new to the set.
     pub(crate) fn insert(&mut self, zip: &str, id: &str) -> bool {
         self.0.entry(zip.to_string()).or_default().insert(id.to_string())
@@ -41,6 +50,28 @@ impl Keys {
 
     pub(crate) fn hull(&self) -> Option<ZipRange> {
         ZipRange::around(self.zips())
+    }
+
+    /// Returns the IDs in a ZIP.
+    pub(crate) fn ids(&self, zip: &str) -> impl Iterator<Item = &str> {
+        self.0.get(zip).into_iter().flatten().map(String::as_str)
+    }
+
+    /// Returns the listings that have a row in `batches`.
+    pub(crate) fn found_in(&self, batches: &[RecordBatch]) -> Keys {
+        let mut found = Keys::default();
+        for rows in batches {
+            let [zips, ids] = ["zip", "id"].map(|name| rows[name].as_string::<i32>());
+            let mask = self.mask(rows);
+            found.extend(mask.values().set_indices().map(|row| (zips.value(row), ids.value(row))));
+        }
+        found
+    }
+
+    /// Returns the listings that have no row in `batches`.
+    pub(crate) fn not_in(&self, batches: &[RecordBatch]) -> Keys {
+        let found = self.found_in(batches);
+        self.iter().filter(|(zip, id)| !found.contains(zip, id)).collect()
     }
 
     /// Returns which rows belong to these listings.

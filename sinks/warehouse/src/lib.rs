@@ -15,6 +15,7 @@
 //! [Delta Lake]: https://github.com/delta-io/delta/blob/master/PROTOCOL.md
 
 mod audit;
+mod by_zip;
 mod calendar;
 pub mod changes;
 pub mod column;
@@ -45,6 +46,7 @@ mod member;
 mod merge;
 mod metrics;
 pub mod month;
+mod null_counts;
 mod origin;
 mod pending;
 mod position;
@@ -54,6 +56,7 @@ mod ranges;
 pub mod rebuild;
 pub mod repair;
 mod resync;
+mod retention;
 mod rewrite;
 mod scan;
 mod source;
@@ -64,4 +67,5 @@ mod survival;
 pub mod table;
 mod vacuum;
 pub mod verify;
+mod whole_months;
 mod writer;

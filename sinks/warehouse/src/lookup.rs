@@ -3,8 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use arrow_array::RecordBatch;
-use futures_util::TryStreamExt;
+use arrow_array::cast::AsArray;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use parquet::arrow::{ParquetRecordBatchStreamBuilder, ProjectionMask};
 use platbook_delta::action::Add;
+use platbook_delta::reader::FileReader;
 use platbook_protocol::{Slot, TimeMs, Zip};
 use tokio::sync::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
@@ -22,6 +25,8 @@ use crate::{audit, ranges};
 /// How long before a round a change can have happened that the writers had not yet committed. One
 /// that took longer is found after the next round.
 const LAG_MS: u64 = 15 * 60 * 1_000;
+/// The number of files that are searched concurrently.
+const READS_MAX: usize = 16;
 
 fn only(zip: &str) -> ZipRange {
     ZipRange { first: zip.to_string(), last: zip.to_string() }
@@ -29,14 +34,26 @@ fn only(zip: &str) -> ZipRange {
 
 /// Returns the files that can have rows of any of the ZIPs. Those of other ranges are not visited.
 pub fn files_of_zips<'a>(table: &'a Table, zips: &[String]) -> Vec<(Option<Month>, &'a Add)> {
+    files_within(table, zips, |_| true)
+}
+
+/// Like [`files_of_zips`], but also passes over the months that are not wanted, if it can tell them
+/// from the names of their files.
+pub(crate) fn files_within<'a>(
+    table: &'a Table,
+    zips: &[String],
+    is_wanted: impl Fn(&str) -> bool,
+) -> Vec<(Option<Month>, &'a Add)> {
     let zips: Vec<_> = zips.iter().map(|zip| (Slot::of(zip.as_bytes()), only(zip))).collect();
     let all = &table.snapshot().files;
     let mut found = Vec::new();
     let mut rest = all.range(String::new()..);
     while let Some((path, file)) = rest.next() {
-        let (range, prefix) = ranges::label(path).unwrap_or((ranges::ALL, path));
+        let label = ranges::label(path);
+        let (range, prefix) = label.unwrap_or((ranges::ALL, path));
+        let month = label.and_then(|_| path.strip_prefix("month=")?.split('/').next());
         let mut inside = zips.iter().filter(|(slot, _)| range.contains(*slot)).peekable();
-        if inside.peek().is_none() {
+        if inside.peek().is_none() || !month.is_none_or(&is_wanted) {
             // The files of one month and range are adjacent.
             rest = all.range(format!("{prefix}{}", char::MAX)..);
         } else if inside.any(|(_, zip)| zip.may_be_in(file)) {
@@ -44,6 +61,51 @@ pub fn files_of_zips<'a>(table: &'a Table, zips: &[String]) -> Vec<(Option<Month
         }
     }
     found
+}
+
+/// Returns every ZIP in which the index has a listing.
+pub(crate) async fn zips_in_index(
+    state: &Table,
+    id: &str,
+) -> Result<BTreeSet<String>, WarehouseError> {
+    let mut searches = Vec::new();
+    for file in state.snapshot().files.values().filter(|file| Role::is_index(file)) {
+        searches.push(zips_in_file(state, file, id));
+    }
+    let mut searches = stream::iter(searches).buffer_unordered(READS_MAX);
+    let mut zips = BTreeSet::new();
+    while let Some(found) = searches.try_next().await? {
+        zips.extend(found);
+    }
+    Ok(zips)
+}
+
+/// Returns the ZIPs in which a file of a private table has rows of a listing. It reads only the row
+/// groups whose Bloom filter has the ID.
+pub(crate) async fn zips_in_file(
+    table: &Table,
+    file: &Add,
+    id: &str,
+) -> Result<BTreeSet<String>, WarehouseError> {
+    let storage = table.storage().clone();
+    let reader = FileReader { storage, path: table.path_of(file), size: file.size.unsigned_abs() };
+    let mut builder = ParquetRecordBatchStreamBuilder::new(reader).await?;
+    let mut zips = BTreeSet::new();
+    let Ok(column) = builder.schema().index_of("id") else { return Ok(zips) };
+    let mut groups = Vec::new();
+    for group in 0..builder.metadata().num_row_groups() {
+        let filter = builder.get_row_group_column_bloom_filter(group, column).await?;
+        groups.extend(filter.is_none_or(|filter| filter.check(id)).then_some(group));
+    }
+    let keys = ProjectionMask::columns(builder.parquet_schema(), ["zip", "id"]);
+    let builder = builder.with_row_groups(groups).with_projection(keys);
+    let mut batches = builder.with_batch_size(scan::ROWS).build()?;
+    while let Some(rows) = batches.try_next().await? {
+        let keys = rows["zip"].as_string::<i32>().iter().zip(rows["id"].as_string::<i32>());
+        let own = keys.filter(|(_, own)| *own == Some(id));
+        zips.extend(own.filter_map(|(zip, _)| zip).map(String::from));
+    }
+    Ok(zips)
 }
 
 /// How the derived tables relate to `listing_changes`.
@@ -109,7 +171,7 @@ impl Locator {
             };
             since = since.min(watermark.time().0.saturating_sub(LAG_MS));
             for (_, file) in files_of_zips(state, std::slice::from_ref(zip)) {
-                if Role::of(file) != Some(Role::Index)
+                if !Role::is_index(file)
                     || ZipRange::of_file(file).is_some_and(|zips| !zips.contains(zip))
                 {
                     continue;

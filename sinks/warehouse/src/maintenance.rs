@@ -26,16 +26,17 @@ use crate::metrics::Metrics;
 use crate::ranges::{self, Layout};
 use crate::source::{Share, Source};
 use crate::table::Table;
-use crate::{audit, changes, cutover};
+use crate::{audit, changes, cutover, retention};
 
 /// The number of commit intervals between rounds of a range, and after a failed one.
 const ROUND_COMMITS: u32 = 60;
 const RETRY_COMMITS: u32 = 5;
 /// The maximum time between rounds of a range.
 const ROUND_MAX: Duration = Duration::from_secs(60 * 60);
-/// The number of rounds between vacuums, which is a day by default. Each one lists the whole
-/// warehouse, and a file expires only after a week.
+/// The most rounds between vacuums of a table, which is a day by default. Each one lists the table.
 const VACUUM_ROUNDS: u32 = 24;
+/// The number of vacuums within a table's retention, unless that exceeds one per hour.
+const VACUUMS_PER_RETENTION: u32 = 7;
 /// The number of commit intervals between checks of the logs.
 const LOG_COMMITS: u32 = 5;
 /// The maximum time between two checks of which shards this member holds.
@@ -65,6 +66,9 @@ struct Rounds {
     ledger: Option<Ledger>,
     schedules: HashMap<SlotRange, Schedule>,
     logs_due: Instant,
+    /// When each table was last vacuumed.
+    vacuumed: HashMap<&'static str, Instant>,
+    /// The earliest time of the next vacuum.
     vacuum_due: Instant,
 }
 
@@ -78,8 +82,9 @@ struct Schedule {
     seen: Option<(u64, u64)>,
 }
 
-fn vacuum_interval(every: Duration) -> Duration {
-    (every * ROUND_COMMITS).min(ROUND_MAX) * VACUUM_ROUNDS
+fn vacuum_interval(every: Duration, retention: Duration) -> Duration {
+    let longest = (every * ROUND_COMMITS).min(ROUND_MAX) * VACUUM_ROUNDS;
+    (retention / VACUUMS_PER_RETENTION).max(ROUND_MAX).min(longest)
 }
 
 impl Maintenance {
@@ -214,6 +219,7 @@ impl Maintenance {
             ledger: None,
             schedules: HashMap::new(),
             logs_due: now,
+            vacuumed: HashMap::new(),
             vacuum_due: now,
         };
         // The watched share can predate this member's first connection.
@@ -231,7 +237,7 @@ impl Maintenance {
 
     /// Runs the rounds that are due.
     async fn derive(&self, slots: &[SlotRange], rounds: &mut Rounds) -> Result<(), WarehouseError> {
-        let Rounds { changes, state, ledger, schedules, logs_due, vacuum_due } = rounds;
+        let Rounds { changes, state, ledger, schedules, logs_due, .. } = rounds;
         changes.refresh().await?;
         let state = match state {
             Some(state) => state,
@@ -280,13 +286,26 @@ impl Maintenance {
             let deleted = housekeeping::shorten_logs(changes).await?;
             tracing::debug!(deleted, "deleted expired commits and checkpoints");
         }
-        if !slots.is_empty() && *vacuum_due <= Instant::now() {
-            // A vacuum that fails is repeated with the next round.
-            *vacuum_due = self.after(ROUND_COMMITS);
-            let deleted = housekeeping::vacuum(changes, slots).await?;
-            *vacuum_due = Instant::now() + vacuum_interval(self.every);
-            tracing::debug!(deleted, "deleted expired files");
+        self.vacuum(slots, rounds).await
+    }
+
+    /// Deletes the expired files of the tables that are due.
+    async fn vacuum(&self, slots: &[SlotRange], rounds: &mut Rounds) -> Result<(), WarehouseError> {
+        let Rounds { changes, vacuumed, vacuum_due, .. } = rounds;
+        let now = Instant::now();
+        let mut tables = housekeeping::TABLES.to_vec();
+        tables.retain(|name| {
+            let interval = vacuum_interval(self.every, retention::of(changes, name));
+            vacuumed.get(name).is_none_or(|at| *at + interval <= now)
+        });
+        if slots.is_empty() || tables.is_empty() || *vacuum_due > now {
+            return Ok(());
         }
+        // A vacuum that fails is repeated with the next round.
+        *vacuum_due = self.after(ROUND_COMMITS);
+        let deleted = housekeeping::vacuum(changes, &tables, slots).await?;
+        vacuumed.extend(tables.into_iter().map(|name| (name, now)));
+        tracing::debug!(deleted, "deleted expired files");
         Ok(())
     }
 
@@ -319,7 +338,14 @@ mod tests {
     #[test]
     fn a_member_lists_the_warehouse_once_per_day_by_default_and_never_more_rarely() {
         let day = Duration::from_secs(24 * 60 * 60);
-        assert_eq!(vacuum_interval(Duration::from_secs(60)), day);
-        assert_eq!(vacuum_interval(day), day);
+        assert_eq!(vacuum_interval(Duration::from_secs(60), retention::WEEK), day);
+        assert_eq!(vacuum_interval(day, retention::WEEK), day);
+    }
+
+    #[test]
+    fn a_table_with_a_short_retention_is_listed_more_often_but_at_most_hourly() {
+        let hours = |count: u64| Duration::from_secs(count * 60 * 60);
+        assert_eq!(vacuum_interval(Duration::from_secs(60), hours(21)), hours(3));
+        assert_eq!(vacuum_interval(Duration::from_secs(60), hours(2)), hours(1));
     }
 }

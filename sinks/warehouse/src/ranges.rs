@@ -76,7 +76,8 @@ pub(crate) fn of(path: &str) -> SlotRange {
     label(path).map_or(ALL, |(range, _)| range)
 }
 
-/// Returns whether a file covers few ZIPs, so that compaction is done with it.
+/// Returns whether a file covers few ZIPs, so that compaction is done with it. In the derived
+/// tables, this name marks the files of settled listings.
 pub(crate) fn is_clustered(path: &str) -> bool {
     label(path).is_some_and(|(_, prefix)| path[prefix.len()..].starts_with(CLUSTERED))
 }

@@ -1,4 +1,5 @@
-//! `platbook warehouse repair`: corrects two kinds of damage that release `2d7497f` could cause.
+//! `platbook warehouse repair`: corrects two kinds of damage that release `2d7497f` could cause,
+//! and adds the [null counts](crate::null_counts) that releases before 0.5.0 did not write.
 //!
 //! **False deletions.** When that release resynchronized a shard that had been split, it recorded
 //! the listings that the split had moved to the new shard as deleted. Its deletions can be
@@ -32,6 +33,7 @@ use crate::changes::{self, Op, Reason, Row};
 use crate::derive::{Mode, derive};
 use crate::error::WarehouseError;
 use crate::month::Month;
+use crate::null_counts;
 use crate::rewrite::remove_rows;
 use crate::stored::{StoredRow, key, visit, visit_file};
 use crate::table::{Committed, Table};
@@ -60,7 +62,10 @@ struct Report {
     dry_run: bool,
     false_deletions: usize,
     wrong_statistics: usize,
+    /// The files that were rewritten for those two reasons.
     files: usize,
+    /// The files whose statistics lacked a `nullCount`.
+    missing_null_counts: usize,
 }
 
 /// Repairs `listing_changes`, rebuilds the affected ZIPs of the derived tables and prints a
@@ -92,6 +97,8 @@ pub async fn run(args: RepairArgs) -> anyhow::Result<()> {
         // This also completes an earlier repair that was interrupted after its last commit.
         derive(storage, &clock, Mode::Incremental).await?;
     }
+    // This comes last, because the counts make other engines trust the bounds.
+    report.missing_null_counts = null_counts::add_all(&table, args.dry_run).await?;
     output::line(&serde_json::to_string(&report)?)
 }
 

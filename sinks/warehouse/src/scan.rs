@@ -3,6 +3,7 @@
 //! Another engine may have rewritten a file with different physical types, so every batch is
 //! converted to the warehouse's own schema.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use arrow_array::cast::AsArray;
@@ -18,7 +19,8 @@ use parquet::arrow::arrow_reader::{
 };
 use parquet::arrow::async_reader::ParquetRecordBatchStreamBuilder;
 use parquet::basic::Type;
-use parquet::file::metadata::RowGroupMetaData;
+use parquet::bloom_filter::Sbbf;
+use parquet::file::metadata::{ColumnChunkMetaData, RowGroupMetaData};
 use parquet::file::statistics::Statistics;
 use platbook_delta::action::Add;
 use platbook_delta::reader::FileReader;
@@ -26,8 +28,8 @@ use platbook_delta::reader::FileReader;
 use crate::column::{Column, Kind, arrow_schema};
 use crate::error::WarehouseError;
 use crate::keys::Keys;
-use crate::ranges;
 use crate::table::Table;
+use crate::{changes, ranges};
 
 /// Rows per batch for scans that omit listing bodies.
 pub(crate) const ROWS: usize = 8_192;
@@ -118,7 +120,7 @@ pub(crate) async fn rows_as(
     zips: Option<&ZipRange>,
     batch_size: usize,
 ) -> Result<impl Stream<Item = Result<RecordBatch, WarehouseError>> + use<>, WarehouseError> {
-    let mut builder = open(table, file).await?;
+    let mut builder = OpenFile::new(table, file).await?.builder();
     let names = schema.fields().iter().map(|field| field.name().as_str());
     let mask = ProjectionMask::columns(builder.parquet_schema(), names);
     if let Some(zips) = zips {
@@ -134,17 +136,92 @@ pub(crate) async fn rows_as(
     }))
 }
 
-async fn open(
-    table: &Table,
-    file: &Add,
-) -> Result<ParquetRecordBatchStreamBuilder<FileReader>, WarehouseError> {
-    let mut reader = FileReader {
-        storage: table.storage().clone(),
-        path: table.path_of(file),
-        size: u64::try_from(file.size).unwrap_or(0),
-    };
-    let metadata = load_metadata(&mut reader).await?;
-    Ok(ParquetRecordBatchStreamBuilder::new_with_metadata(reader, metadata))
+/// A file whose footer has been read.
+#[derive(Clone)]
+pub(crate) struct OpenFile {
+    reader: FileReader,
+    metadata: ArrowReaderMetadata,
+}
+
+impl OpenFile {
+    pub(crate) async fn new(table: &Table, file: &Add) -> Result<OpenFile, WarehouseError> {
+        let mut reader = FileReader {
+            storage: table.storage().clone(),
+            path: table.path_of(file),
+            size: u64::try_from(file.size).unwrap_or(0),
+        };
+        let metadata = load_metadata(&mut reader).await?;
+        Ok(OpenFile { reader, metadata })
+    }
+
+    pub(crate) fn groups(&self) -> &[RowGroupMetaData] {
+        self.metadata.metadata().row_groups()
+    }
+
+    fn builder(&self) -> ParquetRecordBatchStreamBuilder<FileReader> {
+        let OpenFile { reader, metadata } = self.clone();
+        ParquetRecordBatchStreamBuilder::new_with_metadata(reader, metadata)
+    }
+
+    /// Reads one row group.
+    pub(crate) async fn read(
+        &self,
+        group: usize,
+        schema: SchemaRef,
+    ) -> Result<Vec<RecordBatch>, WarehouseError> {
+        let stream = self.builder().with_row_groups(vec![group]).with_batch_size(ROWS).build()?;
+        let batches: Vec<RecordBatch> = stream.try_collect().await?;
+        Ok(batches.iter().map(|rows| conform(&schema, rows)).collect::<Result<_, _>>()?)
+    }
+
+    /// Returns those of the `groups` whose IDs can include one of the listings, judging by their
+    /// bounds and Bloom filters.
+    async fn groups_with(
+        &self,
+        groups: &[usize],
+        keys: &Keys,
+    ) -> Result<Vec<usize>, WarehouseError> {
+        let mut wanted = Vec::new();
+        let mut filtered = Vec::new();
+        let mut ranges = Vec::new();
+        for &at in groups {
+            let group = &self.groups()[at];
+            let ids = candidates(group, keys);
+            match column(group, "id").and_then(bloom_filter_range) {
+                _ if ids.is_empty() => {}
+                Some(range) => {
+                    filtered.push((at, ids));
+                    ranges.push(range);
+                }
+                None => wanted.push(at),
+            }
+        }
+        if !ranges.is_empty() {
+            let filters = self.reader.storage.get_ranges(&self.reader.path, &ranges).await?;
+            for ((at, ids), bytes) in filtered.into_iter().zip(filters) {
+                let filter = Sbbf::from_bytes(&bytes)?;
+                wanted.extend(ids.iter().any(|id| filter.check(*id)).then_some(at));
+            }
+        }
+        wanted.sort_unstable();
+        Ok(wanted)
+    }
+}
+
+/// Returns the IDs of the listings that are within a row group's bounds.
+fn candidates<'a>(group: &RowGroupMetaData, keys: &'a Keys) -> Vec<&'a str> {
+    let own = bounds(group);
+    let zips = keys.zips_from(own.as_ref().map_or("", |own| &own.first));
+    let zips = zips.take_while(|zip| own.as_ref().is_none_or(|own| own.contains(zip)));
+    let limits = text_bounds(group, "id");
+    let ids = zips.flat_map(|zip| keys.ids(zip));
+    ids.filter(|id| limits.is_none_or(|[least, greatest]| (least..=greatest).contains(id)))
+        .collect()
+}
+
+fn bloom_filter_range(column: &ColumnChunkMetaData) -> Option<Range<u64>> {
+    let start = u64::try_from(column.bloom_filter_offset()?).ok()?;
+    Some(start..start + u64::try_from(column.bloom_filter_length()?).ok()?)
 }
 
 /// Reads the rows of some listings. Of other rows in their row groups, only the keys are decoded.
@@ -163,9 +240,14 @@ pub(crate) async fn listings(
     if !is_wanted(ranges::is_clustered(&file.path).then(|| ZipRange::of_file(file)).flatten()) {
         return Ok(Vec::new());
     }
-    let builder = open(table, file).await?;
-    let groups = builder.metadata().row_groups();
-    let groups = (0..groups.len()).filter(|at| is_wanted(bounds(&groups[*at]))).collect();
+    let open = OpenFile::new(table, file).await?;
+    let mut groups: Vec<usize> = (0..open.groups().len()).collect();
+    groups.retain(|at| is_wanted(bounds(&open.groups()[*at])));
+    // The files of settled listings are searched mostly for listings that they do not have.
+    if table.name() != changes::TABLE && ranges::is_clustered(&file.path) {
+        groups = open.groups_with(&groups, keys).await?;
+    }
+    let builder = open.builder();
     let key_schema = arrow_schema(["zip", "id"].map(|name| Column::new(name, Kind::Text)));
     let key_columns = ProjectionMask::columns(builder.parquet_schema(), ["zip", "id"]);
     let keys = keys.clone();
@@ -197,11 +279,22 @@ fn may_contain(group: &RowGroupMetaData, zips: &ZipRange) -> bool {
     bounds(group).is_none_or(|own| zips.overlaps(own.first.as_bytes(), own.last.as_bytes()))
 }
 
-fn bounds(group: &RowGroupMetaData) -> Option<ZipRange> {
-    let column = group.columns().iter().find(|column| column.column_path().string() == "zip")?;
-    let Statistics::ByteArray(zips) = column.statistics()? else { return None };
-    let [first, last] = [zips.min_opt()?, zips.max_opt()?].map(|zip| zip.as_utf8().ok());
-    Some(ZipRange { first: first?.to_string(), last: last?.to_string() })
+pub(crate) fn column<'a>(
+    group: &'a RowGroupMetaData,
+    name: &str,
+) -> Option<&'a ColumnChunkMetaData> {
+    group.columns().iter().find(|column| column.column_path().parts() == [name])
+}
+
+fn text_bounds<'a>(group: &'a RowGroupMetaData, name: &str) -> Option<[&'a str; 2]> {
+    let Statistics::ByteArray(values) = column(group, name)?.statistics()? else { return None };
+    Some([values.min_opt()?.as_utf8().ok()?, values.max_opt()?.as_utf8().ok()?])
+}
+
+/// Returns the ZIPs that a row group can have.
+pub(crate) fn bounds(group: &RowGroupMetaData) -> Option<ZipRange> {
+    let [first, last] = text_bounds(group, "zip")?.map(str::to_string);
+    Some(ZipRange { first, last })
 }
 
 /// Reads the footer, ignoring the Arrow schema that the file's writer may have embedded.
@@ -250,7 +343,7 @@ fn conform(schema: &SchemaRef, rows: &RecordBatch) -> Result<RecordBatch, ArrowE
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::changes::{self, Op, Reason, Row};
+    use crate::changes::{Op, Reason, Row};
     use crate::fixtures;
 
     #[tokio::test]

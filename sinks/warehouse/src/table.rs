@@ -22,14 +22,15 @@ use crate::column::{Column, Kind, delta_field};
 use crate::error::WarehouseError;
 use crate::file::Encoded;
 use crate::month::Month;
+use crate::whole_months::Edits;
 use crate::{audit, changes, ranges};
 
 /// The partition column of every table.
 pub(crate) const MONTH: Column = Column::new("month", Kind::Text);
 
-/// How long checkpoints keep tombstones. This exceeds the vacuum grace period, because a tombstone
+/// How long checkpoints keep tombstones. This exceeds the longest retention, because a tombstone
 /// is the only evidence that a file of another writer may be deleted.
-const REMOVED_MS: u64 = 2 * crate::vacuum::GRACE_MS as u64;
+const REMOVED_MS: u64 = 2 * crate::retention::WEEK.as_millis() as u64;
 /// How long commits are retained for readers of older versions.
 const COMMITS_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
 
@@ -43,6 +44,7 @@ pub struct Table {
     snapshot: Snapshot,
     /// The commit that produced `snapshot`.
     head: Option<CommitInfo>,
+    edits: Edits,
     clock: Clock,
 }
 
@@ -95,7 +97,8 @@ impl Table {
         let found = log.snapshot_of(&scope).await.map_err(|source| log_error(name, source))?;
         let missing = || WarehouseError::Missing { table: name.to_string() };
         let snapshot = found.ok_or_else(missing)?;
-        let mut table = Table { name, storage, log, scope, snapshot, head: None, clock };
+        let edits = Edits::new();
+        let mut table = Table { name, storage, log, scope, snapshot, head: None, edits, clock };
         table.head = table.commit_info(table.snapshot.version).await?;
         Ok(table)
     }
@@ -177,6 +180,10 @@ impl Table {
         &self.storage
     }
 
+    pub(crate) fn edits(&self) -> &Edits {
+        &self.edits
+    }
+
     pub(crate) fn clock(&self) -> &Clock {
         &self.clock
     }
@@ -216,7 +223,10 @@ impl Table {
             if head.as_ref().is_some_and(|info| info.operation == audit::RECOVER) {
                 return Ok(false);
             }
-            actions.into_iter().for_each(|action| self.scope.apply(&mut self.snapshot, action));
+            for action in actions {
+                self.edits.note(&self.snapshot, &action);
+                self.scope.apply(&mut self.snapshot, action);
+            }
             self.snapshot.version = version;
             self.head = head;
         }
@@ -327,6 +337,7 @@ impl Table {
                 Outcome::Taken => self.advance().await?,
                 Outcome::Committed => {
                     for action in actions {
+                        self.edits.note(&self.snapshot, &action);
                         self.scope.apply(&mut self.snapshot, action);
                     }
                     self.snapshot.version = version;

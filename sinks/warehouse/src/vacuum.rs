@@ -1,8 +1,9 @@
 //! Deletes data files that no retained version of a table needs.
 //!
-//! A file that was removed from the table is kept for a grace period that starts at its removal,
-//! because readers of earlier versions may still open it. A file that the log does not mention is
-//! the remainder of a failed commit. It is deleted only if it has a name that Platbook generates.
+//! A file that was removed from the table is kept for the table's [retention], which starts at its
+//! removal, because readers of earlier versions may still open it. A file that the log does not
+//! mention is the remainder of a failed commit, or belongs to a rebuild that is still running. It is
+//! deleted after a week, and only if it has a name that Platbook generates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,23 +16,35 @@ use platbook_protocol::SlotRange;
 
 use crate::error::WarehouseError;
 use crate::month::Month;
-use crate::ranges;
+use crate::retention::{self, WEEK};
 use crate::table::{Table, optional};
+use crate::{late, ranges};
 
-/// How long an unused file is kept.
-pub(crate) const GRACE_MS: i64 = 7 * 24 * 60 * 60 * 1_000;
+/// Returns when the storage received the ledger's latest commit, in milliseconds since 1970. Even
+/// an idle warehouse has one for each round.
+pub(crate) async fn storage_time(changes: &Table) -> Result<i64, WarehouseError> {
+    let Some(ledger) = optional(changes.header_of(late::TABLE).await)? else { return Ok(0) };
+    let commit = ledger.resolve(&format!("_delta_log/{:020}.json", ledger.snapshot().version));
+    match ledger.storage().head(&commit).await {
+        Ok(commit) => Ok(commit.last_modified.timestamp_millis()),
+        Err(object_store::Error::NotFound { .. }) => Ok(0),
+        Err(error) => Err(error.into()),
+    }
+}
 
 /// Deletes the expired files of a table whose range starts in `slots`, and returns their number.
+/// The storage's clock has reached at least `storage_time`.
 pub(crate) async fn delete_unused(
     changes: &Table,
     name: &'static str,
     slots: &[SlotRange],
+    storage_time: i64,
 ) -> Result<usize, WarehouseError> {
     let slots = slots.to_vec();
     let is_own = move |path: &str| ranges::any_contains(&slots, ranges::of(path).first);
     let mut all = changes.storage().list(Some(&Path::from(name)));
     let mut listed: Vec<ObjectMeta> = Vec::new();
-    let mut newest = 0;
+    let mut newest = storage_time;
     while let Some(file) = all.try_next().await? {
         newest = newest.max(file.last_modified.timestamp_millis());
         let path = file.location.as_ref().get(name.len() + 1..).unwrap_or_default();
@@ -48,12 +61,14 @@ pub(crate) async fn delete_unused(
     let tombstones = table.snapshot().removed.values();
     let tombstones: BTreeMap<Path, &Remove> =
         tombstones.map(|file| (table.resolve(&file.path), file)).collect();
+    let retention = retention::of(changes, name);
     let mut deleted = 0;
     for ObjectMeta { location, last_modified, .. } in &listed {
         let tombstone = tombstones.get(location).copied();
         let since =
             unused_since(table.name(), location, last_modified.timestamp_millis(), tombstone);
-        if !live.contains(location) && since.is_some_and(|since| now - since > GRACE_MS) {
+        let grace_ms = if tombstone.is_some() { retention } else { WEEK }.as_millis() as i64;
+        if !live.contains(location) && since.is_some_and(|since| now - since > grace_ms) {
             match table.storage().delete(location).await {
                 Ok(()) => deleted += 1,
                 // Another member has deleted it.

@@ -41,7 +41,14 @@ pub(super) async fn amend(
         _ => role.schema(),
     };
     let files = catalog.find(role, month, &schema, listings).await?;
-    let old = concat_batches(&schema, files.iter().map(|(_, rows)| rows))?;
+    let unsettled = concat_batches(&schema, files.iter().map(|(_, rows)| rows))?;
+    let mut settled = Vec::new();
+    if role == Role::OpenIntervals {
+        // A listing has at most one open interval in a month.
+        let others = Arc::new(listings.not_in(std::slice::from_ref(&unsettled)));
+        settled = catalog.find(Role::SettledIntervals, month, &schema, &others).await?;
+    }
+    let old = concat_batches(&schema, files.iter().chain(&settled).map(|(_, rows)| rows))?;
     let wanted: HashSet<u64> = (0..new.num_rows()).map(hasher(new, &schema)).collect();
     let present: HashSet<u64> = (0..old.num_rows()).map(hasher(&old, &schema)).collect();
     let added = without(new, &schema, &present)?;
@@ -52,8 +59,13 @@ pub(super) async fn amend(
         filter_record_batch(rows, &mask.collect::<Vec<bool>>().into())
     };
     if role == Role::OpenIntervals {
+        for (file, rows) in settled {
+            if without(&rows, &schema, &wanted)?.num_rows() > 0 {
+                catalog.retain_in(Role::SettledIntervals, month, file, &keep).await?;
+            }
+        }
         // These files cover disjoint ranges, so new rows must go into the existing ones.
-        let removed = without(&old, &schema, &wanted)?;
+        let removed = without(&unsettled, &schema, &wanted)?;
         let zips = [&added, &removed].map(|rows| rows["zip"].as_string::<i32>().iter().flatten());
         for zips in catalog.by_part(&zips.into_iter().flatten().collect()) {
             let mut rows = vec![crate::scan::filter_zips(&added, |zip| zips.contains(zip))?];
@@ -107,7 +119,7 @@ pub(super) async fn amend_history(
     for (&month, listings) in months.range(..=present) {
         let rows = UInt32Array::from(steps.remove(&month).unwrap_or_default());
         let changes = [take_record_batch(&lives.steps, &rows)?];
-        let until = if month == present { history::OPEN_END } else { month.next().start() };
+        let until = history::end_of(month, present);
         let fold = move || history::fold(&changes, Sequence::AsGiven, &carried, month, until);
         let Folded { closed, open } = spawn_blocking(fold).await??;
         amend(catalog, Role::ClosedIntervals, month, listings, &closed).await?;

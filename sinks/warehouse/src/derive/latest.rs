@@ -124,7 +124,7 @@ async fn indexed(
         .snapshot()
         .files
         .values()
-        .filter(|file| Role::of(file) == Some(Role::Index) && ranges::of(&file.path) == range);
+        .filter(|file| Role::is_index(file) && ranges::of(&file.path) == range);
     let index = index.map(|file| Source { table: state.clone(), file: file.clone() });
     let recent =
         increment.files.into_iter().map(|(_, file)| Source { table: changes.clone(), file });

@@ -4,7 +4,8 @@
 //! ZIP range, and applies one slice of ZIPs at a time to the stored state of its listings.
 //! Closed intervals and most events are appended. Open intervals, statistics and state are
 //! rewritten only for the ranges that have changes, so the cost of a round does not depend on the
-//! number of earlier versions. A rebuild runs the same code on all files and an empty state.
+//! number of earlier versions. Nor does it depend on the listings that have ended, because those are
+//! [kept apart](settling). A rebuild runs the same code on all files and an empty state.
 //!
 //! A listing that has moved or has [late messages](crate::late) is instead replayed from all its
 //! rows, and its derived rows are replaced where they differ.
@@ -34,7 +35,9 @@ pub(crate) mod latest;
 mod moves;
 mod partition;
 mod plan;
+mod recall;
 mod round;
+mod settling;
 mod slice;
 mod tables;
 #[cfg(test)]
@@ -86,6 +89,10 @@ struct Limits {
     file_rows_min: usize,
     /// Appended files are merged until they have this size.
     merged_rows: usize,
+    /// Fewer ended listings of a slice stay among the others.
+    settled_rows_min: usize,
+    /// The size of a row group in the private files of settled listings.
+    settled_group_rows: usize,
 }
 
 const LIMITS: Limits = Limits {
@@ -95,6 +102,8 @@ const LIMITS: Limits = Limits {
     spill_rows: 100_000_000,
     file_rows_min: 2_048,
     merged_rows: 32_768,
+    settled_rows_min: 128,
+    settled_group_rows: 512,
 };
 
 /// Where a round starts.
@@ -151,7 +160,7 @@ pub(crate) async fn listings_in(
     range: SlotRange,
 ) -> Result<usize, WarehouseError> {
     let state = changes.sibling(STATE_TABLE, ranges::scope(&[range])).await?;
-    let index = state.files().filter(|(_, file)| Role::of(file) == Some(Role::Index));
+    let index = state.files().filter(|(_, file)| Role::is_index(file));
     Ok(index.filter_map(|(_, file)| rows_of(file)).sum())
 }
 
@@ -320,11 +329,17 @@ async fn attempt(
         catalog,
         corrector: Corrector::new(changes, range, ledger, changed),
         limits,
+        has_settled: previous.as_ref().is_some_and(Watermark::has_settled),
         is_reinterpreted,
         has_outdated_rows: false,
         rows: 0,
     };
-    round.run(increment, period.clone()).await?;
+    if let Err(error) = round.run(increment, period.clone()).await {
+        // A very long round can outlast the files that a faster one has replaced.
+        let is_overtaken =
+            mode == Mode::Incremental && error.is_data_loss() && tables.has_later_round().await?;
+        return if is_overtaken { Ok(Outcome::Overtaken) } else { Err(error) };
+    }
     if !has_index {
         tracing::info!("building the index from all changes");
         round.target = Target::Index;

@@ -4,14 +4,17 @@ use std::collections::BTreeSet;
 
 use platbook_protocol::{SlotRange, TimeMs};
 
-use super::catalog::{Catalog, listings_month};
+use super::catalog::Catalog;
 use super::correct::Corrector;
 use super::partition::{Partitions, Rows};
 use super::plan::{self, Census, Slice};
+use super::settling::{self, Settling};
 use super::watermark::Increment;
 use super::{Input, Limits, Role, all_inputs, slice};
 use crate::error::WarehouseError;
+use crate::keys::Keys;
 use crate::market::Period;
+use crate::month::Month;
 use crate::scan::ZipRange;
 use crate::table::Table;
 
@@ -30,6 +33,8 @@ pub(super) struct Round<'a> {
     pub(super) catalog: Catalog,
     pub(super) corrector: Corrector<'a>,
     pub(super) limits: Limits,
+    /// Whether the previous round has [settled](settling) listings. Earlier releases did not.
+    pub(super) has_settled: bool,
     /// Whether outdated rows are accepted. A writer of an earlier release may keep adding them.
     pub(super) is_reinterpreted: bool,
     pub(super) has_outdated_rows: bool,
@@ -41,6 +46,12 @@ impl Round<'_> {
         self.has_outdated_rows && !self.is_reinterpreted
     }
 
+    /// Returns whether every ZIP is visited and its ended listings settle. That is so in the first
+    /// round of a month, which has to copy every open interval anyway.
+    fn is_sweep(&self, period: &Period) -> bool {
+        !self.has_settled || period.since.map(Month::of) != Some(Month::of(period.now))
+    }
+
     pub(super) async fn run(
         &mut self,
         increment: Option<Increment>,
@@ -48,11 +59,16 @@ impl Round<'_> {
     ) -> Result<(), WarehouseError> {
         let mut ranges = None;
         if let Some(Increment { files, mut stale, .. }) = increment {
+            if let Some(since) = period.since {
+                self.catalog.carry_settled(Month::of(since), Month::of(period.now)).await?;
+            }
             stale.extend(self.apply(&files, None, &period).await?);
+            let swept = self.is_sweep(&period).then_some(Month::of(period.now));
+            self.catalog.merge_settled(swept).await?;
             if stale.is_empty() || self.is_abandoned() {
                 return Ok(());
             }
-            ranges = plan::stale_ranges(&stale, &self.catalog.parts());
+            ranges = plan::stale_ranges(&stale, &self.catalog.all_parts());
         }
         match &ranges {
             Some(ranges) => {
@@ -95,7 +111,7 @@ impl Round<'_> {
         if self.is_abandoned() {
             return Ok(stale);
         }
-        if period.has_new_day() {
+        if period.has_new_day() || (period.since.is_some() && self.is_sweep(period)) {
             for zip in self.catalog.zips().await? {
                 census.rows.entry(zip).or_default();
             }
@@ -131,20 +147,35 @@ impl Round<'_> {
         rows: Rows,
         period: &Period,
     ) -> Result<Vec<String>, WarehouseError> {
+        let mut open = Vec::new();
+        let mut known = Keys::default();
+        if let Some(since) = period.since {
+            open = self.catalog.read_open(Month::of(since), zips, &settling::COLUMNS).await?;
+            known = Keys::of(rows.values().flatten());
+        }
+        let is_sweep = self.is_sweep(period);
+        let mut settling = Settling::new(&open, &rows, is_sweep, self.limits.settled_rows_min);
         let mut index = Vec::new();
-        if !rows.is_empty() {
-            index = self.catalog.read(Role::Index, listings_month(), zips).await?;
+        if !rows.is_empty() || is_sweep {
+            index = self.catalog.gather(Role::Index, zips, &known).await?;
+        }
+        if self.target == Target::All {
+            // A new listing needs no further search among the settled ones.
+            known = known.found_in(&index);
         }
         let mut stale = Vec::new();
         if self.target != Target::Index {
             let index = (self.target == Target::All).then(|| index.clone());
             let (appended, corrections) =
                 self.corrector.prepare(zips, rows.clone(), index, period).await?;
-            stale = slice::apply(&mut self.catalog, zips, appended, corrections, period).await?;
+            let catalog = &mut self.catalog;
+            stale =
+                slice::apply(catalog, zips, appended, corrections, &known, &mut settling, period)
+                    .await?;
             self.rows += count;
         }
         if self.target != Target::Tables {
-            slice::apply_index(&mut self.catalog, zips, index, rows, period).await?;
+            slice::apply_index(&mut self.catalog, zips, index, rows, &settling, period).await?;
         }
         Ok(stale)
     }

@@ -15,34 +15,44 @@ use super::catalog::{Catalog, listings_month};
 use super::correct::Corrections;
 use super::index;
 use super::partition::Rows;
+use super::settling::{Divided, Settling, keys};
 use super::tables::Role;
 use crate::error::WarehouseError;
 use crate::history::{self, Folded, Sequence};
+use crate::keys::Keys;
 use crate::market::{self, DayChanges, EventChanges, MonthOfDays, Period, Update};
 use crate::month::Month;
 use crate::scan::ZipRange;
 use crate::stored::key;
 
 /// Applies `rows`, `corrections` and the passage of time. Returns the ZIPs for which that was not
-/// possible. Their derived rows are then undefined, and the caller must rebuild them.
+/// possible. Their derived rows are then undefined, and the caller must rebuild them. `known` has
+/// those listings of the `rows` that have been derived before.
 pub(super) async fn apply(
     catalog: &mut Catalog,
     zips: &ZipRange,
     rows: Rows,
     corrections: Corrections,
+    known: &Keys,
+    settling: &mut Settling,
     period: &Period,
 ) -> Result<Vec<String>, WarehouseError> {
-    let stored = catalog.read(Role::Listings, listings_month(), zips).await?;
+    let changing: Keys = known.iter().chain(corrections.listings.iter()).collect();
+    let stored = catalog.gather(Role::Listings, zips, &changing).await?;
     let corrections = Arc::new(corrections);
     let update = {
         let corrections = corrections.clone();
         let rows = rows.clone();
         let period = period.clone();
-        spawn_blocking(move || market::update(&stored, &rows, &corrections.lives, &period))
+        catalog.recall(zips).serve(move |recall| {
+            market::update(&stored, recall, &rows, &corrections.lives, &period)
+        })
     };
-    let (state, Update { stale, mut events, mut days, mut months }) = update.await??;
+    let (state, Update { stale, mut events, mut days, mut months, revived }) = update.await?;
+    catalog.take(Role::SettledListings, listings_month(), revived).await?;
+    let state = settling.state(state, period.calendar.day(period.now).0)?;
     // The state comes first, because its parts determine where the other files are cut.
-    catalog.replace(Role::Listings, listings_month(), zips, state).await?;
+    store(catalog, Role::Listings, listings_month(), zips, state).await?;
     for month in corrections.months.keys() {
         events.entry(*month).or_default();
     }
@@ -59,7 +69,7 @@ pub(super) async fn apply(
         apply_days(catalog, month, zips, days.clone()).await?;
     }
     drop(days);
-    apply_history(catalog, zips, rows, period).await?;
+    apply_history(catalog, zips, rows, known, settling, period).await?;
     amend_departures(catalog, &corrections.departed).await?;
     // This comes last, because a new month has just inherited the uncorrected intervals.
     amend_history(catalog, &corrections, period).await?;
@@ -72,16 +82,29 @@ pub(super) async fn apply_index(
     zips: &ZipRange,
     stored: Vec<RecordBatch>,
     rows: Rows,
+    settling: &Settling,
     period: &Period,
 ) -> Result<(), WarehouseError> {
-    if rows.is_empty() {
+    if rows.is_empty() && !settling.is_sweep {
         return Ok(());
     }
     let since = period.since;
     let [index, departures] =
         spawn_blocking(move || index::update(&stored, &rows, since)).await??;
-    catalog.replace(Role::Index, listings_month(), zips, index).await?;
+    store(catalog, Role::Index, listings_month(), zips, settling.index(index)?).await?;
     catalog.append(Role::Departures, listings_month(), departures).await
+}
+
+/// Replaces the unsettled rows of a ZIP range, and adds those that settle.
+async fn store(
+    catalog: &mut Catalog,
+    role: Role,
+    month: Month,
+    zips: &ZipRange,
+    rows: Divided,
+) -> Result<(), WarehouseError> {
+    catalog.replace(role, month, zips, rows.unsettled).await?;
+    catalog.settle(role.settled(), month, rows.settled).await
 }
 
 /// Applies the changes, except for the events of corrected listings, which it returns.
@@ -123,49 +146,50 @@ async fn apply_days(
 /// Folds each month from that of the first new row to the present.
 ///
 /// New rows follow all earlier rows of their listing. A row of a past month can therefore affect
-/// later months only through the listing's open interval.
+/// later months only through the listing's open interval. The settled intervals have already been
+/// carried up to the present.
 async fn apply_history(
     catalog: &mut Catalog,
     zips: &ZipRange,
     mut rows: Rows,
+    known: &Keys,
+    settling: &Settling,
     period: &Period,
 ) -> Result<(), WarehouseError> {
     let present = Month::of(period.now);
     let last_derived = period.since.map(Month::of);
-    let ended = last_derived.filter(|month| *month < present);
-    let Some(mut month) = rows.keys().next().copied().into_iter().chain(ended).min() else {
+    let swept = last_derived.filter(|month| *month < present || settling.is_sweep);
+    let Some(mut month) = rows.keys().next().copied().into_iter().chain(swept).min() else {
         return Ok(());
     };
     let mut carried: Vec<RecordBatch> = Vec::new();
-    // The listings that have new rows in earlier months.
+    // The listings that have new rows in earlier months, and those of them that can be settled.
     let mut changed: HashSet<u128> = HashSet::new();
+    let mut changed_known = Keys::default();
     while month <= present {
         let changes = rows.remove(&month).unwrap_or_default();
         let mut open = carried;
+        let mut stored = Vec::new();
         if Some(month) <= last_derived {
-            let stored = catalog.read(Role::OpenIntervals, month, zips).await?;
+            stored = catalog.read(Role::OpenIntervals, month, zips).await?;
             open = filter_listings(open, |key| changed.contains(&key))?;
-            open.extend(filter_listings(stored, |key| !changed.contains(&key))?);
         }
-        if Some(month) < last_derived {
+        changed_known.extend(known.found_in(&changes).iter());
+        let settled = changed_known.not_in(&stored);
+        stored.extend(catalog.take(Role::SettledIntervals, month, settled).await?);
+        open.extend(filter_listings(stored, |key| !changed.contains(&key))?);
+        if last_derived.is_some() && month < present {
             changed.extend(changes.iter().flat_map(keys));
         }
-        let until = if month == present { history::OPEN_END } else { month.next().start() };
+        let until = history::end_of(month, present);
         let fold = move || history::fold(&changes, Sequence::ByRevision, &open, month, until);
         let Folded { closed, open } = spawn_blocking(fold).await??;
         catalog.append(Role::ClosedIntervals, month, closed).await?;
-        catalog.replace(Role::OpenIntervals, month, zips, open.clone()).await?;
+        store(catalog, Role::OpenIntervals, month, zips, settling.intervals(open.clone())?).await?;
         carried = vec![open];
         month = month.next();
     }
     Ok(())
-}
-
-/// Returns the key of each row's listing.
-fn keys(rows: &RecordBatch) -> impl Iterator<Item = u128> {
-    let zips = rows["zip"].as_string::<i32>();
-    let ids = rows["id"].as_string::<i32>();
-    (0..rows.num_rows()).map(move |row| key(zips.value(row), ids.value(row)))
 }
 
 fn filter_listings(

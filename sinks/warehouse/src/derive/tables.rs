@@ -16,7 +16,7 @@ use crate::error::WarehouseError;
 use crate::fold::SOURCE;
 use crate::internal::{CORRECTIONS_TABLE, correction_columns};
 use crate::table::{Committed, Table};
-use crate::{history, market, ranges};
+use crate::{by_zip, history, market, ranges};
 
 /// The directory of the state table. The last component is its format level.
 pub const STATE_TABLE: &str = "_derivation/1";
@@ -28,7 +28,7 @@ const CHECKS_MAX: usize = 16;
 /// A class of files that are updated in the same way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Role {
-    /// The state of the listings. Each file is one part.
+    /// The state of the unsettled listings. Each file is one part.
     Listings,
     /// The state of the daily statistics.
     Cells,
@@ -43,10 +43,16 @@ pub(crate) enum Role {
     /// The listings that have moved out of a ZIP.
     Departures,
     Corrections,
+    /// The rows of [settled](super::settling) listings, which `Listings`, `OpenIntervals` and
+    /// `Index` lack.
+    SettledListings,
+    SettledIntervals,
+    SettledIndex,
 }
 
-/// The stored name of each role, and the index of its public table.
-const ROLES: [(Role, &str, Option<usize>); 11] = [
+/// The stored name of each role, and the index of its public table. Two settled roles differ from
+/// their partners only in the names of their files, so that earlier releases still read them.
+const ROLES: [(Role, &str, Option<usize>); 14] = [
     (Role::Listings, "listings", None),
     (Role::Cells, "cells", None),
     (Role::OpenIntervals, "open", Some(0)),
@@ -58,6 +64,9 @@ const ROLES: [(Role, &str, Option<usize>); 11] = [
     (Role::Index, "index", None),
     (Role::Departures, "departures", None),
     (Role::Corrections, "corrections", Some(4)),
+    (Role::SettledListings, "settled", None),
+    (Role::SettledIntervals, "open", Some(0)),
+    (Role::SettledIndex, "index", None),
 ];
 /// The order of publication. A correction is listed only once the history has it.
 const PUBLIC: [&str; 5] = [
@@ -82,7 +91,27 @@ impl Role {
     /// Returns the role of a file that the state table lists.
     pub(crate) fn of(file: &Add) -> Option<Role> {
         let name = file.partition_values.get(ROLE)?;
-        ROLES.iter().find(|role| role.1 == name).map(|role| role.0)
+        let role = ROLES.iter().find(|role| role.1 == name)?.0;
+        Some(if ranges::is_clustered(&file.path) { role.settled() } else { role })
+    }
+
+    /// Returns whether a file that the state table lists has records of the index.
+    pub(crate) fn is_index(file: &Add) -> bool {
+        matches!(Role::of(file), Some(Role::Index | Role::SettledIndex))
+    }
+
+    /// Returns the role that has this one's rows of settled listings.
+    pub(super) fn settled(self) -> Role {
+        match self {
+            Role::Listings => Role::SettledListings,
+            Role::OpenIntervals => Role::SettledIntervals,
+            Role::Index => Role::SettledIndex,
+            role => role,
+        }
+    }
+
+    pub(super) fn is_settled(self) -> bool {
+        matches!(self, Role::SettledListings | Role::SettledIntervals | Role::SettledIndex)
     }
 
     pub(super) fn name(self) -> &'static str {
@@ -98,6 +127,9 @@ impl Role {
     }
 
     pub(crate) fn schema(self) -> SchemaRef {
+        if self == Role::SettledListings {
+            return market::settled::schema();
+        }
         self.table().map_or_else(market::state_schema, |table| arrow_schema(columns(table)))
     }
 }
@@ -135,6 +167,13 @@ impl Tables {
         Watermark::ranges(&self.state).contains(&self.range)
     }
 
+    /// Returns whether the range has had a round since the state was read.
+    pub(super) async fn has_later_round(&mut self) -> Result<bool, WarehouseError> {
+        let before = Watermark::of(&self.state, self.range);
+        self.state.refresh().await?;
+        Ok(Watermark::of(&self.state, self.range) != before)
+    }
+
     /// Returns the table in whose directory the files of a role are.
     pub(super) fn of(&self, role: Role) -> &Table {
         role.table().map_or(&self.state, |index| &self.public[index])
@@ -148,13 +187,12 @@ impl Tables {
     /// Fails before changing a table if one of its files no longer exists.
     pub(super) async fn publish(&mut self) -> Result<(), WarehouseError> {
         self.state.refresh().await?;
-        if Watermark::of(&self.state, self.range).is_none() {
-            return Ok(());
-        }
+        let Some(watermark) = Watermark::of(&self.state, self.range) else { return Ok(()) };
         let mut wider = self.publish_own().await?;
         while let Some(range) = wider {
             wider = Tables::open(&self.state, range).await?.publish_own().await?;
         }
+        by_zip::update(&self.public, self.range, watermark.time()).await;
         Ok(())
     }
 

@@ -17,8 +17,13 @@ use crate::{audit, ranges};
 
 /// Domain key of a range's watermark in the state table. Before its first round, the value is null.
 const WATERMARK: &str = "platbook.watermark";
-/// Increase this when the definition of a derived column changes, which causes a rebuild.
-const DEFINITIONS: u32 = 3;
+/// Increase this when an earlier release must not continue the state. It then rebuilds it.
+const DEFINITIONS: u32 = 4;
+/// The earliest value that is continued. Raise it to [`DEFINITIONS`] when the definition of a
+/// derived column changes, which causes a rebuild.
+const CONTINUED_MIN: u32 = 3;
+/// The first value with which ended listings have been [settled](super::settling).
+const SETTLED_MIN: u32 = 4;
 /// A previous round that is further ahead of the clock is taken to have had the wrong time.
 const AHEAD_MS_MAX: u64 = 24 * 60 * 60 * 1_000;
 /// The number of commits that are read concurrently.
@@ -110,6 +115,10 @@ impl Watermark {
         TimeMs(self.time)
     }
 
+    pub(super) fn has_settled(&self) -> bool {
+        self.definitions >= SETTLED_MIN
+    }
+
     /// Returns the domain's key and value.
     pub(super) fn domain(watermark: Option<&Watermark>, range: SlotRange) -> (String, String) {
         let value = serde_json::to_string(&watermark).expect("strings and numbers serialize");
@@ -124,7 +133,7 @@ impl Watermark {
         range: SlotRange,
     ) -> Result<Option<Increment>, WarehouseError> {
         let day = |time: TimeMs| Calendar::of(changes).map(|calendar| calendar.day(time));
-        let is_continued = self.definitions == next.definitions
+        let is_continued = (CONTINUED_MIN..=next.definitions).contains(&self.definitions)
             && (&self.time_zone, &self.table) == (&next.time_zone, &next.table)
             && self.version <= next.version
             && self.time <= next.time

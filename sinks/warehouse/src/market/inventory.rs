@@ -73,6 +73,11 @@ impl Offers {
         self.spans.first().map(|span| span.start)
     }
 
+    /// Returns the day on which the last offer ended, which is `i32::MAX` while it lasts.
+    pub(super) fn end(&self) -> Option<i32> {
+        self.spans.last().map(|span| span.end)
+    }
+
     /// Returns the offer at the end of a day, or else the market that the listing left on that day.
     fn on(&self, day: i32) -> (Option<Offer>, Option<u8>) {
         let next = self.spans.partition_point(|span| span.end <= day);

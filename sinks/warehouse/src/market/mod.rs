@@ -9,6 +9,7 @@ mod days;
 mod events;
 mod inventory;
 mod life;
+pub(crate) mod settled;
 pub(crate) mod state;
 #[cfg(test)]
 mod tests;

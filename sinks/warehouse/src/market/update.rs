@@ -8,20 +8,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use arrow_array::RecordBatch;
+use platbook_listing::Date;
 use platbook_listing::statistics::quantile;
-use platbook_listing::{Date, Status};
 use platbook_protocol::TimeMs;
 
 use super::closings::Closings;
 use super::days::{DayChanges, day_key, month_of};
-use super::events::{Amendments, EventKind};
+use super::events::Amendments;
 use super::inventory::{DayKey, summarize};
 use super::life::{Lives, Relived};
+use super::settled::{Recall, SETTLING_DAYS, Settled};
 use super::state::{self, ListingState, StateBuilder, ZipState};
 use super::version::{self, Change, Version};
 use crate::calendar::Calendar;
 use crate::column::BatchBuilder;
 use crate::error::WarehouseError;
+use crate::keys::Keys;
 use crate::month::Month;
 
 /// The number of days whose prices are in memory at a time.
@@ -75,12 +77,16 @@ pub(crate) struct Update {
     pub(crate) days: BTreeMap<String, DayChanges>,
     /// The months that `days` can affect.
     pub(crate) months: BTreeSet<Month>,
+    /// The settled listings that the closing of another has changed. The new state has them.
+    pub(crate) revived: Keys,
 }
 
 /// Applies `changes` and `corrections`, which concern different listings, to the `stored` state of
-/// a ZIP range. Returns the new state and the effects.
+/// a ZIP range. Returns the new state and the effects. `stored` must have the listings that change;
+/// `recall` provides the others that it lacks.
 pub(crate) fn update(
     stored: &[RecordBatch],
+    recall: &Recall<'_>,
     changes: &BTreeMap<Month, Vec<RecordBatch>>,
     corrections: &Lives,
     period: &Period,
@@ -106,13 +112,13 @@ pub(crate) fn update(
     for (name, (records, changes)) in zips {
         let relived = relived.remove(name).unwrap_or_default();
         if has_new_day || !changes.is_empty() || !relived.is_empty() {
-            let mut zip = Zip::load(name, records, period, today)?;
+            let mut zip = Zip::load(name, records, recall, period, today)?;
             if zip.can_apply(changes)
-                && zip.can_correct(&relived, period)
+                && zip.can_correct(&relived, period)?
                 && !(zip.state.is_provisional && has_new_day)
             {
-                zip.apply(changes, relived, period, &mut update);
-                zip.finish(today, &mut state, &mut update);
+                zip.apply(changes, relived, period, &mut update)?;
+                zip.finish(today, &mut state, &mut update)?;
                 continue;
             }
             update.stale.push(name.to_string());
@@ -132,6 +138,7 @@ struct Zip<'a> {
     name: &'a str,
     state: ZipState,
     listings: BTreeMap<&'a str, ListingState>,
+    settled: Settled<'a>,
     days: DayChanges,
 }
 
@@ -139,6 +146,7 @@ impl<'a> Zip<'a> {
     fn load(
         name: &'a str,
         records: &[Record<'a>],
+        recall: &'a Recall<'a>,
         period: &Period,
         today: i32,
     ) -> Result<Zip<'a>, WarehouseError> {
@@ -146,6 +154,7 @@ impl<'a> Zip<'a> {
             name,
             state: ZipState { observed_from: i32::MAX, horizon: i32::MIN, is_provisional: false },
             listings: BTreeMap::new(),
+            settled: Settled::new(name, recall),
             days: DayChanges::default(),
         };
         zip.days.inventory_from = period.since.map_or(today, |at| period.calendar.day(at).0) + 1;
@@ -167,22 +176,33 @@ impl<'a> Zip<'a> {
         })
     }
 
-    fn can_correct(&self, relived: &[Relived<'_>], period: &Period) -> bool {
+    fn can_correct(
+        &mut self,
+        relived: &[Relived<'_>],
+        period: &Period,
+    ) -> Result<bool, WarehouseError> {
         let day = |time| period.calendar.day(time).0;
+        let mut times = relived.iter().filter_map(|one| one.life.differs_from);
+        if times.any(|time| day(time) < self.state.horizon) {
+            return Ok(false);
+        }
         let first = self.state.observed_from;
         // If the ZIP's first version has lost the replay, the state cannot tell which is first now.
         let may_begin_later = relived.iter().any(|one| {
             self.listings.contains_key(one.life.id.as_str()) && day(one.life.earliest) <= first
         });
-        let has_first_version = || {
-            let ids: BTreeSet<&str> = relived.iter().map(|one| one.life.id.as_str()).collect();
-            let others = self.listings.iter().filter(|(id, _)| !ids.contains(*id));
-            let others = others.map(|(_, one)| one.offers.first_day().unwrap_or(one.arrived_on));
-            relived.iter().filter_map(|one| one.first_day).chain(others).any(|day| day <= first)
-        };
-        let mut times = relived.iter().filter_map(|one| one.life.differs_from);
-        times.all(|time| day(time) >= self.state.horizon)
-            && (!may_begin_later || has_first_version())
+        if !may_begin_later || relived.iter().filter_map(|one| one.first_day).any(|at| at <= first)
+        {
+            return Ok(true);
+        }
+        let is_first =
+            |one: &ListingState| one.offers.first_day().unwrap_or(one.arrived_on) <= first;
+        let ids: BTreeSet<&str> = relived.iter().map(|one| one.life.id.as_str()).collect();
+        if self.listings.iter().any(|(id, one)| !ids.contains(id) && is_first(one)) {
+            return Ok(true);
+        }
+        self.settled.reach(i32::MIN)?;
+        Ok(self.settled.listings.values().any(is_first))
     }
 
     /// Replaces the state of a listing.
@@ -216,22 +236,12 @@ impl<'a> Zip<'a> {
         relived: Vec<Relived<'a>>,
         period: &Period,
         update: &mut Update,
-    ) {
+    ) -> Result<(), WarehouseError> {
         let present = Month::of(period.now).start().0;
         let mut versions: Vec<Version> = Vec::new();
-        // Most updates concern listings that are still offered, and need no screening.
-        let affects_closings = changes.iter().any(|change| {
-            let mut events =
-                self.listings.get(change.id).into_iter().flat_map(|one| &one.timeline.events);
-            change.version.status == Some(Status::Closed)
-                || events.any(|event| event.kind == EventKind::Closed)
-        });
-        let corrects_closings = relived.iter().any(|one| {
-            let mut states = one.state.iter().chain(self.listings.get(one.life.id.as_str()));
-            states.any(|state| state.timeline.closings().next().is_some())
-        });
-        let closings =
-            (affects_closings || corrects_closings).then(|| Closings::of(&self.listings));
+        let ids = changes.iter().map(|change| change.id);
+        let ids = ids.chain(relived.iter().map(|one| one.life.id.as_str()));
+        let closings = Closings::of(ids.collect(), &self.listings);
         relived.into_iter().for_each(|one| self.correct(one, period, update));
         for changes in changes.chunk_by(|a, b| a.id == b.id) {
             let id = changes[0].id;
@@ -257,11 +267,10 @@ impl<'a> Zip<'a> {
             let amendments = listing.timeline.advance(&versions, &period.calendar);
             self.amend(id, &amendments, update);
         }
-        if let Some(closings) = closings {
-            for (id, amendments) in closings.amend(&mut self.listings) {
-                self.amend(id, &amendments, update);
-            }
+        for (id, amendments) in closings.amend(&mut self.listings, &mut self.settled)? {
+            self.amend(&id, &amendments, update);
         }
+        Ok(())
     }
 
     fn amend(&mut self, id: &str, amendments: &Amendments, update: &mut Update) {
@@ -280,18 +289,28 @@ impl<'a> Zip<'a> {
     }
 
     /// Recomputes the figures that cannot be corrected by addition, and stores the state.
-    fn finish(mut self, today: i32, state: &mut StateBuilder, update: &mut Update) {
+    fn finish(
+        mut self,
+        today: i32,
+        state: &mut StateBuilder,
+        update: &mut Update,
+    ) -> Result<(), WarehouseError> {
         let corrected = self.days.corrected.range(..self.days.inventory_from).copied();
         update.months.extend(corrected.clone().map(month_of));
         let days: Vec<i32> = corrected.chain(self.days.inventory_from..=today).collect();
+        if let Some(first) = days.first().filter(|day| **day < today - SETTLING_DAYS) {
+            self.settled.reach(*first)?;
+        }
+        // The screening has already read the closings of each day on which one has changed.
+        let listings = || self.listings.values().chain(self.settled.listings.values());
         for run in days.chunk_by(|a, b| a + 1 == *b).flat_map(|run| run.chunks(SAMPLED_DAYS)) {
-            let offers = self.listings.values().map(|listing| &listing.offers);
+            let offers = listings().map(|listing| &listing.offers);
             for (key, inventory) in summarize(offers, run[0]..run[0] + run.len() as i32) {
                 self.days.cells.entry(key).or_default().inventory = Some(inventory);
             }
         }
         let mut closings: BTreeMap<DayKey, Vec<f64>> = BTreeMap::new();
-        for event in self.listings.values().flat_map(|listing| listing.timeline.closings()) {
+        for event in listings().flat_map(|listing| listing.timeline.closings()) {
             closings.entry(day_key(event)).or_default().extend(event.comparable_price());
         }
         for (key, cell) in self.days.cells.iter_mut().filter(|(_, cell)| cell.has_closing) {
@@ -301,8 +320,15 @@ impl<'a> Zip<'a> {
         update.days.insert(self.name.to_string(), self.days);
 
         state.push(self.name, "", &self.state);
-        for (id, listing) in self.listings {
+        let Settled { listings: mut settled, revived, .. } = self.settled;
+        let mut listings: BTreeMap<&str, ListingState> = self.listings;
+        for id in &revived {
+            update.revived.insert(self.name, id);
+            listings.extend(settled.remove(id).map(|listing| (id.as_str(), listing)));
+        }
+        for (id, listing) in listings {
             state.push_listing(self.name, id, listing);
         }
+        Ok(())
     }
 }

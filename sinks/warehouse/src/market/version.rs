@@ -64,7 +64,7 @@ pub(super) struct Version {
 }
 
 /// What the screening of a closed listing needs. It is empty for rows of level 2.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct SaleFacts {
     pub(super) home: HomeIdentity,
     pub(super) locality: u32,

@@ -48,7 +48,7 @@ fn timestamp(ms: u64) -> String {
 }
 
 impl Warehouse {
-    async fn select(&self, table: &'static str, names: &str) -> Vec<String> {
+    pub(super) async fn select(&self, table: &'static str, names: &str) -> Vec<String> {
         let all = || history::columns().chain(market::event_columns()).chain(changes::columns());
         let find = |name| all().find(|column| column.name == name).unwrap();
         let found =
@@ -419,12 +419,7 @@ async fn a_waiting_report_extends_an_earlier_correction() {
     script.receive(4, &offer(2, 480));
     script.warehouse.catch_up(&mut script.store).await;
     if let Ok(path) = std::env::var("SAMPLE") {
-        let copy = LocalFileSystem::new_with_prefix(path).unwrap();
-        let storage = script.warehouse.changes.storage();
-        for file in storage.list(None).try_collect::<Vec<_>>().await.unwrap() {
-            let bytes = storage.get(&file.location).await.unwrap().bytes().await.unwrap();
-            copy.put(&file.location, bytes.into()).await.unwrap();
-        }
+        script.warehouse.copy_to(&path).await;
     }
     script.warehouse.derive().await;
     assert_eq!(script.prices().await, [(0, 500), (1, 490), (2, 480), (3, 470)]);

@@ -3,6 +3,9 @@
 mod benchmark;
 mod index;
 mod late;
+mod meter;
+mod retention;
+mod settled;
 mod store;
 
 use std::collections::BTreeSet;
@@ -25,7 +28,7 @@ use crate::calendar::ZoneArgs;
 use crate::changes::{Op, Reason, Row, encode};
 use crate::column::Column;
 use crate::compact::{Plan, Selection, merge_all};
-use crate::fixtures::{cell, row, table};
+use crate::fixtures::{cell, row};
 use crate::fold::last_whole_month;
 use crate::internal::CORRECTIONS_TABLE;
 use crate::listing::Interpreter;
@@ -44,6 +47,8 @@ const SMALL: Limits = Limits {
     spill_rows: 50,
     file_rows_min: 2,
     merged_rows: 32,
+    settled_rows_min: 2,
+    settled_group_rows: 2,
 };
 /// The logs to which a round commits, in order.
 const LOGS: [&str; 6] = [
@@ -63,7 +68,14 @@ struct Warehouse {
 
 impl Warehouse {
     async fn new(now: &str) -> Warehouse {
-        Warehouse { changes: table().await, now: parse_time(now).unwrap(), limits: SMALL }
+        Warehouse::on(Arc::new(InMemory::new()), now).await
+    }
+
+    async fn on(storage: Arc<dyn ObjectStore>, now: &str) -> Warehouse {
+        let clock = Clock::system();
+        let changes =
+            Table::open_or_create(storage, changes::TABLE, clock, changes::columns(), Files::all());
+        Warehouse { changes: changes.await.unwrap(), now: parse_time(now).unwrap(), limits: SMALL }
     }
 
     fn clock(&self) -> Clock {
@@ -124,7 +136,17 @@ impl Warehouse {
         }
     }
 
+    async fn copy_to(&self, directory: &str) {
+        let copy = LocalFileSystem::new_with_prefix(directory).unwrap();
+        let storage = self.changes.storage();
+        for file in storage.list(None).try_collect::<Vec<_>>().await.unwrap() {
+            let bytes = storage.get(&file.location).await.unwrap().bytes().await.unwrap();
+            copy.put(&file.location, bytes.into()).await.unwrap();
+        }
+    }
+
     async fn assert_equals_rebuild(&self, context: &str) {
+        crate::by_zip::tests::assert_exact(&self.changes).await;
         let storage = self.changes.storage();
         let copy: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
         let list = |name| storage.list(Some(&Path::from(name)));

@@ -2,12 +2,16 @@
 //!
 //! Every file is sorted by ZIP. Within a role and month, files are either *replaced*, and then
 //! cover disjoint ranges, or *appended*, and then merged in size tiers. Files are cut at the
-//! boundaries of parts, so a change to one part rewrites few rows of others.
+//! boundaries of parts, so a change to one part rewrites few rows of others. Only the files of
+//! [`settled`] listings are independent of the parts.
+
+mod settled;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use arrow_array::cast::AsArray;
+use arrow_array::types::Int32Type;
 use arrow_array::{RecordBatch, UInt32Array};
 use arrow_schema::{ArrowError, SchemaRef};
 use arrow_select::concat::concat_batches;
@@ -19,14 +23,15 @@ use platbook_protocol::{SlotRange, TimeMs};
 use serde_json::Value;
 use tokio::task::spawn_blocking;
 
-use super::Limits;
 use super::plan::{self, Part};
 use super::tables::{ROLE, Role, Tables};
+use super::{Limits, recall};
 use crate::column::{Column, Kind};
 use crate::compact::distribute;
 use crate::error::WarehouseError;
 use crate::file::encode_batch;
 use crate::keys::Keys;
+use crate::market::settled::LAST_DAY;
 use crate::month::Month;
 use crate::ranges;
 use crate::scan::{self, ZipRange, filter_zips};
@@ -338,7 +343,7 @@ impl Catalog {
                 let is_sorted = rows["zip"].as_string::<i32>().iter().is_sorted();
                 let rows = if is_sorted { rows } else { sorted(&rows)? };
                 for (piece, rows) in distribute(rows, pieces)? {
-                    let add = write(&self.tables, role, month, piece, rows).await?;
+                    let add = self.write(role, month, piece, rows).await?;
                     copies.insert(add.path.clone(), add);
                 }
             }
@@ -362,9 +367,10 @@ impl Catalog {
         let files = self.files.entry((role, month)).or_default();
         files.retain(|file| old.iter().all(|old| old.add.path != file.add.path));
         for rows in pieces {
-            let add = write(&self.tables, role, month, self.tables.range, rows).await?;
+            let add = self.write(role, month, self.tables.range, rows).await?;
             self.written.insert(add.path.clone());
             let file = File::of(add)?;
+            let files = self.files.entry((role, month)).or_default();
             files.insert(files.partition_point(|other| other.zips.first <= file.zips.first), file);
         }
         self.delete_uncommitted(role, old).await
@@ -384,17 +390,44 @@ impl Catalog {
         Ok(())
     }
 
-    /// Returns the target size of a part.
-    fn part_rows(&self) -> usize {
-        let parts = self.listed(Role::Listings, listings_month()).iter();
-        let listings: usize = parts.map(|file| file.rows).sum();
+    async fn write(
+        &self,
+        role: Role,
+        month: Month,
+        range: SlotRange,
+        rows: RecordBatch,
+    ) -> Result<Add, WarehouseError> {
+        let group_rows = self.limits.settled_group_rows;
+        let encode = move || {
+            if role.is_settled() && !role.is_public() {
+                return recall::encode(&rows, group_rows);
+            }
+            encode_batch(&rows)
+        };
+        let encoded = spawn_blocking(encode).await??;
+        let table = self.tables.of(role);
+        let mut add = table.write_in(month, range, role.is_settled(), encoded).await?;
+        add.partition_values.insert(ROLE.to_string(), role.name().to_string());
+        Ok(add)
+    }
+
+    /// Returns the target size of the files of a role that has one row for each listing.
+    fn target_rows(&self, role: Role, month: Month) -> usize {
+        let listings: usize = self.listed(role, month).iter().map(|file| file.rows).sum();
         let parts = (PARTS * ranges::width(self.tables.range)).div_ceil(ranges::width(ranges::ALL));
         (listings / parts).clamp(self.limits.part_rows, PART_ROWS_MAX)
     }
 
-    /// Scales a file size with the size of a part.
+    /// Returns the target size of a part.
+    fn part_rows(&self) -> usize {
+        self.target_rows(Role::Listings, listings_month())
+    }
+
+    /// Scales a file size with the number of listings.
     fn grown(&self, rows: usize) -> usize {
-        rows * (self.part_rows() / self.limits.part_rows).min(GROWTH_MAX)
+        let target =
+            self.part_rows().max(self.target_rows(Role::SettledListings, listings_month()));
+        rows * (target / self.limits.part_rows).min(GROWTH_MAX)
     }
 
     /// Cuts sorted rows at the first boundary of a part after every `rows_min` rows. The state of
@@ -420,27 +453,18 @@ impl Catalog {
             weight += count + extra;
         }
         let target = if role == Role::Listings { self.part_rows() } else { usize::MAX };
-        let mut offset = 0;
-        let lengths = pieces.iter().flat_map(|piece| split(piece, target));
-        let slices = lengths.map(|length| {
-            offset += length;
-            rows.slice(offset - length, length)
-        });
-        slices.collect()
+        slices(rows, pieces.iter().flat_map(|piece| split(piece, target)))
     }
 }
 
-async fn write(
-    tables: &Tables,
-    role: Role,
-    month: Month,
-    range: SlotRange,
-    rows: RecordBatch,
-) -> Result<Add, WarehouseError> {
-    let encoded = spawn_blocking(move || encode_batch(&rows)).await??;
-    let mut add = tables.of(role).write_in(month, range, false, encoded).await?;
-    add.partition_values.insert(ROLE.to_string(), role.name().to_string());
-    Ok(add)
+/// Cuts rows into consecutive pieces of the given lengths.
+fn slices(rows: &RecordBatch, lengths: impl IntoIterator<Item = usize>) -> Vec<RecordBatch> {
+    let mut offset = 0;
+    let slices = lengths.into_iter().map(|length| {
+        offset += length;
+        rows.slice(offset - length, length)
+    });
+    slices.collect()
 }
 
 /// Divides ZIPs with the given numbers of rows into pieces of at least `target`, and returns the
@@ -469,10 +493,15 @@ fn runs(rows: &RecordBatch) -> Vec<(&str, usize)> {
     zips.chunk_by(|a, b| a == b).map(|run| (run[0], run.len())).collect()
 }
 
+/// Sorts rows by ZIP, by their last day if they have one, and by ID.
 pub(super) fn sorted(rows: &RecordBatch) -> Result<RecordBatch, ArrowError> {
     let zips = rows["zip"].as_string::<i32>();
     let ids = rows["id"].as_string::<i32>();
+    let days = rows.column_by_name(LAST_DAY).map(|days| days.as_primitive::<Int32Type>());
     let mut order: Vec<u32> = (0..rows.num_rows() as u32).collect();
-    order.sort_by_key(|row| (zips.value(*row as usize), ids.value(*row as usize)));
+    order.sort_by_key(|row| {
+        let row = *row as usize;
+        (zips.value(row), days.map(|days| days.value(row)), ids.value(row))
+    });
     take_record_batch(rows, &UInt32Array::from(order))
 }
