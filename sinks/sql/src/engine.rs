@@ -20,7 +20,7 @@ use platbook_server::Clock;
 use platbook_storage::Location;
 use platbook_warehouse::column::Column;
 use platbook_warehouse::error::WarehouseError;
-use platbook_warehouse::internal::{CORRECTIONS_TABLE, correction_columns};
+use platbook_warehouse::internal::{CORRECTIONS_TABLE, WholeMonths, by_zip, correction_columns};
 use platbook_warehouse::lookup::{Freshness, STATE_TABLE, index_scope};
 use platbook_warehouse::table::{Table, optional};
 use platbook_warehouse::{changes, history, market};
@@ -100,6 +100,8 @@ pub(crate) struct Engine {
     header: Handle,
     state: Handle,
     pub(crate) index: Handle,
+    copies: Handle,
+    whole_months: Arc<WholeMonths>,
 }
 
 impl Engine {
@@ -121,6 +123,8 @@ impl Engine {
             header: handle(changes::TABLE, Scope::header()),
             state: handle(STATE_TABLE, Scope::header()),
             index: handle(STATE_TABLE, index_scope()),
+            copies: handle(by_zip::TABLE, Scope::files(|_| true)),
+            whole_months: Arc::default(),
         })
     }
 
@@ -152,6 +156,42 @@ impl Engine {
             let freshness = Freshness::of(&header, self.state.pin().await?.as_deref());
             session.warnings.extend(warnings::staleness(freshness, &self.at));
         }
+        self.register_tables(&mut session, query).await?;
+        let lists_tables =
+            ["show", "information_schema", "pg_"].iter().any(|word| query.mentions(word));
+        let has_sales = [history::TABLE, market::EVENTS_TABLE]
+            .iter()
+            .all(|name| session.context.table_exist(*name).unwrap_or(false));
+        if has_sales && (lists_tables || query.mentions(SALES)) {
+            let view = session.context.sql(SALES_SQL).await?.into_view();
+            session.context.register_table(SALES, view)?;
+        }
+        let corrections = session.pins.get(CORRECTIONS_TABLE);
+        let function = ListingsAt {
+            name: listings_at::NAME,
+            state: session.context.state(),
+            changes: session.table(changes::TABLE),
+            history: session.table(history::TABLE),
+            whole_months: self.whole_months.clone(),
+            has_corrections: corrections.is_some_and(|table| table.files().next().is_some()),
+            now: Clock::system().wall(),
+            query: query.clone(),
+        };
+        let known = ListingsAt { name: listings_at::KNOWN_NAME, ..function.clone() };
+        session.context.register_udtf(known.name, Arc::new(known));
+        session.context.register_udtf(listings_at::NAME, Arc::new(function));
+        Ok(session)
+    }
+
+    /// Pins the tables that the query reads, and registers all.
+    async fn register_tables(&self, session: &mut Session, query: &Query) -> anyhow::Result<()> {
+        // Any version of the copies is correct, and so is none.
+        if by_zip::COPIED.iter().any(|name| query.reads(name)) {
+            match self.copies.pin().await {
+                Ok(pinned) => session.pins.extend(pinned.map(|it| (by_zip::TABLE, Arc::new(it)))),
+                Err(error) => tracing::debug!(%error, "reading the public files instead"),
+            }
+        }
         // Every session pins in this order, so no two can wait for each other. It is the reverse
         // of a round's commits, so the history has every correction that is listed.
         for handle @ Handle { name, .. } in self.tables.iter().rev() {
@@ -172,31 +212,10 @@ impl Engine {
                 }
             }
             let files = Files::new(&self.url, session.table(name), columns(name).into_iter());
+            let files = files.with_copies(session.table(by_zip::TABLE));
             session.context.register_table(*name, Arc::new(files))?;
         }
-        let lists_tables =
-            ["show", "information_schema", "pg_"].iter().any(|word| query.mentions(word));
-        let has_sales = [history::TABLE, market::EVENTS_TABLE]
-            .iter()
-            .all(|name| session.context.table_exist(*name).unwrap_or(false));
-        if has_sales && (lists_tables || query.mentions(SALES)) {
-            let view = session.context.sql(SALES_SQL).await?.into_view();
-            session.context.register_table(SALES, view)?;
-        }
-        let corrections = session.pins.get(CORRECTIONS_TABLE);
-        let function = ListingsAt {
-            name: listings_at::NAME,
-            state: session.context.state(),
-            changes: session.table(changes::TABLE),
-            history: session.table(history::TABLE),
-            has_corrections: corrections.is_some_and(|table| table.files().next().is_some()),
-            now: Clock::system().wall(),
-            query: query.clone(),
-        };
-        let known = ListingsAt { name: listings_at::KNOWN_NAME, ..function.clone() };
-        session.context.register_udtf(known.name, Arc::new(known));
-        session.context.register_udtf(listings_at::NAME, Arc::new(function));
-        Ok(session)
+        Ok(())
     }
 }
 

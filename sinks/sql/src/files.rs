@@ -17,11 +17,15 @@ use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, TableProviderFilterPushDown};
 use datafusion::physical_optimizer::pruning::PruningPredicateBuilder;
 use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::union::UnionExec;
+use platbook_delta::action::Add;
 use platbook_warehouse::column::Column;
-use platbook_warehouse::lookup::files_of_zips;
+use platbook_warehouse::internal::files_within;
+use platbook_warehouse::table::Table;
 
+use crate::copies::Request;
 use crate::engine::Pinned;
-use crate::prune;
+use crate::prune::{self, DataFile};
 
 /// `IN` lists of up to this many values prune files.
 const IN_LIST_MAX: usize = 1_000;
@@ -32,6 +36,7 @@ pub(crate) struct Files {
     url: ObjectStoreUrl,
     schema: TableSchema,
     table: Weak<Pinned>,
+    copies: Weak<Pinned>,
 }
 
 impl Files {
@@ -50,8 +55,89 @@ impl Files {
                 .with_table_partition_cols(vec![month])
                 .build(),
             table,
+            copies: Weak::new(),
         }
     }
+
+    /// Lets scans read the [copies](crate::copies) of files instead.
+    pub(crate) fn with_copies(self, copies: Weak<Pinned>) -> Files {
+        Files { copies, ..self }
+    }
+
+    /// Returns the files that can have rows that satisfy the filters, which accept only `zips`.
+    fn select<'a>(
+        &self,
+        state: &dyn Session,
+        table: &'a Table,
+        filters: &[Expr],
+        zips: Option<&[String]>,
+    ) -> Result<Vec<DataFile<'a>>> {
+        let is_wanted = |month: &str| !filters.iter().any(|filter| excludes_month(filter, month));
+        let candidates = match zips {
+            Some(zips) => files_within(table, zips, is_wanted),
+            None => table.files().collect(),
+        };
+        let mut pruning = None;
+        if let Some(filter) = conjunction(filters.iter().cloned()) {
+            let schema = DFSchema::try_from(self.schema())?;
+            let predicate = state.create_physical_expr(filter, &schema)?;
+            pruning = PruningPredicateBuilder::new()
+                .with_file_schema(self.schema())
+                .with_max_in_list_size(IN_LIST_MAX)
+                .build(predicate);
+        }
+        // A filter that cannot be evaluated on the bounds, such as a failing cast, prunes nothing.
+        let matching = pruning.and_then(|pruning| prune::matching(&candidates, &pruning).ok());
+        Ok(matching.unwrap_or(candidates))
+    }
+}
+
+/// Returns whether a filter is a comparison that a month fails. This spares parsing the statistics
+/// of that month's files.
+fn excludes_month(filter: &Expr, month: &str) -> bool {
+    let Expr::BinaryExpr(BinaryExpr { left, op, right }) = filter else { return false };
+    let is_month = left.try_as_col().is_some_and(|column| column.name == prune::MONTH);
+    let bound = right.as_literal().and_then(|value| value.try_as_str().flatten());
+    let Some(bound) = bound.filter(|_| is_month) else { return false };
+    match op {
+        Operator::Eq => month != bound,
+        Operator::Gt => month <= bound,
+        Operator::GtEq => month < bound,
+        Operator::Lt => month >= bound,
+        Operator::LtEq => month > bound,
+        _ => false,
+    }
+}
+
+pub(crate) fn partitioned(table: &Table, file: &Add) -> PartitionedFile {
+    PartitionedFile::new(table.path_of(file).to_string(), u64::try_from(file.size).unwrap_or(0))
+}
+
+/// Returns the plan that reads the files.
+pub(crate) fn read_files(
+    state: &dyn Session,
+    url: &ObjectStoreUrl,
+    schema: TableSchema,
+    mut files: Vec<PartitionedFile>,
+    projection: Option<Vec<usize>>,
+    limit: Option<usize>,
+) -> Result<Arc<dyn ExecutionPlan>> {
+    // The optimiser gives this source the filters.
+    let source = ParquetSource::new(schema)
+        .with_table_parquet_options(state.default_table_options().parquet);
+    files.sort_by_key(|file| std::cmp::Reverse(file.object_meta.size));
+    // Distribute the files evenly, one group per thread.
+    let count = state.config().target_partitions().clamp(1, files.len().max(1));
+    let mut groups = vec![Vec::new(); count];
+    for (at, file) in files.into_iter().enumerate() {
+        groups[at % count].push(file);
+    }
+    let config = FileScanConfigBuilder::new(url.clone(), Arc::new(source))
+        .with_file_groups(groups.into_iter().map(FileGroup::new).collect())
+        .with_projection_indices(projection)?
+        .with_limit(limit)
+        .build();
+    Ok(DataSourceExec::from_data_source(config))
 }
 
 /// Returns the only ZIPs that a filter accepts, if it names them.
@@ -100,43 +186,24 @@ impl TableProvider for Files {
         let Some(table) = self.table.upgrade() else {
             return plan_err!("cannot read a table that the query does not name");
         };
-        let candidates =
-            match filters.iter().find_map(zips_of).filter(|zips| zips.len() <= IN_LIST_MAX) {
-                Some(zips) => files_of_zips(&table, &zips),
-                None => table.files().collect(),
+        let zips = filters.iter().find_map(zips_of).filter(|zips| zips.len() <= IN_LIST_MAX);
+        let mut files = self.select(state, &table, filters, zips.as_deref())?;
+        let mut copied = None;
+        if let Some(copies) = self.copies.upgrade() {
+            let columns = match projection {
+                Some(places) => Arc::new(self.schema().project(places)?),
+                None => self.schema(),
             };
-        // The optimiser gives this source the filters.
-        let source = ParquetSource::new(self.schema.clone())
-            .with_table_parquet_options(state.default_table_options().parquet);
-        let mut pruning = None;
-        if let Some(filter) = conjunction(filters.iter().cloned()) {
-            let schema = DFSchema::try_from(self.schema())?;
-            let predicate = state.create_physical_expr(filter, &schema)?;
-            pruning = PruningPredicateBuilder::new()
-                .with_file_schema(self.schema())
-                .with_max_in_list_size(IN_LIST_MAX)
-                .build(predicate);
+            let request = Request { table: table.name(), columns, filters, zips: zips.as_deref() };
+            copied = request.substitute(state, &self.url, &copies, &mut files).await?;
         }
-        // A filter that cannot be evaluated on the bounds, such as a failing cast, prunes nothing.
-        let matching = pruning.and_then(|pruning| prune::matching(&candidates, &pruning).ok());
-        let mut by_size = matching.unwrap_or(candidates);
-        by_size.sort_by_key(|(_, file)| std::cmp::Reverse(file.size));
-        // Distribute the files evenly, one group per thread.
-        let groups = state.config().target_partitions().clamp(1, by_size.len().max(1));
-        let mut files = vec![Vec::new(); groups];
-        for (at, (month, file)) in by_size.into_iter().enumerate() {
+        let files = files.into_iter().map(|(month, file)| {
             let month = ScalarValue::Utf8(month.map(|month| month.to_string()));
-            let file = PartitionedFile::new(
-                table.path_of(file).to_string(),
-                u64::try_from(file.size).unwrap_or(0),
-            );
-            files[at % groups].push(file.with_partition_values(vec![month]));
-        }
-        let config = FileScanConfigBuilder::new(self.url.clone(), Arc::new(source))
-            .with_file_groups(files.into_iter().map(FileGroup::new).collect())
-            .with_projection_indices(projection.map(<[usize]>::to_vec))?
-            .with_limit(limit)
-            .build();
-        Ok(DataSourceExec::from_data_source(config))
+            partitioned(&table, file).with_partition_values(vec![month])
+        });
+        let projection = projection.map(<[usize]>::to_vec);
+        let public =
+            read_files(state, &self.url, self.schema.clone(), files.collect(), projection, limit)?;
+        UnionExec::try_new([public].into_iter().chain(copied).collect())
     }
 }

@@ -19,8 +19,7 @@ use futures_util::FutureExt;
 use platbook_protocol::TimeMs;
 use platbook_protocol::listing::parse_time;
 use platbook_warehouse::column::Kind;
-use platbook_warehouse::fold::last_whole_month;
-use platbook_warehouse::internal::CORRECTIONS_TABLE;
+use platbook_warehouse::internal::{CORRECTIONS_TABLE, WholeMonths};
 use platbook_warehouse::month::Month;
 use platbook_warehouse::{changes, history};
 
@@ -55,6 +54,7 @@ pub(crate) struct ListingsAt {
     pub(crate) state: SessionState,
     pub(crate) changes: Weak<Pinned>,
     pub(crate) history: Weak<Pinned>,
+    pub(crate) whole_months: Arc<WholeMonths>,
     pub(crate) has_corrections: bool,
     pub(crate) now: TimeMs,
     /// The query that calls the function.
@@ -120,7 +120,7 @@ impl ListingsAt {
             return rows.latest(&rows.changed());
         };
         // A change of any later month can have been sent before `at`.
-        let Some(whole) = last_whole_month(&changes, &history, self.now) else {
+        let Some(whole) = self.whole_months.last(&changes, &history, self.now) else {
             return rows.corrected();
         };
         rows.latest(&format!(

@@ -3,10 +3,12 @@
 //! It pins the latest version of each table, binds the [`query`]'s parameters, and streams the
 //! result to [`mod@print`] or [`plot`].
 
+mod copies;
 mod duckdb;
 mod engine;
 mod files;
 mod gaps;
+mod history;
 mod json;
 mod listings_at;
 mod pipe;
@@ -167,7 +169,8 @@ async fn execute(cli: &Cli, at: &Location, query: &Query) -> anyhow::Result<()> 
     let engine = Engine::new(at, cli.memory_mib)?;
     let query = &reductions::narrow(&engine, &Locator::default(), query.clone()).await?;
     let mut session = engine.session(query).await?;
-    let planned = session.plan(query).await;
+    let narrowed = history::narrow(&engine, &mut session, query).await?;
+    let planned = session.plan(narrowed.as_ref().unwrap_or(query)).await;
     // A warning can also explain why planning has failed.
     session.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let rows = planned?.execute_stream().await?;

@@ -12,6 +12,7 @@ use anyhow::anyhow;
 use datafusion::arrow::json::WriterBuilder;
 use datafusion::arrow::json::writer::LineDelimited;
 use futures_util::TryStreamExt;
+use platbook_protocol::TimeMs;
 use platbook_warehouse::lookup::{Locator, Versions};
 use platbook_warehouse::month::Month;
 use tokio::task::{JoinSet, block_in_place, spawn_blocking};
@@ -19,7 +20,7 @@ use tokio::task::{JoinSet, block_in_place, spawn_blocking};
 use crate::engine::Engine;
 use crate::listings_at::UNCORRECTED;
 use crate::query::Query;
-use crate::reductions;
+use crate::{history, reductions};
 
 /// The request `@timeline ID ZIP` returns the versions that make up a listing's price history.
 /// Without the ZIP, it returns all versions.
@@ -75,6 +76,7 @@ async fn answer(
         [] => anyhow::bail!("the query is missing"),
     };
     let mut session = engine.session(&query).await?;
+    let query = history::narrow(engine, &mut session, &query).await?.unwrap_or(query);
     let mut rows = session.plan(&query).await?.execute_stream().await?;
     drop(session);
     while let Some(batch) = rows.try_next().await? {
@@ -99,7 +101,10 @@ async fn timeline(engine: &Engine, id: &str, versions: Option<Versions>) -> anyh
     let probe = Query { sql, values: values.clone() };
     let mut session = engine.session(&probe).await?;
     if session.plan(&probe).await?.count().await? > 0 {
-        return Ok(Query { sql: corrected_timeline(&filter), values });
+        let first = versions.map_or(Month::of(TimeMs(0)), |Versions { marks, since, .. }| {
+            marks.into_iter().map(|(month, _)| month).fold(Month::of(since), Month::min)
+        });
+        return Ok(Query { sql: corrected_timeline(&filter, first), values });
     }
     if let Some(Versions { marks, since, .. }) = versions {
         let term = |sign, month: Month, at: u64| {
@@ -121,16 +126,19 @@ async fn timeline(engine: &Engine, id: &str, versions: Option<Versions>) -> anyh
 
 /// Takes the times of a corrected listing from its history. The store's hidden versions are always
 /// included, because the console shows nothing of a deleted listing that ended in one.
-fn corrected_timeline(filter: &str) -> String {
+/// `first` is the first partition of `listing_changes` that can have a version.
+fn corrected_timeline(filter: &str, first: Month) -> String {
+    let stored = format!("{filter} AND month >= '{first}'");
     format!(
         "SELECT began AS changed_at, zip, body FROM (\
          SELECT version_from AS began, zip, revision, body \
-         FROM (SELECT zip, revision, version_from FROM listing_history WHERE {filter}) AS history \
-         JOIN (SELECT zip, revision, body FROM listing_changes WHERE op = 'upsert' AND {filter}) \
+         FROM (SELECT zip, revision, version_from FROM listing_history \
+         WHERE valid_from = version_from AND {filter}) AS history \
+         JOIN (SELECT zip, revision, body FROM listing_changes WHERE op = 'upsert' AND {stored}) \
          AS bodies USING (zip, revision) \
-         UNION SELECT {VERSION} FROM {UNCORRECTED} AND op = 'upsert' AND {filter} \
+         UNION SELECT {VERSION} FROM {UNCORRECTED} AND op = 'upsert' AND {stored} \
          UNION SELECT {VERSION} FROM listing_changes \
-         WHERE visibility = 'hidden' AND reason <> 'late' AND {filter}) ORDER BY began, revision"
+         WHERE visibility = 'hidden' AND reason <> 'late' AND {stored}) ORDER BY began, revision"
     )
 }
 

@@ -26,7 +26,7 @@ const CHUNK_FILES: usize = 1_024;
 const TRUNCATED_BYTES: usize = 32;
 
 /// A data file and its partition.
-type DataFile<'a> = (Option<Month>, &'a Add);
+pub(crate) type DataFile<'a> = (Option<Month>, &'a Add);
 
 /// Returns the files that may contain rows for which the predicate holds.
 pub(crate) fn matching<'a>(

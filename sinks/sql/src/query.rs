@@ -66,7 +66,7 @@ FROM listing_history WHERE id IN ($1) AND valid_from = version_from ORDER BY val
         name: "history",
         values: "ID",
         description: "Price and status history of a listing, by event date",
-        sql: include_str!("queries/history.sql"),
+        sql: crate::history::SQL,
     },
     Predefined {
         name: "trends",

@@ -15,7 +15,7 @@ libc = ctypes.CDLL(None)
 queue: int = libc.inotify_init1(os.O_NONBLOCK)
 watches: dict[int, Path] = {
     libc.inotify_add_watch(queue, bytes(file), IN_OPEN): file.relative_to(sys.argv[1])
-    for file in Path(sys.argv[1]).glob("*/month=*/*.parquet")
+    for file in Path(sys.argv[1]).glob("**/month=*/*.parquet")
 }
 assert -1 not in watches, "cannot watch the files"
 subprocess.run(sys.argv[2:], check=True, stdout=subprocess.DEVNULL)

@@ -33,4 +33,4 @@ FROM (
     AND standard_status NOT IN (
       SELECT standard_status FROM listing_events WHERE id = $1 AND standard_status IS NOT NULL)
 ) AS events
-ORDER BY day NULLS LAST, ordinal
+ORDER BY day NULLS LAST, ordinal, zip

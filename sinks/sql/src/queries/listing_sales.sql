@@ -9,6 +9,7 @@ FROM listing_events AS e LEFT JOIN (
       AND parcel_number NOT LIKE '%E+%'
       THEN ltrim(lower(translate(parcel_number, '-./ ', '')), '0') END AS parcel,
     row_number() OVER (PARTITION BY zip, id, close_price ORDER BY valid_from DESC) AS place
-  FROM listing_history WHERE standard_status = 'Closed' AND visibility <> 'hidden'
+  FROM listing_history
+  WHERE valid_from = version_from AND standard_status = 'Closed' AND visibility <> 'hidden'
 ) AS v ON v.zip = e.zip AND v.id = e.id AND v.close_price = e.price AND v.place = 1
 WHERE e.event = 'closed' AND e.market = 'sale' AND e.comparable_price IS NOT NULL

@@ -24,7 +24,7 @@ use super::startup::{Credentials, STEP_TIMEOUT, Socket, receive};
 use super::statement::{self, Form, Statement, Transaction};
 use super::{Failure, Server, catalog, code, copy, types};
 use crate::engine::{Session, read_only};
-use crate::query::{NOW, Query};
+use crate::history;
 
 /// How long a session may be idle. With an unfinished result, the query timeout applies instead.
 const IDLE_MAX: Duration = Duration::from_secs(12 * 60 * 60);
@@ -310,16 +310,16 @@ impl<'a> Connection<'a> {
     async fn plan(&mut self, statement: &Statement) -> Result<(Session, Planned), Failure> {
         self.credentials.check(self.server).await?;
         let parsed = statement::parse(statement.tokens())?;
-        let names = statement.tokens().iter().filter(|token| matches!(token, Token::Word(_)));
-        // The session needs only the names. Any time gives `listings_at` the same columns.
-        let query = Query {
-            sql: names.map(Token::to_string).collect::<Vec<_>>().join(" "),
-            values: vec![NOW.to_string(); statement.parameters()],
-        };
-        let session = self.server.engine.session(&query).await?;
+        let query = statement.for_session();
+        let engine = &self.server.engine;
+        let mut session = engine.session(&query).await?;
         catalog::register(&session.context, &query).await?;
         let planned = match statement {
-            Statement::Query(_, Form::Predefined) => {
+            Statement::Query(_, Form::Predefined(_)) => {
+                let parsed = match history::narrow(engine, &mut session, &query).await? {
+                    Some(narrowed) => statement::parse(statement::expand(narrowed)?.tokens())?,
+                    None => parsed,
+                };
                 dialect::plan_verbatim(session.context.state(), parsed).await
             }
             _ => dialect::plan(session.context.state(), parsed).await,

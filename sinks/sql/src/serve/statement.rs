@@ -10,7 +10,7 @@ use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
 
 use super::cursor::{self, Declaration, Fetch};
 use super::{Failure, catalog, code, copy, system};
-use crate::query::Query;
+use crate::query::{NOW, Query};
 use crate::remedies::with_remedy;
 
 /// The number of names and operators in a statement, which bounds the planner's recursion.
@@ -51,7 +51,7 @@ pub(super) enum Transaction {
 pub(super) enum Form {
     Rows,
     /// A query such as `@trends`, which has the same result as in `platbook sql`.
-    Predefined,
+    Predefined(Query),
     Copy(copy::Options),
     Cursor(Declaration),
 }
@@ -102,10 +102,14 @@ fn predefined(sql: &str) -> Result<Statement, Failure> {
             },
         );
     let query = Query::of(words.next().unwrap_or_default(), words.map(String::from).collect());
-    let Query { sql, values } = query.map_err(|error| Failure::new(code::INVALID, error))?;
-    let values: Vec<_> =
-        values.into_iter().map(|text| vec![Token::SingleQuotedString(text)]).collect();
-    Statement::Query(tokenize(&sql)?, Form::Predefined).bind(&values)
+    expand(query.map_err(|error| Failure::new(code::INVALID, error))?)
+}
+
+/// Binds the parameters of a predefined query.
+pub(super) fn expand(query: Query) -> Result<Statement, Failure> {
+    let token = |text: &String| vec![Token::SingleQuotedString(text.clone())];
+    let values: Vec<_> = query.values.iter().map(token).collect();
+    Statement::Query(tokenize(&query.sql)?, Form::Predefined(query)).bind(&values)
 }
 
 fn classify(tokens: &[Token]) -> Result<Statement, Failure> {
@@ -216,11 +220,24 @@ impl Statement {
         if let Statement::Query(tokens, _) = self { tokens } else { &[] }
     }
 
+    /// Returns what a session must know of the query.
+    pub(super) fn for_session(&self) -> Query {
+        if let Statement::Query(_, Form::Predefined(query)) = self {
+            return query.clone();
+        }
+        // The session needs only the names. Any time gives `listings_at` the same columns.
+        let names = self.tokens().iter().filter(|token| matches!(token, Token::Word(_)));
+        Query {
+            sql: names.map(Token::to_string).collect::<Vec<_>>().join(" "),
+            values: vec![NOW.to_string(); self.parameters()],
+        }
+    }
+
     /// Returns whether the statement answers with a description and rows.
     pub(super) fn returns_rows(&self) -> bool {
         matches!(
             self,
-            Statement::Query(_, Form::Rows | Form::Predefined)
+            Statement::Query(_, Form::Rows | Form::Predefined(_))
                 | Statement::Fetch(Fetch { is_move: false, .. })
         )
     }

@@ -2,6 +2,7 @@
 
 mod analysis;
 mod late;
+mod months;
 mod pruning;
 mod queries;
 mod serve;

@@ -27,8 +27,13 @@ fn warehouse(dir: &Path) -> Warehouse {
     warehouse
 }
 
-/// Returns the data files that a query opens.
+/// Returns the data files of the public tables that a query opens.
 fn opened(warehouse: &Warehouse, words: &[&str]) -> Vec<String> {
+    opened_anywhere(warehouse, words).into_iter().filter(|file| !file.starts_with('_')).collect()
+}
+
+/// Returns the data files that a query opens, including those of the private tables.
+pub(crate) fn opened_anywhere(warehouse: &Warehouse, words: &[&str]) -> Vec<String> {
     let mut command = python();
     if let Ok(requests) = std::fs::File::open(warehouse.dir.with_file_name("requests")) {
         command.stdin(requests);

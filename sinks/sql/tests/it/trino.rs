@@ -210,4 +210,21 @@ async fn trino_returns_the_same_rows_for_every_predefined_query() {
     let names = help.lines().filter_map(|line| line.split_whitespace().next());
     let names: BTreeSet<&str> = names.filter(|name| name.starts_with('@')).collect();
     assert_eq!(cases.iter().map(|words| words[0]).collect::<BTreeSet<_>>(), names);
+    assert_files_are_skipped(&trino, &warehouse.dir).await;
+}
+
+/// Deletes the data files, so that a query succeeds only if their statistics exclude them all.
+async fn assert_files_are_skipped(trino: &Trino, tables: &Path) {
+    for (table, filter) in [
+        ("listing_changes", "changed_at < TIMESTAMP '2000-01-01 00:00:00 UTC'"),
+        ("listing_history", "valid_from < TIMESTAMP '2000-01-01 00:00:00 UTC'"),
+        ("listing_events", "zip = '00001'"),
+    ] {
+        for entry in std::fs::read_dir(tables.join(table)).expect("the table exists").flatten() {
+            if entry.file_name().to_string_lossy().starts_with("month=") {
+                std::fs::remove_dir_all(entry.path()).expect("the partition is removed");
+            }
+        }
+        assert!(trino.run(&format!("SELECT id FROM {table} WHERE {filter}")).await.is_empty());
+    }
 }
