@@ -1,6 +1,6 @@
 //! Brings the runs of a range up to date with its public files.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use arrow_array::RecordBatch;
 use object_store::ObjectStoreExt;
@@ -13,7 +13,6 @@ use platbook_protocol::{SlotRange, TimeMs};
 use super::merge::{Output, read_source};
 use super::run::{self, Run};
 use super::{COPIED, TABLE, source_id};
-use crate::derive::{Watermark, open_state};
 use crate::error::WarehouseError;
 use crate::month::Month;
 use crate::table::{Committed, Table};
@@ -73,18 +72,20 @@ pub(crate) async fn erase(
             Ok(_) | Err(_) => affected.push(ranges::of(&file.path)),
         }
     }
-    let state = open_state(changes).await?;
-    for range in Watermark::ranges(&state) {
-        if !affected.iter().any(|slots| ranges::overlap(*slots, range)) {
-            continue;
-        }
+    let keys = COPIED.iter().flat_map(|name| Run::keys(copies.snapshot(), name));
+    let mut due: HashMap<SlotRange, Month> = HashMap::new();
+    for key in keys.filter(|key| ranges::touches(key, &affected)) {
+        let month = Run::read(copies.snapshot(), key).map(|run| run.written_in);
+        let month = month.unwrap_or(Month::of(TimeMs(0)));
+        let latest = due.entry(ranges::of(key)).or_insert(month);
+        *latest = month.max(*latest);
+    }
+    for (range, present) in due {
         let mut public = Vec::new();
         for name in COPIED {
             public.push(changes.sibling(name, ranges::scope(&[range])).await?);
         }
-        let time = Watermark::of(&state, range).map_or(TimeMs(0), |found| found.time());
-        let update = Update { range, present: Month::of(time), is_purge: true, limits: LIMITS };
-        update.run(&public).await?;
+        Update { range, present, is_purge: true, limits: LIMITS }.run(&public).await?;
     }
     Ok(())
 }
