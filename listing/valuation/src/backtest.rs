@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use platbook_listing::sales::Defect;
+
+use crate::block::qualify;
 use crate::calibration::{CALIBRATION_SALES, Replay};
 use crate::hedonic::median;
 use crate::{Block, BlockId, Choice, Interval, Market, MarketId, Model, Sale, ZipIndex};
@@ -23,7 +26,8 @@ fn by_block(sales: &[Sale]) -> BTreeMap<BlockId, Vec<Sale>> {
 
 /// Returns how many sales [`backtest`] omits as parts of multi-parcel deeds.
 pub fn multi_parcel_sales(sales: &[Sale]) -> usize {
-    by_block(sales).values_mut().map(crate::block::qualify).sum()
+    let rejected = by_block(sales).into_values().flat_map(|mut sales| qualify(&mut sales));
+    rejected.filter(|(_, defect)| *defect == Defect::MultiParcel).count()
 }
 
 /// The sales of a data set, arranged as the service arranges them.

@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use bincode::{Decode, Encode};
 use platbook_listing::statistics::upper_median;
 
 use crate::hedonic::Hedonic;
@@ -15,7 +16,7 @@ use crate::repair::WORK_DEVIATION;
 use crate::repeats::Repeat;
 use crate::{Choice, Interval, Market};
 
-/// Each resale costs one estimate in every refit.
+/// Each resale costs one estimate in every fit.
 const RESALES_MAX: usize = 1_000;
 /// The default counts as much as this many of a market's own resales.
 const DEFAULT_RESALES: f64 = 50.0;
@@ -135,7 +136,7 @@ pub fn resales(market: &Market, repeats: &[Repeat]) -> Vec<Resale> {
 }
 
 /// The parameters for the homes on one side of their estimates.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq, Decode, Encode)]
 struct Side {
     /// The share of a credible gap that a resale recovers.
     share: f64,
@@ -182,7 +183,7 @@ impl Side {
 }
 
 /// The weights of one market. The default is for a market without resales.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq, Decode, Encode)]
 pub struct Blend {
     cheap: Side,
     dear: Side,

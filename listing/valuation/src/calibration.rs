@@ -6,6 +6,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use bincode::{Decode, Encode};
+
 use crate::hedonic::{Hedonic, OUTLIER_FACTOR};
 use crate::kriging::{Forecast, Predictor};
 use crate::{Choice, Confidence, Interval, Market, Model, Sale};
@@ -20,7 +22,7 @@ const BATCH_SALES_MIN: usize = 20;
 const BATCH_DIVISOR: usize = 10;
 
 /// The 2%, 10%, 50% and 90% quantiles of the standardized errors.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Decode, Encode)]
 pub(crate) struct Calibration([f64; 4]);
 
 impl Calibration {

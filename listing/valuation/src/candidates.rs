@@ -5,6 +5,7 @@ use std::ops::Range;
 use crate::home::Plane;
 use crate::market::Window;
 use crate::nearest::{Neighbour, RADIUS_KM, Search};
+use crate::reach::Trace;
 use crate::{Home, HomeType, Market, Sale};
 
 /// The number of nearest sales from which the most similar are chosen.
@@ -39,6 +40,8 @@ pub struct Choice<'a> {
     pub permits: Option<&'a dyn Fn(&Sale) -> bool>,
     /// Whether the subject's own building is left out.
     pub(crate) other_sites_only: bool,
+    /// Learns how far the searches have looked.
+    pub(crate) trace: Option<&'a Trace>,
 }
 
 impl std::fmt::Debug for Choice<'_> {
@@ -104,10 +107,13 @@ impl<'a> Candidates<'a> {
         let accepts = |sale: &Sale| !sale.is_of(home) && self.accepts(sale);
         let days = self.limited(self.window.days.clone());
         let km = self.choice.km_max.unwrap_or(RADIUS_KM);
-        let found =
-            Search { home, days: days.clone(), kind, count, km }.run(&market.blocks, accepts);
+        let search = Search { home, days: days.clone(), kind, count, km };
+        let found = search.run(&market.blocks, self.choice.trace, accepts);
         if home.is_located() || !found.is_empty() {
             return found;
+        }
+        if let Some(trace) = self.choice.trace {
+            trace.read_zip(home.details.zip);
         }
         let wanted = |sale: &&Sale| kind.is_none_or(|kind| kind == sale.home.kind) && accepts(sale);
         let blocks = market.blocks.iter().map(|block| block.in_zip(home.details.zip, days.clone()));
@@ -129,7 +135,7 @@ impl<'a> Candidates<'a> {
         let is_earlier_record = |sale: &Sale| {
             sale.home.identity.listing != home.identity.listing && home.is_same(&sale.home)
         };
-        let found = search.run(&self.market.blocks, is_earlier_record);
+        let found = search.run(&self.market.blocks, self.choice.trace, is_earlier_record);
         let last = found.into_iter().max_by_key(|one| one.sale.order())?;
         // The sale of a house that has since been replaced says nothing about the new one.
         let is_replaced = Sale { home: *home, ..*last.sale }.predates_house();

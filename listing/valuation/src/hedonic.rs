@@ -3,6 +3,7 @@
 //! Each 1 km cell has a random intercept, so coefficients come mainly from differences between
 //! neighbours and do not absorb the price of a location.
 
+use bincode::{Decode, Encode};
 use platbook_listing::statistics::upper_median;
 
 use crate::features::{self, AREA, CONDITION, COUNT, Values};
@@ -35,7 +36,7 @@ const UNKNOWN_SHARE_MIN: f64 = 0.05;
 pub(crate) type Effects = [f64; COUNT + 1];
 
 /// The columns of the price index: a linear trend and one level per step.
-#[derive(Debug)]
+#[derive(Debug, Decode, Encode)]
 struct Calendar {
     trend_column: usize,
     first_day: i32,
@@ -61,7 +62,7 @@ impl Calendar {
 }
 
 /// A fitted regression.
-#[derive(Debug)]
+#[derive(Debug, Decode, Encode)]
 pub(crate) struct Hedonic {
     pub(crate) window: Window,
     calendar: Calendar,
@@ -87,6 +88,14 @@ impl Hedonic {
             equations.unknown.map(|count| count >= UNKNOWN_SHARE_MIN * equations.sales);
         let coefficients = equations.solve()?;
         Some(Hedonic { window, calendar, coefficients, prices_unknown })
+    }
+
+    /// Returns whether a decoded regression has a coefficient for each column.
+    pub(crate) fn is_valid(&self) -> bool {
+        let Calendar { trend_column, steps, .. } = self.calendar;
+        trend_column == features::columns()
+            && (1..self.coefficients.len()).contains(&steps)
+            && self.coefficients.len() == self.calendar.columns()
     }
 
     pub(crate) fn effects(&self, values: &Values, day: i32) -> Effects {

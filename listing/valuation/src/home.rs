@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::{Details, unlocated};
 
 /// Kilometres per 10^-7 degrees of latitude.
-const KM_PER_UNIT: f32 = 111.2e-7;
+pub(crate) const KM_PER_UNIT: f32 = 111.2e-7;
 /// Parcel numbers and street addresses repeat, so they identify a home only within this distance.
 const SAME_HOME_KM: f32 = 1.0;
 /// The same for the names and addresses of buildings.

@@ -2,9 +2,11 @@
 
 pub use crate::backtest::test_served_models;
 pub use crate::blend::{Blend, Resale, Value, resales};
+pub use crate::block::edit::{Edit, edited};
 pub use crate::confidence::{Doubt, doubt, gross_adjustment, is_weak};
 pub use crate::index::{Change, PriceIndex};
-pub use crate::model::Models;
+pub use crate::model::{Models, Parameters};
+pub use crate::reach::{ChangedSales, Reach, traced};
 pub use crate::read::home_type;
 pub use crate::remarks::suspicion::{WordCounts, WordWeights};
 pub use crate::remarks::vocabulary::Words;

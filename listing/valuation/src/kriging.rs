@@ -13,6 +13,7 @@ use crate::hedonic::{Effects, Hedonic, median};
 use crate::home::Plane;
 use crate::market::Window;
 use crate::nearest::Neighbour;
+use crate::reach::Trace;
 use crate::{Choice, Comparable, Home, Market, Relation, Sale, weights};
 
 const BUILDING_VARIANCE: f32 = 0.5;
@@ -131,11 +132,12 @@ impl Predictor {
         let (mut comparables, unknown_variance) = self.adjust(home, choice, &chosen);
         let mut previous = comparables.drain(points.len()..).next();
         for added in comparables.iter_mut().filter(|one| one.is_added) {
-            added.effects[COUNT] += self.change_before_index(&added.sale).unwrap_or(0.0);
+            added.effects[COUNT] +=
+                self.change_before_index(&added.sale, choice.trace).unwrap_or(0.0);
         }
         // Without the prices of its own time, an old sale says nothing about the home.
         previous = previous.and_then(|mut previous| {
-            previous.effects[COUNT] += self.change_before_index(&previous.sale)?;
+            previous.effects[COUNT] += self.change_before_index(&previous.sale, choice.trace)?;
             Some(previous)
         });
         let variance = assign_weights(home, points, &mut comparables)?;
@@ -151,20 +153,21 @@ impl Predictor {
 
     /// Returns the log change in prices between a sale and the start of the price index, which is
     /// 0 for a later sale. It compares the home's neighbours of that time with the current ones.
-    fn change_before_index(&self, sale: &Sale) -> Option<f64> {
+    fn change_before_index(&self, sale: &Sale, trace: Option<&Trace>) -> Option<f64> {
         if sale.day >= self.hedonic.window.days.start {
             return Some(0.0);
         }
         let days = sale.day - CONTEMPORARY_DAYS..sale.day + CONTEMPORARY_DAYS;
         let window = Window { days, as_of: sale.day, ..self.window };
         let then = Predictor { window, ..self.clone() };
-        Some(self.local_level(sale)? - then.local_level(sale)?)
+        Some(self.local_level(sale, trace)? - then.local_level(sale, trace)?)
     }
 
     /// Returns the part of the log price of a home that its features and the index do not explain,
     /// judged by its neighbours alone.
-    fn local_level(&self, sale: &Sale) -> Option<f64> {
-        let (home, choice) = (&sale.home, &Choice::for_known_price(sale));
+    fn local_level(&self, sale: &Sale, trace: Option<&Trace>) -> Option<f64> {
+        let home = &sale.home;
+        let choice = &Choice { trace, ..Choice::for_known_price(sale) };
         let search = Candidates { market: &self.market, window: &self.window, home, choice };
         let (chosen, points) = self.most_similar(home, choice, &search.find()?.0);
         let (mut comparables, _) = self.adjust(home, choice, &chosen);

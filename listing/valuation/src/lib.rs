@@ -6,7 +6,8 @@
 //! 3. The market's recent out-of-time errors calibrate the interval and recentre the estimate.
 //!
 //! `blend` combines that estimate with an asking price, by weights that it fits to `repeats`.
-//! `index` measures a market's annual change with the same features.
+//! `index` measures a market's annual change with the same features. Between two fits, a service
+//! edits its blocks, and repeats only the estimates whose `reach` includes a changed sale.
 //!
 //! The crate has no clock and does no I/O. A [`Model`] depends only on the set of sales before its
 //! day, never on their order or on later sales. The subject is a [`Home`], which has no price.
@@ -37,6 +38,7 @@ mod market;
 mod model;
 mod nearest;
 mod normal;
+mod reach;
 mod read;
 mod remarks;
 mod repair;

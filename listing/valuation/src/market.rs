@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
+use bincode::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
 use crate::{Block, BlockId, Sale};
@@ -58,7 +59,7 @@ pub struct Market {
 }
 
 /// The sales that an estimate may use.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub(crate) struct Window {
     pub(crate) days: Range<i32>,
     /// The valuation date. Later sales count as if they had closed on it.

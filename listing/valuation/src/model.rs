@@ -1,9 +1,13 @@
 //! The estimator of one market, as the service and the backtest use it.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::ops::Range;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use bincode::{Decode, Encode};
 
 use crate::calibration::{CALIBRATION_SALES, Calibration, Replay};
+use crate::hedonic::Hedonic;
 use crate::kriging::{Forecast, Predictor};
 use crate::market::Window;
 use crate::{Abstention, Basis, Choice, Estimate, Home, Market, Sale, confidence};
@@ -25,6 +29,13 @@ impl Models {
         Models { market, errors: Mutex::default() }
     }
 
+    /// Returns the models of a market that differs from this one only in sales from `day` on.
+    pub fn changed_since(&self, market: Market, day: i32) -> Models {
+        let errors = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
+        let kept = errors.range(..day).map(|(day, errors)| (*day, errors.clone()));
+        Models { market, errors: Mutex::new(kept.collect()) }
+    }
+
     /// Returns the same model as [`Model::from_sales`].
     pub fn before(&self, day: i32) -> Option<Model> {
         let errors = || self.errors.lock().unwrap_or_else(PoisonError::into_inner);
@@ -39,6 +50,39 @@ impl Models {
             }
         }
         replay.model(day)
+    }
+}
+
+/// All that a model has learned from its market. The comps service stores the encoding.
+#[derive(Clone, Debug, Decode, Encode)]
+pub struct Parameters {
+    is_from_asking_prices: bool,
+    folds: Vec<(Window, Arc<Hedonic>, Calibration)>,
+}
+
+impl Parameters {
+    /// Separates the parameters of a model from its sales.
+    pub fn of(model: &Model) -> Parameters {
+        let folds = model.folds.iter().map(|(Predictor { window, hedonic, .. }, calibration)| {
+            (window.clone(), hedonic.clone(), *calibration)
+        });
+        Parameters { is_from_asking_prices: model.basis == Basis::Asking, folds: folds.collect() }
+    }
+
+    /// Returns whether decoded parameters can form a model.
+    pub fn is_valid(&self) -> bool {
+        !self.folds.is_empty() && self.folds.iter().all(|(_, hedonic, _)| hedonic.is_valid())
+    }
+
+    /// Returns a model whose comparables are the sales of `market` before `day`, and at least those
+    /// of the fitted period. The valuation date stays that of the fit.
+    pub fn model(&self, market: &Market, day: i32) -> Model {
+        let basis = if self.is_from_asking_prices { Basis::Asking } else { Basis::Sales };
+        let folds = self.folds.iter().map(|(window, hedonic, calibration)| {
+            let window = Window { days: window.days.start..window.days.end.max(day), ..*window };
+            (Predictor { market: market.clone(), window, hedonic: hedonic.clone() }, *calibration)
+        });
+        Model { basis, folds: folds.collect() }
     }
 }
 
@@ -73,6 +117,11 @@ impl Model {
             Some((Predictor { market: market.clone(), window, ..predictor }, calibration))
         };
         Some(Model { basis: Basis::Asking, folds: vec![fit(0)?, fit(1)?] })
+    }
+
+    /// Returns the dates of the ordinary comparables, which are the same in every fold.
+    pub(crate) fn days(&self) -> Range<i32> {
+        self.folds[0].0.window.days.clone()
     }
 
     /// Returns the kind of prices that the model was fitted to.

@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use crate::home::Plane;
+use crate::reach::Trace;
 use crate::{Block, Home, HomeType, Sale, unlocated};
 
 const LEAF_SALES: usize = 32;
@@ -14,7 +15,7 @@ const SPAN_DAYS: i32 = 1_500;
 pub(crate) const RADIUS_KM: f32 = 25.0;
 
 /// A range of sales and their bounds in latitude, longitude and date.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Node {
     low: [i32; 3],
     high: [i32; 3],
@@ -23,6 +24,55 @@ pub(crate) struct Node {
     sales: Range<u32>,
     /// The index of the second child, or 0 in a leaf. The first child follows its parent.
     second: u32,
+}
+
+fn key(sale: &Sale) -> [i32; 3] {
+    [sale.point()[0], sale.point()[1], sale.day]
+}
+
+impl Node {
+    fn cover(&mut self, sale: &Sale) {
+        self.kinds |= 1 << sale.home.kind as u8;
+        for (axis, value) in key(sale).into_iter().enumerate() {
+            self.low[axis] = self.low[axis].min(value);
+            self.high[axis] = self.high[axis].max(value);
+        }
+    }
+
+    /// Returns how much the bounds must grow to cover a sale. A day counts as about a metre.
+    fn growth(&self, sale: &Sale) -> u64 {
+        let key = key(sale);
+        let gap =
+            |axis: usize| key[axis].abs_diff(key[axis].clamp(self.low[axis], self.high[axis]));
+        u64::from(gap(0)) + u64::from(gap(1)) + 100 * u64::from(gap(2))
+    }
+}
+
+/// Makes room for a sale in a nonempty tree, and returns its position among the sales.
+pub(crate) fn insert(tree: &mut [Node], sale: &Sale) -> u32 {
+    let mut index = 0;
+    loop {
+        tree[index].cover(sale);
+        tree[index].sales.end += 1;
+        let second = tree[index].second as usize;
+        if second == 0 {
+            break;
+        }
+        index = std::cmp::min_by_key(index + 1, second, |child| tree[*child].growth(sale));
+    }
+    // The nodes after a leaf are those whose sales follow its own.
+    for node in &mut tree[index + 1..] {
+        node.sales = node.sales.start + 1..node.sales.end + 1;
+    }
+    tree[index].sales.end - 1
+}
+
+/// Closes the gap that a sale has left. The bounds stay, because wider ones are merely slower.
+pub(crate) fn remove(tree: &mut [Node], position: u32) {
+    let shifted = |at: u32| at - u32::from(at > position);
+    for node in tree {
+        node.sales = shifted(node.sales.start)..shifted(node.sales.end);
+    }
 }
 
 /// Reorders the sales and returns their tree.
@@ -36,17 +86,10 @@ pub(crate) fn build(sales: &mut [Sale]) -> Vec<Node> {
 }
 
 fn split(sales: &mut [Sale], offset: u32, tree: &mut Vec<Node>) {
-    let key = |sale: &Sale| [sale.point()[0], sale.point()[1], sale.day];
     let range = offset..offset + sales.len() as u32;
     let mut node =
         Node { low: [i32::MAX; 3], high: [i32::MIN; 3], kinds: 0, sales: range, second: 0 };
-    for sale in &*sales {
-        node.kinds |= 1 << sale.home.kind as u8;
-        for (axis, value) in key(sale).into_iter().enumerate() {
-            node.low[axis] = node.low[axis].min(value);
-            node.high[axis] = node.high[axis].max(value);
-        }
-    }
+    sales.iter().for_each(|sale| node.cover(sale));
     let [height, width, days] = [0, 1, 2].map(|axis| node.high[axis] - node.low[axis]);
     let index = tree.len();
     tree.push(node);
@@ -82,6 +125,7 @@ impl Search<'_> {
     pub(crate) fn run<'a>(
         &self,
         blocks: &'a [Arc<Block>],
+        trace: Option<&Trace>,
         accepts: impl Fn(&Sale) -> bool,
     ) -> Vec<Neighbour<'a>> {
         let plane = Plane::at(self.home.position);
@@ -126,6 +170,9 @@ impl Search<'_> {
         }
         found.sort_unstable_by(order);
         found.truncate(self.count);
+        if let Some(trace) = trace {
+            trace.searched(self, found.get(self.count - 1).map_or(radius, |last| last.km));
+        }
         found
     }
 }

@@ -1,5 +1,6 @@
 //! Properties of the estimator on a seeded market. The comps crate tests it on real sales.
 
+mod edits;
 mod value;
 
 use std::sync::Arc;
@@ -203,7 +204,7 @@ fn the_tree_finds_the_same_neighbours_as_a_scan() {
             eligible.map(|sale| Plane::at(home.position).km(sale.point())).collect();
         all.sort_by(f32::total_cmp);
         all.truncate(50);
-        let found = search.run(&market.blocks, |_| true);
+        let found = search.run(&market.blocks, None, |_| true);
         assert_eq!(found.iter().map(|one| one.km).collect::<Vec<_>>(), all);
     }
 }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use bincode::{Decode, Encode};
 use platbook_valuation::BlockId;
 
 use crate::row::Row;
@@ -19,7 +20,7 @@ const MARKET_MIN: usize = 30;
 const RECENT_DAYS: i32 = 365;
 
 /// A range of times on the market.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Decode, Encode)]
 pub(crate) enum Pace {
     Unknown,
     Fortnight,
@@ -41,7 +42,7 @@ impl Pace {
 }
 
 /// The quantiles of the closing price divided by the last asking price.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Decode, Encode)]
 pub(crate) struct Ratios {
     low: f64,
     pub(crate) median: f64,
@@ -67,8 +68,10 @@ struct Closing {
 }
 
 fn keep_latest(closings: &mut Vec<Closing>, count: usize) {
-    closings.sort_unstable_by_key(|one| std::cmp::Reverse((one.day, one.listing)));
-    closings.truncate(count);
+    if closings.len() > count {
+        closings.select_nth_unstable_by_key(count, |one| std::cmp::Reverse((one.day, one.listing)));
+        closings.truncate(count);
+    }
 }
 
 /// The latest closings of each block and pace whose asking prices are known.
@@ -99,37 +102,48 @@ impl Closings {
         }
     }
 
-    /// Returns the ratios for a home in `block`, from the closings up to `newest`.
-    pub(crate) fn ratios(&self, block: BlockId, pace: Pace, newest: i32) -> Option<Ratios> {
-        let alike = |other| pace != Pace::Unknown && other == pace;
-        self.among(block, newest, &alike).or_else(|| {
-            let all = self.among(block, newest, &|_| true)?;
+    /// Returns the ratios of the closings up to `newest`.
+    pub(crate) fn ratios(&self, newest: i32) -> RatioTable {
+        let mut groups: BTreeMap<Group, Vec<Closing>> = BTreeMap::new();
+        for ((block, pace), closings) in &self.0 {
+            let is_recent = |one: &&Closing| (newest - RECENT_DAYS..=newest).contains(&one.day);
+            for group in [Some(*block), None].map(|it| [(it, Some(*pace)), (it, None)]).concat() {
+                groups.entry(group).or_default().extend(closings.iter().filter(is_recent));
+            }
+        }
+        groups.retain(|(block, _), closings| block.is_none() || closings.len() >= LOCAL_MIN);
+        RatioTable(groups.into_iter().map(|(group, all)| (group, quantiles(all))).collect())
+    }
+}
+
+fn quantiles(mut closings: Vec<Closing>) -> Option<Ratios> {
+    keep_latest(&mut closings, CLOSINGS_MAX);
+    closings.sort_unstable_by(|a, b| a.ratio.total_cmp(&b.ratio));
+    let sales = Some(closings.len()).filter(|count| *count >= MARKET_MIN)?;
+    let [low, median, high] =
+        [1, 5, 9].map(|tenths| f64::from(closings[sales * tenths / 10].ratio));
+    // Some feeds overwrite the asking price with the closing price, or have only one of them.
+    (low < high).then_some(Ratios { low, median, high, sales })
+}
+
+/// A block or the whole market, and one pace or all of them.
+type Group = (Option<BlockId>, Option<Pace>);
+
+/// The ratios of a market, and of each block that has enough closings. The encoding is stored.
+#[derive(Debug, Default, Decode, Encode)]
+pub(crate) struct RatioTable(BTreeMap<Group, Option<Ratios>>);
+
+impl RatioTable {
+    /// Returns the ratios for a home in `block`.
+    pub(crate) fn get(&self, block: BlockId, pace: Pace) -> Option<Ratios> {
+        let among = |pace| *self.0.get(&(Some(block), pace)).or(self.0.get(&(None, pace)))?;
+        among(Some(pace)).filter(|_| pace != Pace::Unknown).or_else(|| {
+            let all = among(None)?;
             // Whatever other homes fetch, nobody has offered this one its price for a month.
             let excess = if pace > Pace::Month { all.median.max(1.0) } else { 1.0 };
             let [low, median, high] = [all.low, all.median, all.high].map(|by| by / excess);
             Some(Ratios { low, median, high, ..all })
         })
-    }
-
-    fn among(&self, block: BlockId, newest: i32, accepts: &dyn Fn(Pace) -> bool) -> Option<Ratios> {
-        let recent = |only: Option<BlockId>| -> Vec<Closing> {
-            let lists = self.0.iter().filter(|((block, pace), _)| {
-                only.is_none_or(|only| only == *block) && accepts(*pace)
-            });
-            let all = lists.flat_map(|(_, closings)| closings).copied();
-            all.filter(|one| (newest - RECENT_DAYS..=newest).contains(&one.day)).collect()
-        };
-        let mut closings = recent(Some(block));
-        if closings.len() < LOCAL_MIN {
-            closings = recent(None);
-        }
-        keep_latest(&mut closings, CLOSINGS_MAX);
-        closings.sort_unstable_by(|a, b| a.ratio.total_cmp(&b.ratio));
-        let sales = Some(closings.len()).filter(|count| *count >= MARKET_MIN)?;
-        let [low, median, high] =
-            [1, 5, 9].map(|tenths| f64::from(closings[sales * tenths / 10].ratio));
-        // Some feeds overwrite the asking price with the closing price, or have only one of them.
-        (low < high).then_some(Ratios { low, median, high, sales })
     }
 }
 
@@ -165,7 +179,7 @@ mod tests {
         let mut market = closings(47.1, 200, NEWEST, 1_025, 9);
         market.merge(&closings(47.3, 40, NEWEST, 925, 9));
         let prices = [3, 60, 200].map(|days| {
-            let ratios = market.ratios(BlockId(188, -489), Pace::of(Some(days)), NEWEST);
+            let ratios = market.ratios(NEWEST).get(BlockId(188, -489), Pace::of(Some(days)));
             ratios.unwrap().likely_close(100_000).price
         });
         assert_eq!(prices, [103_000, 100_000, 93_000]);
@@ -174,8 +188,10 @@ mod tests {
     #[test]
     fn the_ratio_is_local_and_recent_and_needs_real_asking_prices() {
         let predict = |closings: &Closings, row| {
-            let found =
-                closings.ratios(BlockId(row, -489), Pace::Unknown, NEWEST)?.likely_close(400_000);
+            let found = closings
+                .ratios(NEWEST)
+                .get(BlockId(row, -489), Pace::Unknown)?
+                .likely_close(400_000);
             Some((found.p10, found.price, found.p90, found.sales))
         };
         let mut market = closings(47.1, 900, NEWEST, 1_020, 9);

@@ -34,7 +34,7 @@ impl Costs {
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Decode, Encode)]
 enum Figure {
     /// The tax as a fraction of the price.
     TaxRate,
@@ -78,8 +78,8 @@ impl CostSamples {
     }
 }
 
-/// The number of homes that state each figure, and its median.
-#[derive(Default)]
+/// The number of homes that state each figure, and its median. The encoding is stored.
+#[derive(Default, Decode, Encode)]
 pub(crate) struct LocalCosts(BTreeMap<Group, (usize, f64)>);
 
 impl LocalCosts {

@@ -17,6 +17,7 @@ use platbook_valuation::{
     Abstention, BlockId, Caveat, Caveats, Details, Facts, Home, Identity, MarketId, Sale,
     can_be_bought,
 };
+use serde::{Deserialize, Serialize};
 
 use crate::costs::Costs;
 use crate::history::History;
@@ -81,22 +82,58 @@ impl Source {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The encoding is stored, and the names are sent to other replicas.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Decode, Encode, Deserialize, Serialize,
+)]
+#[serde(rename_all = "snake_case")]
 pub(crate) enum Tenure {
     Sale,
     Lease,
 }
 
 impl Tenure {
+    /// Leases come first, so that a market has its rents by the time that it has its flags.
+    pub(crate) const ALL: [Tenure; 2] = [Tenure::Lease, Tenure::Sale];
+
     pub(crate) fn of(source: Source) -> Tenure {
         if source == Source::Leased { Tenure::Lease } else { Tenure::Sale }
     }
 
-    /// Returns the sources of dated prices.
+    /// Returns the dated prices.
+    pub(crate) fn prices(self) -> Prices {
+        if self == Tenure::Sale { Prices::Sales } else { Prices::Leases }
+    }
+}
+
+/// The prices that serve as comparables together. The encoding is stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Decode, Encode)]
+pub(crate) enum Prices {
+    #[default]
+    Sales,
+    Leases,
+    /// Asking prices, in a market with too few sales.
+    Offers,
+}
+
+impl Prices {
+    pub(crate) const ALL: [Prices; 3] = [Prices::Sales, Prices::Leases, Prices::Offers];
+
+    /// Classifies the [evidence](Row::evidence) of a row.
+    pub(crate) fn of(sale: &Sale) -> Prices {
+        let source = Source::of(sale);
+        if source == Source::Offered { Prices::Offers } else { Tenure::of(source).prices() }
+    }
+
+    pub(crate) fn tenure(self) -> Tenure {
+        if self == Prices::Leases { Tenure::Lease } else { Tenure::Sale }
+    }
+
     pub(crate) fn sources(self) -> &'static [Source] {
         match self {
-            Tenure::Sale => &[Source::Closed, Source::Imported],
-            Tenure::Lease => &[Source::Leased],
+            Prices::Sales => &[Source::Closed, Source::Imported],
+            Prices::Leases => &[Source::Leased],
+            Prices::Offers => &[Source::Offered],
         }
     }
 }
@@ -338,7 +375,7 @@ impl Row {
             .then_some(self.sale)
     }
 
-    /// Returns everything that a fit reads, so that a change to it can queue another.
+    /// Returns everything that a fit reads, so that a change to it counts towards the next.
     pub(crate) fn fitted_part(&self) -> Option<(Sale, LastOffer, Words, Costs)> {
         Some((self.evidence()?, self.last_offer(), self.words, self.public_costs()))
     }

@@ -107,7 +107,7 @@ pub(crate) async fn run(args: ServeArgs, stop: CancellationToken) -> Result<()> 
     let engine = app.engine.clone();
     let close = move || engine.save_ledger().and_then(|()| engine.database.sync());
     if let Err(error) = blocking(close).await? {
-        tracing::warn!(error = format!("{error:#}"), "the next start will refit every market");
+        tracing::warn!(error = format!("{error:#}"), "the next start will rescore every market");
     }
     Ok(())
 }
@@ -128,13 +128,14 @@ async fn refit_continuously(app: &App) -> Result<()> {
     let mut next_round = Instant::now();
     loop {
         let started = Instant::now();
-        if app.engine.state().is_current() {
+        let now = app.clock.wall();
+        let is_needed = !app.is_ready.load(Ordering::Relaxed) || app.engine.state().has_work(now);
+        if is_needed && app.engine.state().is_current() {
             let engine = app.engine.clone();
-            let today = app.today();
             let is_whole = app.group.is_none() && engine.database.catalog().has_everything();
             let is_round = started >= next_round;
             let work = if is_round { Engine::refit_pending } else { Engine::load_models };
-            if let Err(error) = blocking(move || work(&engine, today)).await? {
+            if let Err(error) = blocking(move || work(&engine, now)).await? {
                 app.monitor.record_error(&error.context("cannot refit a market"));
                 sleep(RETRY_DELAY).await;
             } else if is_round {

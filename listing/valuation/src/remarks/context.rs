@@ -24,7 +24,7 @@ struct Marks {
 }
 
 /// Returns the statements that hold.
-pub(super) fn affirmed(words: &[Word], mut found: Vec<Found>) -> Vec<Found> {
+pub(super) fn affirmed(words: &[Word<'_>], mut found: Vec<Found>) -> Vec<Found> {
     let mut marks = vec![Marks::default(); words.len()];
     found.retain(|Found { meaning, words }| {
         let own = &mut marks[words.clone()];
@@ -56,7 +56,7 @@ pub(super) fn affirmed(words: &[Word], mut found: Vec<Found>) -> Vec<Found> {
 }
 
 struct Context<'a> {
-    words: &'a [Word],
+    words: &'a [Word<'a>],
     marks: Vec<Marks>,
 }
 
@@ -69,12 +69,12 @@ impl Context<'_> {
     }
 
     fn is_or(&self, at: usize) -> bool {
-        self.words.get(at).is_some_and(|word| ["or", "nor"].contains(&word.text.as_str()))
+        self.words.get(at).is_some_and(|word| ["or", "nor"].contains(&&*word.text))
     }
 
     /// Returns whether a phrase is in one list with an earlier word, as in "no HOA or land lease".
     fn is_listed_with(&self, earlier: usize, phrase: &Range<usize>, meaning: Meaning) -> bool {
-        let is_article = |at: &usize| ["a", "an", "any"].contains(&self.words[*at].text.as_str());
+        let is_article = |at: &usize| ["a", "an", "any"].contains(&&*self.words[*at].text);
         let before = (0..phrase.start).rev().take(2).find(|at| !is_article(at));
         let follows_or = before.is_some_and(|at| self.is_or(at));
         // "No FHA, fixer or teardown" starts a new list, but a lease is a fee like those before it.
@@ -118,7 +118,7 @@ impl Context<'_> {
         self.words[last].ends_question
             && sentence.take(1).any(|answer| match answer {
                 [only] if only.text == "no" || only.text == "none" => true,
-                _ => answer.iter().take(4).any(|word| REFUSALS.contains(&word.text.as_str())),
+                _ => answer.iter().take(4).any(|word| REFUSALS.contains(&&*word.text)),
             })
     }
 }

@@ -122,20 +122,20 @@ fn slot(text: &'static str, lists: &HashMap<&str, Vec<&'static str>>) -> Option<
     Some(Slot::Word { choices, is_optional: text.ends_with('?') })
 }
 
-fn accepts(choice: &str, word: &Word) -> bool {
+fn accepts(choice: &str, word: &Word<'_>) -> bool {
     choice.strip_suffix('*').map_or(choice == word.text, |stem| word.text.starts_with(stem))
 }
 
 /// Returns how many leading words of a clause match the slots.
-fn length(slots: &[Slot], words: &[Word]) -> Option<usize> {
+fn length(slots: &[Slot], words: &[Word<'_>]) -> Option<usize> {
     let Some((slot, rest)) = slots.split_first() else { return Some(0) };
     let after = |taken: usize| Some(taken + length(rest, words.get(taken..)?)?);
     match slot {
         Slot::EndOfClause => words.is_empty().then_some(0),
         Slot::Gap(most) => {
             // A gap must not swallow the denial in "needs no work".
-            let is_plain = |word: &&Word| {
-                !["no", "not", "nothing", "zero", "never", "without"].contains(&word.text.as_str())
+            let is_plain = |word: &&Word<'_>| {
+                !["no", "not", "nothing", "zero", "never", "without"].contains(&&*word.text)
             };
             (0..=words.iter().take(*most).take_while(is_plain).count()).find_map(after)
         }
@@ -147,7 +147,7 @@ fn length(slots: &[Slot], words: &[Word]) -> Option<usize> {
 }
 
 /// Returns all occurrences in the order of their first words.
-pub(super) fn find(words: &[Word]) -> Vec<Found> {
+pub(super) fn find(words: &[Word<'_>]) -> Vec<Found> {
     let mut found = Vec::new();
     let mut start = 0;
     for clause in words.chunk_by(|a, b| a.clause == b.clause) {

@@ -3,6 +3,8 @@
 //! A naive Bayes model compares how often each word occurs in a market's listings with and without
 //! a caveat about their condition. Its counts add up, so a market is fitted without rereading rows.
 
+use bincode::{Decode, Encode};
+
 use super::vocabulary::{self, CAPACITY, Words};
 use crate::{Caveat, Caveats};
 
@@ -71,8 +73,8 @@ impl WordCounts {
 }
 
 /// The evidence of each word for a problem, in one market.
-#[derive(Debug)]
-pub struct WordWeights(Vec<f64>);
+#[derive(Debug, Decode, Encode)]
+pub struct WordWeights(Box<[f64; CAPACITY]>);
 
 impl WordWeights {
     /// Returns `None` if the market has too few examples.
@@ -85,7 +87,7 @@ impl WordWeights {
             if overall > 0.0 { ratio.ln() } else { 0.0 }
         };
         (problem.listings.min(sound.listings) >= EXAMPLES_MIN)
-            .then(|| WordWeights((0..CAPACITY).map(weight).collect()))
+            .then(|| WordWeights(Box::new(std::array::from_fn(weight))))
     }
 
     /// Returns whether the words suggest a problem that the listing's caveats do not state.

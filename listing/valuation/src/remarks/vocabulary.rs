@@ -38,7 +38,7 @@ pub(super) fn find(text: &str, caveats: Caveats) -> impl Iterator<Item = (usize,
         }
     }
     let others = words.into_iter().zip(is_stated).filter(|(_, is_stated)| !is_stated);
-    others.filter_map(|(word, _)| Some((*POSITIONS.get(word.text.as_str())?, &text[word.span])))
+    others.filter_map(|(word, _)| Some((*POSITIONS.get(&*word.text)?, &text[word.span])))
 }
 
 /// The words of the vocabulary that a listing's remarks use, stored as one bit for each position.

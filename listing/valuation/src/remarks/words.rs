@@ -1,14 +1,17 @@
 //! Splits remarks into lowercase words, and numbers their clauses and sentences.
 
+use std::borrow::Cow;
 use std::ops::Range;
 
 /// Exports from web pages often keep their HTML entities.
 const APOSTROPHES: [&str; 7] = ["'", "’", "`", "&apos;", "&#39;", "&#039;", "&rsquo;"];
 const SPACES: [&str; 5] = ["&quot;", "&nbsp;", "&ldquo;", "&rdquo;", "amp;"];
+/// With the space that follows it.
+const WORD_BYTES_TYPICAL: usize = 6;
 
-pub(super) struct Word {
+pub(super) struct Word<'a> {
     /// Without apostrophes. A number keeps its punctuation, as in `1/8` and `55+`.
-    pub(super) text: String,
+    pub(super) text: Cow<'a, str>,
     /// The bytes in the remarks.
     pub(super) span: Range<usize>,
     pub(super) clause: u32,
@@ -18,11 +21,21 @@ pub(super) struct Word {
 }
 
 fn prefix_bytes(text: &str, prefixes: &[&str]) -> Option<usize> {
-    prefixes.iter().find(|prefix| text.starts_with(**prefix)).map(|prefix| prefix.len())
+    // One byte rules out nearly every prefix, without a call to compare the rest.
+    let first = text.as_bytes().first()?;
+    let mut possible = prefixes.iter().filter(|prefix| prefix.as_bytes()[0] == *first);
+    possible.find(|prefix| text.starts_with(**prefix)).map(|prefix| prefix.len())
 }
 
 /// Returns the word at the start of `text`, and its length there.
-fn first_word(text: &str) -> (String, usize) {
+fn first_word(text: &str) -> (Cow<'_, str>, usize) {
+    // Most words are plain ASCII and end at a space, so they need no copy.
+    let plain = text.bytes().take_while(u8::is_ascii_alphanumeric).count();
+    let (word, rest) = text.split_at(plain);
+    if rest.is_empty() || rest.starts_with(' ') {
+        let is_lowercase = !word.bytes().any(|byte| byte.is_ascii_uppercase());
+        return (if is_lowercase { word.into() } else { word.to_ascii_lowercase().into() }, plain);
+    }
     let mut word = String::new();
     let mut end = 0;
     while let Some(letter) = text[end..].chars().next() {
@@ -44,15 +57,18 @@ fn first_word(text: &str) -> (String, usize) {
             break;
         }
     }
-    (word, end)
+    (word.into(), end)
 }
 
-pub(super) fn split(text: &str) -> Vec<Word> {
-    let mut words: Vec<Word> = Vec::new();
+pub(super) fn split(text: &str) -> Vec<Word<'_>> {
+    let mut words: Vec<Word<'_>> = Vec::with_capacity(text.len() / WORD_BYTES_TYPICAL);
     let (mut at, mut clause, mut sentence) = (0, 0, 0);
     while let Some(letter) = text[at..].chars().next() {
         let rest = &text[at..];
-        if let Some(bytes) = prefix_bytes(rest, &SPACES).or(prefix_bytes(rest, &APOSTROPHES)) {
+        if letter == ' ' && !rest.starts_with(" - ") {
+            at += 1;
+        } else if let Some(bytes) = prefix_bytes(rest, &SPACES).or(prefix_bytes(rest, &APOSTROPHES))
+        {
             at += bytes;
         } else if letter.is_alphanumeric() || letter == '&' {
             let (text, bytes) = if letter == '&' { ("and".into(), 1) } else { first_word(rest) };

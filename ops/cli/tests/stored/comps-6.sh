@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Creates the samples of formats 6 and 7 of the comps database. Each has 200 sales and a flag with suspect words.
+# Creates the samples of formats 6 to 8 of the comps database. Each has 200 sales and a flag with suspect words.
 #
 #   ops/cli/tests/stored/comps-6.sh PLATBOOK ops/cli/tests/stored/comps-6.tar.gz
 set -euo pipefail

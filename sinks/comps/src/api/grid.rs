@@ -19,7 +19,7 @@ const GROUP_WEIGHT_MIN: f64 = 0.02;
 const DECIMALS: i32 = 12;
 
 impl App {
-    /// Returns the row of a comparable, unless it is concealed or has changed since the fit.
+    /// Returns the row of a comparable, unless it is concealed or has changed since the snapshot.
     pub(super) fn visible_row(&self, sale: &Sale, view: &View) -> Result<Option<Row>> {
         let row = self.engine.row(key(sale));
         let row = row.map_err(|error| unavailable("read the database", error))?;

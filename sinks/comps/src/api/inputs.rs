@@ -34,7 +34,7 @@ impl Known<'_> {
         let price = self.asking_price.filter(|price| *price > 0).or(value.map(|it| it.price));
         let whole = self.home.filter(|_| is_whole);
         let local =
-            whole.map(|(home, market)| market.costs.typical(home, price)).unwrap_or_default();
+            whole.map(|(home, market)| market.fit.costs.typical(home, price)).unwrap_or_default();
         Inputs {
             price,
             likely_price: self

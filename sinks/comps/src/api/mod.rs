@@ -106,6 +106,7 @@ pub(crate) fn routes(app: Arc<App>) -> Router {
         .route("/v1/offers", get(offers::list).post(offers::list))
         .route("/v1/comps/status", get(status::get))
         .route("/v1/comps/revisions/{id}", get(revisions::get))
+        .route("/v1/comps/fit", post(status::fit))
         .route("/v1/comps/verify", post(status::verify))
         .route("/v1/openapi.json", get(document))
         .fallback(async || ApiError::new(Code::NotFound, "no such path; see /v1/openapi.json"))

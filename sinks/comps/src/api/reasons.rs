@@ -114,7 +114,7 @@ pub(super) fn suspicion(
     market: &Fitted,
 ) -> Option<Reason> {
     let caveats: Caveats = valuation.caveats.iter().copied().collect();
-    let weights = market.words.as_ref()?;
+    let weights = market.fit.words.as_ref()?;
     if !weights.suspects(row::words(&subject.listing, caveats), caveats) {
         return None;
     }

@@ -193,7 +193,7 @@ impl Screening {
             ("suspect", flag.is_some_and(|flag| flag.level == Level::Suspect)),
             (
                 "suspect_words",
-                market.words.as_ref().is_some_and(|it| it.suspects(row.words, caveats)),
+                market.fit.words.as_ref().is_some_and(|it| it.suspects(row.words, caveats)),
             ),
             ("low_confidence", basis.is_some_and(|it| it.as_is.confidence == Confidence::Low)),
             ("fee_exceeds_holding", self.strategy.terms.fee_above_holding(&inputs).is_some()),

@@ -1,4 +1,4 @@
-//! The status, metrics and verification of the service.
+//! The status, metrics and verification of the service, and fits on request.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use platbook_runtime::listen::ServiceStatus;
 use platbook_runtime::verify::Report;
 use platbook_server::Permission;
 use platbook_server::metrics::Page;
-use platbook_valuation::MODEL_VERSION;
+use platbook_valuation::{MODEL_VERSION, MarketId};
 use serde::Serialize;
 
-use super::{App, Result};
+use super::{App, Result, not_ready};
 use crate::engine::{RunningAccuracy, Summary};
 use crate::group::Holdings;
 
@@ -38,6 +38,15 @@ pub(super) struct Status {
     verified: Option<Run<Report>>,
 }
 
+/// Returns the markets whose holders have different fits, until one has taken the other's.
+fn disputed(all: &[Holdings]) -> impl Iterator<Item = &MarketId> {
+    let mut hashes = BTreeMap::new();
+    let fits = all.iter().flat_map(Holdings::offered_fits);
+    fits.filter_map(move |(tenure, id, stamp)| {
+        (*hashes.entry((tenure, id)).or_insert(stamp.hash) != stamp.hash).then_some(id)
+    })
+}
+
 fn status(app: &App) -> Status {
     let ready = app.startup_progress().is_none();
     let peers = app.group.iter().flat_map(|group| group.peers().into_values());
@@ -51,6 +60,7 @@ fn status(app: &App) -> Status {
     let state = app.engine.state();
     let mut pending: BTreeSet<_> = all.iter().flat_map(|one| &one.pending).collect();
     pending.extend(state.known.iter().filter(|id| !held.contains_key(id)));
+    pending.extend(disputed(&all));
     Status {
         ready,
         model: MODEL_VERSION,
@@ -86,6 +96,17 @@ pub(super) async fn verify(State(app): State<Arc<App>>, reader: Reader) -> Resul
     Ok(StatusCode::ACCEPTED)
 }
 
+/// Queues a fit of this replica's markets, which includes the writes acknowledged until now.
+pub(super) async fn fit(State(app): State<Arc<App>>, reader: Reader) -> Result<StatusCode> {
+    reader.check(&[])?;
+    let now = app.clock.wall().0;
+    if app.ready(Some(now)).await? < now {
+        return Err(not_ready("comps has not caught up with the store"));
+    }
+    app.engine.request_fits();
+    Ok(StatusCode::ACCEPTED)
+}
+
 impl ServiceStatus for App {
     fn unready(&self, monitor: &Monitor) -> Option<String> {
         // A failed database suspends the engine. Any other stall comes from the store, and would
@@ -101,6 +122,7 @@ impl ServiceStatus for App {
         } = status(self);
         let state = self.engine.state();
         let [refits, stored, loaded] = [state.refits, state.position.listings, state.loaded];
+        let revalued = state.revalued;
         drop(state);
         let mut put = |name, help, value: Option<f64>| {
             page.help(name, help);
@@ -111,9 +133,10 @@ impl ServiceStatus for App {
         put("platbook_comps_loaded_total", "Listings read for new markets.", Some(loaded as f64));
         put("platbook_comps_sales", "Sales usable as comparables.", Some(sales as f64));
         put("platbook_comps_opportunities", "Flagged listings.", Some(opportunities as f64));
-        put("platbook_comps_pending_markets", "Markets to refit.", Some(pending_markets as f64));
+        put("platbook_comps_pending_markets", "Markets to update.", Some(pending_markets as f64));
         put("platbook_comps_held_markets", "Markets of this replica.", Some(held_markets as f64));
-        put("platbook_comps_refits_total", "Refits by this replica.", Some(refits as f64));
+        put("platbook_comps_refits_total", "Fits by this replica.", Some(refits as f64));
+        put("platbook_comps_revalued_total", "Offers reached by sales.", Some(revalued as f64));
         let RunningAccuracy { scored, abstained, median_error, coverage, .. } = accuracy;
         put("platbook_comps_scored_total", "New sales with an estimate.", Some(scored as f64));
         put(

@@ -31,8 +31,9 @@ pub(super) fn add_ratios(all: &mut [Outcome]) {
             let (Some(_), days) = row.last_offer() else { continue };
             let block = BlockId::of(&row.sale.home);
             let pace = Pace::of(days);
-            let find = || markets.get(&row.market())?.ratios(block, pace, row.sale.day - 1);
-            *ratios = *known.entry((block, pace)).or_insert_with(find);
+            let find = || Some(markets.get(&row.market())?.ratios(row.sale.day - 1));
+            let table = known.entry(row.market()).or_insert_with(find);
+            *ratios = table.as_ref().and_then(|table| table.get(block, pace));
         }
         for Outcome { row, .. } in same_day {
             for id in MarketId::reading(BlockId::of(&row.sale.home)) {

@@ -1,13 +1,13 @@
-//! The keys of format 5, and the entry of a listing. A key starts with the letter of its table.
+//! The keys since format 5, and the entry of a listing. A key starts with the letter of its table.
 
 use anyhow::{Context, Result};
 use bincode::{Decode, Encode};
 use platbook_protocol::{Revision, codec};
 use platbook_runtime::verify::Version;
-use platbook_valuation::BlockId;
+use platbook_valuation::{BlockId, MarketId};
 
 use super::places::Place;
-use crate::row::Key;
+use crate::row::{Key, Tenure};
 
 /// The [`Position`](super::Position), as JSON.
 pub(super) const POSITION: &[u8] = b"p";
@@ -23,6 +23,8 @@ pub(super) const DIRECTORY: u8 = b'd';
 pub(super) const FLAGS: u8 = b'f';
 /// The [`Entry`] of each listing, by ID.
 pub(super) const LISTINGS: u8 = b'i';
+/// The fit of each market, for sales and for leases.
+const FITS: u8 = b'm';
 pub(super) const ROWS: u8 = b'r';
 
 /// The block of a listing whose place is not known: one that was deleted before it was seen, or one
@@ -87,6 +89,11 @@ pub(super) fn count(place: Place, block: BlockId) -> Vec<u8> {
     encoded(COUNTS, &(place, block))
 }
 
+/// A market is identified by the south-western block of those that it reads.
+pub(super) fn fit(tenure: Tenure, market: MarketId) -> Vec<u8> {
+    encoded(FITS, &(tenure, market.blocks().next()))
+}
+
 pub(super) fn sighting(place: Place, block: BlockId) -> Vec<u8> {
     encoded(DIRECTORY, &(place, block))
 }
@@ -108,6 +115,8 @@ mod tests {
         assert_eq!(listing("H1"), b"iH1");
         assert_eq!(block(at), b"b\xfb\x7c\x01\xfb\xd3\x03");
         assert_eq!(count(Place::Sales(9), BlockId(1, 2)), b"c\x01\x09\x02\x04");
+        let fits = [Tenure::Sale, Tenure::Lease].map(|it| fit(it, MarketId::of(BlockId(7, 13))));
+        assert_eq!(fits.concat(), b"m\x00\x01\x0a\x16m\x01\x01\x0a\x16");
         let places = [Place::Leases(9), Place::ZipOffers(9), Place::CityOffers(9)];
         let sightings = places.map(|place| sighting(place, BlockId(1, 2))).concat();
         assert_eq!(sightings, b"d\x02\x09\x02\x04d\x03\x09\x02\x04d\x04\x09\x02\x04");

@@ -3,9 +3,10 @@
 use std::collections::HashSet;
 
 use anyhow::Result;
-use platbook_valuation::{BlockId, MarketId, Sale};
+use platbook_valuation::MarketId;
 
-use super::{Engine, Pace, State, Tenure};
+use super::revalue::Changes;
+use super::{Engine, State, Tenure};
 use crate::database::{Origin, Position, Replacement};
 use crate::row::{Row, Source, Update, key};
 
@@ -33,22 +34,8 @@ impl Unflagged {
 }
 
 impl State {
-    fn invalidate(&mut self, sale: &Sale) {
-        let block = BlockId::of(&sale.home);
-        let is_offer = Source::of(sale) == Source::Offered;
-        let tenure = Tenure::of(Source::of(sale));
-        if !is_offer {
-            self.layer_mut(tenure).stale_blocks.insert(block);
-        }
-        for id in MarketId::reading(block) {
-            self.known.insert(id);
-            self.layer_mut(tenure).invalidate_guest(id, is_offer);
-            let ignores_offers = self.held.get(&id).is_some_and(|held| held.is_based_on_sales);
-            if self.owns(id) && !(is_offer && ignores_offers) {
-                self.layer_mut(tenure).stale_markets.insert(id);
-                self.paces.entry(id).and_modify(Pace::count_change);
-            }
-        }
+    fn stale_count(&self) -> usize {
+        self.sales.stale_markets.len() + self.leases.stale_markets.len()
     }
 
     fn is_known_unflagged(&self, row: Option<&Row>) -> bool {
@@ -68,10 +55,11 @@ impl Engine {
         let is_live = previous.is_complete && previous.epoch == position.epoch;
         let committed = self.database.commit(updates, Origin::Stream, &mut position)?;
         self.discover(committed.discovered.into_iter().flat_map(MarketId::reading));
+        let mut changes = Changes::default();
         for change in committed.replaced {
             let was_unflagged = self.state().is_known_unflagged(change.old.as_ref());
             if change.old != change.new {
-                self.replace(&change)?;
+                self.replace(&change, &mut changes)?;
             }
             if is_live {
                 self.test_model(&change)?;
@@ -81,17 +69,26 @@ impl Engine {
                 }
             }
         }
+        let stale_before = self.state().stale_count();
+        self.revalue(changes, is_live)?;
         if position.is_complete && !is_live {
             self.invalidate_all();
         }
         self.state_mut().position = position;
-        self.save_flags()
+        // A crash must not make the next process keep a fit that these changes have outdated.
+        let has_outgrown_a_fit = self.state().stale_count() > stale_before;
+        if has_outgrown_a_fit { self.write_ledger() } else { self.save_flags() }
     }
 
-    pub(super) fn replace(&self, Replacement { old, new, at, .. }: &Replacement) -> Result<()> {
-        let parts = [old, new].map(|row| row.as_ref().and_then(Row::fitted_part));
-        if parts[0] != parts[1] {
-            parts.iter().flatten().for_each(|(sale, ..)| self.state_mut().invalidate(sale));
+    /// Scores a changed offer, and adds what valuations read of any change to `changes`.
+    pub(super) fn replace(&self, change: &Replacement, changes: &mut Changes) -> Result<()> {
+        changes.add(change);
+        let Replacement { old, new, at, .. } = change;
+        if let Some(old) = old.as_ref().filter(|old| Source::of(&old.sale) == Source::Offered) {
+            let is_offered = |new: &Row| new.profile.is_some() && new.sale.home == old.sale.home;
+            if !new.as_ref().is_some_and(is_offered) {
+                self.forget_estimates(old);
+            }
         }
         let new_key = new.as_ref().map(|row| key(&row.sale));
         let removed = old.iter().filter(|row| Some(key(&row.sale)) != new_key);
@@ -105,11 +102,7 @@ impl Engine {
             let fitted = self.state().sales.markets.get(&id).cloned();
             if let Some(fitted) = fitted {
                 let opportunity = (Some(key) == new_key).then(|| fitted.assess(row)).flatten();
-                let mut state = self.state_mut();
-                state.set(id, key, opportunity, *at);
-                if state.refitting == Some(id) {
-                    state.rescored.insert(key);
-                }
+                self.state_mut().set(id, key, opportunity, *at);
             } else if self.state().held.contains_key(&id) {
                 // Until the model is loaded, the flag is unknown rather than gone.
                 self.load_board(id)?;
@@ -119,6 +112,13 @@ impl Engine {
             }
         }
         Ok(())
+    }
+
+    fn forget_estimates(&self, offer: &Row) {
+        for tenure in Tenure::ALL {
+            let fitted = self.state().layer(tenure).markets.get(&offer.market()).cloned();
+            fitted.inspect(|fitted| fitted.memo.forget(&offer.sale.home));
+        }
     }
 
     /// Compares a new sale with its estimate.

@@ -1,94 +1,98 @@
-//! The current model of a market, and models for the closing dates of earlier sales.
+//! A snapshot of a market: a fit, the comparables of one moment, and models for earlier dates.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use platbook_valuation::internal::{
-    Blend, Models, Repeat, WordCounts, WordWeights, after_repair, deflated, resales,
+    ChangedSales, Models, Parameters, WordWeights, after_repair, traced,
 };
-use platbook_valuation::{Basis, Block, BlockId, Choice, Home, Interval, Market, Model};
+use platbook_valuation::{Basis, Block, BlockId, Home, Interval, Market, MarketId, Model, Sale};
 
 use super::Opportunity;
-use super::memo::Memo;
-use crate::closings::{Closings, Pace, Ratios};
-use crate::costs::LocalCosts;
+use super::fit::{self, Fit};
+use super::memo::{Caller, Memo};
+use crate::closings::{Pace, Ratios};
 use crate::flag::{Flags, Intervals};
-use crate::row::Row;
+use crate::row::{Key, Prices, Row};
 use crate::valuation::LikelyClose;
 use crate::value::{Asking, Values};
 
 const PAST_MODELS_MAX: usize = 256;
 const CURRENT_DAYS: u32 = 60;
 
-/// A model that is fitted lazily, by the first request for its date.
-type LazyModel = Arc<OnceLock<Option<Arc<Model>>>>;
+/// The parameters for a date, which are fitted by the first request for it. Unlike a model, they
+/// keep no replaced block in memory.
+type PastFit = (i32, Arc<OnceLock<Option<Parameters>>>);
 
-/// What a fit needs of the rows of one block.
-pub(super) struct Evidence {
-    pub(super) block: Arc<Block>,
-    pub(super) closings: Closings,
-    pub(super) repeats: Vec<Repeat>,
-    pub(super) words: WordCounts,
-    pub(super) costs: LocalCosts,
-}
-
-fn market(blocks: &[Arc<Evidence>]) -> Market {
-    Market::new(blocks.iter().map(|one| one.block.clone()))
-}
-
-fn fit_words(blocks: &[Arc<Evidence>]) -> Option<WordWeights> {
-    let mut counts = WordCounts::default();
-    blocks.iter().for_each(|one| counts.merge(&one.words));
-    WordWeights::fit(&counts)
-}
+/// The blocks that a market reads, in the order of [`MarketId::blocks`].
+pub(super) type Blocks = Vec<(BlockId, Arc<Block>)>;
 
 /// An immutable snapshot of a market. The default is an empty one.
 #[derive(Default)]
 pub(crate) struct Fitted {
-    models: Models,
-    /// The date of the newest sale that is not in the future.
-    newest: Option<i32>,
+    pub(crate) fit: Arc<Fit>,
+    pub(super) blocks: Blocks,
+    market: Market,
+    /// Later sales are no comparables yet.
+    today: i32,
     pub(crate) model: Option<Arc<Model>>,
-    pub(crate) words: Option<WordWeights>,
-    closings: Closings,
-    /// The ratios that have been needed, which a ranking reads for every offer.
-    ratios: Mutex<BTreeMap<(BlockId, Pace), Option<Ratios>>>,
-    blend: Blend,
-    pub(crate) costs: LocalCosts,
-    memo: Memo,
-    past: Mutex<VecDeque<(i32, LazyModel)>>,
+    pub(super) memo: Memo,
+    models: Models,
+    past: Mutex<VecDeque<PastFit>>,
 }
 
 impl Fitted {
-    /// Fits a market to its sales or leases, ignoring those after `today`.
-    pub(super) fn new(blocks: &[Arc<Evidence>], today: i32) -> Fitted {
-        let sales = market(blocks);
-        let newest = sales.latest(1, today + 1).first().map(|sale| sale.day);
-        let repeats = blocks.iter().flat_map(|one| &one.repeats).filter(|it| it.resold_on <= today);
-        let repeats = deflated(repeats.copied().collect()).unwrap_or_default();
-        let blend = Blend::fit(&resales(&sales, &repeats));
-        let models = Models::new(sales);
-        let model = newest.and_then(|day| models.before(day + 1)).map(Arc::new);
-        let mut closings = Closings::default();
-        blocks.iter().for_each(|one| closings.merge(&one.closings));
-        let words = fit_words(blocks);
-        let costs = LocalCosts::merged(blocks.iter().map(|one| &one.costs));
-        Fitted { models, newest, model, words, costs, closings, blend, ..Fitted::default() }
+    /// `models` are those that the fit has left, if it was made from these blocks.
+    pub(super) fn new(fit: Arc<Fit>, blocks: Blocks, models: Option<Models>, today: i32) -> Fitted {
+        let market = Market::new(blocks.iter().map(|(_, block)| block.clone()));
+        let model = fit.parameters.as_ref().map(|it| Arc::new(it.model(&market, today + 1)));
+        let models = models.unwrap_or_else(|| Models::new(market.clone()));
+        Fitted { fit, blocks, market, today, model, models, ..Fitted::default() }
     }
 
-    /// Replaces the models with those of the homes on the market.
-    pub(super) fn with_offers(self, blocks: &[Arc<Evidence>]) -> Fitted {
-        let model = Model::from_asking_prices(&market(blocks)).map(Arc::new);
-        let costs = LocalCosts::merged(blocks.iter().map(|one| &one.costs));
-        Fitted { model, words: fit_words(blocks), costs, ..self }
+    /// Returns the snapshot with other blocks, whose comparables differ by `changed`. Also returns
+    /// the keys of the offers whose estimates it has had to drop.
+    pub(super) fn edited(&self, blocks: Blocks, changed: &[Sale]) -> (Fitted, Vec<Key>) {
+        let mut next = Fitted::new(self.fit.clone(), blocks, None, self.today);
+        let first_day = changed.iter().map(|sale| sale.day).min().unwrap_or(i32::MAX);
+        next.models = self.models.changed_since(next.market.clone(), first_day);
+        next.past().extend(self.past().iter().filter(|(day, _)| *day <= first_day).cloned());
+        let changed = self.model.as_ref().map(|model| ChangedSales::new(model, changed));
+        let (memo, evicted) = self.memo.after(changed.as_ref());
+        (Fitted { memo, ..next }, evicted)
+    }
+
+    /// Returns the snapshot for another date, and the number of sales that lie between the two.
+    pub(super) fn on(&self, today: i32) -> (Fitted, u64) {
+        let days = self.today.min(today) + 1..=self.today.max(today);
+        let sales = self.blocks.iter().flat_map(|(_, block)| block.sales());
+        let between = Vec::from_iter(sales.filter(|sale| days.contains(&sale.day)).copied());
+        let next = Fitted::new(self.fit.clone(), self.blocks.clone(), None, today);
+        // Only the model of the later date knows these sales. The clock may have gone back.
+        let later = if today > self.today { &next.model } else { &self.model };
+        let changed = later.as_ref().map(|model| ChangedSales::new(model, &between));
+        let memo = self.memo.after(changed.as_ref()).0;
+        (Fitted { memo, ..next }, between.len() as u64)
+    }
+
+    /// Returns by how much the number of comparables differs from that in the fit.
+    pub(super) fn drift(&self) -> u64 {
+        let blocks = self.blocks.iter().map(|(_, block)| block);
+        fit::count(blocks, self.today).abs_diff(self.fit.comparables)
+    }
+
+    /// Returns the number of dated prices in the market's own square.
+    pub(super) fn own_sales(&self, id: MarketId) -> usize {
+        if self.fit.prices == Prices::Offers {
+            // Any change to the sales of such a market causes a fit.
+            return self.fit.own_sales as usize;
+        }
+        let own = self.blocks.iter().filter(|(block, _)| MarketId::of(*block) == id);
+        own.map(|(_, block)| block.sales().len()).sum()
     }
 
     fn ratios(&self, home: &Home, asking: Asking) -> Option<Ratios> {
-        let newest = self.newest?;
-        let block = BlockId::of(home);
-        let pace = Pace::of(asking.days);
-        let mut known = self.ratios.lock().unwrap_or_else(PoisonError::into_inner);
-        *known.entry((block, pace)).or_insert_with(|| self.closings.ratios(block, pace, newest))
+        self.fit.ratios.get(BlockId::of(home), Pace::of(asking.days))
     }
 
     pub(crate) fn likely_close(&self, home: &Home, asking: Asking) -> Option<LikelyClose> {
@@ -103,12 +107,12 @@ impl Fitted {
         asking: Option<Asking>,
     ) -> Values {
         let ratios = asking.and_then(|asking| self.ratios(home, asking));
-        Values::of(home, intervals, asking, &self.blend, ratios)
+        Values::of(home, intervals, asking, &self.fit.blend, ratios)
     }
 
     /// Returns whether a sale on `day` is a fair test of the model, unlike a load of past sales.
     pub(super) fn is_current_on(&self, day: i32) -> bool {
-        self.newest.is_some_and(|newest| newest.abs_diff(day) <= CURRENT_DAYS)
+        self.fit.newest.is_some_and(|newest| newest.abs_diff(day) <= CURRENT_DAYS)
     }
 
     /// Returns the current model, or that of the sales before a date, which may require a fit.
@@ -117,16 +121,20 @@ impl Fitted {
         let Some(day) = closed_on.filter(|_| current.basis() == Basis::Sales) else {
             return Some(current);
         };
-        let fit = || self.models.before(day).map(Arc::new);
-        self.past_model(day).get_or_init(fit).clone()
+        let fit = || self.models.before(day).map(|model| Parameters::of(&model));
+        Some(Arc::new(self.past_fit(day).get_or_init(fit).as_ref()?.model(&self.market, day)))
     }
 
-    fn past_model(&self, day: i32) -> LazyModel {
-        let mut past = self.past.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, model)) = past.iter().find(|(known, _)| *known == day) {
-            return model.clone();
+    fn past(&self) -> MutexGuard<'_, VecDeque<PastFit>> {
+        self.past.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn past_fit(&self, day: i32) -> Arc<OnceLock<Option<Parameters>>> {
+        let mut past = self.past();
+        if let Some((_, fit)) = past.iter().find(|(known, _)| *known == day) {
+            return fit.clone();
         }
-        past.push_front((day, LazyModel::default()));
+        past.push_front((day, Arc::default()));
         past.truncate(PAST_MODELS_MAX);
         past[0].1.clone()
     }
@@ -137,15 +145,17 @@ impl Fitted {
 
     /// Returns the estimates that can flag a home.
     pub(crate) fn intervals(&self, home: &Home) -> Option<Intervals> {
-        home.is_located().then(|| self.estimates(home))?
+        home.is_located().then(|| self.estimates(home, Caller::Request))?
     }
 
-    /// Returns the estimates of an offer, which are made only once.
-    pub(super) fn estimates(&self, home: &Home) -> Option<Intervals> {
+    /// Returns the estimates of an offer, which are made again only after a sale near it.
+    pub(super) fn estimates(&self, home: &Home, caller: Caller) -> Option<Intervals> {
         let model = self.model.as_ref()?;
-        self.memo.get_or(home, || {
-            let as_is = self.interval(home)?;
-            Some(Intervals { as_is, after_repair: after_repair(model, home, &Choice::default()) })
+        self.memo.get_or(home, caller, || {
+            traced(model, home, |choice| {
+                let as_is = model.estimate_with(home, choice).ok()?.interval;
+                Some(Intervals { as_is, after_repair: after_repair(model, home, choice) })
+            })
         })
     }
 
@@ -154,9 +164,10 @@ impl Fitted {
     }
 
     pub(super) fn assess(&self, row: &Row) -> Option<Opportunity> {
-        let home = row.profile.as_ref().map(|_| &row.sale.home)?;
-        let flags = Flags::of(home, &self.intervals(home)?, row.sale.price.into())?;
+        let home = row.profile.as_ref().map(|_| &row.sale.home).filter(|it| it.is_located())?;
+        let intervals = self.estimates(home, Caller::Scoring)?;
+        let flags = Flags::of(home, &intervals, row.sale.price.into())?;
         let suspects = |weights: &WordWeights| weights.suspects(row.words, flags.caveats);
-        Opportunity::new(row, flags, self.words.as_ref().is_some_and(suspects))
+        Opportunity::new(row, flags, self.fit.words.as_ref().is_some_and(suspects))
     }
 }

@@ -5,10 +5,11 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Instant;
 
 use anyhow::Result;
-use platbook_valuation::{BlockId, MarketId};
+use platbook_valuation::MarketId;
 
-use super::fitted::Evidence;
-use super::{Fitted, own_blocks};
+use super::Fitted;
+use super::fit::Stamp;
+use super::schedule::Schedule;
 
 const GUESTS_MAX: usize = 8;
 
@@ -38,46 +39,27 @@ impl Guest {
 #[derive(Default)]
 pub(super) struct Layer {
     pub(super) markets: BTreeMap<MarketId, Arc<Fitted>>,
-    pub(super) blocks: BTreeMap<BlockId, Arc<Evidence>>,
-    pub(super) stale_blocks: BTreeSet<BlockId>,
+    /// The held markets that have a stored fit, and the one that is getting its first.
+    pub(super) schedules: BTreeMap<MarketId, Schedule>,
+    /// The markets that must be fitted at once.
     pub(super) stale_markets: BTreeSet<MarketId>,
+    /// The newest fit of each market among the other members of the group.
+    pub(super) offered: BTreeMap<MarketId, Stamp>,
     /// The most recently used comes first.
     guests: VecDeque<(MarketId, Arc<Guest>)>,
 }
 
 impl Layer {
-    pub(super) fn comparables(&self, id: MarketId) -> usize {
-        let blocks = own_blocks(id).filter_map(|block| self.blocks.get(&block));
-        blocks.map(|one| one.block.sales().len()).sum()
+    /// Returns whether another holder has a newer fit than this replica.
+    pub(super) fn is_superseded(&self, id: MarketId) -> bool {
+        let stamps = self.offered.get(&id).zip(self.schedules.get(&id));
+        stamps.is_some_and(|(offered, own)| offered.supersedes(own.stamp))
     }
 
-    /// Clears the stale mark of a market, and returns whether it must be fitted.
-    pub(super) fn take_stale(&mut self, id: MarketId) -> bool {
-        self.stale_markets.remove(&id) || !self.markets.contains_key(&id)
-    }
-
-    /// Clears the stale mark of a block, and returns it unless it must be loaded.
-    pub(super) fn current_block(&mut self, id: BlockId) -> Option<Arc<Evidence>> {
-        let is_stale = self.stale_blocks.remove(&id);
-        self.blocks.get(&id).filter(|_| !is_stale).cloned()
-    }
-
-    /// Adds a market with its blocks, which the release of a neighbour may have dropped.
-    pub(super) fn insert(
-        &mut self,
-        id: MarketId,
-        fitted: Arc<Fitted>,
-        blocks: Vec<(BlockId, Arc<Evidence>)>,
-    ) {
-        self.markets.insert(id, fitted);
-        self.blocks.extend(blocks);
-        self.invalidate_guest(id, false);
-    }
-
-    pub(super) fn invalidate(&mut self, markets: &[MarketId]) {
-        self.stale_markets.extend(markets);
-        self.stale_blocks.extend(self.blocks.keys());
-        self.forget_guests();
+    /// Returns the markets that await a fit of their own or that of another holder.
+    pub(super) fn pending(&self) -> impl Iterator<Item = MarketId> {
+        let superseded = self.offered.keys().filter(|id| self.is_superseded(**id));
+        self.stale_markets.iter().chain(superseded).copied()
     }
 
     pub(super) fn forget_guests(&mut self) {
@@ -86,11 +68,8 @@ impl Layer {
 
     pub(super) fn release(&mut self, id: MarketId) {
         self.stale_markets.remove(&id);
-        for block in self.markets.remove(&id).into_iter().flat_map(|_| id.blocks()) {
-            if !MarketId::reading(block).iter().any(|other| self.markets.contains_key(other)) {
-                self.blocks.remove(&block);
-            }
-        }
+        self.markets.remove(&id);
+        self.schedules.remove(&id);
     }
 
     pub(super) fn guest(&mut self, id: MarketId) -> Arc<Guest> {

@@ -4,23 +4,18 @@
 //! coordinates or without nearby prices is valued where its ZIP has the most. Such reads are rare,
 //! and go to a replica that stores the block.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-use anyhow::{Context, Result, ensure};
-use platbook_valuation::internal::{WordCounts, repeat_sales};
-use platbook_valuation::{Block, BlockId, Home, MarketId};
+use anyhow::{Context, Result};
+use platbook_valuation::{BlockId, Home, MarketId};
 
-use super::fitted::Evidence;
 use super::{Engine, Fitted, Tenure};
-use crate::closings::Closings;
-use crate::costs::CostSamples;
 use crate::database::{Place, RowPage};
-use crate::row::{Key, Row, Source, block_of, key};
+use crate::row::{Key, Row, block_of};
 
 /// A market with rows from other replicas learns of no change, so it is kept only for this many
-/// times the duration of its fit.
+/// times the duration of its load.
 const GUEST_LIFETIME_FITS: u32 = 20;
 
 /// The other replicas. Calls block, and fail if no replica that stores the block answers.
@@ -29,6 +24,9 @@ pub(crate) trait Holders: Send + Sync {
     fn page(&self, first: Key, last: Key) -> Result<RowPage>;
 
     fn count(&self, place: Place, block: BlockId) -> Result<u64>;
+
+    /// Returns the stored form of the newest fit of a market.
+    fn fit(&self, tenure: Tenure, id: MarketId) -> Result<Vec<u8>>;
 }
 
 impl Engine {
@@ -72,40 +70,7 @@ impl Engine {
         }
     }
 
-    pub(super) fn load(&self, block: BlockId, sources: &[Source]) -> Result<Arc<Evidence>> {
-        let holders = self.holders_of(block)?;
-        let (mut sales, mut closings) = (Vec::new(), Closings::default());
-        let mut costs = CostSamples::default();
-        let mut words = WordCounts::default();
-        let mut offers = HashMap::new();
-        for keys in sources.iter().map(|source| source.keys(block)) {
-            let mut next = Some(*keys.start());
-            while let Some(first) = next {
-                let rows;
-                (rows, next) = match holders {
-                    Some(holders) => holders.page(first, *keys.end())?,
-                    None => self.database.page(first..=*keys.end())?,
-                };
-                for row in rows.iter().filter(|row| row.evidence().is_some()) {
-                    sales.push(row.sale);
-                    closings.add(row);
-                    costs.add(&row.sale, row.public_costs());
-                    offers.insert(key(&row.sale), row.last_offer());
-                    words.add(row.words, row.sale.home.details().caveats);
-                }
-            }
-        }
-        let is_whole = holders.is_some() || self.database.catalog().has(block);
-        ensure!(is_whole, "the market has moved to other replicas");
-        let block = Arc::new(Block::new(sales));
-        let mut repeats = repeat_sales(&block);
-        for repeat in &mut repeats {
-            (repeat.asking_price, repeat.days) = offers[&key(&repeat.first)];
-        }
-        Ok(Arc::new(Evidence { block, closings, repeats, words, costs: costs.medians() }))
-    }
-
-    /// Returns the market of a home. One that is not in memory is fitted for the occasion.
+    /// Returns the market of a home. One that is not in memory is loaded for the occasion.
     pub(crate) fn market(&self, tenure: Tenure, home: &Home, today: i32) -> Result<Arc<Fitted>> {
         self.market_by_id(tenure, self.market_of(tenure, home)?, today)
     }
@@ -131,12 +96,15 @@ impl Engine {
         guest.get_or_fit(|| {
             let started = Instant::now();
             let is_local = self.database.catalog().has_market(id);
-            let blocks = id.blocks().map(|block| self.load(block, tenure.sources()));
-            let fitted = self.fit(tenure, id, &blocks.collect::<Result<Vec<_>>>()?, today)?;
+            let fitted = match self.stored_fit(tenure, id)?.or_else(|| self.holder_fit(tenure, id))
+            {
+                Some((_, fit)) => self.restore(id, fit, today)?,
+                None => self.fit(tenure, id, today)?,
+            };
             if !is_local {
                 guest.expire_at(started + started.elapsed() * GUEST_LIFETIME_FITS);
             }
-            Ok(fitted)
+            Ok(Arc::new(fitted))
         })
     }
 }

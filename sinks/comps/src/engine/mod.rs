@@ -1,21 +1,28 @@
 //! The models and flagged listings that are derived from the database.
 //!
-//! A `commit` scores the changed listings with the current models, and queues the markets whose
-//! sales changed. A `refit` replaces a market's model and rescores its listings in the background.
-//! Both concern only this replica's `share` of the markets, which also decides its `storage`. Once
-//! the queue is empty, the state depends only on the rows and the date, so replicas agree. The
+//! A valuation is a function of a market's `fit` and of its current sales. A `commit` scores the
+//! changed offers, and `revalue` applies its changed sales to the markets in memory. A `refit` runs
+//! in the background when the `schedule` asks for one, and `publish` puts its result to use. All
+//! this concerns only this replica's `share` of the markets, which also decides its `storage`.
+//!
+//! Once no market is pending, the state depends only on the fits, the rows and the date. The
 //! exceptions are the times of flags and of price changes, which record what a replica saw.
 //!
 //! All methods that take the database or fit a model block.
 
 mod commit;
+mod evidence;
+mod fit;
 mod fitted;
+mod journal;
 mod layer;
 mod lookup;
 mod memo;
 mod offers;
-mod pace;
+mod publish;
 mod refit;
+mod revalue;
+mod schedule;
 mod scorecard;
 mod share;
 mod storage;
@@ -23,19 +30,21 @@ mod storage;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use anyhow::Result;
 use platbook_protocol::TimeMs;
 use platbook_protocol::internal::follow_time;
-use platbook_valuation::{BlockId, Identity, MODEL_VERSION, MarketId};
+use platbook_valuation::{Block, BlockId, Identity, MODEL_VERSION, MarketId};
 
 use self::commit::Unflagged;
+pub(crate) use self::fit::Stamp;
+use self::fitted::Blocks;
 pub(crate) use self::fitted::Fitted;
 use self::layer::Layer;
 pub(crate) use self::lookup::Holders;
 pub(crate) use self::offers::Markets;
-use self::pace::Pace;
+use self::refit::{Task, Work};
 pub(crate) use self::scorecard::RunningAccuracy;
 use self::scorecard::Scorecard;
 pub(crate) use self::share::Summary;
@@ -43,14 +52,14 @@ pub(crate) use self::storage::Load;
 pub(crate) use crate::board::{Board, Opportunity, Rank, Ranked};
 use crate::database::{Database, Position, StoredFlag};
 pub(crate) use crate::row::Tenure;
-use crate::row::{Key, Row, Source};
+use crate::row::{Key, Prices, Row, Source};
 
 #[derive(Default)]
 pub(crate) struct State {
     pub(crate) position: Position,
     /// Every write acknowledged before this time is applied. It is 0 until the sink has caught up.
     pub(crate) resolved_ms: u64,
-    /// The date for which the markets that are not queued were fitted.
+    /// The date up to which sales are comparables in the markets that are in memory.
     day: i32,
     /// All markets that have read any listing, on this replica or another in its group.
     pub(crate) known: BTreeSet<MarketId>,
@@ -65,15 +74,19 @@ pub(crate) struct State {
     pub(crate) unflagged: Unflagged,
     pub(crate) scorecard: Scorecard,
     pub(crate) refits: u64,
+    /// The number of offers that were rescored because they are within the reach of a sale.
+    pub(crate) revalued: u64,
     /// The number of listings that were read for newly assigned markets.
     pub(crate) loaded: u64,
     sales: Layer,
     leases: Layer,
-    refitting: Option<MarketId>,
-    /// A market without an entry may be refitted at once.
-    paces: BTreeMap<MarketId, Pace>,
-    /// The rows that commits have scored since the running refit published its model.
-    rescored: BTreeSet<Key>,
+    /// The comparables of the markets in memory, which overlapping markets share.
+    blocks: BTreeMap<(Prices, BlockId), Arc<Block>>,
+    /// The markets whose fits stand, but whose offers must all be rescored.
+    outdated: BTreeSet<MarketId>,
+    work: Option<Work>,
+    /// How much later than scheduled this replica makes its daily fits.
+    delay_ms: u64,
 }
 
 impl State {
@@ -87,9 +100,37 @@ impl State {
         self.unscored.get(&id).is_some_and(|keys| !keys.is_empty())
     }
 
+    /// Returns the markets whose valuations or flags are about to change without a further write.
+    /// A daily fit does not count.
     pub(crate) fn pending(&self) -> BTreeSet<MarketId> {
-        let stale = self.sales.stale_markets.iter().chain(&self.leases.stale_markets);
-        stale.chain(self.unscored.keys()).copied().chain(self.refitting).collect()
+        let work = self.work.as_ref().filter(|work| work.task != Task::DailyFit);
+        let unfitted = self.sales.pending().chain(self.leases.pending());
+        let unscored = self.unscored.keys().chain(&self.outdated).copied();
+        unfitted.chain(unscored).chain(work.map(|work| work.market)).collect()
+    }
+
+    fn is_working_on(&self, id: MarketId) -> bool {
+        self.work.as_ref().is_some_and(|work| work.market == id)
+    }
+
+    /// Replaces each block with the one in memory, if there is one.
+    fn current_blocks(&self, prices: Prices, blocks: Blocks) -> Blocks {
+        let current = |(id, own)| (id, self.blocks.get(&(prices, id)).cloned().unwrap_or(own));
+        blocks.into_iter().map(current).collect()
+    }
+
+    /// Frees the blocks of a market that no snapshot uses any longer.
+    fn drop_unread_blocks(&mut self, id: MarketId) {
+        for block in id.blocks() {
+            let readers = MarketId::reading(block);
+            for prices in Prices::ALL {
+                let markets = &self.layer(prices.tenure()).markets;
+                let mut loaded = readers.iter().filter_map(|reader| markets.get(reader));
+                if !loaded.any(|fitted| fitted.fit.prices == prices) {
+                    self.blocks.remove(&(prices, block));
+                }
+            }
+        }
     }
 
     /// Adds markets, and queues those that are new and belong to this replica.
@@ -114,6 +155,10 @@ impl State {
     fn set(&mut self, id: MarketId, key: Key, opportunity: Option<Opportunity>, at: u64) {
         let Some(board) = self.boards.get_mut(&id) else { return };
         if let Some(new) = opportunity {
+            // Rewriting an equal flag would also discard the market's sorted lists.
+            if board.opportunities.get(&key).is_some_and(|old| **old == new) {
+                return;
+            }
             let since = new.price_age.map_or(self.resolved_ms, |age| age.written_at).max(at);
             let at = *board.flagged_at.entry(key).or_insert(since);
             let Opportunity { price, flags, has_suspect_words, .. } = new;
@@ -128,7 +173,7 @@ impl State {
 }
 
 /// Returns the blocks whose homes a market values.
-fn own_blocks(id: MarketId) -> impl Iterator<Item = BlockId> {
+pub(crate) fn own_blocks(id: MarketId) -> impl Iterator<Item = BlockId> {
     id.blocks().filter(move |block| MarketId::of(*block) == id)
 }
 
@@ -146,7 +191,11 @@ pub(crate) struct Engine {
 impl Engine {
     /// Opens an engine. If the markets are divided, it takes on new ones only when assigned.
     pub(crate) fn new(database: Database, holders: Option<Box<dyn Holders>>) -> Result<Engine> {
-        let state = State { assigned: holders.is_some().then(BTreeSet::new), ..State::default() };
+        let mut state = State::default();
+        if holders.is_some() {
+            state.assigned = Some(BTreeSet::new());
+            state.delay_ms = rand::random_range(0..schedule::DELAY_MS_MAX);
+        }
         let mut inputs = platbook_listing::mapping().fingerprint() ^ Identity::hash(MODEL_VERSION);
         database.scan(Source::Imported.all_keys(), &mut |Row { sale, .. }| {
             let summary = (sale.home.coordinates(), sale.home.area, sale.price, sale.day);

@@ -8,6 +8,7 @@ use anyhow::Result;
 use platbook_criteria::internal::Activity;
 use platbook_valuation::{Basis, BlockId, Home, MarketId};
 
+use super::memo::Caller;
 use super::{Engine, Fitted, Tenure, own_blocks};
 use crate::flag::Intervals;
 use crate::relisting::{Spell, Unsold};
@@ -48,7 +49,7 @@ impl Engine {
     }
 
     /// Visits rows until `visit` returns false. Each range lies within one block.
-    fn visit(
+    pub(super) fn visit(
         &self,
         ranges: impl Iterator<Item = RangeInclusive<Key>>,
         visit: &mut dyn FnMut(Row) -> Result<bool>,
@@ -115,7 +116,7 @@ impl<'a> Markets<'a> {
     /// Estimates a home from its neighbours, or else from its ZIP.
     pub(crate) fn estimate(&mut self, home: &Home) -> Result<Option<(Intervals, Basis)>> {
         let by = |market: Arc<Fitted>, home: &Home| {
-            Some((market.estimates(home)?, market.model.as_ref()?.basis()))
+            Some((market.estimates(home, Caller::Request)?, market.model.as_ref()?.basis()))
         };
         if let found @ Some(_) = by(self.of(home)?, home) {
             return Ok(found);

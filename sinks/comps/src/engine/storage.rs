@@ -9,6 +9,7 @@ use anyhow::{Result, ensure};
 use platbook_protocol::Zip;
 use platbook_valuation::{BlockId, MarketId};
 
+use super::revalue::Changes;
 use super::{Engine, State};
 use crate::database::{Directory, Origin, Standing};
 use crate::row::{Row, Update};
@@ -117,9 +118,11 @@ impl Engine {
         let mut position = self.database.position()?;
         let committed = self.database.commit(updates, by, &mut position)?;
         self.state_mut().discover(committed.discovered.into_iter().flat_map(MarketId::reading));
+        let mut changes = Changes::default();
         for change in committed.replaced.iter().filter(|change| change.old != change.new) {
-            self.replace(change)?;
+            self.replace(change, &mut changes)?;
         }
+        self.revalue(changes, false)?;
         let mut state = self.state_mut();
         state.loaded += committed.replaced.len() as u64;
         state.position.edits = position.edits;

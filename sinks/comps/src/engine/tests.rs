@@ -2,9 +2,10 @@
 
 mod bench;
 mod division;
+mod fits;
 mod formats;
-mod postponement;
 mod relistings;
+mod sales;
 
 use std::path::Path;
 
@@ -19,6 +20,8 @@ use crate::profile::Locality;
 use crate::row::{Update, write_hash};
 
 const TODAY: i32 = 20_000;
+const DAY_MS: u64 = 86_400_000;
+const NOW: TimeMs = TimeMs(TODAY as u64 * DAY_MS);
 
 fn open(dir: &Path) -> (Engine, Position) {
     let engine = Engine::new(Database::open(dir).unwrap(), None).unwrap();
@@ -86,7 +89,7 @@ fn assert_equals_rebuild(engine: &Engine, last: Vec<Update>) {
     let (rebuilt, position) = open(dir.path());
     rebuilt.commit(last, position).unwrap();
     let [found, expected] = [engine, &rebuilt].map(|engine| {
-        engine.refit_pending(TODAY).unwrap();
+        engine.refit_pending(NOW).unwrap();
         // A rebuild has not seen the earlier prices.
         let ageless =
             |(_, one)| Opportunity { price_age: None, history: Default::default(), ..one };
@@ -114,12 +117,13 @@ fn a_shuffled_feed_with_a_restart_and_concurrent_refits_equals_a_rebuild() {
         let (engine, position) = open(dir.path());
         for batches in updates.chunks(400) {
             std::thread::scope(|scope| {
-                scope.spawn(|| engine.refit_pending(TODAY).unwrap());
+                scope.spawn(|| engine.refit_pending(NOW).unwrap());
                 for batch in batches.chunks(50) {
                     engine.commit(batch.to_vec(), position.clone()).unwrap();
                 }
             });
         }
+        engine.request_fits();
         assert_equals_rebuild(&engine, feed(700, 3, statuses));
     }
 }
@@ -129,7 +133,7 @@ fn a_new_snapshot_replaces_newer_revisions_and_removes_absent_listings() {
     let dir = tempfile::tempdir().unwrap();
     let (engine, mut position) = open(dir.path());
     engine.commit(feed(800, 9, MIXED), position.clone()).unwrap();
-    engine.refit_pending(TODAY).unwrap();
+    engine.refit_pending(NOW).unwrap();
     position.begin_snapshot();
     engine.commit(feed(700, 1, MIXED), position.clone()).unwrap();
     position.is_complete = true;
@@ -148,7 +152,7 @@ fn a_flag_keeps_its_time_across_edits_and_restarts_until_it_ends() {
         offer
     };
     let times = |engine: &Engine| {
-        engine.refit_pending(TODAY).unwrap();
+        engine.refit_pending(NOW).unwrap();
         flags(engine).into_iter().map(|(at, _)| at).collect::<Vec<_>>()
     };
     let steps = [(10, 200, vec![10]), (20, 190, vec![10]), (30, 300, vec![]), (40, 200, vec![40])];
@@ -180,7 +184,7 @@ fn a_change_to_only_the_words_of_sales_refits_their_market() {
         }
     }
     engine.commit(updates, position).unwrap();
-    engine.refit_pending(TODAY).unwrap();
+    engine.refit_pending(NOW).unwrap();
     assert!(flags(&engine).iter().all(|(_, one)| !one.has_suspect_words));
 }
 
@@ -194,12 +198,12 @@ fn new_offers(revision: u64) -> Vec<Update> {
 fn fitted(dir: &Path) -> (Engine, Position) {
     let (engine, position) = open(dir);
     engine.commit(feed(700, 1, MIXED), position.clone()).unwrap();
-    engine.refit_pending(TODAY).unwrap();
+    engine.refit_pending(NOW).unwrap();
     (engine, position)
 }
 
 #[test]
-fn a_restart_keeps_the_flags_and_refits_only_after_a_crash() {
+fn a_restart_keeps_the_flags_and_rescores_only_after_a_crash() {
     let dir = tempfile::tempdir().unwrap();
     let before = flags(&fitted(dir.path()).0);
     let (engine, position) = open(dir.path());
@@ -217,23 +221,6 @@ fn a_restart_keeps_the_flags_and_refits_only_after_a_crash() {
 }
 
 #[test]
-fn a_restart_keeps_the_model_that_a_request_has_fitted_unless_its_sales_have_changed() {
-    for has_changed in [false, true] {
-        let dir = tempfile::tempdir().unwrap();
-        drop(fitted(dir.path()));
-        let (engine, position) = open(dir.path());
-        let id = *engine.state().held.iter().find(|(_, held)| held.has_model).unwrap().0;
-        let requested = engine.market_by_id(Tenure::Sale, id, TODAY).unwrap();
-        if has_changed {
-            engine.commit(feed(700, 2, MIXED), position).unwrap();
-        }
-        engine.load_models(TODAY).unwrap();
-        let is_shared = std::sync::Arc::ptr_eq(&requested, &engine.state().sales.markets[&id]);
-        assert_eq!(is_shared, !has_changed);
-    }
-}
-
-#[test]
 fn a_further_cut_stays_listed_before_the_model_is_loaded_and_after_a_crash() {
     let dir = tempfile::tempdir().unwrap();
     let offer = |revision: u64| {
@@ -248,7 +235,7 @@ fn a_further_cut_stays_listed_before_the_model_is_loaded_and_after_a_crash() {
     };
     let (engine, position) = open(dir.path());
     engine.commit([feed(300, 1, &["Closed"]), vec![offer(1)]].concat(), position).unwrap();
-    engine.refit_pending(TODAY).unwrap();
+    engine.refit_pending(NOW).unwrap();
     drop(engine);
     let (engine, position) = open(dir.path());
     engine.commit(vec![offer(2)], position.clone()).unwrap();
@@ -271,7 +258,7 @@ fn a_market_is_kept_until_others_hold_it_and_is_current_when_it_returns() {
     let earlier = estimate();
     engine.commit(feed(700, 2, MIXED), position).unwrap();
     let as_guest = estimate();
-    assert!(engine.state().pending().is_empty() && engine.state().sales.blocks.is_empty());
+    assert!(engine.state().pending().is_empty() && engine.state().blocks.is_empty());
     engine.assign(all, &BTreeSet::new());
     assert_equals_rebuild(&engine, feed(700, 2, MIXED));
     assert!(estimate() == as_guest && as_guest != earlier);

@@ -32,7 +32,7 @@ use tokio_util::sync::CancellationToken;
 use self::absences::Absences;
 pub(crate) use self::reads::{BlockingGroup, Read, version};
 use self::share::Share;
-use crate::engine::{Engine, State, Summary};
+use crate::engine::{Engine, Stamp, State, Summary, Tenure};
 
 /// The routes between members. Their messages are not part of the API.
 pub(crate) const PEER_PATH: &str = "/v1/comps/peer-1";
@@ -68,6 +68,9 @@ pub(crate) struct Holdings {
     pub(crate) listings: Option<Vec<(MarketId, u64)>>,
     #[serde(default)]
     known: BTreeSet<MarketId>,
+    /// Empty from a release that does not store its fits.
+    #[serde(default)]
+    fits: Vec<(Tenure, MarketId, Stamp)>,
     is_lagging: bool,
     inputs: u64,
     instance: u64,
@@ -86,10 +89,16 @@ impl Holdings {
             pending: state.pending(),
             listings,
             known: state.known.clone(),
+            fits: state.fits(),
             is_lagging: is_lagging(&state, monitor),
             inputs: engine.inputs,
             instance: *INSTANCE,
         }
+    }
+
+    /// Returns the fits that other holders may take. Those of a lagging member lack sales.
+    pub(crate) fn offered_fits(&self) -> &[(Tenure, MarketId, Stamp)] {
+        if self.is_lagging { &[] } else { &self.fits }
     }
 
     fn has(&self, market: MarketId) -> bool {
@@ -251,6 +260,7 @@ impl Group {
                 }
                 unreachable.insert(member);
             }
+            engine.offer_fits(self.peers().values().flat_map(Holdings::offered_fits).copied());
             let own = Holdings::of(engine, monitor);
             members.extend(absences.awaited(&members, &self.peers(), &own, Instant::now()));
             members.retain(|member| !self.directory().incompatible.contains(member));

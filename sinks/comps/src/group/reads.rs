@@ -19,7 +19,7 @@ use tokio::runtime::Handle;
 
 use super::Group;
 use crate::database::{Directory, Place, RowPage, Standing};
-use crate::engine::{Engine, Holders};
+use crate::engine::{Engine, Holders, Tenure, own_blocks};
 use crate::row::{Key, block_of};
 
 const ROSTER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -37,6 +37,8 @@ pub(crate) enum Read {
     Revisions { blocks: BTreeSet<BlockId>, first: String, min_at: u64 },
     /// The [`Directory`], if the member has the same inputs.
     Directory { inputs: u64 },
+    /// The stored fit of the market that values a block.
+    Fit { tenure: Tenure, block: BlockId },
 }
 
 /// The revisions of some live listings, and the ID at which more follow.
@@ -83,6 +85,9 @@ impl Read {
                 let token = position.token.filter(|_| is_usable && inputs == engine.inputs);
                 codec::encode(&token.map(|token| database.directory(token)))
             }
+            Read::Fit { tenure, block } => {
+                codec::encode(&engine.fit_record(tenure, MarketId::of(block))?)
+            }
         })
     }
 }
@@ -115,6 +120,20 @@ impl Group {
 
     pub(crate) async fn rows(&self, first: Key, last: Key) -> Result<RowPage> {
         self.read_block(block_of(first), Read::Rows { first, last }).await
+    }
+
+    /// Reads the newest fit of a market that another member has offered.
+    async fn fit(&self, tenure: Tenure, id: MarketId) -> Result<Vec<u8>> {
+        let newest = {
+            let directory = self.directory();
+            let offers = directory.holdings.iter().filter_map(|(member, held)| {
+                let found = held.offered_fits().iter().find(|it| (it.0, it.1) == (tenure, id));
+                found.map(|(.., stamp)| (*stamp, member.clone()))
+            });
+            offers.max()
+        };
+        let ((_, member), block) = newest.zip(own_blocks(id).next()).context(NO_HOLDER)?;
+        self.read(&member, &Read::Fit { tenure, block }).await
     }
 
     /// Returns the version of a listing if it is live in one of `blocks`.
@@ -221,5 +240,9 @@ impl Holders for BlockingGroup {
 
     fn count(&self, place: Place, block: BlockId) -> Result<u64> {
         self.runtime.block_on(self.group.read_block(block, Read::Count { place, block }))
+    }
+
+    fn fit(&self, tenure: Tenure, id: MarketId) -> Result<Vec<u8>> {
+        self.runtime.block_on(self.group.fit(tenure, id))
     }
 }

@@ -1,4 +1,4 @@
-//! Measures CPU time per estimate and memory per listing, with the service's engine and database.
+//! Measures CPU time per estimate and per sale, and memory per listing, with the service's engine.
 //!
 //! All listings are in one metropolitan area: 80% are comparable sales and 20% are on the market.
 
@@ -6,12 +6,13 @@ use platbook_program::output;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
-use super::{TODAY, Tenure, open, update};
+use super::{NOW, TODAY, Tenure, open, update};
 use crate::sink::BATCH_UPDATES_MAX;
 
 const SIZES: [usize; 2] = [100_000, 1_000_000];
 const SPREAD_DEGREES: f64 = 0.5;
 const ESTIMATES: usize = 10_000;
+const SALES: usize = 50;
 
 /// Returns the first number after `label` in a file.
 fn number(path: &str, label: &str) -> f64 {
@@ -38,11 +39,11 @@ fn comps_benchmark_cpu_and_memory() {
             let batch = listings.by_ref().take(BATCH_UPDATES_MAX).collect();
             engine.commit(batch, position.clone()).unwrap();
         }
-        engine.refit_pending(TODAY).unwrap();
-        // Memory peaks when a refit holds the old and the new copy of every block.
+        engine.refit_pending(NOW).unwrap();
+        // Memory peaks when a fit holds the old and the new copy of every block, as after a load.
         engine.invalidate_all();
         let started = cpu_ms();
-        engine.refit_pending(TODAY).unwrap();
+        engine.refit_pending(NOW).unwrap();
         let refitted = cpu_ms();
         assert!(subjects.iter().all(|home| {
             engine.market(Tenure::Sale, home, TODAY).unwrap().interval(home).is_some()
@@ -56,6 +57,15 @@ fn comps_benchmark_cpu_and_memory() {
             peak / 1e6
         );
         output::line(&report).unwrap();
+        let started = cpu_ms();
+        for id in size..size + SALES {
+            let sale =
+                update(&mut StdRng::seed_from_u64(id as u64), 9 * id, 1, "Closed", SPREAD_DEGREES);
+            engine.commit(vec![sale], position.clone()).unwrap();
+        }
+        assert!(engine.state().pending().is_empty());
+        let each = (cpu_ms() - started) / SALES as f64;
+        output::line(&format!("{size} listings: {each:.1} ms of CPU per sale")).unwrap();
         peak
     });
     let bytes = (large - small) / (SIZES[1] - SIZES[0]) as f64;

@@ -25,6 +25,10 @@ impl Holders for Neighbour {
     fn count(&self, place: Place, block: BlockId) -> Result<u64> {
         self.0.database.count(place, block)
     }
+
+    fn fit(&self, tenure: Tenure, id: MarketId) -> Result<Vec<u8>> {
+        self.0.fit_record(tenure, id)?.ok_or_else(|| anyhow::anyhow!("the market is not held"))
+    }
 }
 
 fn zip_at(longitude: f64) -> Zip {
@@ -130,7 +134,8 @@ impl Pair {
     fn assert_agreement(&self, longitudes: &[f64]) {
         let own = markets(longitudes);
         let [found, expected] = [&self.part, &*self.whole].map(|engine| {
-            engine.refit_pending(TODAY).unwrap();
+            engine.request_fits();
+            engine.refit_pending(NOW).unwrap();
             let offers = |board: &Board| {
                 Vec::from_iter(board.opportunities.values().map(|one| (one.id.clone(), one.flags)))
             };
@@ -210,7 +215,7 @@ fn a_gained_market_is_fitted_only_after_its_load_and_misses_no_concurrent_change
     ];
     pair.commit(changes.clone());
     pair.part.commit_load(&load, country(), Origin::Load).unwrap();
-    pair.part.refit_pending(TODAY).unwrap();
+    pair.part.refit_pending(NOW).unwrap();
     assert!(pair.part.state().held.keys().eq(&markets(&[WEST])));
     pair.part.commit_load(&load, changes, Origin::Recheck).unwrap();
     pair.part.finish_load(&load).unwrap();
@@ -274,9 +279,46 @@ fn a_home_in_a_dropped_market_is_valued_from_the_rows_of_its_holders() {
 }
 
 #[test]
+fn the_holders_of_a_market_take_its_newest_fit_whatever_their_clocks() {
+    let pair = Pair::start();
+    let share = || pair.part.offer_fits(pair.whole.state().fits());
+    let estimates = || {
+        [&pair.part, &*pair.whole].map(|engine| {
+            engine.refit_pending(NOW).unwrap();
+            let home = home(WEST);
+            engine.market(Tenure::Sale, &home, TODAY).unwrap().interval(&home).unwrap()
+        })
+    };
+    // The first holder's fit lacks a sale, so a fit of the new holder's own would differ.
+    pair.whole.refit_pending(NOW).unwrap();
+    pair.commit(vec![listing(900, 5_000, "Closed", WEST)]);
+    share();
+    let [gained, first] = estimates();
+    assert_eq!(gained, first);
+
+    pair.whole.request_fits();
+    pair.whole.refit_pending(TimeMs(NOW.0 - 1_000)).unwrap();
+    share();
+    assert_eq!(pair.part.state().pending(), markets(&[WEST]));
+    let [taken, second] = estimates();
+    assert!(taken == second && second != first);
+    assert!(pair.part.state().refits == 0 && pair.part.state().pending().is_empty());
+
+    // A holder that has died since its offer supplies nothing.
+    pair.commit(vec![listing(902, 9_000, "Closed", WEST)]);
+    let before = estimates()[0];
+    pair.whole.request_fits();
+    pair.whole.refit_pending(NOW).unwrap();
+    share();
+    pair.whole.assign(BTreeSet::new(), &markets(&[WEST, EAST]));
+    assert_eq!(estimates()[0], before);
+    assert!(pair.part.state().pending().is_empty());
+}
+
+#[test]
 fn the_feed_may_not_skip_a_listing_that_another_replica_may_have_flagged() {
     let pair = Pair::start();
-    pair.part.refit_pending(TODAY).unwrap();
+    pair.part.refit_pending(NOW).unwrap();
     let moves = vec![listing(3, 2, "Pending", WEST), listing(8, 2, "Active", EAST)];
     pair.commit([moves, vec![listing(4, 2, "Pending", WEST)]].concat());
     let is_skipped = |id: usize| {

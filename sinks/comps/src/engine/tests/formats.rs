@@ -45,12 +45,28 @@ fn sample_flag(dir: &Path) -> (u64, Opportunity) {
 }
 
 #[test]
-fn the_stored_samples_of_formats_5_to_7_have_their_flags() {
+fn the_stored_samples_of_formats_5_to_8_have_their_flags() {
     let earlier = sample("comps-5");
     assert_eq!(sample_flag(earlier.path()), sample_flag(earlier.path()));
-    for name in ["comps-6", "comps-7"] {
+    for name in ["comps-6", "comps-7", "comps-8"] {
         assert!(sample_flag(sample(name).path()).1.has_suspect_words);
     }
+}
+
+#[test]
+fn a_fit_is_read_from_format_8_and_made_once_for_an_earlier_format() {
+    let [earlier, stored] = ["comps-7", "comps-8"].map(|name| {
+        let dir = sample(name);
+        let (engine, _) = open(dir.path());
+        let today = engine.state().day;
+        let offer = engine.database.page(Source::Offered.all_keys()).unwrap().0.remove(0);
+        engine.market(Tenure::Sale, &offer.sale.home, today).unwrap();
+        engine.load_models(TimeMs(today as u64 * DAY_MS)).unwrap();
+        let fitted = engine.market(Tenure::Sale, &offer.sale.home, today).unwrap();
+        let estimate = fitted.interval(&offer.sale.home).unwrap().estimate.round();
+        (estimate, fitted.assess(&offer).unwrap().has_suspect_words, engine.state().refits)
+    });
+    assert_eq!([earlier, stored], [(earlier.0, true, 1), (earlier.0, true, 0)]);
 }
 
 #[test]

@@ -84,7 +84,7 @@ async fn balance(members: &[Service]) {
     }
 }
 
-/// Adds a sale to every market, and returns the number of refits of the busiest member.
+/// Adds a sale to every market, and returns the number of fits of the busiest member on request.
 async fn busiest(store: &Store, members: &[Service], sale: &[Value]) -> f64 {
     let refits = async || {
         balance(members).await;
@@ -97,6 +97,9 @@ async fn busiest(store: &Store, members: &[Service], sale: &[Value]) -> f64 {
     };
     let before = refits().await;
     store.write(&everywhere(sale, MARKETS)).await;
+    for member in members {
+        member.fit().await;
+    }
     refits().await.iter().zip(before).map(|(after, before)| after - before).fold(0.0, f64::max)
 }
 
@@ -116,6 +119,7 @@ async fn members_share_the_refits_and_agree_through_kills_and_a_split() {
     println!("refits of the busiest member: {of_two} with two, {of_four} with four");
     assert!(0.0 < of_four && of_four <= 0.6 * of_two, "{of_two} and {of_four}");
 
+    single.fit().await;
     let split = format!("cluster split 1 --router http://{}", store.cluster.router_address);
     run_program("platbook", store.dir.path(), &split).unwrap();
     for factor in [0.7, 0.75] {
@@ -133,6 +137,42 @@ async fn members_share_the_refits_and_agree_through_kills_and_a_split() {
             found.iter().zip(&expected).for_each(|(found, expected)| assert_eq!(found, expected));
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_shares_one_fit_and_a_sale_or_a_kill_causes_none() {
+    let store = Store::start().await;
+    let sales = sales("98074");
+    let home = moved(&offer(&sales[400], 1.0), 0);
+    store.write(&[everywhere(&sales[..399], 1), vec![home.clone()]].concat()).await;
+    let mut first = store.comps("a", GROUP);
+    first.settle().await;
+    let twin = json!({"ListingKey": "twin", "ParcelNumber": "77"});
+    store.write(&[moved(&with(&sales[400], twin), 0)]).await;
+    first.settle().await;
+    let grid = async |member: &Service| member.estimate(&home, "").await["comparables"].take();
+    let expected = grid(&first).await;
+    assert!(id(&expected[0]) == "0-twin" && metric(&first, "revalued_total").await == 1);
+
+    first.process.kill().unwrap();
+    first.process.start_again().unwrap();
+    first.settle().await;
+    let second = store.comps("b", GROUP);
+    second.settle().await;
+    let is_held = async || (metric(&second, "held_markets").await == 1).then_some(()).ok_or("no");
+    wait::until("the second member holds the market", TIMEOUT, is_held).await.unwrap();
+    for member in [&first, &second] {
+        assert_eq!(
+            (grid(member).await, metric(member, "refits_total").await),
+            (expected.clone(), 0)
+        );
+    }
+
+    // This member reports the market as pending until the other has taken its fit.
+    second.fit().await;
+    let fitted = grid(&second).await;
+    assert!(fitted != expected && fitted == grid(&first).await);
+    assert_eq!(metric(&first, "refits_total").await, 0);
 }
 
 async fn metric(member: &Service, name: &str) -> usize {

@@ -1,7 +1,7 @@
 //! Measures the time from a price cut until `/v1/opportunities` lists it, under a constant load.
 //!
 //! Each latency starts when the write was due, so a backlog in the writer counts too. Corrected
-//! sales keep the market refitting throughout.
+//! sales are applied throughout.
 
 use std::cell::Cell;
 use std::time::Duration;

@@ -2,6 +2,7 @@
 
 mod analyst;
 mod backtest;
+mod fits;
 mod group;
 mod latency;
 mod privacy;
@@ -156,7 +157,7 @@ impl Service {
         page["opportunities"].as_array().unwrap().clone()
     }
 
-    /// Waits until all earlier writes are applied and every market is refitted.
+    /// Waits until all earlier writes are applied and no market is pending.
     async fn settle(&self) {
         beside::ready(&self.address).await.unwrap();
         let now = now_ms();
@@ -167,5 +168,16 @@ impl Service {
             if is_settled { Ok(()) } else { Err(status) }
         });
         settled.await.unwrap();
+    }
+
+    /// Fits every market to all earlier writes, after which the replica equals a rebuild.
+    async fn fit(&self) {
+        self.settle().await;
+        let is_accepted = async || {
+            let response = http::post(&self.address, "/v1/comps/fit", &[], "").await.unwrap();
+            (response.status == 202).then_some(()).ok_or(response.text())
+        };
+        wait::until("the fit is accepted", TIMEOUT, is_accepted).await.unwrap();
+        self.settle().await;
     }
 }

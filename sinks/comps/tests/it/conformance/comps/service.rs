@@ -21,7 +21,7 @@ async fn a_replica_that_was_killed_agrees_with_a_rebuild_and_a_backtest() {
         killed.process.kill().unwrap();
         killed.process.start_again().unwrap();
     }
-    killed.settle().await;
+    killed.fit().await;
     let position = killed.get("/v1/opportunities/changes").await;
     let rebuilt = store.comps("rebuilt", "");
     rebuilt.settle().await;

@@ -2,6 +2,8 @@
 //!
 //! Overlapping markets share blocks, so each sale is in memory once.
 
+pub(crate) mod edit;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -39,20 +41,29 @@ pub struct Block {
     cells: Vec<Vec<u32>>,
     /// The sales of each known ZIP, by date.
     zips: BTreeMap<u32, Vec<u32>>,
+    /// The records that are no comparables, by date. An edit may turn them into some.
+    rejected: Vec<(Sale, Defect)>,
+    /// The number of sales that were inserted or removed since the tree was built.
+    moves: usize,
+}
+
+fn cell(sale: &Sale) -> [i32; 2] {
+    [0, 1].map(|axis| sale.home.position[axis].rem_euclid(SIDE) * CELLS[axis] / SIDE)
 }
 
 impl Block {
     /// Indexes sales that have the same [`BlockId`], without duplicates and multi-parcel deeds.
     pub fn new(mut sales: Vec<Sale>) -> Block {
-        qualify(&mut sales);
+        let rejected = qualify(&mut sales);
+        Block::index(sales, rejected)
+    }
+
+    fn index(mut sales: Vec<Sale>, rejected: Vec<(Sale, Defect)>) -> Block {
         sales.shrink_to_fit();
         let tree = nearest::build(&mut sales);
         let mut by_day: Vec<u32> = (0..sales.len() as u32).collect();
         by_day.sort_unstable_by_key(|index| sales[*index as usize].order());
-        let cell = |index: &u32| {
-            let position = sales[*index as usize].home.position;
-            [0, 1].map(|axis| position[axis].rem_euclid(SIDE) * CELLS[axis] / SIDE)
-        };
+        let cell = |index: &u32| cell(&sales[*index as usize]);
         let mut by_cell = by_day.clone();
         by_cell.sort_by_cached_key(cell);
         let cells = by_cell.chunk_by(|a, b| cell(a) == cell(b)).map(<[u32]>::to_vec).collect();
@@ -62,7 +73,7 @@ impl Block {
         }
         zips.remove(&0);
         zips.values_mut().for_each(Vec::shrink_to_fit);
-        Block { sales, tree, by_day, cells, zips }
+        Block { sales, tree, by_day, cells, zips, rejected, moves: 0 }
     }
 
     /// Returns each ZIP with its number of sales.
@@ -116,25 +127,34 @@ impl Block {
     }
 }
 
-/// Removes the sales that are not comparables, and returns the number from multi-parcel deeds.
-pub(crate) fn qualify(sales: &mut Vec<Sale>) -> usize {
+/// Removes the sales that are not comparables and returns them. Both end in [`Sale::order`].
+pub(crate) fn qualify(sales: &mut Vec<Sale>) -> Vec<(Sale, Defect)> {
+    let mut rejected = Vec::new();
     // The listing model knows neither IDs nor homes that have only coordinates.
-    deduplicate(sales, |sale| sale.home.identity.listing);
-    deduplicate(sales, |sale| u64::from(sale.price) << 16 | u64::from(sale.home.area));
+    deduplicate(sales, &mut rejected, |sale| sale.home.identity.listing);
+    let terms = |sale: &Sale| u64::from(sale.price) << 16 | u64::from(sale.home.area);
+    deduplicate(sales, &mut rejected, terms);
     sales.sort_unstable_by_key(Sale::order);
     let mut closings: Vec<_> = sales.iter().map(Sale::closing).collect();
     // Asking prices have no date. Equal ones are not a deed, and different ones not a resale.
     closings.iter_mut().filter(|closing| closing.day.0 == 0).for_each(|offer| offer.price = None);
-    let defects = screen(&closings);
-    let mut verdicts = defects.iter();
-    sales.retain(|_| verdicts.next() == Some(&None));
-    defects.iter().filter(|defect| **defect == Some(Defect::MultiParcel)).count()
+    let mut verdicts = screen(&closings).into_iter();
+    sales.retain(|sale| {
+        let defect = verdicts.next().flatten();
+        rejected.extend(defect.map(|defect| (*sale, defect)));
+        defect.is_none()
+    });
+    rejected.sort_unstable_by_key(|(sale, _)| sale.order());
+    rejected
 }
 
 /// Removes repeated records among the sales that share a date and a nonzero key.
-fn deduplicate(sales: &mut Vec<Sale>, key: fn(&Sale) -> u64) {
+fn deduplicate(sales: &mut Vec<Sale>, rejected: &mut Vec<(Sale, Defect)>, key: fn(&Sale) -> u64) {
     sales.sort_unstable_by_key(|sale| (key(sale), sale.order()));
     sales.dedup_by(|a, b| {
-        a.day == b.day && key(a) == key(b) && key(a) != 0 && a.home.may_be_same(&b.home)
+        let is_repeated =
+            a.day == b.day && key(a) == key(b) && key(a) != 0 && a.home.may_be_same(&b.home);
+        rejected.extend(is_repeated.then_some((*a, Defect::Duplicate)));
+        is_repeated
     });
 }
