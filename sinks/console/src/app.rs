@@ -6,19 +6,18 @@ use std::sync::Arc;
 use http::HeaderValue;
 use platbook_client::Client;
 use platbook_listing::Date;
-use platbook_protocol::Zip;
 use platbook_server::Clock;
 use tokio::sync::Semaphore;
 
 use crate::api::ApiResult;
 use crate::auth::{Session, SignIn};
 use crate::basemap::Basemap;
-use crate::cache::{Cache, Expiring};
+use crate::cache::Expiring;
 use crate::events::Streams;
 use crate::freshness::Freshness;
 use crate::gateway::Routers;
 use crate::live::Live;
-use crate::market::{Mirror, RankingCache};
+use crate::market::{Extracts, Mirrors, Regions};
 use crate::members::Members;
 use crate::operations::{Sampler, Tools};
 use crate::photos::Photos;
@@ -59,8 +58,9 @@ pub(crate) struct App {
     pub(crate) basemap: Basemap,
     /// The content security policy of the pages.
     pub(crate) policy: HeaderValue,
-    pub(crate) markets: Cache<Zip, Mirror>,
-    pub(crate) rankings: RankingCache,
+    pub(crate) markets: Mirrors,
+    pub(crate) extracts: Extracts,
+    pub(crate) regions: Regions,
     /// Limits the concurrent reads of whole ZIPs.
     pub(crate) zip_reads: Semaphore,
     /// The positions of map labels, by the SHA-256 of the query that locates them.

@@ -73,6 +73,19 @@ impl<K: Clone + Eq + Hash, V: Default> Cache<K, V> {
         Cache { bytes_max, heap_bytes: Box::new(heap_bytes), entries }
     }
 
+    /// Looks at a value, unless it is absent or in use. This does not count as a use.
+    pub(crate) fn peek<T>(&self, key: &K, look: impl FnOnce(&V) -> T) -> Option<T> {
+        let entries = self.entries();
+        entries.values.peek(key)?.1.try_lock().ok().map(|value| look(&value))
+    }
+
+    /// Returns the keys of the values that match and are not in use.
+    pub(crate) fn keys_where(&self, matches: impl Fn(&V) -> bool) -> Vec<K> {
+        let entries = self.entries();
+        let matches = |value: &Mutex<V>| value.try_lock().is_ok_and(|value| matches(&value));
+        entries.values.iter().filter(|(_, it)| matches(&it.1)).map(|(key, _)| key.clone()).collect()
+    }
+
     /// Returns the entry for `key`. Other callers wait while this one loads it.
     pub(crate) async fn entry(&self, key: K) -> Entry<'_, K, V> {
         let value = self.entries().values.get_or_insert(key.clone(), Default::default).1.clone();

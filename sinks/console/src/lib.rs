@@ -11,8 +11,8 @@
 //! do. Every handler therefore applies the caller's ZIP limit and the listing's display flags.
 //!
 //! For live updates, `sink` consumes the change stream once and appends to the in-memory log in
-//! `live`, from which `events` feeds each browser. The console stores nothing, apart from the
-//! optional files of `operations`.
+//! `live`, from which `events` feeds each browser. The same stream tells `market` which listings to
+//! read again. The console stores nothing, apart from optional files of `market` and `operations`.
 
 mod accounts;
 mod api;

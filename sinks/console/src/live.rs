@@ -156,6 +156,13 @@ impl Live {
         self.log().published
     }
 
+    /// Returns the number of changes in the latest `window`.
+    pub(crate) fn published_within(&self, window: Duration) -> usize {
+        let log = self.log();
+        let recent = log.batches.iter().rev().take_while(|(at, _)| at.elapsed() <= window);
+        recent.map(|(_, batch)| batch.len()).sum()
+    }
+
     /// Invalidates every position, including those of browsers that reconnect later.
     pub(crate) fn invalidate(&self) {
         let log = &mut *self.log();

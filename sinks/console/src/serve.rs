@@ -25,7 +25,7 @@ use crate::events::Streams;
 use crate::freshness::Freshness;
 use crate::gateway::Routers;
 use crate::live::Live;
-use crate::market::{Mirror, RankingCache};
+use crate::market::{Directory, Extracts, Mirrors, Regions};
 use crate::members::{self, Members, Rule};
 use crate::operations::{Sampler, ToolArgs};
 use crate::photos::Photos;
@@ -77,6 +77,10 @@ pub struct ServeArgs {
     /// Location of the warehouse tables, for price histories and market trends
     #[arg(long, value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_WAREHOUSE")]
     warehouse: Option<String>,
+    /// Keep the figures of market pages and rankings in this directory, so that their listings are
+    /// not read again after a restart
+    #[arg(long, value_name = "DIR", env = "PLATBOOK_CONSOLE_CACHE")]
+    cache: Option<PathBuf>,
     /// Directory of reports from `platbook chaos run --report` to list on the operations page
     #[arg(long, value_name = "DIR", env = "PLATBOOK_CONSOLE_REPORTS")]
     reports: Option<PathBuf>,
@@ -141,10 +145,12 @@ pub async fn run(args: ServeArgs, stop: CancellationToken) -> anyhow::Result<()>
     let routes = WithStatus::new(probes.clone(), api::routes(app.clone()));
     info!(address = %listener.server.address(), streams_max, "console listens");
     let needs = if app.sign_in.is_some() { api::needs_with_sign_in } else { api::needs };
+    let background =
+        async { tokio::join!(app.sampler.run(&app), market::prefetch(&app), market::sweep(&app)) };
     let serve = async {
         tokio::select! {
             () = listener.server.needs(needs).serve(routes, stop.clone()) => {}
-            _ = async { tokio::join!(app.sampler.run(&app), market::prefetch(&app)) } => {}
+            _ = background => {}
             () = app.tools.run(&app) => {}
             () = members::run(&app), if app.members.is_some() => {}
         }
@@ -157,8 +163,9 @@ pub async fn run(args: ServeArgs, stop: CancellationToken) -> anyhow::Result<()>
         }
         Ok(())
     };
-    let follow = sink::run(&app.live, &app.freshness, &app.client, &monitor, &stop);
+    let follow = sink::run(&app, &monitor, &stop);
     tokio::try_join!(serve, serve_public, follow)?;
+    app.markets.save_all().await;
     Ok(())
 }
 
@@ -195,6 +202,7 @@ fn open(args: ServeArgs, url: &str, streams: Streams) -> anyhow::Result<App> {
     let members = members
         .map(|(sign_in, alerts)| Members::new(args.members, &sign_in.administrators, alerts));
     let basemap = Basemap::open(args.map)?;
+    let cache = args.cache.map(Directory::open).transpose().context("cannot use --cache")?;
     Ok(App {
         client,
         routers: Routers::new(routers(&args.client)?),
@@ -207,7 +215,6 @@ fn open(args: ServeArgs, url: &str, streams: Streams) -> anyhow::Result<App> {
         freshness: Freshness::new(),
         has_strict_readiness: args.strict_readiness,
         with_agents: args.agent_contacts || sign_in.is_none(),
-        rankings: RankingCache::new(),
         streams,
         with_pictures: args.pictures,
         photos: args.photos.map(Photos::new),
@@ -219,7 +226,9 @@ fn open(args: ServeArgs, url: &str, streams: Streams) -> anyhow::Result<App> {
         policy: files::policy(&basemap.tile_origin()).context("invalid --tiles")?,
         certificates: Arc::default(),
         basemap,
-        markets: Cache::new(market::MIRRORS_CACHE_BYTES, Mirror::heap_bytes),
+        markets: Mirrors::new(cache),
+        extracts: Extracts::new(),
+        regions: Regions::new(),
         zip_reads: Semaphore::new(ZIP_READS_MAX),
         centres: Cache::expiring(LABELS_CACHE_BYTES, |_| 0),
         tools: args.tools.open(&args.client, &checked, args.operator)?,

@@ -10,7 +10,7 @@ use super::settings::InvalidSettings;
 use crate::setup::{Handover, Service, set};
 
 /// Keys that `setup` derives from its own hosts, or that only this supervisor can honour.
-const OWN_KEYS: [&str; 5] = ["configuration_plan", "data", "keys", "monitor", "readdress"];
+const OWN_KEYS: [&str; 6] = ["cache", "configuration_plan", "data", "keys", "monitor", "readdress"];
 
 /// Returns the settings that stay valid in a cluster.
 pub(super) fn describe(installation: &Installation, mut tables: Table) -> Result<Table> {

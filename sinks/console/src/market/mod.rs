@@ -1,14 +1,25 @@
 //! The market page: exact statistics over a whole ZIP, and one page of its listings.
 //!
-//! The first request for a ZIP reads it into a [`Mirror`]; later ones read only the changes.
+//! `mirrors` keeps the figures of each listing of a ZIP, and checks with the store before every use
+//! that the ZIP's `version` is the same. If it is not, `mirror` reads the listings that differ,
+//! which it usually learns from the `marks` of the console's one change stream. `directory` keeps
+//! the mirrors across restarts. A `ranking` combines the `recent` homes of the ZIPs of a `region`.
 
 mod change;
+mod directory;
+mod marks;
 mod mirror;
+mod mirrors;
 mod months;
+mod prefetch;
 mod ranking;
+mod recent;
+mod records;
+mod region;
 mod related;
 mod statistics;
 mod supply;
+mod version;
 mod zips;
 
 use std::cmp::Reverse;
@@ -26,19 +37,21 @@ use platbook_protocol::Zip;
 use platbook_valuation::HomeType;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tokio::time::Instant;
 
-pub(crate) use self::mirror::Mirror;
-pub(crate) use self::ranking::{RankingCache, prefetch, rankings};
+pub(crate) use self::directory::Directory;
+pub(crate) use self::mirrors::{Mirrors, sweep};
+pub(crate) use self::prefetch::prefetch;
+pub(crate) use self::ranking::rankings;
+pub(crate) use self::recent::Extracts;
+pub(crate) use self::region::Regions;
 pub(crate) use self::related::related;
 use self::statistics::{Row, Stage};
-use crate::api::{ApiResult, configured, read_store};
+use crate::api::{ApiResult, configured};
 use crate::app::App;
 use crate::card::abridge;
 use crate::listings::{IDS_MAX, read_cards};
 
-/// Holds about half a million listings. A ranking whose ZIPs do not fit reads all of them again.
-pub(crate) const MIRRORS_CACHE_BYTES: usize = 320 << 20;
+/// Files store positions in this list.
 const MARKETS: [Market; 3] = [Market::Sale, Market::Lease, Market::Land];
 const PAGE_SIZE: usize = 12;
 const CUTS_LISTED: usize = 5;
@@ -166,22 +179,6 @@ fn report(rows: &BTreeMap<String, Row>, selection: &Selection, today: Date) -> R
     }
 }
 
-/// Brings the mirror of a ZIP up to date, and visits its rows.
-async fn with_rows<T>(
-    app: &App,
-    zip: Zip,
-    visit: impl FnOnce(&BTreeMap<String, Row>) -> T,
-) -> ApiResult<T> {
-    let requested = Instant::now();
-    let read = async {
-        let mut mirror = app.markets.entry(zip).await;
-        let _slot = app.zip_reads.acquire().await;
-        mirror.value.refresh(&app.client, zip, requested).await?;
-        Ok(visit(&mirror.value.rows))
-    };
-    read_store(app, read).await
-}
-
 /// Handles `GET /api/markets/{zip}`.
 pub(crate) async fn get(
     State(app): State<Arc<App>>,
@@ -193,7 +190,7 @@ pub(crate) async fn get(
     reader.check(&[zip])?;
     let selection = Selection::parse(&uri)?;
     let Report { mut page, hits, cuts } =
-        with_rows(&app, zip, |rows| report(rows, &selection, app.today())).await?;
+        report(&mirrors::read(&app, zip).await?.rows, &selection, app.today());
     page["zip"] = zip.as_str().into();
     for (name, ids) in [("hits", hits), ("cuts", cuts)] {
         let cards = read_cards(&app, &reader, &ids).await?;

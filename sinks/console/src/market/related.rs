@@ -10,7 +10,7 @@ use platbook_listing::HomeIdentity;
 use platbook_protocol::Zip;
 use serde_json::{Value, json};
 
-use super::with_rows;
+use super::mirrors;
 use crate::api::{ApiResult, read_store};
 use crate::app::App;
 use crate::card::abridge;
@@ -34,13 +34,14 @@ pub(crate) async fn related(
     let Some(zip) = zip.filter(|zip| *zip != Zip::Unknown && reader.may_read(zip)) else {
         return Ok(Json(json!({"listings": []})));
     };
-    let ids = with_rows(&app, zip, |rows| {
+    let ids = {
+        let rows = mirrors::read(&app, zip).await?.rows;
         let home = rows.get(&id).map(|own| own.home).unwrap_or_default();
         let mut found: Vec<_> =
             rows.iter().filter(|(other, row)| **other != id && is_same(home, &row.home)).collect();
         found.sort_by_key(|(_, row)| std::cmp::Reverse(row.day));
         found.into_iter().take(RELATED_MAX).map(|(id, _)| id.clone()).collect::<Vec<_>>()
-    });
-    let cards = read_cards(&app, &reader, &ids.await?).await?;
+    };
+    let cards = read_cards(&app, &reader, &ids).await?;
     Ok(Json(json!({"listings": cards.into_iter().flatten().map(abridge).collect::<Value>()})))
 }

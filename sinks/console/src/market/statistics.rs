@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use bincode::{Decode, Encode};
 use platbook_criteria::Measure;
 use platbook_listing::sales::{Closing, Defect, screen};
 use platbook_listing::{
@@ -20,7 +21,9 @@ const BINS_MAX: u64 = 14;
 const CITY_BYTES_MAX: usize = 200;
 
 /// A group of statuses whose prices are comparable.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Decode, Encode, Deserialize, Serialize,
+)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Stage {
     Active,
@@ -43,11 +46,11 @@ pub(crate) struct Row {
     pub(super) day: Option<Date>,
     /// The time of the latest price change, if the price is below an earlier one.
     pub(super) cut_at: Option<u64>,
-    area: Option<u32>,
-    closing: Option<Box<Closing>>,
+    pub(super) area: Option<u32>,
+    pub(super) closing: Option<Box<Closing>>,
     /// Present if a price index can use the sale.
-    sale: Option<Box<Sale>>,
-    home_type: Option<HomeType>,
+    pub(super) sale: Option<Box<Sale>>,
+    pub(super) home_type: Option<HomeType>,
     /// Empty if the address is withheld.
     pub(super) home: HomeIdentity,
     pub(super) asking_price: Option<u64>,

@@ -21,7 +21,7 @@ pub(super) const ZIPS_MAX: usize = 150;
 const CANDIDATES_MAX: usize = 1_000;
 
 /// Some ZIPs, and whether there are more.
-pub(super) type Region = (BTreeSet<Zip>, bool);
+pub(super) type Found = (BTreeSet<Zip>, bool);
 
 pub(super) fn known(facets: &[Facet]) -> impl Iterator<Item = Zip> {
     facets.iter().filter_map(|zip| Zip::try_parse(&zip.name)).filter(|zip| *zip != Zip::Unknown)
@@ -49,7 +49,7 @@ fn remainder(path: &str, found: &[Facet]) -> ApiResult<Option<String>> {
 }
 
 /// Completes the `first` response to the search at `path`, up to the largest [`ZIPS_MAX`].
-pub(super) async fn complete(search: &Service, path: &str, first: Faceted) -> ApiResult<Region> {
+pub(super) async fn complete(search: &Service, path: &str, first: Faceted) -> ApiResult<Found> {
     let mut found = first.facets.zip;
     let is_cut = found.len() == FACET_VALUES_MAX;
     let lacks_some =

@@ -14,3 +14,5 @@ mod scan;
 mod site;
 mod streams;
 mod visibility;
+
+pub(crate) use self::site::read_until;

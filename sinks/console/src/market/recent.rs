@@ -1,0 +1,165 @@
+//! The part of each ZIP that rankings use: its active listings and its recent sales.
+//!
+//! Screening a ZIP's sales costs more than ranking them, so the result is kept for as long as the
+//! ZIP has the same version, and the day is the same.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use platbook_listing::{Date, Market};
+use platbook_protocol::Zip;
+use tokio::time::Instant;
+
+use super::mirrors;
+use super::statistics::{self, Row, Stage};
+use super::version::Version;
+use crate::api::ApiResult;
+use crate::app::App;
+use crate::cache::Cache;
+
+/// A ranking completes only if its rows fit. This allows 1.7 MB for each of its ZIPs.
+const CACHE_BYTES: usize = 256 << 20;
+/// After this long, a request starts reading no further ZIP.
+const READ_TIME: Duration = Duration::from_secs(5);
+/// The age up to which an extract is used without a check, if there is no time for one. A ranking
+/// of ZIPs that change faster than they can be read would otherwise never complete.
+const UNCHECKED_AGE_MAX: Duration = Duration::from_secs(300);
+/// Half of the console's limit, so that a ranking does not hold up the pages of single ZIPs.
+const CONCURRENT_READS: usize = 8;
+pub(super) const YEAR_DAYS: i32 = 365;
+const QUARTER_DAYS: i32 = 91;
+
+/// The active listings of a ZIP, and its recent sales.
+pub(super) type Recent = Arc<Vec<Home>>;
+
+pub(super) enum Home {
+    Active { id: String, row: Row },
+    Sold(Row),
+}
+
+impl Home {
+    pub(super) fn row(&self) -> &Row {
+        let (Home::Active { row, .. } | Home::Sold(row)) = self;
+        row
+    }
+
+    pub(super) fn active(&self) -> Option<(&String, &Row)> {
+        if let Home::Active { id, row } = self { Some((id, row)) } else { None }
+    }
+
+    pub(super) fn sale(&self) -> Option<&Row> {
+        if let Home::Sold(row) = self { Some(row) } else { None }
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.active().map_or(0, |(id, _)| id.len()) + self.row().heap_bytes()
+    }
+}
+
+pub(super) fn select(rows: &BTreeMap<String, Row>, today: Date) -> Recent {
+    let at =
+        |stage| rows.iter().filter(move |(_, it)| it.market == Market::Sale && it.stage == stage);
+    let mut sales =
+        statistics::screened(&at(Stage::Closed).map(|(_, row)| row).collect::<Vec<_>>());
+    sales.retain(|row| row.day <= Some(today));
+    // An undisclosed price still counts towards the pace of sales.
+    let priced = sales.iter().filter(|row| row.price.is_some()).filter_map(|row| row.day).max();
+    let last = priced.or(sales.iter().filter_map(|row| row.day).max());
+    sales.retain(|row| row.day > last.map(|day| Date(day.0 - YEAR_DAYS - QUARTER_DAYS)));
+    let active =
+        at(Stage::Active).map(|(id, row)| Home::Active { id: id.clone(), row: row.clone() });
+    Arc::new(active.chain(sales.into_iter().map(Home::Sold)).collect())
+}
+
+/// The state from which an extract was made.
+#[derive(Clone, Copy)]
+pub(super) struct Basis {
+    pub(super) version: Option<Version>,
+    pub(super) today: Date,
+    /// The extract includes every change that was acknowledged before this time.
+    pub(super) current_at: Instant,
+}
+
+#[derive(Clone)]
+struct Extract {
+    basis: Basis,
+    homes: Recent,
+    bytes: usize,
+}
+
+pub(crate) struct Extracts(Cache<Zip, Option<Extract>>);
+
+impl Extracts {
+    pub(crate) fn new() -> Extracts {
+        let bytes = |extract: &Option<Extract>| extract.as_ref().map_or(0, |it| it.bytes);
+        Extracts(Cache::new(CACHE_BYTES, bytes))
+    }
+
+    pub(super) fn has_evicted(&self) -> bool {
+        self.0.has_evicted()
+    }
+
+    pub(super) fn basis(&self, zip: Zip) -> Option<Basis> {
+        self.0.peek(&zip, |extract| Some(extract.as_ref()?.basis))?
+    }
+
+    fn unchecked(&self, zip: Zip, today: Date) -> Option<Recent> {
+        let Extract { basis, homes, .. } = self.0.peek(&zip, Clone::clone)??;
+        (basis.today == today && basis.current_at.elapsed() < UNCHECKED_AGE_MAX).then_some(homes)
+    }
+}
+
+/// Returns the recent homes of a ZIP, with every change that has been acknowledged.
+pub(super) async fn read(app: &App, zip: Zip, today: Date) -> ApiResult<Recent> {
+    let requested = Instant::now();
+    let mut entry = app.extracts.0.entry(zip).await;
+    let started = Instant::now();
+    if let Some(Extract { basis, homes, .. }) = &mut *entry.value
+        && basis.today == today
+    {
+        // Requests that arrived before the last check began can share its result.
+        if basis.current_at > requested {
+            return Ok(homes.clone());
+        }
+        if let Some(version) = basis.version
+            && mirrors::is_at(app, zip, version).await?
+        {
+            basis.current_at = started;
+            return Ok(homes.clone());
+        }
+    }
+    let contents = mirrors::read(app, zip).await?;
+    let homes = select(&contents.rows, today);
+    *entry.value = Some(Extract {
+        basis: Basis { version: contents.version, today, current_at: started },
+        homes: homes.clone(),
+        bytes: homes.capacity() * size_of::<Home>()
+            + homes.iter().map(Home::heap_bytes).sum::<usize>(),
+    });
+    Ok(homes)
+}
+
+/// Returns the recent homes of each ZIP in the given order, without the ZIPs for which there was no
+/// time.
+pub(super) async fn read_all(app: &App, zips: &[Zip], today: Date) -> ApiResult<Vec<Recent>> {
+    let deadline = Instant::now() + READ_TIME;
+    let read_one = async |zip: Zip| {
+        let is_late = Instant::now() > deadline;
+        if is_late || app.freshness.stale_for().is_some() {
+            let unchecked = app.extracts.unchecked(zip, today);
+            if is_late || unchecked.is_some() {
+                return Ok((zip, unchecked));
+            }
+        }
+        read(app, zip, today).await.map(|homes| (zip, Some(homes)))
+    };
+    // The missing and oldest extracts come first, so that repeated requests make progress.
+    let mut order = zips.to_vec();
+    order.sort_by_cached_key(|zip| app.extracts.basis(*zip).map(|basis| basis.current_at));
+    let reads = Vec::from_iter(order.into_iter().map(read_one));
+    let mut found: BTreeMap<Zip, Option<Recent>> =
+        stream::iter(reads).buffer_unordered(CONCURRENT_READS).try_collect().await?;
+    Ok(zips.iter().filter_map(|zip| found.remove(zip)?).collect())
+}
