@@ -1,25 +1,25 @@
 //! Cards: the public projection of a listing, with the derived figures that pages display.
 
 use platbook_criteria::Measure;
-use platbook_listing::{Date, Price};
+use platbook_listing::{Date, Listing, Price};
 use platbook_protocol::TimeMs;
 use serde_json::{Value, json};
 
 /// Returns the card of a listing, or `None` if it is hidden. `shows` selects its pictures.
 pub(crate) fn build(
     id: &str,
-    body: &[u8],
+    listing: Listing<'_>,
     stored_at: Option<TimeMs>,
     today: Date,
     shows: impl Fn(&str) -> bool,
 ) -> Option<Value> {
-    let listing = platbook_listing::read(body).into_public()?;
+    let listing = listing.into_public()?;
     let mut fields = listing.public_json()?;
     if let Some(Value::Array(pictures)) = fields.get_mut("Pictures") {
         pictures.retain(|url| url.as_str().is_some_and(&shows));
     }
     let address = listing.address();
-    Some(json!({
+    let mut card = json!({
         "id": id,
         "address": address.to_string(),
         "street": address.street_line(),
@@ -28,8 +28,10 @@ pub(crate) fn build(
         "price_cut": Measure::PriceCut.of(&listing).filter(|_| !listing.is_closed()),
         "monthly_fee": Measure::Hoa.of(&listing).filter(|fee| *fee > 0),
         "days_on_market": listing.time_on_market(stored_at).and_then(|time| time.days(today)),
-        "listing": fields,
-    }))
+    });
+    // The macro would copy every field.
+    card["listing"] = Value::Object(fields);
+    Some(card)
 }
 
 /// Removes the long fields that a list of homes does not display.
@@ -54,8 +56,7 @@ pub(crate) fn price_json(price: Price) -> Value {
 }
 
 /// Returns whether a listing's days on the market depend on when it was stored.
-pub(crate) fn needs_storage_time(body: &[u8]) -> bool {
-    let listing = platbook_listing::read(body);
+pub(crate) fn needs_storage_time(listing: &Listing<'_>) -> bool {
     listing.modified_at().is_none() && listing.counted_back_from(Date(0)).is_some()
 }
 
@@ -64,7 +65,9 @@ mod tests {
     use super::*;
 
     fn card(body: &Value) -> Option<Value> {
-        build("a", body.to_string().as_bytes(), None, Date(20_000), |_| true)
+        build("a", platbook_listing::read(body.to_string().as_bytes()), None, Date(20_000), |_| {
+            true
+        })
     }
 
     #[test]
@@ -111,7 +114,8 @@ mod tests {
             let sample = platbook_listing::spellings::Sample::new(seed);
             let figures = |spelling| {
                 let body = sample.spell("a", "98103", spelling);
-                let card = build("a", body.as_bytes(), None, Date(30_000), |_| false).unwrap();
+                let listing = platbook_listing::read(body.as_bytes());
+                let card = build("a", listing, None, Date(30_000), |_| false).unwrap();
                 let fields = ["Price", "Baths", "Market"].map(|name| &card["listing"][name]);
                 json!([fields, card["price_per_sqft"], card["days_on_market"]])
             };

@@ -12,6 +12,7 @@ use platbook_api::{ApiError, Reader};
 use platbook_client::Error;
 use platbook_client::changes::{ChangeOp, Event, Filter};
 use platbook_criteria::bad;
+use platbook_listing::Listing;
 use platbook_listing::internal::COPIED_PHOTOS;
 use platbook_protocol::problem::Code;
 use platbook_protocol::{TimeMs, Zip};
@@ -35,6 +36,10 @@ pub(crate) fn card(
     listing: &[u8],
     stored_at: Option<TimeMs>,
 ) -> Option<Value> {
+    card_of(app, id, platbook_listing::read(listing), stored_at)
+}
+
+fn card_of(app: &App, id: &str, listing: Listing<'_>, stored_at: Option<TimeMs>) -> Option<Value> {
     let shows = |url: &str| {
         if url.starts_with(COPIED_PHOTOS) { app.photos.is_some() } else { app.with_pictures }
     };
@@ -62,10 +67,12 @@ pub(crate) async fn read_cards(
     } else {
         let listings = app.client.compare(ids.iter().map(String::as_str));
         for (at, listing) in read_store(app, listings).await?.into_iter().enumerate() {
-            match listing {
-                Some(listing) if needs_storage_time(listing.body()) => singles.push(at),
-                Some(listing) => cards[at] = card(app, &ids[at], listing.body(), None),
-                None => {}
+            let Some(listing) = &listing else { continue };
+            let listing = platbook_listing::read(listing.body());
+            if needs_storage_time(&listing) {
+                singles.push(at);
+            } else {
+                cards[at] = card_of(app, &ids[at], listing, None);
             }
         }
     }
@@ -81,7 +88,8 @@ pub(crate) async fn read_cards(
 
 /// Handles `GET /api/listings?ids=a,b`.
 pub(crate) async fn by_id(State(app): State<Arc<App>>, reader: Reader, uri: Uri) -> ApiResult {
-    Ok(Json(json!({"listings": read_cards(&app, &reader, &named_ids(&uri)?).await?})))
+    let cards = read_cards(&app, &reader, &named_ids(&uri)?).await?;
+    Ok(Json(Value::from_iter([("listings", cards)])))
 }
 
 pub(crate) fn named_ids(uri: &Uri) -> ApiResult<Vec<String>> {

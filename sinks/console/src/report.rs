@@ -12,7 +12,7 @@ use platbook_listing::{HomeIdentity, Listing, Mapping};
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::api::{ApiResult, not_found, take_array};
+use crate::api::{ApiResult, not_found};
 use crate::app::App;
 use crate::card::abridge;
 use crate::listings::read_cards;
@@ -105,7 +105,7 @@ async fn competitors(app: &Arc<App>, reader: &Reader, home: &Value) -> Option<Ve
     let mut found = Vec::new();
     for path in read(home, searches) {
         let page = search::search(State(app.clone()), reader.clone(), path.parse().ok()?).await;
-        let mut hits = take_array(&mut page.ok()?.0, "hits");
+        let mut hits = page.ok()?.0.hits;
         hits.sort_by_cached_key(|hit| distance(centre?, hit));
         found.clear();
         for hit in hits {
@@ -136,8 +136,14 @@ mod tests {
         let card = |id, address: &str, area: u32| {
             let body = json!({"Address": address, "City": "Kent", "Zip": "20001", "SqFt": area});
             abridge(
-                crate::card::build(id, body.to_string().as_bytes(), None, Date(0), |_| true)
-                    .unwrap(),
+                crate::card::build(
+                    id,
+                    platbook_listing::read(body.to_string().as_bytes()),
+                    None,
+                    Date(0),
+                    |_| true,
+                )
+                .unwrap(),
             )
         };
         let home = card("old", "1546 3rd St NW", 1_384);

@@ -3,6 +3,7 @@
 //! The restriction is part of the query, not a filter on the hits, so that totals, facets and map
 //! clusters respect it too. The index itself omits hidden listings and hidden addresses.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Json;
@@ -11,10 +12,13 @@ use http::Uri;
 use platbook_api::{Reader, params};
 use platbook_criteria::{MAY_REPEAT, bad};
 use platbook_protocol::Zip;
+use platbook_protocol::problem::Code;
 use platbook_server::Caller;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use serde_json::value::RawValue;
 
-use crate::api::{ApiResult, configured, take_array};
+use crate::api::{ApiResult, configured};
 use crate::app::App;
 use crate::listings::{card, read_cards};
 
@@ -22,29 +26,51 @@ use crate::listings::{card, read_cards};
 const IMPLIED_ZIPS_MAX: usize = 1_000;
 const ZIP_DIGITS: usize = 5;
 
-pub(crate) async fn search(State(app): State<Arc<App>>, reader: Reader, uri: Uri) -> ApiResult {
+/// A hit of the search service. Its listing is left to the listing model, which reads only the
+/// fields that it knows.
+#[derive(Deserialize)]
+struct Hit<'a> {
+    id: String,
+    #[serde(borrow)]
+    listing: Option<&'a RawValue>,
+    #[serde(default)]
+    highlights: Vec<Value>,
+}
+
+/// A response of the search service, with cards as its hits.
+#[derive(Serialize)]
+pub(crate) struct Page {
+    pub(crate) hits: Vec<Value>,
+    #[serde(flatten)]
+    others: BTreeMap<String, Box<RawValue>>,
+}
+
+pub(crate) async fn search(
+    State(app): State<Arc<App>>,
+    reader: Reader,
+    uri: Uri,
+) -> ApiResult<Json<Page>> {
     let path = format!("/v1/search?{}", restricted_query(&reader, &uri)?);
-    let mut page = configured(app.search.as_ref(), "search")?.json(&path).await?;
-    let mut hits = take_array(&mut page, "hits");
-    hits.retain(|hit| hit["id"].is_string());
+    let search = configured(app.search.as_ref(), "search")?;
+    let mut others: BTreeMap<String, Box<RawValue>> = search.get(&path).await?;
+    let hits = others.remove("hits");
+    let hits: Vec<Hit<'_>> = serde_json::from_str(hits.as_deref().map_or("[]", RawValue::get))
+        .map_err(|error| search.unavailable(Code::NotReady, &error))?;
     let cards = if reader.is_limited() {
         // A listing may have moved to another ZIP since it was indexed.
-        let ids: Vec<String> =
-            hits.iter().filter_map(|hit| hit["id"].as_str().map(str::to_string)).collect();
-        read_cards(&app, &reader, &ids).await?
+        read_cards(&app, &reader, &Vec::from_iter(hits.iter().map(|hit| hit.id.clone()))).await?
     } else {
-        let to_card = |hit: &Value| {
-            card(&app, hit["id"].as_str()?, hit["listing"].to_string().as_bytes(), None)
+        let to_card = |hit: &Hit<'_>| {
+            card(&app, &hit.id, hit.listing.map_or("null", RawValue::get).as_bytes(), None)
         };
         hits.iter().map(to_card).collect()
     };
-    let highlight = |(card, mut hit): (Option<Value>, Value)| {
+    let highlight = |(card, hit): (Option<Value>, Hit<'_>)| {
         let mut card = card?;
-        card["highlights"] = take_array(&mut hit, "highlights").into();
+        card["highlights"] = Value::Array(hit.highlights);
         Some(card)
     };
-    page["hits"] = cards.into_iter().zip(hits).filter_map(highlight).collect();
-    Ok(Json(page))
+    Ok(Json(Page { hits: cards.into_iter().zip(hits).filter_map(highlight).collect(), others }))
 }
 
 pub(crate) async fn suggest(State(app): State<Arc<App>>, reader: Reader, uri: Uri) -> ApiResult {

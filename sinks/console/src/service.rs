@@ -73,8 +73,14 @@ impl Service {
 
     /// Like [`Service::json`], for a response with a type.
     pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> ApiResult<T> {
-        serde_json::from_value(self.json(path).await?)
-            .map_err(|error| self.unavailable(Code::NotReady, &error))
+        let request = self.endpoint.request(Method::GET, path);
+        let (status, body) = self.call(request, Bytes::new()).await?;
+        let parsed = if status == StatusCode::OK {
+            serde_json::from_slice(&body)
+        } else {
+            serde_json::from_value(self.parse((status, body))?)
+        };
+        parsed.map_err(|error| self.unavailable(Code::NotReady, &error))
     }
 
     /// Logs a cause that may contain internal addresses, and returns an error for visitors.
