@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
@@ -19,6 +20,8 @@ use serde::Serialize;
 use super::{App, Result, not_ready};
 use crate::engine::{RunningAccuracy, Summary};
 use crate::group::Holdings;
+
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Serialize)]
 pub(super) struct Status {
@@ -100,7 +103,8 @@ pub(super) async fn verify(State(app): State<Arc<App>>, reader: Reader) -> Resul
 pub(super) async fn fit(State(app): State<Arc<App>>, reader: Reader) -> Result<StatusCode> {
     reader.check(&[])?;
     let now = app.clock.wall().0;
-    if app.ready(Some(now)).await? < now {
+    app.ready(None).await?;
+    if app.wait_until(now, CATCH_UP_TIMEOUT).await < now {
         return Err(not_ready("comps has not caught up with the store"));
     }
     app.engine.request_fits();

@@ -45,6 +45,7 @@ use self::layer::Layer;
 pub(crate) use self::lookup::Holders;
 pub(crate) use self::offers::Markets;
 use self::refit::{Task, Work};
+use self::schedule::Inflow;
 pub(crate) use self::scorecard::RunningAccuracy;
 use self::scorecard::Scorecard;
 pub(crate) use self::share::Summary;
@@ -84,6 +85,7 @@ pub(crate) struct State {
     blocks: BTreeMap<(Prices, BlockId), Arc<Block>>,
     /// The markets whose fits stand, but whose offers must all be rescored.
     outdated: BTreeSet<MarketId>,
+    inflows: BTreeMap<(Prices, MarketId), Inflow>,
     work: Option<Work>,
     /// How much later than scheduled this replica makes its daily fits.
     delay_ms: u64,

@@ -10,13 +10,14 @@ use anyhow::Result;
 use platbook_valuation::internal::{Edit, edited};
 use platbook_valuation::{BlockId, MarketId, Sale};
 
-use super::schedule::Arrival;
+use super::schedule::{Arrival, Inflow};
 use super::{Engine, State, Tenure};
 use crate::database::Replacement;
 use crate::row::{Key, Prices, Row, block_of};
 
-/// Each edit reaches about a hundred offers, so a fit is cheaper than this many in one market.
-const BURST_EDITS: usize = 200;
+/// A commit with more edits to blocks in memory is a load of many markets, and must not wait for
+/// each block to be copied.
+const EDITS_MAX: usize = 1_000;
 /// The offers that one commit rescores. Any others are left to the background.
 const RESCORED_MAX: usize = 1_000;
 
@@ -51,20 +52,31 @@ impl Changes {
             changes.written_at = changes.written_at.max(*at);
         }
     }
-
-    /// Returns the markets whose own squares have too many edits to apply them.
-    fn bursts(&self) -> BTreeSet<(Prices, MarketId)> {
-        let mut counts: BTreeMap<_, usize> = BTreeMap::new();
-        for ((prices, block), changes) in &self.0 {
-            // A correction is two edits in one place.
-            let edits = changes.edits.len().min(changes.listings as usize);
-            *counts.entry((*prices, MarketId::of(*block))).or_default() += edits;
-        }
-        counts.into_iter().filter(|(_, edits)| *edits >= BURST_EDITS).map(|(key, _)| key).collect()
-    }
 }
 
 impl State {
+    /// Returns the markets whose own squares have too many edits to apply them.
+    fn bursts(&mut self, changes: &Changes, is_live: bool) -> BTreeSet<(Prices, MarketId)> {
+        let mut markets: BTreeMap<_, (usize, u64)> = BTreeMap::new();
+        let mut in_memory = 0;
+        for ((prices, block), changes) in changes.0.iter().filter(|(_, it)| !it.edits.is_empty()) {
+            // A correction is two edits of one listing.
+            let edits = changes.edits.len().min(changes.listings as usize);
+            let (sum, written_at) = markets.entry((*prices, MarketId::of(*block))).or_default();
+            *sum += edits;
+            *written_at = changes.written_at.max(*written_at);
+            in_memory += if self.blocks.contains_key(&(*prices, *block)) { edits } else { 0 };
+        }
+        markets.retain(|market, (edits, written_at)| {
+            // The writes of a snapshot have any age, so they say nothing about the next commit.
+            let mut single = Inflow::default();
+            let inflow =
+                if is_live { self.inflows.entry(*market).or_default() } else { &mut single };
+            inflow.is_burst(*edits, *written_at) || in_memory > EDITS_MAX
+        });
+        markets.into_keys().collect()
+    }
+
     /// Returns whether a market is valued from asking prices, or `None` before its first fit.
     fn reads_offers(&self, id: MarketId) -> Option<bool> {
         let loaded = self.sales.markets.get(&id).map(|fitted| fitted.is_based_on_sales());
@@ -98,7 +110,7 @@ impl State {
 impl Engine {
     /// Applies the changes of a commit to the markets in memory. The caller excludes commits.
     pub(super) fn revalue(&self, changes: Changes, is_live: bool) -> Result<()> {
-        let bursts = changes.bursts();
+        let bursts = self.state_mut().bursts(&changes, is_live);
         let mut changed: BTreeMap<(Prices, MarketId), Vec<Sale>> = BTreeMap::new();
         let mut at = self.state().resolved_ms;
         for ((prices, id), BlockChanges { listings, edits, written_at }) in changes.0 {

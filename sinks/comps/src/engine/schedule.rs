@@ -13,6 +13,9 @@ const COMPARABLES_PER_CHANGE: u64 = 100;
 /// A change that is written this soon after a load is part of it. Otherwise the last few rows of a
 /// load would be missing from its fit, depending on how the stream was divided into commits.
 const LOAD_TAIL_MS: u64 = 1_000;
+/// Each edit reaches about a hundred offers, so a fit is cheaper than this many in one market.
+const BURST_EDITS: usize = 200;
+const BURST_MS: u64 = 10_000;
 /// Each member of a group delays its daily fits by a random time up to this, so that the other
 /// holder of a market receives the fit instead of making it too.
 pub(super) const DELAY_MS_MAX: u64 = 3_600_000;
@@ -44,6 +47,31 @@ pub(super) struct Arrival {
     pub(super) written_at: Option<u64>,
     /// Whether they are a load by themselves, whatever the size of the market.
     pub(super) is_burst: bool,
+}
+
+/// The recent edits to the comparables in one market's own square. Times are those of the writes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Inflow {
+    first_at: u64,
+    last_at: u64,
+    edits: usize,
+}
+
+impl Inflow {
+    /// Counts edits, and returns whether they belong to a burst, which lasts until a pause.
+    pub(super) fn is_burst(&mut self, edits: usize, at: u64) -> bool {
+        let continues = if self.edits >= BURST_EDITS {
+            at.abs_diff(self.last_at) <= LOAD_TAIL_MS
+        } else {
+            at.abs_diff(self.first_at) <= BURST_MS
+        };
+        if !continues {
+            *self = Inflow { first_at: at, ..Inflow::default() };
+        }
+        self.last_at = at;
+        self.edits += edits;
+        self.edits >= BURST_EDITS
+    }
 }
 
 impl Schedule {
@@ -146,6 +174,17 @@ mod tests {
         assert!(schedule.count(changes(3, 60_000 + LOAD_TAIL_MS)));
         assert!(!schedule.count(changes(1, 60_001 + LOAD_TAIL_MS)), "a tail has no tail");
         assert!(schedule.count(Arrival { is_burst: true, ..changes(1, 90_000) }));
+    }
+
+    #[test]
+    fn a_burst_begins_with_200_edits_in_ten_seconds_and_ends_with_a_pause() {
+        let bursts = |commits: &[(usize, u64)]| {
+            let mut inflow = Inflow::default();
+            Vec::from_iter(commits.iter().map(|(edits, at)| inflow.is_burst(*edits, START_MS + at)))
+        };
+        assert_eq!(bursts(&[(150, 0), (150, 10_001), (150, 20_002)]), [false; 3]);
+        let load = [(150, 0), (50, 9_900), (1, 10_900), (1, 11_901)];
+        assert_eq!(bursts(&load), [false, true, true, false]);
     }
 
     #[test]

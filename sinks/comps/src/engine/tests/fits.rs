@@ -163,6 +163,25 @@ fn one_percent_of_new_sales_causes_a_fit_even_across_a_crash() {
 }
 
 #[test]
+fn a_load_in_small_commits_is_left_to_a_fit() {
+    let mut town = Town::new(1_000, MOSTLY_SOLD);
+    town.keep_fits();
+    let mut random = StdRng::seed_from_u64(4);
+    let mut revalued = Vec::new();
+    for first in (1_000..1_600).step_by(150) {
+        // All are written in one millisecond, and each of the two markets gets half of them.
+        let sale = |id| update(&mut random, id, 2, "Closed", Town::SPREAD);
+        let sales = Vec::from_iter((first..first + 150).map(sale));
+        town.listings.extend(sales.clone());
+        let before = town.engine.state().revalued;
+        town.engine.commit(sales, town.position.clone()).unwrap();
+        revalued.push(town.engine.state().revalued > before);
+    }
+    assert_eq!(revalued, [true, true, false, false]);
+    assert_equals_rebuild(&town.engine, town.listings.clone());
+}
+
+#[test]
 fn a_corrupt_fit_is_made_again() {
     let town = Town::new(1_000, MOSTLY_SOLD);
     let before = estimates(&town, TODAY);

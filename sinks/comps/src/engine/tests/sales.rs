@@ -97,7 +97,7 @@ fn no_sale_is_lost_while_its_market_is_fitted_or_loaded() {
         let Town { engine, position, .. } = &town;
         std::thread::scope(|scope| {
             let work = scope.spawn(|| engine.refit_pending(NOW).unwrap());
-            // Repeating the commits, which changes nothing, would not meet the later phases.
+            // One commit follows each visible step, so that they meet different phases.
             let mut phase = None;
             while !work.is_finished() && !changes.is_empty() {
                 let state = engine.state();
