@@ -1,6 +1,6 @@
 //! `platbook comps`: values listings from comparable sales and reports those priced unusually low.
 //!
-//! The `sink` reduces each change to a `row` in the `database`. The `engine` fits each market daily,
+//! The `sink` reduces each change to a `row` in the `database`. The `engine` fits markets daily,
 //! and keeps its comparables and flagged listings current in memory. The `api` rereads listings
 //! from the store and explains their estimates. Replicas in a `group` divide the markets and
 //! forward requests to each other, and the `loader` fetches the rows of the markets that one gains.

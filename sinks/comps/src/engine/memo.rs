@@ -1,9 +1,9 @@
 //! The estimates that one fit has made of offers, so that neither a ranking nor a price cut need
 //! repeat them.
 //!
-//! An entry is found by all the facts of its home, and is evicted by a change to any sale within its
-//! reach. The memo passes from each snapshot of a market to the next. An older snapshot may still be
-//! in use, but can no longer add entries, so none is ever outdated.
+//! An entry is found by all the facts of its home, and is evicted by a change to any sale within
+//! its reach. The memo passes from each snapshot of a market to the next. An older snapshot may
+//! still be in use, but can no longer add entries, so none is ever outdated.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hasher};
