@@ -49,12 +49,25 @@ pub(crate) fn read<'a>(id: &str, body: &'a [u8]) -> (Listing<'a>, Vec<String>) {
 
 fn named_source(name: &str, raw: &str) -> Option<String> {
     let text = || value::text(raw).ok().flatten().map(|text| text.into_owned());
-    if name == PULLED_FROM || is_any(name, SYSTEMS) {
+    if name == PULLED_FROM {
+        return text();
+    }
+    // Every field of every listing passes here, and a letter rules out most of them.
+    if name.bytes().next().is_some_and(|first| cannot_begin_a_source(first.to_ascii_lowercase())) {
+        return None;
+    }
+    if is_any(name, SYSTEMS) {
         return text();
     }
     // Outside a portal's export, such a column holds the MLS number or a URL.
     let is_name = |text: &String| !text.contains(|c: char| c.is_ascii_digit() || c == '/');
     if is_any(name, PORTAL_COLUMNS) { text().filter(is_name) } else { None }
+}
+
+/// Returns whether this is a lowercase letter with which none of [`SYSTEMS`] and
+/// [`PORTAL_COLUMNS`] begins.
+fn cannot_begin_a_source(byte: u8) -> bool {
+    byte.is_ascii_lowercase() && !matches!(byte, b'm' | b'o' | b's')
 }
 
 /// What the fields of a record reveal about the `id_prefix` of the mapping that loaded it.
@@ -177,6 +190,16 @@ impl ProvenanceFilter {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_name_of_a_source_is_read_in_any_spelling() {
+        for name in SYSTEMS.split('|').chain(PORTAL_COLUMNS.split('|')) {
+            for spelled in [name.to_string(), name.to_lowercase(), format!("_{name}")] {
+                let source = named_source(&spelled, r#""Metro""#);
+                assert_eq!(source.as_deref(), Some("Metro"), "{spelled}");
+            }
+        }
+    }
 
     #[test]
     fn sources_are_named_by_fields_and_by_the_id_prefix() {

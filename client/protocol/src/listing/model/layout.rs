@@ -18,7 +18,9 @@ const NAMES_MAX: usize = 4_096;
 const NAME_BYTES_MAX: usize = 64;
 
 thread_local! {
-    static LAYOUT: Cell<Option<Layout>> = const { Cell::new(None) };
+    /// The latest layout comes first. A service alternates between two mappings: the configured
+    /// one for stored bodies, and the default for its own copies of them.
+    static LAYOUTS: Cell<[Option<Layout>; 2]> = const { Cell::new([None, None]) };
 }
 
 /// What is known about a field from its name alone.
@@ -56,17 +58,22 @@ pub(super) struct Layout {
 
 impl Layout {
     /// Lends this thread's layout for the mapping that has this `root`.
-    pub(super) fn with(root: &Arc<Node>, work: impl FnOnce(&mut Layout)) {
-        let is_usable =
-            |kept: &Layout| Arc::ptr_eq(&kept.root, root) && kept.entries.len() < NAMES_MAX;
-        let mut layout = LAYOUT.take().filter(is_usable).unwrap_or_else(|| Layout {
+    pub(super) fn with<T>(root: &Arc<Node>, work: impl FnOnce(&mut Layout) -> T) -> T {
+        let [mut latest, mut other] = LAYOUTS.take();
+        let is_of_root = |kept: &Layout| Arc::ptr_eq(&kept.root, root);
+        if !latest.as_ref().is_some_and(is_of_root) {
+            std::mem::swap(&mut latest, &mut other);
+        }
+        let is_usable = |kept: &Layout| is_of_root(kept) && kept.entries.len() < NAMES_MAX;
+        let mut layout = latest.filter(is_usable).unwrap_or_else(|| Layout {
             root: root.clone(),
             entries: Vec::new(),
             by_name: HashMap::new(),
             latest: 0,
         });
-        work(&mut layout);
-        LAYOUT.set(Some(layout));
+        let result = work(&mut layout);
+        LAYOUTS.set([Some(layout), other]);
+        result
     }
 
     /// Classifies the next name of a listing.
@@ -124,6 +131,10 @@ mod tests {
         let fields = || fields.iter().map(|(name, raw)| (name.as_str(), *raw));
         let expected = Record::from_fields(mapping, fields());
         assert_eq!(format!("{:?}", Record::from_feed(mapping, fields())), format!("{expected:?}"));
+        let members: Vec<_> = fields().map(|(name, raw)| format!("\"{name}\":{raw}")).collect();
+        let body = format!("{{{}}}", members.join(","));
+        let read = Record::read(mapping, body.as_bytes()).unwrap();
+        assert_eq!(format!("{read:?}"), format!("{expected:?}"));
     }
 
     #[test]
@@ -131,7 +142,18 @@ mod tests {
         let names = (0..=NAMES_MAX).map(|number| format!("x{number}"));
         let fields: Vec<_> = names.chain(["HideAddress".into()]).map(|name| (name, "1")).collect();
         check(&Mapping::default(), &fields);
-        assert_eq!(LAYOUT.take().unwrap().entries.len(), NAMES_MAX);
+        assert_eq!(LAYOUTS.take()[0].as_ref().unwrap().entries.len(), NAMES_MAX);
+    }
+
+    #[test]
+    fn alternating_between_two_mappings_forgets_nothing() {
+        let configured = Mapping::default().with([("ListPrice", "/Cost")]).unwrap();
+        for name in ["first", "second"] {
+            for mapping in [&Mapping::default(), &configured] {
+                check(mapping, &[(name.into(), "1")]);
+            }
+        }
+        assert_eq!(LAYOUTS.take().map(|layout| layout.unwrap().entries.len()), [2, 2]);
     }
 
     proptest! {

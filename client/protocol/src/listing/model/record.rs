@@ -51,10 +51,12 @@ impl<'a> Record<'a> {
         visit: &mut dyn FnMut(&str, &'a str),
     ) -> Option<Record<'a>> {
         let mut record = Record::default();
-        let body = std::str::from_utf8(body).ok()?;
-        json::fields(body, |name, raw| {
-            visit(name, raw);
-            record.add(mapping, name, raw);
+        let body = simdutf8::basic::from_utf8(body).ok()?;
+        Layout::with(&mapping.root, |layout| {
+            json::fields(body, |name, raw| {
+                visit(name, raw);
+                record.add_next(mapping, layout, name, raw);
+            })
         })?;
         record.finish(mapping);
         Some(record)
@@ -82,11 +84,7 @@ impl<'a> Record<'a> {
         let mut record = Record::default();
         Layout::with(&mapping.root, |layout| {
             for (name, raw) in fields {
-                let class = layout.classify(name);
-                if !class.is_ignored || matches!(raw.as_bytes(), [b'{' | b'[', ..]) {
-                    let node = class.place.map(|place| mapping.root.children.at(place));
-                    record.add_as(mapping, node, name, raw);
-                }
+                record.add_next(mapping, layout, name, raw);
             }
         });
         record.finish(mapping);
@@ -96,6 +94,16 @@ impl<'a> Record<'a> {
     /// Adds a top-level field.
     fn add(&mut self, mapping: &Mapping, name: &str, raw: &'a str) {
         self.add_as(mapping, mapping.root.children.get(name), name, raw);
+    }
+
+    /// Adds a top-level field, whose name `layout` has usually predicted.
+    #[inline]
+    fn add_next(&mut self, mapping: &Mapping, layout: &mut Layout, name: &str, raw: &'a str) {
+        let class = layout.classify(name);
+        if !class.is_ignored || matches!(raw.as_bytes(), [b'{' | b'[', ..]) {
+            let node = class.place.map(|place| mapping.root.children.at(place));
+            self.add_as(mapping, node, name, raw);
+        }
     }
 
     /// Adds a top-level field whose name has been looked up.
