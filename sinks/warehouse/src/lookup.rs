@@ -5,9 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use arrow_array::RecordBatch;
 use arrow_array::cast::AsArray;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use parquet::arrow::{ParquetRecordBatchStreamBuilder, ProjectionMask};
+use parquet::arrow::ProjectionMask;
 use platbook_delta::action::Add;
-use platbook_delta::reader::FileReader;
 use platbook_protocol::{Slot, TimeMs, Zip};
 use tokio::sync::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
@@ -18,7 +17,7 @@ pub use crate::derive::{STATE_TABLE, index_scope};
 use crate::error::WarehouseError;
 use crate::market::state::records;
 use crate::month::Month;
-use crate::scan::{self, ZipRange};
+use crate::scan::{self, OpenFile, ZipRange};
 use crate::table::{Table, month_of};
 use crate::{audit, ranges};
 
@@ -87,16 +86,14 @@ pub(crate) async fn zips_in_file(
     file: &Add,
     id: &str,
 ) -> Result<BTreeSet<String>, WarehouseError> {
-    let storage = table.storage().clone();
-    let reader = FileReader { storage, path: table.path_of(file), size: file.size.unsigned_abs() };
-    let mut builder = ParquetRecordBatchStreamBuilder::new(reader).await?;
+    let open = OpenFile::new(table, file).await?;
+    let builder = open.builder();
     let mut zips = BTreeSet::new();
-    let Ok(column) = builder.schema().index_of("id") else { return Ok(zips) };
-    let mut groups = Vec::new();
-    for group in 0..builder.metadata().num_row_groups() {
-        let filter = builder.get_row_group_column_bloom_filter(group, column).await?;
-        groups.extend(filter.is_none_or(|filter| filter.check(id)).then_some(group));
+    if builder.schema().index_of("id").is_err() {
+        return Ok(zips);
     }
+    let groups = open.groups_with((0..open.groups().len()).map(|at| (at, vec![id])).collect());
+    let groups = groups.await?;
     let keys = ProjectionMask::columns(builder.parquet_schema(), ["zip", "id"]);
     let builder = builder.with_row_groups(groups).with_projection(keys);
     let mut batches = builder.with_batch_size(scan::ROWS).build()?;

@@ -158,7 +158,7 @@ impl OpenFile {
         self.metadata.metadata().row_groups()
     }
 
-    fn builder(&self) -> ParquetRecordBatchStreamBuilder<FileReader> {
+    pub(crate) fn builder(&self) -> ParquetRecordBatchStreamBuilder<FileReader> {
         let OpenFile { reader, metadata } = self.clone();
         ParquetRecordBatchStreamBuilder::new_with_metadata(reader, metadata)
     }
@@ -174,19 +174,17 @@ impl OpenFile {
         Ok(batches.iter().map(|rows| conform(&schema, rows)).collect::<Result<_, _>>()?)
     }
 
-    /// Returns those of the `groups` whose IDs can include one of the listings, judging by their
-    /// bounds and Bloom filters.
-    async fn groups_with(
+    /// Returns the row groups that can have one of the IDs given for them, judging by their Bloom
+    /// filters. It fetches these together.
+    pub(crate) async fn groups_with(
         &self,
-        groups: &[usize],
-        keys: &Keys,
+        candidates: Vec<(usize, Vec<&str>)>,
     ) -> Result<Vec<usize>, WarehouseError> {
         let mut wanted = Vec::new();
         let mut filtered = Vec::new();
         let mut ranges = Vec::new();
-        for &at in groups {
+        for (at, ids) in candidates {
             let group = &self.groups()[at];
-            let ids = candidates(group, keys);
             match column(group, "id").and_then(bloom_filter_range) {
                 _ if ids.is_empty() => {}
                 Some(range) => {
@@ -245,7 +243,8 @@ pub(crate) async fn listings(
     groups.retain(|at| is_wanted(bounds(&open.groups()[*at])));
     // The files of settled listings are searched mostly for listings that they do not have.
     if table.name() != changes::TABLE && ranges::is_clustered(&file.path) {
-        groups = open.groups_with(&groups, keys).await?;
+        let ids = groups.iter().map(|at| (*at, candidates(&open.groups()[*at], keys))).collect();
+        groups = open.groups_with(ids).await?;
     }
     let builder = open.builder();
     let key_schema = arrow_schema(["zip", "id"].map(|name| Column::new(name, Kind::Text)));

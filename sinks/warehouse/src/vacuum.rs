@@ -2,8 +2,8 @@
 //!
 //! A file that was removed from the table is kept for the table's [retention], which starts at its
 //! removal, because readers of earlier versions may still open it. A file that the log does not
-//! mention is the remainder of a failed commit, or belongs to a rebuild that is still running. It is
-//! deleted after a week, and only if it has a name that Platbook generates.
+//! mention is the remainder of a failed commit, or belongs to a rebuild that is still running. It
+//! is deleted after a week, and only if it has a name that Platbook generates.
 
 use std::collections::{BTreeMap, BTreeSet};
 

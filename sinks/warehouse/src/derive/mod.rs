@@ -4,8 +4,8 @@
 //! ZIP range, and applies one slice of ZIPs at a time to the stored state of its listings.
 //! Closed intervals and most events are appended. Open intervals, statistics and state are
 //! rewritten only for the ranges that have changes, so the cost of a round does not depend on the
-//! number of earlier versions. Nor does it depend on the listings that have ended, because those are
-//! [kept apart](settling). A rebuild runs the same code on all files and an empty state.
+//! number of earlier versions. Nor does it depend on the listings that have ended, because those
+//! are [kept apart](settling). A rebuild runs the same code on all files and an empty state.
 //!
 //! A listing that has moved or has [late messages](crate::late) is instead replayed from all its
 //! rows, and its derived rows are replaced where they differ.
@@ -335,10 +335,7 @@ async fn attempt(
         rows: 0,
     };
     if let Err(error) = round.run(increment, period.clone()).await {
-        // A very long round can outlast the files that a faster one has replaced.
-        let is_overtaken =
-            mode == Mode::Incremental && error.is_data_loss() && tables.has_later_round().await?;
-        return if is_overtaken { Ok(Outcome::Overtaken) } else { Err(error) };
+        return failure(error, tables, mode).await;
     }
     if !has_index {
         tracing::info!("building the index from all changes");
@@ -351,6 +348,19 @@ async fn attempt(
     }
     watermark.has_outdated_rows = round.has_outdated_rows;
     commit(tables, round, &watermark, mode).await
+}
+
+/// Tells a loss of files from a round that was so slow that another one has replaced them, and that
+/// they have expired. The latter needs no rebuild.
+async fn failure(
+    error: WarehouseError,
+    mut tables: Tables,
+    mode: Mode,
+) -> Result<Outcome, WarehouseError> {
+    if mode == Mode::Incremental && error.is_data_loss() && tables.has_later_round().await? {
+        return Ok(Outcome::Overtaken);
+    }
+    Err(error)
 }
 
 /// Returns the new rows and the listings with new records, or `None` if the range must be rebuilt.

@@ -1,8 +1,8 @@
-//! A storage in memory that counts the bytes that are read and written.
+//! A storage in memory that counts the bytes that are read and written, and can hold up a read.
 
 use std::fmt;
 use std::ops::Range;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -13,6 +13,9 @@ use object_store::{
     CopyOptions, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
     PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
 };
+use tokio::sync::Barrier;
+
+use crate::derive::STATE_TABLE;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Traffic {
@@ -24,6 +27,8 @@ pub(super) struct Traffic {
 pub(super) struct Meter {
     inner: InMemory,
     traffic: Mutex<Traffic>,
+    /// If set, the next read of a file of the state waits at this barrier twice.
+    pub(super) hold: Mutex<Option<Arc<Barrier>>>,
 }
 
 impl Meter {
@@ -59,6 +64,12 @@ impl ObjectStore for Meter {
     }
 
     async fn get_opts(&self, path: &Path, opts: GetOptions) -> Result<GetResult> {
+        let is_state = path.as_ref().starts_with(&format!("{STATE_TABLE}/month="));
+        let hold = self.hold.lock().unwrap().take_if(|_| is_state);
+        if let Some(barrier) = hold {
+            barrier.wait().await;
+            barrier.wait().await;
+        }
         let is_head = opts.head;
         let found = self.inner.get_opts(path, opts).await?;
         if !is_head {

@@ -3,6 +3,9 @@
 use std::fs::File;
 use std::time::{Duration, UNIX_EPOCH};
 
+use tokio::sync::Barrier;
+
+use super::meter::Meter;
 use super::*;
 use crate::housekeeping::{TABLES, vacuum};
 use crate::retention::RetentionArgs;
@@ -64,4 +67,26 @@ async fn the_state_keeps_replaced_files_for_two_hours_and_the_public_tables_for_
 #[tokio::test]
 async fn the_setting_shortens_only_the_retention_of_replaced_derived_files() {
     assert_eq!(kept_until(Some(24), [2, 24, 25, 168, 169]).await, [2, 24, 168, 168]);
+}
+
+#[tokio::test]
+async fn a_round_that_outlasts_the_files_of_its_state_does_not_rebuild() {
+    let meter = Arc::new(Meter::default());
+    let mut warehouse = Warehouse::on(meter.clone(), "2024-01-10 12:00").await;
+    warehouse.put(0..1, 1_000).await;
+    warehouse.derive().await;
+    warehouse.put(0..1, 900).await;
+    let barrier = Arc::new(Barrier::new(2));
+    *meter.hold.lock().unwrap() = Some(barrier.clone());
+    let overtake = async {
+        barrier.wait().await;
+        warehouse.derive().await;
+        let state = warehouse.open(STATE_TABLE).await;
+        for path in state.snapshot().removed.keys() {
+            meter.delete(&state.resolve(path)).await.unwrap();
+        }
+        barrier.wait().await;
+    };
+    let (slow, ()) = tokio::join!(warehouse.derive(), overtake);
+    assert_eq!(slow.rows, 0, "a rebuild applies both rows");
 }
