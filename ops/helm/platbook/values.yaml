@@ -110,6 +110,9 @@ warehouse:
   to: ""
   # The replicas share the shards as a consumer group.
   replicas: 1
+  # Hours for which the derived tables keep replaced files, up to 168. The tables remember the
+  # setting, and 0 keeps it; they start with 168.
+  derivedRetentionHours: 0
   # Runs `rebuild` or `verify` as an Indexed Job whose parts divide the slot ranges. Every upgrade of
   # the release starts it again, so empty `command` once it has finished.
   job:

@@ -49,6 +49,9 @@ fn storage(installation: &Installation, tables: &mut Table) {
         set(tables, &[service, "data"], installation.path(service));
     }
     set(tables, &["warehouse", "to"], installation.path("warehouse"));
+    if let Some(hours) = installation.derived_retention_hours {
+        set(tables, &["warehouse", "derived_retention_hours"], hours);
+    }
     // The node gets another port if `ports.json` is lost.
     set(tables, &["node", "readdress"], true);
     backup::configure(installation, tables);
@@ -75,6 +78,7 @@ fn console(installation: &Installation, tables: &mut Table) {
         set(tables, &["console", "administrator"], settings.administrator.clone());
     }
     set(tables, &["sql", "keys"], installation.url("console"));
+    set(tables, &["console", "cache"], installation.path("console"));
     set(tables, &["console", "uploads"], installation.path("uploads"));
     set(tables, &["console", "findings"], installation.path("findings.json"));
     set(tables, &["console", "monitor"], monitors(installation));

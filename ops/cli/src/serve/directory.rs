@@ -5,7 +5,7 @@
 //! | `serve.toml` | The settings |
 //! | `ca/` | The internal CA and the session key |
 //! | `backup.json` | The backup's generation and the recovery key |
-//! | `release.json`, `rollback/` | The progress of an upgrade, and what undoes it |
+//! | `release.json`, `rollback/` | The first defaults, and the progress and undoing of upgrades |
 //! | `ports.json` | The internal ports |
 //! | `node/`, `search/`, ... | The data of each service |
 //! | `run/` | Certificates and configuration files, which every start regenerates |

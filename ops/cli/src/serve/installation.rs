@@ -13,6 +13,7 @@ use toml::{Table, Value};
 
 use super::ports::{self, Ports};
 use super::settings::{self, InvalidSettings, Settings};
+use super::upgrade;
 use crate::program::{ALERTS, BACKUP, COMPS, CONSOLE, PULL, SEARCH, SQL, WAREHOUSE};
 use crate::screen::Screen;
 use crate::setup::{HOST, Service};
@@ -34,6 +35,8 @@ pub(super) struct Installation {
     pub(super) file: Table,
     /// Whether this start creates the store.
     pub(super) is_new: bool,
+    /// The warehouse's default, which depends on the release that created the server.
+    pub(super) derived_retention_hours: Option<u32>,
     pub(super) processes: Vec<Process>,
     pub(super) ports: Ports,
     /// The directory or prefix within `--backup` that this server writes.
@@ -96,6 +99,7 @@ impl Installation {
                 sibling::find(program.name, program.package)?;
             }
         }
+        own.derived_retention_hours = upgrade::derived_retention_hours(dir, own.is_new)?;
         let names: Vec<&str> = own.processes.iter().map(|one| one.name.as_str()).collect();
         own.ports = ports::assign(dir, &names, own.settings.listen().port(), own.is_new).await?;
         Ok(own)
@@ -105,6 +109,7 @@ impl Installation {
         Ok(Installation {
             dir: dir.to_owned(),
             is_new: !dir.join("node").try_exists()? || dir.join("node").read_dir()?.count() == 0,
+            derived_retention_hours: None,
             processes: processes(&settings, &file)?,
             ports: Ports::new(),
             generation: None,

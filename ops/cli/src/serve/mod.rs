@@ -34,6 +34,7 @@ use self::directory::Directory;
 use self::installation::{Installation, Stage};
 pub(crate) use self::settings::InvalidSettings;
 use self::settings::Settings;
+pub(crate) use self::upgrade::DERIVED_RETENTION_HOURS;
 use crate::doctor::probe::{Prober, Target};
 use crate::supervisor::Supervisor;
 use crate::{output, shutdown};

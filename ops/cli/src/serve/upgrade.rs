@@ -28,12 +28,17 @@ const STEPS: [&[&str]; 2] = [
 const RETRY_INTERVAL_MIN: Duration = Duration::from_secs(5);
 /// A step can cost as much as a reload.
 const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(6 * 60 * 60);
+/// A week of replaced files can outgrow the disk of one server.
+pub(crate) const DERIVED_RETENTION_HOURS: u32 = 24;
 
 #[derive(Serialize, Deserialize)]
 struct Record {
     /// The release that last started the services.
     release: String,
     steps_done: usize,
+    /// The default of the warehouse's setting. A server that an earlier release created has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    derived_retention_hours: Option<u32>,
 }
 
 impl Record {
@@ -44,9 +49,23 @@ impl Record {
         record.with_context(|| format!("cannot parse {}", path.display()))
     }
 
+    /// Returns the directory's record, or the one that it starts with.
+    fn of(dir: &Path, release: &str, is_new: bool) -> Result<Record> {
+        Ok(Record::read(dir)?.unwrap_or(Record {
+            release: if is_new { release } else { "unknown" }.to_string(),
+            steps_done: if is_new { STEPS.len() } else { 0 },
+            derived_retention_hours: is_new.then_some(DERIVED_RETENTION_HOURS),
+        }))
+    }
+
     fn write(&self, dir: &Path) -> Result<()> {
         directory::write(dir, FILE, &serde_json::to_string(self)?)
     }
+}
+
+/// Returns the retention of the derived tables with which the server was created, if any.
+pub(super) fn derived_retention_hours(dir: &Path, is_new: bool) -> Result<Option<u32>> {
+    Ok(Record::of(dir, &version::release(), is_new)?.derived_retention_hours)
 }
 
 /// Does what must precede the start of any process.
@@ -60,18 +79,14 @@ pub(super) fn begin(installation: &Installation) -> Result<()> {
 
 /// Records `release` as the directory's, and returns the previous one if that differs.
 fn switch(dir: &Path, release: &str, is_new: bool) -> Result<Option<String>> {
-    let previous = Record::read(dir)?.unwrap_or(if is_new {
-        Record { release: release.to_string(), steps_done: STEPS.len() }
-    } else {
-        Record { release: "unknown".to_string(), steps_done: 0 }
-    });
+    let previous = Record::of(dir, release, is_new)?;
     let has_changed = previous.release != release;
     if has_changed {
         keep_users(dir, &previous.release, release).context("cannot prepare for a rollback")?;
     }
     // After a rollback, the steps of the later release are due again.
     let steps_done = previous.steps_done.min(STEPS.len());
-    Record { release: release.to_string(), steps_done }.write(dir)?;
+    Record { release: release.to_string(), steps_done, ..previous }.write(dir)?;
     Ok(has_changed.then_some(previous.release))
 }
 
@@ -127,6 +142,24 @@ async fn try_finish(installation: &Installation) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_new_server_keeps_replaced_derived_files_for_one_day() {
+        let after_restart = |record: Option<&str>, is_new| {
+            let dir = tempfile::tempdir().unwrap();
+            record.into_iter().for_each(|text| fs::write(dir.path().join(FILE), text).unwrap());
+            let first = derived_retention_hours(dir.path(), is_new).unwrap();
+            switch(dir.path(), "2", is_new).unwrap();
+            assert_eq!(derived_retention_hours(dir.path(), false).unwrap(), first);
+            first
+        };
+        let earlier = Some(r#"{"release":"1","steps_done":2}"#);
+        assert_eq!(after_restart(None, true), Some(24));
+        assert_eq!(after_restart(None, false), None);
+        assert_eq!(after_restart(earlier, false), None);
+        // A restore brings the record into a directory without a store.
+        assert_eq!(after_restart(earlier, true), None);
+    }
 
     #[test]
     fn the_database_of_the_previous_release_outlasts_restarts_and_a_rollback() {

@@ -88,10 +88,12 @@ fn every_manifest_matches_the_kubernetes_schema() {
                     alerts.enabled=true,alerts.database.secret=database,\
                     alerts.database.migrate=true,settings=alerts.smtp = 'smtp://relay'";
     let job = "warehouse.to=s3://bucket/a,warehouse.job.command=verify,warehouse.job.parts=8,\
-               sql.enabled=true";
+               sql.enabled=true,warehouse.derivedRetentionHours=24";
     let restore = "restore.from=s3://bucket/a,restore.parts=3,restore.exchange=s3://bucket/b";
     let all = [ALL, &replicated, changing, job, restore].map(|set| render(set).expect(set));
     assert!(all[3].contains("completions: 8") && all[3].contains("- $(JOB_COMPLETION_INDEX)/8"));
+    let retention = "- --derived-retention-hours";
+    assert!(all[3].contains(retention) && !all[0].contains(retention));
     for release in ["1.32", "1.37"] {
         check(&all.concat(), release);
     }
@@ -226,6 +228,7 @@ fn unsafe_and_unknown_values_are_rejected() {
         ("alerts.ingress.host=a.example", "requires alerts.enabled"),
         ("routers.ingress.host=a.example,routers.ingress.gateway.name=a", "requires caConfigMap"),
         ("sql.enabled=true", "requires warehouse.to"),
+        ("warehouse.derivedRetentionHours=169", "/warehouse/derivedRetentionHours"),
         ("comps.group=a/b", "/comps/group"),
         ("restore.from=s3://bucket/a,restore.parts=2", "requires restore.exchange"),
         ("restore.from=s3://bucket/a/,backup.to=s3://bucket/a", "must differ from restore.from"),

@@ -27,6 +27,9 @@ def main() -> None:
     assert server.run("console", "invite").startswith(f"{server.url}/sign-in#")
     assert "another server" in refusal(server, 1)
     assert "restarted" not in server.output(), server.output()
+    log = server.data / "warehouse/listing_changes/_delta_log"
+    retention = '"domain":"platbook.derived-retention-hours","configuration":"24"'
+    until("the tables have the retention", lambda: any(retention in it.read_text() for it in log.glob("*.json")))
     children = server.children()
     server.stop()
     assert children and not any(map(stat, children.values()))

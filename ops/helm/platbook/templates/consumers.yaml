@@ -9,6 +9,9 @@ the backup through a consumer group. */}}
 {{- with .Values.warehouse.to }}
 {{- /* The member name defaults to the pod's name, which a restarted container keeps. */}}
 {{- $args := list "warehouse" "--listen" "[::]:8084" "--to" . }}
+{{- with $.Values.warehouse.derivedRetentionHours }}
+{{- $args = concat $args (list "--derived-retention-hours" (toString (int .))) }}
+{{- end }}
 {{- $part := dict "component" "warehouse" "values" $.Values.warehouse "port" 8084 "args" $args }}
 {{- $parts = append $parts (set $part "exclusive" (le (int $.Values.warehouse.replicas) 1)) }}
 {{- end }}
