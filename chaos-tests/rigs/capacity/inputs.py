@@ -348,8 +348,7 @@ def market_costs(site: Bench) -> Costs:
     comps.wait_ready()
     print(f"comps was ready {time.monotonic() - started:.1f} s after a kill", file=sys.stderr)
     before = memory(comps)
-    sale = workload.sales(range(10**6, 10**6 + 1))
-    refit = site.cost(LISTINGS_PER_MARKET, lambda: site.write(sale))["comps"]
+    refit = site.cost(LISTINGS_PER_MARKET, lambda: client.call(comps, "POST", "/v1/comps/fit"))["comps"]
     size = (memory(comps, "VmHWM") - before) / LISTINGS_PER_MARKET
     scored = site.cost(40_000, lambda: offer(range(40_000), 500))["comps"]
     # A hidden offer is stored but not scored, like an offer in another replica's market.
@@ -361,7 +360,8 @@ def market_costs(site: Bench) -> Costs:
 def warehouse_costs(platbook: str) -> Costs:
     script = Path(__file__).with_name("warehouse_costs.py")
     found = json.loads(subprocess.check_output([sys.executable, script, f"{platbook}-warehouse"]))
-    names = ["round_us_per_listing", "round_us_per_change", "checkpoint_us_per_entry"]
+    names = ["round_us_per_listing", "round_us_per_change", "checkpoint_us_per_entry",
+             "history_bytes_per_row", "derivation_bytes_per_listing", "market_bytes_per_listing"]
     return {name: found[name] for name in names} | {
         "compaction_us": 10 * (2 * found["merge_us_per_kb"] + found["cluster_us_per_kb"]),
         "warehouse_list_bytes_per_file": found["list_bytes_per_file"],

@@ -69,8 +69,78 @@ def load(tables: Path, seconds_ago: int, listings: Iterable[dict[str, object]]) 
     return file.stat().st_size
 
 
+def stored_bytes(tables: Path, *names: str) -> int:
+    """Returns the bytes in the data files of some tables."""
+    files = (file for name in names for file in (tables / name).glob("**/month=*/*.parquet"))
+    return sum(file.stat().st_size for file in files)
+
+
+def full_listing(number: int) -> dict[str, object]:
+    """Returns a listing with a value for almost every column. Nine in ten sold within ten years."""
+    listed = time.time() - RNG.uniform(100, 3_650 if number % 10 else 200) * 86_400
+
+    def moment(days: int) -> str:
+        later = listed + RNG.uniform(days, days + 25) * 86_400
+        return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(later))
+
+    price = RNG.randrange(200, 1_500) * 1_000
+    office = RNG.randrange(len(WORDS))
+    sale = {
+        "StandardStatus": "Closed",
+        "PurchaseContractDate": moment(25)[:10],
+        "CloseDate": moment(50)[:10],
+        "ClosePrice": price + RNG.randrange(-40, 40) * 500,
+    }
+    return {
+        "ListingKey": RNG.randbytes(8).hex(),
+        "PostalCode": str(10_000 + number // LISTINGS_PER_ZIP),
+        "StandardStatus": "Active",
+        "PropertyType": "Residential",
+        "PropertySubType": RNG.choice(["Single Family Residence", "Townhouse"]),
+        "ListPrice": price,
+        "OriginalListPrice": price + RNG.randrange(4) * 10_000,
+        "LivingArea": RNG.randrange(600, 4_000),
+        "LotSizeSquareFeet": RNG.randrange(2_000, 20_000),
+        "BedroomsTotal": RNG.randrange(1, 6),
+        "BathroomsTotalInteger": RNG.randrange(1, 4),
+        "YearBuilt": RNG.randrange(1_900, 2_020),
+        "Latitude": round(47 + RNG.random() / 10, 6),
+        "Longitude": round(-122 - RNG.random() / 10, 6),
+        "UnparsedAddress": f"{RNG.randrange(1, 20_000)} {RNG.choice(WORDS)} Street",
+        "City": WORDS[number // LISTINGS_PER_ZIP % len(WORDS)],
+        "StateOrProvince": "WA",
+        "SubdivisionName": RNG.choice(WORDS),
+        "ParcelNumber": str(RNG.randrange(10**9, 10**10)),
+        "ListAgentKey": f"A{RNG.randrange(5_000)}",
+        "ListOfficeKey": f"O{office}",
+        "ListOfficeName": f"{WORDS[office]} Realty",
+        "PhotosCount": RNG.randrange(40),
+        "OnMarketDate": moment(0)[:10],
+        "OriginalEntryTimestamp": moment(-25),
+        "StatusChangeTimestamp": moment(50),
+        "ModificationTimestamp": moment(75),
+        **(sale if number % 10 else {}),
+    }
+
+
+def sizes(tables: Path) -> dict[str, float]:
+    """Measures the derived tables after their first round."""
+    count = int(100_000 * SCALE)
+    load(tables, 60, map(full_listing, range(count)))
+    run(tables, "rebuild")
+    market = stored_bytes(tables, "listing_events", "market_days", "zip_days", "_by_zip")
+    return {
+        "history_bytes_per_row": stored_bytes(tables, "listing_history") / count,
+        "derivation_bytes_per_listing": stored_bytes(tables, "_derivation") / count,
+        "market_bytes_per_listing": market / count,
+    }
+
+
 def derivation(tables: Path) -> dict[str, float]:
-    """Separates the costs of a round by changing 1% of the listings, and then the others."""
+    """Separates the costs of a round by changing 1% of the listings, and then the others.
+
+    The first round also changes sales, so that it rewrites the files of all listings.
+    """
     count = int(500_000 * SCALE)
     load(tables, 60, (listing(at, 0) for at in range(count)))
     rebuild = run(tables, "rebuild")
@@ -137,7 +207,7 @@ def log(tables: Path) -> dict[str, float]:
 def main() -> None:
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
-        figures = derivation(folder / "derived") | log(folder / "log")
+        figures = derivation(folder / "derived") | sizes(folder / "sized") | log(folder / "log")
         figures["merge_us_per_kb"] = compaction(folder / "merged", 60)
         figures["cluster_us_per_kb"] = compaction(folder / "clustered", 40 * 86_400)
     print(json.dumps({key: round(value, 1) for key, value in figures.items()}, indent=2))

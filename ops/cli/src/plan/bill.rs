@@ -47,6 +47,7 @@ pub(crate) fn items(
     all.extend(components.iter().map(|one| (one.name, machines(system, one) * prices.machine)));
     all.extend([
         ("warehouse storage", system.warehouse_bytes / 1e9 * prices.stored_gb),
+        ("derived tables", system.derived_bytes() / 1e9 * prices.stored_gb),
         ("backup storage", system.backup_bytes() / 1e9 * prices.stored_gb),
         ("queue requests", queue_requests / 1e6 * cost.dollars_per_million_queue_requests),
         ("cross-zone traffic", crossing_gb * cost.dollars_per_gb_across_zones),

@@ -48,6 +48,9 @@ pub(super) struct Cluster {
     pub(super) alerts_smtp_connections: u64,
     pub(super) backup_bytes_per_month: f64,
     pub(super) warehouse_bytes_per_month: f64,
+    /// The derived tables, with the replaced files that they keep.
+    pub(super) derived_bytes: f64,
+    pub(super) derived_bytes_per_month: f64,
     pub(super) components: Vec<Component>,
     pub(super) bill: Vec<Item>,
     pub(super) total_dollars_a_month: f64,

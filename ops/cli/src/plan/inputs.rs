@@ -77,10 +77,16 @@ inputs! {
         warehouse_us_per_kb,
         /// CPU time to merge a listing of 10 KB twice, and then cluster it.
         compaction_us,
-        /// CPU time of a derivation round per listing. A busy feed makes it rewrite all of them.
+        /// CPU time of a derivation round per listing that it rewrites.
         round_us_per_listing,
         /// Its additional CPU time per new change.
         round_us_per_change,
+        /// The size of a row of `listing_history`.
+        history_bytes_per_row,
+        /// The size of the warehouse's private state.
+        derivation_bytes_per_listing,
+        /// The size of the events and statistics, with their private copies.
+        market_bytes_per_listing,
         /// CPU time of a checkpoint of the warehouse's log, per file or tombstone.
         checkpoint_us_per_entry,
         /// Memory of a process that lists all files of the warehouse.
@@ -216,6 +222,10 @@ inputs! {
         smtp_seconds = 0.05,
         /// The time for which a commit occupies the warehouse's log: four requests to a bucket.
         warehouse_commit_seconds = 0.2,
+        /// The share of the listings that are on the market, or have left it within a month.
+        offered_share = 0.1,
+        /// The share of the changes that concern any other listing.
+        ended_change_share = 0.01,
         /// The largest primary shard in OpenSearch.
         opensearch_shard_bytes = 30e9,
         /// The density at which matching was measured.

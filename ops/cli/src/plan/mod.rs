@@ -23,6 +23,7 @@ use self::estimate::{Cluster, History, Plan};
 use self::inputs::{Costs, Inputs};
 use self::model::{Bottleneck, Machine, Workload};
 use self::system::{Audience, DAY_SECONDS, Emails, Node, Server, System, ZipFormat, ZipReads};
+use self::system::{RETENTION_HOURS, SERVER_RETENTION_HOURS};
 use crate::output::{self, Format, OutputArgs};
 use crate::servers::Strategy;
 
@@ -97,6 +98,11 @@ pub(crate) struct PlanArgs {
     /// Total JSON size of historical snapshots to import into the warehouse, such as 800TB
     #[arg(long, value_name = "BYTES", value_parser = quantity::bytes)]
     history: Option<f64>,
+    /// Hours for which the warehouse's derived tables keep replaced files [default: 168, or 24 with
+    /// --serve]
+    #[arg(long, value_name = "HOURS")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(RETENTION_HOURS)))]
+    derived_retention_hours: Option<u32>,
     /// Size the log to retain this many hours of changes at --rate, adding nodes if necessary
     /// [default: the log takes a tenth of the disk]
     #[arg(long, value_name = "HOURS", conflicts_with = "nodes")]
@@ -227,6 +233,7 @@ fn workload(args: &PlanArgs) -> Workload {
 fn system(args: &PlanArgs, cost: &Costs, workload: Workload, nodes: u64) -> System {
     let machine = machine(args);
     let usual_events = workload.listings / 1e6 * EVENTS_PER_MILLION_LISTINGS;
+    let usual_retention = if args.serve { SERVER_RETENTION_HOURS } else { RETENTION_HOURS };
     System {
         workload,
         audience: audience(args, cost),
@@ -241,6 +248,7 @@ fn system(args: &PlanArgs, cost: &Costs, workload: Workload, nodes: u64) -> Syst
         },
         market_events_per_day: args.events.unwrap_or(usual_events),
         warehouse_bytes: warehouse_bytes(args, &workload),
+        derived_retention_hours: args.derived_retention_hours.unwrap_or(usual_retention).into(),
     }
 }
 
@@ -302,6 +310,8 @@ fn cluster_plan(args: &PlanArgs, cost: &Costs) -> anyhow::Result<Plan<Cluster>> 
         alerts_smtp_connections: system.smtp_connections_each(system.alerts().replicas),
         backup_bytes_per_month: system.backup_bytes_per_month().round(),
         warehouse_bytes_per_month: system.warehouse_bytes_per_month().round(),
+        derived_bytes: system.derived_bytes().round(),
+        derived_bytes_per_month: system.derived_bytes_per_month().round(),
         components,
         total_dollars_a_month: bill.iter().map(|item| item.dollars_a_month).sum(),
         bill,
@@ -358,7 +368,8 @@ fn inputs(args: &PlanArgs, system: &System) -> Inputs {
 fn default_inputs(args: &PlanArgs, given: &System) -> anyhow::Result<Inputs> {
     let command = PlanArgs::augment_args(clap::Command::new("plan"));
     let flags = command.try_get_matches_from(["plan", "--listings=0"])?;
-    let usual = PlanArgs { listings: args.listings, ..PlanArgs::from_arg_matches(&flags)? };
+    let defaults = PlanArgs::from_arg_matches(&flags)?;
+    let usual = PlanArgs { listings: args.listings, serve: args.serve, ..defaults };
     Ok(inputs(&usual, &system(&usual, &Costs::load(None)?, given.workload, 1)))
 }
 
@@ -429,6 +440,7 @@ fn assumed(args: &PlanArgs, system: &System) -> Value {
         "messages_per_day":
             (system.workload.rate * DAY_SECONDS * system.feed_share_of_peak).round(),
         "market_events_per_day": system.market_events_per_day,
+        "derived_retention_hours": system.derived_retention_hours,
         "zips": system.zips.round(),
         "zip_reads_per_second": system.zip_reads.per_second,
         "zip_listings": system.zip_reads.listings,

@@ -10,7 +10,7 @@ use crate::output;
 use crate::table::{self, Column};
 
 /// The fields shown in table output, in order.
-const ROWS: [&str; 26] = [
+const ROWS: [&str; 28] = [
     "listings",
     "messages_per_second",
     "changes_per_second",
@@ -37,10 +37,12 @@ const ROWS: [&str; 26] = [
     "full_load_seconds",
     "backup_bytes_per_month",
     "warehouse_bytes_per_month",
+    "derived_bytes",
+    "derived_bytes_per_month",
 ];
 
 /// The same for one server.
-const SERVER_ROWS: [&str; 15] = [
+const SERVER_ROWS: [&str; 17] = [
     "listings",
     "changes_per_second",
     "users",
@@ -53,6 +55,8 @@ const SERVER_ROWS: [&str; 15] = [
     "backup_bytes",
     "backup_bytes_per_month",
     "warehouse_bytes_per_month",
+    "derived_bytes",
+    "derived_bytes_per_month",
     "days_until_disk_is_full",
     "full_load_cpu_seconds",
     "alerts_smtp_connections",

@@ -15,7 +15,7 @@ const SOURCES: [(&str, &str); 16] = [
     ("worst case", "changed_percent_of_messages zip_cached_percent homes_bytes_per_search"),
     ("estimate, as in the scale run", "zips_per_search digest_share"),
     ("estimate: --rate for average_share_of_peak of the day", "messages_per_day"),
-    ("Platbook's behaviour", "copies snapshot_rows_per_change"),
+    ("Platbook's behaviour", "copies snapshot_rows_per_change derived_retention_hours"),
     ("compaction benchmark", REWRITES),
     (
         "example machine",
@@ -33,7 +33,8 @@ const SOURCES: [(&str, &str); 16] = [
          users_per_stream flagged_share average_share_of_peak changed_percent_of_a_copy zips \
          smtp_seconds warehouse_commit_seconds batch_seconds backup_series opensearch_shard_bytes \
          summary_bytes_per_change bytes_per_unchanged_message metadata_bytes_per_listing \
-         index_bytes_per_listing event_peak_factor zip_listings used_share_of_a_machine",
+         index_bytes_per_listing event_peak_factor zip_listings used_share_of_a_machine \
+         offered_share ended_change_share",
     ),
 ];
 

@@ -5,6 +5,7 @@
 //! [`limits`].
 
 mod alerts;
+mod derived;
 mod limits;
 mod reads;
 mod server;
@@ -12,6 +13,7 @@ mod server;
 use serde::Serialize;
 
 pub(crate) use self::alerts::Emails;
+pub(crate) use self::derived::{RETENTION_HOURS, SERVER_RETENTION_HOURS};
 pub(crate) use self::limits::{Limit, Node, fits};
 pub(crate) use self::reads::{ZipFormat, ZipReads};
 pub(crate) use self::server::Server;
@@ -91,6 +93,7 @@ pub(crate) struct System {
     pub(crate) market_events_per_day: f64,
     /// The stored size of `listing_changes`.
     pub(crate) warehouse_bytes: f64,
+    pub(crate) derived_retention_hours: f64,
 }
 
 /// Returns the number of units that serve `demand` units at the target utilization.
@@ -334,10 +337,6 @@ impl System {
     fn kafka(&self) -> Component {
         let busy = self.per_kb(self.cost.kafka_us_per_kb);
         Component::new("kafka", needed(busy).saturating_mul(REPLICAS_MIN), busy)
-    }
-
-    fn derivation_cores(&self) -> f64 {
-        self.per_change(self.cost.round_us_per_change) + self.hourly(self.cost.round_us_per_listing)
     }
 
     fn warehouse_cores(&self) -> f64 {

@@ -31,7 +31,10 @@ pub(crate) struct Server {
     backup_bytes: f64,
     backup_bytes_per_month: f64,
     warehouse_bytes_per_month: f64,
-    /// When the warehouse fills the given disk, unless it does not grow.
+    /// The derived tables, with the replaced files that they keep.
+    derived_bytes: f64,
+    derived_bytes_per_month: f64,
+    /// When the warehouse fills the given disk, unless nothing changes.
     days_until_disk_is_full: Option<u64>,
     full_load_cpu_seconds: f64,
     alerts_smtp_connections: u64,
@@ -49,6 +52,8 @@ impl System {
             backup_bytes: self.backup_bytes().round(),
             backup_bytes_per_month: self.backup_bytes_per_month().round(),
             warehouse_bytes_per_month: self.warehouse_bytes_per_month().round(),
+            derived_bytes: self.derived_bytes().round(),
+            derived_bytes_per_month: self.derived_bytes_per_month().round(),
             days_until_disk_is_full: self.days_until_disk_is_full(),
             full_load_cpu_seconds: System { workload: load, ..*self }.load_cores().round(),
             alerts_smtp_connections: self.smtp_connections_each(1),
@@ -112,16 +117,21 @@ impl System {
             + COMPS_COMPACTION_FACTOR * rows
             + self.database_bytes(LOG_DAYS)
             + self.warehouse_bytes
+            + self.derived_bytes()
+    }
+
+    fn monthly_growth_bytes(&self) -> f64 {
+        self.warehouse_bytes_per_month() + self.derived_bytes_per_month()
     }
 
     fn first_month_bytes(&self) -> f64 {
-        self.server_stored_bytes() + self.warehouse_bytes_per_month()
+        self.server_stored_bytes() + self.monthly_growth_bytes()
     }
 
     fn days_until_disk_is_full(&self) -> Option<u64> {
-        let daily = self.warehouse_bytes_per_month() / MONTH_DAYS;
+        let daily = self.monthly_growth_bytes() / MONTH_DAYS;
         let free = (self.machine.disk_bytes - self.server_stored_bytes()).max(0.0);
-        (daily > 0.0).then(|| (free / daily) as u64)
+        (self.changes_per_day() > 0.0).then(|| (free / daily) as u64)
     }
 
     /// Returns the limits of the given machine, starting with the highest load.

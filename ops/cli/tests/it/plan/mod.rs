@@ -454,12 +454,34 @@ fn the_log_takes_at_most_a_quarter_of_a_small_disk() {
 #[test]
 fn a_server_does_not_fit_if_its_disk_fills_within_a_month() {
     let busy = "--serve --listings 350k --rate 50/s";
-    // 432,000 changes add 1.04 GB a day to the 4.4 GB of the first day.
+    // 432,000 changes add 1.09 GB a day to the 5.8 GB of the first day.
     let small = plan(&format!("{busy} --disk 20GB"));
     assert!(small["fits"] == false && small["first_bottleneck"]["name"] == "disk space");
-    assert_eq!(small["days_until_disk_is_full"], 15);
+    assert_eq!(small["days_until_disk_is_full"], 13);
     assert_eq!(plan(&format!("{busy} --disk {}", small["disk_bytes"]))["fits"], true);
     assert!(plan(&format!("{busy} --daily 0"))["days_until_disk_is_full"].is_null());
+}
+
+#[test]
+fn the_disk_holds_the_replaced_files_of_the_offers_for_their_retention() {
+    let costs = |more: &str| {
+        let sizes = r#""history_bytes_per_row": 100, "derivation_bytes_per_listing": 0"#;
+        format!(r#"{{{sizes}, "market_bytes_per_listing": 0, {more}}}"#)
+    };
+    let server = |flags: &str, more| with_costs(&format!("--serve {flags}"), &costs(more));
+    let quiet = r#""ended_change_share": 0"#;
+    let day = server("--listings 7M", quiet);
+    let week = server("--listings 7M --derived-retention-hours 168", quiet);
+    // The table has 700 MB, and a month's first round replaces them. Each hour replaces a tenth,
+    // which stays for the retention and up to a seventh more.
+    assert_eq!(day["derived_bytes"], 1.4e9 + 10e6 * 8.0 * 24.0);
+    assert_eq!(week["derived_bytes"], 1.4e9 + 10e6 * 8.0 * 168.0);
+    assert!(figure(&week["disk_bytes"]) > figure(&day["disk_bytes"]) + 11e9);
+    // If every change concerns an old sale, every round rewrites all listings.
+    let edited = server("--listings 7M --rate 1000", r#""ended_change_share": 1"#);
+    assert_eq!(edited["derived_bytes"], 1.4e9 + 100e6 * 8.0 * 24.0);
+    assert_eq!(server("--listings 7M --daily 0", quiet)["derived_bytes_per_month"], 700e6);
+    assert_eq!(plan("--listings 7M")["assumed"]["derived_retention_hours"], 168.0);
 }
 
 #[test]
