@@ -50,18 +50,20 @@ fn groups(home: &Home) -> [Group; 2] {
     [Figure::TaxRate, fee].map(|figure| (home.details().zip, figure))
 }
 
+fn figures(sale: &Sale, costs: Costs) -> impl Iterator<Item = (Group, f64)> {
+    let rate = costs.annual_tax.map(|tax| tax as f64 / f64::from(sale.price));
+    let fee = costs.monthly_fee.filter(|fee| *fee > 0).map(|fee| fee as f64);
+    groups(&sale.home).into_iter().zip([rate, fee]).filter_map(|(group, it)| Some((group, it?)))
+}
+
 /// The dated costs of a block's homes, while its rows are read.
 #[derive(Default)]
 pub(crate) struct CostSamples(BTreeMap<Group, Vec<(i32, f64)>>);
 
 impl CostSamples {
     pub(crate) fn add(&mut self, sale: &Sale, costs: Costs) {
-        let rate = costs.annual_tax.map(|tax| tax as f64 / f64::from(sale.price));
-        let fee = costs.monthly_fee.filter(|fee| *fee > 0).map(|fee| fee as f64);
-        for (group, value) in groups(&sale.home).into_iter().zip([rate, fee]) {
-            if let Some(value) = value {
-                self.0.entry(group).or_default().push((sale.day, value));
-            }
+        for (group, value) in figures(sale, costs) {
+            self.0.entry(group).or_default().push((sale.day, value));
         }
     }
 
@@ -89,6 +91,11 @@ impl LocalCosts {
         all.sort_by_key(|(group, (count, _))| (*group, std::cmp::Reverse(*count)));
         all.dedup_by_key(|(group, _)| *group);
         LocalCosts(all.into_iter().collect())
+    }
+
+    /// Returns whether a median is one of the figures of this home.
+    pub(crate) fn shows(&self, sale: &Sale, costs: Costs) -> bool {
+        figures(sale, costs).any(|(group, own)| self.0.get(&group).is_some_and(|it| it.1 == own))
     }
 
     pub(crate) fn typical(&self, home: &Home, price: Option<u64>) -> Costs {

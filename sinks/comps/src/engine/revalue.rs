@@ -12,6 +12,7 @@ use platbook_valuation::{BlockId, MarketId, Sale};
 
 use super::schedule::{Arrival, Inflow};
 use super::{Engine, State, Tenure};
+use crate::costs::Costs;
 use crate::database::Replacement;
 use crate::row::{Key, Prices, Row, block_of};
 
@@ -28,6 +29,8 @@ struct BlockChanges {
     listings: u64,
     /// Those that concern the comparables themselves.
     edits: Vec<Edit>,
+    /// The homes whose costs may no longer be published.
+    withdrawn: Vec<(Sale, Costs)>,
     written_at: u64,
 }
 
@@ -40,6 +43,14 @@ impl Changes {
         let parts = [old, new].map(|row| row.as_ref().and_then(Row::fitted_part));
         if parts[0] == parts[1] {
             return;
+        }
+        if let Some((sale, .., costs)) = parts[0].filter(|part| part.3 != Costs::default()) {
+            let prices = Prices::of(&sale);
+            // An offer loses its row whenever it leaves the market, which withdraws nothing.
+            if new.as_ref().map_or(prices == Prices::Sales, |new| !new.is_locatable) {
+                let changes = self.0.entry((prices, BlockId::of(&sale.home))).or_default();
+                changes.withdrawn.push((sale, costs));
+            }
         }
         let [old, new] = parts.map(|part| part.map(|(sale, ..)| sale));
         let mut counted = None;
@@ -84,6 +95,18 @@ impl State {
         is_based_on_sales.map(|it| !it)
     }
 
+    /// Queues a fit if a typical cost of the market may be that of a hidden or deleted home.
+    fn withdraw(&mut self, id: MarketId, sale: &Sale, costs: Costs) {
+        let prices =
+            if self.reads_offers(id) == Some(true) { Prices::Offers } else { Prices::Sales };
+        // A running fit may have read the row already.
+        let known = self.sales.markets.get(&id).filter(|_| !self.is_working_on(id));
+        let may_show = known.is_none_or(|fitted| fitted.fit.costs.shows(sale, costs));
+        if may_show && Prices::of(sale) == prices && self.owns(id) {
+            self.sales.stale_markets.insert(id);
+        }
+    }
+
     /// Notes changes to a block that a market reads, and queues the work that they cause.
     fn count(&mut self, id: MarketId, prices: Prices, arrival: Arrival, has_edits: bool) {
         self.known.insert(id);
@@ -113,13 +136,16 @@ impl Engine {
         let bursts = self.state_mut().bursts(&changes, is_live);
         let mut changed: BTreeMap<(Prices, MarketId), Vec<Sale>> = BTreeMap::new();
         let mut at = self.state().resolved_ms;
-        for ((prices, id), BlockChanges { listings, edits, written_at }) in changes.0 {
+        for ((prices, id), BlockChanges { listings, edits, withdrawn, written_at }) in changes.0 {
             let is_burst = !edits.is_empty() && bursts.contains(&(prices, MarketId::of(id)));
             let arrival =
                 Arrival { changes: listings, written_at: is_live.then_some(written_at), is_burst };
             let mut state = self.state_mut();
             let readers = MarketId::reading(id);
             readers.iter().for_each(|it| state.count(*it, prices, arrival, !edits.is_empty()));
+            for (sale, costs) in &withdrawn {
+                readers.iter().for_each(|it| state.withdraw(*it, sale, *costs));
+            }
             if let Some(work) = state.work.as_mut().filter(|work| readers.contains(&work.market)) {
                 work.journal.record(prices, id, (!is_burst).then_some(&edits[..]));
             }

@@ -182,6 +182,29 @@ fn a_load_in_small_commits_is_left_to_a_fit() {
 }
 
 #[test]
+fn hiding_a_sale_causes_a_fit_only_if_its_fee_is_the_typical_one() {
+    let mut town = Town::new(2_000, MOSTLY_SOLD);
+    let home = town.offers()[0].sale.home;
+    let mut sales = Vec::from_iter((0..11).map(|at| town.neighbour(&home, TODAY - 40 * at)));
+    for (sale, fee) in sales.iter_mut().zip(100..) {
+        sale.row.as_mut().unwrap().costs.monthly_fee = Some(fee);
+    }
+    town.commit(sales.clone());
+    town.engine.request_fits();
+    town.settle(NOW);
+    let mut hide = |at: usize| {
+        sales[at].row.as_mut().unwrap().is_locatable = false;
+        town.commit(vec![sales[at].clone()]);
+        let is_fitted = !town.engine.state().pending().is_empty();
+        town.settle(NOW);
+        let market = town.engine.market(Tenure::Sale, &home, TODAY).unwrap();
+        (is_fitted, market.fit.costs.typical(&home, None).monthly_fee)
+    };
+    // The nine fees that remain are too few for a median.
+    assert_eq!([hide(0), hide(5)], [(false, Some(105)), (true, None)]);
+}
+
+#[test]
 fn a_corrupt_fit_is_made_again() {
     let town = Town::new(1_000, MOSTLY_SOLD);
     let before = estimates(&town, TODAY);
