@@ -131,9 +131,14 @@ impl Survey {
         let sales = self.homes(&self.loaded).filter_map(|home| home.sale()?.indexed_sale());
         let indexes = Indexes::fit(sales, end);
         let place = |rows: Vec<_>| place(&rows, [end, today], self.flagged.as_ref(), &indexes);
-        let mut cities: BTreeMap<String, Vec<_>> = BTreeMap::new();
+        // Many homes share a few spellings, so each spelling is normalized once.
+        let mut spellings: BTreeMap<&str, Vec<_>> = BTreeMap::new();
         for (city, home) in self.homes(own).filter_map(|it| Some((it.row().city.as_deref()?, it))) {
-            cities.entry(city_key(city)).or_default().push(home);
+            spellings.entry(city).or_default().push(home);
+        }
+        let mut cities: BTreeMap<String, Vec<_>> = BTreeMap::new();
+        for (city, homes) in spellings {
+            cities.entry(city_key(city)).or_default().extend(homes);
         }
         // A neighbour that shares one ZIP with a named city is not covered.
         cities.retain(|city, _| self.named.is_empty() || self.named.contains(city));

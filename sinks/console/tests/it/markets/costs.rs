@@ -24,7 +24,9 @@ async fn visit(site: &Site, console: &Console, count: usize) -> Reads {
 async fn a_market_page_reads_only_what_changed_even_after_a_restart() {
     let site = Site::start().await;
     site.write(&Vec::from_iter((0..HOMES).map(|number| home(number, ZIPS[0], PRICE, None)))).await;
-    let mut console = site.plain_console(&[&site.cache_flag()], &[]).await;
+    let mut console = site.plain_console(&[&site.cache_flag()], &[]);
+    // A ZIP that is read before the stream begins is not marked.
+    console.ready().await;
     let only_a_check = Reads { zips: 1, listings: 0, rows: 0 };
     // A read of the ZIP lies between two checks. A check sends one row if the ZIP has changed.
     let all = HOMES as u64;
@@ -40,13 +42,13 @@ async fn a_market_page_reads_only_what_changed_even_after_a_restart() {
     assert_eq!(visit(&site, &console, HOMES - 1).await, Reads { zips: 1, listings: 0, rows: 1 });
 
     console.process.terminate(TIMEOUT).await.unwrap();
-    console.restart().await;
+    console.restart();
     assert_eq!(visit(&site, &console, HOMES - 1).await, only_a_check, "after a restart");
 
     // The stream never sees this change, so the summaries have to reveal it.
     console.process.kill().unwrap();
     site.write(&[home(2, ZIPS[0], PRICE, None)]).await;
-    console.restart().await;
+    console.restart();
     assert_eq!(visit(&site, &console, HOMES).await, Reads { zips: 3, listings: 1, rows: 2 + all });
 }
 
@@ -55,7 +57,8 @@ async fn the_default_ranking_is_read_in_advance_and_costs_an_idle_store_nothing(
     let site = Site::start().await;
     let homes = (0..30).map(|number| home(number, ZIPS[number % ZIPS.len()], PRICE, None));
     site.write(&Vec::from_iter(homes)).await;
-    let mut console = site.console(&[&site.cache_flag()], &[]).await;
+    let mut console = site.console(&[&site.cache_flag()], &[]);
+    console.ready().await;
     let last_file = site.dir.path().join("cache").join(format!("{}.rows", ZIPS[2]));
     let saved = async || last_file.metadata();
     wait::until("the neighbour has been read", TIMEOUT, saved).await.unwrap();
@@ -72,7 +75,7 @@ async fn the_default_ranking_is_read_in_advance_and_costs_an_idle_store_nothing(
     assert_eq!(site.reads_of(rank(&console)).await, Reads { zips: 3, listings: 0, rows: 0 });
     console.process.kill().unwrap();
     let restarted = site.reads_of(async {
-        console.restart().await;
+        console.restart();
         rank(&console).await;
     });
     let Reads { listings, rows, .. } = restarted.await;

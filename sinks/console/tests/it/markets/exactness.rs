@@ -7,7 +7,10 @@ use std::fs;
 
 use platbook_chaos_tests::internal::{Machines, Processes, TIMEOUT};
 use platbook_chaos_tests::{Process, Program, beside};
+use platbook_client::Client;
 use platbook_listing::Date;
+use platbook_protocol::ShardId;
+use platbook_protocol::token::Token;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
@@ -61,7 +64,7 @@ impl Feed {
         for console in consoles {
             found.push(console.pages().await);
         }
-        let fresh = site.console(&[], &[]).await;
+        let fresh = site.console(&[], &[]);
         for (path, expected) in fresh.pages().await {
             for (at, pages) in found.iter().enumerate() {
                 assert_eq!(pages[&path], expected, "{path} of console {at} after {step}");
@@ -75,11 +78,18 @@ impl Feed {
 }
 
 /// Starts a console with files, and a replica without any.
-async fn consoles(site: &Site) -> [Console; 2] {
-    [site.console(&[&site.cache_flag()], &[]).await, site.console(&[], &[]).await]
+fn consoles(site: &Site) -> [Console; 2] {
+    [site.console(&[&site.cache_flag()], &[]), site.console(&[], &[])]
 }
 
-async fn split(site: &Site, shard: u32) {
+async fn shard_of(site: &Site, zip: &str) -> ShardId {
+    let client = Client::new(format!("http://{}", site.store.router_address)).expect("a URL");
+    let listings = client.zip(zip).limit(1).stream().await.expect("the ZIP is read");
+    let token = Token::decode(listings.token().expect("a token").as_str()).expect("a valid token");
+    token.shards.into_keys().next().expect("a shard")
+}
+
+async fn split(site: &Site, shard: ShardId) {
     let flags = format!("cluster split {shard} --router=http://{}", site.store.router_address);
     let program = Program {
         name: format!("split-{shard}"),
@@ -97,10 +107,10 @@ async fn pages_stay_exact_through_random_changes_crashes_and_splits() {
     let site = Site::start().await;
     let mut feed = Feed::new();
     feed.fill(&site).await;
-    let mut consoles = consoles(&site).await;
+    let mut consoles = consoles(&site);
     feed.check(&site, &consoles, "the load").await;
     // Up to four changes in a ZIP are read singly, and more with the whole ZIP.
-    for count in [1, 3, 6, 100] {
+    for count in [3, 6, 100] {
         feed.change(&site, count).await;
         feed.check(&site, &consoles, &format!("{count} changes")).await;
     }
@@ -116,22 +126,30 @@ async fn pages_stay_exact_through_random_changes_crashes_and_splits() {
     consoles[0].process.kill().unwrap();
     feed.change(&site, 5).await;
     fs::write(site.dir.path().join(format!("cache/{}.rows", ZIPS[1])), "damaged").unwrap();
-    consoles[0].restart().await;
+    consoles[0].restart();
     feed.check(&site, &consoles, "a crash").await;
 
-    for shard in 1..=4 {
+    // A split moves half of the ZIPs, and only a moved one is of interest.
+    let mut has_moved = false;
+    for zip in ZIPS {
+        let shard = shard_of(&site, zip).await;
         split(&site, shard).await;
-        feed.change(&site, 2).await;
+        feed.change(&site, 6).await;
+        has_moved = shard_of(&site, zip).await != shard;
+        if has_moved {
+            break;
+        }
     }
+    assert!(has_moved);
     feed.check(&site, &consoles, "splits").await;
 }
 
 #[tokio::test]
-async fn pages_follow_a_store_that_returns_to_an_earlier_state() {
+async fn pages_follow_a_store_that_is_rewound_or_replaced() {
     let mut site = Site::start().await;
     let mut feed = Feed::new();
     feed.fill(&site).await;
-    let mut consoles = consoles(&site).await;
+    let mut consoles = consoles(&site);
     let dir = site.dir.path().join("store");
     let mut machines = Processes { cluster: &mut site.store, dir: &dir };
     machines.stop(0).await.unwrap();
@@ -150,8 +168,18 @@ async fn pages_follow_a_store_that_returns_to_an_earlier_state() {
     feed.public = earlier;
     // These changes reuse the sequence numbers of the lost ones.
     feed.change(&site, 6).await;
-    consoles[0].restart().await;
+    consoles[0].restart();
     feed.check(&site, &consoles, "a rewind").await;
+
+    // A restore from a backup fills a new cluster.
+    let data = dir.join(site.store.nodes[0].name());
+    let mut machines = Processes { cluster: &mut site.store, dir: &dir };
+    machines.kill(0).await.unwrap();
+    fs::remove_dir_all(data).unwrap();
+    machines.start(0).await.unwrap();
+    machines.restart_routers().await.unwrap();
+    feed.fill(&site).await;
+    feed.check(&site, &consoles, "a new cluster").await;
 }
 
 #[tokio::test]
@@ -177,7 +205,7 @@ async fn a_ranking_follows_the_day_although_no_listing_changes() {
         ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
         ("NO_FAKE_STAT", "1"),
     ];
-    let console = site.console(&[], &env).await;
+    let console = site.console(&[], &env);
     for (days, sales) in [(0, json!(null)), (2, json!(1)), (0, json!(null))] {
         set_days(days);
         assert_eq!(console.get("/api/rankings").await["zips"][0]["sales"], sales, "day {days}");

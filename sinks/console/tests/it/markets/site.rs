@@ -82,12 +82,12 @@ impl Site {
     }
 
     /// Starts a console that has rankings, and therefore reads ZIPs in the background.
-    pub(super) async fn console(&self, flags: &[&str], env: &[(&str, &str)]) -> Console {
+    pub(super) fn console(&self, flags: &[&str], env: &[(&str, &str)]) -> Console {
         let search = format!("--search=http://{}", self.search);
-        self.plain_console(&[flags, &[&search]].concat(), env).await
+        self.plain_console(&[flags, &[&search]].concat(), env)
     }
 
-    pub(super) async fn plain_console(&self, flags: &[&str], env: &[(&str, &str)]) -> Console {
+    pub(super) fn plain_console(&self, flags: &[&str], env: &[(&str, &str)]) -> Console {
         let address = cluster::free_addresses(1).expect("a free port").remove(0);
         let router = format!("http://{}", self.store.router_address);
         let args = [&["--listen", &address, "--router", &router], flags].concat();
@@ -99,7 +99,6 @@ impl Site {
             logs: self.dir.path().join("logs"),
         };
         let process = Process::start(program).expect("the console starts");
-        beside::ready(&address).await.expect("the console becomes ready");
         Console { process, address }
     }
 
@@ -154,7 +153,7 @@ pub(super) struct Console {
 }
 
 impl Console {
-    /// Retries while the store recovers, but never a successful response.
+    /// Retries while the console starts or the store recovers, but never a successful response.
     pub(super) async fn get(&self, path: &str) -> Value {
         let page = wait::until(path, TIMEOUT, async || {
             let response = http::get(&self.address, path, &[]).await;
@@ -179,8 +178,14 @@ impl Console {
         pages
     }
 
+    /// Waits until the console follows the change stream. Pages do not need that.
+    pub(super) async fn ready(&self) {
+        beside::ready(&self.address).await.expect("the console becomes ready");
+    }
+
     /// Runs `write`, and waits until the console's stream has delivered its change of `id`.
     pub(super) async fn observe(&self, id: &str, write: impl Future<Output = ()>) {
+        self.ready().await;
         let url = format!("http://{}/api/live?id={id}", self.address);
         let request = ::http::Request::get(url).body(String::new()).expect("a valid request");
         let client = platbook_http::Client::new();
@@ -190,8 +195,7 @@ impl Console {
         crate::access::read_until(&mut events, Some(&format!("\"{id}\""))).await;
     }
 
-    pub(super) async fn restart(&mut self) {
+    pub(super) fn restart(&mut self) {
         self.process.start_again().expect("the console starts");
-        beside::ready(&self.address).await.expect("the console becomes ready");
     }
 }
