@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from polars import col
 
 from . import fitting, seeds
+from .bracket import Bracket
 from .country import Country, covering
 from .deployment import Relay, client
 from .mailboxes import Mailboxes
@@ -25,15 +26,12 @@ from .verification import Verification
 
 LOAD_THREADS = 4
 SAMPLED_OFFERS = 1_000
-# The first trial runs at this share of the rate at which a burst was processed.
-BURST_SHARE = 0.25
 # A trial may use this share of the limit on delays.
 TRIAL_DELAY_SHARE = 0.6
-TRIAL_STEP = 0.7
 # The changes of `measure_units` would last for at most this many periods of `--unit-seconds`.
 UNIT_PERIODS = 15
-# The longest time for which comps postpones a refit.
-REFIT_INTERVAL_S = 900
+# The sales whose cost and delay are measured, one at a time.
+TIMED_SALES = 3
 PROMPT = [name for name in SINKS if name not in ARCHIVES]
 
 
@@ -324,15 +322,23 @@ class Experiment:
                 traffic.cut(probe)
             self.wait_for_probes()
         with self.phase("sales"):
-            # A second sale in a large market would wait for the whole interval between refits.
-            traffic.change(3 if settings.is_test else 1, closings=100)
+            delays = Delays.of([self.time_sale() for _ in range(TIMED_SALES)])
             drain("sales", ["comps"])
-            if not settings.is_test:
-                self.wait_for_refits()
+            self.wait_for_fits()
+        self.check(f"a sale is a comparable within {settings.delay_seconds_max:g} s",
+                   not delays.missing and (delays.worst or 0) <= settings.delay_seconds_max,
+                   f"at most {delays.worst} s for {delays.count} sales, {delays.missing} missing")
 
-    def wait_for_refits(self) -> list[str]:
-        return self.site.wait(lambda: self.site.behind(["comps"], 0),
-                              REFIT_INTERVAL_S * (not self.settings.is_test) + self.settings.drain_seconds_max)
+    def time_sale(self) -> float | None:
+        """Sells an offer, and returns the seconds until every replica of comps accepts it as a comparable."""
+        traffic, before, started = self.traffic, set(self.traffic.sold), time.monotonic()
+        traffic.change(1, closings=100)
+        (number,) = traffic.sold - before
+        late = self.site.wait(lambda: traffic.lacking_comparable(number), 6 * self.settings.delay_seconds_max)
+        return None if late else time.monotonic() - started
+
+    def wait_for_fits(self) -> list[str]:
+        return self.site.wait(lambda: self.site.behind(["comps"], 0), self.settings.drain_seconds_max)
 
     def fill_digests(self) -> None:
         if self.country.cut_earlier:
@@ -355,31 +361,38 @@ class Experiment:
             lambda: traffic.send_probes(max(seconds - 10, seconds / 2)), *(thread.join for thread in others))
 
     def find_rate(self) -> None:
-        """Lowers all rates but the market's by one factor until price cuts arrive promptly. The share of
-        busy cores says little, because batches shrink until they use most of what is available."""
+        """Scales all rates but the market's by one factor, and finds the largest at which price cuts arrive
+        promptly. The share of busy cores says little, because batches shrink to use what is available."""
         settings, results = self.settings, self.results
-        if settings.trials:
-            burst = fitting.unit_costs(results)["change in a burst"]
-            capacity = results.cores * 1e6 / sum(used.cpu_us for used in burst.values())
-            results.rate_factor = round(min(BURST_SHARE * capacity / settings.rate, 1), 3)
+        if not settings.trials:
+            return
+        burst = fitting.unit_costs(results)["change in a burst"]
+        ceiling = results.cores * 1e6 / sum(used.cpu_us for used in burst.values())
+        # Faster trials would sell the offers that the later phases need.
+        bracket = Bracket(settings.rate, min(ceiling, 2 * settings.rate) if settings.closings else ceiling)
         for trial in range(1, settings.trials + 1):
-            with self.phase(name := f"trial {trial}"):
-                self.send(TRIAL_S)
-                self.drain(name, PROMPT)
-                self.wait_for_probes()
-            delays = self.record_delays(name).values()
-            worst = max(math.inf if one.missing else one.worst or 0 for one in delays)
-            self.site.say(f"  at {settings.rate * results.rate_factor:.0f} changes per second, "
-                          f"a price cut takes up to {worst:.1f} s")
-            if worst <= TRIAL_DELAY_SHARE * settings.delay_seconds_max:
-                break
-            results.rate_factor = round(results.rate_factor * TRIAL_STEP, 3)
-        if results.rate_factor < 1:
-            # No trial has the morning's digests, which would saturate a machine that is near its limit.
-            results.rate_factor = factor = round(results.rate_factor * TRIAL_STEP, 3)
-            self.results.notes.append(
-                f"This machine cannot carry {self.settings.rate:.0f} changes per second. Changes, requests and "
-                f"digests ran at {factor:.0%} of their rates: {self.settings.rate * factor:.0f} changes per second.")
+            rate = bracket.next_rate()
+            bracket.record(rate, self.run_trial(f"trial {trial}", rate))
+        results.carried_rate = round(bracket.passed)
+        results.rate_factor = factor = round(bracket.peak_rate() / settings.rate, 3)
+        results.notes.append(bracket.describe())
+        if factor < 1:
+            results.notes.append(f"At the peak, changes, requests and digests ran at {factor:.0%} of their rates: "
+                                 f"{settings.rate * factor:.0f} changes per second instead of {settings.rate:.0f}.")
+
+    def run_trial(self, name: str, rate: float) -> bool:
+        self.results.rate_factor = rate / self.settings.rate
+        with self.phase(name) as work:
+            self.send(TRIAL_S)
+            self.drain(name, PROMPT)
+            self.wait_for_probes()
+        phase = self.results.phases[name]
+        # The rig falls behind on a saturated machine, and then sends less than it should.
+        sending = phase.seconds - phase.drain_seconds
+        worst = max(math.inf if one.missing else one.worst or 0 for one in self.record_delays(name).values())
+        self.site.say(f"  at {work.changes / sending:.0f} of {rate:.0f} changes per second, "
+                      f"a price cut takes up to {worst:.1f} s")
+        return sending <= 1.1 * TRIAL_S and worst <= TRIAL_DELAY_SHARE * self.settings.delay_seconds_max
 
     def run_peak(self) -> None:
         """The second half of the peak is in the morning."""
@@ -517,7 +530,7 @@ class Experiment:
                    "; ".join([f"{len(causeless)} of {shown} listings had no cause", *causeless[:3]]))
 
     def check_sales(self) -> None:
-        late = self.wait_for_refits()
+        late = self.wait_for_fits()
         prices = Counter(self.traffic.prices[number] for number in self.traffic.sold)
         # Comps may take sales with the same price and date for one deed, which is no comparable.
         certain = sum(count == 1 for count in prices.values())
@@ -531,7 +544,7 @@ class Experiment:
         wrong = self.site.wait(differing, 6 * self.settings.delay_seconds_max)
         self.check("every sale reaches its market's model", not late and not wrong,
                    f"{prices.total()} closed, and the replicas count {', '.join(f'{gain:.0f}' for gain in gains)}"
-                   + ("; refits are still pending" if late else ""))
+                   + ("; fits are still pending" if late else ""))
 
     def check_memory(self) -> None:
         over = [f"{name} used {one.peak_memory_bytes / 1e9:.2f} of {one.memory_bytes_max / 1e9:.2f} GB"

@@ -163,12 +163,12 @@ def predict(platbook: str, fitted: Results, other: Results) -> dict[str, Predict
     settings, peak = other.settings, other.phases["peak"]
     work, seconds = peak.work, peak.seconds - peak.drain_seconds
     rate = work.changes / seconds
-    # These assumptions of the plan are known for a run. It is too short for a second merge or
-    # snapshot, or for a digest's listings to matter. Its emails are evenly spread, and its idle
+    # These assumptions of the plan are known for a run. It is too short for a second merge,
+    # snapshot or fit, or for a digest's listings to matter. Its emails are evenly spread, and its idle
     # time is added below.
     known = {
         "compaction_us": 0, "snapshot_rows_per_change": 0, "idle_cores_per_node": 0,
-        "comps_refit_us_per_listing": recorded["comps_refit_us_per_listing"] * bool(work.sales),
+        "comps_refit_us_per_listing": 0,
         "flagged_share": min(other.delays["peak"]["valued"].count / work.changes, 1),
         "email_peak_factor": 1, "morning_share": 0, "cut_share": (work.events or work.cuts) / work.changes,
         "digest_share": 0.5, "zips_per_search": 0,

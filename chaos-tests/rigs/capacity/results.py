@@ -136,7 +136,9 @@ class Results:
     # The instant searches whose place has an offer, and those that accept it.
     candidates_per_cut: float = 0
     matches_per_cut: float = 0
-    # The share of the peak's rates that the machine carried.
+    # The most changes per second that passed a trial, or 0.
+    carried_rate: float = 0
+    # The share of its rates at which the peak ran.
     rate_factor: float = 1
     # What the run left out or changed.
     notes: list[str] = field(default_factory=list)

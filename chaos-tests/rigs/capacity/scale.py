@@ -126,7 +126,7 @@ def omissions(options: argparse.Namespace, results: Results) -> list[str]:
         (not results.settings.is_production and not results.settings.is_test,
          "Raft's timers are about ten times as slow as by default."),
         (not results.settings.closings and not results.settings.events,
-         "No sale closes during the peak, so comps refits nothing then."),
+         "No sale closes during the peak."),
         (not results.settings.rounds, "The peak includes a round of the warehouse only by chance."),
         (results.settings.awake < 100, f"{100 - results.settings.awake:g}% of the ordinary instant searches are "
                                        "in their quiet hours: their matches are stored, but not emailed."),

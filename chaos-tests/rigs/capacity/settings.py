@@ -7,10 +7,13 @@ from dataclasses import dataclass, field, replace
 MISSION_LISTINGS = 200_000_000
 MISSION_CHANGES_PER_S = 16_667
 MISSION_REQUESTS_PER_S = 1_000
+MISSION_SHARDS = 64
 MISSION_PLAN = ["--listings=200M", "--rate=16667/s", "--users=100M"]
 # Below this size a run only tests the rig, so its phases last seconds.
 MEASURED_LISTINGS_MIN = 200_000
 LISTINGS_MIN = 5_000
+# Each node leads a shard, and each member of a service has two.
+SHARDS_MIN = 4
 # With fewer, a test would wait long for a digest to become due.
 SEARCHES_MIN = 20_000
 # The share of the daily digests that are due in the busiest hour, as `platbook plan` assumes.
@@ -36,7 +39,7 @@ class Settings:
 
     listings: int = field(metadata=described("listings in the store"))
     searches: int = field(metadata=described("saved searches, one per user"))
-    shards: int = field(metadata=described("shards of the store"))
+    shards: int = field(metadata=described("shards of the store; by default its share of 64, and at least 4"))
     rate: float = field(metadata=described("changes per second at the peak"))
     requests: float = field(metadata=described("user requests per second at the peak"))
     emails: float = field(metadata=described("emails per second about the price cuts that are followed"))
@@ -48,7 +51,7 @@ class Settings:
     unit_rate: float = field(metadata=described("changes per second while unit costs are measured"))
     unit_seconds: float = field(metadata=described("duration of each phase that measures a unit cost"))
     peak_seconds: float = field(metadata=described("duration of the peak"))
-    trials: int = field(metadata=described("attempts to find a rate that fits; 0 keeps --rate"))
+    trials: int = field(metadata=described("trials, each of which halves the range of the rate that fits; 0 keeps --rate"))
     down_seconds: float = field(metadata=described("time for which a killed process stays down"))
     kill_gap_seconds: float = field(metadata=described("time from one kill to the next"))
     commit_seconds: int = field(metadata=described("commit interval of the warehouse"))
@@ -96,7 +99,7 @@ def for_size(listings: int, searches: int | None = None, mix: str = MIXES[0]) ->
     share = listings / MISSION_LISTINGS
     searches = searches or max(listings // 2, SEARCHES_MIN)
     settings = Settings(
-        listings=listings, searches=searches, shards=64,
+        listings=listings, searches=searches, shards=max(round(share * MISSION_SHARDS), SHARDS_MIN),
         rate=round(share * MISSION_CHANGES_PER_S), requests=share * MISSION_REQUESTS_PER_S,
         emails=searches * INSTANT_EMAILS_PER_SEARCH_S, digests=searches / 2 * MORNING_SHARE / 3_600,
         cuts=20, closings=0, awake=0, change_bytes=10_000,

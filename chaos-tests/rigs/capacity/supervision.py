@@ -201,7 +201,8 @@ class Installation(Site):
             comps = self.add_comps()
             alerts = self.serve("alerts", "alerts", "--database", self.database, "--smtp", relay, "--wait", "0",
                                 "--comps", comps.url, "--listing-page", "https://example.com/homes/{id}")
-            self.serve("console", "console", "--search", search.url, "--comps", comps.url, "--alerts", alerts.url)
+            self.serve("console", "console", "--search", search.url, "--comps", comps.url, "--alerts", alerts.url,
+                       "--cache", "NAME")
             self.serve("warehouse", "warehouse", "--to", "tables", "--member", "NAME", "--every", str(every))
             self.serve("backup", "backup", "--to", "backup", "--group", "backup", "--member", "NAME",
                        "--every", str(min(every, 10)))
@@ -258,7 +259,7 @@ class Installation(Site):
         seconds_max = self.settings.drain_seconds_max
         late = self.wait(lambda: ["ingesters"] if self.queued() else [], seconds_max)
         moment = time.time()
-        # Comps postpones the refits of large markets by design.
+        # Comps uses a market's previous fit while it computes the next.
         late += self.wait(lambda: self.behind(components, moment, with_refits=False), seconds_max)
         return late + self.wait(self.alerts_at_work(), seconds_max)
 

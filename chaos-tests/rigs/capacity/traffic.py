@@ -16,6 +16,8 @@ from urllib.parse import quote
 import polars as pl
 from polars import col
 
+from rigs.availability.processes import Server
+
 from . import seeds, workload
 from .country import EVENTS, Country, event_of, key
 from .deployment import CALL_ERRORS, Client
@@ -258,6 +260,22 @@ class Traffic:
     def observe(self) -> None:
         self.site.background(lambda: self.poll("searchable", "search", "/v1/search?body=false"))
         self.site.background(lambda: self.poll("valued", "comps", "/v1/opportunities?format=brief"))
+
+    def lacking_comparable(self, sale: int) -> list[str]:
+        """Returns the replicas of comps that cannot use a sale to value the nearest offer."""
+        home = self.country.offers.row(sale, named=True)
+        distance = sum((col(axis) - home[axis]) ** 2 for axis in ("latitude", "longitude"))
+        # The offers before these may be expired.
+        others = self.country.offers.slice(self.country.eventful.stop).filter(~col("number").is_in(self.sold))
+        path = f"/v1/estimates/{key(others.bottom_k(1, by=distance)['number'].item())}?include={key(sale)}"
+
+        def is_lacking(server: Server) -> bool:
+            try:
+                return key(sale).encode() not in browser.call(server, "GET", path)
+            except CALL_ERRORS:
+                return True
+
+        return [one.name for one in self.site.servers["comps"] if is_lacking(one)]
 
     def request(self, rng: random.Random) -> None:
         """Sends what a visitor's browser would: mostly searches, by filter, text or map."""

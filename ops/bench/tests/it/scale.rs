@@ -66,6 +66,7 @@ fn the_whole_system_passes_and_its_results_can_be_compared_and_fitted() {
     assert!(text.contains("Note: An earlier attempt sent traffic"), "{text}");
     for check in [
         "a new comps replica serves",
+        "a sale is a comparable",
         "verify comps",
         "verify alerts",
         "every event reaches the searches",
@@ -115,6 +116,15 @@ fn the_memory_that_an_interrupted_load_used_still_counts() {
     assert!(seen["comps"].is_object(), "{seen}");
     assert_eq!(&kept["components"], seen);
     assert!(!kept["checks"].to_string().contains("the run finishes"), "{kept}");
+}
+
+#[test]
+fn the_trials_find_the_limit_of_a_machine() {
+    let python = std::env::var("PLATBOOK_PYTHON").expect("`make test-long` sets PLATBOOK_PYTHON");
+    let mut tests = Command::new(python);
+    let output = tests.args(["-B", "-m", "unittest", "rigs.capacity.test_bracket"]).output();
+    let output = output.expect("it runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 #[test]
