@@ -121,8 +121,11 @@ impl ShardStore {
         // Invariant: the entry at `low` satisfies `is_early`, and no entry from `high` onwards
         // does.
         let mut high = last;
+        // Most consumers are within a few entries of the end, however long the log is.
+        let mut step = 1_u64;
         while low + 1 < high {
-            let middle = low + (high - low) / 2;
+            let middle = (low + (high - low) / 2).max(high.saturating_sub(step));
+            step = step.saturating_mul(4);
             cursor.seek(&Key::Effects(self.inner.shard, middle).encode())?;
             match early(cursor.entry())? {
                 Some((index, true)) => low = index,
