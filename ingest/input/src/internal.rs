@@ -1,6 +1,7 @@
 //! Items that other Platbook crates need. They are not a stable API.
 
 pub use crate::json::Page;
+pub use crate::table::portal::{portal_id, portal_id_columns};
 use crate::{Input, Layout};
 
 /// Returns the API pages that a [`crate::Reader`] has seen so far.

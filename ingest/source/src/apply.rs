@@ -17,7 +17,7 @@ use crate::object::{Object, Pointer, quoted, text};
 use crate::position::Position;
 
 /// The prefix of an original field whose standard name has received another value.
-const DISPLACED: &str = "Source.";
+pub(crate) const DISPLACED: &str = "Source.";
 /// The fields that the store reads only under one name, unlike the listing model.
 const PLACEMENT: [Field; 3] =
     [Field::PostalCode, Field::StateOrProvince, Field::ModificationTimestamp];
@@ -25,6 +25,9 @@ const PLACEMENT: [Field; 3] =
 const NEAREST_ZIP: &str = "PostalCodeEstimatedYN";
 /// How Spark writes a value that the caller may not see.
 const MASKED: &str = "\"********\"";
+/// How Debezium writes a large value that an update has not changed, as text and as bytes.
+const UNAVAILABLE: [&str; 2] =
+    ["__debezium_unavailable_value", "X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ=="];
 
 pub(crate) fn invalid(detail: String) -> BadRecord {
     BadRecord { code: "bad_field", detail }
@@ -129,6 +132,18 @@ impl<'a> Output<'a> {
             count => format!("P{count}_{}", field.name()),
         };
         self.0.push((name, json.to_string().into()));
+    }
+
+    /// Empties the fields whose values a change stream has left out, and names the first.
+    fn clear_unavailable(&mut self) -> Option<String> {
+        let mut first = None;
+        for (name, json) in &mut self.0 {
+            if UNAVAILABLE.contains(&json.trim_matches(['[', ']', '"'])) {
+                first.get_or_insert_with(|| name.clone());
+                *json = "null".into();
+            }
+        }
+        first
     }
 
     fn finish(self) -> String {
@@ -319,7 +334,15 @@ impl SourceMapping {
         }
         display.permissions.iter().for_each(|(field, json)| output.restrict(*field, json));
         output.0.extend(display.fields.into_iter().map(|(name, json)| (name, json.into())));
+        let unavailable = output.clear_unavailable();
         let mapped = output.finish();
+        if let Some(name) = unavailable.filter(|_| !is_restricted(mapped.as_bytes())) {
+            let detail = format!(
+                "{name:.60} is Debezium's placeholder for a value that has not changed; set \
+                 REPLICA IDENTITY FULL on the source's table"
+            );
+            return Err(BadRecord { code: "partial_record", detail });
+        }
         self.check_required(&view, &mapped).map(|()| mapped)
     }
 
@@ -364,6 +387,7 @@ impl SourceMapping {
                 values.insert(*field, quoted("N/A"));
             }
         }
+        self.apply_periods(view, &mut values);
         Ok(values)
     }
 
@@ -405,7 +429,10 @@ impl SourceMapping {
             normalized.or_else(|| text(raw).map(Cow::into_owned))
         };
         let id = match (&self.key, row_id) {
-            (Some(key), _) => key.build(text_of)?,
+            (Some(key), _) => {
+                let is_blank = || key.parts.iter().all(|part| text_of(part).is_none());
+                self.fallback_key.as_ref().filter(|_| is_blank()).unwrap_or(key).build(text_of)?
+            }
             (None, Some(id)) => id,
             (None, None) => {
                 Key { parts: vec![Pointer(vec![id_name()])], is_composite: false }.build(text_of)?

@@ -22,6 +22,7 @@ pub(crate) struct Rule {
     pub(crate) constant: Option<String>,
     pub(crate) unit: Option<Unit>,
     pub(crate) date: Option<DateFormat>,
+    pub(crate) period: Option<crate::period::Period>,
 }
 
 #[derive(Clone, Debug)]

@@ -10,6 +10,8 @@ use crate::object::Pointer;
 
 /// A longer composite key is hashed.
 const READABLE_BYTES_MAX: usize = 64;
+/// The length of a hashed key.
+pub(crate) const HASH_DIGITS: usize = 24;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Key {
@@ -28,10 +30,7 @@ impl Key {
         for part in &self.parts {
             let text = text_of(part).unwrap_or_default();
             check_id(part.name(), &text)?;
-            // pandas writes integers as floats if their column has gaps.
-            let whole =
-                text.strip_suffix(".0").filter(|whole| whole.bytes().all(|b| b.is_ascii_digit()));
-            texts.push(whole.unwrap_or(&text).to_string());
+            texts.push(whole(&text).to_string());
         }
         if texts.iter().all(String::is_empty) {
             return Err(invalid(format!(
@@ -39,13 +38,29 @@ impl Key {
                 self.parts[0]
             )));
         }
-        let joined = texts.join("-");
-        let is_plain =
-            texts.iter().flat_map(|text| text.bytes()).all(|b| b.is_ascii_alphanumeric());
-        if !self.is_composite || is_plain && joined.len() <= READABLE_BYTES_MAX {
-            return Ok(joined);
-        }
-        // Hashing keeps `1-2` and `3` apart from `1` and `2-3`, and keeps addresses out of links.
-        Ok(format!("{:024x}", xxh3_128(texts.join("\0").as_bytes()) >> 32))
+        Ok(if self.is_composite { composite(&texts) } else { texts.join("-") })
     }
+}
+
+/// Removes the fraction from an integer. pandas writes one if the column has gaps.
+pub(crate) fn whole(text: &str) -> &str {
+    text.strip_suffix(".0")
+        .filter(|whole| whole.bytes().all(|b| b.is_ascii_digit()))
+        .unwrap_or(text)
+}
+
+/// Returns the ID for the parts of a composite key.
+pub(crate) fn composite(texts: &[String]) -> String {
+    let joined = texts.join("-");
+    let is_plain = texts.iter().flat_map(|text| text.bytes()).all(|b| b.is_ascii_alphanumeric());
+    if is_plain && joined.len() <= READABLE_BYTES_MAX {
+        return joined;
+    }
+    // Hashing keeps `1-2` and `3` apart from `1` and `2-3`, and keeps addresses out of links.
+    format!("{:0HASH_DIGITS$x}", hash(texts.join("\0").as_bytes()))
+}
+
+/// Hashes the parts of a composite key, which are separated by zero bytes.
+pub(crate) fn hash(parts: &[u8]) -> u128 {
+    xxh3_128(parts) >> 32
 }

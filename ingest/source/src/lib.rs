@@ -3,7 +3,7 @@
 //! A record keeps its fields and gains the standard ones, so no service needs the mapping.
 //!
 //! - `mapping` parses a mapping file, and `apply` applies it with the help of `key`, `convert`,
-//!   `dates`, `events`, `position` and `object`.
+//!   `dates`, `events`, `period`, `position` and `object`.
 //! - `check` finds the values that contradict the way a source is read.
 //! - `source` holds the flags that all commands share, and `records` reads one file. It completes
 //!   the mapping from a sample, with `date_order` and `suggest`.
@@ -11,6 +11,7 @@
 //! - `suggest` writes a mapping from the names and values of a file.
 //! - `completeness` finds the signs that pages or files are missing from a copy.
 //! - `replacement` decides whether a record may replace the stored listing with its key.
+//! - `other_keys` works out how stored listings got their keys, and tests records against that.
 //! - `verbatim` takes a record as a whole listing, without any of the above.
 
 #![deny(missing_docs)]
@@ -28,6 +29,8 @@ pub mod internal;
 mod key;
 mod mapping;
 mod object;
+mod other_keys;
+mod period;
 mod position;
 mod records;
 mod replacement;

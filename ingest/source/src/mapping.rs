@@ -17,6 +17,7 @@ use crate::dates::DateFormat;
 use crate::events::{Events, Marks};
 use crate::key::Key;
 use crate::object::{Pointer, quoted};
+use crate::period::Period;
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
 /// The keys that belong above the first table.
@@ -43,6 +44,7 @@ struct File {
     constants: BTreeMap<String, Value>,
     units: BTreeMap<String, Value>,
     dates: BTreeMap<String, String>,
+    periods: BTreeMap<String, String>,
     display: BTreeMap<String, String>,
 }
 
@@ -68,6 +70,8 @@ pub struct SourceMapping {
     /// The checks whose findings are right for this source.
     pub(crate) accepted: Vec<Check>,
     pub(crate) key: Option<Key>,
+    /// The key of the records in which `key` is blank.
+    pub(crate) fallback_key: Option<Key>,
     pub(crate) rules: BTreeMap<Field, Rule>,
     /// The fields that the model would wrongly read from the name of a mapped column.
     pub(crate) overruled: Vec<(Field, Pointer)>,
@@ -150,6 +154,9 @@ impl SourceMapping {
         mapping.set("units", file.units, |field, rule, unit| {
             Unit::parse(field, unit).map(|unit| rule.unit = Some(unit))
         })?;
+        mapping.set("periods", file.periods, |field, rule, period| {
+            Period::parse(field, &period).map(|period| rule.period = Some(period))
+        })?;
         mapping.set("dates", file.dates, |field, rule, format| {
             ensure!(crate::dates::is_date(field), "the field is not a date");
             DateFormat::parse(&format).map(|format| rule.date = Some(format))
@@ -185,6 +192,10 @@ impl SourceMapping {
         ensure!(!parts.is_empty(), "the list is empty");
         if is_any(name, "id|ListingKey") {
             self.key = Some(Key { parts, is_composite });
+            return Ok(());
+        }
+        if is_any(name, "fallback_id") {
+            self.fallback_key = Some(Key { parts, is_composite });
             return Ok(());
         }
         let field = field(name)?;

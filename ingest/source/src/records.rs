@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use anyhow::{Result, anyhow, bail, ensure};
@@ -16,11 +17,12 @@ use platbook_protocol::internal::KNOWN_OPERATION;
 use platbook_protocol::listing::ListingError;
 
 use crate::apply::{View, id_name};
-use crate::check::{Claim, Context, Contradiction, Gate, listing_in};
+use crate::check::{Check, Claim, Context, Contradiction, Findings, Gate, listing_in};
 use crate::convert::Rule;
 use crate::date_order::Evidence;
 use crate::dates::{DateFormat, NumericDate, is_date, to_iso};
 use crate::object::{Object, Pointer, text};
+use crate::period::is_misread;
 use crate::source::OnContradiction;
 use crate::verbatim::as_upsert;
 use crate::{Keys, Source, SourceMapping, suggest};
@@ -138,6 +140,9 @@ impl<R: Read> Records<R> {
         if !has_key && records.mapping.as_ref().is_none_or(|mapping| mapping.key.is_none()) {
             records.find_key(&sample)?;
         }
+        if records.mapping.is_none() && records.reader.is_table() && source.detects_keys() {
+            records.find_periods(&sample);
+        }
         if let Some(mapping) = &mut records.mapping {
             mapping.decimal = source.options.decimal.or(mapping.decimal);
         }
@@ -220,6 +225,11 @@ impl<R: Read> Records<R> {
             let Ok(Some(record)) = next else { break };
             let (record, claims) = self.translate(record);
             self.gate.push(record, claims);
+        }
+        if self.gate.doubts_prices(count) {
+            // In a file that is sorted by price, the few cheap homes are each other's neighbours.
+            let is_ordinary = has_ordinary_prices(&self.source, &self.path).unwrap_or(false);
+            self.gate.has_ordinary_prices = Some(is_ordinary);
         }
         self.gate.judge(count)
     }
@@ -367,6 +377,24 @@ impl<R: Read> Records<R> {
         Ok(())
     }
 
+    /// Gives a table a mapping if the model would otherwise take a cost for another period's.
+    fn find_periods(&mut self, sample: &[Bytes]) {
+        let mut has_bare_fee = false;
+        for listing in sample.iter().map(|json| platbook_listing::read(json)) {
+            let mut costs = [Field::AssociationFee, Field::TaxAnnualAmount].into_iter();
+            if costs.any(|field| listing.raw(field).is_some_and(|raw| is_misread(field, raw))) {
+                self.mapping.get_or_insert_default();
+            }
+            has_bare_fee |= listing.money(Field::AssociationFee).is_some()
+                && listing.raw(Field::AssociationFeeFrequency).is_none();
+        }
+        if let Some(column) = has_bare_fee.then(|| suggest::fee_period(sample)).flatten() {
+            self.notes.push(format!("using {:?} as the period of the fee", column.name()));
+            let rule = Rule { parts: vec![column], ..Rule::default() };
+            self.mapping.get_or_insert_default().rules.insert(Field::AssociationFeeFrequency, rule);
+        }
+    }
+
     fn order_dates(&mut self, sample: &[Bytes]) -> io::Result<()> {
         let path = &self.path;
         let mut mapping = self.mapping.clone().unwrap_or_default();
@@ -411,6 +439,19 @@ impl<R: Read> Records<R> {
         self.dates = Some(mapping);
         Ok(())
     }
+}
+
+/// Reads a file to its end, and returns whether most of its offers have the price of a home.
+/// Returns `None` for input that cannot be read twice.
+fn has_ordinary_prices(source: &Source, path: &Path) -> Option<bool> {
+    let file = (path != Path::new("-") && path.is_file()).then(|| std::fs::File::open(path))?;
+    let findings = Findings::default();
+    let reporting = Some((findings.clone(), OnContradiction::Continue));
+    let source = Source { reporting, rows: Arc::default(), ..source.clone() };
+    // Without the path, this reader does not read ahead in turn.
+    let mut records = Records::open(&source, Path::new("-"), file.ok()?).ok()?;
+    while records.try_next().ok()?.is_some() {}
+    Some(!findings.fail(Check::LowPrices))
 }
 
 fn column_names(sample: &[Bytes]) -> String {

@@ -28,8 +28,8 @@ pub struct SourceArgs {
     /// Sheet to read from Excel workbooks [default: the only visible sheet with an ID column]
     #[arg(long, value_name = "NAME")]
     sheet: Option<String>,
-    /// Read the files although their values fail this check: sold-offers, low-prices, high-rents
-    /// or changing-key
+    /// Read the files although their values fail this check: sold-offers, low-prices, high-rents,
+    /// changing-key or other-keys
     #[arg(long, value_name = "CHECK", value_delimiter = ',', hide_possible_values = true)]
     accept: Vec<Check>,
     #[arg(skip)]
@@ -67,7 +67,7 @@ pub enum Keys {
 #[derive(Clone, Debug)]
 pub struct Source {
     pub(crate) options: Options,
-    sheet: Option<String>,
+    pub(crate) sheet: Option<String>,
     pub(crate) mapping: Option<SourceMapping>,
     pub(crate) keys: Keys,
     pub(crate) rows: Arc<AtomicU64>,

@@ -1,10 +1,11 @@
 //! Parses delimited text with a header, such as CSV exported from a spreadsheet or database.
 
+mod annotation;
 mod columns;
 mod header;
 mod keyless;
 mod number;
-mod portal;
+pub(crate) mod portal;
 mod row;
 mod rows;
 

@@ -87,9 +87,21 @@ fn separator(decimal: Decimal) -> char {
     }
 }
 
+/// Converts a full-width character, as East Asian input methods write them, to ASCII.
+fn narrow(sign: char) -> char {
+    const OFFSET: u32 = '\u{ff01}' as u32 - '!' as u32;
+    match sign {
+        '\u{ff01}'..='\u{ff5e}' => char::from_u32(u32::from(sign) - OFFSET).unwrap_or(sign),
+        _ => sign,
+    }
+}
+
 /// Strips currency symbols, a plus sign and grouping spaces or apostrophes. The accounting forms
 /// `(5)` and `5-` become -5. Returns `None` if other characters remain.
 fn plain(text: &str) -> Option<String> {
+    if !text.is_ascii() && text.contains(|sign| narrow(sign) != sign) {
+        return plain(&text.chars().map(narrow).collect::<String>());
+    }
     let is_currency = |c: char| matches!(c, '$' | '€' | '£') || c.is_whitespace();
     let text = text.trim_matches(is_currency);
     let is_minus = |c: char| matches!(c, '-' | '\u{2212}');

@@ -50,18 +50,10 @@ pub(super) struct Portal {
 impl Portal {
     /// Recognizes a portal's header and marks its numeric columns.
     pub(super) fn detect(columns: &mut [Column]) -> Option<Portal> {
-        // Redfin appends a disclaimer in parentheses to the name of its URL column.
-        let name = |column: &Column| normalise(column.name.split('(').next().unwrap_or_default());
-        let names: Vec<String> = columns.iter().map(name).collect();
+        let names: Vec<String> = columns.iter().map(|column| plain(&column.name)).collect();
         let find = |wanted: &str| names.iter().position(|name| name == wanted);
         let zip = ZIP_NAMES.into_iter().find_map(find)?;
-        let ids = if find("mls#").or(find("ziporpostalcode")).is_some() {
-            &REDFIN_IDS[..]
-        } else {
-            find("propertyurl").or(find("mlsid")).or(find("propertyid"))?;
-            &HOMEHARVEST_IDS[..]
-        };
-        let ids: Vec<usize> = ids.iter().copied().filter_map(find).collect();
+        let ids = id_positions(&names)?;
         let copies = [("PostalCode", Some(zip)), ("StateOrProvince", find("state"))].into_iter();
         let copies = copies.filter(|(name, _)| find(&normalise(name)).is_none());
         let copies = copies.filter_map(|(name, source)| Some((name, source?))).collect();
@@ -101,6 +93,34 @@ impl Portal {
         }
         Ok(())
     }
+}
+
+/// Normalises a name. Redfin appends a disclaimer in parentheses to that of its URL column.
+fn plain(name: &str) -> String {
+    normalise(name.split('(').next().unwrap_or_default())
+}
+
+fn id_positions(names: &[String]) -> Option<Vec<usize>> {
+    let find = |wanted: &str| names.iter().position(|name| name == wanted);
+    ZIP_NAMES.into_iter().find_map(find)?;
+    let ids = if find("mls#").or(find("ziporpostalcode")).is_some() {
+        &REDFIN_IDS[..]
+    } else {
+        find("propertyurl").or(find("mlsid")).or(find("propertyid"))?;
+        &HOMEHARVEST_IDS[..]
+    };
+    Some(ids.iter().copied().filter_map(find).collect())
+}
+
+/// Returns the positions of a portal's ID columns among `names`, in order of preference. The
+/// result is empty for any other table.
+pub fn portal_id_columns<'a>(names: impl Iterator<Item = &'a str>) -> Vec<usize> {
+    id_positions(&names.map(plain).collect::<Vec<_>>()).unwrap_or_default()
+}
+
+/// Returns the ID that a cell in one of a portal's ID columns gives to its row.
+pub fn portal_id(cell: &str) -> Option<String> {
+    (!is_missing(cell)).then(|| listing_id(cell))
 }
 
 /// Returns whether a cell is a placeholder. As an ID, it would merge unrelated listings.

@@ -2,6 +2,7 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 
+use super::annotation::{self, Annotation};
 use super::columns::{Kind, normalise};
 use super::header::{Column, Header, shown};
 use super::number::{Reading, is_shortened, proof, read};
@@ -209,10 +210,22 @@ impl Table {
         }
         let enclosed = enclosed_row(row, self.header.separator, self.header.columns.len());
         let row = enclosed.as_deref().filter(|_| self.state != State::Lost).unwrap_or(row);
-        match &self.header.portal {
+        let built = match &self.header.portal {
             Some(portal) => self.build_portal_row(row, portal),
             None if self.header.is_keyless && self.header.is_repeated_by(row) => Built::Header,
             None => self.build_row(row),
+        };
+        match (annotation::of(row, self.header.separator), built) {
+            (Some(Annotation::Summary(label)), Built::Record(_)) => {
+                Built::Bad(BadRecord::field(format!("{label:?} marks a summary row: remove it")))
+            }
+            (Some(Annotation::Units(None)), Built::Record(_) | Built::Bad(_)) => Built::Nothing,
+            (Some(Annotation::Units(Some(unit))), Built::Record(_) | Built::Bad(_)) => {
+                Built::Bad(BadRecord::field(format!(
+                    "this row gives units such as {unit:?}: state them in a mapping, and remove it"
+                )))
+            }
+            (_, built) => built,
         }
     }
 

@@ -98,7 +98,7 @@ impl Context {
         let Some(mapping) = mapping else {
             return Context { accepted: accepted.to_vec(), ..Context::default() };
         };
-        let mut parts = mapping.key.iter().flat_map(|key| &key.parts);
+        let mut parts = mapping.key.iter().chain(&mapping.fallback_key).flat_map(|key| &key.parts);
         Context {
             accepted: [accepted, &mapping.accepted].concat(),
             is_mapped: true,

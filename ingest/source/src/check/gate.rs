@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use platbook_input::Record;
 use platbook_listing::Listing;
 
-use super::{Claim, Context, Contradiction, Findings, judge};
+use super::{Check, Claim, Context, Contradiction, Findings, judge};
 
 /// The number and size of the records against which an objection is weighed.
 const WINDOW_RECORDS: usize = 500;
@@ -18,6 +18,8 @@ pub(crate) struct Gate {
     pub(crate) findings: Findings,
     /// Whether a clear contradiction is an error, and not only a finding.
     pub(crate) stops: bool,
+    /// Whether most prices of the whole file are ordinary, once it has been read ahead.
+    pub(crate) has_ordinary_prices: Option<bool>,
     held: VecDeque<(Record, Vec<Claim>)>,
     bytes: usize,
 }
@@ -61,18 +63,30 @@ impl Gate {
         if !self.stops && self.findings.failed_check().is_some() {
             return Ok(());
         }
-        let mut judged = BTreeSet::new();
-        let neighbours = || self.held.iter().flat_map(|(_, claims)| claims);
-        let mut suspects = self.suspects(count).filter(|claim| judged.insert(claim.group));
-        let Some(found) = suspects.find_map(|suspect| judge(suspect, neighbours())) else {
-            return Ok(());
-        };
+        let Some(found) = self.contradiction(count) else { return Ok(()) };
         self.findings.note_clear(found.check);
         if self.stops { Err(found) } else { Ok(()) }
     }
 
+    /// Returns whether low prices would stop the first `count` records, although the rest of the
+    /// file has not been considered.
+    pub(crate) fn doubts_prices(&self, count: usize) -> bool {
+        self.has_ordinary_prices.is_none()
+            && self.contradiction(count).is_some_and(|found| found.check == Check::LowPrices)
+    }
+
+    fn contradiction(&self, count: usize) -> Option<Contradiction> {
+        let mut judged = BTreeSet::new();
+        let neighbours = || self.held.iter().flat_map(|(_, claims)| claims);
+        let mut suspects = self.suspects(count).filter(|claim| judged.insert(claim.group));
+        suspects.find_map(|suspect| judge(suspect, neighbours()))
+    }
+
     fn suspects(&self, count: usize) -> impl Iterator<Item = &Claim> {
         let claims = self.held.iter().take(count).flat_map(|(_, claims)| claims);
-        claims.filter(|claim| claim.is_suspect())
+        let is_excused = |claim: &Claim| {
+            claim.group.check == Check::LowPrices && self.has_ordinary_prices == Some(true)
+        };
+        claims.filter(move |claim| claim.is_suspect() && !is_excused(claim))
     }
 }

@@ -29,6 +29,8 @@ pub(crate) enum Check {
     LowPrices,
     HighRents,
     ChangingKey,
+    // Only `load` applies this one, because it needs the stored listings.
+    OtherKeys,
 }
 
 impl Check {
@@ -38,19 +40,21 @@ impl Check {
             Check::LowPrices => "low-prices",
             Check::HighRents => "high-rents",
             Check::ChangingKey => "changing-key",
+            Check::OtherKeys => "other-keys",
         }
     }
 
     /// Returns whether so many objections show that the source is misread.
     fn is_clear(self, Tally { objections, claims, .. }: &Tally) -> bool {
         match self {
-            // A status means the same in all of its records.
-            Check::SoldOffers => *objections >= OBJECTIONS_MIN && objections * 2 > *claims,
-            // One file can mix rents and sale prices.
-            Check::LowPrices | Check::HighRents => {
-                *objections >= OBJECTIONS_MIN && objections * 10 >= *claims
+            // A status means the same in all of its records. In some cities, many homes do cost as
+            // little as a rent, but not most of them.
+            Check::SoldOffers | Check::LowPrices => {
+                *objections >= OBJECTIONS_MIN && objections * 2 > *claims
             }
-            Check::ChangingKey => *objections > 0,
+            // One file can mix rents and sale prices.
+            Check::HighRents => *objections >= OBJECTIONS_MIN && objections * 10 >= *claims,
+            Check::ChangingKey | Check::OtherKeys => *objections > 0,
         }
     }
 }
@@ -115,6 +119,9 @@ impl fmt::Display for Contradiction {
                 "offers would be duplicated by their next change",
                 "Set id to columns that stay the same under [fields]",
             ),
+            Check::OtherKeys => {
+                ("homes are stored under other keys", "Set the id and id_prefix that they have")
+            }
         };
         write!(
             f,

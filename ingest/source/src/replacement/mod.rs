@@ -30,7 +30,7 @@ pub enum Objection {
 }
 
 /// Returns whether both records name their MLS and the names differ, or `None` if one names none.
-fn origins_differ(one: &Profile, other: &Profile) -> Option<bool> {
+pub(crate) fn origins_differ(one: &Profile, other: &Profile) -> Option<bool> {
     let differ = |a: u32, b: u32| (a != 0 && b != 0).then_some(a != b);
     let by_prefix = differ(one.prefix, other.prefix).filter(|differ| *differ);
     by_prefix.or(differ(one.origin, other.origin)).or(differ(one.system, other.system))

@@ -8,14 +8,16 @@ use platbook_listing::names::is_any;
 use platbook_listing::{Field, Kind, Mapping};
 
 use super::codes::{self, Meaning};
-use super::fields::{self, Choices, PHRASES, median};
-use super::identifier::{self, Identifier};
+use super::costs::{self, Periods};
+use super::fields::{self, Choices, PHRASES, median_in};
+use super::identifier::{self, Keying};
 use super::profile::{Column, Profile};
 use super::review::{Rentals, Revisions};
 use super::standing::Standing;
 use super::words::Words;
 use crate::check::Check;
 use crate::dates::is_date;
+use crate::mapping::STATUS_FIELDS;
 use crate::object::{Pointer, quoted};
 
 /// The fields that are guessed even without a mapping. They place a record, or keep it from being
@@ -42,7 +44,8 @@ pub(super) struct Draft<'a> {
     ignored: Vec<Field>,
     pub(super) standing: Standing,
     pub(super) revisions: Revisions<'a>,
-    key: Option<Identifier<'a>>,
+    key: Keying<'a>,
+    periods: Periods<'a>,
     pub(super) decimal: Option<Decimal>,
     /// Whether a person will review the draft, which allows guesses about values.
     is_reviewed: bool,
@@ -86,7 +89,7 @@ fn sample(column: &Column) -> String {
     Some(example(column)).filter(|text| text.split(' ').count() <= 2).unwrap_or("text".into())
 }
 
-fn guess_mark(is_guess: bool) -> &'static str {
+pub(super) fn guess_mark(is_guess: bool) -> &'static str {
     if is_guess { "guess: " } else { "" }
 }
 
@@ -96,9 +99,9 @@ pub(super) fn records(count: u64) -> String {
 
 /// Returns a decimal comma if more numbers need one than need a point.
 fn decimal(choices: &Choices<'_>) -> Option<Decimal> {
-    let numeric = choices
-        .iter()
-        .filter(|(field, _)| matches!(field.kind(), Kind::Money | Kind::Area | Kind::Count));
+    let numeric = choices.iter().filter(|(field, _)| {
+        matches!(field.kind(), Kind::Money | Kind::Area | Kind::Count | Kind::Degrees)
+    });
     let votes = numeric.flat_map(|(_, choice)| &choice.column.examples).map(|text| {
         let [comma, point] =
             [Decimal::Comma, Decimal::Point].map(|sign| number_in(text, sign).is_some());
@@ -112,10 +115,12 @@ impl<'a> Draft<'a> {
         let mut choices = fields::choose(profile);
         let ignored =
             super::place::prefer_site(profile, &mut choices, &fields::candidates(profile));
-        Draft { ignored, is_reviewed: true, ..Draft::new(profile, choices, None) }
+        let periods = costs::complete(profile, &mut choices);
+        let draft = Draft::new(profile, choices, Keying::Unknown);
+        Draft { ignored, periods, is_reviewed: true, ..draft }
     }
 
-    fn new(profile: &'a Profile, choices: Choices<'a>, key: Option<Identifier<'a>>) -> Draft<'a> {
+    fn new(profile: &'a Profile, choices: Choices<'a>, key: Keying<'a>) -> Draft<'a> {
         Draft {
             profile,
             decimal: decimal(&choices),
@@ -124,6 +129,7 @@ impl<'a> Draft<'a> {
             ignored: Vec::new(),
             revisions: Revisions::default(),
             key,
+            periods: Periods::default(),
             is_reviewed: false,
         }
     }
@@ -142,13 +148,15 @@ impl<'a> Draft<'a> {
                 || ESSENTIAL.contains(field)
                 || is_zillow && *field != Field::LotSizeArea && field.kind() != Kind::Media
         });
+        costs::add_fee_periods(profile, &mut choices);
+        let key = key.map_or(Keying::Unknown, |key| Keying::Stated { key, fallback: None });
         Draft::new(profile, choices, key)
     }
 
     /// Names the key and the guesses in one sentence.
     pub(super) fn summary(&self) -> String {
         let name = |column: &Column| format!("{:?}", column.pointer.name());
-        let key = self.key.as_ref().map_or("the row number".to_string(), |key| name(key.parts[0]));
+        let key = self.key.stated().map_or("the row number".to_string(), |key| name(key.parts[0]));
         let guesses = self.choices.iter().filter(|(_, choice)| choice.is_guess);
         let guesses =
             guesses.map(|(field, choice)| format!(", {} as {}", name(choice.column), field.name()));
@@ -163,7 +171,7 @@ impl<'a> Draft<'a> {
         if !self.profile.list.0.is_empty() {
             set("records", self.profile.list.to_string(), "the array of listings");
         }
-        let key = self.key.as_ref().filter(|key| !key.is_guess);
+        let key = self.key.stated().filter(|key| !key.is_guess);
         if let Some(parents @ [_, ..]) = key.map(|key| key.parts[0].pointer.parents()) {
             set(
                 "root",
@@ -182,29 +190,19 @@ impl<'a> Draft<'a> {
             text += &line(&entry, "guess: the closings of offers are earlier sales");
         }
         if self.is_reviewed {
-            text += &super::messages::settings(self.profile, &self.choices);
+            let is_portal = matches!(self.key, Keying::Portal(_));
+            text += &super::messages::settings(self.profile, &self.choices, is_portal);
         }
         text + &line("# id_prefix = \"source-\"", "keeps the IDs of several sources apart")
-    }
-
-    fn key_line(&self) -> String {
-        let Some(key) = &self.key else { return line("# id = \"/COLUMN\"", "no key was found") };
-        let checked = records(self.profile.hashed as u64);
-        let quality = match self.profile.repeats(&key.parts) {
-            0 => format!("unique in {checked}"),
-            repeats => format!("{repeats} of {checked} repeat an earlier key"),
-        };
-        line(
-            &format!("id = {}", location(&key.parts, key.is_composite)),
-            &format!("{}{quality}", guess_mark(key.is_guess)),
-        )
     }
 
     fn fields(&self) -> String {
         let rank = |field: &Field| PHRASES.iter().position(|entry| entry.0 == *field);
         // The model reads the other standard columns without help, unless they are nested.
         let mut shown: Vec<_> = self.choices.iter().collect();
-        shown.retain(|(field, choice)| rank(field).is_some() || choice.column.pointer.0.len() > 1);
+        shown.retain(|(field, choice)| {
+            rank(field).is_some() || choice.is_guess || choice.column.pointer.0.len() > 1
+        });
         shown.sort_by_key(|(field, _)| rank(field).unwrap_or(usize::MAX));
         let lines = shown.into_iter().map(|(field, choice)| {
             if *field == Field::UnitNumber && fields::is_constant(choice.column) {
@@ -231,12 +229,15 @@ impl<'a> Draft<'a> {
             .into_iter()
             .chain(has_sales.then_some(&[Field::CloseDate][..]))
             .filter(|any| any.iter().all(|field| !self.choices.contains_key(field)));
-        let missing =
-            missing.map(|any| line(&format!("# {} = \"/COLUMN\"", key_of(any[0])), "not found"));
-        let remarks = self
-            .others()
-            .into_iter()
-            .find(|column| is_any(column.pointer.name(), "Remarks|Description"));
+        let others = self.others();
+        let missing = missing.map(|any| {
+            let likely = others.iter().find(|column| fields::resembles(any[0], column));
+            let hint = likely.map(|column| format!("; perhaps {}", location(&[column], false)));
+            let comment = format!("not found{}", hint.unwrap_or_default());
+            line(&format!("# {} = \"/COLUMN\"", key_of(any[0])), &comment)
+        });
+        let remarks =
+            others.iter().find(|column| is_any(column.pointer.name(), "Remarks|Description"));
         let remarks =
             remarks.filter(|_| !self.choices.contains_key(&Field::PublicRemarks)).map(|column| {
                 line(
@@ -245,7 +246,10 @@ impl<'a> Draft<'a> {
                 )
             });
         let lines = lines.chain(self.revised_fields());
-        table("fields", [self.key_line()].into_iter().chain(lines).chain(missing).chain(remarks))
+        table(
+            "fields",
+            [self.key.lines(self.profile)].into_iter().chain(lines).chain(missing).chain(remarks),
+        )
     }
 
     fn revised_fields(&self) -> Vec<String> {
@@ -253,6 +257,16 @@ impl<'a> Draft<'a> {
             line(&format!("{} = \"\"", key_of(*field)), "guess: ignored, because it is the owner's")
         });
         let mut lines: Vec<_> = ignored.collect();
+        // The constant status must not overrule this column in a later file that fills it.
+        let is_status = |column: &&Column| {
+            let field = column.pointer.builtin().map(|(field, _)| field);
+            column.filled == 0 && field.is_some_and(|field| STATUS_FIELDS.contains(&field))
+        };
+        if matches!(self.standing, Standing::Sales(_) | Standing::Unknown)
+            && let Some(column) = self.profile.columns.iter().find(is_status)
+        {
+            lines.push(line(&format!("status = {}", location(&[column], false)), "blank here"));
+        }
         if let Some(Rentals::Marked { column, .. }) = &self.revisions.rentals {
             let entry = format!("TransactionType = {}", location(&[column], false));
             lines.push(line(&entry, "guess: separates the rents from the sale prices"));
@@ -335,7 +349,7 @@ impl<'a> Draft<'a> {
                 lines.push(line("LeaseAmountFrequency = \"Daily\"", "guess: columns count nights"));
             }
         }
-        table("constants", lines.into_iter())
+        table("constants", lines.into_iter().chain(self.periods.constants()))
     }
 
     fn units(&self) -> String {
@@ -345,7 +359,8 @@ impl<'a> Draft<'a> {
             let has_own_unit = column.share(|text| text.contains(char::is_alphabetic)) > 0.5;
             Some((
                 Words::of(&column.pointer.0.join(" ")),
-                median(column).filter(|_| !has_own_unit)?,
+                median_in(column, self.decimal.unwrap_or(Decimal::Point))
+                    .filter(|_| !has_own_unit)?,
             ))
         };
         let living = area(Field::LivingArea, Field::LivingAreaUnits);
@@ -402,10 +417,7 @@ impl<'a> Draft<'a> {
     fn others(&self) -> Vec<&'a Column> {
         let used =
             self.choices.values().flat_map(|choice| choice.rest.iter().chain([&choice.column]));
-        let used: Vec<_> = used
-            .chain(self.key.iter().flat_map(|key| &key.parts))
-            .map(|one| &one.pointer)
-            .collect();
+        let used: Vec<_> = used.chain(self.key.columns()).map(|one| &one.pointer).collect();
         let columns = fields::candidates(self.profile).into_iter().map(|one| one.0);
         columns.filter(|column| !used.contains(&&column.pointer)).collect()
     }
@@ -442,7 +454,7 @@ impl fmt::Display for Draft<'_> {
         }
         f.write_str(&self.rentals())?;
         write!(f, "{}{}{}", self.constants(), self.units(), self.dates())?;
-        write!(f, "{}", self.profile.flags)?;
+        write!(f, "{}{}", table("periods", self.periods.tax().into_iter()), self.profile.flags)?;
         let others = self.others();
         if !others.is_empty() {
             writeln!(f, "\n# Other columns, which are stored but not mapped. This list omits")?;

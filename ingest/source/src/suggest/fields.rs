@@ -220,10 +220,15 @@ fn meanings(column: &Column, words: &Words) -> Vec<(usize, Field, bool)> {
 
 /// Returns the median of the positive numbers in a column, ignoring any unit.
 pub(super) fn median(column: &Column) -> Option<f64> {
+    median_in(column, Decimal::Point)
+}
+
+/// Like [`median`], but an ambiguous number such as `1.285` has this decimal separator.
+pub(super) fn median_in(column: &Column, decimal: Decimal) -> Option<f64> {
     let number = |text: &String| {
         let digits = text.split(|sign: char| sign.is_alphabetic() || sign == '/').next()?;
-        let number =
-            number_in(digits, Decimal::Point).or_else(|| number_in(digits, Decimal::Comma));
+        let signs = [decimal, Decimal::Point, Decimal::Comma];
+        let number = signs.into_iter().find_map(|sign| number_in(digits, sign));
         number?.parse::<f64>().ok().filter(|number| *number > 0.0)
     };
     let mut numbers: Vec<f64> = column.examples.iter().filter_map(number).collect();
@@ -287,6 +292,21 @@ fn fits(field: Field, column: &Column, is_guess: bool) -> bool {
         (_, Kind::Media) if is_guess => mostly(&|text| text.starts_with("https://")),
         _ => mostly(&|text| is_readable(field, &quoted(text))),
     }
+}
+
+/// Returns whether the values alone suggest a core field, so that a person may consider the column.
+pub(super) fn resembles(field: Field, column: &Column) -> bool {
+    let is_within = |low, high| median(column).is_some_and(|median| (low..high).contains(&median));
+    let is_zip = column.share(|text| text.len() == 5 && text.parse::<u32>().is_ok()) > 0.9;
+    let is_year = column.share(|text| matches!(text.parse(), Ok(1800..2100))) > 0.9;
+    fits(field, column, true)
+        && match field {
+            Field::PostalCode => is_zip,
+            Field::ListPrice => is_within(20_000.0, 1e7) && !is_zip,
+            Field::BedroomsTotal => is_within(2.0, 6.0),
+            Field::LivingArea => is_within(500.0, 5_000.0) && !is_year,
+            _ => true,
+        }
 }
 
 fn named<'a>(candidates: &[(&'a Column, Words)], phrases: &str) -> Option<&'a Column> {

@@ -1,10 +1,15 @@
 //! Chooses the columns that identify a record.
+//!
+//! The names of the columns decide wherever they can, because the next file has other values, and
+//! because a load without a mapping must arrive at the same key.
 
 use std::collections::BTreeSet;
 
+use platbook_input::internal::portal_id_columns;
 use platbook_listing::names::is_any;
 use platbook_listing::{Field, Kind};
 
+use super::draft::{guess_mark, line, location, records};
 use super::fields::{Choices, candidates};
 use super::profile::{Column, Profile};
 use super::standing::Standing;
@@ -37,6 +42,66 @@ pub(super) struct Identifier<'a> {
     pub(super) is_guess: bool,
 }
 
+/// How a draft identifies its records.
+#[derive(Default)]
+pub(super) enum Keying<'a> {
+    #[default]
+    Unknown,
+    /// The input parser takes the ID from the first of these columns that has a value.
+    Portal(Vec<&'a Column>),
+    /// The mapping states the key, and perhaps another for the records that lack it.
+    Stated { key: Identifier<'a>, fallback: Option<Identifier<'a>> },
+}
+
+impl<'a> Keying<'a> {
+    pub(super) fn stated(&self) -> Option<&Identifier<'a>> {
+        match self {
+            Keying::Stated { key, .. } => Some(key),
+            Keying::Unknown | Keying::Portal(_) => None,
+        }
+    }
+
+    /// Returns the entries of `[fields]`.
+    pub(super) fn lines(&self, profile: &Profile) -> String {
+        let (key, fallback) = match self {
+            Keying::Unknown => return line("# id = \"/COLUMN\"", "no key was found"),
+            Keying::Portal(columns) => {
+                let name = |column: &&Column| format!("{:.12}", column.pointer.name());
+                let names: Vec<_> = columns.iter().map(name).collect();
+                let comment = format!("the portal's key: {}", names.join(", or else "));
+                return line("# id is left out", &comment);
+            }
+            Keying::Stated { key, fallback } => (key, fallback),
+        };
+        let checked = records(profile.hashed as u64);
+        let quality = match (fallback, profile.repeats(&key.parts)) {
+            (Some(_), _) => format!("in {} of {}", key.parts[0].filled, records(profile.records)),
+            (None, 0) => format!("unique in {checked}"),
+            (None, repeats) => format!("{repeats} of {checked} repeat an earlier key"),
+        };
+        let entry = |name, key: &Identifier<'_>| {
+            format!("{name} = {}", location(&key.parts, key.is_composite))
+        };
+        let fallback = fallback
+            .iter()
+            .map(|key| line(&entry("fallback_id", key), "guess: for the records without an id"));
+        line(&entry("id", key), &format!("{}{quality}", guess_mark(key.is_guess)))
+            + &fallback.collect::<String>()
+    }
+
+    pub(super) fn columns(&self) -> &[&'a Column] {
+        match self {
+            Keying::Unknown => &[],
+            Keying::Portal(columns) => columns,
+            Keying::Stated { key, .. } => &key.parts,
+        }
+    }
+}
+
+fn single(column: &Column) -> Identifier<'_> {
+    Identifier { parts: vec![column], is_composite: false, is_guess: false }
+}
+
 /// Returns the column whose name leaves no doubt that it is the key.
 pub(super) fn unambiguous(profile: &Profile) -> Option<Identifier<'_>> {
     let columns = candidates(profile);
@@ -51,19 +116,76 @@ pub(super) fn unambiguous(profile: &Profile) -> Option<Identifier<'_>> {
             && profile.repeats(&named[..1]) * 3 <= profile.hashed * 2;
         Some(is_key.then_some(named[0]))
     })??;
-    Some(Identifier { parts: vec![column], is_composite: false, is_guess: false })
+    Some(single(column))
+}
+
+/// Returns the only column with the name of a key, however few records of this file fill it.
+fn sparse(profile: &Profile) -> Option<&Column> {
+    let names = KEY_NAMES.join("|");
+    let columns = candidates(profile).into_iter().map(|one| one.0);
+    let named: Vec<_> = columns.filter(|column| is_any(column.pointer.name(), &names)).collect();
+    let [column] = named[..] else { return None };
+    // One value may be the name of the listing service.
+    (profile.is_varied(column) && column.share(|text| text.contains(char::is_numeric)) > 0.5)
+        .then_some(column)
+}
+
+/// Returns the ID columns of a table that a load without a mapping takes for a portal's.
+fn portal_columns(profile: &Profile) -> Vec<&Column> {
+    let names = || profile.columns.iter().map(|column| column.pointer.name());
+    if !profile.may_be_portal || names().any(|name| is_any(name, "ListingKey")) {
+        return Vec::new();
+    }
+    let ids: Vec<_> = portal_id_columns(names()).iter().map(|at| &profile.columns[*at]).collect();
+    // In some exports, `MLS ID` names the listing service, and that load would merge all rows.
+    let first = ids.iter().find(|column| column.filled > 0);
+    if first.is_some_and(|column| profile.is_varied(column)) { ids } else { Vec::new() }
+}
+
+/// Returns whether a draft reads a column that has a name only if the mapping states the key.
+fn needs_numbered_columns(profile: &Profile, choices: &Choices<'_>) -> bool {
+    let is_unnamed = |name: &str| name.strip_prefix("Column ").is_some_and(is_count);
+    choices.values().any(|choice| is_unnamed(choice.column.pointer.name()))
+        || profile.columns.iter().any(|column| column.pointer.name().ends_with(" (2)"))
+}
+
+fn is_count(text: &str) -> bool {
+    text.parse::<u32>().is_ok()
+}
+
+/// Returns the key of a load without a mapping if it has one, and otherwise the best guess.
+pub(super) fn choose<'a>(
+    profile: &'a Profile,
+    choices: &Choices<'a>,
+    standing: Standing,
+) -> Keying<'a> {
+    let portal = portal_columns(profile);
+    let is_url = |column: &&Column| column.share(|text| text.starts_with("http")) > 0.5;
+    if (portal.len() > 1 || portal.iter().any(is_url)) && !needs_numbered_columns(profile, choices)
+    {
+        return Keying::Portal(portal);
+    }
+    // In a register, the key of a property would merge its sales.
+    let is_register = matches!(standing, Standing::Sales(_));
+    let own = portal.into_iter().find(|column| column.filled > 0).filter(|column| {
+        !is_url(column) && (!is_register || is_any(column.pointer.name(), KEY_NAMES[2]))
+    });
+    let named = own.map(single).or_else(|| unambiguous(profile));
+    let guessed = || guess(profile, choices, standing);
+    let Some(key) = named.or_else(|| sparse(profile).map(single)) else {
+        return guessed().map_or(Keying::Unknown, |key| Keying::Stated { key, fallback: None });
+    };
+    let has_gaps = key.parts[0].filled * 100 < profile.records * 99;
+    Keying::Stated { key, fallback: has_gaps.then(guessed).flatten() }
 }
 
 /// Returns the best key, preferring columns that will be the same in the next export.
-pub(super) fn choose<'a>(
+fn guess<'a>(
     profile: &'a Profile,
     choices: &Choices<'a>,
     standing: Standing,
 ) -> Option<Identifier<'a>> {
     let is_complete = |column: &Column| column.filled * 100 >= profile.records * 99;
-    if let Some(key) = unambiguous(profile).filter(|key| is_complete(key.parts[0])) {
-        return Some(key);
-    }
     let mut columns = candidates(profile);
     columns.retain(|(column, _)| !is_row_number(column, profile));
     let named = |phrases| {

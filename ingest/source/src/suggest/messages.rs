@@ -88,7 +88,7 @@ impl Deletes {
 }
 
 /// Returns the lines for `envelope`, `required` and `deletes`, where the records support them.
-pub(super) fn settings(profile: &Profile, choices: &Choices<'_>) -> String {
+pub(super) fn settings(profile: &Profile, choices: &Choices<'_>, is_portal: bool) -> String {
     let chosen = UNIVERSAL.iter().filter_map(|field| Some((field, choices.get(field)?.column)));
     let columns = chosen.filter(|(field, column)| {
         // A ZIP can come from the end of an address, which may be withheld.
@@ -98,7 +98,8 @@ pub(super) fn settings(profile: &Profile, choices: &Choices<'_>) -> String {
         column.filled == profile.records && !is_address && !is_building
     });
     let columns: Vec<_> = columns.map(|(_, column)| column).collect();
-    let required = (!columns.is_empty()).then(|| {
+    // A portal sends no fragments, and its sales lack columns that all of its offers have.
+    let required = (!columns.is_empty() && !is_portal).then(|| {
         let entry = format!("required = {}", location(&columns, true));
         line(&entry, "guess: a record that lacks one is a fragment")
     });

@@ -5,9 +5,10 @@
 //! key, and `codes` translates statuses and types. `draft` puts the result into words, and `review`
 //! tries it on a sample. A source without a mapping uses the cautious part of the same draft,
 //! and `unused` names the columns that the rest of it would read. `messages` proposes `required`
-//! and `deletes`.
+//! and `deletes`, and `costs` finds the fee and the tax with their periods.
 
 mod codes;
+mod costs;
 mod draft;
 mod fields;
 mod flags;
@@ -27,7 +28,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use platbook_input::{IdColumn, Layout};
-use platbook_listing::json;
+use platbook_listing::{Field, json};
 
 use self::draft::Draft;
 use self::profile::Profile;
@@ -57,6 +58,7 @@ pub fn for_files(
     layout.id_column = IdColumn::Ignored;
     platbook_input::internal::read_features(&mut layout, true);
     let mut profile = Profile { deletes: Some(Default::default()), ..Profile::default() };
+    profile.may_be_portal = source.options.id_name == "ListingKey";
     for path in paths {
         profile
             .file_names
@@ -75,6 +77,7 @@ pub fn for_files(
                     Err(bad) => profile.skip(format!("line {}: {bad}", record.line)),
                 }
             }
+            profile.may_be_portal &= platbook_input::internal::has_columns(reader.input());
             anyhow::Ok(())
         };
         read().with_context(|| format!("cannot read {}", path.display()))?;
@@ -86,7 +89,7 @@ pub fn for_files(
     );
     if is_simplyrets(&profile) {
         let draft = Draft::complete(&profile);
-        let settings = messages::settings(&profile, &draft.choices);
+        let settings = messages::settings(&profile, &draft.choices, false);
         let text = SIMPLYRETS.replace("[fields]", &format!("{settings}\n[fields]"));
         let text = format!("{text}{}{}", draft.statuses(), profile.flags);
         return Ok(Suggestion::new(text, &profile));
@@ -109,6 +112,17 @@ pub(crate) fn detect(sample: &[Bytes]) -> Result<(SourceMapping, String)> {
     }
     let draft = Draft::cautious(&profile);
     Ok((SourceMapping::parse(&draft.to_string())?, draft.summary()))
+}
+
+/// Returns the column that states the period of a fee which the model reads without one.
+pub(crate) fn fee_period(sample: &[Bytes]) -> Option<Pointer> {
+    let mut profile = Profile::default();
+    sample.iter().for_each(|json| profile.add(&String::from_utf8_lossy(json)));
+    let mut choices = fields::choose(&profile);
+    choices.retain(|_, choice| !choice.is_guess);
+    costs::add_fee_periods(&profile, &mut choices);
+    let period = choices.get(&Field::AssociationFeeFrequency).filter(|choice| choice.is_guess);
+    period.map(|choice| choice.column.pointer.clone())
 }
 
 fn is_simplyrets(profile: &Profile) -> bool {

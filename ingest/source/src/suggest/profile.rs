@@ -132,6 +132,8 @@ pub(super) struct Profile {
     pub(super) positions: HashMap<Pointer, usize>,
     /// The location of the records in a page that the input parser does not recognize.
     pub(super) list: Pointer,
+    /// Whether a load without a mapping could recognize every file as a portal's table.
+    pub(super) may_be_portal: bool,
     pub(super) skipped: u64,
     pub(super) first_error: Option<String>,
     pub(super) flags: super::flags::FlagColumns,
@@ -212,6 +214,12 @@ impl Profile {
     /// Returns how many of the first records repeat the values of an earlier one in `columns`.
     pub(super) fn repeats(&self, columns: &[&Column]) -> usize {
         self.repeats_by(columns, Column::hash)
+    }
+
+    /// Returns whether the records that fill a column have enough values for it to be a key.
+    pub(super) fn is_varied(&self, column: &Column) -> bool {
+        let filled = || column.hashes.iter().filter(|hash| **hash != 0);
+        column.filled > 0 && filled().collect::<HashSet<_>>().len() * 3 >= filled().count()
     }
 
     /// Like [`Profile::repeats`], but `2 Alder` also repeats `2 Alder Ln`.

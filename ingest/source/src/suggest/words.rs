@@ -40,16 +40,18 @@ const CONTRARY: &str = "\
 const PRIVATE: &str = "\
     private priv confidential internal agent agt realtor broker office owner seller \
     buyer grantor grantee mail mailing email phone contact showing lockbox member non";
+/// Further words that occur in the names of fees and taxes, even without spaces.
+const COSTS: &str = "annual annually yearly monthly quarterly frequency freq period condo";
 
 static VOCABULARY: LazyLock<HashMap<&str, &str>> = LazyLock::new(|| {
-    let lists = [SYNONYMS, NEUTRAL, CONTRARY, PRIVATE]
+    let lists = [SYNONYMS, NEUTRAL, CONTRARY, PRIVATE, COSTS]
         .into_iter()
         .chain(PHRASES.iter().map(|entry| entry.1));
     let words = lists.flat_map(|list| list.split([' ', '|', '='])).map(|word| (word, word));
     words.chain(usps::spellings(&[SYNONYMS])).collect()
 });
 
-fn is_in(list: &str, word: &str) -> bool {
+pub(super) fn is_in(list: &str, word: &str) -> bool {
     list.split(' ').any(|entry| entry == word)
 }
 
@@ -86,6 +88,10 @@ impl Words {
     /// Returns whether the name has one of the space-separated words.
     pub(super) fn has_any(&self, words: &str) -> bool {
         self.0.iter().any(|word| is_in(words, word))
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(String::as_str)
     }
 
     pub(super) fn is_private(&self) -> bool {

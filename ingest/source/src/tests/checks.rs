@@ -161,3 +161,20 @@ fn the_key_of_an_offer_has_no_column_that_changes() {
         assert!(mapping.contains(r#"modified = "/capture_date""#), "{mapping}");
     }
 }
+
+#[test]
+fn cheap_homes_among_ordinary_ones_are_loaded_in_any_order() {
+    // Sorted, the 600 cheap homes fill the window in which each is judged.
+    let orders: [fn(u64) -> bool; 3] = [|n| n % 3 == 0, |n| n <= 600, |n| n > 1_200];
+    for is_cheap in orders {
+        let text = table("ListingKey,Beds,ListPrice", 1_800, |n| {
+            format!("{n},3,{}", if is_cheap(n) { 3_000 } else { 120_000 })
+        });
+        super::with_file(&text, |path| {
+            let source = SourceArgs::default().open(Keys::Required).unwrap();
+            let mut records = source.read(path, text.as_bytes()).unwrap();
+            assert_eq!(std::iter::from_fn(|| records.try_next().unwrap()).count(), 1_800);
+            assert!(records.take_notes().concat().contains("warning: 600 of 1800 sale prices"));
+        });
+    }
+}

@@ -94,3 +94,15 @@ fn the_suggestion_opens_events() {
     let expected = [format!("{{{HOME}}}"), r#"{"op":"delete","id":"1"}"#.to_string()];
     assert_eq!(loaded.records, expected.map(Ok));
 }
+
+#[test]
+fn a_placeholder_for_an_unchanged_value_is_held_back_unless_the_seller_opts_out() {
+    let mapping = crate::SourceMapping::parse("envelope = '/after'\nupserts.'/op' = 'u'").unwrap();
+    let apply = |is_shown: bool| {
+        let listing = serde_json::json!({"ListingKey": "a", "ListPrice": 450_000,
+            "PublicRemarks": "__debezium_unavailable_value", "InternetAddressDisplayYN": is_shown});
+        mapping.apply(serde_json::json!({"op": "u", "after": listing}).to_string().into())
+    };
+    assert_eq!(apply(true).unwrap_err().code, "partial_record");
+    assert!(!String::from_utf8_lossy(&apply(false).unwrap()).contains("debezium"));
+}

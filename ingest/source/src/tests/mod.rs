@@ -1,9 +1,11 @@
 //! Tests of whole files, from their text to what the listing model reads.
 
 mod checks;
+mod costs;
 mod display;
 mod events;
 mod formats;
+mod keys;
 mod mapping;
 mod suggest;
 

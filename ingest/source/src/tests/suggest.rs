@@ -256,3 +256,32 @@ fn columns_that_land_or_a_withheld_address_would_lack_are_not_required() {
     assert!(!mapping.contains("required"), "{mapping}");
     assert_eq!(load(table, Some(&mapping)).facts(), ["7 98030 Active 1900"]);
 }
+
+#[test]
+fn a_column_is_offered_for_a_core_field_that_no_name_supplies() {
+    let mapping = suggest("ML#,Zip,Price,Yb,Hsz\n7,97043,300000,1987,1480").unwrap();
+    let area = mapping.lines().find(|line| line.starts_with("# area")).unwrap();
+    assert!(area.ends_with("not found; perhaps \"/Hsz\""), "{mapping}");
+}
+
+#[test]
+fn rows_of_units_and_of_summaries_are_no_listings_and_do_not_change_the_key() {
+    let sheet = "Ref,Zip,Status,Price,SqFt\n,,,(USD),sq. ft.\nA71,97043,Active,300000,1500\n\
+        Average:,,,300000,1500\n";
+    let mapping = suggest(sheet).unwrap();
+    assert!(mapping.contains("id = \"/Ref\""), "{mapping}");
+    let records = load(sheet, Some(&mapping)).records;
+    assert!(matches!(&records[..], [Ok(_), Err(why)] if why.contains("summary")), "{records:?}");
+    let metric = load(&sheet.replace("sq. ft.", "m²"), Some(&mapping)).records;
+    assert!(metric[0].as_ref().is_err_and(|why| why.contains("m²")), "{metric:?}");
+}
+
+#[test]
+fn grouped_areas_and_full_width_digits_are_read_or_named() {
+    for (area, latitude) in [("1.285", "45,52"), ("１２８５", "45.52")] {
+        let table = format!("ListingKey\tPrice\tSqFt\tLat\n7\t300000\t{area}\t{latitude}\n");
+        let mapped = load(&table, Some(&suggest(&table).unwrap()));
+        assert_eq!(mapped.listing(0).living_area(), Some(1_285), "{area}");
+        assert!(load(&table, None).notes.contains(area), "{area}");
+    }
+}
