@@ -47,6 +47,10 @@ resource "aws_s3_bucket_lifecycle_configuration" "backup" {
     expiration {
       expired_object_delete_marker = true
     }
+    # A process that is killed cannot abort its upload, whose parts would be billed indefinitely.
+    abort_incomplete_multipart_upload {
+      days_after_initiation = 7
+    }
   }
 }
 

@@ -10,6 +10,7 @@ mod mount;
 mod outage;
 mod photos;
 mod transport;
+mod upload;
 
 pub use location::{Location, LocationError};
 
@@ -19,4 +20,5 @@ pub mod internal {
     pub use crate::mount::Mount;
     pub use crate::outage::is_outage;
     pub use crate::photos::{image_type, photo_directory};
+    pub use crate::upload::upload;
 }

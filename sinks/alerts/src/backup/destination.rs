@@ -7,14 +7,15 @@ use std::sync::{Arc, mpsc};
 
 use anyhow::{Context, Result};
 use futures_util::TryStreamExt;
-use object_store::buffered::BufWriter;
 use object_store::{ObjectStore, ObjectStoreExt};
 use platbook_storage::Location;
-use platbook_storage::internal::Mount;
+use platbook_storage::internal::{Mount, upload};
 use tempfile::NamedTempFile;
-use tokio::io::AsyncWriteExt;
+use tokio_util::io::ReaderStream;
 
 use super::directory::{self, Backup, PARTIAL};
+
+const CHUNK_BYTES: usize = 1 << 20;
 
 #[derive(Clone)]
 pub(super) enum Destination {
@@ -65,9 +66,9 @@ impl Destination {
         match self.clone() {
             Destination::Directory(dir) => Ok(directory::publish(file, &dir.join(backup.name()))?),
             Destination::Bucket(bucket) => wait(async move {
-                let mut upload = BufWriter::new(bucket, backup.name().into());
-                tokio::io::copy(&mut tokio::fs::File::from(file.reopen()?), &mut upload).await?;
-                Ok(upload.shutdown().await?)
+                let source = tokio::fs::File::from(file.reopen()?);
+                let chunks = ReaderStream::with_capacity(source, CHUNK_BYTES);
+                upload(bucket, backup.name().into(), chunks.err_into()).await
             }),
         }
     }
