@@ -21,6 +21,11 @@ fn certificates_are_obtained_renewed_kept_and_reloaded() {
 }
 
 #[test]
+fn the_authority_decides_when_to_retry_and_when_to_renew() {
+    run("advice");
+}
+
+#[test]
 fn programs_and_psql_share_the_port_with_and_without_a_proxy() {
     run("clients");
 }

@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
+from advising import Advising, identifier
 from pebble import Pebble, self_sign
 from rigs.served import Process, Server, free_port
 
@@ -35,26 +36,71 @@ def curl(*words: str) -> str:
     return subprocess.run(command, capture_output=True, text=True).stdout
 
 
-def certificates(server: Server) -> None:
-    """Follows a console, which needs no store for this, through the life of its certificates."""
-    port, work = server.port, server.work
-    private = f"127.0.0.1:{free_port()}"
-    absent = f"http://127.0.0.1:{free_port()}"
+class Console:
+    """Runs a console, which needs no store for its certificates."""
+
+    def __init__(self, server: Server) -> None:
+        self.server = server
+        self.private = f"127.0.0.1:{free_port()}"
 
     @contextmanager
-    def console(*flags: str) -> Iterator[Process]:
+    def __call__(self, *flags: str) -> Iterator[Process]:
+        port, log = self.server.port, self.server.work / "console.log"
+        absent = f"http://127.0.0.1:{free_port()}"
         process = Process("console", [
-            server.program, "console", f"--listen={private}", f"--router={absent}", f"--alerts={absent}", "--sign-in",
+            self.server.program, "console", f"--listen={self.private}", f"--router={absent}", f"--alerts={absent}", "--sign-in",
             f"--public-listen=127.0.0.1:{port}", f"--public-url=https://{DOMAIN}:{port}", f"--session-key={'k' * 32}", *flags,
-        ], work / "console.log", env=server.env)
+        ], log, env=self.server.env)
         try:
             yield process
         finally:
             process.crash()
-            print((work / "console.log").read_text()[-2000:])
+            print(log.read_text()[-2000:])
 
-    def await_metrics(process: Process, text: str) -> None:
-        process.await_ready(lambda: text in curl(f"http://{private}/metrics"), 120)
+    def await_metrics(self, process: Process, text: str) -> None:
+        process.await_ready(lambda: text in curl(f"http://{self.private}/metrics"), 120)
+
+
+def advice(server: Server) -> None:
+    """Meets an authority that limits orders, and then revokes certificates."""
+    console = Console(server)
+    with Pebble(server.work / "pebble", server.port) as pebble, Advising(pebble) as authority:
+        acme = [*authority.flags, f"--acme-data={server.work / 'acme'}"]
+
+        def await_advice(process: Process, answers: int) -> str:
+            """Returns the identifier of the certificate in use, once the console has asked about it."""
+            process.await_ready(lambda: len(authority.asked) >= answers, 120)
+            console.await_metrics(process, f"{FAILING} 0")
+            current = identifier(presented(server.port, pebble.root) or b"")
+            assert authority.asked[answers - 1:] == [current], authority.asked
+            return current
+
+        # The console's own first delay is 10 seconds.
+        authority.pause_seconds = 13
+        with console(*acme) as process:
+            console.await_metrics(process, "retrying in 13 s")
+            first = await_advice(process, 1)
+        refused, accepted = authority.orders
+        assert accepted.at - refused.at >= 13 and accepted.replaces is None
+
+        authority.revoked.add(first)
+        with console(*acme) as process:
+            second = await_advice(process, 3)
+        assert second != first and [order.replaces for order in authority.orders[2:]] == [first]
+
+        # A crash between issuing and saving leaves a certificate that counts as replaced.
+        authority.revoked.add(second)
+        authority.replaced.add(second)
+        with console(*acme) as process:
+            assert await_advice(process, 5) != second
+        assert [order.replaces for order in authority.orders[3:]] == [second, None]
+
+
+def certificates(server: Server) -> None:
+    """Follows a console through the life of its certificates."""
+    port, work = server.port, server.work
+    console = Console(server)
+    await_metrics = console.await_metrics
 
     # The authority cannot reach the port, as behind a firewall.
     authority = Pebble(work / "pebble", free_port())
@@ -190,4 +236,4 @@ def clients(server: Server) -> None:
 
 if __name__ == "__main__":
     scenario, program, directory = sys.argv[1:]
-    {"certificates": certificates, "clients": clients}[scenario](Server(Path(directory), Path(program)))
+    {"advice": advice, "certificates": certificates, "clients": clients}[scenario](Server(Path(directory), Path(program)))

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
 use axum::response::Redirect;
@@ -10,6 +11,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
 use platbook_server::{Limits, Peer};
+use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
@@ -25,6 +27,12 @@ use super::postgres;
 const TLS_RECORD: u8 = 0x16;
 /// PostgreSQL's first message starts with its length, a small 32-bit number.
 const POSTGRESQL_LENGTH: u8 = 0;
+/// An idle SQL session may last for hours, and there are few of them. Probes end that of a client
+/// that has vanished, such as a closed laptop, after two minutes.
+const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(60))
+    .with_interval(Duration::from_secs(10))
+    .with_retries(6);
 
 /// What all connections share.
 pub(super) struct Port {
@@ -47,6 +55,7 @@ impl Port {
 
     async fn dispatch(&self, tcp: TcpStream, from: SocketAddr) -> Result<()> {
         tcp.set_nodelay(true)?;
+        SockRef::from(&tcp).set_tcp_keepalive(&KEEPALIVE)?;
         let mut first = [0];
         if timeout(self.limits.header_timeout, tcp.peek(&mut first)).await?? == 0 {
             return Ok(());
@@ -122,20 +131,37 @@ fn builder(limits: &Limits) -> Builder<TokioExecutor> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
+    use tokio::net::TcpListener;
 
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn a_client_that_stalls_at_any_point_is_disconnected() {
-        let port = Port {
+    fn port() -> Port {
+        Port {
             origin: String::new(),
             tls: None,
             routes: Router::new().fallback(async |_body: String| "x".repeat(10_000)),
             sql_server: None,
             limits: Limits::default(),
             stop: CancellationToken::new(),
-        };
+        }
+    }
+
+    #[tokio::test]
+    async fn the_kernel_probes_a_silent_client_and_gives_up_after_two_minutes() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        drop(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap());
+        let (tcp, from) = listener.accept().await.unwrap();
+        let socket = SockRef::from(&tcp).try_clone().unwrap();
+        port().dispatch(tcp, from).await.unwrap();
+        assert!(socket.keepalive().unwrap());
+        let probing =
+            socket.tcp_keepalive_interval().unwrap() * socket.tcp_keepalive_retries().unwrap();
+        assert_eq!(socket.tcp_keepalive_time().unwrap() + probing, Duration::from_secs(120));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_stalls_at_any_point_is_disconnected() {
+        let port = port();
         let upload = "POST / HTTP/1.1\r\ncontent-length: 2\r\n\r\nx";
         for sent in ["", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", upload, "GET / HTTP/1.1\r\n\r\n"] {
             let (mut client, server) = tokio::io::duplex(1_000);

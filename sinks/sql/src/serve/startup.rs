@@ -17,6 +17,7 @@ use pgwire::tokio::server::PgWireMessageServerCodec;
 use platbook_server::access::RevocationId;
 use platbook_server::{Caller, Clock, Denial, Peer, Permission};
 use platbook_tls::Stream;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncReadExt, Join, ReadHalf, Take, WriteHalf};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -128,12 +129,22 @@ pub(super) async fn serve(server: Arc<Server>, tcp: TcpStream, address: SocketAd
     let _ = timeout(STEP_TIMEOUT, socket.close()).await;
 }
 
+/// Enables keepalive probes, so that a client that has vanished frees its session in two minutes.
+fn configure(tcp: &TcpStream) -> std::io::Result<()> {
+    let keepalive = TcpKeepalive::new()
+        .with_time(Duration::from_secs(60))
+        .with_interval(Duration::from_secs(10))
+        .with_retries(6);
+    SockRef::from(tcp).set_tcp_keepalive(&keepalive)?;
+    tcp.set_nodelay(true)
+}
+
 async fn encrypt(
     server: &Server,
     tcp: TcpStream,
     address: SocketAddr,
 ) -> Result<(Socket, Credentials), Failure> {
-    tcp.set_nodelay(true)?;
+    configure(&tcp)?;
     let peer = Peer { address, is_encrypted: false, certificate: None };
     let mut socket = frame(Stream::Plain(tcp), &peer);
     let identity = loop {
@@ -218,5 +229,22 @@ async fn session(
         biased;
         () = revoked => Err(Failure::new(code::CREDENTIALS, "the credentials have ended")),
         ended = serving => ended,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_kernel_probes_a_silent_client() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (tcp, _) = listener.accept().await.unwrap();
+        configure(&tcp).unwrap();
+        assert!(SockRef::from(&tcp).keepalive().unwrap());
+        assert_eq!(SockRef::from(&tcp).tcp_keepalive_time().unwrap().as_secs(), 60);
     }
 }

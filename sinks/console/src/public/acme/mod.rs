@@ -3,45 +3,42 @@
 //! The authority validates the domain with a TLS handshake on the public port, so no second port is
 //! needed. Authorities limit how often they issue, so the certificate is kept across restarts. It
 //! shares one file with its key, which a crash therefore cannot separate from it.
+//!
+//! The [`schedule`] decides when to renew and when to retry. It follows the authority's
+//! [`renewal_info`], and the `Retry-After` headers that the [`transport`] has seen.
+
+mod renewal_info;
+mod schedule;
+mod transport;
 
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
-use bytes::Bytes;
-use futures_util::future::BoxFuture;
-use http_body_util::{BodyExt, Limited};
+use anyhow::{Context, Result, anyhow, ensure};
 use instant_acme::{
-    Account, AuthorizationStatus, BodyWrapper, BytesResponse, ChallengeType, HttpClient,
-    Identifier, LetsEncrypt, NewAccount, NewOrder, Order, OrderStatus, RetryPolicy,
+    Account, AuthorizationStatus, CertificateIdentifier, ChallengeType, Identifier, LetsEncrypt,
+    NewAccount, NewOrder, Order, OrderStatus, RetryPolicy,
 };
 use platbook_http::Client;
 use platbook_server::Clock;
 use rcgen::{CertificateParams, CustomExtension, KeyPair};
-use rustls::crypto::ring::{default_provider, sign};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::crypto::ring::sign;
+use rustls::pki_types::PrivateKeyDer;
 use rustls::sign::CertifiedKey;
-use rustls::{ClientConfig, RootCertStore};
 use tokio::fs::{self, File};
 use tokio::io::AsyncWriteExt;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::certificates::{Certificates, Validity};
+use self::schedule::{Failure, Renewal, Retries};
+use self::transport::Transport;
+use super::certificates::Certificates;
 
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-const RESPONSE_BYTES_MAX: usize = 1 << 20;
 const ORDER_TIMEOUT: Duration = Duration::from_secs(300);
 const POLLING: RetryPolicy = RetryPolicy::new().backoff(1.5).timeout(Duration::from_secs(120));
-/// The delay grows quickly, because authorities allow only a few failed validations per hour.
-const RETRY_FIRST: Duration = Duration::from_secs(10);
-const RETRY_FACTOR: u32 = 4;
-const RETRY_MAX: Duration = Duration::from_secs(3_600);
 /// The wall clock is read again after this time, in case it was set or the host was suspended.
-const SLEEP_SECONDS_MAX: u64 = 600;
+const SLEEP_MAX: Duration = Duration::from_secs(600);
 const UNKNOWN_ACCOUNT: &str = "urn:ietf:params:acme:error:accountDoesNotExist";
 
 #[derive(Clone, Debug, clap::Args)]
@@ -64,15 +61,31 @@ pub(super) struct Acme {
     host: String,
     account_file: PathBuf,
     certificate_file: PathBuf,
-    /// When the next certificate is due, in Unix seconds.
-    renews_at: u64,
+    /// `None` until there is a certificate.
+    renewal: Option<Renewal>,
+    /// The authority's name for the certificate in use.
+    identifier: Option<CertificateIdentifier<'static>>,
+    /// When to ask for renewal information again.
+    asks_at: Instant,
     /// A certificate that is in use, but not yet on disk. A full disk must not cause more orders.
     unsaved: Option<String>,
 }
 
-/// Leaves a third of the lifetime for repairing whatever prevents a renewal.
-fn renewal_time(validity: Validity) -> u64 {
-    validity.ends - validity.seconds() / 3
+/// Marks an error that counts against the authority's limit of failed validations.
+#[derive(Debug)]
+struct NotValidated {
+    host: String,
+}
+
+impl std::fmt::Display for NotValidated {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "the authority cannot validate {}", self.host)
+    }
+}
+
+/// Returns the time in Unix seconds.
+fn now() -> u64 {
+    Clock::system().wall().0 / 1_000
 }
 
 impl Acme {
@@ -86,7 +99,7 @@ impl Acme {
         let Authority { acme_directory, acme_ca, acme_email } = authority;
         let directory = acme_directory.unwrap_or_else(|| LetsEncrypt::Production.url().into());
         ensure!(directory.starts_with("https://"), "--acme-directory must start with https://");
-        let http = client(acme_ca.as_deref()).context("invalid --acme-ca")?;
+        let http = transport::client(acme_ca.as_deref()).context("invalid --acme-ca")?;
         // A certificate from a trial with a staging authority must not be used afterwards.
         let data = data.join(format!("{:016x}", xxh3_64(directory.as_bytes())));
         let created = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&data);
@@ -94,7 +107,7 @@ impl Acme {
         let certificate_file = data.join(format!("{host}.pem"));
         let saved = std::fs::read(&certificate_file).unwrap_or_default();
         let validity = certificates.install(&saved, &saved, &host).ok();
-        if validity.is_none_or(|validity| validity.ends <= Clock::system().wall().0 / 1_000) {
+        if validity.is_none_or(|validity| validity.ends <= now()) {
             certificates.error.set(&"the authority has not issued a certificate yet");
         }
         Ok(Acme {
@@ -104,57 +117,92 @@ impl Acme {
             host,
             account_file: data.join("account.json"),
             certificate_file,
-            renews_at: validity.map_or(0, renewal_time),
+            renewal: validity.map(|validity| Renewal::new(validity, rand::random())),
+            identifier: validity.and_then(|_| renewal_info::identifier(&saved)),
+            asks_at: Instant::now(),
             unsaved: None,
         })
     }
 
     /// Renews the certificate whenever it is due. A failure leaves the last one in use.
     pub(super) async fn run(mut self, certificates: &Certificates) {
-        let mut retry = RETRY_FIRST;
+        let mut retries = Retries::default();
         loop {
-            match self.maintain(certificates).await {
-                Ok(()) => {
-                    certificates.error.clear();
-                    retry = RETRY_FIRST;
-                    sleep(Duration::from_secs(self.seconds_left().min(SLEEP_SECONDS_MAX))).await;
+            let transport = Transport::new(&self.http);
+            let Err(error) = self.maintain(&transport, certificates).await else {
+                certificates.error.clear();
+                retries = Retries::default();
+                if self.asks_at <= Instant::now() {
+                    self.ask_for_renewal_info().await;
                 }
-                Err(error) => {
-                    let error = format!("{error:#}");
-                    tracing::warn!(error, ?retry, "cannot obtain a certificate");
-                    certificates.error.set(&error);
-                    sleep(retry).await;
-                    retry = RETRY_MAX.min(retry * RETRY_FACTOR);
-                }
+                let until_asking = self.asks_at.saturating_duration_since(Instant::now());
+                sleep(self.time_left().min(until_asking).min(SLEEP_MAX)).await;
+                continue;
+            };
+            let failure =
+                if error.is::<NotValidated>() { Failure::Validation } else { Failure::Other };
+            let pause = transport.pause();
+            let retry = retries.next(failure, pause);
+            let mut error = format!("{error:#}");
+            if pause.is_some_and(|pause| pause >= retry) {
+                error =
+                    format!("{error}; it asks for a pause, so retrying in {} s", retry.as_secs());
             }
+            tracing::warn!(error, ?retry, "cannot obtain a certificate");
+            certificates.error.set(&error);
+            sleep(retry).await;
         }
     }
 
-    fn seconds_left(&self) -> u64 {
-        self.renews_at.saturating_sub(Clock::system().wall().0 / 1_000)
+    /// Returns the time until a certificate must be ordered.
+    fn time_left(&self) -> Duration {
+        let due = self.renewal.as_ref().map_or(0, Renewal::due);
+        Duration::from_secs(due.saturating_sub(now()))
     }
 
-    async fn maintain(&mut self, certificates: &Certificates) -> Result<()> {
-        if self.seconds_left() == 0 {
-            let issued = timeout(ORDER_TIMEOUT, self.obtain(certificates)).await;
+    /// Lets the authority move the renewal. A failure is no finding, because the certificate is
+    /// still renewed in time.
+    async fn ask_for_renewal_info(&mut self) {
+        let transport = Transport::new(&self.http);
+        if let (Some(renewal), Some(identifier)) = (&mut self.renewal, &self.identifier) {
+            match renewal_info::fetch(&transport, &self.directory, identifier).await {
+                Ok(Some(window)) => renewal.suggest(window),
+                Ok(None) => {}
+                Err(error) => {
+                    tracing::warn!(error = format!("{error:#}"), "cannot get renewal information");
+                    self.asks_at = Instant::now() + schedule::asking_retry(transport.pause());
+                    return;
+                }
+            }
+        }
+        self.asks_at = Instant::now() + schedule::asking_interval(transport.pause());
+    }
+
+    async fn maintain(&mut self, transport: &Transport, certificates: &Certificates) -> Result<()> {
+        if self.time_left().is_zero() {
+            let issued = timeout(ORDER_TIMEOUT, self.obtain(transport, certificates)).await;
             certificates.set_challenge(None);
             let pem = issued.context("the authority did not complete the order in time")??;
             let validity = certificates.install(pem.as_bytes(), pem.as_bytes(), &self.host)?;
             tracing::info!(host = self.host, expires = validity.ends, "certificate obtained");
-            self.renews_at = renewal_time(validity);
+            let renewal = Renewal::new(validity, rand::random());
+            self.renewal = Some(renewal.after(self.renewal.as_ref(), now()));
+            self.identifier = renewal_info::identifier(pem.as_bytes());
+            self.asks_at = Instant::now();
             self.unsaved = Some(pem);
         }
         if let Some(pem) = &self.unsaved {
             save(&self.certificate_file, pem.as_bytes()).await?;
             self.unsaved = None;
-            ensure!(self.seconds_left() > 0, "the new certificate is already old: check the clock");
+            let is_fresh = !self.time_left().is_zero();
+            ensure!(is_fresh, "the new certificate is already old: check the clock");
         }
         Ok(())
     }
 
     /// Returns a new key and its certificate chain as PEM.
-    async fn obtain(&self, certificates: &Certificates) -> Result<String> {
-        let mut order = self.order().await?;
+    async fn obtain(&self, transport: &Transport, certificates: &Certificates) -> Result<String> {
+        let mut order = self.order(transport).await?;
         if let Some(authorization) = order.authorizations().next().await {
             let mut authorization = authorization?;
             // The authority may still accept an earlier validation.
@@ -169,21 +217,32 @@ impl Acme {
         let status = order.poll_ready(&POLLING).await;
         if !matches!(status, Ok(OrderStatus::Ready)) {
             let reason = refusal(&mut order).await.or(status.err().map(|error| error.to_string()));
-            let reason = reason.as_deref().unwrap_or("no reason given");
-            bail!("the authority cannot validate {}: {reason}", self.host);
+            let reason = anyhow!(reason.unwrap_or("no reason given".to_string()));
+            return Err(reason.context(NotValidated { host: self.host.clone() }));
         }
         let key = order.finalize().await?;
         Ok(key + &order.poll_certificate(&POLLING).await?)
     }
 
     /// Starts an order, with a new account if the saved one is missing, damaged or forgotten.
-    async fn order(&self) -> Result<Order> {
+    async fn order(&self, transport: &Transport) -> Result<Order> {
         let names = [Identifier::Dns(self.host.clone())];
         let request = NewOrder::new(&names);
-        let builder = || Account::builder_with_http(Box::new(Transport(self.http.clone())));
+        let builder = || Account::builder_with_http(Box::new(transport.clone()));
         let saved = fs::read(&self.account_file).await.unwrap_or_default();
         if let Ok(credentials) = serde_json::from_slice(&saved) {
-            match builder().from_credentials(credentials).await?.new_order(&request).await {
+            let account = builder().from_credentials(credentials).await?;
+            if let Some(identifier) = self.identifier.clone() {
+                // Naming the predecessor exempts a suggested renewal from rate limits.
+                match account.new_order(&NewOrder::new(&names).replaces(identifier)).await {
+                    // The authority may not support that, or regard it as already replaced.
+                    Err(error) if transport.pause().is_none() => {
+                        tracing::debug!(%error, "ordering without naming the predecessor");
+                    }
+                    order => return Ok(order?),
+                }
+            }
+            match account.new_order(&request).await {
                 Err(instant_acme::Error::Api(problem))
                     if problem.r#type.as_deref() == Some(UNKNOWN_ACCOUNT) => {}
                 order => return Ok(order?),
@@ -238,38 +297,4 @@ async fn save(path: &Path, bytes: &[u8]) -> Result<()> {
         fs::rename(&draft, path).await
     };
     write.await.with_context(|| format!("cannot write {}", path.display()))
-}
-
-fn client(authorities: Option<&Path>) -> Result<Client> {
-    let Some(file) = authorities else { return Ok(Client::with_system_proxy()) };
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_file_iter(file)? {
-        roots.add(certificate?)?;
-    }
-    ensure!(!roots.is_empty(), "{} has no PEM certificate", file.display());
-    let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    Ok(Client::with_tls_and_system_proxy(config))
-}
-
-/// Gives the library's requests deadlines, a size limit and the system's proxy.
-struct Transport(Client);
-
-impl HttpClient for Transport {
-    fn request(
-        &self,
-        request: http::Request<BodyWrapper<Bytes>>,
-    ) -> BoxFuture<'static, Result<BytesResponse, instant_acme::Error>> {
-        let client = self.0.clone();
-        Box::pin(async move {
-            let response = client.stream(request, REQUEST_TIMEOUT, REQUEST_TIMEOUT).await;
-            let response = response.map_err(|error| instant_acme::Error::Other(error.into()))?;
-            let (parts, body) = response.into_parts();
-            let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
-            let body = body.map_err(instant_acme::Error::Other)?.to_bytes();
-            Ok(BytesResponse { parts, body: Box::new(body) })
-        })
-    }
 }
