@@ -77,6 +77,7 @@ impl InputArgs {
             completeness: Completeness::default(),
             has_fixed_columns: false,
             rejects_blank: false,
+            is_quiet: false,
             hint: self.hint,
             is_undo_file: false,
         })
@@ -106,6 +107,7 @@ pub(crate) struct Records {
     /// Set once a file is seen to be a table or a `$select` page.
     pub(crate) has_fixed_columns: bool,
     rejects_blank: bool,
+    is_quiet: bool,
     hint: Option<&'static str>,
     /// Whether `--verbatim` has found only undo messages in the current file.
     is_undo_file: bool,
@@ -133,7 +135,7 @@ impl Records {
             };
             let next = reader.try_next().with_context(context)?;
             let notes = reader.take_notes();
-            if !notes.is_empty() && notes != self.last_notes {
+            if !self.is_quiet && !notes.is_empty() && notes != self.last_notes {
                 for note in &notes {
                     Screen::new().say(&format!("{}: {note}", path.display()));
                 }
@@ -164,7 +166,7 @@ impl Records {
             }
             self.mapped_columns.extend(reader.mapped_columns());
             self.completeness.add_file(path, self.count, reader);
-            if ends_inside_row(reader.input()) {
+            if !self.is_quiet && ends_inside_row(reader.input()) {
                 let warning = "the last row lacks cells and a line ending: it may be truncated";
                 Screen::new().say(&format!("{}: warning: {warning}", path.display()));
             }
@@ -177,6 +179,11 @@ impl Records {
         Ok(None)
     }
 
+    /// Suppresses the notes about the files, for a reading that another one will follow.
+    pub(crate) fn quietly(self) -> Records {
+        Records { is_quiet: true, ..self }
+    }
+
     /// Makes blank input an error. A poll that found nothing is not blank.
     pub(crate) fn rejecting_blank(self) -> Records {
         Records { rejects_blank: true, ..self }
@@ -185,6 +192,11 @@ impl Records {
     /// Returns the `id_prefix` of the mapping, which may be empty, or `None` without a mapping.
     pub(crate) fn id_prefix(&self) -> Option<&str> {
         id_prefix(&self.source)
+    }
+
+    /// Returns whether the homes may be stored a second time, under new keys.
+    pub(crate) fn accepts_other_keys(&self) -> bool {
+        platbook_source::internal::accepts_other_keys(&self.source)
     }
 }
 

@@ -16,6 +16,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::batch::rejection;
 use super::guard::Checked;
+use super::older;
+use super::outlook::Outlook;
 use super::progress::Progress;
 use super::run::{LoadArgs, all_superseded, now};
 use super::survey::{Survey, rejections};
@@ -44,6 +46,8 @@ struct Report {
     stale: u64,
     /// Whether the records were compared with the stored listings.
     compared: bool,
+    #[serde(flatten)]
+    outlook: Outlook,
     /// The check of the values at which a load would stop.
     #[serde(skip_serializing_if = "Option::is_none")]
     failed_check: Option<&'static str>,
@@ -126,7 +130,8 @@ pub(super) async fn run(mut args: LoadArgs, stop: &CancellationToken) -> anyhow:
         }
     }
     let mut report = Report { compared: client.is_some(), ..Report::default() };
-    let (mut guard, ended) = args.start(records, plan, client, args.as_of.unwrap_or_else(now))?;
+    let stored = client.map(|client| args.stored(client));
+    let (mut guard, ended) = args.start(records, plan, stored, args.as_of.unwrap_or_else(now))?;
     while let Some(checked) =
         stop.run_until_cancelled(guard.try_next()).await.context("interrupted")??
     {
@@ -143,22 +148,42 @@ pub(super) async fn run(mut args: LoadArgs, stop: &CancellationToken) -> anyhow:
     if input.time_zone.is_some() {
         report.survey.warnings.remove(WarningKind::TimeWithoutZone.as_str());
     }
+    let narrowed = guard.advice();
+    report.outlook = Outlook::of(guard, Some(&report.survey.completeness), stop).await;
+    let advice = report.survey.all_advice(&findings, &args);
+    let advice = advice.into_iter().chain(narrowed).chain(report.outlook.advice()).collect();
+    conclude(&args, &report, advice, parser.id_name())
+}
+
+/// Prints the report with its warnings, and fails if a load would.
+fn conclude(
+    args: &LoadArgs,
+    report: &Report,
+    advice: Vec<String>,
+    id_name: &str,
+) -> anyhow::Result<()> {
+    let mut screen = Screen::new();
     match args.output.format() {
         Format::Json => output::line(&serde_json::to_string_pretty(&report)?)?,
         Format::Ndjson => output::line(&serde_json::to_string(&report)?)?,
-        Format::Table => print_table(&report)?,
+        Format::Table => print_table(report)?,
     }
-    for advice in report.survey.all_advice(&findings, &args).into_iter().chain(guard.advice()) {
+    let older = report.outlook.older();
+    for advice in advice.iter().chain(&older) {
         screen.say(&format!("warning: {advice}"));
     }
-    if let Some(hint) = input.hint.filter(|_| report.has_unknown_op) {
+    if let Some(hint) = args.input.hint.filter(|_| report.has_unknown_op) {
         screen.say(&format!("hint: {hint}"));
     }
-    let Report { lines, rejected, stale, .. } = report;
+    let Report { lines, rejected, stale, .. } = *report;
     if let Some(check) = report.failed_check {
         bail!("a load would stop, because the values fail the check {check}");
     }
-    ensure!(rejected == 0, rejections(rejected, lines, "would be", parser.id_name()));
+    // The console asks for the confirmation beside its button.
+    if older.is_some() && args.stops_if_older() && !args.for_console {
+        bail!("a load would stop, because the input looks older; {}", older::REMEDY);
+    }
+    ensure!(rejected == 0, rejections(rejected, lines, "would be", id_name));
     ensure!(lines == 0 || stale < lines, "nothing would be stored: {}", all_superseded(lines));
     Ok(())
 }
@@ -186,7 +211,8 @@ pub(super) fn suggest(args: &LoadArgs, stop: &CancellationToken) -> anyhow::Resu
     output::line(suggestion.mapping.trim_end())
 }
 
-fn print_table(Report { deletes, rejected, stale, survey, .. }: &Report) -> anyhow::Result<()> {
+fn print_table(report: &Report) -> anyhow::Result<()> {
+    let Report { deletes, rejected, stale, survey, outlook, .. } = report;
     output::line(&table::head(&COLUMNS))?;
     for column in &survey.columns {
         let fields = match (column.values, &column.fields[..]) {
@@ -211,6 +237,7 @@ fn print_table(Report { deletes, rejected, stale, survey, .. }: &Report) -> anyh
     ))?;
     output::line(&survey.census.line())?;
     output::line(&survey.coverage.line())?;
+    output::line(&outlook.line())?;
     if *stale > 0 {
         output::line(&format!("stale: {stale}"))?;
     }

@@ -12,11 +12,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt};
-use platbook_client::ListingId;
 use platbook_client::answer::Rejection;
-use platbook_protocol::TimeMs;
+use platbook_client::{Client, ListingId};
+use platbook_listing::Date;
 use platbook_protocol::listing::{Listing, Order, Parsed, Parser};
 use platbook_protocol::problem::Code;
+use platbook_protocol::{TimeMs, Zip};
 use platbook_source::internal::as_listing;
 use platbook_source::internal::replacement::{
     Columns, Objection, Profile, Width, is_older, lacking_fields, lacks_columns, objection,
@@ -26,9 +27,13 @@ use tokio::sync::mpsc;
 use tokio::task::block_in_place;
 
 use super::batch::{self, Batch, rejection};
+use super::change::Facts;
+use super::other_keys::{NewRecord, OtherKeys};
 use super::read::{Chunk, Row};
 use super::repeats::{Key, key};
 use super::stored::Stored;
+use super::tally::{Accepted, Counts, Precedence, Tally, Versions};
+use crate::reconcile::Presence;
 use crate::screen::counted;
 
 /// The number of keys of one load whose last record is remembered. They take about 100 MB.
@@ -43,15 +48,18 @@ const ZONELESS_SKEW_MS: u64 = 14 * 3_600_000;
 pub(super) struct Rules {
     pub(super) parser: Parser,
     /// The store, unless a dry run has none.
-    pub(super) stored: Option<Stored>,
+    pub(super) stored: Option<Arc<Stored>>,
     /// The send time of the load.
     pub(super) sent: TimeMs,
     /// Whether `sent` comes from `--as-of`.
     pub(super) is_backdated: bool,
-    pub(super) is_mapped: bool,
+    /// The `id_prefix` of the mapping, or `None` without one.
+    pub(super) id_prefix: Option<String>,
     pub(super) copy_wins: bool,
     /// Whether the operator accepts partial records and other homes.
     pub(super) overwrites: bool,
+    /// `None` if the operator accepts that homes are stored a second time.
+    pub(super) other_keys: Option<OtherKeys>,
 }
 
 /// What a row does.
@@ -59,17 +67,22 @@ enum Action {
     Replace(Box<Replacement>),
     Delete(ListingId),
     /// It comes from an undo file, and must restore whatever was stored.
-    Restore,
+    Restore(ListingId),
     /// It is not a valid message, but would be this listing if it were written with `PUT`.
     Ambiguous(Box<Listing<'static>>),
     /// It is sent without a comparison.
     Pass,
-    Reject(Rejection),
+    Reject(ListingId, Rejection),
 }
 
 struct Replacement {
     id: ListingId,
+    zip: Zip,
+    body: Bytes,
     record: Profile,
+    /// Whether its message has a time or a number by which the store orders it.
+    is_ordered: bool,
+    versions: Versions,
     /// The stored listing and its body.
     stored: Option<(Profile, Bytes)>,
 }
@@ -93,9 +106,19 @@ pub(super) struct Checked {
     pub(super) late: usize,
     /// Whether the operator has consented to every replacement, so that none makes a suspect.
     pub(super) has_consent: bool,
+    /// The counts that show this chunk, or the input up to it, to be older than the store.
+    pub(super) older: Option<Counts>,
+}
+
+fn facts(body: &[u8]) -> Facts {
+    Facts::of(&platbook_listing::read(body))
 }
 
 impl Rules {
+    fn is_mapped(&self) -> bool {
+        self.id_prefix.is_some()
+    }
+
     async fn compare(self: Arc<Rules>, mut chunk: Chunk) -> anyhow::Result<Compared> {
         let mut columns = Columns::default();
         let mut actions: Vec<_> = block_in_place(|| {
@@ -107,10 +130,10 @@ impl Rules {
             .filter_map(|action| match action {
                 Action::Replace(replacement) => Some(replacement),
                 Action::Delete(_)
-                | Action::Restore
+                | Action::Restore(_)
                 | Action::Ambiguous(_)
                 | Action::Pass
-                | Action::Reject(_) => None,
+                | Action::Reject(..) => None,
             })
             .collect();
         let ids: Vec<_> = replacements.iter().map(|one| &one.id).collect();
@@ -118,11 +141,25 @@ impl Rules {
             Some(stored) => stored.read(&ids).await?,
             None => Vec::new(),
         };
+        if let Some((other_keys, stored)) = self.other_keys.as_ref().zip(self.stored.as_ref()) {
+            let new = replacements.iter().zip(&listings).filter(|(_, listing)| listing.is_none());
+            let new = new.map(|(one, _)| NewRecord { id: &one.id, zip: one.zip, body: &one.body });
+            let new: Vec<_> = new.collect();
+            other_keys.check(stored, &new, listings.len() - new.len()).await?;
+        }
         let mut width = Width::default();
         block_in_place(|| {
             for (one, listing) in replacements.into_iter().zip(listings) {
                 let Some(body) = listing.map(|listing| listing.body().clone()) else { continue };
-                let stored = Profile::of_stored(one.id.as_str(), &body, &columns, self.is_mapped);
+                let stored = Profile::of_stored(one.id.as_str(), &body, &columns, self.is_mapped());
+                one.versions = if one.body == body {
+                    Versions::Equal
+                } else {
+                    Versions::Different {
+                        record: facts(&one.body).into(),
+                        stored: facts(&body).into(),
+                    }
+                };
                 width.add(&one.record, &stored);
                 one.stored = Some((stored, body));
             }
@@ -186,19 +223,40 @@ impl Rules {
             time.at.0 > self.sent.0 + if time.zoneless { ZONELESS_SKEW_MS } else { SKEW_MS }
         });
         if listing.order.sent.is_some() && listing.order.modified.is_some() {
-            Action::Restore
+            Action::Restore(listing.id)
         } else if is_backdated && is_ahead {
             // The store would lower its time, and older messages could then replace it.
             let detail = "the listing was modified after --as-of; pass the time at which the \
                           export ended";
-            Action::Reject(rejection(Code::BadField.as_str(), detail.to_string()))
+            Action::Reject(listing.id, rejection(Code::BadField.as_str(), detail.to_string()))
         } else if self.overwrites {
             Action::Pass
         } else {
             let mut record = Profile::of_record(listing.id.as_str(), &listing.body, columns);
             let modified = listing.order.modified.or(record.modified);
             record.modified = modified.or(is_backdated.then_some(self.sent));
-            Action::Replace(Box::new(Replacement { id: listing.id, record, stored: None }))
+            Action::Replace(Box::new(Replacement {
+                zip: listing.zip,
+                body: Bytes::copy_from_slice(&listing.body),
+                record,
+                is_ordered: is_backdated || listing.order != Order::default(),
+                versions: Versions::New,
+                stored: None,
+                id: listing.id,
+            }))
+        }
+    }
+
+    /// Returns what makes the store accept a record that is not known to be late.
+    fn precedence(&self, one: &Replacement) -> Precedence {
+        let stored = one.stored.as_ref().and_then(|(stored, _)| stored.modified);
+        match (one.record.modified, stored) {
+            _ if self.copy_wins => Precedence::Stated,
+            (Some(own), Some(stored)) if own > stored => Precedence::Stated,
+            // A listing without a modification time counts as modified when it was sent.
+            (Some(_), None) => Precedence::Hidden,
+            _ if one.is_ordered => Precedence::Hidden,
+            _ => Precedence::Arrival,
         }
     }
 
@@ -220,6 +278,11 @@ pub(super) struct Guard {
     /// The number of listings that lose a column, and some of those columns.
     narrowed: u64,
     dropped: BTreeSet<String>,
+    tally: Tally,
+    presence: Presence,
+    /// Whether any row has been compared, and whether any has come from an undo file.
+    has_compared: bool,
+    has_restored: bool,
 }
 
 impl Guard {
@@ -232,7 +295,17 @@ impl Guard {
             .buffered(ahead)
             .map(|joined| joined?)
             .boxed();
-        Guard { rules, compared, accepted: HashMap::new(), narrowed: 0, dropped: BTreeSet::new() }
+        Guard {
+            compared,
+            accepted: HashMap::new(),
+            narrowed: 0,
+            dropped: BTreeSet::new(),
+            tally: Tally::new(Date::of(rules.sent)),
+            presence: Presence::new(rules.id_prefix.clone()),
+            has_compared: false,
+            has_restored: false,
+            rules,
+        }
     }
 
     /// Returns the next batch, or `None` at the end of the input. Cancelling it loses nothing.
@@ -241,22 +314,37 @@ impl Guard {
     }
 
     fn judge(&mut self, Compared { chunk, actions, columns, is_narrow }: Compared) -> Checked {
-        let is_undo = actions.iter().all(|one| matches!(one, Action::Restore | Action::Delete(_)));
+        let is_undo =
+            actions.iter().all(|one| matches!(one, Action::Restore(_) | Action::Delete(_)));
         let mut checked = Checked {
             batch: Batch { unsent: chunk.rejected, ..Batch::default() },
             superseded: chunk.superseded,
             late: 0,
             has_consent: is_undo || self.rules.overwrites,
+            older: None,
         };
         for (row, action) in chunk.rows.into_iter().zip(actions) {
             let verdict = match action {
                 Action::Replace(one) => self.admit(&row, &one, is_narrow.then_some(&columns)),
                 Action::Delete(id) => {
                     self.remember(&id, Profile::default());
+                    self.presence.add_key(&id);
                     Ok(false)
                 }
-                Action::Restore | Action::Ambiguous(_) | Action::Pass => Ok(false),
-                Action::Reject(rejection) => Err(rejection),
+                Action::Restore(id) => {
+                    self.has_restored = true;
+                    self.presence.add_key(&id);
+                    Ok(false)
+                }
+                Action::Ambiguous(listing) => {
+                    self.presence.add_key(&listing.id);
+                    Ok(false)
+                }
+                Action::Pass => Ok(false),
+                Action::Reject(id, rejection) => {
+                    self.presence.add_key(&id);
+                    Err(rejection)
+                }
             };
             match verdict {
                 Ok(is_late) => {
@@ -266,6 +354,7 @@ impl Guard {
                 Err(rejection) => checked.batch.unsent.push((row.place, rejection)),
             }
         }
+        checked.older = self.tally.end_batch();
         checked
     }
 
@@ -277,18 +366,24 @@ impl Guard {
         one: &Replacement,
         narrow: Option<&Columns>,
     ) -> Result<bool, Rejection> {
-        let Replacement { id, record, stored } = one;
+        let Replacement { id, record, stored, .. } = one;
+        self.has_compared = true;
+        self.presence.add(id, one.zip, record, stored.as_ref().map(|stored| &stored.0));
         let earlier = self.accepted.get(&key(id)).copied();
         let current = earlier.or(stored.as_ref().map(|stored| stored.0)).unwrap_or_default();
         // The store ignores a late record, so it may well be smaller.
         let is_late = !self.rules.copy_wins && is_older(record, &current);
         // The columns of an earlier row are not kept, so a smaller size must reveal a lost flag.
-        let is_narrow = narrow.is_some() && (earlier.is_none() || self.rules.is_mapped);
+        let is_narrow = narrow.is_some() && (earlier.is_none() || self.rules.is_mapped());
         match objection(record, &current, is_narrow) {
             None | Some(Objection::Partial) if is_late => return Ok(true),
             Some(objection) => return Err(explain(objection, id, &self.rules.lacking(row, one))),
             None => self.remember(id, *record),
         }
+        let precedence = self.rules.precedence(one);
+        let is_repeated = earlier.is_some();
+        let accepted = Accepted { id, is_repeated, precedence, versions: &one.versions };
+        self.tally.add(&accepted, || facts(&one.body));
         if let Some(columns) = narrow.filter(|_| lacks_columns(record, &current)) {
             self.narrowed += 1;
             if self.dropped.len() <= FIELDS_SHOWN {
@@ -304,6 +399,33 @@ impl Guard {
         if self.accepted.len() < KEYS_MAX || self.accepted.contains_key(&key) {
             self.accepted.insert(key, profile);
         }
+    }
+
+    /// Returns the changes so far.
+    pub(super) fn counts(&self) -> Counts {
+        self.tally.total
+    }
+
+    /// Returns the client with which the rows so far were compared, or why they were not.
+    fn reader(&self) -> Result<&Client, &'static str> {
+        if self.rules.overwrites {
+            return Err("the stored listings are overwritten without being read");
+        }
+        if self.has_restored && !self.has_compared {
+            return Err("the input is an undo file");
+        }
+        let stored = self.rules.stored.as_ref().ok_or("the stored listings cannot be read")?;
+        stored.reader().ok_or("this identity may not read the stored listings")
+    }
+
+    /// Returns whether the rows so far have been compared with the stored listings.
+    pub(super) fn is_comparing(&self) -> bool {
+        self.reader().is_ok()
+    }
+
+    /// Returns what the comparison has found, or why there was none.
+    pub(super) fn into_comparison(self) -> Result<(Client, Counts, Presence), &'static str> {
+        Ok((self.reader()?.clone(), self.tally.total, self.presence))
     }
 
     /// Returns the warning about the columns that stored listings lose.

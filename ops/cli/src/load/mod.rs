@@ -6,14 +6,22 @@
 //! so the checkpoint in [`state`] covers only the finished prefix. [`dry_run`] takes the same steps
 //! but sends nothing.
 //!
+//! The guard also keeps a [`tally`] of each listing's [`change`]. It stops an input that is
+//! [`older`] than the store, and is reported with the absent offers as the [`outlook`]. It also
+//! stops an input whose homes are stored under [`other_keys`].
+//!
 //! [`survey`] records how the listing model interprets the first records. [`census`] counts what
 //! all of them are, and [`coverage`] which fields they have.
 
 mod batch;
 mod census;
+mod change;
 mod coverage;
 mod dry_run;
 mod guard;
+mod older;
+mod other_keys;
+mod outlook;
 mod progress;
 mod read;
 mod repeats;
@@ -22,6 +30,7 @@ mod send;
 mod state;
 mod stored;
 mod survey;
+mod tally;
 
 pub(crate) use batch::{Batch, winning};
 pub(crate) use run::{LoadArgs, now, run, time};

@@ -48,6 +48,7 @@ impl Chunk {
 pub(super) type ReadResult = oneshot::Receiver<anyhow::Result<Survey>>;
 
 /// How to turn records into chunks.
+#[derive(Clone)]
 pub(super) struct Plan {
     /// Classifies records.
     pub(super) parser: Parser,
@@ -112,6 +113,7 @@ fn read(mut records: Records, plan: &Plan, chunks: &mpsc::Sender<Chunk>) -> anyh
     for (column, field) in &records.mapped_columns {
         survey.note_mapping(column, field);
     }
+    survey.completeness = std::mem::take(&mut records.completeness);
     Ok(survey)
 }
 

@@ -8,6 +8,7 @@
 use std::collections::HashMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::ensure;
 use platbook_client::ListingId;
@@ -109,9 +110,14 @@ impl Repeats {
     }
 }
 
+/// Returns whether the input can be read more than once, unlike a pipe.
+pub(super) fn is_rereadable(files: &[PathBuf]) -> bool {
+    files.iter().all(|file| file != Path::new("-") && file.is_file())
+}
+
 /// For each key whose earlier rows can be skipped, the number of its last record in the input.
-#[derive(Debug, Default)]
-pub(super) struct Superseded(HashMap<Key, u64>);
+#[derive(Clone, Debug, Default)]
+pub(super) struct Superseded(Arc<HashMap<Key, u64>>);
 
 impl Superseded {
     /// Reads ahead, unless the input is a pipe or starts with a dated listing. Blocks.
@@ -120,9 +126,8 @@ impl Superseded {
         files: &[PathBuf],
         stop: &CancellationToken,
     ) -> anyhow::Result<Superseded> {
-        let is_rereadable = files.iter().all(|file| file != Path::new("-") && file.is_file());
         // The load itself reports an unreadable file when it gets there.
-        let found = is_rereadable.then(|| Superseded::search(args, files, stop)).flatten();
+        let found = is_rereadable(files).then(|| Superseded::search(args, files, stop)).flatten();
         ensure!(!stop.is_cancelled(), "interrupted");
         Ok(found.unwrap_or_default())
     }
@@ -159,7 +164,8 @@ impl Superseded {
                 last.insert(key, (number, later));
             }
         })?;
-        Some(Superseded(last.into_iter().map(|(key, (number, _))| (key, number)).collect()))
+        let numbers = last.into_iter().map(|(key, (number, _))| (key, number));
+        Some(Superseded(Arc::new(numbers.collect())))
     }
 
     /// Returns whether the record with this number in the input need not be sent.

@@ -16,19 +16,20 @@ use platbook_protocol::listing::parse_time;
 use platbook_protocol::problem::Code;
 use platbook_source::Keys;
 use platbook_source::internal::{OnContradiction, ValueFindings, VerbatimArgs, collect_findings};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::dry_run;
 use super::guard::{Checked, Guard, Rules};
+use super::outlook::Outlook;
 use super::progress::Progress;
 use super::read::{self, Plan, ReadResult};
-use super::repeats::Superseded;
+use super::repeats::{Superseded, is_rereadable};
 use super::send::{Loaded, Sending, add, load_batch};
 use super::state::State;
 use super::stored::Stored;
 use super::survey::{Survey, rejections};
+use super::{dry_run, older};
 use crate::input::{self, InputArgs, Place, Records};
 use crate::output::{self, Format, OutputArgs};
 use crate::screen::Screen;
@@ -73,6 +74,10 @@ pub(crate) struct LoadArgs {
     /// Overwrite even newer and deleted listings, to repair the store from a trusted copy
     #[arg(long)]
     copy_wins: bool,
+    /// Load without confirmation even if the input looks older than the stored listings, as when it
+    /// reopens many sales
+    #[arg(long)]
+    pub(super) allow_older: bool,
     /// Do not read the stored listings first: replace them even with partial records, or with
     /// other homes that have the same keys
     #[arg(long)]
@@ -119,22 +124,48 @@ impl LoadArgs {
         })
     }
 
+    /// Returns whether the load needs a confirmation if its input is older than the store. Each of
+    /// these flags settles which version wins.
+    pub(super) fn stops_if_older(&self) -> bool {
+        !(self.allow_older || self.overwrite || self.copy_wins || self.as_of.is_some())
+    }
+
+    pub(super) fn stored(&self, client: Client) -> Arc<Stored> {
+        Arc::new(Stored::new(client, Duration::from_secs(self.patience)))
+    }
+
+    /// Returns the path of the checkpoint, unless the load cannot be resumed.
+    fn checkpoint(&self) -> anyhow::Result<Option<PathBuf>> {
+        let is_stdin = |file: &PathBuf| file == Path::new("-");
+        Ok(match (&self.state, self.files.iter().any(is_stdin)) {
+            (Some(_), true) => bail!("standard input cannot be resumed: --state needs files"),
+            (None, true) => None,
+            (Some(path), false) => Some(path.clone()),
+            (None, false) => {
+                let mut name = self.files[0].as_os_str().to_owned();
+                name.push(".load");
+                Some(PathBuf::from(name))
+            }
+        })
+    }
+
     /// Starts reading and checking the records, for a real load or a dry run.
     pub(super) fn start(
         &self,
         records: Records,
         plan: Plan,
-        client: Option<Client>,
+        stored: Option<Arc<Stored>>,
         sent: TimeMs,
     ) -> anyhow::Result<(Guard, ReadResult)> {
         let rules = Rules {
             parser: plan.parser.clone().without_summaries(),
-            stored: client.map(|client| Stored::new(client, Duration::from_secs(self.patience))),
+            stored,
             sent,
             is_backdated: self.as_of.is_some(),
-            is_mapped: records.id_prefix().is_some(),
+            id_prefix: records.id_prefix().map(String::from),
             copy_wins: self.copy_wins,
             overwrites: self.overwrite,
+            other_keys: (!records.accepts_other_keys()).then(Default::default),
         };
         let (chunks, ended) = read::start(records.rejecting_blank(), plan)?;
         Ok((Guard::new(rules, chunks, self.in_flight as usize), ended))
@@ -165,21 +196,18 @@ pub(crate) async fn run(mut args: LoadArgs, stop: CancellationToken) -> anyhow::
         return dry_run::run(args, &stop).await;
     }
     let client = args.client.connect()?;
-    let is_stdin = |file: &PathBuf| file == Path::new("-");
-    let path = match (&args.state, args.files.iter().any(is_stdin)) {
-        (Some(_), true) => bail!("standard input cannot be resumed: --state needs files"),
-        (None, true) => None,
-        (Some(path), false) => Some(path.clone()),
-        (None, false) => {
-            let mut name = args.files[0].as_os_str().to_owned();
-            name.push(".load");
-            Some(PathBuf::from(name))
-        }
-    };
+    let path = args.checkpoint()?;
     if let (true, Some(path)) = (args.restart, &path) {
         State::remove(path)?;
     }
     let plan = args.plan(&stop)?;
+    let stored = args.stored(client.clone());
+    // A load that is resumed has passed the check, and keeps its time.
+    let is_guarded = args.stops_if_older() && !path.as_ref().is_some_and(|path| path.exists());
+    let is_pipe = !is_rereadable(&args.files);
+    if is_guarded && !is_pipe {
+        older::check_ahead(&args, &plan, &stored, &stop).await?;
+    }
     let findings = collect_findings(&mut args.input.source, OnContradiction::Stop);
     let bytes_read = Arc::<AtomicU64>::default();
     let records = args.input.records(&args.files, Keys::Required, bytes_read.clone())?;
@@ -215,6 +243,8 @@ pub(crate) async fn run(mut args: LoadArgs, stop: CancellationToken) -> anyhow::
         warnings: BTreeMap::new(),
         warned_shown: 0,
         findings,
+        stored,
+        stops_at_older_batch: is_guarded && is_pipe,
         args,
         path,
         state,
@@ -245,6 +275,8 @@ struct Load {
     warnings: BTreeMap<String, u64>,
     warned_shown: usize,
     findings: ValueFindings,
+    stored: Arc<Stored>,
+    stops_at_older_batch: bool,
 }
 
 impl Load {
@@ -261,11 +293,12 @@ impl Load {
         }
         let (sent, zone) = (self.state.sent(), self.args.input.time_zone.clone());
         let plan = Plan { skip: self.first_line, ..plan };
-        let (mut guard, ended) = self.args.start(records, plan, Some(client.clone()), sent)?;
+        let (mut guard, ended) = self.args.start(records, plan, Some(self.stored.clone()), sent)?;
         let timeout = Duration::from_secs(self.args.patience);
         let sending = Sending { sent, zone, timeout };
         let mut running: JoinSet<anyhow::Result<(u64, usize, Loaded)>> = JoinSet::new();
         let (mut number, mut is_at_end) = (0, false);
+        let mut refusal = None;
         while !(is_at_end && running.is_empty()) {
             let has_capacity = running.len() < self.args.in_flight as usize;
             tokio::select! {
@@ -280,6 +313,10 @@ impl Load {
                 }
                 checked = guard.try_next(), if has_capacity && !is_at_end => match checked? {
                     None => is_at_end = true,
+                    Some(Checked { older: Some(counts), .. }) if self.stops_at_older_batch => {
+                        refusal = Some(counts.evidence());
+                        is_at_end = true;
+                    }
                     Some(Checked { batch, superseded, has_consent, .. }) => {
                         let client = if has_consent { replacing(&client) } else { client.clone() };
                         let (sending, this) = (sending.clone(), number);
@@ -295,6 +332,33 @@ impl Load {
             }
         }
         self.save()?;
+        if let Some(evidence) = refusal {
+            return self.refuse(&evidence);
+        }
+        self.conclude(guard, ended, &stop).await
+    }
+
+    /// Ends the load of a pipe before a batch that is older than the store.
+    fn refuse(mut self, evidence: &str) -> anyhow::Result<()> {
+        self.screen.end();
+        // With a checkpoint, the next attempt would count as resumed and would not be checked.
+        if let Some(path) = &self.path {
+            State::remove(path)?;
+        }
+        let stopped = match self.state.lines {
+            0 => "nothing was stored".to_string(),
+            lines => format!("stopped after {lines} lines"),
+        };
+        bail!("{stopped}: {evidence}; {}", older::REMEDY)
+    }
+
+    /// Reports on a load that has sent all its batches.
+    async fn conclude(
+        mut self,
+        guard: Guard,
+        ended: ReadResult,
+        stop: &CancellationToken,
+    ) -> anyhow::Result<()> {
         let survey = ended.await.context("the reader thread exited unexpectedly")?;
         // A load that sent nothing has nothing to resume, and its checkpoint would block the next
         // attempt with a corrected file or mapping.
@@ -304,7 +368,10 @@ impl Load {
         }
         let survey = survey?;
         let advice = survey.all_advice(&self.findings, &self.args);
-        for advice in advice.into_iter().chain(guard.advice()) {
+        let narrowed = guard.advice();
+        let files = (self.first_line == 0).then_some(&survey.completeness);
+        let outlook = Outlook::of(guard, files, stop).await;
+        for advice in advice.into_iter().chain(narrowed).chain(outlook.advice()) {
             self.screen.say(&format!("warning: {advice}"));
         }
         if survey.census.has_assumed_offers() {
@@ -313,7 +380,7 @@ impl Load {
         if let Some(hint) = self.args.input.hint.filter(|_| self.has_unknown_op) {
             self.screen.say(&format!("hint: {hint}"));
         }
-        self.finish(&survey)
+        self.finish(&survey, &outlook)
     }
 
     fn on_loaded(&mut self, number: u64, lines: usize, loaded: Loaded) -> anyhow::Result<()> {
@@ -380,7 +447,7 @@ impl Load {
         }
     }
 
-    fn finish(mut self, survey: &Survey) -> anyhow::Result<()> {
+    fn finish(mut self, survey: &Survey, outlook: &Outlook) -> anyhow::Result<()> {
         let BulkAnswer { applied, unchanged, stale, duplicate, suspect, .. } = self.tally;
         let (lines, rejected) = (self.state.lines, self.state.rejected);
         self.screen.end();
@@ -399,8 +466,12 @@ impl Load {
         if survey.listings > 0 {
             self.screen.say(&survey.coverage.line());
         }
+        self.screen.say(&outlook.line());
         if !matches!(self.args.output.format(), Format::Table) {
             report["coverage"] = json!(survey.coverage);
+            report["compared"] = outlook.is_compared().into();
+            let fields: BTreeMap<String, Value> = serde_json::from_value(json!(outlook))?;
+            fields.into_iter().for_each(|(name, value)| report[name] = value);
         }
         match self.args.output.format() {
             Format::Json => output::line(&serde_json::to_string_pretty(&report)?)?,

@@ -7,6 +7,7 @@ use platbook_client::{Client, Listing, ListingId};
 use platbook_protocol::listing::Listing as Record;
 use platbook_protocol::problem::Code;
 
+use crate::export::Listings;
 use crate::lookup::Request;
 use crate::screen::Screen;
 
@@ -25,6 +26,23 @@ pub(crate) struct Stored {
 impl Stored {
     pub(crate) fn new(client: Client, timeout: Duration) -> Stored {
         Stored { client, timeout, cannot_read: AtomicBool::new(false) }
+    }
+
+    /// Returns the client, unless the router has refused a read.
+    pub(super) fn reader(&self) -> Option<&Client> {
+        (!self.cannot_read.load(Ordering::Relaxed)).then_some(&self.client)
+    }
+
+    /// Returns whether the store is known to have no listings.
+    pub(super) async fn is_empty(&self) -> bool {
+        let Ok(mut listings) = Listings::open(&self.client).await else { return false };
+        loop {
+            match listings.try_next().await {
+                Ok(None) => return true,
+                Ok(Some(lines)) if lines.is_empty() => {}
+                Ok(Some(_)) | Err(_) => return false,
+            }
+        }
     }
 
     /// Returns for each record whether it equals the stored listing.

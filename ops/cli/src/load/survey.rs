@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use platbook_listing::internal::{Verdict, display_flags};
 use platbook_listing::{Field, Kind, Listing, Visibility, json, names, value};
 use platbook_protocol::listing::{Listing as Upsert, Parser, WarningKind};
-use platbook_source::internal::{ValueFindings, unused_columns};
+use platbook_source::internal::{Completeness, ValueFindings, unused_columns};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -54,6 +54,9 @@ pub(super) struct Survey {
     pub(super) coverage: Coverage,
     #[serde(skip)]
     pub(super) doubtful_deletes: DoubtfulDeletes,
+    /// What the files say about missing records.
+    #[serde(skip)]
+    pub(super) completeness: Completeness,
     #[serde(skip)]
     positions: HashMap<String, usize>,
 }

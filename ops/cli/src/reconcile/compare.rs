@@ -138,15 +138,11 @@ fn gather(
         };
         listings += 1;
         let stored = sides.stored.map(|stored| stored.profile);
-        let stored = stored.filter(|stored| !is_conflict(&record, stored));
+        // The width ignores another home.
         if let Some(stored) = stored.filter(|_| digest.is_some()) {
             width.add(&record, &stored);
         }
-        let is_whole = digest.is_some()
-            && stored.is_none_or(|stored| {
-                !lacks_columns(&record, &stored) && objection(&record, &stored, true).is_none()
-            });
-        scope.on_present(&id, &record, stored.as_ref(), is_whole);
+        scope.on_record(&id, &record, stored.as_ref(), digest.is_some());
         Ok(())
     })?;
     let findings = copy.completeness.findings(listings, copy.counts.oldest);

@@ -5,7 +5,10 @@
 //! listings, within the [`scope`] of the copy, and [`report`] prints the result. With `--apply`,
 //! the differences are recorded in [`changes`] and checked against the delete [`limit`]. The
 //! [`undo`] file is complete before [`repair`] writes to the store.
+//!
+//! [`absent`] applies the same scope to the input of a load.
 
+mod absent;
 mod changes;
 mod compare;
 mod differ;
@@ -20,4 +23,5 @@ mod spill;
 mod tests;
 mod undo;
 
+pub(crate) use absent::{Absence, Presence};
 pub(crate) use run::{ReconcileArgs, run};

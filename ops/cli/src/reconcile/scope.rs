@@ -7,7 +7,9 @@
 use std::collections::{HashMap, HashSet};
 
 use platbook_listing::Field;
-use platbook_source::internal::replacement::{Profile, label};
+use platbook_source::internal::replacement::{
+    Profile, is_conflict, label, lacks_columns, objection,
+};
 
 /// The number of groups that are counted for one facet and side.
 const GROUPS_MAX: usize = 1 << 18;
@@ -136,15 +138,25 @@ impl Scope {
         }
     }
 
-    /// Counts a listing that the copy has. `stored` is the stored version of the same home, which
-    /// supplies what a key or a partial record does not say.
-    pub(super) fn on_present(
+    /// Counts a record of the copy, which may be only a key, and the stored listing with its ID.
+    pub(super) fn on_record(
         &mut self,
         id: &str,
         record: &Profile,
         stored: Option<&Profile>,
-        is_whole: bool,
+        has_body: bool,
     ) {
+        let stored = stored.filter(|stored| !is_conflict(record, stored));
+        let is_whole = has_body
+            && stored.is_none_or(|stored| {
+                !lacks_columns(record, stored) && objection(record, stored, true).is_none()
+            });
+        self.on_present(id, record, stored, is_whole);
+    }
+
+    /// Counts a listing that the copy has. `stored` is the stored version of the same home, which
+    /// supplies what a key or a partial record does not say.
+    fn on_present(&mut self, id: &str, record: &Profile, stored: Option<&Profile>, is_whole: bool) {
         for facet in STAGES.into_iter().flatten().copied() {
             let own = self.group(facet, id, record);
             let kept = stored.map(|stored| self.group(facet, id, stored));

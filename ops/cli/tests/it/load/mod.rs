@@ -1,5 +1,6 @@
 //! Tests `platbook load` against a real cluster: rejections, idempotence and resumption.
 
+mod changes;
 mod export;
 mod feeds;
 mod ordering;

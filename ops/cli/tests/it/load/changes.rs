@@ -1,0 +1,150 @@
+//! Tests what a load says about its changes, and that it stops at an older export.
+
+use std::io::Write;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::process::{Output, Stdio};
+
+use platbook_chaos_tests::{Cluster, beside};
+use serde_json::{Value, json};
+
+use crate::installation::{command, report};
+
+const HEADER: &str = "MLS #,Status,Zip,List Price\n";
+
+/// Returns the rows of the homes `K{number}`.
+fn rows(numbers: Range<u32>, status: &str, price: u32) -> String {
+    numbers.map(|number| format!("K{number},{status},97085,{price}\n")).collect()
+}
+
+fn export(dir: &Path, name: &str, rows: &[String]) -> PathBuf {
+    let path = dir.join(name);
+    std::fs::write(&path, format!("{HEADER}{}", rows.concat())).expect("a file");
+    path
+}
+
+fn load(cluster: &Cluster, file: &Path, flags: &[&str]) -> Output {
+    super::load(cluster, file, flags).output().expect("the command runs")
+}
+
+fn pipe(cluster: &Cluster, file: &Path, flags: &[&str]) -> Output {
+    let mut load = super::load(cluster, Path::new("-"), flags);
+    load.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = load.spawn().expect("the command runs");
+    let text = std::fs::read(file).expect("the export");
+    child.stdin.take().expect("a pipe").write_all(&text).expect("written");
+    child.wait_with_output().expect("the command ends")
+}
+
+fn stderr(output: &Output) -> String {
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+/// Returns the new, cheaper, sold, reopened and absent homes of a command that has succeeded.
+fn changes(output: &Output) -> Value {
+    assert!(output.status.success(), "{}", stderr(output));
+    let changes = &report(output)["changes"];
+    json!(["new", "cheaper", "sold", "reopened", "absent"].map(|name| &changes[name]))
+}
+
+fn listings(cluster: &Cluster) -> String {
+    let output = command(cluster, "zip").arg("97085").output().expect("the command runs");
+    String::from_utf8(output.stdout).expect("UTF-8")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dry_run_and_a_load_count_the_same_changes_and_only_absent_offers_of_the_source() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dir = dir.path();
+    let cluster = beside::store(dir, 1).await.expect("a store");
+    let first = [rows(0..40, "Active", 500_000), rows(40..50, "Closed", 500_000)];
+    let first = export(dir, "first.csv", &first);
+    assert_eq!(changes(&load(&cluster, &first, &[])), json!([50, 0, 0, 0, null]));
+    let mapping = dir.join("coast.toml");
+    std::fs::write(&mapping, "id_prefix = 'coast-'\nfields.id = '/MLS #'").expect("a file");
+    let coast = ["--mapping", mapping.to_str().expect("text")];
+    assert_eq!(changes(&load(&cluster, &first, &coast))[0], 50);
+
+    // The offers K0 to K3 have left the export, and so has the sale K49.
+    let second = [
+        rows(4..7, "Active", 480_000),
+        rows(7..9, "Closed", 500_000),
+        rows(9..41, "Active", 500_000),
+        rows(41..49, "Closed", 500_000),
+        rows(50..55, "Active", 500_000),
+    ];
+    let second = export(dir, "second.csv", &second);
+    for flags in [&["--dry-run"][..], &[], &coast] {
+        let output = load(&cluster, &second, flags);
+        assert_eq!(changes(&output), json!([5, 3, 2, 1, 4]), "{flags:?}");
+        for warning in ["4 stored offers are absent", "the input reopens 1 sold home"] {
+            assert!(stderr(&output).contains(warning), "{}", stderr(&output));
+        }
+    }
+    for (name, rows, reason) in [
+        ("cut.csv", rows(9..11, "Active", 470_000), "too small a part"),
+        ("sales.csv", rows(41..49, "Closed", 500_000), "has no offers"),
+        ("short.csv", rows(9..40, "Active", 500_000) + "K40,Act", "ends in the middle of a row"),
+    ] {
+        let changes =
+            &report(&load(&cluster, &export(dir, name, &[rows]), &["--dry-run"]))["changes"];
+        assert!(changes["absent"].is_null(), "{changes}");
+        assert!(changes["absent_unknown"].to_string().contains(reason), "{changes}");
+    }
+    for flags in [&["--overwrite"][..], &["--overwrite", "--dry-run"]] {
+        let report = report(&load(&cluster, &second, flags));
+        assert_eq!((&report["compared"], &report["changes"]), (&json!(false), &Value::Null));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_older_export_changes_nothing_until_it_is_confirmed() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dir = dir.path();
+    let cluster = beside::store(dir, 1).await.expect("a store");
+    // The sales are in the last batch, after one whose prices the older export would raise.
+    let newer = [rows(0..10, "Active", 480_000), rows(10..20, "Closed", 500_000)];
+    let newer = export(dir, "newer.csv", &newer);
+    let older = export(dir, "older.csv", &[rows(0..20, "Active", 500_000)]);
+    changes(&load(&cluster, &newer, &[]));
+    let before = listings(&cluster);
+    // A refusal must not leave a checkpoint, with which the second attempt would pass as resumed.
+    for flags in [&["--batch=10"][..], &["--batch=10"], &["--dry-run"]] {
+        let output = load(&cluster, &older, flags);
+        assert_eq!(output.status.code(), Some(1));
+        for text in ["reopen 10 sold homes", "pass --allow-older"] {
+            assert!(stderr(&output).contains(text), "{}", stderr(&output));
+        }
+    }
+    let backdated = load(&cluster, &older, &["--as-of=2026-01-01T00:00:00Z"]);
+    assert_eq!(report(&backdated)["stale"], 20, "{}", stderr(&backdated));
+    assert_eq!(listings(&cluster), before);
+
+    let piped = pipe(&cluster, &older, &["--batch=10"]);
+    assert_eq!(piped.status.code(), Some(1));
+    assert!(stderr(&piped).contains("stopped after 10 lines"), "{}", stderr(&piped));
+    assert_eq!(listings(&cluster).matches("Closed").count(), 10);
+
+    for flag in ["--allow-older", "--copy-wins", "--overwrite"] {
+        changes(&load(&cluster, &older, &[flag]));
+        assert!(!listings(&cluster).contains("Closed"), "{flag}");
+        assert_eq!(changes(&pipe(&cluster, &newer, &[])), json!([0, 10, 10, 0, 0]));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_with_later_modification_times_reopen_sales_without_a_confirmation() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let cluster = beside::store(dir.path(), 1).await.expect("a store");
+    let file = dir.path().join("dated.csv");
+    let dated = |status, day| {
+        let rows = rows(0..20, status, 500_000).replace('\n', &format!(",2026-01-0{day}\n"));
+        let header = HEADER.replace('\n', ",ModificationTimestamp\n");
+        std::fs::write(&file, header + &rows).expect("a file");
+        load(&cluster, &file, &[])
+    };
+    changes(&dated("Closed", 2));
+    assert_eq!(report(&dated("Active", 1))["stale"], 20);
+    assert!(stderr(&dated("Active", 2)).contains("--allow-older"), "equal times decide nothing");
+    assert_eq!(changes(&dated("Active", 3)), json!([0, 0, 0, 20, 0]));
+}
