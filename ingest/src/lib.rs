@@ -4,12 +4,14 @@
 //! - [`queue`] is the queue client and the only module that uses the AWS SDK.
 //! - [`consume`] is the ingester, with at-least-once delivery.
 //! - [`feed`] is an SQS-compatible server with fault injection, and a sender.
+//! - `gap` records the messages that may have expired unread.
 //! - [`lines`] reads lines from plain or compressed files.
 
 pub mod config;
 pub mod consume;
 pub mod error;
 pub mod feed;
+mod gap;
 pub mod lines;
 pub mod queue;
 
@@ -26,4 +28,7 @@ pub mod clock {
 #[doc(hidden)]
 pub mod internal {
     pub use crate::consume::mapped::translate;
+    pub use crate::consume::refetch::Objects;
+    pub use crate::feed::policy::{Action, Policy};
+    pub use crate::gap::{ComparedCopy, Gap, GapError, close_gaps, dismiss_gap};
 }

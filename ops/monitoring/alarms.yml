@@ -155,6 +155,34 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations: {summary: "An ingester cannot read the queue", runbook: the-feed-is-behind}
+      - alert: PlatbookQueueGap
+        expr: platbook_ingest_queue_gap > 0
+        labels: {severity: critical}
+        annotations: {summary: "Messages may have expired unread", runbook: messages-may-have-expired}
+      - alert: PlatbookQueueNearRetention
+        expr: platbook_ingest_queue_unread_seconds / platbook_ingest_queue_retention_seconds > 0.75
+        labels: {severity: critical}
+        annotations: {summary: "Unread messages are about to expire", runbook: messages-may-have-expired}
+      - alert: PlatbookQueueDeleteRefused
+        expr: platbook_ingest_queue_delete_refused > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "An ingester may not delete messages", runbook: an-ingester-lacks-a-permission}
+      - alert: PlatbookQueueVisibilityRefused
+        expr: platbook_ingest_queue_visibility_refused > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "An ingester may not change the visibility of messages", runbook: an-ingester-lacks-a-permission}
+      - alert: PlatbookQueueDepthUnknown
+        expr: platbook_ingest_queue_depth_unknown > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "An ingester cannot read the backlog of the queue", runbook: an-ingester-lacks-a-permission}
+      - alert: PlatbookObjectsRefused
+        expr: platbook_ingest_objects_refused > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "A bucket refuses the bodies of messages", runbook: an-ingester-lacks-a-permission}
       - alert: PlatbookFeedHeldBack
         expr: platbook_ingest_held_back > 0
         for: 5m

@@ -124,7 +124,8 @@ async fn accept<S, F>(
                 let (parts, body) = request.into_parts();
                 let body = body.collect().await.map_err(std::io::Error::other)?.to_bytes();
                 // An ingester requests these in the background, which would shift a script's calls.
-                if parts.uri.path().starts_with("/v1/checkpoints/watch.") {
+                let checkpoint = parts.uri.path().strip_prefix("/v1/checkpoints/").unwrap_or("");
+                if checkpoint.starts_with("watch.") || checkpoint.starts_with("gap.") {
                     return problem(403, "forbidden");
                 }
                 let call = {

@@ -15,7 +15,7 @@ use tracing::warn;
 use super::ingester::Ingest;
 use super::memory_budget::BudgetShare;
 use super::message::Settled;
-use crate::queue::BATCH_ENTRIES_MAX;
+use crate::queue::{BATCH_ENTRIES_MAX, QueueError};
 
 /// Maximum number of concurrent delete calls.
 const CALLS_MAX: usize = 256;
@@ -78,24 +78,39 @@ pub(super) async fn run(ingest: Ingest, mut settled: mpsc::Receiver<Settled>) {
 async fn delete(ingest: &Ingest, mut handles: Vec<String>, shares: Vec<BudgetShare>) {
     let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
     for attempt in 1..=ATTEMPTS_MAX {
-        let entries: Vec<&str> = handles.iter().map(String::as_str).collect();
-        match ingest.queue.delete(&entries).await {
-            Ok(failed) => {
-                let mut index = 0..;
-                let again = |_: &String| {
-                    let index: Option<usize> = index.next();
-                    // The queue will never accept an invalid handle.
-                    failed.iter().any(|f| Some(f.index) == index && !f.is_senders_fault)
-                };
-                handles.retain(again);
-                if handles.is_empty() {
+        match try_delete(ingest, &mut handles).await {
+            Ok(()) => ingest.stats.delete_refusal.clear(),
+            Err(error) => {
+                warn!(%error, attempt, messages = handles.len(), "delete failed");
+                if !error.retryable() {
+                    ingest.stats.delete_refusal.set(&error);
+                }
+                // Waiting for a policy to change would hold up the messages behind these.
+                if error.is_denial() {
                     break;
                 }
             }
-            Err(error) => warn!(%error, attempt, messages = handles.len(), "delete failed"),
+        }
+        if handles.is_empty() {
+            break;
         }
         ingest.stats.delete_retries.add(handles.len() as u64);
         sleep(backoff.next_delay(rand::random())).await;
     }
-    ingest.stats.done.add(shares.len() as u64);
+    // A message that was not deleted counts after its next delivery.
+    ingest.stats.done.add(shares.len().saturating_sub(handles.len()) as u64);
+}
+
+/// Makes one call, and leaves the handles that are still to be deleted.
+async fn try_delete(ingest: &Ingest, handles: &mut Vec<String>) -> Result<(), QueueError> {
+    let entries: Vec<&str> = handles.iter().map(String::as_str).collect();
+    let failed = ingest.queue.delete(&entries).await?;
+    let denial = failed.iter().find_map(|entry| entry.denial("DeleteMessageBatch"));
+    let mut index = 0..;
+    handles.retain(|_| {
+        let index: Option<usize> = index.next();
+        // The queue will never accept an invalid handle.
+        failed.iter().any(|f| Some(f.index) == index && (denial.is_some() || !f.is_senders_fault))
+    });
+    denial.map_or(Ok(()), Err)
 }

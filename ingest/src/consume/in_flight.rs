@@ -126,6 +126,11 @@ impl InFlight {
         entries.into_values().flat_map(|entry| entry.handles).collect()
     }
 
+    /// Returns when the queue accepted a message, which may be later than SNS did.
+    pub(super) fn enqueued(&self, message_id: &str) -> Option<TimeMs> {
+        self.lock().entries.get(message_id).map(|entry| entry.sent)
+    }
+
     /// Number of messages in flight, and the time of the oldest.
     pub(super) fn oldest(&self) -> (usize, Option<TimeMs>) {
         let table = self.lock();

@@ -11,6 +11,7 @@ use platbook_client::{ArgumentError, Client, ClientBuilder};
 use platbook_protocol::listing::{ListingError, Parser};
 use platbook_server::{Clock, Security, SecurityFlags, Server};
 use platbook_source::SourceMapping;
+use platbook_source::internal::prefix_of;
 use platbook_watch::internal::{Awaited, Hold, Watch, queue_source};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -20,9 +21,11 @@ use tracing::{info, warn};
 
 use super::applied::AppliedObjects;
 use super::form::{Form, Forms};
+use super::horizon::{self, Horizon};
 use super::in_flight::InFlight;
 use super::memory_budget::MemoryBudget;
 use super::message::{self, Content};
+use super::refusals::Buckets;
 use super::retries::{self, Retries};
 use super::stats::Stats;
 use super::{acker, poller, poster, quarantiner, status, visibility};
@@ -56,6 +59,8 @@ pub(super) struct Shared {
     pub(super) in_flight: InFlight,
     pub(super) retries: Retries,
     pub(super) applied_objects: AppliedObjects,
+    pub(super) buckets: Buckets,
+    pub(super) horizon: Horizon,
     pub(super) stats: Stats,
     pub(super) watch: Watch,
     pub(super) hold: Hold,
@@ -136,8 +141,11 @@ impl Ingester {
         let s3_endpoint = config.s3_endpoint_url.as_deref();
         let (queue, bodies) =
             QueueClient::connect_with_bodies(&config.queue, s3_endpoint, clock.clone()).await;
+        let source = queue_source(&config.queue.queue_url);
         let shared = Shared {
-            watch: Watch::new(&queue_source(&config.queue.queue_url), router.clone()),
+            watch: Watch::new(&source, router.clone()),
+            horizon: Horizon::new(&source, mapping.as_ref().map_or("", prefix_of)),
+            buckets: Buckets::default(),
             hold: Hold::default(),
             queue,
             bodies,
@@ -191,6 +199,8 @@ impl Ingester {
                 return Ok(());
             }
         }
+        // Not earlier, because a held-back ingester must not write to the cluster.
+        beside.spawn(horizon::run(ingest.clone()));
         let mut stages = start(&ingest);
         let ended = tokio::select! {
             ended = stages.join_next() => ended,
@@ -205,7 +215,8 @@ impl Ingester {
             stages.shutdown().await;
         }
         beside.shutdown().await;
-        tokio::join!(release(&ingest), ingest.watch.flush());
+        let saved = horizon::flush(&ingest);
+        tokio::join!(release(&ingest), ingest.watch.flush(), saved);
         info!(done = ingest.stats.done.get(), "ingester has stopped");
         if ended.is_some() { Err(IngestError::StageEnded) } else { Ok(()) }
     }

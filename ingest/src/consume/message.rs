@@ -169,7 +169,7 @@ pub(super) fn input(parser: &Parser, body: &[u8]) -> Input {
 /// Parses the body as an array, page or table that contains exactly one listing, and returns
 /// `error` if it is none of these. Multiple listings are rejected, because a message succeeds or
 /// fails as a whole.
-fn reshaped(
+pub(super) fn reshaped(
     parser: &Parser,
     body: &[u8],
     error: ListingError,

@@ -20,6 +20,8 @@
 //!   router's responses.
 //! - [`in_flight`] tracks receipt handles, [`visibility`] extends their timeouts, and [`applied`]
 //!   remembers recently applied objects.
+//! - [`horizon`] notices messages that may have expired, and [`refusals`] missing permissions.
+//!   [`refetch`] follows the pointers of quarantined messages.
 //! - [`stats`] and [`status`] provide metrics and health checks, and [`sampler`] feeds the watch.
 
 mod acker;
@@ -27,6 +29,7 @@ mod applied;
 mod form;
 #[doc(hidden)]
 pub mod fuzz;
+mod horizon;
 mod in_flight;
 mod ingester;
 pub(crate) mod mapped;
@@ -36,6 +39,8 @@ mod pointer;
 mod poller;
 mod poster;
 mod quarantiner;
+pub(crate) mod refetch;
+mod refusals;
 mod retries;
 mod sampler;
 mod stats;

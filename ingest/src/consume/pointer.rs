@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use platbook_protocol::listing::ListingError;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tracing::warn;
 
 use super::form::Form;
@@ -23,6 +24,14 @@ pub(super) struct PointerMessage {
     pub(super) object: Object,
     /// The number of earlier fetches for this delivery.
     pub(super) tries: u32,
+    /// When the bucket first refused the object for this delivery.
+    refused: Option<Instant>,
+}
+
+impl PointerMessage {
+    pub(super) fn new(message: Received, object: Object) -> PointerMessage {
+        PointerMessage { message, object, tries: 0, refused: None }
+    }
 }
 
 /// The channels to the downstream stages.
@@ -81,6 +90,7 @@ pub(super) async fn on_fetched(
     let PointerMessage { message, object, .. } = &mut pointed;
     let error = match fetched {
         Ok(body) => {
+            ingest.buckets.on_served(&object.bucket);
             let content = ingest.read(message, Some(&body));
             let PointerMessage { message, object, .. } = pointed;
             return send_downstream(outlets, message, content, Some(object), share).await;
@@ -96,12 +106,12 @@ pub(super) async fn on_fetched(
         return;
     }
     let detail = format!("{object}: {error}");
-    if !error.retryable()
-        && ingest.in_flight.fail(&message.message_id) >= ingest.config.failures_max
+    if counts_against_message(ingest, &mut pointed, &error)
+        && ingest.in_flight.fail(&pointed.message.message_id) >= ingest.config.failures_max
     {
         return quarantine(outlets, pointed.message, detail, share).await;
     }
-    warn!(message = message.message_id, detail, "fetching an object failed; retrying");
+    warn!(message = pointed.message.message_id, detail, "fetching an object failed; retrying");
     // The object may be as large as a message can be.
     let share = share.for_message(MESSAGE_BYTES_MAX);
     let mut back = ReturnedMessages::default();
@@ -109,6 +119,22 @@ pub(super) async fn on_fetched(
     pointed.tries += 1;
     back.unless_held(ingest, Waiting::Object(pointed, share), pause);
     back.hide(ingest).await;
+}
+
+/// Returns whether a failed fetch brings the message closer to the quarantine.
+fn counts_against_message(
+    ingest: &Ingest,
+    pointed: &mut PointerMessage,
+    error: &FetchError,
+) -> bool {
+    if !error.may_affect_bucket() {
+        return !error.retryable();
+    }
+    let first = *pointed.refused.get_or_insert_with(Instant::now);
+    let is_outage = ingest.buckets.on_refused(&pointed.object.bucket, first, error);
+    // The queue will not keep the pointer for ever, but the quarantine does.
+    let sent = ingest.in_flight.enqueued(&pointed.message.message_id);
+    !is_outage || sent.is_some_and(|sent| ingest.horizon.is_half_expired(ingest.clock.wall(), sent))
 }
 
 async fn quarantine(

@@ -100,6 +100,8 @@ impl Poller {
                     backoff.reset();
                     wait_seconds = POLL_WAIT_SECONDS;
                     ingest.stats.on_polled();
+                    let oldest = messages.iter().map(|message| message.sent).min();
+                    ingest.horizon.on_polled(ingest.clock.wall(), oldest);
                     let lines = &self.outlets.lines;
                     let demand = demand(messages.len(), lines.max_capacity() - lines.capacity());
                     take(&ingest, &self.outlets, messages, share).await;
@@ -166,7 +168,7 @@ async fn take(
         trace(ingest, &message);
         match content {
             Ok(Content::Pointer(object)) => {
-                objects.push(fetch(ingest, PointerMessage { message, object, tries: 0 }));
+                objects.push(fetch(ingest, PointerMessage::new(message, object)));
             }
             content => send_downstream(outlets, message, content, None, &mut share).await,
         }

@@ -234,7 +234,7 @@ async fn into_lines(ingest: &Ingest, outlets: &Downstream, batch: Vec<Pending>) 
         match ingest.read(&mut pending.message, None) {
             Ok(Content::Line(line)) => lines.push(Pending { form: Form::Line(line), ..pending }),
             Ok(Content::Pointer(object)) => {
-                let pointed = PointerMessage { message: pending.message, object, tries: 0 };
+                let pointed = PointerMessage::new(pending.message, object);
                 back.unless_held(ingest, Waiting::Object(pointed, pending.share), Duration::ZERO);
             }
             Err(error) => {

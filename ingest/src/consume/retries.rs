@@ -122,6 +122,9 @@ impl ReturnedMessages {
             false => message.receive_count.saturating_sub(1),
         };
         let seconds = back_seconds(pause, doublings);
+        if let Some(sent) = ingest.in_flight.enqueued(&message.message_id) {
+            ingest.horizon.on_returned(ingest.clock.wall(), sent, seconds);
+        }
         let handles = ingest.in_flight.release(&message.message_id);
         ingest.stats.given_back.add(1);
         self.0.entry(seconds).or_default().extend(handles);

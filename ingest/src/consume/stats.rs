@@ -9,6 +9,7 @@ use platbook_server::internal::LastError;
 use platbook_server::metrics::{Counter, Gauge, Page};
 
 use super::in_flight::InFlight;
+use super::refusals::Refusal;
 use crate::queue::Depth;
 
 /// The SQS limit on in-flight messages, at which a queue stops delivering.
@@ -43,6 +44,9 @@ pub(super) struct Stats {
     /// The receive count at which the queue moves a message to its dead-letter queue, or 0 if it
     /// has none.
     receives_max: Gauge,
+    pub(super) delete_refusal: Refusal,
+    pub(super) visibility_refusal: Refusal,
+    pub(super) depth_error: LastError,
     poll_error: LastError,
     has_polled: AtomicBool,
     is_router_unavailable: AtomicBool,
@@ -81,6 +85,7 @@ impl Stats {
 
     /// Records the queue's depth.
     pub(super) fn on_depth(&self, depth: Depth) {
+        self.depth_error.clear();
         self.queue_waiting.set(depth.waiting as i64);
         self.queue_in_flight.set(depth.in_flight as i64);
     }
@@ -142,6 +147,12 @@ impl Stats {
         page.put("platbook_ingest_queue_messages_in_flight", in_flight);
         page.put("platbook_ingest_queue_receives_max", &self.receives_max);
         self.poll_error.write(&mut page, "platbook_ingest_queue_unavailable");
+        self.delete_refusal.write(&mut page, "platbook_ingest_queue_delete_refused");
+        self.visibility_refusal.write(&mut page, "platbook_ingest_queue_visibility_refused");
+        // A queue that cannot be read at all is one finding.
+        let depth_error =
+            if self.poll_error.is_set() { &LastError::default() } else { &self.depth_error };
+        depth_error.write(&mut page, "platbook_ingest_queue_depth_unknown");
         let alarm = u8::from(in_flight >= IN_FLIGHT_ALARM);
         page.put("platbook_ingest_queue_in_flight_alarm", alarm);
         page

@@ -1,13 +1,13 @@
-//! Health and metrics over HTTP, and periodic checks of the queue's depth.
+//! Health and metrics over HTTP, and periodic checks of the queue's depth and settings.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use platbook_server::{FullResponse, ListenError, Security, Server, Status, WithStatus, text};
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, warn};
+use tracing::{debug, info, warn};
 
 use super::ingester::Ingest;
 use super::retries::BACK_SECONDS_MAX;
@@ -17,21 +17,29 @@ use crate::config::limits;
 /// How often to read the queue's depth.
 const DEPTH_EVERY: Duration = Duration::from_secs(10);
 
+/// The pause after a transient failure to read it.
+const DEPTH_RETRY: Duration = Duration::from_secs(2);
+/// The retention is read with every sixth depth.
+const DEPTHS_PER_RETENTION: u64 = 6;
+/// The longest retention that SQS offers.
+const RETENTION_ADVISED: Duration = Duration::from_secs(14 * 24 * 60 * 60);
+
 /// The lowest recommended `maxReceiveCount`. It covers a day-long outage during which a message is
 /// repeatedly returned to the queue.
 const RECEIVES_LEAST: u32 = 24 * 60 * 60 / BACK_SECONDS_MAX;
 
 /// Reads the queue's depth periodically, until it is dropped.
 pub(super) async fn watch_queue(ingest: Ingest) {
-    let mut ticks = interval(DEPTH_EVERY);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut is_policy_known = false;
-    loop {
-        ticks.tick().await;
+    let mut is_retention_known = false;
+    for round in 0_u64.. {
+        if !is_retention_known || round.is_multiple_of(DEPTHS_PER_RETENTION) {
+            is_retention_known = check_retention(&ingest).await;
+        }
         if !is_policy_known {
             is_policy_known = check_redrive_policy(&ingest).await;
         }
-        match ingest.queue.depth().await {
+        let pause = match ingest.queue.depth().await {
             Ok(depth) => {
                 ingest.stats.on_depth(depth);
                 if depth.in_flight >= IN_FLIGHT_ALARM {
@@ -40,8 +48,37 @@ pub(super) async fn watch_queue(ingest: Ingest) {
                         "queue is near its limit of messages in flight"
                     );
                 }
+                DEPTH_EVERY
             }
-            Err(error) => warn!(%error, "reading the queue's depth failed"),
+            Err(error) => {
+                if !ingest.stats.depth_error.is_set() {
+                    warn!(%error, "reading the queue's depth failed");
+                }
+                ingest.stats.depth_error.set(&error);
+                if error.retryable() { DEPTH_RETRY } else { DEPTH_EVERY }
+            }
+        };
+        sleep(pause).await;
+    }
+}
+
+/// Reads the retention, and advises the longest. Returns `false` if the check needs a retry.
+async fn check_retention(ingest: &Ingest) -> bool {
+    match ingest.queue.retention().await {
+        Ok(Some(retention)) => {
+            if ingest.horizon.on_retention(retention) && retention < RETENTION_ADVISED {
+                info!(
+                    retention_seconds = retention.as_secs(),
+                    "the queue drops unread messages after its retention: set \
+                     MessageRetentionPeriod to 14 days (1209600) to survive a longer outage"
+                );
+            }
+            true
+        }
+        Ok(None) => true,
+        Err(error) => {
+            debug!(%error, "reading the queue's retention failed");
+            !error.retryable() && !error.is_denial()
         }
     }
 }
@@ -64,7 +101,7 @@ async fn check_redrive_policy(ingest: &Ingest) -> bool {
         Err(error) => {
             // Some queues do not support or expose this attribute.
             debug!(%error, "reading the queue's redrive policy failed");
-            !error.retryable()
+            !error.retryable() && !error.is_denial()
         }
     }
 }
@@ -83,6 +120,8 @@ impl Status for Ingest {
 
     fn metrics(&self) -> FullResponse {
         let mut page = self.stats.page(&self.in_flight, self.retries.len(), self.clock.steady());
+        self.horizon.write_metrics(&mut page, self.clock.wall());
+        self.buckets.outage.write(&mut page, "platbook_ingest_objects_refused");
         self.hold.write_metrics(&mut page);
         self.watch.write_metrics(&mut page);
         self.security.write_metrics(&mut page);

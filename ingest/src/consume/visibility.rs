@@ -8,7 +8,7 @@ use tracing::{debug, warn};
 
 use super::ingester::Ingest;
 use crate::config::IngestConfig;
-use crate::queue::BATCH_ENTRIES_MAX;
+use crate::queue::{BATCH_ENTRIES_MAX, FailedEntry, QueueError};
 
 /// Number of checks per visibility timeout.
 const LOOKS: u32 = 4;
@@ -39,7 +39,7 @@ pub(super) async fn keep_hidden(ingest: Ingest) {
 async fn hide(ingest: &Ingest, chunk: &[(String, String)], period: Duration) {
     let handles: Vec<&str> = chunk.iter().map(|(_, handle)| handle.as_str()).collect();
     let asked = Instant::now();
-    match ingest.queue.change_visibility(&handles, ingest.config.visibility_seconds).await {
+    match change(ingest, &handles, ingest.config.visibility_seconds).await {
         // An entry fails if a newer delivery has replaced it, with a new handle.
         Ok(failed) => {
             for (index, (id, _)) in chunk.iter().enumerate() {
@@ -53,12 +53,31 @@ async fn hide(ingest: &Ingest, chunk: &[(String, String)], period: Duration) {
     }
 }
 
+/// Makes one call, and records whether a policy has denied it.
+async fn change(
+    ingest: &Ingest,
+    handles: &[&str],
+    seconds: u32,
+) -> Result<Vec<FailedEntry>, QueueError> {
+    let result = ingest.queue.change_visibility(handles, seconds).await;
+    let refusal = &ingest.stats.visibility_refusal;
+    match &result {
+        Ok(failed) => match failed.iter().find_map(|one| one.denial("ChangeMessageVisibility")) {
+            Some(denial) => refusal.set(&denial),
+            None => refusal.clear(),
+        },
+        Err(error) if error.is_denial() => refusal.set(error),
+        Err(_) => {}
+    }
+    result
+}
+
 /// Makes messages visible after this many seconds. If that fails, they become
 /// visible when their timeout ends.
 pub(super) async fn set(ingest: &Ingest, handles: &[String], seconds: u32) {
     for chunk in handles.chunks(BATCH_ENTRIES_MAX) {
         let chunk: Vec<&str> = chunk.iter().map(String::as_str).collect();
-        if let Err(error) = ingest.queue.change_visibility(&chunk, seconds).await {
+        if let Err(error) = change(ingest, &chunk, seconds).await {
             debug!(%error, messages = chunk.len(), "returning messages early failed");
         }
     }

@@ -6,6 +6,7 @@
 //! - `queue` is the I/O-free state of one queue, and `faults` decides which faults to inject.
 //! - `store` keeps messages on `disk` or in `memory` and writes the `journal`. `record` defines the
 //!   log format, `recovery` replays the log, and `damage` classifies invalid records.
+//! - `policy` refuses requests for another region, and denied actions.
 //! - `send` sends files of messages to a queue.
 
 mod attributes;
@@ -17,6 +18,7 @@ mod handle;
 mod journal;
 mod memory;
 mod metrics;
+pub(crate) mod policy;
 mod queue;
 mod queues;
 mod receive_message;

@@ -107,7 +107,7 @@ impl Service {
 
     pub(super) fn get_queue_attributes(&self, request: GetQueueAttributes) -> ServiceResult {
         let open = self.by_url(&request.queue_url)?;
-        let all = attributes_of(&open, self.clock.steady());
+        let all = attributes_of(&open, self.policy.region(), self.clock.steady());
         let wants_all = request.attribute_names.iter().any(|name| name == "All");
         let mut wanted = RawAttributes::new();
         for name in request.attribute_names.into_iter().filter(|name| name != "All") {
@@ -161,7 +161,7 @@ impl Service {
     }
 }
 
-fn attributes_of(open: &OpenQueue, now: platbook_protocol::TimeMs) -> RawAttributes {
+fn attributes_of(open: &OpenQueue, region: &str, now: platbook_protocol::TimeMs) -> RawAttributes {
     let mut state = open.lock();
     let depth = state.queue.depth(now);
     let mut attributes = state.settings.to_attributes();
@@ -172,7 +172,7 @@ fn attributes_of(open: &OpenQueue, now: platbook_protocol::TimeMs) -> RawAttribu
         ("ApproximateNumberOfMessagesDelayed", depth.delayed.to_string()),
         ("CreatedTimestamp", created.clone()),
         ("LastModifiedTimestamp", created),
-        ("QueueArn", format!("arn:aws:sqs:us-east-1:{ACCOUNT}:{}", open.name)),
+        ("QueueArn", format!("arn:aws:sqs:{region}:{ACCOUNT}:{}", open.name)),
     ];
     attributes.extend(more.map(|(name, value)| (name.to_string(), value)));
     attributes

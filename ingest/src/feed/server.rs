@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{CONTENT_TYPE, HOST};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use http::{Method, Request, Response};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Body, Incoming};
@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, info};
 
 use super::faults::Faults;
+use super::policy::Policy;
 use super::service::Service;
 use super::service_error::{Code, ServiceError};
 use super::settings::RawAttributes;
@@ -35,7 +36,7 @@ const STORE_ENDS_WITHIN: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub struct Server {
     server: platbook_server::Server,
-    service: Arc<Service>,
+    service: Service,
     /// Why the store stopped.
     failure: oneshot::Receiver<StoreError>,
 }
@@ -73,7 +74,15 @@ impl Server {
                 made.map_err(|error| refused(&name, error))?;
             }
         }
-        Ok(Server { server, service: Arc::new(service), failure })
+        Ok(Server { server, service, failure })
+    }
+
+    /// Refuses the requests that `policy` does not allow.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_policy(mut self, policy: Policy) -> Server {
+        self.service.policy = policy;
+        self
     }
 
     /// Returns the bound address.
@@ -84,6 +93,7 @@ impl Server {
     /// Serves until `shutdown` or until the store fails.
     pub async fn run(self, shutdown: CancellationToken) -> Result<(), ServeError> {
         let Server { server, service, mut failure } = self;
+        let service = Arc::new(service);
         let address = server.address();
         info!(%address, queues = service.all().len(), "feed is serving");
         let stopping = service.stopping.clone();
@@ -170,7 +180,13 @@ async fn act(service: &Service, address: SocketAddr, request: Request<Incoming>)
         None => format!("http://{address}"),
     };
     let outcome = match read_body(body, &REQUEST_MEMORY).await {
-        Ok((body, _memory)) => service.act(target, &base, &body).await,
+        Ok((body, _memory)) => {
+            let authorization = header(AUTHORIZATION.as_str()).unwrap_or_default();
+            match service.policy.check(target, authorization) {
+                Ok(()) => service.act(target, &base, &body).await,
+                Err(refusal) => Err(refusal),
+            }
+        }
         Err(error) => Err(error),
     };
     let response = Response::builder()

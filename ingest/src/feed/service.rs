@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::faults::Faults;
 use super::metrics::Metrics;
+use super::policy::Policy;
 use super::queue::Queue;
 use super::queues::CreateQueue;
 use super::service_error::{Code, ServiceError};
@@ -31,6 +32,7 @@ pub(super) struct Service {
     pub(super) store: Store,
     pub(super) clock: Clock,
     pub(super) faults: Faults,
+    pub(super) policy: Policy,
     pub(super) in_flight_max: usize,
     pub(super) metrics: Metrics,
     /// The number of accepted messages, which determines the injected duplicates.
@@ -73,6 +75,7 @@ impl Service {
             store,
             clock,
             faults,
+            policy: Policy::default(),
             in_flight_max,
             metrics: Metrics { damaged_bytes: recovered.damaged_bytes, ..Metrics::default() },
             accepted: AtomicU64::new(0),

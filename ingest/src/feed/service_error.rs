@@ -7,6 +7,7 @@ use super::store::StoreError;
 /// The kinds of errors, by the names that clients match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Code {
+    AccessDenied,
     QueueDoesNotExist,
     QueueNameExists,
     InvalidMessageContents,
@@ -71,6 +72,7 @@ impl Code {
             (format!("com.amazon.coral.{shape}"), name.to_string(), status)
         };
         match self {
+            Code::AccessDenied => general("service#AccessDeniedException", "AccessDenied", 403),
             Code::QueueDoesNotExist => {
                 let (_, query, status) = long("NonExistentQueue");
                 (sqs("QueueDoesNotExist"), query, status)

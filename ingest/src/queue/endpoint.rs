@@ -1,8 +1,9 @@
-//! Chooses a service's endpoint and the source of its credentials. Performs no I/O.
+//! Chooses a service's endpoint, its region and the source of its credentials. Performs no I/O.
 
 use http::Uri;
 use platbook_protocol::loopback::is_loopback;
 
+use super::s3_response::is_region;
 use crate::config::QueueConfig;
 
 /// The source of the credentials that sign requests.
@@ -45,9 +46,45 @@ pub(super) fn of_queue(config: &QueueConfig) -> Option<String> {
     (!is_aws).then(|| format!("{scheme}://{authority}"))
 }
 
+/// Returns the region that the URL of an AWS queue names. The SDK ignores it, and would look for
+/// the queue in the machine's region.
+pub(super) fn region_of(queue_url: &str) -> Option<String> {
+    let host = queue_url.trim().parse::<Uri>().ok()?.host()?.to_ascii_lowercase();
+    let mut domains = [".amazonaws.com", ".amazonaws.com.cn", ".api.aws"].into_iter();
+    let labels: Vec<&str> =
+        domains.find_map(|domain| host.strip_suffix(domain))?.split('.').collect();
+    let region = match labels[..] {
+        ["sqs" | "sqs-fips", region] | [.., "sqs" | "sqs-fips", region, "vpce"] => region,
+        // The legacy endpoints, which older queues still have in their URLs.
+        [region, "queue"] => region,
+        ["queue"] => "us-east-1",
+        _ => return None,
+    };
+    is_region(region).then(|| region.to_string())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_form_of_an_aws_queue_url_names_its_region() {
+        for (host, region) in [
+            ("sqs.eu-west-1.amazonaws.com", Some("eu-west-1")),
+            ("SQS.EU-WEST-1.amazonaws.com:443", Some("eu-west-1")),
+            ("sqs-fips.us-west-2.amazonaws.com", Some("us-west-2")),
+            ("sqs.cn-north-1.amazonaws.com.cn", Some("cn-north-1")),
+            ("sqs.us-east-2.api.aws", Some("us-east-2")),
+            ("vpce-0a-b1.sqs.us-east-2.vpce.amazonaws.com", Some("us-east-2")),
+            ("ap-south-1.queue.amazonaws.com", Some("ap-south-1")),
+            ("queue.amazonaws.com", Some("us-east-1")),
+            ("sqs.amazonaws.com", None),
+            ("sqs.eu-west-1.amazonaws.com.example.com", None),
+            ("127.0.0.1:9324", None),
+        ] {
+            assert_eq!(region_of(&format!("https://{host}/1/q")).as_deref(), region, "{host}");
+        }
+    }
 
     #[test]
     fn a_non_aws_queue_url_determines_the_endpoint() {

@@ -11,7 +11,7 @@ use super::redact::redact;
 #[derive(Debug, thiserror::Error)]
 pub enum QueueError {
     /// The call failed.
-    #[error("{action} failed ({code}): {reason}{}", advice(code))]
+    #[error("{action} failed ({code}): {reason}{}", advice(action, code))]
     Call {
         /// The action.
         action: &'static str,
@@ -39,14 +39,17 @@ pub(super) const NO_CREDENTIALS: &str = "no AWS credentials: set AWS_ACCESS_KEY_
     SSO), or attach an IAM role; for a queue without authentication, use --no-sign-request";
 
 /// Returns the remedy for an error code, prefixed with a colon, or an empty string.
-fn advice(code: &str) -> String {
+fn advice(action: &str, code: &str) -> String {
     let advice = match code {
         "AWS.SimpleQueueService.NonExistentQueue" | "QueueDoesNotExist" => {
-            "check --queue-url, and that AWS_REGION is the queue's region"
+            "check --queue-url and, unless that names the queue's region, AWS_REGION"
         }
-        "AccessDenied" | "AccessDeniedException" => {
-            "allow sqs:ReceiveMessage, sqs:DeleteMessage, sqs:ChangeMessageVisibility and \
-             sqs:GetQueueAttributes on the queue, and sqs:SendMessage to send"
+        // A batch needs the permission of the single action.
+        _ if DENIAL_CODES.contains(&code) => {
+            return format!(": allow sqs:{} on the queue", action.trim_end_matches("Batch"));
+        }
+        "KMS.AccessDeniedException" | "KmsAccessDenied" => {
+            "allow kms:Decrypt on the queue's key, and kms:GenerateDataKey to send"
         }
         "InvalidClientTokenId"
         | "UnrecognizedClientException"
@@ -68,6 +71,9 @@ fn lacks_credentials(error: &(dyn std::error::Error + 'static)) -> bool {
     sources.any(|source| source.is::<CredentialsError>())
 }
 
+/// Error codes that indicate a missing permission.
+const DENIAL_CODES: [&str; 2] = ["AccessDenied", "AccessDeniedException"];
+
 /// Error codes that indicate a transient failure.
 const TRANSIENT_CODES: [&str; 5] = [
     "RequestThrottled",
@@ -84,6 +90,11 @@ impl QueueError {
             QueueError::Call { is_transient, .. } => *is_transient,
             QueueError::BadAnswer { .. } => true,
         }
+    }
+
+    /// Whether a policy has denied the action.
+    pub(crate) fn is_denial(&self) -> bool {
+        matches!(self, QueueError::Call { code, .. } if DENIAL_CODES.contains(&code.as_str()))
     }
 
     pub(super) fn call<E>(action: &'static str, error: &SdkError<E, HttpResponse>) -> QueueError
@@ -172,7 +183,8 @@ mod tests {
             QueueError::Call { action: "A", code, reason, is_transient: false }.to_string()
         };
         assert!(text("AWS.SimpleQueueService.NonExistentQueue").contains("AWS_REGION"));
-        assert!(text("AccessDenied").contains("sqs:ReceiveMessage"));
+        assert!(text("AccessDenied").ends_with("allow sqs:A on the queue"));
+        assert!(text("KMS.AccessDeniedException").contains("kms:Decrypt"));
         assert_eq!(text("Unheard"), "A failed (Unheard): r");
     }
 }

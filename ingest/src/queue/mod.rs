@@ -13,6 +13,7 @@ mod sdk;
 mod unescape;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use aws_sdk_sqs::Client;
 use aws_sdk_sqs::types::{
@@ -27,10 +28,10 @@ use platbook_server::Clock;
 pub use error::QueueError;
 pub use objects::{Bodies, FetchError};
 
+pub(crate) use objects::S3;
 pub(crate) use receive::PollResponse;
 pub(crate) use unescape::check_against_serde;
 
-use objects::S3;
 use receive::with_body;
 use sdk::Service;
 
@@ -83,6 +84,15 @@ pub struct FailedEntry {
     pub is_senders_fault: bool,
 }
 
+impl FailedEntry {
+    /// Returns the entry's error if a policy has denied `action` for it.
+    pub(crate) fn denial(&self, action: &'static str) -> Option<QueueError> {
+        let (code, reason) = (self.code.clone(), redact::redact(&self.message));
+        Some(QueueError::Call { action, code, reason, is_transient: false })
+            .filter(QueueError::is_denial)
+    }
+}
+
 /// The approximate number of messages in a queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Depth {
@@ -96,7 +106,8 @@ impl QueueClient {
     /// Finds credentials, region and endpoint; no request is sent to the queue yet.
     pub async fn connect(config: &QueueConfig) -> QueueClient {
         let endpoint = endpoint::of_queue(config);
-        let shared = sdk::load(Service::Sqs, endpoint, config.no_sign_request).await;
+        let region = endpoint::region_of(&config.queue_url);
+        let shared = sdk::load(Service::Sqs, endpoint, region, config.no_sign_request).await;
         QueueClient {
             calls: Client::from_conf(sdk::calls(&shared)),
             polls: Client::from_conf(sdk::polls(&shared)),
@@ -112,6 +123,7 @@ impl QueueClient {
         clock: Clock,
     ) -> (QueueClient, Arc<dyn Bodies>) {
         let bodies = S3::new(s3_endpoint, config.no_sign_request, clock);
+        let bodies = bodies.near(endpoint::region_of(&config.queue_url));
         (QueueClient::connect(config).await, Arc::new(bodies))
     }
 
@@ -191,12 +203,25 @@ impl QueueClient {
 
     /// Returns the redrive policy's `maxReceiveCount`, or `None` without a dead-letter queue.
     pub async fn receives_max(&self) -> Result<Option<u32>, QueueError> {
-        let policy = QueueAttributeName::RedrivePolicy;
+        let policy = self.attribute(QueueAttributeName::RedrivePolicy).await?;
+        Ok(policy.and_then(|text| receives_max_of(&text)))
+    }
+
+    /// Returns how long the queue keeps a message, or `None` if it does not say.
+    pub(crate) async fn retention(&self) -> Result<Option<Duration>, QueueError> {
+        let seconds = self.attribute(QueueAttributeName::MessageRetentionPeriod).await?;
+        let seconds = seconds.and_then(|text| text.trim().parse::<u32>().ok());
+        Ok(seconds
+            .filter(|seconds| *seconds > 0)
+            .map(|seconds| Duration::from_secs(seconds.into())))
+    }
+
+    /// Each attribute has a call of its own, because some queues refuse names that they lack.
+    async fn attribute(&self, name: QueueAttributeName) -> Result<Option<String>, QueueError> {
         let call = self.calls.get_queue_attributes().queue_url(&self.url);
-        let response = call.attribute_names(policy.clone()).send().await;
+        let response = call.attribute_names(name.clone()).send().await;
         let response = response.map_err(|e| QueueError::call("GetQueueAttributes", &e))?;
-        let text = response.attributes().and_then(|all| all.get(&policy));
-        Ok(text.and_then(|text| receives_max_of(text)))
+        Ok(response.attributes.and_then(|mut all| all.remove(&name)))
     }
 
     /// Returns the queue's approximate depth.

@@ -78,6 +78,16 @@ impl FetchError {
         }
     }
 
+    /// Returns whether a bucket's policy, key or region can cause this refusal for all its objects.
+    pub(crate) fn may_affect_bucket(&self) -> bool {
+        match self {
+            // Apart from a disabled key, a 400 means that the pointer has an invalid name.
+            FetchError::Refused { status: 400, reason } => reason.contains("KMS"),
+            FetchError::Refused { .. } => true,
+            FetchError::Missing | FetchError::TooLarge | FetchError::Unavailable { .. } => false,
+        }
+    }
+
     /// Returns whether the object may not exist. S3 reports a missing object as 403 to callers that
     /// cannot list the bucket.
     pub fn may_be_missing(&self) -> bool {
@@ -89,8 +99,8 @@ impl FetchError {
 fn advice(status: u16) -> &'static str {
     match status {
         403 => {
-            "grant the ingester s3:GetObject and s3:ListBucket; without the latter, S3 also \
-             returns 403 for missing objects"
+            "grant s3:GetObject, kms:Decrypt if the bucket has its own key, and s3:ListBucket, \
+             without which S3 also returns 403 for missing objects"
         }
         300..=399 => "check --s3-endpoint-url, the region and the name of the bucket",
         _ => "check the names of bucket and object in the message",
@@ -119,9 +129,10 @@ impl Transport for Client {
 }
 
 /// A minimal S3 client.
-pub(super) struct S3 {
+pub(crate) struct S3 {
     /// The configured endpoint.
     endpoint: Option<String>,
+    queue_region: Option<String>,
     no_sign_request: bool,
     /// Resolved on first use, because most feeds never point to objects.
     access: OnceCell<Access>,
@@ -181,15 +192,22 @@ impl Bodies for S3 {
 
 impl S3 {
     /// Creates a client for `endpoint`, or for the endpoint in the AWS configuration.
-    pub(super) fn new(endpoint: Option<&str>, no_sign_request: bool, clock: Clock) -> S3 {
+    pub(crate) fn new(endpoint: Option<&str>, no_sign_request: bool, clock: Clock) -> S3 {
         let endpoint = endpoint.map(ToString::to_string);
-        S3 { endpoint, no_sign_request, access: OnceCell::new(), regions: Mutex::default(), clock }
+        let (access, regions) = (OnceCell::new(), Mutex::default());
+        S3 { endpoint, queue_region: None, no_sign_request, access, regions, clock }
+    }
+
+    /// Sets the region to ask first if the AWS configuration has none.
+    pub(super) fn near(self, queue_region: Option<String>) -> S3 {
+        S3 { queue_region, ..self }
     }
 
     async fn get(&self, bucket: &str, key: &str) -> Result<Vec<u8>, FetchError> {
         let find = async || {
             let endpoint = self.endpoint.clone();
-            Access::from(&sdk::load(Service::S3, endpoint, self.no_sign_request).await)
+            let region = self.queue_region.clone();
+            Access::from(&sdk::load(Service::S3, endpoint, region, self.no_sign_request).await)
         };
         let access = self.access.get_or_init(find).await;
         let known = lock(&self.regions).get(bucket).cloned();

@@ -42,10 +42,11 @@ impl Service {
 }
 
 /// Resolves a service's credentials, region and endpoint. An explicit `endpoint` takes precedence
-/// over AWS settings such as `AWS_ENDPOINT_URL`.
+/// over AWS settings such as `AWS_ENDPOINT_URL`. `queue_region` is the one in the queue's URL.
 pub(super) async fn load(
     service: Service,
     endpoint: Option<String>,
+    queue_region: Option<String>,
     no_sign_request: bool,
 ) -> SdkConfig {
     let any = Region::new(ANY_REGION);
@@ -54,14 +55,24 @@ pub(super) async fn load(
     let settings = Settings { known, service };
     let endpoint = endpoint.or_else(|| settings.get("AWS_ENDPOINT_URL", "endpoint_url"));
     let loader = loader(endpoint.clone());
+    let region = queue_region.map(Region::new).map(|of_queue| match service {
+        Service::Sqs => of_queue,
+        // A bucket may be anywhere, and S3 redirects to it.
+        Service::S3 => settings.region().unwrap_or(of_queue),
+    });
     match signer(no_sign_request, endpoint.as_deref()) {
-        Signer::Dummy => loader.region(any).credentials_provider(dummy()).load().await,
+        Signer::Dummy => {
+            loader.region(region.unwrap_or(any)).credentials_provider(dummy()).load().await
+        }
         Signer::Local => {
-            let region = settings.region().unwrap_or(any);
+            let region = region.or_else(|| settings.region()).unwrap_or(any);
             let keys = settings.keys().await.unwrap_or_else(dummy);
             loader.region(region).credentials_provider(keys).load().await
         }
-        Signer::Found => loader.load().await,
+        Signer::Found => match region {
+            Some(region) => loader.region(region).load().await,
+            None => loader.load().await,
+        },
     }
 }
 
@@ -166,7 +177,7 @@ mod tests {
 
     /// Resolves the credentials for an AWS queue without sending a request.
     async fn keys() -> Result<Credentials, String> {
-        let shared = load(Service::Sqs, None, false).await;
+        let shared = load(Service::Sqs, None, None, false).await;
         assert_eq!(shared.region().map(AsRef::as_ref), Some("eu-west-1"));
         let provider = shared.credentials_provider().expect("there is a chain");
         provider.provide_credentials().await.map_err(|error| chain(&error))

@@ -8,6 +8,7 @@ mod ingest;
 mod objects;
 mod outage;
 mod python;
+mod refusals;
 #[path = "../../../client/tests/it/scripted.rs"]
 mod scripted;
 mod setup;

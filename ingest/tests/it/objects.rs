@@ -1,5 +1,8 @@
 //! Tests of messages whose body is in an object store, using a mock of S3.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use crate::scripted::{Call, Reply, json};
 use crate::setup::{Setup, all_done, keys, quarantined};
 use bytes::Bytes;
@@ -88,5 +91,39 @@ async fn a_duplicate_of_an_applied_object_is_done_despite_a_403() {
     setup.until_empty().await;
     assert_eq!(setup.lines("/v1/listings").len(), 1);
     assert_eq!(setup.lines("/v1/quarantine").len(), 0);
+    setup.end(running).await;
+}
+
+/// Regression test: five minutes of a wrong bucket policy quarantined every message.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_refusal_counts_against_a_message_only_once_its_bucket_serves_another() {
+    let is_open = Arc::new(AtomicBool::new(false));
+    let policy = Arc::clone(&is_open);
+    let setup = Setup::new(ServeConfig::default(), move |call| {
+        std::future::ready(match call.path.as_str() {
+            "/v1/listings" => all_done(&call),
+            "/v1/quarantine" => quarantined(&call),
+            "/bucket/1" if policy.load(Ordering::Relaxed) => object(&call),
+            _ => refusal(&call, 403, "AccessDenied"),
+        })
+    })
+    .await;
+    setup.send(&[pointer("1"), pointer("missing")]).await;
+    let objects = setup.router.url.clone();
+    let running = setup
+        .ingest(|config| {
+            config.s3_endpoint_url = Some(objects);
+            config.failures_max = 1;
+        })
+        .await;
+    let page = running.until_metric("platbook_ingest_messages_retrying", 2.0).await;
+    assert!(page.contains("platbook_ingest_objects_refused 1"), "{page}");
+    assert!(page.contains("GetObject in bucket bucket") && page.contains("kms:Decrypt"), "{page}");
+
+    is_open.store(true, Ordering::Relaxed);
+    setup.until_empty().await;
+    assert_eq!(keys(&setup.lines("/v1/listings")), ["1".to_string()].into());
+    assert_eq!(setup.lines("/v1/quarantine").len(), 1);
+    assert_eq!(running.metric("platbook_ingest_objects_refused").await, 0.0);
     setup.end(running).await;
 }

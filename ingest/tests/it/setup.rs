@@ -9,6 +9,7 @@ use platbook_ingest::Ingester;
 use platbook_ingest::config::{IngestConfig, QueueConfig, ServeConfig};
 use platbook_ingest::error::{IngestError, ServeError};
 use platbook_ingest::feed::Server;
+use platbook_ingest::internal::Policy;
 use platbook_ingest::queue::{Depth, QueueClient};
 use platbook_watch::internal::Awaited;
 use serde_json::{Value, json as value};
@@ -25,6 +26,7 @@ pub(crate) fn any_port() -> SocketAddr {
 pub(crate) struct Setup {
     pub(crate) queue: QueueClient,
     pub(crate) queue_url: String,
+    pub(crate) policy: Policy,
     pub(crate) router: Scripted,
     pub(crate) feed: JoinHandle<Result<(), ServeError>>,
     pub(crate) stop_feed: CancellationToken,
@@ -40,9 +42,10 @@ impl Setup {
         let server = server.expect("binds");
         let queue_url = format!("http://{}/000000000000/listings", server.local_addr());
         let stop_feed = CancellationToken::new();
-        let feed = tokio::spawn(server.run(stop_feed.clone()));
+        let policy = Policy::default();
+        let feed = tokio::spawn(server.with_policy(policy.clone()).run(stop_feed.clone()));
         let queue = QueueClient::connect(&queue_config(&queue_url)).await;
-        Setup { queue, queue_url, router: Scripted::start(script).await, feed, stop_feed }
+        Setup { queue, queue_url, policy, router: Scripted::start(script).await, feed, stop_feed }
     }
 
     pub(crate) async fn send(&self, bodies: &[String]) {
@@ -122,6 +125,15 @@ impl Running {
         let mut text = String::new();
         stream.read_to_string(&mut text).await.expect("is answered");
         text
+    }
+
+    /// Polls until a metric has this value, and returns the metrics. The requests pace the loop.
+    pub(crate) async fn until_metric(&self, name: &str, value: f64) -> String {
+        let reached = async { while self.metric(name).await != value {} };
+        let reached = tokio::time::timeout(TIMEOUT, reached).await;
+        let page = self.page("/metrics").await;
+        assert!(reached.is_ok(), "{name} is not {value} in {page}");
+        page
     }
 
     pub(crate) async fn metric(&self, name: &str) -> f64 {

@@ -17,6 +17,7 @@ mod doctor;
 mod explain;
 mod export;
 mod feed_accept;
+mod feed_gaps;
 mod groups;
 mod help;
 mod input;

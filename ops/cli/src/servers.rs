@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::Context;
 use platbook_http::SecretUrl;
 use platbook_ingest::feed;
+use platbook_ingest::internal::{Action, Policy};
 use platbook_ingest::{IngestConfig, Ingester, SendConfig, ServeConfig};
 use platbook_listing::mapping;
 use platbook_node::{Compaction, Environment, NodeConfig, NodeError, Tuning, run_tuned};
@@ -19,7 +20,7 @@ use platbook_watch::internal::Awaited;
 use tokio_util::sync::CancellationToken;
 
 use crate::settings::File;
-use crate::{feed_accept, output, shutdown};
+use crate::{feed_accept, feed_gaps, output, shutdown};
 
 /// Arguments of `platbook feed`.
 #[derive(Debug, clap::Args)]
@@ -31,7 +32,7 @@ pub(crate) struct FeedArgs {
 impl FeedArgs {
     /// Returns whether the subcommand calls a running installation.
     pub(crate) fn is_client(&self) -> bool {
-        matches!(self.action, FeedAction::Accept(_))
+        matches!(self.action, FeedAction::Accept(_) | FeedAction::Dismiss(_))
     }
 }
 
@@ -39,19 +40,38 @@ impl FeedArgs {
 #[derive(Debug, clap::Subcommand)]
 enum FeedAction {
     /// Run an SQS-compatible queue, with optional fault injection
-    Serve(Box<ServeConfig>),
+    Serve(Box<QueueArgs>),
     /// Send NDJSON files to a queue, one message per line
     Send(SendConfig),
     /// Accept the new shape of a queue or pulled source, which ends the findings of the feed watch
     Accept(Box<feed_accept::AcceptArgs>),
+    /// Dismiss the finding that messages of a queue may have expired unread
+    Dismiss(Box<feed_gaps::DismissArgs>),
+}
+
+/// Arguments of `feed serve`.
+#[derive(Debug, clap::Args)]
+struct QueueArgs {
+    #[command(flatten)]
+    config: ServeConfig,
+    /// Serve only requests that are signed for this AWS region
+    #[arg(long, env = "PLATBOOK_FEED_REGION")]
+    region: Option<String>,
+    /// Refuse these actions, as a queue's policy would
+    #[arg(long, env = "PLATBOOK_FEED_DENY", value_name = "ACTION", value_delimiter = ',')]
+    deny: Vec<Action>,
 }
 
 /// Runs `platbook feed`.
 pub(crate) fn run_feed(args: FeedArgs) -> anyhow::Result<()> {
     match args.action {
-        FeedAction::Serve(config) => {
-            shutdown::serve(|stop| async { Ok(feed::serve(*config, stop).await?) })
-        }
+        FeedAction::Serve(args) => shutdown::serve(|stop| async {
+            let QueueArgs { config, region, deny } = *args;
+            let policy = Policy::new(region);
+            policy.deny(&deny);
+            Ok(feed::Server::bind(config).await?.with_policy(policy).run(stop).await?)
+        }),
+        FeedAction::Dismiss(args) => shutdown::runtime()?.block_on(feed_gaps::dismiss(*args)),
         FeedAction::Accept(args) => shutdown::runtime()?.block_on(feed_accept::run(*args)),
         FeedAction::Send(config) => shutdown::serve(|stop| async {
             let sent = feed::send(config, stop, feed::terminal_progress()).await?;

@@ -5,6 +5,13 @@ use platbook_health::{Check, Finding, Process, Severity};
 
 use crate::screen::counted;
 
+/// What makes a queue less current than its backlog suggests, by the metric that signals it.
+const CAVEATS: [(&str, &str); 3] = [
+    ("ingest_queue_gap", "messages may have expired"),
+    ("ingest_queue_delete_refused", "deletes are refused"),
+    ("ingest_objects_refused", "S3 refuses message bodies"),
+];
+
 /// Says how current the feed is, or returns `None` if that was not measured.
 pub(super) fn summary(processes: &[&Process], now: TimeMs) -> Option<String> {
     let has_ingester = processes.iter().any(|one| one.command() == "ingest");
@@ -31,7 +38,15 @@ fn queues(processes: &[&Process]) -> Option<String> {
     }
     let waiting = values("ingest_queue_messages_waiting").reduce(f64::max)? as usize;
     let lag = values("ingest_lag_seconds").reduce(f64::max)?;
-    Some(format!("{} waiting, {lag:.0} s behind", counted(waiting, "message", "messages")))
+    let is_set = |name| values(name).any(|value| value > 0.0);
+    let backlog = if is_set("ingest_queue_depth_unknown") {
+        "backlog unknown".to_string()
+    } else {
+        format!("{} waiting", counted(waiting, "message", "messages"))
+    };
+    let caveats = CAVEATS.iter().filter(|(metric, _)| is_set(metric));
+    let caveats: String = caveats.map(|(_, text)| format!("; {text}")).collect();
+    Some(format!("{backlog}, {lag:.0} s behind{caveats}"))
 }
 
 fn polls(processes: &[&Process], now: TimeMs) -> Option<String> {
@@ -55,6 +70,19 @@ mod tests {
 
     fn process(name: &str, page: &str) -> Process {
         Process::new(name.into(), String::new(), Ok(Scrape::parse(page)))
+    }
+
+    #[test]
+    fn a_queue_that_refuses_or_has_lost_something_does_not_look_current() {
+        let with = |metric: &str| {
+            let page = "platbook_ingest_queue_messages_waiting 0\nplatbook_ingest_lag_seconds 0";
+            let ingester = process("ingest", &format!("{page}\nplatbook_ingest_{metric}"));
+            summary(&[&ingester], TimeMs(0)).unwrap()
+        };
+        assert_eq!(with("queue_gap 0"), "0 messages waiting, 0 s behind");
+        assert_eq!(with("queue_depth_unknown 1"), "backlog unknown, 0 s behind");
+        assert!(with("queue_gap 1").ends_with("behind; messages may have expired"));
+        assert!(with("queue_delete_refused 1").ends_with("behind; deletes are refused"));
     }
 
     #[test]

@@ -9,10 +9,10 @@ use anyhow::{Context, ensure};
 use futures_util::{StreamExt, stream};
 use platbook_client::admin::Admin;
 use platbook_client::{ListingId, WriteError};
-use platbook_source::SourceMapping;
 use serde::{Deserialize, Serialize};
 
 use super::PAGE_SIZE;
+use super::retry::Retrier;
 use crate::output::{self, Format};
 use crate::screen::Screen;
 
@@ -37,8 +37,8 @@ pub(super) struct Bulk {
     pub(super) codes: Vec<String>,
     /// Whether to act on entries that were not named by ID.
     pub(super) is_confirmed: bool,
-    /// The mapping to apply before a retry.
-    pub(super) mapping: Option<SourceMapping>,
+    /// Present if the action is a retry.
+    pub(super) retrier: Option<Retrier>,
 }
 
 /// An entry of either list.
@@ -146,7 +146,7 @@ impl Bulk {
     ) -> anyhow::Result<()> {
         let requests = entries
             .keys()
-            .map(|id| async move { (id, self.action.on(admin, id, self.mapping.as_ref()).await) });
+            .map(|id| async move { (id, self.action.on(admin, id, self.retrier.as_ref()).await) });
         let mut results = stream::iter(requests).buffer_unordered(CONCURRENT_REQUESTS);
         while let Some((id, result)) = results.next().await {
             match result {
@@ -176,7 +176,7 @@ impl Action {
         self,
         admin: &Admin,
         id: &str,
-        mapping: Option<&SourceMapping>,
+        retrier: Option<&Retrier>,
     ) -> anyhow::Result<String> {
         #[derive(Deserialize)]
         struct Retried {
@@ -184,7 +184,8 @@ impl Action {
         }
         match self {
             Action::Retry => {
-                let response = super::retry::retry(admin, id, None, mapping).await?;
+                let response =
+                    retrier.expect("a retry has a retrier").retry(admin, id, None).await?;
                 Ok(serde_json::from_value::<Retried>(response)?.outcome)
             }
             Action::Drop => {
@@ -240,7 +241,7 @@ mod tests {
             ids: [].into(),
             codes: vec![],
             is_confirmed: true,
-            mapping: None,
+            retrier: None,
         };
         assert!(!all().selects(&entry));
         assert!(Bulk { ids: ["A".to_string()].into(), ..all() }.selects(&entry));

@@ -10,10 +10,12 @@ use clap::ArgGroup;
 use platbook_client::ClientFlags;
 use platbook_client::admin::{Admin, Page};
 use platbook_client::internal::mapping_retries;
+use platbook_ingest::internal::Objects;
 use platbook_source::SourceMapping;
 use serde_json::Value;
 
 use self::bulk::{Action, Bulk};
+use self::retry::Retrier;
 use crate::listings::read;
 use crate::output::{self, Format, OutputArgs};
 use crate::table::{self, Column};
@@ -62,14 +64,20 @@ struct MessageArgs {
 /// Arguments of `quarantine retry`.
 #[derive(Debug, clap::Args)]
 struct RetryArgs {
-    /// File with a replacement body, such as a corrected message or the S3 object it refers to; `-`
-    /// is standard input. Without --mapping, it must be mapped already
+    /// File with a replacement body, such as a corrected message; `-` is standard input. Without
+    /// --mapping, it must be mapped already
     #[arg(long, value_name = "FILE")]
     body: Option<PathBuf>,
     /// Mapping of the source that sent the messages; those with another `id_prefix` stay in
     /// quarantine
     #[arg(long, value_name = "FILE")]
     mapping: Option<PathBuf>,
+    /// Object store endpoint for messages that point to S3; defaults to AWS_ENDPOINT_URL, then AWS
+    #[arg(long, value_name = "URL", env = "AWS_ENDPOINT_URL_S3")]
+    s3_endpoint_url: Option<String>,
+    /// Use dummy credentials, for an object store that does not check signatures
+    #[arg(long, env = "PLATBOOK_NO_SIGN_REQUEST")]
+    no_sign_request: bool,
     #[command(flatten)]
     messages: MessagesArgs,
 }
@@ -152,12 +160,12 @@ impl MessagesArgs {
         self,
         action: Action,
         is_confirmed: bool,
-        mapping: Option<SourceMapping>,
+        retrier: Option<Retrier>,
     ) -> anyhow::Result<()> {
-        let admin = self.admin(mapping.is_some())?;
+        let admin = self.admin(retrier.as_ref().is_some_and(|one| one.mapping.is_some()))?;
         let ids = self.message_id.into_iter().collect();
         let codes = if self.all { Vec::new() } else { self.code };
-        Bulk { action, ids, codes, is_confirmed, mapping }.run(&admin, self.output.format()).await
+        Bulk { action, ids, codes, is_confirmed, retrier }.run(&admin, self.output.format()).await
     }
 }
 
@@ -183,16 +191,19 @@ pub(crate) async fn run_quarantine(args: QuarantineArgs) -> anyhow::Result<()> {
             let message = found.with_context(|| missing(&args.message_id))?;
             output::line(&serde_json::to_string_pretty(&message)?)
         }
-        QuarantineAction::Retry(RetryArgs { body, mapping, messages }) => {
+        QuarantineAction::Retry(args) => {
+            let RetryArgs { body, mapping, s3_endpoint_url, no_sign_request, messages } = args;
             let mapping = mapping.as_deref().map(SourceMapping::open).transpose()?;
+            let objects = Objects::new(s3_endpoint_url.as_deref(), no_sign_request);
+            let retrier = Retrier { mapping, objects };
             let [id] = messages.message_id.as_slice() else {
                 ensure!(body.is_none(), "--body replaces one message: give exactly one message ID");
                 // A retry loses nothing: a message keeps its order, and stays if it fails again.
-                return messages.run(Action::Retry, true, mapping).await;
+                return messages.run(Action::Retry, true, Some(retrier)).await;
             };
             let body = body.as_ref().map(read).transpose()?;
-            let admin = messages.admin(mapping.is_some())?;
-            output::line(&retry::retry(&admin, id, body, mapping.as_ref()).await?.to_string())
+            let admin = messages.admin(retrier.mapping.is_some())?;
+            output::line(&retrier.retry(&admin, id, body).await?.to_string())
         }
         QuarantineAction::Drop(DropArgs { yes, messages }) => {
             match messages.message_id.as_slice() {
@@ -215,7 +226,7 @@ pub(crate) async fn run_suspects(args: SuspectsArgs) -> anyhow::Result<()> {
             let ids = args.id.into_iter().collect();
             let codes = if args.all { Vec::new() } else { args.reason };
             let bulk =
-                Bulk { action: Action::Clear, ids, codes, is_confirmed: args.yes, mapping: None };
+                Bulk { action: Action::Clear, ids, codes, is_confirmed: args.yes, retrier: None };
             bulk.run(&args.client.connect()?.admin(), args.output.format()).await
         }
     }

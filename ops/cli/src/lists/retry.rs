@@ -1,12 +1,14 @@
-//! Retries one quarantined message, after applying its source's mapping if one is given.
+//! Retries one quarantined message, after fetching its object if it is a pointer, and applying its
+//! source's mapping if one is given.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use platbook_client::admin::Admin;
 use platbook_client::{Error, Problem, WriteError};
-use platbook_ingest::internal::translate;
+use platbook_ingest::internal::{Objects, translate};
 use platbook_protocol::internal::{MAPPED_ATTRIBUTE, UNMAPPED_ATTRIBUTE};
+use platbook_protocol::problem::Code;
 use platbook_source::SourceMapping;
 use platbook_source::internal::prefix_of;
 use serde::Deserialize;
@@ -28,28 +30,68 @@ fn rejected(code: &str, detail: &str) -> WriteError {
     WriteError::NotDone(Error::from(Problem::new(400, code, detail)))
 }
 
-/// Returns the router's response.
-pub(super) async fn retry(
-    admin: &Admin,
-    id: &str,
-    mut body: Option<Bytes>,
-    mapping: Option<&SourceMapping>,
-) -> anyhow::Result<Value> {
-    if let Some(mapping) = mapping {
-        let found = admin.quarantine_get(id).await?;
-        let found = found.ok_or_else(|| rejected("not_found", &super::missing(id)))?;
-        body = mapped_body(serde_json::from_value(found)?, body, mapping)?;
-    } else if body.is_some()
-        && let Ok(Some(found)) = admin.quarantine_get(id).await
-        && let Ok(message) = serde_json::from_value::<Quarantined>(found)
-        && message.attributes.contains_key(UNMAPPED_ATTRIBUTE)
-    {
-        Screen::new().say(
-            "warning: the message's source has a mapping, and the body is taken to be mapped \
-             already, including its display flags; pass --mapping if it is not",
-        );
+/// Prepares messages as their ingester would have.
+pub(super) struct Retrier {
+    pub(super) mapping: Option<SourceMapping>,
+    pub(super) objects: Objects,
+}
+
+impl Retrier {
+    /// Retries the message, or `corrected` in its place, and returns the router's response.
+    pub(super) async fn retry(
+        &self,
+        admin: &Admin,
+        id: &str,
+        corrected: Option<Bytes>,
+    ) -> anyhow::Result<Value> {
+        let body = match (&self.mapping, admin.quarantine_get(id).await) {
+            (Some(mapping), found) => {
+                let found = found?.ok_or_else(|| rejected("not_found", &super::missing(id)))?;
+                let message: Quarantined = serde_json::from_value(found)?;
+                let body = match corrected {
+                    Some(corrected) => Some(corrected),
+                    None => self.object_of(&message).await?,
+                };
+                mapped_body(message, body, mapping)?
+            }
+            (None, Ok(Some(found))) => {
+                self.plain_body(serde_json::from_value(found)?, corrected).await?
+            }
+            // The retry reports a missing message or an unavailable store.
+            (None, Ok(None) | Err(_)) => corrected,
+        };
+        Ok(admin.quarantine_retry(id, body).await?)
     }
-    Ok(admin.quarantine_retry(id, body).await?)
+
+    /// Returns the body to retry without a mapping, or `None` for the stored one.
+    async fn plain_body(
+        &self,
+        message: Quarantined,
+        corrected: Option<Bytes>,
+    ) -> Result<Option<Bytes>, WriteError> {
+        if message.attributes.contains_key(UNMAPPED_ATTRIBUTE) {
+            if corrected.is_some() {
+                Screen::new().say(
+                    "warning: the message's source has a mapping, and the body is taken to be \
+                     mapped already, including its display flags; pass --mapping if it is not",
+                );
+            }
+            // The router refuses the stored body, but would take its object to be mapped.
+            return Ok(corrected);
+        }
+        if corrected.is_some() {
+            return Ok(corrected);
+        }
+        let object = self.object_of(&message).await?;
+        Ok(object.map(|object| Objects::unwrapped(&platbook_listing::parser(), object)))
+    }
+
+    /// Fetches the object of a pointer, which a router cannot do.
+    async fn object_of(&self, message: &Quarantined) -> Result<Option<Bytes>, WriteError> {
+        let parser = platbook_listing::parser();
+        let object = self.objects.follow(&parser, message.body.as_bytes()).await;
+        object.map_err(|error| rejected(Code::PointerMissing.as_str(), &error.to_string()))
+    }
 }
 
 /// Returns the body to retry, or `None` for the stored one.

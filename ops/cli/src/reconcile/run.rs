@@ -7,6 +7,7 @@ use anyhow::{Context, ensure};
 use platbook_client::answer::Rejection;
 use platbook_client::internal::replacing;
 use platbook_client::{Client, ClientFlags};
+use platbook_ingest::internal::ComparedCopy;
 use platbook_program::max_deletes::MaxDeletes;
 use platbook_protocol::TimeMs;
 use platbook_protocol::listing::{Listing, Parser};
@@ -20,10 +21,12 @@ use super::compare::{self, Comparison};
 use super::differ::{Difference, Differing};
 use super::repair::Repair;
 use super::report::{self, Repaired};
+use super::scope::Facet;
 use super::sides::{self, ProviderCopy, StoreReader};
 use super::spill::Spill;
 use super::{limit, undo};
 use crate::export::Listings;
+use crate::feed_gaps;
 use crate::input::InputArgs;
 use crate::load::{Loaded, Sending, Stored, now, time};
 use crate::output::OutputArgs;
@@ -168,7 +171,24 @@ pub(crate) async fn run(mut args: ReconcileArgs) -> anyhow::Result<()> {
     }
     screen.end();
     report::print(args.output.format(), &copy.counts, &comparison, repaired.as_ref())?;
-    report::verdict(&args, &comparison, repaired.as_ref())
+    report::verdict(&args, &comparison, repaired.as_ref())?;
+    if is_whole_source(&args, &copy, &comparison) {
+        let id_prefix = copy.id_prefix.as_deref().unwrap_or_default();
+        let id_prefix = (!args.all_sources).then_some(id_prefix);
+        let as_of = args.as_of.unwrap_or_else(|| feed_gaps::written_at(&args.files));
+        feed_gaps::close(&client, ComparedCopy { id_prefix, as_of }).await;
+    }
+    Ok(())
+}
+
+/// Returns whether every listing with the copy's `id_prefix` was compared with a whole record. Only
+/// then can no lost change or delete remain unseen.
+fn is_whole_source(args: &ReconcileArgs, copy: &ProviderCopy, comparison: &Comparison) -> bool {
+    !args.keep_extra
+        && copy.counts.readable > 0
+        && copy.counts.keys == 0
+        && (args.complete || comparison.findings.gap.is_none())
+        && comparison.outside.keys().all(|facet| *facet == Facet::Prefix)
 }
 
 /// Compares the sides, and returns the result with the file that lists the repairs.

@@ -28,6 +28,7 @@ mod interrupted;
 mod late;
 mod list_and_follow;
 mod load;
+mod missed;
 mod new_service;
 mod openapi;
 mod operating;
