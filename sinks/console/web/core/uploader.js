@@ -16,6 +16,8 @@ export class Uploader {
   error;
   /** @type {string | undefined} Text in the mapping's editor that has not been applied. */
   draft;
+  /** @type {number | undefined} The revision at which the load of an older file was confirmed. */
+  confirmed;
   /** The number of actions that are waiting or under way. */
   pending = 0;
   failures = 0;
@@ -64,7 +66,7 @@ export class Uploader {
     return revision + 1;
   }
 
-  /** @param {"load" | "stop" | "discard"} action */
+  /** @param {"load" | "load_older" | "stop" | "discard"} action */
   act(action) {
     this.#enqueue(() => this.#post({ action }));
     scrollTo(0, 0);

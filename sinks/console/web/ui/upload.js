@@ -3,6 +3,7 @@ import { joined, number, percent, plural } from "../core/format.js";
 import { html, inputOf, nothing, repeat } from "../core/html.js";
 import { panel } from "./layout.js";
 import { failure } from "./states.js";
+import { changesView } from "./upload-changes.js";
 import { messagesView, reviewView } from "./upload-review.js";
 
 /** @typedef {import("../core/uploader.js").Uploader} Uploader */
@@ -44,6 +45,7 @@ const ending = (uploader, upload) => {
     ? loadSummary(result)
     : "The load has stopped. The records that it has stored so far remain";
   return html`<p class="notice ${result && !error ? "good" : "warn"}" role="status">${summary}.</p>
+    ${changesView(result, true)}
     ${messagesView(result?.rejected ? { ...upload, error: null } : upload)}<div class="row">
     ${result ? html`<a class="button primary" href="/">Search homes</a>` : html`<button class="primary" @click=${() => uploader.act("load")}>Resume</button>`}
     ${result?.rejected ? html`<a class="button" href="/api/operations/upload/rejects" target="_self">Download the rejections</a>` : nothing}
