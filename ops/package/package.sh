@@ -51,7 +51,7 @@ Version: $version
 Architecture: $arch
 Maintainer: Platbook <platbook@localhost>
 Installed-Size: $(du --summarize --block-size=1K --apparent-size "$tree/usr" | cut --fields=1)
-Depends: $needs
+Depends: ca-certificates, $needs
 Section: database
 Priority: optional
 Description: distributed store for real-estate listings
@@ -60,7 +60,7 @@ Description: distributed store for real-estate listings
  search, valuations, email alerts, a Kafka bridge and a web application.
 END
 echo /etc/platbook/platbook.toml >"$tree/DEBIAN/conffiles"
-install --mode=755 "$here/postinst" "$here/prerm" "$tree/DEBIAN"
+install --mode=755 "$here/postinst" "$here/prerm" "$here/postrm" "$tree/DEBIAN"
 find "$tree" -exec touch --no-dereference --date="@$SOURCE_DATE_EPOCH" {} +
 
 deb="$out/platbook_${version}_$arch.deb" tar="$out/$name.tar.gz"

@@ -70,6 +70,9 @@ fn build_and_unpack(dir: &Path) -> PathBuf {
     assert!(listed.lines().any(|file| file.ends_with("/bin/platbook-sql")), "{listed}");
     let depends = stdout(Command::new("dpkg-deb").args(["--field", deb, "Depends"]));
     assert!(depends.contains("libc6 (>= "), "{depends}");
+    assert!(depends.split(", ").any(|name| name.trim() == "ca-certificates"), "{depends}");
+    let postrm = stdout(Command::new("dpkg-deb").args(["--info", deb, "postrm"]));
+    assert_eq!(postrm, fs::read_to_string(repository().join("ops/package/postrm")).unwrap());
     let version = stdout(Command::new("dpkg-deb").args(["--field", deb, "Version"]));
     let commit = std::env::var("PLATBOOK_COMMIT").unwrap_or_default();
     assert!(version.starts_with(env!("CARGO_PKG_VERSION")), "{version}");
@@ -167,6 +170,25 @@ async fn wait_for(service: &mut Process, address: &str, path: &str, text: &str) 
         if response.status == 200 && body.contains(text) { Ok(()) } else { Err(body) }
     };
     wait::until(&format!("{address}{path}"), TIMEOUT, poll).await.expect("the expected response");
+}
+
+#[test]
+fn removing_the_package_disables_its_units_but_an_upgrade_does_not() {
+    let own = ["platbook.service", "platbook@node.service", "platbook-router.service"];
+    for (action, remaining) in [("upgrade", 3), ("failed-upgrade", 3), ("remove", 0), ("purge", 0)]
+    {
+        let root = tempfile::tempdir().expect("a directory");
+        let wants = root.path().join("etc/systemd/system/multi-user.target.wants");
+        fs::create_dir_all(&wants).expect("a directory");
+        for unit in own.iter().chain(&["ssh.service"]) {
+            std::os::unix::fs::symlink("gone", wants.join(unit)).expect("a link");
+        }
+        let script = repository().join("ops/package/postrm");
+        stdout(Command::new("sh").arg(script).arg(action).env("DPKG_ROOT", root.path()));
+        let is_enabled = |unit: &&str| wants.join(unit).is_symlink();
+        assert_eq!(own.into_iter().filter(is_enabled).count(), remaining, "{action}");
+        assert!(is_enabled(&"ssh.service"), "{action}");
+    }
 }
 
 #[test]
