@@ -31,7 +31,11 @@ pub(crate) struct Supervisor {
     logs: PathBuf,
     /// In the order of their start. A stage depends only on earlier ones.
     stages: Vec<Vec<Process>>,
+    may_start: Box<Condition>,
 }
+
+/// Decides whether the process of the given name may start now.
+type Condition = dyn Fn(&str) -> bool + Send + Sync;
 
 struct Process {
     name: String,
@@ -51,7 +55,15 @@ enum State {
 impl Supervisor {
     /// Creates a supervisor whose processes write to `NAME.log` in the directory `logs`.
     pub(crate) fn new(logs: &Path) -> Supervisor {
-        Supervisor { logs: logs.to_owned(), stages: Vec::new() }
+        Supervisor { logs: logs.to_owned(), stages: Vec::new(), may_start: Box::new(|_| true) }
+    }
+
+    /// Asks `condition` before every start and restart. A refused process keeps waiting.
+    pub(crate) fn start_only_if(
+        &mut self,
+        condition: impl Fn(&str) -> bool + Send + Sync + 'static,
+    ) {
+        self.may_start = Box::new(condition);
     }
 
     /// Starts named processes, which will stop together and before all earlier ones.
@@ -59,7 +71,11 @@ impl Supervisor {
         let mut stage = Vec::new();
         for (name, mut command) in commands {
             let log = self.logs.join(format!("{name}.log"));
-            let state = spawn(&mut command, &log).with_context(|| format!("starting {name}"))?;
+            let state = if (self.may_start)(&name) {
+                spawn(&mut command, &log).with_context(|| format!("starting {name}"))?
+            } else {
+                State::Waiting { until: Instant::now() }
+            };
             let last_failure = String::new();
             stage.push(Process { name, command, log, state, failures: 0, last_failure });
         }
@@ -69,7 +85,7 @@ impl Supervisor {
 
     /// Restarts the processes that are due, and returns what has happened since the last call.
     pub(crate) fn poll(&mut self) -> Vec<String> {
-        self.stages.iter_mut().flatten().filter_map(Process::poll).collect()
+        self.stages.iter_mut().flatten().filter_map(|one| one.poll(&self.may_start)).collect()
     }
 
     /// Supervises the processes until `work` is complete, and logs their exits.
@@ -126,7 +142,7 @@ impl Process {
         }
     }
 
-    fn poll(&mut self) -> Option<String> {
+    fn poll(&mut self, may_start: &Condition) -> Option<String> {
         let name = &self.name;
         if let Err(error) = rotate(&self.log) {
             tracing::debug!(%name, %error, "cannot rotate the log");
@@ -142,7 +158,7 @@ impl Process {
                 let reason = reason.map(|line| format!(": {line}")).unwrap_or_default();
                 format!("{name} exited ({status}){reason}")
             }
-            State::Waiting { until } if Instant::now() < *until => return None,
+            State::Waiting { until } if Instant::now() < *until || !may_start(name) => return None,
             State::Waiting { .. } => match spawn(&mut self.command, &self.log) {
                 Ok(state) => {
                     self.state = state;
@@ -241,6 +257,18 @@ mod tests {
         supervisor.during(created(dir.path().join("second"))).await;
         let error = supervisor.check("a", 1).unwrap_err().to_string();
         assert!(error.starts_with("a exited (exit status: 3): no disk"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn a_refused_process_is_neither_restarted_nor_started() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut supervisor = Supervisor::new(dir.path());
+        supervisor.start(shell(dir.path(), "a", "exit 3")).unwrap();
+        let refusals = dir.path().to_owned();
+        supervisor.start_only_if(move |name| fs::write(refusals.join(name), "").is_err());
+        supervisor.start(shell(dir.path(), "b", "sleep 60")).unwrap();
+        supervisor.during(created(dir.path().join("a"))).await;
+        assert_eq!(supervisor.running().count(), 0);
     }
 
     #[tokio::test]

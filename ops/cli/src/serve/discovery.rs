@@ -14,13 +14,13 @@ use anyhow::{Context, Result, bail};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::installation::GENERATION_VARIABLE;
-use super::{backup, directory};
+use super::{backup, directory, environment};
 use crate::screen::Screen;
 
 /// Names the data directory, for the server and its clients alike.
 pub(super) const VARIABLE: &str = "PLATBOOK_SERVE_DATA";
 /// The data directory of the package's unit.
-const PACKAGED: &str = "/var/lib/platbook/serve";
+pub(super) const PACKAGED: &str = "/var/lib/platbook/serve";
 const CONFIG: &str = "run/admin.toml";
 /// A command that has one of these flags, or its variable, is meant for a particular installation.
 const EXPLICIT: &str = "config router tls bearer-file monitor warehouse search comps alerts";
@@ -73,6 +73,7 @@ pub(crate) fn connect(changes_files: bool) -> Result<()> {
     let config = dir.join(CONFIG);
     // A damaged record must not keep `doctor` from running.
     let generation = backup::generation(&dir).ok().flatten();
+    let variables = environment::missing(&dir);
     let dir = dir.display();
     let text = match fs::read_to_string(&config) {
         Err(error) if error.kind() == ErrorKind::PermissionDenied => {
@@ -85,8 +86,16 @@ pub(crate) fn connect(changes_files: bool) -> Result<()> {
     }
     let program = std::env::current_exe().context("cannot locate this program")?;
     let mut command = std::process::Command::new(&program);
+    match variables {
+        // Platbook's own variables configure the server, not its clients.
+        Ok(all) => {
+            command.envs(all.iter().filter(|(name, _)| !name.starts_with("PLATBOOK_")));
+        }
+        Err(error) if text.contains("s3://") => Screen::new().say(&format!("{error:#}")),
+        Err(_) => {}
+    }
     command.envs(generation.map(|path| (GENERATION_VARIABLE, path)));
-    // After `sudo`, files of root would block the service. A bucket needs the caller's credentials.
+    // After `sudo`, files of root would block the service. A bucket may need the caller's profile.
     let owner = config.metadata()?;
     if changes_files && !text.contains("s3://") && fs::metadata("/proc/self")?.uid() != owner.uid()
     {

@@ -13,8 +13,7 @@ use toml::{Table, Value};
 
 use super::ports::{self, Ports};
 use super::settings::{self, InvalidSettings, Settings};
-use super::upgrade;
-use crate::program::{ALERTS, BACKUP, COMPS, CONSOLE, PULL, SEARCH, SQL, WAREHOUSE};
+use super::{programs, upgrade};
 use crate::screen::Screen;
 use crate::setup::{HOST, Service};
 
@@ -94,7 +93,7 @@ impl Installation {
             "the store in {} is missing; put it back, or restore a backup into a new directory",
             own.path("node")
         );
-        for program in [ALERTS, BACKUP, COMPS, CONSOLE, PULL, SEARCH, SQL, WAREHOUSE] {
+        for program in programs::SERVICES {
             if own.processes.iter().any(|one| program.name.ends_with(one.service.name())) {
                 sibling::find(program.name, program.package)?;
             }

@@ -5,11 +5,13 @@
 //! and certificates. Every server is a child process, which listens on loopback and requires a
 //! certificate; only the console has a public port. Other commands reach them by [`discovery`].
 //! [`backup`], [`upgrade`] and [`handover`] carry the data to a new disk, release or cluster.
+//! The package adds an [`environment`], and may replace the [`programs`] of a running server.
 
 mod backup;
 mod description;
 mod directory;
 pub(crate) mod discovery;
+mod environment;
 mod generated;
 mod handover;
 mod https;
@@ -17,6 +19,7 @@ mod installation;
 mod invitation;
 pub(crate) mod memory;
 mod ports;
+mod programs;
 mod settings;
 mod summary;
 mod trials;
@@ -28,10 +31,12 @@ use std::time::Duration;
 
 use anyhow::Result;
 use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 use self::backup::restore::{self, RestoreArgs};
 use self::directory::Directory;
 use self::installation::{Installation, Stage};
+use self::programs::Programs;
 pub(crate) use self::settings::InvalidSettings;
 use self::settings::Settings;
 pub(crate) use self::upgrade::DERIVED_RETENTION_HOURS;
@@ -67,16 +72,47 @@ pub(crate) struct ServeArgs {
 
 /// Runs `platbook serve` until a signal arrives.
 pub(crate) fn run(args: &ServeArgs, config: Option<&Path>) -> Result<()> {
+    let programs = Programs::find()?;
+    match environment::missing(&args.data) {
+        Ok(variables) if variables.is_empty() => {}
+        // Some of them are flags, which have already been parsed.
+        Ok(variables) => return Err(programs.repeat_with(variables)),
+        // systemd has read the file as root.
+        Err(_) if !args.prepare && std::env::var_os("INVOCATION_ID").is_some() => {}
+        Err(error) => tracing::warn!("{error:#}"),
+    }
     shutdown::serve_on(STOP_MAX, |stop| async move {
         // The directory stays locked until the last process has stopped.
         let directory = Directory::lock(&args.data).await?;
         let mut supervisor = Supervisor::new(&directory.path().join("logs"));
+        // A signal cancels this token too.
+        let interrupt = stop.child_token();
+        supervisor.start_only_if(is_unchanged(programs.clone(), interrupt.clone()));
         let serving = serve(args, config, directory.path(), &mut supervisor);
-        let ended = stop.run_until_cancelled(Box::pin(serving)).await;
+        let ended = interrupt.run_until_cancelled(Box::pin(serving)).await;
         supervisor.stop(STAGE_STOP_MAX).await;
+        if ended.is_none() && stop.run_until_cancelled(programs.settle()).await.is_some() {
+            return Err(programs.restart());
+        }
         anyhow::ensure!(ended.is_some() || !args.prepare, "interrupted");
         ended.unwrap_or(Ok(()))
     })
+}
+
+/// Returns the condition for starting a process. Once it fails, the server is interrupted.
+fn is_unchanged(
+    programs: Programs,
+    interrupt: CancellationToken,
+) -> impl Fn(&str) -> bool + Send + Sync {
+    move |name| {
+        if !interrupt.is_cancelled() && programs.have_changed() {
+            tracing::warn!(
+                "the programs have changed; restarting the whole server to start {name}"
+            );
+            interrupt.cancel();
+        }
+        !interrupt.is_cancelled()
+    }
 }
 
 async fn serve(

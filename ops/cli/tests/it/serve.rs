@@ -28,6 +28,11 @@ fn a_bucket_that_was_added_later_restores_the_server_despite_mistakes() {
 }
 
 #[test]
+fn the_programs_of_a_running_server_change_together_and_only_after_an_exit() {
+    run("tests/python/replaced_programs.py", Path::new(env!("CARGO_BIN_EXE_platbook")));
+}
+
+#[test]
 fn the_guide_leads_from_the_package_through_a_lost_disk_to_three_nodes() {
     let dir = tempfile::tempdir().expect("a directory");
     run("tests/python/journey.py", &install(dir.path()));

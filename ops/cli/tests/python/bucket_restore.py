@@ -14,6 +14,9 @@ from rigs.served import Server
 BACKUP = "s3://vault/platbook"
 LISTINGS = 20
 server = Server(Path(sys.argv[2]), Path(sys.argv[1]))
+# The layout of the package, in which commands find the bucket's keys by themselves.
+server.data = server.work / "var/lib/platbook/serve"
+KEYS = server.work / "etc/platbook/serve.env"
 SERVE = ["serve", f"--data={server.data}", "--prepare"]
 RESTORE = [f"--restore={BACKUP}", "--recovery-key=recovery.key"]
 
@@ -28,7 +31,7 @@ def inbox() -> str:
 
 
 def start_without_backup() -> set[str]:
-    server.data.mkdir()
+    server.data.mkdir(parents=True)
     (server.data / "serve.toml").write_text("[warehouse]\nevery = 2\n[backup]\nevery = 1\n")
     server.start()
     server.sign_in("admin@example.com")
@@ -46,7 +49,9 @@ def main() -> None:
     port = free_port()
     ThreadedMotoServer("127.0.0.1", port, verbose=False).start()
     endpoint = f"http://127.0.0.1:{port}"
-    server.env |= {"AWS_ENDPOINT_URL": endpoint, "AWS_ACCESS_KEY_ID": "x", "AWS_SECRET_ACCESS_KEY": "x", "AWS_REGION": "us-east-1"}
+    server.env |= {"AWS_ENDPOINT_URL": endpoint}
+    KEYS.parent.mkdir(parents=True)
+    KEYS.write_text('# The bucket\nAWS_ACCESS_KEY_ID=x\nAWS_SECRET_ACCESS_KEY="x"\nAWS_REGION=us-east-1\n')
     s3 = boto3.client("s3", "us-east-1", endpoint_url=endpoint, aws_access_key_id="x", aws_secret_access_key="x")
     s3.create_bucket(Bucket="vault")
 

@@ -64,6 +64,8 @@ if [ -d "$server/run" ]; then
         move "$server/$part" "$lib/$part"
     done
     # @NAMED@
+    # Every service is in the group platbook, but only some may have these secrets.
+    [ ! -e "$etc/serve.env" ] || chmod go= "$etc/serve.env"
     for service in $services; do
         user=platbook-$service
         unit=$user.service
