@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use crate::scripted::{Call, Reply, json};
 use crate::setup::{Setup, all_done, keys, quarantined};
@@ -125,5 +126,27 @@ async fn a_refusal_counts_against_a_message_only_once_its_bucket_serves_another(
     assert_eq!(keys(&setup.lines("/v1/listings")), ["1".to_string()].into());
     assert_eq!(setup.lines("/v1/quarantine").len(), 1);
     assert_eq!(running.metric("platbook_ingest_objects_refused").await, 0.0);
+    setup.end(running).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_pointer_to_a_refusing_bucket_is_quarantined_before_it_expires() {
+    // The queue keeps a message for four days.
+    let age = Duration::from_secs(3 * 24 * 60 * 60);
+    let setup = Setup::with_age(age, ServeConfig::default(), async |call| match &*call.path {
+        "/v1/quarantine" => quarantined(&call),
+        _ => refusal(&call, 403, "AccessDenied"),
+    })
+    .await;
+    setup.send(&[pointer("1")]).await;
+    let objects = setup.router.url.clone();
+    let running = setup
+        .ingest(|config| {
+            config.s3_endpoint_url = Some(objects);
+            config.failures_max = 1;
+        })
+        .await;
+    setup.until_empty().await;
+    assert_eq!(setup.lines("/v1/quarantine").len(), 1);
     setup.end(running).await;
 }

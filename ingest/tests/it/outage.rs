@@ -1,5 +1,7 @@
 //! Tests how a store outage affects the messages in the queue.
 
+use std::time::Duration;
+
 use crate::scripted::{Call, Reply, json};
 use crate::setup::{Setup, TIMEOUT, key_of, keys, lines_of, upsert};
 use platbook_ingest::config::ServeConfig;
@@ -53,5 +55,23 @@ async fn an_unavailable_shard_does_not_block_messages_for_other_shards() {
     tokio::time::timeout(TIMEOUT, given_back).await.expect("excess messages are returned");
     assert!(running.metric("platbook_ingest_messages_retrying").await <= 10.0);
     assert_eq!(keys(&setup.lines("/v1/listings")).len(), 60);
+    setup.end(running).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backlog_as_old_as_the_retention_is_a_possible_loss_even_without_checkpoints() {
+    let retention = Duration::from_secs(4 * 24 * 60 * 60);
+    let setup =
+        Setup::with_age(retention, ServeConfig::default(), async |call| half_is_away(&call)).await;
+    setup.send(&[upsert(2)]).await;
+    let running = setup.ingest(|_| {}).await;
+    let source = platbook_watch::internal::queue_source(&setup.queue_url);
+    let gap = format!("platbook_ingest_queue_gap{{source=\"{source}\"}}");
+    let page = running.until_metric(&gap, 1.0).await;
+    assert!(page.contains("may have expired unread"), "{page}");
+    running.until_metric("platbook_ingest_gap_store_unavailable", 1.0).await;
+    let limit = running.metric("platbook_ingest_queue_retention_seconds").await;
+    assert_eq!(limit, retention.as_secs_f64());
+    assert!(running.metric("platbook_ingest_queue_unread_seconds").await >= limit);
     setup.end(running).await;
 }

@@ -11,6 +11,8 @@ use platbook_ingest::error::{IngestError, ServeError};
 use platbook_ingest::feed::Server;
 use platbook_ingest::internal::Policy;
 use platbook_ingest::queue::{Depth, QueueClient};
+use platbook_protocol::TimeMs;
+use platbook_server::Clock;
 use platbook_watch::internal::Awaited;
 use serde_json::{Value, json as value};
 use tokio::task::JoinHandle;
@@ -38,7 +40,18 @@ impl Setup {
         S: Fn(Call) -> F + Send + Sync + 'static,
         F: Future<Output = Reply> + Send + 'static,
     {
-        let server = Server::bind(ServeConfig { listen: any_port(), ..faults }).await;
+        Setup::with_age(Duration::ZERO, faults, script).await
+    }
+
+    /// Like [`Setup::new`], but every message seems to have waited for `age` when it is sent.
+    pub(crate) async fn with_age<S, F>(age: Duration, faults: ServeConfig, script: S) -> Setup
+    where
+        S: Fn(Call) -> F + Send + Sync + 'static,
+        F: Future<Output = Reply> + Send + 'static,
+    {
+        let system = Clock::system();
+        let clock = Clock::from_fn(move || TimeMs(system.steady().0 - age.as_millis() as u64));
+        let server = Server::bind_with(ServeConfig { listen: any_port(), ..faults }, clock).await;
         let server = server.expect("binds");
         let queue_url = format!("http://{}/000000000000/listings", server.local_addr());
         let stop_feed = CancellationToken::new();
