@@ -3,11 +3,13 @@
 use super::columns::normalise;
 use super::row::cells;
 
-const SUMMARIES: &str = "total totals grandtotal subtotal sum count average averages avg mean median min minimum max \
-     maximum";
+const SUMMARIES: &str = "\
+    total totals grandtotal subtotal sum count average averages avg mean median min minimum max \
+    maximum";
 /// The units that are assumed anyway, and descriptions of formats.
-const USUAL_UNITS: &str = "$ usd us$ dollars sqft sf ft2 ft² squarefeet $/sqft $/sf % # count number text id date days \
-     year years y/n mm/dd/yyyy yyyy-mm-dd yyyy deg degrees";
+const USUAL_UNITS: &str = "\
+    $ usd us$ dollars sqft sf ft2 ft² squarefeet $/sqft $/sf % # count number text id date days \
+    year years y/n mm/dd/yyyy yyyy-mm-dd yyyy deg degrees";
 const OTHER_UNITS: &str =
     "m2 m² sqm acres ac ha hectares $000 $000s $k thousands $/mo $/month $/yr $/year dd/mm/yyyy";
 /// A longer cell is neither a label nor a unit.

@@ -82,7 +82,7 @@ fn named_period(words: &Words, known: &[&str]) -> Option<Option<Frequency>> {
     }
 }
 
-/// Returns the median of the positive amounts in a column, or `None` unless most values are amounts.
+/// Returns the median of the positive amounts in a column, if most of its values are amounts.
 fn typical_amount(column: &Column) -> Option<f64> {
     let amounts: Vec<f64> =
         column.examples.iter().filter_map(|text| period::amount(text)).collect();
