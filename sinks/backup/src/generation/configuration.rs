@@ -40,6 +40,9 @@ pub(crate) struct Plan {
     dir: PathBuf,
     /// Absolute, or relative to `dir`.
     files: Vec<String>,
+    /// Like `files`, but a service may create them later.
+    #[serde(default)]
+    optional_files: Vec<String>,
 }
 
 /// The decrypted copy.
@@ -62,7 +65,9 @@ impl Plan {
 
     fn bundle(&self) -> Result<Bundle> {
         let mut files = BTreeMap::new();
-        for name in &self.files {
+        // Any other error is reported below, so that it cannot drop a file from the copy.
+        let may_exist = |name: &&String| !matches!(self.dir.join(name).try_exists(), Ok(false));
+        for name in self.files.iter().chain(self.optional_files.iter().filter(may_exist)) {
             let mut bytes = Vec::new();
             std::fs::File::open(self.dir.join(name))
                 .and_then(|file| file.take(SEALED_BYTES_MAX).read_to_end(&mut bytes))
@@ -173,8 +178,13 @@ mod tests {
     #[tokio::test]
     async fn the_copy_is_rewritten_only_if_it_is_outdated_or_damaged() {
         let dir = tempfile::tempdir().unwrap();
-        let files = vec!["a".to_string()];
-        let plan = Plan { generation: "".into(), key: "k".into(), dir: dir.path().into(), files };
+        let plan = Plan {
+            generation: "".into(),
+            key: "k".into(),
+            dir: dir.path().into(),
+            files: vec!["a".into()],
+            optional_files: vec!["b".into()],
+        };
         let store: Store = Arc::new(InMemory::new());
         assert!(plan.store(&store).await.is_err(), "a file is missing");
         let round = async |text: &str| {
@@ -188,6 +198,9 @@ mod tests {
         round("two").await;
         store.put(&FILE.into(), "".into()).await.unwrap();
         round("two").await;
+        std::fs::write(dir.path().join("b"), "later").unwrap();
+        round("two").await;
+        assert!(fetch(&store, "k").await.unwrap().unwrap().files.contains_key("b"));
     }
 
     #[test]

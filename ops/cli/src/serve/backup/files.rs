@@ -14,6 +14,8 @@ use crate::serve::{directory, settings, upgrade};
 use crate::setup::edit_strings;
 
 const OWN: [&str; 5] = [settings::FILE, upgrade::FILE, "ca/ca.crt", "ca/ca.key", "ca/session.key"];
+/// The console writes this file with the first upload.
+pub(super) const SAVED_MAPPINGS: &str = "uploads/mappings.json";
 /// Admits mappings, tokens and certificates. The copy is read back three times a minute.
 const FILE_BYTES_MAX: u64 = 256 << 10;
 

@@ -156,7 +156,10 @@ pub(super) async fn finish(installation: &Installation) -> Result<()> {
     create_history(dir, installation.generation.as_deref())?;
     let Some(claim) = &mut record.claim else { return Ok(()) };
     let files = files::select(dir, &installation.file);
-    let plan = json!({"generation": claim.path(), "key": record.key, "dir": dir, "files": files});
+    let plan = json!({
+        "generation": claim.path(), "key": record.key, "dir": dir, "files": files,
+        "optional_files": [files::SAVED_MAPPINGS],
+    });
     directory::write(&dir.join("run"), PLAN.trim_start_matches("run/"), &plan.to_string())?;
     if claim.is_finished {
         return Ok(());
