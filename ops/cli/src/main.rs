@@ -34,6 +34,7 @@ mod recover;
 mod repair_clock;
 mod republish;
 mod sales;
+mod scope;
 mod screen;
 mod serve;
 mod servers;

@@ -26,6 +26,7 @@ use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::task::block_in_place;
 
+use super::absent::Presence;
 use super::batch::{self, Batch, rejection};
 use super::change::Facts;
 use super::other_keys::{NewRecord, OtherKeys};
@@ -33,7 +34,6 @@ use super::read::{Chunk, Row};
 use super::repeats::{Key, key};
 use super::stored::Stored;
 use super::tally::{Accepted, Counts, Precedence, Tally, Versions};
-use crate::reconcile::Presence;
 use crate::screen::counted;
 
 /// The number of keys of one load whose last record is remembered. They take about 100 MB.

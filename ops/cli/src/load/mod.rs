@@ -7,12 +7,13 @@
 //! but sends nothing.
 //!
 //! The guard also keeps a [`tally`] of each listing's [`change`]. It stops an input that is
-//! [`older`] than the store, and is reported with the absent offers as the [`outlook`]. It also
-//! stops an input whose homes are stored under [`other_keys`].
+//! [`older`] than the store, and is reported with the [`absent`] offers as the [`outlook`]. It
+//! also stops an input whose homes are stored under [`other_keys`].
 //!
 //! [`survey`] records how the listing model interprets the first records. [`census`] counts what
 //! all of them are, and [`coverage`] which fields they have.
 
+mod absent;
 mod batch;
 mod census;
 mod change;

@@ -4,9 +4,10 @@ use platbook_source::internal::Completeness;
 use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 
+use super::absent::Absence;
 use super::guard::Guard;
 use super::tally::Counts;
-use crate::reconcile::Absence;
+use crate::screen::counted;
 
 /// The number of absent offers whose IDs are shown.
 const EXAMPLES: usize = 3;
@@ -113,12 +114,12 @@ impl Outlook {
     pub(super) fn advice(&self) -> Vec<String> {
         let Some(changes) = &self.changes else { return Vec::new() };
         let absent = changes.absent.filter(|count| *count > 0).map(|count| {
-            let ids: Vec<_> = changes.absent_examples.iter().map(|id| format!("{id:?}")).collect();
-            let more = if count > ids.len() as u64 { ", ..." } else { "" };
-            let (offers, stay) = if count == 1 { ("offer is", "stays") } else { ("offers are", "stay") };
+            let ids = changes.absent_examples.iter().map(|id| format!("{id:?}"));
+            let more = (count > EXAMPLES as u64).then(|| "...".to_string());
             format!(
-                "{count} stored {offers} absent from the input ({}{more}), and {stay} on the market",
-                ids.join(", ")
+                "{} absent from the input ({}); a load leaves such homes on the market",
+                counted(count, "stored offer is", "stored offers are"),
+                Vec::from_iter(ids.chain(more)).join(", ")
             )
         });
         changes.counts.advice().into_iter().chain(absent).collect()

@@ -14,9 +14,9 @@ use platbook_source::internal::replacement::{
 use super::differ::{Difference, Differing, Part, Sides};
 use super::repair::hash;
 use super::run::ReconcileArgs;
-use super::scope::{Facet, STAGES, Scope};
 use super::sides::{ProviderCopy, StoreReader};
 use super::spill::{PARTS, Side, Spill, Spilled};
+use crate::scope::{Facet, STAGES, Scope};
 
 /// The number of IDs that a message shows.
 const EXAMPLES: usize = 3;

@@ -2,13 +2,10 @@
 //!
 //! [`mod@run`] drives a partitioned hash join. [`sides`] reads both sides into the partitions of
 //! [`spill`], which fit in memory, and [`differ`] joins each pair. [`compare`] classifies the
-//! listings, within the [`scope`] of the copy, and [`report`] prints the result. With `--apply`,
-//! the differences are recorded in [`changes`] and checked against the delete [`limit`]. The
-//! [`undo`] file is complete before [`repair`] writes to the store.
-//!
-//! [`absent`] applies the same scope to the input of a load.
+//! listings, within the [scope](crate::scope) of the copy, and [`report`] prints the result. With
+//! `--apply`, the differences are recorded in [`changes`] and checked against the delete [`limit`].
+//! The [`undo`] file is complete before [`repair`] writes to the store.
 
-mod absent;
 mod changes;
 mod compare;
 mod differ;
@@ -16,12 +13,10 @@ mod limit;
 mod repair;
 mod report;
 mod run;
-mod scope;
 mod sides;
 mod spill;
 #[cfg(test)]
 mod tests;
 mod undo;
 
-pub(crate) use absent::{Absence, Presence};
 pub(crate) use run::{ReconcileArgs, run};

@@ -21,7 +21,6 @@ use super::compare::{self, Comparison};
 use super::differ::{Difference, Differing};
 use super::repair::Repair;
 use super::report::{self, Repaired};
-use super::scope::Facet;
 use super::sides::{self, ProviderCopy, StoreReader};
 use super::spill::Spill;
 use super::{limit, undo};
@@ -30,6 +29,7 @@ use crate::feed_gaps;
 use crate::input::InputArgs;
 use crate::load::{Loaded, Sending, Stored, now, time};
 use crate::output::OutputArgs;
+use crate::scope::Facet;
 use crate::screen::Screen;
 
 /// How long to retry one request of the repair.

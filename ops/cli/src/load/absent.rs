@@ -1,4 +1,4 @@
-//! Finds the stored offers that the input of a load lacks, by the rules of [`Scope`].
+//! Finds the stored offers that the input of a load lacks, by the [`Scope`] of `reconcile`.
 //!
 //! A load has already joined its records with their stored listings, so [`Presence`] only remembers
 //! their keys, and the store is then searched for other ones. The search reads a bounded multiple
@@ -8,18 +8,17 @@ use std::collections::{BTreeSet, HashSet};
 
 use anyhow::Context;
 use platbook_client::{Client, ListingId};
-use platbook_listing::Status;
+use platbook_listing::{Field, Status};
+use platbook_program::spill::{PARTITIONS, Spill, SpillWriter};
 use platbook_protocol::listing::Parser;
 use platbook_protocol::{TimeMs, Zip};
-use platbook_source::internal::Completeness;
-use platbook_source::internal::replacement::{Columns, Profile, label};
+use platbook_source::internal::replacement::{Columns, PROFILE_BYTES, Profile, label};
+use platbook_source::internal::{Completeness, as_listing};
 use tokio::task::block_in_place;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::scope::{STAGES, Scope};
-use super::sides::listing;
-use super::spill::{PARTS, Side, Spill, Spilled};
 use crate::export::Listings;
+use crate::scope::{STAGES, Scope};
 
 /// The number of keys that are remembered, in a table of 72 MiB.
 const KEYS_MAX: usize = 7_000_000;
@@ -40,8 +39,16 @@ fn is_offer(profile: &Profile) -> bool {
     offers.into_iter().any(|status| label(status.name()) == profile.status)
 }
 
+fn read_all(
+    listings: &Spill<PROFILE_BYTES>,
+    mut visit: impl FnMut(String, &Profile),
+) -> anyhow::Result<()> {
+    (0..PARTITIONS)
+        .try_for_each(|part| listings.read(part, |id, bytes| visit(id, &Profile::decode(&bytes))))
+}
+
 /// What the records of an input say about its coverage.
-pub(crate) struct Presence {
+pub(super) struct Presence {
     /// The `id_prefix` of the mapping, or `None` without one.
     id_prefix: Option<String>,
     scope: Scope,
@@ -58,35 +65,33 @@ pub(crate) struct Presence {
 }
 
 /// The result of a search.
-pub(crate) enum Absence {
+pub(super) enum Absence {
     Found(Box<AbsentOffers>),
     /// Why nothing can be said, as a clause.
     Unknown(String),
 }
 
 /// The offers of the input's source that it covers, but does not have.
-pub(crate) struct AbsentOffers {
+pub(super) struct AbsentOffers {
     scope: Scope,
     /// The stored listings that the input lacks, whether or not it covers them.
-    lacking: Option<Spilled>,
-    pub(crate) count: u64,
+    lacking: Option<Spill<PROFILE_BYTES>>,
+    pub(super) count: u64,
 }
 
 impl AbsentOffers {
     /// Visits the ID and the profile of each listing that `reconcile` calls extra. Blocks.
     fn for_each_extra(&self, mut visit: impl FnMut(String, &Profile)) -> anyhow::Result<()> {
         let Some(lacking) = &self.lacking else { return Ok(()) };
-        (0..PARTS).try_for_each(|part| {
-            lacking.read(part, |id, side| {
-                if self.scope.excluding(&id, &side.profile).is_none() {
-                    visit(id, &side.profile);
-                }
-            })
+        read_all(lacking, |id, profile| {
+            if self.scope.excluding(&id, profile).is_none() {
+                visit(id, profile);
+            }
         })
     }
 
     /// Visits the ID of each offer. Blocks.
-    pub(crate) fn for_each(&self, mut visit: impl FnMut(String)) -> anyhow::Result<()> {
+    pub(super) fn for_each(&self, mut visit: impl FnMut(String)) -> anyhow::Result<()> {
         self.for_each_extra(|id, profile| {
             if is_offer(profile) {
                 visit(id);
@@ -101,7 +106,7 @@ struct Search<'a> {
     parser: Parser,
     reads_left: u64,
     /// Its files are created only when they are needed.
-    lacking: Option<Spill>,
+    lacking: Option<SpillWriter<PROFILE_BYTES>>,
 }
 
 impl Search<'_> {
@@ -117,7 +122,7 @@ impl Search<'_> {
     }
 
     fn add(&mut self, line: &[u8]) -> anyhow::Result<()> {
-        let Some(listing) = listing(&self.parser, line) else { return Ok(()) };
+        let Some(listing) = as_listing(&self.parser, line) else { return Ok(()) };
         let id = listing.id.as_str();
         let prefix = self.presence.id_prefix.as_deref();
         if self.presence.keys.contains(&hash(id)) || !id.starts_with(prefix.unwrap_or_default()) {
@@ -126,9 +131,9 @@ impl Search<'_> {
         let profile = Profile::of_stored(id, &listing.body, &Columns::default(), prefix.is_some());
         let lacking = match &mut self.lacking {
             Some(lacking) => lacking,
-            None => self.lacking.insert(Spill::try_new(&std::env::temp_dir())?),
+            None => self.lacking.insert(SpillWriter::create(&std::env::temp_dir())?),
         };
-        lacking.put(id, Side { digest: None, profile, is_deleted: false })
+        lacking.push(id, profile.encode())
     }
 
     /// Reads the whole store, and returns whether it was within the limit.
@@ -162,7 +167,7 @@ impl Search<'_> {
 }
 
 impl Presence {
-    pub(crate) fn new(id_prefix: Option<String>) -> Presence {
+    pub(super) fn new(id_prefix: Option<String>) -> Presence {
         Presence {
             scope: Scope::new(id_prefix.clone()),
             id_prefix,
@@ -178,12 +183,12 @@ impl Presence {
 
     /// Adds a key that the input mentions, so that its listing is not absent. Returns whether it is
     /// the first mention.
-    pub(crate) fn add_key(&mut self, id: &ListingId) -> bool {
+    pub(super) fn add_key(&mut self, id: &ListingId) -> bool {
         self.keys.len() < KEYS_MAX && self.keys.insert(hash(id.as_str()))
     }
 
     /// Adds a record, whether or not the load accepts it, and the listing that it would replace.
-    pub(crate) fn add(
+    pub(super) fn add(
         &mut self,
         id: &ListingId,
         zip: Zip,
@@ -206,7 +211,7 @@ impl Presence {
     /// # Errors
     ///
     /// Fails if the store cannot be read, or the temporary files cannot be written.
-    pub(crate) async fn find_absent(
+    pub(super) async fn find_absent(
         self,
         client: &Client,
         completeness: &Completeness,
@@ -230,21 +235,18 @@ impl Presence {
                 return unknown(TOO_SMALL);
             }
         }
-        let lacking = search.lacking.map(Spill::finish).transpose()?;
+        let lacking = search.lacking.map(SpillWriter::finish).transpose()?;
         block_in_place(|| self.classify(lacking, &findings.filtered))
     }
 
     fn classify(
         mut self,
-        lacking: Option<Spilled>,
-        filtered: &[platbook_listing::Field],
+        lacking: Option<Spill<PROFILE_BYTES>>,
+        filtered: &[Field],
     ) -> anyhow::Result<Absence> {
         if let Some(lacking) = &lacking {
             for stage in STAGES {
-                for part in 0..PARTS {
-                    lacking
-                        .read(part, |id, side| self.scope.on_absent(stage, &id, &side.profile))?;
-                }
+                read_all(lacking, |id, profile| self.scope.on_absent(stage, &id, profile))?;
                 stage.iter().for_each(|facet| self.scope.decide(*facet, filtered));
             }
         }

@@ -19,7 +19,7 @@ const SHARE_FACTOR: u128 = 4;
 
 /// A property by which a copy may be limited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Facet {
+pub(crate) enum Facet {
     Prefix,
     Origin,
     System,
@@ -33,7 +33,7 @@ pub(super) enum Facet {
 const FACETS: usize = 8;
 /// The facets in the order in which they are applied. Each stage counts only the listings that the
 /// earlier ones have left inside the copy.
-pub(super) const STAGES: [&[Facet]; 3] = [
+pub(crate) const STAGES: [&[Facet]; 3] = [
     &[Facet::Prefix, Facet::Origin, Facet::System],
     &[Facet::KeyForm, Facet::Stem],
     &[Facet::Status, Facet::PropertyType, Facet::Zip],
@@ -41,12 +41,12 @@ pub(super) const STAGES: [&[Facet]; 3] = [
 
 impl Facet {
     /// Returns whether the facet tells sources apart, rather than parts of one source.
-    pub(super) fn is_source(self) -> bool {
+    pub(crate) fn is_source(self) -> bool {
         self <= Facet::KeyForm
     }
 
     /// The name in messages.
-    pub(super) fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Facet::Prefix => "id_prefix",
             Facet::Origin => "originating system",
@@ -108,7 +108,7 @@ impl Tally {
 
 /// What a copy covers.
 #[derive(Debug, Default)]
-pub(super) struct Scope {
+pub(crate) struct Scope {
     /// The `id_prefix` of the mapping, or `None` without one.
     id_prefix: Option<String>,
     present: [Tally; FACETS],
@@ -118,7 +118,7 @@ pub(super) struct Scope {
 }
 
 impl Scope {
-    pub(super) fn new(id_prefix: Option<String>) -> Scope {
+    pub(crate) fn new(id_prefix: Option<String>) -> Scope {
         Scope { id_prefix, ..Scope::default() }
     }
 
@@ -139,7 +139,7 @@ impl Scope {
     }
 
     /// Counts a record of the copy, which may be only a key, and the stored listing with its ID.
-    pub(super) fn on_record(
+    pub(crate) fn on_record(
         &mut self,
         id: &str,
         record: &Profile,
@@ -175,7 +175,7 @@ impl Scope {
     }
 
     /// Counts a stored listing that the copy lacks, unless an earlier stage has excluded it.
-    pub(super) fn on_absent(&mut self, stage: &[Facet], id: &str, stored: &Profile) {
+    pub(crate) fn on_absent(&mut self, stage: &[Facet], id: &str, stored: &Profile) {
         if self.excluding(id, stored).is_none() {
             for &facet in stage {
                 let group = self.group(facet, id, stored);
@@ -186,7 +186,7 @@ impl Scope {
 
     /// Decides whether the copy is limited by a facet, once all listings have been counted for it.
     /// `filtered` are the fields on which the copy's query is known to filter.
-    pub(super) fn decide(&mut self, facet: Facet, filtered: &[Field]) {
+    pub(crate) fn decide(&mut self, facet: Facet, filtered: &[Field]) {
         let (present, absent) = (&self.present[facet as usize], &self.absent[facet as usize]);
         let all = u128::from(present.total + absent.total);
         let is_inside = |group: &u32, has: u64| {
@@ -209,7 +209,7 @@ impl Scope {
     }
 
     /// Returns the first facet that puts a stored listing outside the copy.
-    pub(super) fn excluding(&self, id: &str, stored: &Profile) -> Option<Facet> {
+    pub(crate) fn excluding(&self, id: &str, stored: &Profile) -> Option<Facet> {
         STAGES.into_iter().flatten().copied().find(|facet| {
             let inside = self.inside[*facet as usize].as_ref();
             inside.is_some_and(|inside| !inside.contains(&self.group(*facet, id, stored)))
