@@ -19,7 +19,22 @@ interface Sources {
   quarantine: Part<Quarantine>;
 }
 
+interface LoadChanges {
+  new: number;
+  cheaper: number;
+  sold: number;
+  reopened: number;
+  erased_sales: number;
+  is_older: boolean;
+  absent: number | null;
+  absent_examples: string[];
+  absent_unknown?: string;
+}
+
 interface LoadReport {
+  /** A report that an earlier release has stored has neither these nor `not_compared`. */
+  changes?: LoadChanges;
+  not_compared?: string;
   lines: number;
   rejected: number;
   stale: number;

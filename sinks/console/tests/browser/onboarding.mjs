@@ -117,16 +117,78 @@ describe("an empty installation", () => {
     await press(page, "Discard");
   });
 
+  it("says what a file would change, and loads an older one only if that is confirmed", async () => {
+    const week = (...states) =>
+      `MLS #,Zip,Status,List Price\n${states.map((state, n) => `w${n},97035,${state}\n`).join("")}`;
+    const [offer, sale] = ["Active,500000", "Closed,500000"];
+    const first = week(...Array(12).fill(offer));
+    const figures = async () =>
+      (await page.locator(".upload-changes dd:not(.note)").allInnerTexts()).join(" ");
+    const load = async (count) => {
+      await press(page, `Load ${count} records`);
+      await see(page, `Loaded ${count} of ${count} records.`);
+    };
+    await choose("week-1.csv", first);
+    await load(12);
+    await press(page, "Done");
+
+    await choose(
+      "week-2.csv",
+      week(...Array(5).fill(sale), "Active,480000", ...Array(4).fill(offer)),
+    );
+    await see(page, /2 stored offers are absent/);
+    // New, cheaper, sold, reopened and absent.
+    assert.equal(await figures(), "0 1 5 0 2");
+    await load(10);
+    assert.equal(await figures(), "0 1 5 0 2");
+    await press(page, "Done");
+
+    await choose("week-1.csv", first);
+    await see(page, "Loading it would reopen 5 sold homes");
+    assert(await page.getByRole("button", { name: "Load 12 records" }).isDisabled());
+    assert.doesNotMatch(await page.locator("main").innerText(), /--allow-older/);
+    await audit(page, "upload-older");
+    await page.getByLabel("Load this older file anyway").check();
+    await load(12);
+    assert.equal(await figures(), "0 0 0 5 0");
+    assert.equal((await stored("w0")).Status, "Active");
+    await press(page, "Done");
+  });
+
   it("points out a column of taxes, and counts the taxes and the fees", async () => {
     const rows = "t1,97218,Active,455000,3800,\nt2,97218,Active,460000,,250\n";
     await choose("costs.csv", `ListingKey,Zip,Status,ListPrice,TAXES,HOA/MONTH\n${rows}`);
     const coverage = (hasText) => page.locator(".field-coverage li", { hasText });
+    await see(coverage("Property tax"), "50%");
+    await pick("Column for Property tax", "Automatic");
     await see(page, "If the column “TAXES” holds it");
     await see(coverage("Property tax"), /^0%$/);
     await see(coverage("HOA fee"), "50%");
-    await pick("Column for Property tax per year", "TAXES");
+    await pick("Column for Property tax", "TAXES");
     await see(coverage("Property tax"), "50%");
     assert.equal(await page.getByText("If the column “TAXES”").count(), 0);
+    await press(page, "Discard");
+  });
+
+  it("reads a pool and a lot from any column, and keeps the IDs of stored homes", async () => {
+    const header = "ML#,Zip,Status,ListPrice,Address,Swim,Grounds\n";
+    await choose("yard.csv", `${header}y1,97218,Active,455000,3 Sample Way,Y,0.5\n`);
+    const row = (hasText) => page.locator(".mapping-fields tr", { hasText });
+    await see(page, "The whole file has been checked");
+    await pick("Column for Pool, yes or no", "Swim");
+    await see(row("Pool, yes or no"), "100%");
+    await pick("Column for Lot size", "Grounds");
+    await see(row("Lot size"), "21780 sq ft");
+    await press(page, "Discard");
+    await choose("again.csv", MANUAL.match(/```csv\n(.*?)```/s)[1]);
+    await see(page, "The whole file has been checked");
+    await page.getByLabel("ID prefix").fill("x-");
+    await page.keyboard.press("Tab");
+    await see(page.getByRole("alert"), "already stored under other keys");
+    assert.doesNotMatch(await page.locator("main").innerText(), / --[a-z]/);
+    await press(page, "Use the stored IDs");
+    await see(page, "The whole file has been checked");
+    assert.equal(await page.getByLabel("ID prefix").inputValue(), "");
     await press(page, "Discard");
   });
 
@@ -187,7 +249,7 @@ describe("an empty installation", () => {
     await see(page, "Loaded 300 of 300 records.");
     assert.equal((await stored("m299")).Filler.length, 4000);
     await press(page, "Done");
-    await until(() => `${readdirSync(`${dir}/uploads`)}` === "uploads.json");
+    await until(() => `${readdirSync(`${dir}/uploads`).sort()}` === "mappings.json,uploads.json");
   });
 
   it("shows the freshness of a queue and its held-back messages", async () => {

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { it } from "node:test";
-import { isGuess, unclearFlags, withEntry } from "../../web/core/mapping.js";
+import { withoutFlags } from "../../web/core/load-advice.js";
+import { isGuess, lotUnit, storedKeys, unclearFlags, withEntry } from "../../web/core/mapping.js";
 import { ignoredCosts } from "../../web/core/upload-costs.js";
 
 const TEXT = '[fields]\n# area = "/No"\narea = "/A" # guess: 9\n\n[units]\narea = 1000 # kept\n';
@@ -36,4 +37,28 @@ it("points out an unused column only if it sounds like a cost that is missing", 
   const named = (columns) => `${ignoredCosts(columns)}`.match(/(?<=“).*?(?=”)/g);
   assert.deepEqual(named(unused), ["TAXES", "Condo Fee"]);
   assert.deepEqual(named([...unused, column("HOA", "AssociationFee")]), ["TAXES"]);
+});
+
+it("takes the unit of a lot from the name of its column, or else from the sizes", () => {
+  const unit = (pointer, ...examples) => lotUnit({ pointer, examples });
+  assert.deepEqual(
+    [unit("/lot_sqft", "0"), unit("/Acres", "80"), unit("/Land", "0.2"), unit("/Land", "7,000")],
+    ["square feet", "acres", "acres", "square feet"],
+  );
+});
+
+it("follows the advice about the stored keys", () => {
+  const edit = (id) =>
+    storedKeys(`use a file with id_prefix = "m-" and, under [fields], ${id}. If they are`);
+  assert.equal(edit("no id")('[fields]\nid = "/A"'), 'id_prefix = "m-"\n[fields]');
+  assert.equal(edit('id = ["/B"]')("[fields]"), 'id_prefix = "m-"\n[fields]\nid = ["/B"]');
+  assert.equal(storedKeys("another error"), undefined);
+});
+
+it("names a control instead of a flag, and drops the advice that has no control", () => {
+  assert.equal(
+    withoutFlags("5 look like rents. If they are right, pass --accept low-prices"),
+    "5 look like rents. If they are right, confirm that under Meanings",
+  );
+  assert.equal(withoutFlags("all are stale; pass --copy-wins to win"), "all are stale");
 });

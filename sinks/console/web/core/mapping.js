@@ -41,6 +41,13 @@ export const withEntry = (text, table, key, value) => {
   return lines.join("\n");
 };
 
+/**
+ * Sets the key. A fallback was suggested for the gaps of the previous one, and goes with it.
+ * @type {(text: string, id: MappingValue | undefined) => string}
+ */
+export const withId = (text, id) =>
+  withEntry(withEntry(text, "fields", "fallback_id", undefined), "fields", "id", id);
+
 /** @type {(text: string, table: string, key: string) => boolean} */
 export const isGuess = (text, table, key) => {
   const lines = text.split("\n");
@@ -54,3 +61,29 @@ export const unclearFlags = (text) =>
 /** @param {string} pointer */
 export const columnName = (pointer) =>
   pointer.slice(1).replaceAll("/", " › ").replaceAll("~1", "/").replaceAll("~0", "~");
+
+/** A typical lot with a smaller number is measured in acres. */
+const LOT_SQUARE_FEET_MIN = 50;
+
+/** @param {{pointer: string, examples: string[]}} column Returns the likeliest unit of lot sizes. */
+export const lotUnit = ({ pointer, examples }) => {
+  if (/sq.?f|square.?f|sf\b|ft/i.test(pointer)) return "square feet";
+  if (/acre/i.test(pointer)) return "acres";
+  if (/sq.?m|m2|m²/i.test(pointer)) return "square meters";
+  const sizes = examples.map((text) => Number.parseFloat(text.replaceAll(",", "")));
+  return sizes.some((size) => size >= LOT_SQUARE_FEET_MIN) ? "square feet" : "acres";
+};
+
+/**
+ * Returns the edit that gives a mapping the keys which a refused load has found in the store.
+ * @type {(error: string | null) => ((text: string) => string) | undefined}
+ */
+export const storedKeys = (error) => {
+  const advice = /with id_prefix = (".*") and, under \[fields\], (?:no id|id = (.*))\. If they/;
+  const [, prefix, id] = advice.exec(error ?? "") ?? [];
+  if (!prefix) return undefined;
+  return (text) => {
+    const prefixed = withEntry(text, "", "id_prefix", JSON.parse(prefix) || undefined);
+    return withId(prefixed, id && JSON.parse(id));
+  };
+};

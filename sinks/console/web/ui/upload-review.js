@@ -1,12 +1,15 @@
 // What a load would do with an uploaded file, next to the controls that change it.
-import { number, percent, plural, sentence, time } from "../core/format.js";
+import { number, plural, sentence, time } from "../core/format.js";
 import { html, inputOf, nothing, redraw } from "../core/html.js";
+import { withoutFlags } from "../core/load-advice.js";
+import { storedKeys } from "../core/mapping.js";
 import { costCoverage, ignoredCosts } from "../core/upload-costs.js";
 import { select } from "./controls.js";
 import { withCommands } from "./findings.js";
 import { panel, statistics } from "./layout.js";
-import { fieldsPanel, meaningsPanel } from "./mapping-form.js";
+import { fieldsPanel, meaningsPanel, share } from "./mapping-form.js";
 import { failure } from "./states.js";
+import { CHANGE_MESSAGES, changesView, olderConfirmation } from "./upload-changes.js";
 
 /** @typedef {import("../core/uploader.js").Uploader} Uploader */
 
@@ -33,26 +36,14 @@ const ENCODINGS = Object.entries({
 
 /** The coverage has a panel of its own, and unknown statuses have a fuller warning. */
 const REDUNDANT = /^listings with |^warning: cannot interpret "(Standard)?Status"/;
-/** @type {[RegExp, string][]} The command's remedies for which this page has a control. */
-const REMEDIES = [
-  [/translate it under \[values.status\].* file/, "choose what each means under Meanings"],
-  [/set \w+ = "[^"]*" under \[fields\] in a --mapping file/, "choose it under Fields"],
-  [/Under \[display\] in .*/, "Say under Meanings what a yes in it does."],
-  [/with --sheet/, "under File options"],
-  [/a --mapping file/g, "the mapping file below"],
-  [/--rejects saves all of them/, "all can be downloaded after the load"],
-];
 
 /** @param {string} message */
-const reworded = (message) =>
-  withCommands(
-    REMEDIES.reduce((text, [remedy, control]) => text.replace(remedy, control), message),
-  );
+const reworded = (message) => withCommands(withoutFlags(message));
 
 /** @param {Upload} upload */
 export function messagesView({ messages, error, check }) {
   const items = [...messages, ...ignoredCosts(check?.columns ?? [])]
-    .filter((text) => !REDUNDANT.test(text))
+    .filter((text) => !REDUNDANT.test(text) && !CHANGE_MESSAGES.test(text))
     .map((text) => text.replace(/^warning: (.*)/, (_, rest) => sentence(rest)))
     .map((text) => html`<li>${reworded(text)}</li>`);
   return html`${failure(error && reworded(sentence(error)))}
@@ -73,12 +64,10 @@ const census = (check) =>
 /** @param {DryRun} check */
 function coveragePanel({ coverage, listings, columns }) {
   const core = CORE_FIELDS.map(([name, label]) => ({ label, count: coverage[name] }));
-  const rows = [...core, ...costCoverage(columns)].map(({ label, count }) => {
-    const share = count / (listings || 1);
-    // Rounding must not turn "nearly all" into 100%, nor "a few" into 0%.
-    const shown = share % 1 ? Math.min(0.99, Math.max(0.01, share)) : share;
-    return html`<li>${label}<progress aria-hidden="true" value=${share}></progress><b>${percent(shown)}</b></li>`;
-  });
+  const rows = [...core, ...costCoverage(columns)].map(
+    ({ label, count }) =>
+      html`<li>${label}<progress aria-hidden="true" value=${count / (listings || 1)}></progress><b>${share(count, listings)}</b></li>`,
+  );
   return panel(
     "Coverage of core fields",
     html`<p class="muted">The share of ${plural(listings, "listing")} with a usable value. For the tax and the fee, an entry such as 0 counts too.</p><ul class="field-coverage">${rows}</ul>`,
@@ -120,13 +109,20 @@ const editor = (uploader, mapping, isOpen) => {
   };
   return panel(
     "Mapping file",
-    html`<p class="muted">The choices above are lines of this file, which <code>--mapping</code> accepts too.</p>
+    html`<p class="muted">The choices above are lines of this file.</p>
       <details ?open=${isOpen}><summary>Edit the text</summary>
         <textarea class="mapping-text" aria-label="Mapping text" rows="18" wrap="off" spellcheck="false"
           .value=${uploader.draft ?? mapping} @input=${onInput}></textarea>
         <div class="row"><button @click=${() => uploader.review((text) => text)}>Apply and check</button>
           <button @click=${() => uploader.review(() => null)}>Suggest again</button></div></details>`,
   );
+};
+
+/** @type {(uploader: Uploader, upload: Upload) => unknown} */
+const storedKeysButton = (uploader, { error }) => {
+  const edit = storedKeys(error);
+  if (!edit) return nothing;
+  return html`<div class="row"><button @click=${() => uploader.review((text) => edit(text ?? ""))}>Use the stored IDs</button></div>`;
 };
 
 /** @type {(uploader: Uploader, uploads: Uploads, upload: Upload) => unknown} */
@@ -150,7 +146,7 @@ const earlierMappings = (uploader, { history, entries }, { id, mapping }) => {
 };
 
 /** @type {(uploader: Uploader, uploads: Uploads, upload: Upload) => unknown} */
-const actions = (uploader, { records }, { stage, check }) => {
+const actions = (uploader, { records, revision }, { stage, check }) => {
   const count = check && !check.failed_check ? check.lines - check.rejected - check.stale : 0;
   let obstacle = count ? "" : "Nothing can be loaded: see the reason at the top.";
   if (uploader.draft !== undefined) obstacle = "Apply the edited text first.";
@@ -159,9 +155,12 @@ const actions = (uploader, { records }, { stage, check }) => {
   const checked = check?.rejected
     ? `${plural(check.rejected, "record")} will be rejected.`
     : "The whole file has been checked.";
+  const isOlder = !obstacle && check?.changes?.is_older;
+  const isUnconfirmed = isOlder && uploader.confirmed !== revision;
   return html`<div class="upload-actions">${failure(uploader.error)}<p role="status">${obstacle || checked}</p>
+    ${isOlder ? olderConfirmation(uploader, revision) : nothing}
     <button @click=${() => uploader.act("discard")}>Discard</button>
-    <button class="primary" ?disabled=${!!obstacle} @click=${() => uploader.act("load")}>${obstacle ? "Load" : `Load ${plural(count, "record")}`}</button></div>`;
+    <button class="primary" ?disabled=${!!(obstacle || isUnconfirmed)} @click=${() => uploader.act(isOlder ? "load_older" : "load")}>${obstacle ? "Load" : `Load ${plural(count, "record")}`}</button></div>`;
 };
 
 /** @type {(uploader: Uploader, uploads: Uploads, upload: Upload) => unknown} */
@@ -172,8 +171,9 @@ export const reviewView = (uploader, uploads, upload) => {
     ${panel(
       `Review ${name}`,
       html`<p class="muted">Nothing changes until you choose Load.</p>
-      ${messagesView(upload)}${earlierMappings(uploader, uploads, upload)}`,
+      ${messagesView(upload)}${storedKeysButton(uploader, upload)}${earlierMappings(uploader, uploads, upload)}`,
     )}
+    ${check?.changes || check?.not_compared ? panel("What the load would change", changesView(check, false)) : nothing}
     ${check && census(check)}
     ${
       form &&

@@ -110,6 +110,33 @@ async fn portal_exports_and_workbooks_load_without_configuration() {
 }
 
 #[tokio::test]
+async fn a_load_stops_if_its_homes_are_stored_under_other_keys() {
+    let site = Site::new("");
+    let _dev = site.start().await;
+    let export = |first_key: u32| {
+        let row = |n: u32| format!("{},97033,{n} Sample Way,Active,410000\n", first_key + n);
+        let rows: String = (1..=4).map(row).collect();
+        site.write("a.csv", &format!("MLS#,Zip,Address,Status,Price\n{rows}"));
+    };
+    export(7000);
+    site.write("m.toml", "id_prefix = 'm-'");
+    site.run("load a.csv --mapping m.toml");
+    for line in ["load a.csv --dry-run", "load a.csv"] {
+        let refused = site.try_run(line);
+        let message = stderr(&refused);
+        assert!(refused.status.code() == Some(1) && message.contains(r#"id_prefix = "m-""#));
+    }
+    assert_eq!(site.rows("97033").len(), 4);
+    // The refusal leaves no checkpoint that would block the corrected load.
+    site.run("load a.csv --mapping m.toml");
+    site.run("load a.csv --accept other-keys");
+    // The same homes, listed again under new numbers, are other listings.
+    export(8000);
+    site.run("load a.csv --mapping m.toml");
+    assert_eq!(site.rows("97033").len(), 12);
+}
+
+#[tokio::test]
 async fn one_mapping_applies_to_every_command() {
     let keys = "id = '/MLS#'\nzip = '/ZIP OR POSTAL CODE'";
     let site = Site::new(&format!("[fields]\nprice = '/Cost'\n[router.fields]\n{keys}"));

@@ -38,9 +38,17 @@ pub(crate) struct View {
 #[derive(Deserialize)]
 #[serde(tag = "action", rename_all = "lowercase", deny_unknown_fields)]
 enum Action {
-    Begin { name: String, bytes: u64 },
-    Review { mapping: Option<String>, options: Options },
+    Begin {
+        name: String,
+        bytes: u64,
+    },
+    Review {
+        mapping: Option<String>,
+        options: Options,
+    },
     Load,
+    #[serde(rename = "load_older")]
+    LoadOlder,
     Stop,
     Discard,
 }
@@ -75,6 +83,7 @@ pub(crate) async fn act(app: Shared, uri: Uri, Document(body): Document) -> ApiR
             Action::Begin { name, bytes } => state.begin(name, bytes, uploads.bytes_max()?),
             Action::Review { mapping, options } => state.review(mapping, options),
             Action::Load => state.load(now),
+            Action::LoadOlder => state.load_confirmed(now),
             Action::Stop => state.stop(),
             Action::Discard => state.discard(),
         })?;

@@ -51,6 +51,7 @@ impl Files {
 #[serde(untagged)]
 enum Line {
     Progress { progress: u64 },
+    Refusal { refused: bool },
     Suggestion(Suggestion),
     Report(Report),
 }
@@ -79,6 +80,7 @@ pub(super) async fn start(
     }
     if upload.stage == Stage::Loading {
         command.arg("--state").arg(&files.checkpoint).arg("--rejects").arg(&files.rejects);
+        command.args(upload.is_older().then_some("--allow-older"));
     } else {
         // A load under another mapping must start from the first record.
         for file in [&files.checkpoint, &files.rejects] {
@@ -106,6 +108,7 @@ pub(super) async fn collect(
         while let Some(line) = stdout.next_line().await? {
             match serde_json::from_str(&line)? {
                 Line::Progress { progress } => records.send_modify(|records| *records = progress),
+                Line::Refusal { refused } => outcome.is_refused = refused,
                 Line::Suggestion(suggestion) => outcome.suggestion = Some(suggestion),
                 Line::Report(report) => outcome.report = Some(report),
             }

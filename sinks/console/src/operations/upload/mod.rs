@@ -32,6 +32,9 @@ use super::state_file;
 use crate::api::ApiResult;
 
 const STATE_FILE: &str = "uploads.json";
+/// A copy of the history, which has the mappings. Unlike the state, it does not depend on other
+/// files, so `platbook serve` can back it up and restore it alone.
+const MAPPINGS_FILE: &str = "mappings.json";
 
 pub(super) struct Uploads {
     dir: PathBuf,
@@ -53,6 +56,12 @@ impl Uploads {
         let mut state: State = state_file::read(&dir.join(STATE_FILE))?;
         // Only a complete file is flushed, so a power failure may have left holes in this one.
         state.upload.take_if(|upload| upload.stage == Stage::Receiving);
+        if state.history.is_empty() {
+            state.restore(state_file::read(&dir.join(MAPPINGS_FILE))?);
+        } else if let Err(error) = state_file::write(&dir.join(MAPPINGS_FILE), &state.history) {
+            // Release 0.4.0 kept no copy. A full disk must not keep the whole site down.
+            tracing::error!(%error, "cannot save the mappings for the backup");
+        }
         let uploads = Uploads {
             dir: std::path::absolute(dir)?,
             launcher,
@@ -81,6 +90,7 @@ impl Uploads {
     }
 
     fn commit(&self, state: State) -> ApiResult<()> {
+        state_file::write(&self.dir.join(MAPPINGS_FILE), &state.history).map_err(disk_error)?;
         state_file::write(&self.dir.join(STATE_FILE), &state).map_err(disk_error)?;
         self.state.send_replace(state);
         Ok(())

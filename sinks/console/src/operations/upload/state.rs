@@ -11,6 +11,8 @@ use serde_json::Value;
 use crate::api::ApiResult;
 
 const HISTORY_MAX: usize = 20;
+/// The number of older loads that are kept, because each is the last one with its columns.
+const SOURCES_MAX: usize = 30;
 const NAME_BYTES_MAX: usize = 255;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
@@ -47,7 +49,19 @@ pub(super) struct Report {
     pub(super) rejected: u64,
     pub(super) stale: u64,
     pub(super) failed_check: Option<String>,
+    /// Absent if the records were not compared with the stored listings.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) changes: Option<Changes>,
     /// The figures that only the page reads.
+    #[serde(flatten)]
+    pub(super) rest: serde_json::Map<String, Value>,
+}
+
+/// What a load changes in the stored listings.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+pub(super) struct Changes {
+    pub(super) is_older: bool,
+    /// The counts, which only the page reads.
     #[serde(flatten)]
     pub(super) rest: serde_json::Map<String, Value>,
 }
@@ -65,6 +79,8 @@ pub(super) struct Outcome {
     pub(super) report: Option<Report>,
     pub(super) messages: Vec<String>,
     pub(super) error: Option<String>,
+    /// Whether a load has stored nothing, because its file is older than the stored listings.
+    pub(super) is_refused: bool,
 }
 
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
@@ -84,9 +100,18 @@ pub(super) struct Upload {
     error: Option<String>,
 }
 
+impl Upload {
+    /// Returns whether the dry run has found the file to be older than the stored listings. If it
+    /// is loading nevertheless, an administrator has confirmed that.
+    pub(super) fn is_older(&self) -> bool {
+        let changes = self.check.as_ref().and_then(|check| check.changes.as_ref());
+        changes.is_some_and(|changes| changes.is_older)
+    }
+}
+
 /// A load that has begun, and so may have stored listings.
 #[derive(Clone, Debug, Deserialize, Serialize)]
-struct Load {
+pub(super) struct Load {
     id: u64,
     name: String,
     /// In Unix seconds.
@@ -106,7 +131,7 @@ pub(super) struct State {
     pub(super) revision: u64,
     pub(super) upload: Option<Upload>,
     /// Newest first.
-    history: Vec<Load>,
+    pub(super) history: Vec<Load>,
 }
 
 pub(super) fn outdated() -> ApiError {
@@ -117,7 +142,38 @@ fn pointers(columns: &[Value]) -> BTreeSet<String> {
     columns.iter().filter_map(|column| column.get("pointer")?.as_str()).map(String::from).collect()
 }
 
+impl Load {
+    /// Returns whether a file is of this load's source, which has added or dropped a few columns.
+    fn suits(&self, columns: &BTreeSet<String>) -> bool {
+        let mapping = self.mapping.as_ref().and_then(|text| text.parse::<toml::Table>().ok());
+        let Some(mapping) = mapping else { return false };
+        // A source's files of offers and of sales differ in a few columns, and in such a constant.
+        let constants = mapping.get("constants").and_then(toml::Value::as_table);
+        let is_status = |name: &String| name.to_lowercase().ends_with("status");
+        let assumes_status = constants.is_some_and(|table| table.keys().any(is_status));
+        let shared = self.columns.intersection(columns).count();
+        !assumes_status && shared * 5 >= self.columns.union(columns).count() * 4
+    }
+}
+
 impl State {
+    /// Drops the old loads, but not the mapping of a source that is seldom uploaded.
+    fn trim_history(&mut self) {
+        let mut sources = BTreeSet::new();
+        let mut count = 0;
+        self.history.retain(|load| {
+            count += 1;
+            sources.insert(load.columns.clone()) || count <= HISTORY_MAX
+        });
+        self.history.truncate(HISTORY_MAX + SOURCES_MAX);
+    }
+
+    /// Takes over the loads of a lost state. No later upload gets the ID of one of them.
+    pub(super) fn restore(&mut self, history: Vec<Load>) {
+        self.revision = history.iter().map(|load| load.id).fold(self.revision, u64::max);
+        self.history = history;
+    }
+
     /// Returns the upload if it is in one of the `stages`.
     pub(super) fn upload_in(&mut self, stages: &[Stage]) -> ApiResult<&mut Upload> {
         self.upload.as_mut().filter(|upload| stages.contains(&upload.stage)).ok_or_else(outdated)
@@ -170,8 +226,17 @@ impl State {
         Ok(())
     }
 
-    /// Starts or resumes the load, unless the dry run has shown that it would stop part of the way.
+    /// Starts or resumes the load, unless it needs a confirmation.
     pub(super) fn load(&mut self, now: u64) -> ApiResult<()> {
+        if self.upload_in(&[Stage::Review]).is_ok_and(|upload| upload.is_older()) {
+            let detail = "the file looks older than the stored listings; confirm its load";
+            return Err(ApiError::new(Code::PreconditionFailed, detail));
+        }
+        self.load_confirmed(now)
+    }
+
+    /// Starts or resumes the load, unless the dry run has shown that it would stop part of the way.
+    pub(super) fn load_confirmed(&mut self, now: u64) -> ApiResult<()> {
         let upload = self.upload_in(&[Stage::Review, Stage::Stopped])?;
         if upload.check.as_ref().is_none_or(|check| check.failed_check.is_some()) {
             return Err(ApiError::new(Code::PreconditionFailed, "correct the mapping first"));
@@ -183,7 +248,7 @@ impl State {
         let Upload { id, name, mapping, .. } = upload.clone();
         self.history.retain(|load| load.id != id);
         self.history.insert(0, Load { id, name, started: now, mapping, columns, result: None });
-        self.history.truncate(HISTORY_MAX);
+        self.trim_history();
         Ok(())
     }
 
@@ -203,9 +268,14 @@ impl State {
             // this upload had these columns before, the administrator has asked for a suggestion.
             let names = pointers(&columns);
             let is_new = !names.is_empty() && names != pointers(&upload.columns);
-            let earlier = self.history.iter().find(|load| is_new && load.columns == names);
+            let same = self.history.iter().find(|load| load.columns == names);
+            let similar = || self.history.iter().find(|load| load.suits(&names));
+            let earlier = same.or_else(similar).filter(|_| is_new);
             upload.mapping = earlier.and_then(|load| load.mapping.clone()).or(Some(mapping));
             upload.columns = columns;
+        } else if upload.stage == Stage::Loading && outcome.is_refused {
+            // The store has changed since the review, so the file needs another one.
+            upload.stage = Stage::Checking;
         } else if upload.stage == Stage::Loading {
             // The command also fails if it has rejected a record, but then it prints its report.
             upload.stage = if outcome.report.is_some() { Stage::Loaded } else { Stage::Stopped };

@@ -1,6 +1,6 @@
 //! Tests the stages and the files of an upload. The browser tests run the real commands.
 
-use super::state::{Options, Report, Suggestion};
+use super::state::{Changes, Options, Report, Suggestion};
 use super::*;
 
 fn open(dir: &Path) -> Uploads {
@@ -70,6 +70,28 @@ fn a_load_that_would_stop_part_of_the_way_does_not_start() {
 }
 
 #[test]
+fn an_older_file_is_loaded_only_after_a_confirmation_which_also_holds_for_resuming() {
+    let dir = tempfile::tempdir().unwrap();
+    let changes = Some(Changes { is_older: true, ..Changes::default() });
+    let uploads = checked(dir.path(), Some(Report { changes, ..Report::default() }));
+    uploads.change(1, |state| state.load(0)).expect_err("it is not confirmed");
+    uploads.change(1, |state| state.load_confirmed(0)).unwrap();
+    uploads.change(2, State::stop).unwrap();
+    let uploads = open(dir.path());
+    uploads.change(3, |state| state.load(0)).unwrap();
+    assert!(uploads.state.borrow().upload.as_ref().unwrap().is_older());
+}
+
+#[test]
+fn a_file_that_has_become_older_since_its_review_is_reviewed_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let uploads = checked(dir.path(), Some(Report::default()));
+    uploads.change(1, |state| state.load(0)).unwrap();
+    uploads.finish(2, Outcome { is_refused: true, ..Outcome::default() }).unwrap();
+    assert_eq!(stage(&uploads), Some(Stage::Checking));
+}
+
+#[test]
 fn only_the_mapping_that_was_checked_and_seen_is_loaded() {
     let dir = tempfile::tempdir().unwrap();
     let uploads = checked(dir.path(), Some(Report::default()));
@@ -120,4 +142,45 @@ fn a_file_with_the_columns_of_an_earlier_load_starts_with_its_mapping() {
     assert_eq!(suggest(&mut state, "new", ["/B", "/A"]), "first");
     state.review(None, Options::default()).unwrap();
     assert_eq!(suggest(&mut state, "new", ["/B", "/A"]), "new");
+}
+
+/// Loads a file with these columns, and returns the mapping with which its review has begun.
+fn upload(state: &mut State, suggested: &str, names: &str) -> String {
+    let columns = names.chars().map(|name| serde_json::json!({"pointer": name})).collect();
+    let suggestion = Some(Suggestion { mapping: suggested.into(), columns });
+    let passed = || Outcome { report: Some(Report::default()), ..Outcome::default() };
+    state.revision += 1;
+    state.begin("a.csv".into(), 1, 9).unwrap();
+    state.finish(Outcome { suggestion, ..Outcome::default() });
+    state.finish(passed());
+    state.load(0).unwrap();
+    state.finish(passed());
+    state.upload.clone().unwrap().mapping.unwrap()
+}
+
+#[test]
+fn a_saved_mapping_outlasts_a_new_column_and_many_files_of_other_sources() {
+    let mut state = State::default();
+    upload(&mut state, "# saved", "abcde");
+    for _ in 0..25 {
+        upload(&mut state, "constants.status = 'Closed'", "vwxyz");
+    }
+    assert_eq!(upload(&mut state, "# new", "abcdef"), "# saved");
+    assert_eq!(upload(&mut state, "# offers", "vwxy"), "# offers", "these may not be sales");
+}
+
+#[test]
+fn the_copy_of_the_mappings_is_enough_for_a_new_server() {
+    let dir = tempfile::tempdir().unwrap();
+    open(dir.path()).change(0, |state| Ok(drop(upload(state, "# saved", "ab")))).unwrap();
+    fs::remove_file(dir.path().join(STATE_FILE)).unwrap();
+    let mut state = open(dir.path()).state.borrow().clone();
+    assert_eq!(upload(&mut state, "# new", "ab"), "# saved");
+    assert_eq!(state.history.len(), 2, "the new upload has an ID of its own");
+}
+
+#[test]
+fn mappings_of_format_1_open_whole() {
+    let sample = include_str!("../../../tests/mappings-1.json");
+    state_file::assert_opens_whole::<Vec<state::Load>>(sample);
 }
