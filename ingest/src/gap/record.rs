@@ -40,6 +40,8 @@ pub(crate) struct Record {
     horizon_ms: u64,
     /// The queue's retention at the time of that estimate, if it was known.
     retention_seconds: Option<u64>,
+    /// Messages sent before this time are covered by a full copy or a dismissal.
+    settled_ms: u64,
     /// One range around all gaps that have not ended.
     pub(crate) gap: Option<Gap>,
 }
@@ -54,13 +56,17 @@ impl Record {
 
     /// Returns how long the oldest unfinished message may have waited.
     pub(crate) fn age(&self, now: TimeMs) -> Duration {
-        Duration::from_millis(now.0.saturating_sub(self.horizon_ms))
+        Duration::from_millis(now.0.saturating_sub(self.horizon_ms.max(self.settled_ms)))
     }
 
-    /// Removes the gap. The horizon passes it, so that only further losses open another.
-    pub(crate) fn end_gap(&mut self) -> Option<Gap> {
+    /// Removes the gap, and accepts the loss of all messages that have expired by `now` or precede
+    /// the `copy`. The stored gap may not include them yet, and only others may open a new one.
+    pub(crate) fn end_gap(&mut self, now: TimeMs, copy: Option<TimeMs>) -> Option<Gap> {
         let gap = self.gap.take()?;
-        self.horizon_ms = self.horizon_ms.max(gap.until_ms);
+        let expired_ms = now.0.saturating_sub(self.retention(None).as_millis() as u64);
+        let settled_ms = gap.until_ms.max(expired_ms).max(copy.map_or(0, |as_of| as_of.0));
+        // A time from a wrong clock must not hide future losses.
+        self.settled_ms = settled_ms.min(now.0);
         Some(gap)
     }
 
@@ -73,6 +79,10 @@ impl Record {
     }
 
     fn include(&mut self, new: Gap) {
+        if new.until_ms <= self.settled_ms {
+            return;
+        }
+        let new = Gap { from_ms: new.from_ms.max(self.settled_ms), ..new };
         let old = self.gap.unwrap_or(new);
         let from_ms = old.from_ms.min(new.from_ms);
         self.gap = Some(Gap { from_ms, until_ms: old.until_ms.max(new.until_ms) });
@@ -86,7 +96,7 @@ impl Record {
             self.include(gap);
         }
         let retention_seconds = later.retention_seconds.or(self.retention_seconds);
-        Record { horizon_ms: later.horizon_ms, retention_seconds, gap: self.gap }
+        Record { horizon_ms: later.horizon_ms, retention_seconds, ..self }
     }
 }
 
@@ -104,7 +114,7 @@ impl Unsaved {
     /// Records that the queue has just been read up to `horizon`.
     pub(crate) fn observe(&mut self, now: TimeMs, horizon: TimeMs, retention: Option<Duration>) {
         let retention_seconds = retention.map(|retention| retention.as_secs());
-        let seen = Record { horizon_ms: horizon.0, retention_seconds, gap: None };
+        let seen = Record { horizon_ms: horizon.0, retention_seconds, settled_ms: 0, gap: None };
         self.0 = Some(match self.0 {
             Some((began, earlier)) => (began, earlier.followed_by(now, seen)),
             None => (now, seen),
@@ -198,15 +208,24 @@ mod tests {
     #[test]
     fn an_ended_gap_returns_only_with_further_losses() {
         let mut record = Unsaved::default().applied_to(read_until(100), at(300), None).unwrap();
-        assert_eq!(record.end_gap(), gap(100, 240));
-        assert_eq!(after(Some(record), &[(300, 300)], MINUTE).gap, None);
-        assert_eq!(after(Some(record), &[(330, 330)], MINUTE).gap, gap(240, 270));
+        assert_eq!(record.end_gap(at(305), None), gap(100, 240));
+        // The ingester had resumed before the dismissal, but saves that only afterwards.
+        assert_eq!(after(Some(record), &[(302, 302), (306, 306)], MINUTE).gap, None);
+        assert_eq!(after(Some(record), &[(330, 330)], MINUTE).gap, gap(245, 270));
     }
 
     #[test]
-    fn a_clock_that_goes_back_hides_no_later_gap() {
-        let corrected = after(read_until(9_000), &[(100, 100)], MINUTE);
-        assert_eq!(corrected.gap, None);
+    fn a_copy_also_covers_earlier_messages_that_expire_after_the_comparison() {
+        let mut record = Unsaved::default().applied_to(read_until(100), at(300), None).unwrap();
+        record.end_gap(at(305), Some(at(290)));
+        assert_eq!(after(Some(record), &[(340, 281), (345, 345)], MINUTE).gap, None);
+        assert_eq!(after(Some(record), &[(360, 360)], MINUTE).gap, gap(290, 300));
+    }
+
+    #[test]
+    fn a_clock_that_was_ahead_hides_no_later_gap() {
+        let mut corrected = after(read_until(90), &[(9_000, 9_000), (100, 100)], MINUTE);
+        assert_eq!(corrected.end_gap(at(100), None), gap(90, 8_940));
         assert_eq!(after(Some(corrected), &[(200, 200)], MINUTE).gap, gap(100, 140));
     }
 }

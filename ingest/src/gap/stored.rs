@@ -3,6 +3,7 @@
 use platbook_client::Client;
 use platbook_client::internal::{CheckpointError, CheckpointVersion, Checkpoints};
 use platbook_protocol::TimeMs;
+use platbook_server::Clock;
 use serde::{Deserialize, Serialize};
 
 use super::record::{Gap, Record};
@@ -92,7 +93,7 @@ pub(crate) async fn save(
 ///
 /// Fails if the queue is unknown, or its record cannot be read or saved.
 pub async fn dismiss_gap(client: &Client, source: &str) -> Result<Option<Gap>, GapError> {
-    end_if(client, source, |_| true).await
+    end(client, source, None).await
 }
 
 /// Ends the gaps that a copy covers, and returns them with the names of their queues.
@@ -110,20 +111,24 @@ pub async fn close_gaps(
     };
     let mut closed = Vec::new();
     for source in names.iter().filter_map(|name| name.strip_prefix(PREFIX)) {
-        let gap = end_if(client, source, |stored| copy.covers(stored)).await?;
+        let gap = end(client, source, Some(copy)).await?;
         closed.extend(gap.map(|gap| (source.to_string(), gap)));
     }
     Ok(closed)
 }
 
-async fn end_if(
+/// Ends the gap, unless there is a `copy` that does not cover it.
+async fn end(
     client: &Client,
     source: &str,
-    may_end: impl Fn(&Stored) -> bool,
+    copy: Option<ComparedCopy<'_>>,
 ) -> Result<Option<Gap>, GapError> {
     for _ in 0..ATTEMPTS_MAX {
         let (mut stored, version) = load(client, source).await?.ok_or(GapError::UnknownSource)?;
-        let gap = if may_end(&stored) { stored.record.end_gap() } else { None };
+        if copy.is_some_and(|copy| !copy.covers(&stored)) {
+            return Ok(None);
+        }
+        let gap = stored.record.end_gap(Clock::system().wall(), copy.map(|copy| copy.as_of));
         if gap.is_none() || save(client, source, &stored, Some(version)).await? {
             return Ok(gap);
         }

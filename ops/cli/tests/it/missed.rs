@@ -31,8 +31,16 @@ async fn be_absent(cluster: &mut Cluster, days: u64) {
     let mut saved = checkpoints.get::<Value>(&name).await.unwrap().unwrap();
     let horizon = &mut saved.value["record"]["horizon_ms"];
     *horizon = json!(horizon.as_u64().unwrap() - days * DAY_MS);
+    let settled = &mut saved.value["record"]["settled_ms"];
+    *settled = json!(settled.as_u64().unwrap().saturating_sub(days * DAY_MS));
     checkpoints.put(&name, Some(saved.version), &saved.value).await.unwrap();
     cluster.ingest.start_again().unwrap();
+    // Until the first poll, further messages may expire.
+    let polled = wait::until("the ingester is ready", TIMEOUT, async || {
+        let status = http::get(&cluster.ingest_address, "/readyz", &[]).await.map(|one| one.status);
+        status.ok().filter(|status| *status == 200).ok_or("it is not ready")
+    });
+    polled.await.unwrap();
 }
 
 /// Waits until the doctor's line for the feed contains `text`, and returns its report.
