@@ -154,11 +154,10 @@ mod tests {
         let own = dir.path().join("own");
         let programs = Programs::at(own.clone(), []);
         let began = Instant::now();
-        let installing = async {
-            sleep(Duration::from_secs(9)).await;
-            install(&own);
-        };
-        tokio::join!(programs.settle(), installing);
+        let mut settling = std::pin::pin!(programs.settle());
+        assert!(timeout(Duration::from_secs(9), &mut settling).await.is_err());
+        install(&own);
+        settling.await;
         // The first quiet interval is that from 10 to 12 seconds.
         assert_eq!(began.elapsed().as_secs(), 12);
     }
