@@ -13,7 +13,7 @@ use crate::lookup::Freshness;
 use crate::progress::{self, Replacement};
 use crate::ranges::{self, Layout};
 use crate::table::{Table, optional};
-use crate::{audit, changes, cutover, history, internal, market};
+use crate::{audit, changes, cutover, history, internal, market, retention};
 use platbook_delta::scope::Scope;
 use platbook_storage::Location;
 
@@ -38,6 +38,7 @@ struct Status {
     overwritten_before: Option<u64>,
     derived: Vec<TableStatus>,
     derived_is_current: bool,
+    derived_retention_hours: u64,
     /// In milliseconds since 1970.
     complete_until: Option<u64>,
     /// In milliseconds since 1970.
@@ -111,6 +112,7 @@ async fn read(location: &Location) -> anyhow::Result<Status> {
         overwritten_before: audit::last_loss(snapshot),
         derived,
         derived_is_current: is_current,
+        derived_retention_hours: retention::of(&table, history::TABLE).as_secs() / 3_600,
         complete_until: state.as_ref().and_then(internal::complete_until).map(|time| time.0),
         imports_assumed_until: cutover::imports_assumed_until(snapshot).map(|time| time.0),
     })

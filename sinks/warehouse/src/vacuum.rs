@@ -14,22 +14,27 @@ use platbook_delta::action::Remove;
 use platbook_delta::scope::Scope;
 use platbook_protocol::SlotRange;
 
+use crate::derive::STATE_TABLE;
 use crate::error::WarehouseError;
 use crate::month::Month;
 use crate::retention::{self, WEEK};
 use crate::table::{Table, optional};
 use crate::{late, ranges};
 
-/// Returns when the storage received the ledger's latest commit, in milliseconds since 1970. Even
-/// an idle warehouse has one for each round.
+/// Returns when the storage received its latest commit, in milliseconds since 1970. Even an idle
+/// warehouse has one for each round: in the ledger if it follows a store, and else in the state.
 pub(crate) async fn storage_time(changes: &Table) -> Result<i64, WarehouseError> {
-    let Some(ledger) = optional(changes.header_of(late::TABLE).await)? else { return Ok(0) };
-    let commit = ledger.resolve(&format!("_delta_log/{:020}.json", ledger.snapshot().version));
-    match ledger.storage().head(&commit).await {
-        Ok(commit) => Ok(commit.last_modified.timestamp_millis()),
-        Err(object_store::Error::NotFound { .. }) => Ok(0),
-        Err(error) => Err(error.into()),
+    let mut newest = 0;
+    for name in [late::TABLE, STATE_TABLE, crate::changes::TABLE] {
+        let Some(table) = optional(changes.header_of(name).await)? else { continue };
+        let commit = table.resolve(&format!("_delta_log/{:020}.json", table.snapshot().version));
+        match table.storage().head(&commit).await {
+            Ok(commit) => newest = newest.max(commit.last_modified.timestamp_millis()),
+            Err(object_store::Error::NotFound { .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
     }
+    Ok(newest)
 }
 
 /// Deletes the expired files of a table whose range starts in `slots`, and returns their number.

@@ -21,9 +21,22 @@ impl Warehouse {
     }
 }
 
+/// What happens in the idle warehouse before each vacuum.
+#[derive(Clone, Copy)]
+enum Activity {
+    /// A member follows the store.
+    Follow,
+    /// `compact` runs a round, and there is no store.
+    Round,
+}
+
 /// Returns the hour of the last of the given vacuums after which each table still has unlisted
 /// files: the state, the history, `listing_changes`, and `zip_days`, which has an uncommitted file.
-async fn kept_until(derived_retention_hours: Option<u64>, vacuums: [u64; 5]) -> [u64; 4] {
+async fn kept_until(
+    derived_retention_hours: Option<u64>,
+    activity: Activity,
+    vacuums: [u64; 5],
+) -> [u64; 4] {
     let dir = tempfile::tempdir().unwrap();
     let storage = Arc::new(LocalFileSystem::new_with_prefix(dir.path()).unwrap());
     let mut warehouse = Warehouse::on(storage.clone(), "2024-01-10 12:00").await;
@@ -45,7 +58,10 @@ async fn kept_until(derived_retention_hours: Option<u64>, vacuums: [u64; 5]) -> 
     for hour in vacuums {
         warehouse.now.0 = start + hour * HOUR_MS;
         // The tables are idle, so only this commit shows that the storage's time has passed too.
-        warehouse.catch_up(&mut store::Store::default()).await;
+        match activity {
+            Activity::Follow => _ = warehouse.catch_up(&mut store::Store::default()).await,
+            Activity::Round => _ = warehouse.derive().await,
+        }
         vacuum(&warehouse.open(changes::TABLE).await, &TABLES, &[ranges::ALL]).await.unwrap();
         let names = [STATE_TABLE, history::TABLE, changes::TABLE, market::TABLE];
         for (name, kept) in names.into_iter().zip(&mut kept) {
@@ -61,12 +77,15 @@ async fn kept_until(derived_retention_hours: Option<u64>, vacuums: [u64; 5]) -> 
 
 #[tokio::test]
 async fn the_state_keeps_replaced_files_for_two_hours_and_the_public_tables_for_a_week() {
-    assert_eq!(kept_until(None, [2, 3, 25, 168, 169]).await, [2, 168, 168, 168]);
+    assert_eq!(kept_until(None, Activity::Follow, [2, 3, 25, 168, 169]).await, [2, 168, 168, 168]);
 }
 
 #[tokio::test]
 async fn the_setting_shortens_only_the_retention_of_replaced_derived_files() {
-    assert_eq!(kept_until(Some(24), [2, 24, 25, 168, 169]).await, [2, 24, 168, 168]);
+    for activity in [Activity::Follow, Activity::Round] {
+        let kept = kept_until(Some(24), activity, [2, 24, 25, 168, 169]).await;
+        assert_eq!(kept, [2, 24, 168, 168]);
+    }
 }
 
 #[tokio::test]
