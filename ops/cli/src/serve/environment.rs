@@ -27,7 +27,7 @@ pub(super) fn missing(dir: &Path) -> Result<Variables> {
         Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
         read => read.with_context(|| {
             let file = file.display();
-            format!("ignoring {file}, which needs the group platbook and the mode 640")
+            format!("ignoring {file}, which needs the mode 640 and the group \"platbook\"")
         })?,
     };
     let all = parse(&String::from_utf8_lossy(&bytes));
