@@ -172,7 +172,11 @@ fn a_saved_mapping_outlasts_a_new_column_and_many_files_of_other_sources() {
 #[test]
 fn the_copy_of_the_mappings_is_enough_for_a_new_server() {
     let dir = tempfile::tempdir().unwrap();
-    open(dir.path()).change(0, |state| Ok(upload(state, "# saved", "ab"))).unwrap();
+    let save = |state: &mut _| {
+        upload(state, "# saved", "ab");
+        Ok(())
+    };
+    open(dir.path()).change(0, save).unwrap();
     fs::remove_file(dir.path().join(STATE_FILE)).unwrap();
     let mut state = open(dir.path()).state.borrow().clone();
     assert_eq!(upload(&mut state, "# new", "ab"), "# saved");
