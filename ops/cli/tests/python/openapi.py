@@ -243,7 +243,9 @@ def checkpoints():
     ask("PUT", path, 413, name="d", body={"version": "1", "value": "x" * (128 << 10)})
     ask("PUT", path, 400, name="d" * 65, body={"version": "1", "value": 1})
     assert ask("GET", path, name="c").json()["checkpoint"] == {"version": "3", "value": "next"}
-    assert ask("GET", "/v1/checkpoints").json()["names"] == ["c", "restore.source"]
+    # The ingester creates its checkpoint in its own time.
+    names = [name for name in ask("GET", "/v1/checkpoints").json()["names"] if not name.startswith("gap.")]
+    assert names == ["c", "restore.source"], names
     ask("DELETE", path, 412, name="c", query="?expected=1")
     ask("DELETE", path, 204, name="c", query="?expected=3")
     assert ask("GET", path, name="c").json()["checkpoint"] is None

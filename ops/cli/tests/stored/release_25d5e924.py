@@ -112,7 +112,8 @@ def check_sketch() -> None:
 
 
 def checkpoints() -> dict[str, Any]:
-    names = call("router", "GET", "/v1/checkpoints")["names"]
+    # The release's ingester did not keep this checkpoint.
+    names = [name for name in call("router", "GET", "/v1/checkpoints")["names"] if not name.startswith("gap.")]
     assert sorted(name.split(".")[0] for name in names) == ["pull", "pull-budget", "watch"], names
     return {name: call("router", "GET", f"/v1/checkpoints/{name}") for name in names}
 
