@@ -82,10 +82,16 @@ async fn the_state_keeps_replaced_files_for_two_hours_and_the_public_tables_for_
 
 #[tokio::test]
 async fn the_setting_shortens_only_the_retention_of_replaced_derived_files() {
-    for activity in [Activity::Follow, Activity::Round] {
-        let kept = kept_until(Some(24), activity, [2, 24, 25, 168, 169]).await;
-        assert_eq!(kept, [2, 24, 168, 168]);
-    }
+    let kept = kept_until(Some(24), Activity::Follow, [2, 24, 25, 168, 169]).await;
+    assert_eq!(kept, [2, 24, 168, 168]);
+}
+
+#[tokio::test]
+async fn the_files_of_idle_tables_expire_without_a_store() {
+    // The rounds go on replacing files of the other two tables.
+    let [_, history, changes, _] =
+        kept_until(Some(24), Activity::Round, [2, 24, 25, 168, 169]).await;
+    assert_eq!([history, changes], [24, 168]);
 }
 
 #[tokio::test]
