@@ -130,6 +130,14 @@ async fn members_share_the_refits_and_agree_through_kills_and_a_split() {
         balance(&members).await;
         let expected = responses(&single, &homes[0], cursor.as_str().unwrap()).await;
         assert!(expected[5]["total"].as_u64() > Some(5) && expected[6]["changes"][20].is_object());
+        // A status adds up the other members' last reports, which are polled every second.
+        for member in &members {
+            let has_polled = async || {
+                let status = member.get("/v1/comps/status").await;
+                (status["opportunities"] == expected[1]).then_some(()).ok_or(status)
+            };
+            wait::until("the status counts every offer", TIMEOUT, has_polled).await.unwrap();
+        }
         // The others answer at once, before the group has noticed the loss.
         members.pop().unwrap().process.kill().unwrap();
         for member in &members {
