@@ -15,6 +15,7 @@
 //!   kind 10, rewind:    an encoded `DeclareRewind`, which `history.rs` decodes
 //!   kind 11, checkpoint: an encoded `CheckpointChange`
 //!   kind 12, operations: as kind 9; from this entry on, the shard keeps a ledger of its contents
+//!   kind 13, operations: as kind 12, under the rules of level 8
 //! ```
 
 use bincode::{Decode, Encode};
@@ -48,6 +49,7 @@ pub(crate) const REWIND_HEAD: [u8; 2] = [VERSION, 10];
 /// The first bytes of the payload that changes a checkpoint.
 pub(crate) const CHECKPOINT_HEAD: [u8; 2] = [VERSION, 11];
 pub(crate) const KIND_OPS_COUNTED: u8 = 12;
+pub(crate) const KIND_OPS_ORDERED: u8 = 13;
 const RECREATE_BOTH_CLOCKS: u8 = 0;
 const RECREATE_QUEUE_TIME: u8 = 1;
 
@@ -261,7 +263,12 @@ pub(crate) fn is_level_5(payload: &[u8]) -> bool {
 
 /// Returns whether a payload proves that the cluster has reached format level 7.
 pub(crate) fn is_level_7(payload: &[u8]) -> bool {
-    payload.starts_with(&[VERSION, KIND_OPS_COUNTED])
+    payload.starts_with(&[VERSION, KIND_OPS_COUNTED]) || is_level_8(payload)
+}
+
+/// Returns whether a payload proves that the cluster has reached format level 8.
+pub(crate) fn is_level_8(payload: &[u8]) -> bool {
+    payload.starts_with(&[VERSION, KIND_OPS_ORDERED])
 }
 
 /// Decodes a payload.
@@ -278,7 +285,11 @@ pub(crate) fn decode_with_retention(payload: &[u8]) -> Result<(Command<'_>, u64)
     }
     let mut marker_retention_ms = MARKER_RETENTION_MS;
     let command = match *kind {
-        KIND_OPS | KIND_OPS_WITH_RETENTION..=KIND_REPAIRS | KIND_OPS_IN_ERA | KIND_OPS_COUNTED => {
+        KIND_OPS
+        | KIND_OPS_WITH_RETENTION..=KIND_REPAIRS
+        | KIND_OPS_IN_ERA
+        | KIND_OPS_COUNTED
+        | KIND_OPS_ORDERED => {
             let (head, mut ops) =
                 rest.split_first_chunk::<{ OPS_HEAD_BYTES - 2 }>().ok_or_else(truncated)?;
             if *kind != KIND_OPS {
@@ -286,7 +297,7 @@ pub(crate) fn decode_with_retention(payload: &[u8]) -> Result<(Command<'_>, u64)
                 marker_retention_ms = u64::from_le_bytes(*retention);
                 ops = if *kind == KIND_REPAIRS { &[] } else { rest };
             }
-            if matches!(*kind, KIND_OPS_IN_ERA | KIND_OPS_COUNTED) {
+            if matches!(*kind, KIND_OPS_IN_ERA | KIND_OPS_COUNTED | KIND_OPS_ORDERED) {
                 ops = ops.get(size_of::<u32>()..).ok_or_else(truncated)?;
             }
             Ok(Command::Ops { stamp: decode_stamp(head)?, ops: OpIter::new(ops) })

@@ -8,7 +8,8 @@ use platbook_protocol::level::Level;
 use platbook_protocol::op::Stamp;
 
 use crate::command::{
-    self, CommandError, KIND_OPS_COUNTED, KIND_OPS_IN_ERA, OPS_HEAD_BYTES, REWIND_HEAD,
+    self, CommandError, KIND_OPS_COUNTED, KIND_OPS_IN_ERA, KIND_OPS_ORDERED, OPS_HEAD_BYTES,
+    REWIND_HEAD,
 };
 
 /// Like [`command::ops_fenced`], but the changes of the entry belong to `era`.
@@ -24,13 +25,21 @@ pub fn ops_counted(stamp: Stamp, marker_retention_ms: u64, era: Era, sections: &
     command::encode_ops(KIND_OPS_COUNTED, stamp, &extension(marker_retention_ms, era), sections)
 }
 
+/// Like [`ops_counted`], but also reports the versions that were published out of order. Requires
+/// format level 8.
+pub fn ops_ordered(stamp: Stamp, marker_retention_ms: u64, era: Era, sections: &[&[u8]]) -> Bytes {
+    command::encode_ops(KIND_OPS_ORDERED, stamp, &extension(marker_retention_ms, era), sections)
+}
+
 fn extension(marker_retention_ms: u64, era: Era) -> Vec<u8> {
     [&marker_retention_ms.to_le_bytes()[..], &era.0.to_le_bytes()].concat()
 }
 
 /// Returns the era of a valid payload, if its kind has one.
 pub(crate) fn era_of(payload: &[u8]) -> Option<Era> {
-    let [_, KIND_OPS_IN_ERA | KIND_OPS_COUNTED, ..] = payload else { return None };
+    let [_, KIND_OPS_IN_ERA | KIND_OPS_COUNTED | KIND_OPS_ORDERED, ..] = payload else {
+        return None;
+    };
     Some(Era(u32::from_le_bytes(*payload.get(OPS_HEAD_BYTES + 8..)?.first_chunk()?)))
 }
 
@@ -57,7 +66,7 @@ mod tests {
     use crate::command::Command;
 
     #[test]
-    fn the_entries_of_levels_6_and_7_match_their_golden_bytes() {
+    fn the_entries_of_levels_6_to_8_match_their_golden_bytes() {
         let recreate = Recreate::BothClocks;
         let stamp = Stamp { clock: TimeMs(1), skew_ms: 2, recreate, tombstone_retention_ms: 3 };
         let sweep = [2, 0, 0, 0, 4, 9];
@@ -71,6 +80,9 @@ mod tests {
         let counted = ops_counted(stamp, 4, Era(0x0605), &[&sweep]);
         assert_eq!(counted, [&[1, 12], &payload[2..]].concat());
         assert_eq!(era_of(&counted), Some(Era(0x0605)));
+        let ordered = ops_ordered(stamp, 4, Era(0x0605), &[&sweep]);
+        assert_eq!(ordered, [&[1, 13], &payload[2..]].concat());
+        assert_eq!(era_of(&ordered), Some(Era(0x0605)));
 
         let declared = DeclareRewind { incarnation: 3, epoch: 7 };
         assert_eq!(rewind(declared), [1, 10, 3, 7][..]);

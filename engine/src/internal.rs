@@ -1,7 +1,7 @@
 //! Items that other Platbook crates need. They are not a stable API.
 
 pub use crate::follow::events::{Event, Events, FollowedReport, read_events};
-pub use crate::history::{CONTENTS_LEVEL, ops_counted, ops_in_era, rewind};
+pub use crate::history::{CONTENTS_LEVEL, ops_counted, ops_in_era, ops_ordered, rewind};
 pub use crate::store::capture::{Capture, RangeHash};
 pub use crate::store::checkpoints::{change_checkpoint, checkpoint_names, checkpoint_of};
 pub use crate::store::command_sum::{AppliedCommands, CommandSum, applied_commands};

@@ -386,11 +386,11 @@ mod tests {
             assert!(data.identity(NodeId(1)).expect("reads").is_some());
         }
         let text = fs::read_to_string(dir.path().join(IDENTITY_FILE)).expect("reads");
-        let body = text.replace("format 2", "format 8");
+        let body = text.replace("format 2", "format 9");
         let body = body.rsplit_once("check ").expect("a check").0.to_string();
         fs::write(dir.path().join(IDENTITY_FILE), with_check(body)).expect("writes");
         let refused = data.identity(NodeId(1)).expect_err("of a later release");
-        assert!(refused.to_string().contains("format 8, this program reads 1-7"), "{refused}");
+        assert!(refused.to_string().contains("format 9, this program reads 1-8"), "{refused}");
     }
 
     /// An administrator raises the level while the node is applying a map with that level.

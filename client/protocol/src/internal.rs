@@ -17,9 +17,11 @@ pub use crate::late::op::{Dating, Purpose, push_dated};
 pub use crate::late::stream::{
     LateEvent, Note, decode_message, push_noted_message, push_noted_record, split_record,
 };
-pub use crate::late::trail::{Finding, Trail};
+pub use crate::late::trail::{Finding, Losers, Trail};
 pub use crate::late::write::{BODY_NEEDED, DatedWrite};
-pub use crate::late::{LATE_LEVEL, LATE_PREFERENCE, LateReport, Origin, Received, Replay, Rule};
+pub use crate::late::{
+    LATE_LEVEL, LATE_PREFERENCE, LateReport, Origin, PROVIDER_ORDER_LEVEL, Received, Replay, Rule,
+};
 pub use crate::listing::bookkeeping::is_bookkeeping;
 pub use crate::listing::model::display::{DisplayFlag, IGNORE_FLAGS, Subject, Verdict};
 pub use crate::listing::operation::{KNOWN_OPERATION, Marker, Operation};

@@ -57,7 +57,7 @@ impl Level {
     /// Consumer groups that have an owner, and group commands that identify their requester.
     pub const GROUP_OWNERS: Level = Level(5);
     /// The newest level that this release reads and writes.
-    pub const NEWEST: Level = Level(7);
+    pub const NEWEST: Level = Level(8);
 }
 
 impl fmt::Display for Level {

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use platbook_engine::command;
-use platbook_engine::internal::{CONTENTS_LEVEL, ops_counted, ops_in_era};
+use platbook_engine::internal::{CONTENTS_LEVEL, ops_counted, ops_in_era, ops_ordered};
 use platbook_engine::store::Applied;
-use platbook_protocol::internal::{ERAS_LEVEL, Era};
+use platbook_protocol::internal::{ERAS_LEVEL, Era, PROVIDER_ORDER_LEVEL};
 use platbook_protocol::level::Level;
 use platbook_protocol::op::{BATCH_BYTES_MAX, BATCH_OPS_MAX, OpOutcome, Stamp};
 use platbook_protocol::row::CATCH_UP_RETENTION_MS;
@@ -107,7 +107,9 @@ pub(super) async fn run(
 
 /// Encodes an entry that every replica of a cluster at `level` can apply.
 fn payload(level: Level, stamp: Stamp, era: Era, sections: &[&[u8]]) -> Bytes {
-    if level >= CONTENTS_LEVEL {
+    if level >= PROVIDER_ORDER_LEVEL {
+        ops_ordered(stamp, CATCH_UP_RETENTION_MS, era, sections)
+    } else if level >= CONTENTS_LEVEL {
         ops_counted(stamp, CATCH_UP_RETENTION_MS, era, sections)
     } else if level >= ERAS_LEVEL {
         ops_in_era(stamp, CATCH_UP_RETENTION_MS, era, sections)
@@ -204,6 +206,7 @@ mod tests {
         let payload = |level, stamp, sections: &[&[u8]]| payload(level, stamp, Era(4), sections);
         assert_eq!(payload(Level(6), stamp, &[]), ops_in_era(stamp, 604_800_000, Era(4), &[]));
         assert_eq!(payload(Level(7), stamp, &[]), ops_counted(stamp, 604_800_000, Era(4), &[]));
+        assert_eq!(payload(Level(8), stamp, &[]), ops_ordered(stamp, 604_800_000, Era(4), &[]));
         for level in [Level(1), Level(2)] {
             assert_eq!(payload(level, stamp, &[]), command::ops(stamp, &[]));
         }

@@ -95,8 +95,12 @@ impl PendingWrite {
             delivery;
         let Prepared { id, message, queued_at, body } = prepared;
         let admission = Admission { message, queued_at, floor: Revision(0), if_match, keep_body };
+        let has_own_time =
+            matches!(message, Message::Upsert(one) if one.version.modified != one.version.sent);
         let purpose = match (mode, if_match) {
             (Mode::Plain, None) | (Mode::Digest, _) => Some(Purpose::Ordinary),
+            // A later send time does not help a version that loses by its modification time.
+            (Mode::Immediate, None) if has_own_time => Some(Purpose::Ordinary),
             // If it loses, it is reordered rather than late.
             (Mode::Immediate, None) => Some(Purpose::Unreported),
             // The send times of conditional writes and republished listings do not order them.

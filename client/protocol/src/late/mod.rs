@@ -3,12 +3,13 @@
 //! # Design
 //!
 //! A listing's history is the register's rule, [replayed](Replay) over its messages in the order of
-//! their send times. The store keeps no history. Its change stream instead reports enough messages
-//! for a consumer to run that replay:
+//! their send times. A version that loses that replay was published out of order, and belongs
+//! before the first message that outranks it. The store keeps no history. Its change stream instead
+//! reports enough messages for a consumer to do both:
 //!
 //! - A change names the message that caused it, its [`Origin`].
-//! - A message that arrives out of order becomes a [`LateReport`] in the shard of its ID, in the
-//!   log entry that admits it.
+//! - A message that arrives or was published out of order becomes a [`LateReport`] in the shard of
+//!   its ID, in the log entry that admits it.
 //! - A message that arrives in order and changes nothing, as in a reload, is *withheld* in the
 //!   register's [`Trail`](trail::Trail) until a late message can make it matter.
 //!
@@ -39,6 +40,8 @@ use crate::{Revision, TimeMs, Zip};
 
 /// The format level from which changes have origins and late messages are reported.
 pub const LATE_LEVEL: Level = Level(7);
+/// The format level from which versions that were published out of order are reported too.
+pub const PROVIDER_ORDER_LEVEL: Level = Level(8);
 /// The value of the `Prefer` header that asks for late reports. Unlike the parameter `late`, it is
 /// ignored by routers of earlier releases.
 pub const LATE_PREFERENCE: &str = "late";
@@ -162,6 +165,14 @@ impl Replay {
         self.0.admit(admission, None, &origin.rule.context());
         self.0.settle(self.0.revision);
         self.0.revision != before
+    }
+
+    /// Returns whether the message, which has been applied, determines the listing's state.
+    pub fn is_led_by(&self, origin: Origin) -> bool {
+        match Origin::new(origin.received, origin.rule).received.message {
+            Message::Upsert(upsert) => self.current() == Some(upsert),
+            Message::Delete { sent } => !self.0.alive && self.0.delete == Some(sent),
+        }
     }
 
     /// Returns the latest copy of the listing's version, or `None` if the listing does not exist.

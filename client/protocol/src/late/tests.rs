@@ -1,7 +1,7 @@
 //! Tests of the encodings and of the trail's limits. The model checks what is reported.
 
 use super::op::{Dating, Purpose, push_dated};
-use super::trail::{Finding, Trail, WITHHELD_MAX, ZIPS_MAX};
+use super::trail::{Finding, Losers, Trail, WITHHELD_MAX, ZIPS_MAX};
 use super::*;
 use crate::internal::{dated_ops, has_dated_ops};
 use crate::op::{Body, Op, OpIter, OpList};
@@ -30,23 +30,50 @@ struct Listing {
 
 impl Listing {
     fn receive(&mut self, received: Received) -> Option<Finding> {
+        self.receive_with(received, Losers::Reported)
+    }
+
+    fn receive_with(&mut self, received: Received, losers: Losers) -> Option<Finding> {
         let before = self.replay.0.clone();
         self.replay.apply(Origin { received, rule: RULE });
         let dating = Dating { received, purpose: Purpose::Ordinary };
-        self.trail.observe(dating, &before, &self.replay.0, RULE)
+        self.trail.observe(dating, &before, &self.replay.0, RULE, losers)
     }
 }
 
 #[test]
-fn an_ordered_feed_and_an_old_export_are_not_reported() {
+fn an_ordered_feed_and_its_reloads_are_not_reported() {
     let mut listing = Listing::default();
-    for message in [upsert(10, 10, 1), upsert(20, 20, 2), upsert(20, 20, 2), upsert(10, 30, 1)] {
+    for message in [upsert(10, 10, 1), upsert(20, 20, 2), upsert(20, 20, 2)] {
         assert_eq!(listing.receive(message), None);
     }
     assert!(listing.trail.is_empty());
     for message in [delete(40), delete(40), delete(50), upsert(20, 60, 2), upsert(70, 70, 3)] {
         assert_eq!(listing.receive(message), None);
     }
+}
+
+#[test]
+fn a_version_that_was_published_late_is_reported_from_level_8() {
+    for winner in [upsert(20, 20, 2), delete(20)] {
+        for (losers, expected) in [(Losers::Dropped, None), (Losers::Reported, Some(true))] {
+            let mut listing = Listing::default();
+            listing.receive(upsert(5, 5, 3));
+            listing.receive(winner);
+            let found = listing.receive_with(upsert(10, 30, 1), losers);
+            assert_eq!(found.map(|found| found.needs_body), expected);
+        }
+    }
+}
+
+#[test]
+fn a_dropped_repeat_with_a_higher_sequence_number_makes_a_report_uncertain() {
+    let numbered =
+        |number, day, body| Received { sent: TimeMs(day * DAY), ..upsert(number, number, body) };
+    let mut listing = Listing::default();
+    assert!((1..40).all(|day| listing.receive(numbered(2 * day, day, 1)).is_none()));
+    assert!(listing.receive(numbered(3, 50, 2)).unwrap().report.is_uncertain);
+    assert!(!listing.receive(numbered(77, 50, 3)).unwrap().report.is_uncertain);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use super::op::{Dating, Purpose};
 use super::{LateReport, Origin, Received, Rule};
 use crate::planted::OrderingBug;
 use crate::register::state::RegisterState;
-use crate::register::{Message, is_alive};
+use crate::register::{Message, Upsert, is_alive};
 use crate::{TimeMs, Zip};
 
 /// The most messages that a register withholds. Daily reloads stay within it.
@@ -55,10 +55,19 @@ pub struct Finding {
     pub needs_body: bool,
 }
 
+/// What becomes of an upsert that loses to a message which was sent before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Losers {
+    /// It is not reported. Log entries below format level 8 have this rule.
+    Dropped,
+    /// It is reported, so that history can place it in the provider's order.
+    Reported,
+}
+
 /// What the replay needs to learn about a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Need {
-    /// It becomes the origin of a change, is known already, or loses in every replay.
+    /// It becomes the origin of a change, is known already, or is a loser that is dropped.
     Nothing,
     /// It matters only if an earlier message is still to come.
     Withhold,
@@ -71,6 +80,7 @@ struct Arrival<'a> {
     before: &'a RegisterState,
     after: &'a RegisterState,
     rule: Rule,
+    losers: Losers,
 }
 
 impl Arrival<'_> {
@@ -97,6 +107,18 @@ impl Arrival<'_> {
         let by_delete = *delete < Some(sent) && !is_alive(Some(own), *delete, &self.rule.context());
         (by_upsert || by_delete) && !self.changes_listing() && !self.has_current_body()
     }
+
+    /// Returns whether the register has an earlier copy, as when a deleted listing is reloaded.
+    fn repeats_last_version(&self) -> bool {
+        let both = self.received.upsert().zip(self.before.upsert);
+        both.map(|(own, last)| (own.version, last.version)).is_some_and(|(own, last)| {
+            (own.modified, own.digest) == (last.modified, last.digest) && last.sent < own.sent
+        })
+    }
+
+    fn is_dropped(&self) -> bool {
+        self.always_loses() && (self.losers == Losers::Dropped || self.repeats_last_version())
+    }
 }
 
 impl Trail {
@@ -121,9 +143,10 @@ impl Trail {
         before: &RegisterState,
         after: &RegisterState,
         rule: Rule,
+        losers: Losers,
     ) -> Option<Finding> {
         let received = Origin::new(dating.received, rule).received;
-        let arrival = Arrival { received, before, after, rule };
+        let arrival = Arrival { received, before, after, rule, losers };
         let mut withheld = unpack(&self.withheld);
         let is_unreported = dating.purpose == Purpose::Unreported && !arrival.changes_listing();
         let need = match self.need(&arrival) {
@@ -168,7 +191,7 @@ impl Trail {
             withheld,
             zips: if self.zips.is_empty() { vec![home] } else { self.zips.clone() },
             revision: after.revision,
-            is_uncertain: late.is_some_and(|late| self.is_uncertain(late, rule)),
+            is_uncertain: late.is_some_and(|late| self.is_uncertain(late, rule, losers)),
         };
         let needs_body =
             late.is_some() && received.upsert().is_some() && !arrival.has_current_body();
@@ -183,7 +206,7 @@ impl Trail {
         let is_delete = received.upsert().is_none();
         let agrees_with_present = if is_delete { !after.alive } else { arrival.has_current_body() };
         if !agrees_with_present {
-            return if arrival.always_loses() { Need::Nothing } else { Need::Report };
+            return if arrival.is_dropped() { Need::Nothing } else { Need::Report };
         }
         if arrival.advances_register() || arrival.changes_listing() {
             return match Some(received) >= upsert.max(delete) {
@@ -239,9 +262,17 @@ impl Trail {
     }
 
     /// Returns whether a dropped repeat could have ended the state that `late` begins.
-    fn is_uncertain(&self, late: Received, rule: Rule) -> bool {
+    fn is_uncertain(&self, late: Received, rule: Rule, losers: Losers) -> bool {
         let repeat = self.dropped.filter(|dropped| *dropped > late).and_then(|one| one.upsert());
+        // A repeat that is dated by its own send time or sequence number has a place of its own in
+        // the provider's order, whenever `late` was sent.
+        let follows = |dropped: Upsert| {
+            let own = late.upsert().map_or(late.message.sent(), |own| own.version.modified);
+            dropped.version.modified == dropped.version.sent && dropped.version.modified > own
+        };
         self.is_incomplete
+            || (losers == Losers::Reported
+                && self.dropped.and_then(|one| one.upsert()).is_some_and(follows))
             || repeat.is_some_and(|repeat| match late.message {
                 Message::Upsert(own) => repeat.version > own.version,
                 Message::Delete { sent } => is_alive(Some(repeat), Some(sent), &rule.context()),

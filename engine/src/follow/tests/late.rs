@@ -1,10 +1,11 @@
 //! Tests of origins and late reports.
 
-use platbook_protocol::internal::{BODY_NEEDED, Dating, Purpose, Received, push_dated};
+use platbook_protocol::internal::{BODY_NEEDED, Dating, Era, Purpose, Received, push_dated};
 use platbook_protocol::op::OpOutcome;
 use platbook_protocol::register::{Admission, Message, Upsert, Version};
 
 use super::*;
+use crate::history::{ops_counted, ops_ordered};
 use crate::store::Applied;
 
 fn upsert(sent: u64, body: u8) -> Received {
@@ -45,6 +46,24 @@ fn a_late_version_is_reported_with_its_body_and_leaves_the_row_alone() {
     };
     assert_eq!((origin.received, late.seq, &late.frame[..]), (first, Seq(2), &b"480"[..]));
     assert_eq!((late.report.late, &late.report.withheld[..]), (Some(cut), &[first, back][..]));
+}
+
+#[test]
+fn only_an_entry_of_level_8_reports_a_version_that_was_published_late() {
+    let mut late = upsert(30, 1);
+    if let Message::Upsert(upsert) = &mut late.message {
+        upsert.version.modified = TimeMs(10);
+    }
+    let list = deliveries(&[(upsert(20, 2), Some(b"480")), (late, Some(b"500"))]);
+    let mut f = Fixture::new();
+    f.stamped(|stamp| ops_counted(stamp, 0, Era(1), &[list.bytes()]));
+    assert_eq!(f.store.applied().seq, Seq(1));
+    let (rows, register) = (f.rows(), f.store.register("a").unwrap());
+    f.stamped(|stamp| ops_ordered(stamp, 0, Era(1), &[list.bytes()]));
+    assert_eq!((f.rows(), f.store.register("a").unwrap()), (rows, register));
+    let events = read_events(&f.store, &f.log, Seq(1), usize::MAX).unwrap().unwrap();
+    let [Event::Late(found)] = &events[..] else { panic!("{events:?}") };
+    assert_eq!((found.report.late, &found.frame[..]), (Some(late), &b"500"[..]));
 }
 
 #[test]

@@ -98,13 +98,17 @@ impl Fixture {
 
     /// Applies operations as one entry.
     fn ops(&mut self, list: &OpList) -> Vec<crate::store::Applied> {
+        self.stamped(|stamp| command::ops(stamp, &[list.bytes()]))
+    }
+
+    fn stamped(&mut self, encode: impl FnOnce(Stamp) -> Bytes) -> Vec<crate::store::Applied> {
         let stamp = Stamp {
             clock: TimeMs(self.clock),
             skew_ms: 1000,
             recreate: Recreate::BothClocks,
             tombstone_retention_ms: 1_000_000,
         };
-        let payload = command::ops(stamp, &[list.bytes()]);
+        let payload = encode(stamp);
         let index = self.log.records.len() as u64;
         let position = Position { term: 1, index };
         self.log.records.push(Record { term: 1, index, kind: 2, payload: payload.clone() });

@@ -86,6 +86,7 @@ struct Scope {
     stamp: Stamp,
     marker_retention_ms: u64,
     is_level_4: bool,
+    is_level_8: bool,
     ordinal: u32,
     /// The tag of the current operation or step.
     tag: Option<Tag>,
@@ -188,6 +189,7 @@ impl<'a> ApplyBatch<'a> {
             stamp,
             marker_retention_ms,
             is_level_4,
+            is_level_8: command::is_level_8(payload),
             ordinal: 0,
             tag: None,
             dating: None,

@@ -2,8 +2,8 @@
 
 use platbook_protocol::backup::SavedRegister;
 use platbook_protocol::internal::{
-    BODY_NEEDED, Dating, Finding, Lowering, Purpose, RegisterState, Rule, SuspectReason, Trail,
-    Vetted, vet,
+    BODY_NEEDED, Dating, Finding, Losers, Lowering, Purpose, RegisterState, Rule, SuspectReason,
+    Trail, Vetted, vet,
 };
 use platbook_protocol::op::{Body, OpOutcome, Stamp};
 use platbook_protocol::planted::OrderingBug;
@@ -35,6 +35,12 @@ pub(super) struct Decided {
 /// Returns whether a report needs a body that the operation does not have.
 fn lacks_body(finding: Option<&Finding>, body: Option<Body<'_>>) -> bool {
     body.is_none() && finding.is_some_and(|finding| finding.needs_body)
+}
+
+impl Scope {
+    fn losers(&self) -> Losers {
+        if self.is_level_8 { Losers::Reported } else { Losers::Dropped }
+    }
 }
 
 impl<'a> ApplyBatch<'a> {
@@ -69,7 +75,8 @@ impl<'a> ApplyBatch<'a> {
     ) -> Settled {
         let mut after = before.clone();
         let register = &before.register;
-        let finding = after.trail.observe(dating, register, register, Rule::of(&scope.stamp));
+        let rule = Rule::of(&scope.stamp);
+        let finding = after.trail.observe(dating, register, register, rule, scope.losers());
         if lacks_body(finding.as_ref(), body) {
             return BODY_NEEDED;
         }
@@ -113,7 +120,8 @@ impl<'a> ApplyBatch<'a> {
         let is_refused =
             matches!(admitted.decision, Decision::TooOld | Decision::PreconditionFailed { .. });
         let mut trail = before.trail.clone();
-        let observe = |dating| trail.observe(dating, &before.register, &register, Rule::of(stamp));
+        let (rule, losers) = (Rule::of(stamp), scope.losers());
+        let observe = |dating| trail.observe(dating, &before.register, &register, rule, losers);
         let finding = scope.dating.filter(|_| !is_refused).and_then(observe);
         Decided { before, register, admitted, message, trail, finding, vetted }
     }

@@ -372,6 +372,12 @@ async fn a_stored_format_7_node_replays_its_origins_and_late_reports() {
     assert_eq!(replay_sample(7).await, [10, 10], "two listings, and four markers in two ZIPs");
 }
 
+/// `stored/format-8.sh` describes and creates the sample.
+#[tokio::test]
+async fn a_stored_format_8_node_replays_the_versions_that_were_published_late() {
+    assert_eq!(replay_sample(8).await, [2, 2], "a listing and a marker");
+}
+
 /// Checks the history of a sample, and returns its numbers of rows and of metadata keys.
 async fn replay_sample(format: u32) -> [usize; 2] {
     let (address, router) =

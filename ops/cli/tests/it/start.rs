@@ -210,8 +210,8 @@ async fn a_locked_foreign_or_corrupt_data_directory_is_left_unchanged() {
     let kept = std::fs::read_to_string(&identity).expect("the file exists");
     std::fs::write(&identity, kept.replace("fresh-from 0", "fresh-from 1")).expect("a file");
     node.refused().await.says(1, &["identity", "checksum does not match"]);
-    std::fs::write(&identity, with_format(&kept, 8)).expect("a file");
-    node.refused().await.says(1, &["identity", "format 8, this program reads 1-7"]);
+    std::fs::write(&identity, with_format(&kept, 9)).expect("a file");
+    node.refused().await.says(1, &["identity", "format 9, this program reads 1-8"]);
     std::fs::write(&identity, &kept).expect("a file");
 
     let log = node.data.join("log");

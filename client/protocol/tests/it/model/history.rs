@@ -2,13 +2,15 @@
 //!
 //! Two routers deliver the messages, in every order and interleaving. A router may also crash, or
 //! receive an acknowledged message. Whenever all admitted messages are acknowledged, a consumer
-//! must get the history that one register gives for those messages in the order of sending.
+//! must get the history that one register gives for those messages in the order of sending, with
+//! the versions that lose there in the provider's order.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use platbook_protocol::coordination::{Answer, Coordination, Step, Verdict};
 use platbook_protocol::internal::{
-    BODY_NEEDED, DatedWrite, Dating, Origin, Purpose, Received, RegisterState, Replay, Rule, Trail,
+    BODY_NEEDED, DatedWrite, Dating, Losers, Origin, Purpose, Received, RegisterState, Replay,
+    Rule, Trail,
 };
 use platbook_protocol::register::{Admission, Message, Recreate, Settled, Upsert, Version};
 use platbook_protocol::row::{self, Effect, Row};
@@ -24,6 +26,7 @@ const RULE: Rule = Rule { skew_ms: 5, recreate: Recreate::BothClocks };
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Without {
     LateMessages,
+    Losers,
     WithheldMessages,
     ReportStep,
 }
@@ -123,7 +126,9 @@ impl World {
             Purpose::Report => Answer::Settled(Settled::Done),
             _ => Answer::Admitted(register.admit(admission, None, &RULE.context())),
         };
-        if let Some(found) = trail.observe(dating, &self.register, &register, RULE) {
+        let losers =
+            if self.without == Some(Without::Losers) { Losers::Dropped } else { Losers::Reported };
+        if let Some(found) = trail.observe(dating, &self.register, &register, RULE, losers) {
             if found.needs_body && !write.needs_body() {
                 return Answer::Settled(BODY_NEEDED);
             }
@@ -155,15 +160,41 @@ impl World {
     }
 }
 
-/// Returns each time at which the listing changed, and its body from then on.
-fn history<'a>(messages: impl IntoIterator<Item = &'a Received>) -> Vec<(TimeMs, Option<Digest>)> {
+/// A change of the listing, and its body from then on. A message that has lost has no time of its
+/// own, only a place.
+type Change = (Option<TimeMs>, Option<Digest>);
+
+/// Returns the place of a message in the provider's order. A delete wins a tie.
+fn rank(received: &Received) -> (TimeMs, bool, Option<Digest>) {
+    match received.message {
+        Message::Upsert(Upsert { version, .. }) => (version.modified, false, Some(version.digest)),
+        Message::Delete { sent } => (sent, true, None),
+    }
+}
+
+fn history<'a>(messages: impl IntoIterator<Item = &'a Received>) -> Vec<Change> {
     let mut replay = Replay::default();
-    let change = |received: &Received| {
-        let is_change = replay.apply(Origin::new(*received, RULE));
-        is_change.then(|| (received.sent, replay.current().map(|one| one.version.digest)))
-    };
+    let (mut order, mut losers) = (Vec::new(), BTreeSet::new());
     let clamped = messages.into_iter().map(|received| Origin::new(*received, RULE).received);
-    BTreeSet::from_iter(clamped).iter().filter_map(change).collect()
+    for received in BTreeSet::from_iter(clamped) {
+        let origin = Origin { received, rule: RULE };
+        replay.apply(origin);
+        if replay.is_led_by(origin) {
+            order.push((rank(&received), Some(received.sent)));
+        } else {
+            losers.insert(rank(&received));
+        }
+    }
+    for loser in losers {
+        if order.iter().all(|(other, _)| *other != loser) {
+            let successor = order.iter().position(|(other, _)| *other > loser);
+            order.insert(successor.expect("something outranks a loser"), (loser, None));
+        }
+    }
+    let mut changes = vec![(None, None)];
+    changes.extend(order.into_iter().map(|((.., body), at)| (at, body)));
+    changes.dedup_by_key(|(_, body)| *body);
+    changes
 }
 
 /// Returns a reachable state in which the consumer has a wrong history.
@@ -198,6 +229,15 @@ fn returning_price() -> [Received; 3] {
     [upsert(10, 10, 1), upsert(20, 20, 2), upsert(30, 30, 1)]
 }
 
+fn published_late() -> [Received; 3] {
+    [upsert(10, 10, 1), upsert(30, 30, 3), upsert(20, 40, 2)]
+}
+
+/// Orders a message by the number that it has as its times, and sends it at another time.
+fn numbered(received: Received, sent: u64) -> Received {
+    Received { sent: TimeMs(1_000 + sent), ..received }
+}
+
 fn check_scenarios(faults: u8) {
     for (name, messages) in [
         ("a repeat", [upsert(10, 10, 1), upsert(10, 20, 1), upsert(30, 30, 2)]),
@@ -206,6 +246,12 @@ fn check_scenarios(faults: u8) {
         ("a relisting", [upsert(10, 10, 1), delete(20), upsert(30, 30, 1)]),
         ("two deletes", [upsert(10, 10, 1), delete(20), delete(30)]),
         ("an old export", [upsert(10, 10, 1), upsert(20, 20, 2), upsert(10, 30, 1)]),
+        ("published late", published_late()),
+        ("published after its delete", [delete(20), upsert(10, 30, 1), upsert(10, 40, 1)]),
+        ("a late number", {
+            let [first, cut, back] = returning_price();
+            [numbered(first, 1), numbered(back, 2), numbered(cut, 3)]
+        }),
     ] {
         let wrong = explore(&messages, faults, None);
         assert!(wrong.is_none(), "{name}: {wrong:#?}");
@@ -217,14 +263,16 @@ fn check_random_delivery(seed: u64) {
     let mut random = StdRng::seed_from_u64(seed);
     let message = |_| {
         let (at, body) = (random.random_range(1..9) * 10, [1, 2, 3, 14][random.random_range(0..4)]);
-        let mut received = match seed % 3 {
+        let mut received = match seed % 5 {
             _ if random.random_bool(0.3) => delete(at),
             0 => upsert(u64::from(body / 2) * 20 + 10, at, body),
+            // The provider publishes its versions in any order.
+            3 => upsert(u64::from(body % 10) * 10, at + 40, body),
             _ => upsert(at, at, body),
         };
-        if seed % 3 == 2 {
+        if matches!(seed % 5, 2 | 4) {
             // Sequence numbers need not agree with the send times.
-            received.sent = TimeMs(1_000 + at + random.random_range(0..30));
+            received = numbered(received, at + random.random_range(0..30 * (seed % 5 - 1)));
         }
         received
     };
@@ -262,4 +310,5 @@ fn history_needs_every_part_of_the_protocol() {
     for without in [Without::LateMessages, Without::WithheldMessages, Without::ReportStep] {
         assert!(explore(&returning_price(), 0, Some(without)).is_some(), "{without:?}");
     }
+    assert!(explore(&published_late(), 0, Some(Without::Losers)).is_some());
 }

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use platbook_protocol::internal::{Dating, Origin, Purpose, Received, RegisterState, Rule, Trail};
+use platbook_protocol::internal::{Dating, Losers, Origin, Purpose, Received, RegisterState, Rule, Trail};
 use platbook_protocol::register::{Admission, Context, Message, Recreate, Upsert, Version};
 use platbook_protocol::{Digest, Revision, Zip};
 use xxhash_rust::xxh3::xxh3_128;
@@ -73,7 +73,7 @@ impl Store {
             Admission { message, queued_at, floor: Revision(0), if_match: None, keep_body: false };
         register.admit(admission, None, &Context { clock: at, ..RULE.context() });
         let dating = Dating { received, purpose: Purpose::Ordinary };
-        if let Some(finding) = trail.observe(dating, &before, register, RULE) {
+        if let Some(finding) = trail.observe(dating, &before, register, RULE, Losers::Dropped) {
             let body = sent.body.clone().filter(|_| finding.needs_body).map(String::into_bytes);
             let id = sent.id.clone();
             let messages = finding.report;
