@@ -1,7 +1,8 @@
 //! `platbook warehouse forget`: erases a listing from all tables.
 //!
 //! An [`Erasure`] is recorded first, in the warehouse and in the named backups. It keeps the erased
-//! versions from returning through a restore, a repeated read of the change stream or an import.
+//! versions from returning through a restore, a repeated read of the change stream, an import or a
+//! later message.
 
 use std::collections::BTreeSet;
 
@@ -9,6 +10,7 @@ use anyhow::Context;
 use platbook_delta::action::Add;
 use platbook_delta::scope::Scope;
 use platbook_program::output;
+use platbook_protocol::internal::Received;
 use platbook_protocol::{Slot, SlotRange};
 use platbook_server::Clock;
 use platbook_storage::Location;
@@ -18,7 +20,8 @@ use serde::Serialize;
 use crate::changes::{self, Op, Reason, Row, columns, digest};
 use crate::derive::{Mode, Watermark, derive, derive_slots, inbox, latest, open_state};
 use crate::error::WarehouseError;
-use crate::late::Ledger;
+use crate::late::{Ledger, modified};
+use crate::listing::Interpreter;
 use crate::rewrite::remove_rows;
 use crate::stored::visit_file;
 use crate::table::{Committed, Table};
@@ -63,12 +66,30 @@ struct Report<'a> {
 }
 
 /// Returns whether a row from the store is a forgotten version, and must not be stored again.
-pub(crate) fn is_forgotten(forgotten: &Forgotten, row: &Row<'_>) -> bool {
+pub(crate) fn is_forgotten(
+    forgotten: &Forgotten,
+    row: &Row<'_>,
+    interpreter: &Interpreter,
+) -> bool {
     let Some(erasure) = forgotten.get(row.id) else { return false };
     // A cluster that was restored without the record has the same body under a new time.
-    let is_restored = row.reason == Reason::State
-        && matches!(row.op, Op::Upsert(body) if erasure.digests.contains(&digest(body)));
-    row.changed_at.0 <= erasure.until || is_restored
+    let is_covered = |body| {
+        let message = row.origin.as_ref().map(|origin| &origin.received);
+        (row.reason == Reason::State && erasure.digests.contains(&digest(body)))
+            || was_modified_by(erasure, message, Some(body), interpreter)
+    };
+    row.changed_at.0 <= erasure.until || matches!(row.op, Op::Upsert(body) if is_covered(body))
+}
+
+/// Returns whether the provider dates a version before an erasure, whenever it has sent it.
+pub(crate) fn was_modified_by(
+    erasure: &Erasure,
+    message: Option<&Received>,
+    body: Option<&[u8]>,
+    interpreter: &Interpreter,
+) -> bool {
+    let at = message.and_then(modified).or_else(|| interpreter.modified_at(body?));
+    at.is_some_and(|at| at.0 <= erasure.until)
 }
 
 /// Rewrites the files that contain the listing, then updates the derived tables.
@@ -185,6 +206,7 @@ async fn count(table: &Table, file: &Add, id: &str) -> Result<usize, WarehouseEr
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::calendar::Calendar;
     use crate::fixtures::row;
 
     #[test]
@@ -193,6 +215,7 @@ mod tests {
         let mut erasure = Erasure::new("a", 50);
         erasure.digests.insert(digest(b"old"));
         forgotten.add(erasure);
+        let interpreter = Interpreter::new(Calendar::default());
         for (id, ms, reason, body, expected) in [
             ("a", 50, Reason::Feed, b"any", true),
             ("a", 90, Reason::State, b"old", true),
@@ -202,7 +225,20 @@ mod tests {
         ] {
             let changed_at = platbook_protocol::TimeMs(ms);
             let row = Row { op: Op::Upsert(body), changed_at, ..row(id, ms, reason, Some(1)) };
-            assert_eq!(is_forgotten(&forgotten, &row), expected, "{id} {ms} {reason:?}");
+            assert_eq!(
+                is_forgotten(&forgotten, &row, &interpreter),
+                expected,
+                "{id} {ms} {reason:?}"
+            );
+        }
+        let noon = 1_778_068_800_000;
+        forgotten.add(Erasure::new("c", noon));
+        for (time, expected) in [("12:00:00", true), ("12:00:01", false)] {
+            let body = format!(r#"{{"ModificationTimestamp":"2026-05-06T{time}Z"}}"#);
+            let (op, changed_at) =
+                (Op::Upsert(body.as_bytes()), platbook_protocol::TimeMs(2 * noon));
+            let row = Row { op, changed_at, ..row("c", 1, Reason::Feed, Some(1)) };
+            assert_eq!(is_forgotten(&forgotten, &row, &interpreter), expected, "{time}");
         }
     }
 }

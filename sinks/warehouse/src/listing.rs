@@ -97,11 +97,7 @@ static COLUMNS: [(Column, Source); 41] = [
     field("status_change_timestamp", Kind::Time, Field::StatusChangeTimestamp),
     field("modification_timestamp", Kind::Time, Field::ModificationTimestamp),
     derived("market", Kind::Text, |listing| Value::Text(listing.market().name())),
-    derived("visibility", Kind::Text, |listing| match listing.visibility() {
-        Visibility::Public => Value::Text("public"),
-        Visibility::AddressWithheld => Value::Text("address_withheld"),
-        Visibility::Hidden(_) => Value::Text(HIDDEN),
-    }),
+    derived("visibility", Kind::Text, |listing| Value::Text(visibility(listing))),
     derived("lease_frequency", Kind::Text, |listing| {
         Value::text(listing.lease_frequency().map(Frequency::name))
     }),
@@ -123,7 +119,15 @@ pub(crate) fn columns() -> impl Iterator<Item = Column> {
     COLUMNS.iter().map(|(column, _)| *column)
 }
 
-fn street_address<'a>(listing: &Listing<'a>) -> Option<Cow<'a, str>> {
+pub(crate) fn visibility(listing: &Listing<'_>) -> &'static str {
+    match listing.visibility() {
+        Visibility::Public => "public",
+        Visibility::AddressWithheld => "address_withheld",
+        Visibility::Hidden(_) => HIDDEN,
+    }
+}
+
+pub(crate) fn street_address<'a>(listing: &Listing<'a>) -> Option<Cow<'a, str>> {
     listing.text(Field::UnparsedAddress).or_else(|| {
         listing.raw(Field::StreetName)?;
         listing.address().street_line().map(Cow::Owned)
@@ -150,7 +154,7 @@ impl Interpreter {
         Calendar::of(changes).map(Interpreter::new)
     }
 
-    fn new(calendar: Calendar) -> Interpreter {
+    pub(crate) fn new(calendar: Calendar) -> Interpreter {
         let model = format!("{:016x} {} {LEVEL}", mapping().fingerprint(), calendar.name());
         Interpreter { calendar, model }
     }
@@ -166,6 +170,11 @@ impl Interpreter {
 
     pub(crate) fn has_time_zone_of(&self, model: &str) -> bool {
         model.split(' ').nth(1) == self.model.split(' ').nth(1)
+    }
+
+    /// Returns the `modification_timestamp` of a body.
+    pub(crate) fn modified_at(&self, body: &[u8]) -> Option<TimeMs> {
+        self.calendar.time(&platbook_listing::read(body), Field::ModificationTimestamp)
     }
 
     /// Appends one value per column. All are null for a row without a body.

@@ -135,10 +135,12 @@ impl Writer {
             Some(connection) => connection,
             None => self.open(batch.opened_at()).await?,
         };
+        let interpreter = Interpreter::of(&self.table)?;
         let verdicts = batch.events().iter().map(|event| {
             let verdict = connection.judge(event, &mut self.baseline);
             let Event::Change(change) = event else { return verdict };
-            if is_forgotten(&self.forgotten, &Row::of(change)) { Verdict::Skip } else { verdict }
+            let is_erased = is_forgotten(&self.forgotten, &Row::of(change), &interpreter);
+            if is_erased { Verdict::Skip } else { verdict }
         });
         self.pending.add_batch(batch, verdicts.collect());
         // If the log no longer has the changes after a snapshot, the connection ends there. Without
@@ -271,7 +273,9 @@ impl Writer {
         }
         // Unlike a change, a late message can bring an erased version at any time.
         self.forgotten.load(&**self.table.storage()).await?;
-        let kept = reports.into_iter().filter_map(|one| one.without_forgotten(&self.forgotten));
+        let (forgotten, interpreter) = (&self.forgotten, &Interpreter::of(&self.table)?);
+        let kept =
+            reports.into_iter().filter_map(|one| one.without_forgotten(forgotten, interpreter));
         let kept: Vec<Report> = kept.collect();
         let ledger = Ledger::cached(&mut self.ledger, &self.table).await?;
         let files = ledger.write_reports(&kept, layout).await?;

@@ -131,7 +131,8 @@ fn replay(
         let start = steps.places.len();
         history.steps.iter().for_each(|step| steps.push(step, &facts[step.row]));
         let times = |is_wanted: &dyn Fn(&Fact<'_>) -> bool| {
-            facts.iter().filter(|it| is_wanted(it)).map(|it| it.at).chain(record.times()).min()
+            let rows = facts.iter().filter(|it| is_wanted(it)).map(|it| it.at);
+            rows.chain(record.times()).chain(history.placement.earliest).min()
         };
         let first = times(&|_| true).unwrap_or(period.now);
         for zip in record.zips.iter().filter(|zip| triage.replayed.contains(zip, id)) {

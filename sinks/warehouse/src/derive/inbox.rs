@@ -18,7 +18,7 @@ use crate::changes::{self, Row, encode};
 use crate::column::arrow_schema;
 use crate::error::WarehouseError;
 use crate::file::Encoded;
-use crate::late::{self, FACT_COLUMNS, Fact, Ledger, Records, Report, Resolution};
+use crate::late::{self, FACT_COLUMNS, Fact, Ledger, Records, Report, Resolution, Span};
 use crate::listing::Interpreter;
 use crate::month::Month;
 use crate::pending::ROW_BYTES;
@@ -89,8 +89,10 @@ async fn attempt(
     // Read after the fences, which `forget` changes once it has saved its record.
     let mut forgotten = Forgotten::default();
     forgotten.load(&**header.storage()).await?;
+    let interpreter = Interpreter::of(&changes)?;
     let mut reports = Reports::new();
-    for report in all.into_iter().filter_map(|report| report.without_forgotten(&forgotten)) {
+    for report in all.into_iter().filter_map(|one| one.without_forgotten(&forgotten, &interpreter))
+    {
         reports.entry(report.id.clone()).or_default().push(report);
     }
     fetch::locate(&changes, &mut known).await?;
@@ -101,15 +103,19 @@ async fn attempt(
         reports,
         known,
         caught_up_at: ledger.caught_up_at().unwrap_or(TimeMs(0)),
-        interpreter: Interpreter::of(&changes)?,
+        interpreter,
+        forgotten,
         layout: layout.clone(),
     };
     let outcome = spawn_blocking(move || batch.decide(&late::facts_by_id(&rows))).await??;
     if outcome.waiting.len() == count {
         return Ok(Committed::Done);
     }
-    if !outcome.files.is_empty() {
-        let mut actions: Vec<Action> = slots.iter().copied().map(fence).collect();
+    let first = slots.iter().copied().min_by_key(|range| range.first);
+    let unplaced =
+        first.and_then(|range| late::record_unplaced(changes.snapshot(), range, &outcome.unplaced));
+    if !outcome.files.is_empty() || unplaced.is_some() {
+        let mut actions: Vec<Action> = slots.iter().copied().map(fence).chain(unplaced).collect();
         for (month, range, file) in outcome.files {
             actions.push(Action::Add(changes.write_in(month, range, false, file).await?));
         }
@@ -130,6 +136,7 @@ struct Batch {
     known: Records,
     caught_up_at: TimeMs,
     interpreter: Interpreter,
+    forgotten: Forgotten,
     layout: Layout,
 }
 
@@ -140,24 +147,47 @@ struct Outcome {
     /// Records with messages that change nothing now, but may after a further late one.
     unaffected: Records,
     waiting: Vec<Report>,
+    unplaced: Vec<Span>,
 }
 
 impl Batch {
     fn decide(mut self, facts: &BTreeMap<&str, Vec<Fact<'_>>>) -> Result<Outcome, WarehouseError> {
-        self.reports.values_mut().for_each(|reports| reports.sort_by_key(|one| one.read_at));
+        let facts_of = |id: &str| facts.get(id).map_or(&[][..], Vec::as_slice);
+        for (id, reports) in &mut self.reports {
+            if self.forgotten.get(id).is_some() {
+                reports
+                    .iter_mut()
+                    .for_each(|one| one.drop_undated(facts_of(id), &self.interpreter));
+                reports.retain(|one| !one.is_empty());
+            }
+            reports.sort_by_key(|one| one.read_at);
+        }
         let mut outcome = Outcome::default();
         let mut files: BTreeMap<(Month, Slot), Vec<Row<'_>>> = BTreeMap::new();
         for (id, reports) in &self.reports {
-            let facts = facts.get(id.as_str()).map_or(&[][..], Vec::as_slice);
+            let facts = facts_of(id);
             // A steady stream of new reports must not hold back the older ones.
             let settled = reports.partition_point(|report| report.read_at <= self.caught_up_at);
             let resolved = [reports.len(), settled].into_iter().find_map(|count| {
-                let known = &self.known[id];
-                Some((count, late::resolve(facts, known, &reports[..count], self.caught_up_at)?))
+                let (known, reports) = (&self.known[id], &reports[..count]);
+                Some((
+                    count,
+                    late::resolve(facts, known, reports, self.caught_up_at, &self.interpreter)?,
+                ))
             });
             let (count, resolution) = resolved.unzip();
             outcome.waiting.extend_from_slice(&reports[count.unwrap_or(0)..]);
-            let Some(Resolution { rows, record, changes_history }) = resolution else { continue };
+            let Some(Resolution { rows, record, changes_history, unplaced }) = resolution else {
+                continue;
+            };
+            // An old export can have millions of them, so only the first is named.
+            if outcome.unplaced.is_empty() && !unplaced.is_empty() {
+                tracing::warn!(
+                    id,
+                    "a version has no known place in the history; see warehouse_gaps"
+                );
+            }
+            outcome.unplaced.extend(unplaced);
             let records =
                 if changes_history { &mut outcome.corrected } else { &mut outcome.unaffected };
             records.extend(record.map(|record| (id.clone(), record)));

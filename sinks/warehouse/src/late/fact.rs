@@ -8,7 +8,8 @@ use arrow_array::{Array, RecordBatch};
 use platbook_protocol::TimeMs;
 use platbook_protocol::internal::Origin;
 
-use crate::changes::{CHANGED_AT, EFFECTIVE_AT, ORIGIN, REASON, Reason};
+use crate::changes::{CHANGED_AT, EFFECTIVE_AT, ORIGIN, REASON, Reason, digest};
+use crate::listing::{HIDDEN, street_address, visibility};
 use crate::month::Month;
 use crate::origin;
 
@@ -37,6 +38,55 @@ pub(crate) struct Fact<'a> {
     /// The hash of the body, from the column `digest`.
     pub(crate) content: i64,
     pub(crate) modified: Option<TimeMs>,
+    pub(crate) terms: Terms,
+}
+
+/// The values of a version that cause events, and that tell a fragment from a whole listing.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Terms {
+    price: Option<i64>,
+    /// The hash of the status.
+    status: Option<i64>,
+    /// 0 if the version is public, 1 if its address is withheld, and 2 if it is hidden.
+    restriction: u8,
+    has_address: bool,
+    /// Whether the body states no status. A row does not show that, because a price implies one.
+    omits_status: bool,
+}
+
+impl Terms {
+    fn new(price: Option<i64>, [status, visibility, address]: [Option<&str>; 3]) -> Terms {
+        let restriction = match visibility {
+            None | Some("public") => 0,
+            Some(HIDDEN) => 2,
+            Some(_) => 1,
+        };
+        let status = status.map(|name| digest(name.as_bytes()));
+        Terms { price, status, restriction, has_address: address.is_some(), omits_status: false }
+    }
+
+    pub(super) fn of(body: &[u8]) -> Terms {
+        let listing = platbook_listing::read(body);
+        let price = listing.list_price().and_then(|price| price.try_into().ok());
+        let address = street_address(&listing);
+        let texts = [listing.status_name(), Some(visibility(&listing)), address.as_deref()];
+        Terms { omits_status: listing.stated_status().is_none(), ..Terms::new(price, texts) }
+    }
+
+    /// Returns whether one version could replace the other without an event.
+    pub(super) fn is_like(self, other: Terms) -> bool {
+        (self.price, self.status, self.restriction)
+            == (other.price, other.status, other.restriction)
+    }
+
+    /// Returns whether this is a fragment that would end a restriction. The store rejects such a
+    /// version only if it arrives in order.
+    pub(super) fn lifts(self, previous: Terms) -> bool {
+        let is_partial = self.omits_status
+            || (self.price.is_none() && previous.price.is_some())
+            || (!self.has_address && previous.has_address);
+        is_partial && self.restriction < previous.restriction
+    }
 }
 
 impl Fact<'_> {
@@ -72,7 +122,7 @@ impl Fact<'_> {
     }
 }
 
-/// Reads the batch with the given `index`. It may lack `moved_to` and `origin`.
+/// Reads the batch with the given `index`. It may lack `moved_to`, `origin` and the terms.
 pub(crate) fn facts(
     index: usize,
     month: Month,
@@ -88,6 +138,10 @@ pub(crate) fn facts(
     };
     let [zip, id, op, reason, moved_to, origin] =
         ["zip", "id", "op", REASON, "moved_to", ORIGIN].map(text);
+    let [status, visibility, address] =
+        ["standard_status", "visibility", "unparsed_address"].map(text);
+    let prices = batch.column_by_name("list_price").map(|it| it.as_primitive::<Int64Type>());
+    let price = move |row| prices.filter(|it| it.is_valid(row)).map(|it| it.value(row));
     let [changed_at, effective_at, modified] =
         [CHANGED_AT, EFFECTIVE_AT, "modification_timestamp"].map(time);
     let [revisions, digests] =
@@ -114,6 +168,7 @@ pub(crate) fn facts(
             origin: origin(row).and_then(origin::decode),
             content: digests.value(row),
             modified: modified(row),
+            terms: Terms::new(price(row), [status(row), visibility(row), address(row)]),
         }
     })
 }

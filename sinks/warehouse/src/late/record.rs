@@ -8,7 +8,10 @@ use platbook_protocol::TimeMs;
 use platbook_protocol::internal::{LateReport, Received, Rule};
 use platbook_storage::internal::Forgotten;
 
+use super::fact::Fact;
 use crate::changes::digest;
+use crate::forget::was_modified_by;
+use crate::listing::Interpreter;
 use crate::origin::effective_at;
 
 /// A late report that waits in the inbox.
@@ -43,14 +46,37 @@ impl Report {
     }
 
     /// Removes the messages that `forget` would have erased if they had been prompt.
-    pub(crate) fn without_forgotten(mut self, forgotten: &Forgotten) -> Option<Report> {
+    pub(crate) fn without_forgotten(
+        mut self,
+        forgotten: &Forgotten,
+        interpreter: &Interpreter,
+    ) -> Option<Report> {
         let Some(erasure) = forgotten.get(&self.id) else { return Some(self) };
-        let is_kept = |message: &Received| message.sent.min(self.at).0 > erasure.until;
+        let is_kept = |message: &Received, body: Option<&[u8]>| {
+            message.sent.min(self.at).0 > erasure.until
+                && !was_modified_by(erasure, Some(message), body, interpreter)
+        };
         let is_erased = self.body.as_ref().is_some_and(|b| erasure.digests.contains(&digest(b)));
-        self.messages.withheld.retain(is_kept);
-        self.messages.late = self.messages.late.filter(|late| is_kept(late) && !is_erased);
+        self.messages.withheld.retain(|message| is_kept(message, None));
+        self.messages.late =
+            self.messages.late.filter(|late| is_kept(late, self.body.as_deref()) && !is_erased);
         self.body = self.body.filter(|_| self.messages.late.is_some());
-        (self.messages.late.is_some() || !self.messages.withheld.is_empty()).then_some(self)
+        (!self.is_empty()).then_some(self)
+    }
+
+    /// Removes the late message of a forgotten listing if only a sequence number dates it, and no
+    /// row that was stored since has a lower one. It may then precede the erasure.
+    pub(crate) fn drop_undated(&mut self, stored: &[Fact<'_>], interpreter: &Interpreter) {
+        let Some(own) = self.messages.late.and_then(|late| late.sequence()) else { return };
+        let mut numbers = stored.iter().filter_map(|fact| fact.origin?.received.sequence());
+        let is_dated = self.body.as_ref().is_some_and(|it| interpreter.modified_at(it).is_some());
+        if !is_dated && numbers.all(|other| other > own) {
+            (self.messages.late, self.body) = (None, None);
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.messages.late.is_none() && self.messages.withheld.is_empty()
     }
 }
 

@@ -2,7 +2,8 @@
 //!
 //! A row without an origin, such as that of a snapshot or a conditional write, is *forced*: it
 //! takes effect when it arrived, whatever the register's rule would say. Forced rows divide the
-//! history into segments, and the messages of each segment are replayed in send order.
+//! history into segments, and the messages of each segment are replayed in send order. The
+//! versions that lose are then [placed](place) among the others.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -11,7 +12,8 @@ use platbook_protocol::register::{Message, Upsert};
 use platbook_protocol::{Digest, TimeMs};
 
 use super::fact::{Action, Fact};
-use super::record::Record;
+use super::place::{Loser, Mark, Placement, place};
+use super::record::{Delivery, Record};
 use crate::changes::Reason;
 use crate::origin::effective_at;
 
@@ -33,6 +35,7 @@ pub(crate) struct History<'a> {
     pub(crate) is_corrected: bool,
     /// Whether the messages did not lead to the store's state, because a row or report is missing.
     pub(super) is_incomplete: bool,
+    pub(crate) placement: Placement,
 }
 
 /// Returns the history. The store's rows in `facts` must be sorted by ZIP and [`Fact::order`].
@@ -54,6 +57,7 @@ pub(crate) fn replay<'a>(facts: &[Fact<'a>], record: &Record) -> History<'a> {
         // If all messages were late, the store still lacks the listing, as the cutover has found.
         let stored = last.filter(|row| !facts[*row].is_imported());
         builder.end_in(stored.or(refuted.last().copied()).or(last));
+        builder.place_losers();
     }
     later.iter().for_each(|row| builder.append(*row));
     builder.history
@@ -122,6 +126,8 @@ struct Segment {
     forced: Option<usize>,
     messages: BTreeMap<Received, Entry>,
     renumberings: Vec<usize>,
+    /// The messages that were sent after the forced row, and that it outranks.
+    defeated: Vec<(Received, Entry)>,
 }
 
 fn segments(facts: &[Fact<'_>], rows: &[usize], record: &Record) -> Vec<Segment> {
@@ -144,7 +150,9 @@ fn segments(facts: &[Fact<'_>], rows: &[usize], record: &Record) -> Vec<Segment>
     for (message, delivery) in record.messages.iter().filter(|(one, _)| !known.contains(*one)) {
         let at = effective_at(message.sent, delivery.at);
         let entry = Entry { at, rule: delivery.rule, content: delivery.content };
-        if let Some(index) = segment_of(facts, &segments, message, entry) {
+        if let Some(index) = defeated_in(facts, &segments, record, message, delivery) {
+            segments[index].defeated.push((*message, entry));
+        } else if let Some(index) = segment_of(facts, &segments, message, entry) {
             segments[index].messages.insert(*message, entry);
         }
     }
@@ -152,12 +160,47 @@ fn segments(facts: &[Fact<'_>], rows: &[usize], record: &Record) -> Vec<Segment>
 }
 
 /// Returns a message's modification time, if it can be compared with that in a row.
-fn modified(message: &Received) -> Option<TimeMs> {
+pub(crate) fn modified(message: &Received) -> Option<TimeMs> {
     let version = message.upsert()?.version;
     (!version.zoneless && message.sequence().is_none()).then_some(version.modified)
 }
 
-/// Places a reported message among the forced rows, unless one of them repeats or outranks it.
+/// Returns the segment in which a reported message was sent, if its forced row outranks it.
+fn defeated_in(
+    facts: &[Fact<'_>],
+    segments: &[Segment],
+    record: &Record,
+    message: &Received,
+    delivery: &Delivery,
+) -> Option<usize> {
+    let forced = |segment: &Segment| segment.forced.map(|row| &facts[row]);
+    let index =
+        segments.iter().rposition(|it| forced(it).is_some_and(|it| message.sent > it.at))?;
+    let row = forced(&segments[index])?;
+    let stated = || facts.iter().find(|it| it.is_live() && Some(it.content) == delivery.content);
+    let times = modified(message).or_else(|| stated()?.modified).zip(row.modified);
+    if let Some((own, other)) = times.filter(|(own, other)| own != other) {
+        return (own < other).then_some(index);
+    }
+    // A forced row has no sequence number. However, the store has rejected the message, and the row
+    // is the cause if the store had nothing else at that time.
+    let may_have_lost = |message: &Received, content: Option<i64>| match message.upsert() {
+        Some(_) => content.is_some_and(|content| !row.is_live() || content != row.content),
+        None => message.sequence().is_some() && row.is_live(),
+    };
+    let own = segments[index].messages.iter().filter(|(it, _)| !record.messages.contains_key(it));
+    let reported = record
+        .messages
+        .iter()
+        .filter(|(other, known)| other.sent > row.at && !may_have_lost(other, known.content));
+    let mut rivals = (own.map(|(_, entry)| entry.at))
+        .chain(reported.map(|(_, known)| known.at))
+        .chain(segments[index + 1..].iter().filter_map(forced).map(|later| later.at));
+    let is_alone = era(row, facts) == Era::Store && rivals.all(|at| at > delivery.at);
+    (is_alone && may_have_lost(message, delivery.content)).then_some(index)
+}
+
+/// Places a reported message among the forced rows, unless one of them repeats it.
 fn segment_of(
     facts: &[Fact<'_>],
     segments: &[Segment],
@@ -168,7 +211,7 @@ fn segment_of(
         let Some(forced) = segment.forced.map(|row| &facts[row]) else { break };
         let times = modified(message).zip(forced.modified);
         if message.sent > forced.at {
-            return times.is_none_or(|(own, other)| own >= other).then_some(index);
+            return Some(index);
         }
         if forced.is_live() && entry.content == Some(forced.content) {
             return None;
@@ -188,6 +231,8 @@ struct Builder<'a, 'f> {
     through: Option<u64>,
     /// The rows that have the body of a message.
     bodies: HashMap<Digest, Vec<usize>>,
+    marks: Vec<Mark>,
+    losers: Vec<Loser>,
     history: History<'a>,
 }
 
@@ -199,7 +244,14 @@ impl<'a, 'f> Builder<'a, 'f> {
                 bodies.entry(upsert.version.digest).or_default().push(row);
             }
         }
-        Builder { facts, through, bodies, history: History::default() }
+        Builder {
+            facts,
+            through,
+            bodies,
+            marks: vec![],
+            losers: vec![],
+            history: History::default(),
+        }
     }
 
     fn current(&self) -> Option<Step<'a>> {
@@ -228,13 +280,18 @@ impl<'a, 'f> Builder<'a, 'f> {
         self.history.steps.extend(self.current().map(|step| Step { action, at, ..step }));
     }
 
-    fn play(&mut self, Segment { forced, mut messages, renumberings }: Segment) {
+    fn play(&mut self, Segment { forced, mut messages, renumberings, defeated }: Segment) {
         let facts = self.facts;
+        defeated.into_iter().for_each(|(message, entry)| self.lose(message, entry, forced));
         if let Some((row, fact)) = forced.map(|row| (row, &facts[row])) {
+            let steps = self.history.steps.len();
             if fact.is_live() {
                 self.begin(row, fact.at);
             } else if self.current().is_some_and(|current| current.zip == fact.zip) {
                 self.end(fact.action, fact.at);
+            }
+            if fact.is_live() || (fact.action == Action::Delete && self.current().is_none()) {
+                self.mark(None, forced, fact.at, steps);
             }
         }
         // A message with an unusable send time is dated by its arrival. It must not delay those
@@ -250,20 +307,61 @@ impl<'a, 'f> Builder<'a, 'f> {
             while let Some(row) = renumberings.next_if(|row| facts[*row].at <= entry.at) {
                 self.renumber(row);
             }
-            let is_changed = register.apply(Origin { received, rule: entry.rule });
+            let (origin, steps) = (Origin { received, rule: entry.rule }, self.history.steps.len());
+            let is_changed = register.apply(origin);
             // The register does not know the forced version, which a delete also ends.
             let is_delete = matches!(received.message, Message::Delete { .. });
             match register.current() {
                 Some(upsert) if is_changed => match self.body(&received, upsert, entry, forced) {
                     Some(row) if self.current().is_some_and(|step| step.row == row) => {}
                     Some(row) => self.begin(row, entry.at),
-                    None => self.history.is_incomplete = true,
+                    None => {
+                        self.history.is_incomplete = true;
+                        continue;
+                    }
                 },
                 None if is_changed || is_delete => self.end(Action::Delete, entry.at),
                 Some(_) | None => {}
             }
+            match register.is_led_by(origin) {
+                true => self.mark(Some(received), None, entry.at, steps),
+                false => self.lose(received, entry, None),
+            }
         }
         renumberings.for_each(|row| self.renumber(row));
+    }
+
+    /// Notes what has determined the state since there were `before` steps.
+    fn mark(
+        &mut self,
+        message: Option<Received>,
+        forced: Option<usize>,
+        at: TimeMs,
+        before: usize,
+    ) {
+        let steps = self.history.steps.len();
+        self.marks.push(Mark { message, forced, at, steps, is_change: steps > before });
+    }
+
+    fn lose(&mut self, received: Received, entry: Entry, lost_to: Option<usize>) {
+        let row = received.upsert().and_then(|upsert| self.body(&received, upsert, entry, None));
+        self.losers.push(Loser { received, at: entry.at, content: entry.content, row, lost_to });
+    }
+
+    fn place_losers(&mut self) {
+        let losers = std::mem::take(&mut self.losers);
+        let (placement, points) = place(self.facts, &self.history.steps, &self.marks, losers);
+        self.history.is_incomplete |= placement.lacks_winner;
+        self.history.placement = placement;
+        let Some(points) = points else { return };
+        self.history.steps.clear();
+        for point in points {
+            match point.row {
+                Some(row) if point.is_step || !self.has_body_of(row) => self.begin(row, point.at),
+                Some(_) => {}
+                None => self.end(point.action, point.at),
+            }
+        }
     }
 
     fn renumber(&mut self, row: usize) {

@@ -10,10 +10,12 @@ use platbook_protocol::internal::{Origin, Received};
 use platbook_protocol::register::Message;
 use platbook_protocol::{Revision, TimeMs};
 
-use super::fact::{Action, Fact};
+use super::fact::{Action, Fact, Terms};
 use super::record::{Delivery, Record, Report};
 use super::replay::{Step, replay};
+use super::unplaced::Span;
 use crate::changes::{Op, Reason, Row, digest};
+use crate::listing::Interpreter;
 use crate::month::Month;
 
 /// How long reports wait for a write that the store has decided but not completed.
@@ -30,6 +32,8 @@ pub(crate) struct Resolution<'a> {
     /// The new record, unless the reports have only repeated what was known.
     pub(crate) record: Option<Record>,
     pub(crate) changes_history: bool,
+    /// The periods of the versions that have turned out to have no known place.
+    pub(crate) unplaced: Vec<Span>,
 }
 
 /// Returns `None` if the reports must wait for rows. `known` must have the ZIPs of the reports,
@@ -39,6 +43,7 @@ pub(crate) fn resolve<'a>(
     known: &Record,
     reports: &'a [Report],
     caught_up_at: TimeMs,
+    interpreter: &Interpreter,
 ) -> Option<Resolution<'a>> {
     let reported = reports.iter().map(|report| report.messages.revision.0).max()?;
     let read_at = reports.iter().map(|report| report.read_at).max()?;
@@ -63,21 +68,37 @@ pub(crate) fn resolve<'a>(
                 record.add(message, Delivery { at: report.at, rule: report.rule, content });
             }
         }
-        if let Some((fact, body)) = candidate(report) {
+        if let Some((fact, body)) = candidate(report, interpreter) {
             facts.push(fact);
             bodies.push(body);
         }
     }
-    let history = replay(&facts, &record);
+    let mut history = replay(&facts, &record);
     if history.is_incomplete && reached.is_none() && read_at.0 + WAIT_MS_MAX > caught_up_at.0 {
         return None;
     }
-    let before = replay(stored, known).steps;
-    let changes_history = !before.iter().map(outline).eq(history.steps.iter().map(outline));
+    let before = replay(stored, known);
+    let placement = std::mem::take(&mut history.placement);
+    let unplaced =
+        placement.unplaced.iter().filter(|(one, _)| !before.placement.unplaced.contains_key(one));
+    let unplaced = unplaced.map(|(_, span)| *span).collect();
+    // A loser never wins a later replay. If its body is dropped, the record does not need it
+    // either, and must not grow with each load of an old export.
+    let count = record.messages.len();
+    for message in placement.repeats.iter().chain(placement.unplaced.keys()) {
+        let had_body = record.messages.get(message).is_some_and(|one| one.content.is_some());
+        if had_body && !known.messages.contains_key(message) {
+            record.messages.remove(message);
+        }
+    }
+    if record.messages.len() < count {
+        history = replay(&facts, &record);
+    }
+    let changes_history = !before.steps.iter().map(outline).eq(history.steps.iter().map(outline));
     let rows = missing_rows(&facts, &bodies, &history.steps, arrived);
     record.begin_by(Some(Month::of(arrived).start()));
     let is_news = changes_history || reached.is_none() || record.messages != known.messages;
-    Some(Resolution { rows, record: is_news.then_some(record), changes_history })
+    Some(Resolution { rows, record: is_news.then_some(record), changes_history, unplaced })
 }
 
 /// Drops the row of a step that has no version.
@@ -86,7 +107,7 @@ fn outline<'a>(step: &Step<'a>) -> Step<'a> {
 }
 
 /// Describes the row that a report's body would become.
-fn candidate(report: &Report) -> Option<(Fact<'_>, &[u8])> {
+fn candidate<'a>(report: &'a Report, interpreter: &Interpreter) -> Option<(Fact<'a>, &'a [u8])> {
     let body = report.body.as_deref()?;
     let received = report.messages.late.as_ref()?;
     let Message::Upsert(upsert) = &received.message else { return None };
@@ -103,7 +124,8 @@ fn candidate(report: &Report) -> Option<(Fact<'_>, &[u8])> {
         has_send_time: true,
         origin: Some(Origin { received: *received, rule: report.rule }),
         content: digest(body),
-        modified: None,
+        modified: interpreter.modified_at(body),
+        terms: Terms::of(body),
     };
     Some((fact, body))
 }

@@ -10,9 +10,9 @@ use crate::lookup::Locator;
 use crate::{cutover, internal, late, stored};
 
 const START: &str = "2024-01-25";
-const DAY_MS: u64 = 24 * HOUR_MS;
+pub(super) const DAY_MS: u64 = 24 * HOUR_MS;
 
-fn start() -> u64 {
+pub(super) fn start() -> u64 {
     parse_time(START).unwrap().0
 }
 
@@ -77,7 +77,7 @@ impl Warehouse {
     }
 
     /// Checks what released queries rely on, and returns the number of rows.
-    async fn assert_revisions(&self, store: &Store, context: &str) -> usize {
+    pub(super) async fn assert_revisions(&self, store: &Store, context: &str) -> usize {
         let mut rows = BTreeSet::new();
         let mut copies: BTreeMap<_, Vec<_>> = BTreeMap::new();
         let mut highest = BTreeMap::new();
@@ -109,7 +109,12 @@ impl Warehouse {
     }
 }
 
-async fn deliver_randomly(feed: &mut Feed, messages: &[Sent], late: &mut Warehouse) -> Store {
+async fn deliver_randomly(
+    feed: &mut Feed,
+    messages: &[Sent],
+    mut store: Store,
+    late: &mut Warehouse,
+) -> Store {
     let mut deliveries = Vec::new();
     for sent in messages {
         for _ in 0..feed.pick(&[1, 1, 1, 2]) {
@@ -118,7 +123,6 @@ async fn deliver_randomly(feed: &mut Feed, messages: &[Sent], late: &mut Warehou
         }
     }
     deliveries.sort_by_key(|(at, _)| *at);
-    let mut store = Store::default();
     late.derive().await;
     for (round, deliveries) in deliveries.chunks(deliveries.len().div_ceil(7)).enumerate() {
         late.now.0 = deliveries.last().unwrap().0;
@@ -166,10 +170,12 @@ async fn any_delivery_gives_the_history_of_ordered_delivery() {
         let zone = ZoneArgs { time_zone };
         zone.save(&mut late.changes).await.unwrap();
         zone.save(&mut prompt.changes).await.unwrap();
-        let mut store = deliver_randomly(&mut feed, &messages, &mut late).await;
+        let empty = || Store { is_sequenced: seed % 2 == 1, ..Store::default() };
+        let published = feed.publish_late(&messages);
+        let mut store = deliver_randomly(&mut feed, &published, empty(), &mut late).await;
 
         // The reference has neither origins nor reports, so it does not depend on the replay.
-        let mut ordered = Store::default();
+        let mut ordered = empty();
         messages.iter().for_each(|sent| ordered.receive(sent, TimeMs(sent.at)));
         ordered.changes.iter_mut().for_each(|change| change.origin = None);
         prompt.now = late.now;
@@ -180,21 +186,22 @@ async fn any_delivery_gives_the_history_of_ordered_delivery() {
         index::assert_latest_rows(&late).await;
         let rows = late.assert_revisions(&store, context).await;
 
-        messages.iter().for_each(|sent| store.receive(sent, late.now));
+        published.iter().for_each(|sent| store.receive(sent, late.now));
         late.catch_up(&mut store).await;
         late.derive().await;
         assert_eq!(late.assert_revisions(&store, context).await, rows, "{context}: repeated");
         late.assert_same_history(&prompt, context).await;
+        assert_eq!(late.unplaced().await, [], "{context}");
     }
 }
 
 /// A store and a warehouse with one listing. Times are days after [`START`].
-struct Script {
-    store: Store,
-    warehouse: Warehouse,
+pub(super) struct Script {
+    pub(super) store: Store,
+    pub(super) warehouse: Warehouse,
 }
 
-fn home(day: u64, place: usize, price: u32, status: &str) -> Sent {
+pub(super) fn home(day: u64, place: usize, price: u32, status: &str) -> Sent {
     let at = start() + day * DAY_MS;
     let body = json!({
         "StandardStatus": status,
@@ -204,28 +211,28 @@ fn home(day: u64, place: usize, price: u32, status: &str) -> Sent {
     Sent { id: "a".into(), at, zip: zip(place), modified: Some(at), body: Some(body.to_string()) }
 }
 
-fn offer(day: u64, price: u32) -> Sent {
+pub(super) fn offer(day: u64, price: u32) -> Sent {
     home(day, 0, price, "Active")
 }
 
 impl Script {
-    async fn new() -> Script {
+    pub(super) async fn new() -> Script {
         Script { store: Store::default(), warehouse: Warehouse::new(START).await }
     }
 
-    fn receive(&mut self, day: u64, sent: &Sent) {
+    pub(super) fn receive(&mut self, day: u64, sent: &Sent) {
         self.warehouse.now.0 = start() + day * DAY_MS;
         self.store.receive(sent, self.warehouse.now);
     }
 
-    async fn deliver(&mut self, day: u64, sent: Sent) -> Derived {
+    pub(super) async fn deliver(&mut self, day: u64, sent: Sent) -> Derived {
         self.receive(day, &sent);
         self.warehouse.catch_up(&mut self.store).await;
         self.warehouse.derive().await
     }
 
     /// Stores a version as the row of a snapshot.
-    fn snapshot(&mut self, day: u64, sent: Sent) {
+    pub(super) fn snapshot(&mut self, day: u64, sent: Sent) {
         self.store.registers.clear();
         self.receive(day, &sent);
         let change = self.store.changes.last_mut().unwrap();
@@ -252,7 +259,7 @@ impl Script {
     }
 
     /// Returns the first day and the price of each version.
-    async fn prices(&self) -> Vec<(u64, u64)> {
+    pub(super) async fn prices(&self) -> Vec<(u64, u64)> {
         let mut rows = self.warehouse.select(history::TABLE, "zip version_from list_price").await;
         rows.dedup();
         let cell = |row: &str, at| row.split(',').nth(at).unwrap().parse::<u64>().unwrap() / 1_000;

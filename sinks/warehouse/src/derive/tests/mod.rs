@@ -4,6 +4,7 @@ mod benchmark;
 mod index;
 mod late;
 mod meter;
+mod published;
 mod retention;
 mod settled;
 mod store;

@@ -2,7 +2,9 @@
 
 use std::collections::HashMap;
 
-use platbook_protocol::internal::{Dating, Losers, Origin, Purpose, Received, RegisterState, Rule, Trail};
+use platbook_protocol::internal::{
+    Dating, Losers, Origin, Purpose, Received, RegisterState, Rule, Trail,
+};
 use platbook_protocol::register::{Admission, Context, Message, Recreate, Upsert, Version};
 use platbook_protocol::{Digest, Revision, Zip};
 use xxhash_rust::xxh3::xxh3_128;
@@ -25,15 +27,17 @@ pub(super) struct Sent {
 }
 
 impl Sent {
-    fn received(&self) -> Received {
-        let sent = TimeMs(self.at);
+    /// If `is_sequenced`, the sequence number is derived from `modified`, or else from `at`.
+    fn received(&self, is_sequenced: bool) -> Received {
+        let number = is_sequenced.then(|| self.modified.unwrap_or(self.at) - 1);
+        let sent = TimeMs(number.unwrap_or(self.at));
         let message = self.body.as_ref().map_or(Message::Delete { sent }, |body| {
             let digest = Digest(xxh3_128(format!("{}{body}", self.zip).as_bytes()).to_le_bytes());
-            let modified = self.modified.map_or(sent, TimeMs);
+            let modified = number.or(self.modified).map_or(sent, TimeMs);
             let version = Version { modified, sent, digest, zoneless: false };
             Message::Upsert(Upsert { version, zip: Zip::try_parse(&self.zip).unwrap() })
         });
-        Received { sent, message }
+        Received { sent: TimeMs(self.at), message }
     }
 }
 
@@ -61,11 +65,12 @@ pub(super) struct Store {
     /// What the warehouse has not read yet.
     pub(super) changes: Vec<Change>,
     pub(super) reports: Vec<Report>,
+    pub(super) is_sequenced: bool,
 }
 
 impl Store {
     pub(super) fn receive(&mut self, sent: &Sent, at: TimeMs) {
-        let received = sent.received();
+        let received = sent.received(self.is_sequenced);
         let (register, trail) = self.registers.entry(sent.id.clone()).or_default();
         let before = register.clone();
         let Received { sent: queued_at, message } = received;
@@ -73,7 +78,7 @@ impl Store {
             Admission { message, queued_at, floor: Revision(0), if_match: None, keep_body: false };
         register.admit(admission, None, &Context { clock: at, ..RULE.context() });
         let dating = Dating { received, purpose: Purpose::Ordinary };
-        if let Some(finding) = trail.observe(dating, &before, register, RULE, Losers::Dropped) {
+        if let Some(finding) = trail.observe(dating, &before, register, RULE, Losers::Reported) {
             let body = sent.body.clone().filter(|_| finding.needs_body).map(String::into_bytes);
             let id = sent.id.clone();
             let messages = finding.report;
