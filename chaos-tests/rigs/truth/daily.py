@@ -1,6 +1,6 @@
 """The seeds that deliver the market day by day, through `pull` or with a change of the feed's shape.
 
-A pulled listing is dated by its poll, so these seeds check the present and not the history.
+A pulled listing is dated by its poll, so these seeds check the order of the versions and not their times.
 """
 
 import contextlib
@@ -9,14 +9,14 @@ from collections.abc import Iterable
 
 from rigs.launcher import until
 
-from . import oracle, present, shapes
+from . import history, oracle, present, shapes
 from .backups import Rehearsal
 from .delivery import Message
 from .listing import DAY, MINUTE, Listing, now, timestamp
 from .market import DAYS, Change, Market
 from .report import Report, Row
 from .shapes import RECODED, RENAMED, RESCALED, Record, Shape
-from .site import TIMEOUT_S, Site
+from .site import TIMEOUT_S, WRITER, Site
 from .sources import STATUSES, Pulled, Queued, Source
 
 CYCLE = 20
@@ -47,13 +47,16 @@ class DailyScenario:
         self.report = report
         self.is_pulled, choices = VARIANTS[seed % CYCLE]
         self.shape = choices[seed // CYCLE % len(choices)] if choices else None
-        self.market = Market(seed, end=(now() - MINUTE) // DAY * DAY)
+        self.market = Market(seed, end=(now() - MINUTE) // DAY * DAY, is_prompt=True)
         self.received: list[Message] = []
         # What the provider last said about each listing.
         self.records: dict[str, Record] = {}
+        # Every version that the store must have had, in order.
+        self.versions: list[Record] = []
 
     def run(self) -> None:
         self.site.start_present(nodes=1, shards=2)
+        self.site.run(*WRITER, "--until-now", *self.site.store)
         self.source: Source = Pulled(self.site) if self.is_pulled else Queued(self.site, self.seed)
         self.site.wait_ready()
         sound_days = DAYS // 2 if self.shape else DAYS
@@ -66,6 +69,7 @@ class DailyScenario:
         self.report.compare("feed watch", [], shapes.warnings(self.site, self.source.server))
         if self.shape:
             self.change_shape(self.shape, range(sound_days, DAYS))
+        self.check_history()
         self.report.stage = "restored backup"
         rehearsal = Rehearsal(self.site, self.report, self.seed)
         rehearsal.restore(self.check_store)
@@ -114,6 +118,7 @@ class DailyScenario:
             if change.listing:
                 record = json.loads(change.listing.body) | {"ModificationTimestamp": timestamp(sent)}
                 self.records[key] = shape.apply(record) if shape else record
+                self.versions += [self.records[key]] * self.source.selects(change.listing)
         self.source.publish({key: self.records[key] if one.listing else None for key, one in latest.items()})
 
     def check_store(self, router: str, is_swept: bool = True) -> None:
@@ -124,6 +129,16 @@ class DailyScenario:
             found = [one for one in found
                      if one["StandardStatus"] in STATUSES and one["ListingKey"] not in self.source.unannounced]
         self.report.compare("ZIPs", [row(self.records[listing.id]) for listing in self.selected()], map(row, found))
+
+    def check_history(self) -> None:
+        self.report.stage = "history"
+        self.site.run(*WRITER, "--until-now", *self.site.store)
+        select = history.platbook_sql(self.site)
+        found = [json.loads(body) for body in history.bodies(select)]
+        # `pull` may also store the version with which a listing leaves the filter.
+        found = [one for one in found if not self.is_pulled or one["StandardStatus"] in STATUSES]
+        self.report.compare("order of versions", history.numbered(map(row, self.versions)), history.numbered(map(row, found)))
+        self.report.compare("warehouse_gaps", [], select(["shard", "first", "last"], "warehouse_gaps"))
 
     def restart_and_check(self) -> None:
         self.source.restart()

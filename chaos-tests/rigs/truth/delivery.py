@@ -34,8 +34,8 @@ class Message:
 
 
 def export(changes: Iterable[Change], as_of: int, sent: int) -> list[Message]:
-    """Returns a copy of all listings. An old one omits those without timestamps, which would win."""
-    current = oracle.latest(changes, as_of).values()
+    """Returns a copy of all published listings. An old one omits those without timestamps, which would win."""
+    current = oracle.latest(change for change in changes if change.sent <= as_of).values()
     return [Message(one, sent) for one in current if one.listing and (one.listing.has_timestamps or as_of == sent)]
 
 
@@ -68,7 +68,7 @@ class Schedule:
         for life in oracle.lives(self.market.changes).values():
             # A late version could do the most harm to a listing that is now hidden or deleted.
             is_withdrawn = not (life[-1].listing and life[-1].listing.is_public)
-            for change, replaced in zip(life, [later.sent for later in life[1:]] + [self.market.end]):
+            for change, replaced in zip(life, [later.due for later in life[1:]] + [self.market.end]):
                 is_straggler = self.random.random() < (0.2 if is_withdrawn else 0.05)
                 due = self.market.end if is_straggler else change.sent + self.delay()
                 yield from self.copies(change, due, replaced)
@@ -78,8 +78,9 @@ class Schedule:
                 yield sent + self.delay(), message
 
     def copies(self, change: Change, due: int, replaced: int) -> Iterator[tuple[int, Message]]:
-        """Yields the original, and any duplicate and repeats. The next change is sent at `replaced`."""
+        """Yields the original, and any duplicate and repeats. The next change is due at `replaced`."""
         # A delete that is repeated after the next version was modified would delete that one.
+        replaced = max(replaced, change.sent + 2)
         repeat_before = replaced if change.listing else replaced - TWIN_LAG_MAX
         if self.random.random() < 0.12:
             sent = self.random.randrange(change.sent + 1, repeat_before)

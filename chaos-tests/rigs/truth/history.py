@@ -1,8 +1,10 @@
 """Checks the warehouse's tables, as `platbook sql` and DuckDB read them."""
 
 import json
-from collections.abc import Callable, Container, Iterable
+from collections import defaultdict
+from collections.abc import Callable, Container, Iterable, Iterator
 from datetime import datetime, timedelta
+from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -93,6 +95,19 @@ def check_function(report: Report, select: Engine, name: str, listings: dict[int
     report.compare(name, expected, select([*FACTS, "moment"], f"({' UNION ALL '.join(parts)}) AS moments"))
 
 
+def numbered(rows: Iterable[Row]) -> list[Row]:
+    """Adds each row's place among those of its listing, whose ID comes first."""
+    places: defaultdict[object, Iterator[int]] = defaultdict(count)
+    return [(row[0], next(places[row[0]]), *row[1:]) for row in rows]
+
+
+def bodies(select: Engine) -> list[str]:
+    """Returns the body of every version in the history, in the order of their starts."""
+    source = "listing_history JOIN listing_changes USING (zip, id, revision)"
+    rows = {(parse_time(start), body) for start, body in select([VALIDITY[0], "body"], source)}
+    return [body for _, body in sorted(rows)]
+
+
 class Tables:
     """Compares the tables with `changes`."""
 
@@ -129,6 +144,13 @@ class Tables:
     def check_events(self) -> None:
         found = self.select(with_text_days(oracle.EventRow._fields), "listing_events")
         self.report.compare("listing_events", oracle.events(self.changes), found)
+
+    def check_order(self) -> None:
+        """Checks that each listing's events have the market's order, even where versions have no room."""
+        kinds = ("price_cut", "price_rise", "pending", "back_on_market", "off_market")
+        expected = [(one.id, one.event, one.price) for one in oracle.events(self.changes) if one.event in kinds]
+        found = sorted(self.select(["ordinal", "id", "event", "price"], f"listing_events WHERE event IN {kinds}"))
+        self.report.compare("order of events", numbered(expected), numbered(row[1:] for row in found))
 
     def check_statistics(self, end: int) -> None:
         """Checks the sales, and the days before `end`."""

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from datetime import date
+from itertools import accumulate, groupby, pairwise
 from random import Random
 
 from .listing import DAY, HOUR, MINUTE, Home, Listing, Status, day_of, recorded_homes
@@ -16,6 +17,10 @@ HOMES = 60
 PAUSE_MIN = 30 * MINUTE
 PAUSE_MEAN = 60 * HOUR
 TWIN_LAG_MAX = 20 * MINUTE
+# How long the provider is down before it publishes its backlog.
+OUTAGE = 4 * DAY
+# The share of versions that a dead-letter queue holds until after their successor.
+REDRIVEN_SHARE = 0.1
 
 
 @dataclass(frozen=True)
@@ -23,7 +28,8 @@ class Event:
     """A market event, under the name that docs/reference/tables.md gives it."""
 
     kind: str
-    day: date
+    # `None` if no field dates it, so that the start of its version does.
+    day: date | None
     zip: str
     price: int | None = None
     price_before: int | None = None
@@ -34,6 +40,8 @@ class Change:
     """A new version of a listing, or its deletion."""
 
     id: str
+    # When a prompt provider would have sent it. This is the market's own order.
+    due: int
     # When the provider first sent it.
     sent: int
     listing: Listing | None
@@ -93,17 +101,18 @@ class Life:
 
     def publish(self, action: str) -> None:
         listing = replace(self.listing, modified=self.at) if self.exists else None
-        self.changes.append(Change(self.listing.id, self.at + self.lag, listing, action, tuple(self.events)))
+        due = self.at + self.lag
+        self.changes.append(Change(self.listing.id, due, due, listing, action, tuple(self.events)))
         self.events.clear()
 
     def announce(self, kind: str, price: int | None, price_before: int | None = None) -> None:
         self.events.append(Event(kind, day_of(self.at), self.listing.zip, price, price_before))
 
     def announce_inventory(self, kind: str) -> None:
-        """Records that an offer leaves or returns. No field dates that, so its message does."""
+        """Records that an offer leaves or returns."""
         if self.listing.is_inventory:
             price = self.listing.price if kind == "shown" else None
-            self.events.append(Event(kind, day_of(self.at + self.lag), self.listing.zip, price))
+            self.events.append(Event(kind, None, self.listing.zip, price))
 
     def reprice(self, price: int) -> None:
         before = self.prices[-1]
@@ -176,10 +185,51 @@ class Life:
         self.announce_inventory("shown")
 
 
-class Market:
-    """The `DAYS` days before the midnight `end`. `changes` is in the order of their send times."""
+class Provider:
+    """Publishes out of order: a shuffled backlog after an outage, and redrives of single versions."""
 
-    def __init__(self, seed: int, end: int) -> None:
+    def __init__(self, seed: int, start: int, end: int) -> None:
+        self.random = Random(f"provider {seed}")
+        self.end = end
+        self.down = self.random.randrange(start, start + 20 * DAY)
+        self.up = self.down + OUTAGE
+
+    def publish(self, changes: list[Change]) -> list[Change]:
+        """Returns the changes with their send times. Those of each listing must be adjacent and in order."""
+        published: list[Change] = []
+        keys = {change.id for change in changes}
+        for key, group in groupby(changes, lambda change: change.id):
+            life = list(group)
+            # Only send times order the versions without timestamps, and tell which twin is the duplicate.
+            is_dated = all(change.listing.has_timestamps for change in life if change.listing)
+            is_twin = key.endswith("-twin") or f"{key}-twin" in keys
+            published += self.redrive(self.shuffle_backlog(life)) if is_dated and not is_twin else life
+        return published
+
+    def shuffle_backlog(self, life: list[Change]) -> list[Change]:
+        backlog = [change for change in life if self.down <= change.due < self.up]
+        # A delete has no other time than that of its message, so it would also delete what follows it.
+        is_revived = any(not change.listing for change in backlog[:-1])
+        if is_revived or any(self.up <= change.due < self.up + PAUSE_MIN for change in life):
+            return life
+        # Some versions leave no room for another between them.
+        times = accumulate((self.random.choice([1, 1, 2, 500]) for _ in backlog), initial=self.up)
+        sent = dict(zip(self.random.sample(backlog, len(backlog)), times))
+        return [replace(change, sent=sent[change]) if change in sent else change for change in life]
+
+    def redrive(self, life: list[Change]) -> list[Change]:
+        published = []
+        for change, successor in pairwise(life):
+            is_held = change.listing and self.random.random() < REDRIVEN_SHARE
+            after = max(change.sent, successor.sent) + 1
+            published.append(replace(change, sent=self.random.randrange(after, self.end - MINUTE)) if is_held else change)
+        return [*published, life[-1]]
+
+
+class Market:
+    """The `DAYS` days before the midnight `end`. `changes` is in the order in which they were due."""
+
+    def __init__(self, seed: int, end: int, is_prompt: bool = False) -> None:
         self.random = Random(f"market {seed}")
         self.start = end - DAYS * DAY
         self.end = end
@@ -189,7 +239,9 @@ class Market:
         self.unlisted = list({home.area: home for home in recorded if home.zip in self.zips}.values())
         self.random.shuffle(self.unlisted)
         changes = [change for number in range(HOMES) for change in self.story(number)]
-        self.changes = sorted(changes, key=lambda change: change.sent)
+        if not is_prompt:
+            changes = Provider(seed, self.start, end).publish(changes)
+        self.changes = sorted(changes, key=lambda change: change.due)
 
     def story(self, number: int) -> list[Change]:
         """Returns the changes of all listings of one home."""

@@ -19,7 +19,7 @@ class News:
 
     def add(self, batch: list[Change]) -> None:
         """Adds changes that arrived in any order, but after all earlier batches."""
-        fresh = {one for one in batch if one.id not in self.present or self.present[one.id].sent < one.sent}
+        fresh = {one for one in batch if one.id not in self.present or self.present[one.id].due < one.due}
         self.fresh += fresh
         self.present |= oracle.latest(fresh)
 

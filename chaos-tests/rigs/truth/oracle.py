@@ -51,13 +51,35 @@ class DayRow(NamedTuple):
 def lives(changes: Iterable[Change]) -> dict[str, list[Change]]:
     """Returns the distinct changes of each listing, in the order in which they happened."""
     found: dict[str, list[Change]] = {}
-    for change in sorted(set(changes), key=lambda change: (change.sent, change.id)):
+    for change in sorted(set(changes), key=lambda change: (change.due, change.id)):
         found.setdefault(change.id, []).append(change)
     return found
 
 
+def starts(life: list[Change]) -> list[int]:
+    """Returns when each change of one listing begins, according to docs/late-messages.md.
+
+    A change begins when it was sent, unless a later one was sent before it. It then begins as near to
+    its modification time as its neighbours allow.
+    """
+    is_late = [any(later.sent < change.sent for later in life[number + 1:]) for number, change in enumerate(life)]
+    times = [change.listing.modified if late and change.listing else change.sent for change, late in zip(life, is_late)]
+    for number in range(1, len(life)):
+        if is_late[number]:
+            successor = life[is_late.index(False, number)].sent
+            times[number] = min(max(times[number], times[number - 1] + 1), successor)
+    return times
+
+
+def timed(changes: Iterable[Change]) -> Iterator[tuple[Change, int, int]]:
+    """Yields the changes of each listing in order, each with its start and its end."""
+    for life in lives(changes).values():
+        times = starts(life)
+        yield from zip(life, times, [*times[1:], FOREVER])
+
+
 def latest(changes: Iterable[Change], at: int = FOREVER) -> dict[str, Change]:
-    return {key: life[-1] for key, life in lives(change for change in changes if change.sent <= at).items()}
+    return {change.id: change for change, start, _ in timed(changes) if start <= at}
 
 
 def listings(changes: Iterable[Change], at: int = FOREVER) -> list[Listing]:
@@ -66,32 +88,32 @@ def listings(changes: Iterable[Change], at: int = FOREVER) -> list[Listing]:
 
 def intervals(changes: Iterable[Change]) -> list[Interval]:
     found: list[Interval] = []
-    for life in lives(changes).values():
-        for change, end in zip(life, [later.sent for later in life[1:]] + [FOREVER]):
-            if not change.listing:
-                continue
-            # While the change between two equal bodies is missing, they are one version.
-            if found and found[-1].end == change.sent and found[-1].listing.body == change.listing.body:
-                found[-1] = replace(found[-1], end=end)
-            else:
-                found.append(Interval(change.listing, change.sent, end))
+    for change, start, end in timed(changes):
+        if not change.listing or start == end:
+            continue
+        # While the change between two equal bodies is missing, they are one version.
+        if found and found[-1].end == start and found[-1].listing.body == change.listing.body:
+            found[-1] = replace(found[-1], end=end)
+        else:
+            found.append(Interval(change.listing, start, end))
     return found
 
 
 def events(changes: Iterable[Change]) -> Iterator[EventRow]:
     for key, life in lives(changes).items():
         corrected_zip = [change.listing.zip for change in life if change.listing][-1]
-        for event in (event for change in life for event in change.events):
+        for event, start in ((event, start) for change, start in zip(life, starts(life)) for event in change.events):
             # A listing and a sale count in the ZIP where the home turned out to be.
             zip_code = corrected_zip if event.kind in ("new", "closed", "closed_duplicate") else event.zip
-            yield EventRow(key, str(event.day), event.kind, zip_code, event.price, event.price_before)
+            yield EventRow(key, str(event.day or day_of(start)), event.kind, zip_code, event.price, event.price_before)
 
 
 def days(changes: list[Change], end: int) -> Iterator[DayRow]:
     """Yields the statistics of each ZIP and day before `end` that had inventory or an event."""
     all_events = list(events(changes))
-    first_seen = {change.listing.zip: change.sent for change in reversed(changes) if change.listing}
-    for last_moment in range(changes[0].sent // DAY * DAY - 1, end, DAY):
+    versions = sorted((start, change.listing.zip) for change, start, _ in timed(changes) if change.listing)
+    first_seen = {zip_code: start for start, zip_code in reversed(versions)}
+    for last_moment in range(min(change.due for change in changes) // DAY * DAY - 1, end, DAY):
         day = day_of(last_moment)
         inventory = [listing for listing in listings(changes, last_moment) if listing.is_inventory]
         for zip_code, seen in first_seen.items():
