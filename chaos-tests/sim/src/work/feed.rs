@@ -35,6 +35,8 @@ const CRASH_PER_MILLE: u64 = 30;
 const FORWARD_PER_MILLE: u64 = 500;
 /// The error of the provider's clock in a few messages, which exceeds the allowed skew.
 const PROVIDER_ERROR_MS: u64 = 365 * 24 * 60 * 60 * 1_000;
+/// The longest time between a modification and its publication.
+const BACKLOG_MS: u64 = 60_000;
 const FIRST_ZIP: u64 = 70_000;
 const ZIPS: u64 = 5;
 
@@ -118,6 +120,8 @@ impl Feed {
                     0 => Some(sent + PROVIDER_ERROR_MS),
                     1 => Some(sent - PROVIDER_ERROR_MS),
                     2 | 3 => None,
+                    // The provider publishes a backlog, in any order.
+                    4..=7 => Some(sent - rng.below(BACKLOG_MS)),
                     _ => Some(sent - rng.below(2_000)),
                 };
                 let listing = json!({

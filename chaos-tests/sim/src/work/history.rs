@@ -56,14 +56,18 @@ impl Reported {
         self.messages.entry(event.id).or_default().extend(messages);
     }
 
-    /// Returns the first message after which a listing differs without the unreported ones.
+    /// Returns the first message after which a listing differs without the unreported ones, or
+    /// else a version of which no copy was reported.
     pub(crate) fn first_difference(&self, feed: &Feed) -> Option<String> {
         let mut listings: BTreeMap<String, (Vec<usize>, Vec<usize>)> = BTreeMap::new();
+        let mut versions: BTreeMap<String, bool> = BTreeMap::new();
         for (number, (json, sent)) in feed.sent().into_iter().enumerate() {
             let Sent { op, id, listing } = serde_json::from_str(&json).expect("a feed message");
             let id = id.or(listing.map(|listing| listing.id)).expect("every message has an ID");
+            let is_upsert = op == "upsert";
             let is_reported = sent <= self.missed_until
                 || self.messages.get(&id).is_some_and(|own| own.contains(&Message { op, sent }));
+            *versions.entry(json.clone()).or_default() |= is_reported || !is_upsert;
             let (all, reported) = listings.entry(id).or_default();
             all.push(number);
             reported.extend(is_reported.then_some(number));
@@ -71,6 +75,7 @@ impl Reported {
                 return Some(format!("history is wrong after {json}, sent at {sent}"));
             }
         }
-        None
+        let (json, _) = versions.into_iter().find(|(_, is_reported)| !is_reported)?;
+        Some(format!("history lacks the version {json}"))
     }
 }
