@@ -1,5 +1,7 @@
 //! The fees of homeowners' associations.
 
+use platbook_protocol::internal::stated_period;
+
 use crate::{Field, Frequency, Listing, value};
 
 const FEES: [(Field, Field); 3] = [
@@ -29,7 +31,7 @@ impl Listing<'_> {
                     if monthly > 0.0 { monthly } else { stated? }
                 }
                 Some(0.0) => 0.0,
-                stated => stated? * f64::from(self.payments_per_year(period)?) / 12.0,
+                stated => stated? * f64::from(self.payments_per_year(fee, period)?) / 12.0,
             };
         }
         (total > 0.0 || !self.has_association()).then_some(total)
@@ -41,8 +43,11 @@ impl Listing<'_> {
         self.number(fee).or_else(|| (!self.is_unreadable(fee) || is_denied()).then_some(0.0))
     }
 
-    fn payments_per_year(&self, period: Field) -> Option<u32> {
-        match self.text(period).map_or(Some(Frequency::Monthly), |text| Frequency::parse(&text))? {
+    /// A period in the fee's own value, as in `$1200/yr`, outranks that of the other field.
+    fn payments_per_year(&self, fee: Field, period: Field) -> Option<u32> {
+        let beside =
+            || self.text(period).map_or(Some(Frequency::Monthly), |text| Frequency::parse(&text));
+        match stated_period(self, fee).or_else(beside)? {
             Frequency::OneTime => Some(0),
             frequency => frequency.per_year(),
         }

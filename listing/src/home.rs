@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::names::contains_any;
+use crate::names::{contains_any, is_any};
 use crate::{Field, Listing, usps, without_accents};
 
 /// How much two areas may differ, in percent, if both the parcel and the address agree.
@@ -18,6 +18,13 @@ const AREA_PERCENT_NARROW: u64 = 2;
 /// The number of records with one parcel or address that a lookup compares. It keeps the work
 /// linear if a feed gives thousands of homes the same value.
 const COMPARED_MAX: usize = 64;
+
+/// The words with which an address that has no house number singles out a home.
+const PLOTS: &str = "lot|lots|homesite|site|tract|parcel|block|blk|space|spc|unit|plan|residence";
+/// The words that stand for a missing house number.
+const NO_NUMBER: &str = "tbd|tba|nhn|nna|x|xx|xxx|xxxx";
+/// The bit of a partial address that singles out a home, as `Lot 2 Cedar Ct` does.
+const NAMES_PLOT: u32 = 1;
 
 static SPELLINGS: LazyLock<HashMap<&str, &str>> = LazyLock::new(|| {
     usps::spellings(&[usps::SUFFIXES, usps::DIRECTIONALS, usps::OTHERS]).collect()
@@ -31,6 +38,7 @@ pub struct HomeIdentity {
     /// The hash of the parcel number.
     pub parcel: u32,
     /// The hash of the house number and unit in the upper half, and of the line in the lower half.
+    /// The upper half is 0 for a *partial* address, which can only tell homes apart.
     pub address: u32,
     /// The living area in square feet.
     pub area: u32,
@@ -76,6 +84,23 @@ pub fn address_stem(line: &str) -> String {
     kept.map(|(_, word)| spelled(word)).collect::<Vec<_>>().join(" ")
 }
 
+/// Adds a street line that is no [`Listing::home_address`], such as `Lot 2 Cedar Ct`.
+pub fn with_partial_address(home: HomeIdentity, line: &str) -> HomeIdentity {
+    if home.address != 0 || contains_any(line, "disclosed|withheld|available|request") {
+        return home;
+    }
+    let is_missing = |word: &&str| is_any(word, NO_NUMBER) || word.bytes().all(|byte| byte == b'0');
+    let words: Vec<&str> = line.split_whitespace().skip_while(is_missing).collect();
+    let Some(first) = words.first() else { return home };
+    // The flats of a building are told apart by other means, unless they share a parcel.
+    if home.parcel == 0 && first.bytes().all(|byte| byte.is_ascii_digit()) {
+        return home;
+    }
+    let names_plot = words.iter().any(|word| word.starts_with('#') || is_any(word, PLOTS));
+    let hash = u32::from(xxh3_64(address_stem(&words.join(" ")).as_bytes()) as u16);
+    HomeIdentity { address: (hash & !NAMES_PLOT).max(2) | u32::from(names_plot), ..home }
+}
+
 impl HomeIdentity {
     /// Builds an identity from a parcel number, a [`Listing::home_address`] and a living area.
     pub fn new(parcel: Option<&str>, address: Option<&str>, area: Option<u32>) -> HomeIdentity {
@@ -95,7 +120,16 @@ impl HomeIdentity {
             compare(self.area, other.area)
                 .map(|_| u64::from(self.area.abs_diff(other.area)) <= limit)
         };
-        match (compare(self.parcel, other.parcel), compare(self.address, other.address)) {
+        let addresses = match (self.door(), other.door(), compare(self.address, other.address)) {
+            (Some(_), Some(_), addresses) | (.., addresses @ None) => addresses,
+            // Many homes share a partial address.
+            (.., Some(true)) => None,
+            (None, None, Some(false)) => return Some(false),
+            // The name of a street alone does not contradict a house number.
+            (.., Some(false)) if self.address.min(other.address) & NAMES_PLOT == 0 => None,
+            (.., Some(false)) => return Some(false),
+        };
+        match (compare(self.parcel, other.parcel), addresses) {
             (Some(false), _) | (None, Some(false)) => Some(false),
             (Some(true), Some(true)) => areas_agree(AREA_PERCENT_WIDE).or(Some(true)),
             // The units of a building may share a parcel, but sources also spell streets their way.
@@ -119,7 +153,7 @@ impl HomeIdentity {
     }
 
     fn keys(&self) -> impl Iterator<Item = u32> {
-        [self.address, self.parcel].into_iter().filter(|key| *key != 0)
+        [self.door().map_or(0, |_| self.address), self.parcel].into_iter().filter(|key| *key != 0)
     }
 }
 
@@ -150,7 +184,10 @@ impl Listing<'_> {
     /// [`Listing::into_public`] has removed it.
     pub fn home(&self) -> HomeIdentity {
         let parcel = self.text(Field::ParcelNumber);
-        HomeIdentity::new(parcel.as_deref(), self.home_address().as_deref(), self.living_area())
+        let address = self.home_address();
+        let home = HomeIdentity::new(parcel.as_deref(), address.as_deref(), self.living_area());
+        let partial = address.is_none().then(|| self.address().street_line()).flatten();
+        partial.map_or(home, |line| with_partial_address(home, &line))
     }
 
     /// Returns the street address in one spelling, such as `88 southwest tamarack avenue #4b`.

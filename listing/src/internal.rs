@@ -2,7 +2,8 @@
 
 pub use platbook_protocol::internal::{DisplayFlag, IGNORE_FLAGS, Subject, Verdict, display_flags};
 
-pub use crate::home::address_stem;
+pub use crate::home::{address_stem, with_partial_address};
 pub use crate::media::COPIED_PHOTOS;
+pub use crate::price::{SLIP_WAIT_MS, has_ended, is_slip};
 pub use crate::sketch::sketch;
 pub use crate::visibility::{deciding_flag, permits};

@@ -63,6 +63,22 @@ impl fmt::Display for Price {
     }
 }
 
+/// How long a price must stand before a [slip](is_slip) is believed, in milliseconds.
+pub const SLIP_WAIT_MS: u64 = 24 * 60 * 60 * 1_000;
+
+/// Returns whether two prices differ about tenfold, a hundredfold or a thousandfold, as they do if
+/// one has lost or gained digits.
+pub fn is_slip(one: u64, other: u64) -> bool {
+    let (low, high) = (u128::from(one.min(other)), u128::from(one.max(other)));
+    // The range allows for a real change at the same time.
+    low > 0 && [1, 10, 100].iter().any(|scale| (7 * scale * low..=14 * scale * low).contains(&high))
+}
+
+/// Returns whether a listing has closed or left the market.
+pub fn has_ended(listing: &Listing<'_>) -> bool {
+    listing.is_closed() || listing.status().is_some_and(crate::Status::is_off_market)
+}
+
 impl Listing<'_> {
     /// Returns the price to display: the closing price if there is one, else the asking price.
     pub fn price(&self) -> Option<Price> {
@@ -72,8 +88,7 @@ impl Listing<'_> {
 
     /// Returns the asking price with its label and unit.
     pub fn asking_price(&self) -> Option<Price> {
-        let has_ended = self.is_closed() || self.status().is_some_and(crate::Status::is_off_market);
-        let kind = if has_ended { PriceKind::LastAsking } else { PriceKind::Asking };
+        let kind = if has_ended(self) { PriceKind::LastAsking } else { PriceKind::Asking };
         Some(self.priced(self.list_price()?, kind))
     }
 

@@ -9,6 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::home::address_stem;
 use crate::internal::{IGNORE_FLAGS, Subject, Verdict, display_flags};
 use crate::names::same;
+use crate::price::has_ended;
 use crate::visibility::allows;
 use crate::{Field, Listing, Record, value};
 
@@ -49,6 +50,7 @@ pub fn sketch(record: Record<'_>, members: &[(Cow<'_, str>, &str)]) -> Sketch {
         essentials: when(listing.zip() != Zip::Unknown, Sketch::ZIP)
             | when(listing.price().is_some(), Sketch::PRICE)
             | when(listing.stated_status().is_some(), Sketch::STATUS),
+        has_ended: listing.stated_status().is_some() && has_ended(&listing),
         denied: when(!listing.is_public(), Sketch::LISTING),
         origin: origin.as_deref().map_or(0, hash),
         address: listing.home_address().map_or(0, |line| hash(&address_stem(&line))),

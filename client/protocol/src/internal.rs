@@ -25,6 +25,7 @@ pub use crate::late::{
 pub use crate::listing::bookkeeping::is_bookkeeping;
 pub use crate::listing::model::display::{DisplayFlag, IGNORE_FLAGS, Subject, Verdict};
 pub use crate::listing::operation::{KNOWN_OPERATION, Marker, Operation};
+pub use crate::listing::unavailable::{UNCHANGED_VALUE, is_unavailable};
 use crate::listing::{Listing, Parser, message, model};
 pub use crate::planted::repair::RepairBug;
 pub use crate::register::state::{Matched, RegisterState};
@@ -33,7 +34,7 @@ pub use crate::replication::*;
 pub use crate::vetting::op::{annotated_ops, dated_ops, has_dated_ops, push_annotated};
 pub use crate::vetting::sketch::{Sketch, is_stub};
 pub use crate::vetting::suspects::{ListPage, Standing, SuspectReason};
-pub use crate::vetting::{Policy, REPLACE_PREFERENCE, Vetted, Vetting, vet};
+pub use crate::vetting::{ENDINGS_LEVEL, Policy, REPLACE_PREFERENCE, Vetted, Vetting, vet};
 
 /// The attribute of a quarantined message to whose body its source's mapping has been applied. Its
 /// value is the mapping's `id_prefix`.
@@ -62,6 +63,11 @@ pub fn fingerprint(parser: &Parser) -> u64 {
 /// Returns the display flags that the catalog does not list, except ignored ones.
 pub fn display_flags<'r, 'a>(record: &'r model::Record<'a>) -> &'r [DisplayFlag<'a>] {
     record.display_flags()
+}
+
+/// Returns the period in the value of an amount, such as `$1200/yr`.
+pub fn stated_period(record: &model::Record<'_>, field: model::Field) -> Option<model::Frequency> {
+    record.stated_period(field)
 }
 
 /// Returns the location of an unclear display flag that withholds a listing from the public.

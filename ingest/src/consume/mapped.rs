@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 use platbook_input::{BadRecord, Shape};
-use platbook_protocol::internal::{KNOWN_OPERATION, MAPPED_ATTRIBUTE, UNMAPPED_ATTRIBUTE};
+use platbook_protocol::internal::{
+    KNOWN_OPERATION, MAPPED_ATTRIBUTE, UNCHANGED_VALUE, UNMAPPED_ATTRIBUTE,
+};
 use platbook_protocol::listing::{ListingError, Parsed, Parser};
 use platbook_source::SourceMapping;
 use platbook_source::internal::prefix_of;
@@ -60,7 +62,7 @@ fn set_state(message: &mut Received, state: &str, mapping: &SourceMapping) {
 /// Returns the code under which a message is quarantined, which is the one that a load reports.
 pub(super) fn code_of(error: &ListingError) -> &'static str {
     match error {
-        ListingError::BadField { expected: WHOLE_LISTING, .. } => PARTIAL_RECORD,
+        ListingError::BadField { expected: WHOLE_LISTING | UNCHANGED_VALUE, .. } => PARTIAL_RECORD,
         ListingError::BadField { expected: MORE_THAN_A_KEY, .. } => "no_listing",
         _ => error.code().as_str(),
     }

@@ -25,6 +25,17 @@ fn records_are_one_home_only_if_nothing_disagrees() {
         ("|10 Elm St|900|Condo", "|10 Elm St|900|Condo", false),
         ("|10 Elm St", "|10 Elm St", false),
         ("000|0 Elm St|900", "000|0 Elm St|900", false),
+        ("R-45|Lot 1 Cedar Ct|900", "R-45|Lot 2 Cedar Ct|900", false),
+        ("R-45|Cedar Ct Homesite A|900", "R-45|Cedar Ct Homesite B|900", false),
+        ("R-45|TBD Cedar Ct|900", "R-45|TBD Birch Rd|900", false),
+        ("R-45|0 Cedar Ct #1|900", "R-45|0 Cedar Ct #2|900", false),
+        ("R-45|Lot 1 Cedar Ct|900", "R-45|14 Cedar Ct|900", false),
+        ("R-45|10 Elm St|900|Condo", "R-45|12 Elm St|900|Condo", false),
+        ("R-45|Lot 1 Cedar Ct|900", "R-45|LOT 1 Cedar Court|900", true),
+        ("R-45|TBD Cedar Ct|900", "R-45|0 Cedar Court|900", true),
+        ("R-45|TBD Cedar Ct|900", "R-45|14 Cedar Ct|900", true),
+        ("R-45|Undisclosed Address|900", "R-45|Lot 1 Cedar Ct|900", true),
+        ("|TBD Cedar Ct|900", "|TBD Cedar Ct|900", false),
         ("1.2E+13||900", "1.2E+13||900", false),
     ] {
         assert_eq!(home(one).is_same(&home(other)) == Some(true), is_same, "{one} and {other}");

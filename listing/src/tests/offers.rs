@@ -117,3 +117,25 @@ fn unambiguous_dates_are_read_in_their_common_spellings() {
         assert_eq!(date.map(|date| date.to_string()).as_deref(), Some("2024-05-06"), "{text}");
     }
 }
+
+#[test]
+fn a_cost_has_the_period_in_its_value() {
+    for (fields, fee) in [
+        (r#""AssociationFee":"$1200/yr""#, Some(100.0)),
+        (r#""AssociationFee":"300 quarterly","AssociationFeeFrequency":"Monthly""#, Some(100.0)),
+        (r#""AssociationFeeMonthly":"$1,200 per year""#, Some(100.0)),
+        (r#""AssociationFee":"$1200/fortnight or so""#, None),
+        (r#""AssociationFee":"$100""#, Some(100.0)),
+    ] {
+        assert_eq!(listing(fields).monthly_fee(), fee, "{fields}");
+    }
+    let tax = crate::Field::TaxAnnualAmount;
+    assert_eq!(listing(r#""TaxAnnualAmount":"$300/mo""#).number(tax), Some(3_600.0));
+}
+
+#[test]
+fn a_slip_is_a_price_with_another_number_of_digits() {
+    let is_slip = |price| crate::internal::is_slip(500_000, price);
+    assert_eq!([49_500, 4_950_000, 4_950, 495].map(is_slip), [true; 4]);
+    assert_eq!([0, 100_000, 250_000, 500_000, 1_500_000].map(is_slip), [false; 5]);
+}

@@ -3,7 +3,9 @@
 use bytes::Bytes;
 use platbook_protocol::Revision;
 use platbook_protocol::conditional::WriteKey;
-use platbook_protocol::internal::{IF_UNCHANGED, LATE_LEVEL, Policy, Sketch, Vetting};
+use platbook_protocol::internal::{
+    ENDINGS_LEVEL, IF_UNCHANGED, LATE_LEVEL, Policy, Sketch, Vetting,
+};
 use platbook_protocol::level::Level;
 use platbook_protocol::listing::Prepared;
 use platbook_protocol::register::Message;
@@ -74,6 +76,9 @@ impl Delivery {
     pub(crate) fn at_level(mut self, level: Level) -> Delivery {
         self.is_dated &= level >= LATE_LEVEL;
         self.vetting = self.vetting.filter(|_| level >= LATE_LEVEL);
+        if let Some(vetting) = &mut self.vetting {
+            vetting.sketch.has_ended &= level >= ENDINGS_LEVEL;
+        }
         if level < Level::WRITE_KEYS {
             self.mode = Mode::Plain;
         }

@@ -14,7 +14,7 @@ use super::scan::{Found, Scanned, Value, scan, skim};
 use super::time::WrittenTime;
 use super::warning::Warning;
 use super::{LISTING_BYTES_MAX, ListingError, MESSAGE_BYTES_MAX, Notification, Order, digest};
-use super::{operation, resource};
+use super::{operation, resource, unavailable};
 use crate::vetting::sketch::Sketch;
 use crate::{Digest, ListingId, TimeMs, Zip};
 
@@ -271,7 +271,9 @@ impl Parser {
         scanned: Scanned<'a>,
         id: ListingId,
     ) -> Result<Listing<'a>, ListingError> {
-        resource::check(&Fields { found: &scanned.found, base: BARE }, &self.mapping)?;
+        let fields = Fields { found: &scanned.found, base: BARE };
+        resource::check(&fields, &self.mapping)?;
+        unavailable::check(&fields, &self.mapping)?;
         bare(raw, scanned, id, self)
     }
 
@@ -396,6 +398,7 @@ impl Parser {
         let fields = Fields { found: &scanned.found, base: ENVELOPED };
         let id = id_of(key, &format!("/listing{}", self.fields.id))?;
         resource::check(&fields, &self.mapping)?;
+        unavailable::check(&fields, &self.mapping)?;
         let order = order(&scanned.found)?;
         let range = value.minified();
         let body = match scanned.minified {

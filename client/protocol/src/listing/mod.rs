@@ -31,6 +31,7 @@ mod scan;
 mod string;
 pub mod summary;
 mod time;
+pub(crate) mod unavailable;
 mod warning;
 mod zone;
 

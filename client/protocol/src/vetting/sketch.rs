@@ -2,6 +2,8 @@
 
 /// A listing with at most this many fields is worth a read of the one that it replaces.
 const SPARSE_MEMBERS_MAX: u8 = 8;
+/// The bit of [`Sketch::has_ended`], which is stored with the essentials.
+const ENDED: u8 = 8;
 
 /// The outline of one version of a listing. Sketches are stored, so the hashes must not change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -12,6 +14,9 @@ pub struct Sketch {
     pub filled: u8,
     /// Which of [`Sketch::ZIP`], [`Sketch::PRICE`] and [`Sketch::STATUS`] it has.
     pub essentials: u8,
+    /// Whether it has closed or left the market. This is never set below
+    /// [`ENDINGS_LEVEL`](super::ENDINGS_LEVEL).
+    pub has_ended: bool,
     /// The subjects that the public may not see: one bit each for the listing, its address, its
     /// valuation and its photos.
     pub denied: u8,
@@ -60,11 +65,20 @@ impl Sketch {
         is_partial && self.omitted(stored) != 0
     }
 
+    /// Returns whether it is an opt-out that must replace the newer `stored`, which would have been
+    /// refused had it arrived second. A restriction of `stored` is never given up for that.
+    pub fn overrules(&self, stored: &Sketch) -> bool {
+        stored.lifts(self) && (self.is_hidden() || stored.denied & !self.denied == 0)
+    }
+
     pub(super) fn is_fragment_of(&self, older: &Sketch) -> bool {
         // Providers withdraw a listing with a short record, by its status or its licence.
         let is_withdrawn = self.is_hidden() && self.flagged & Sketch::LISTING == 0;
         let (members, filled) = (self.members.into(), older.filled.into());
-        !is_withdrawn && is_stub(members, filled, self.lacks_essentials(older))
+        // They also remove the price of an offer that has ended.
+        let excused = if self.has_ended { Sketch::PRICE } else { 0 };
+        let lacks_essentials = older.essentials & !(self.essentials | excused) != 0;
+        !is_withdrawn && is_stub(members, filled, lacks_essentials)
             || self.omitted(older) & older.flagged != 0
     }
 
@@ -81,17 +95,20 @@ impl Sketch {
         }
     }
 
-    /// `[members][filled][essentials][flagged * 16 + denied][origin u16 LE][address u16 LE]`.
+    /// `[members][filled][has_ended * 8 + essentials][flagged * 16 + denied][origin u16 LE]
+    /// [address u16 LE]`.
     pub fn to_bytes(self) -> [u8; 8] {
         let ([a, b], [c, d]) = (self.origin.to_le_bytes(), self.address.to_le_bytes());
-        [self.members, self.filled, self.essentials, self.flagged << 4 | self.denied, a, b, c, d]
+        let essentials = self.essentials | if self.has_ended { ENDED } else { 0 };
+        [self.members, self.filled, essentials, self.flagged << 4 | self.denied, a, b, c, d]
     }
 
     /// Reverses [`Sketch::to_bytes`].
     pub fn from_bytes([members, filled, essentials, display, a, b, c, d]: [u8; 8]) -> Sketch {
         let (origin, address) = (u16::from_le_bytes([a, b]), u16::from_le_bytes([c, d]));
         let (denied, flagged) = (display & 0xf, display >> 4);
-        Sketch { members, filled, essentials, denied, flagged, origin, address }
+        let (essentials, has_ended) = (essentials & !ENDED, essentials & ENDED != 0);
+        Sketch { members, filled, essentials, has_ended, denied, flagged, origin, address }
     }
 }
 

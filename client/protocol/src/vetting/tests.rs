@@ -10,8 +10,19 @@ use crate::rpc::Listed;
 use crate::rpc::lookup::Winners;
 use crate::{Digest, TimeMs, codec};
 
-const WHOLE: Sketch =
-    Sketch { members: 20, filled: 20, essentials: 7, denied: 0, flagged: 0, origin: 1, address: 1 };
+const WHOLE: Sketch = Sketch {
+    members: 20,
+    filled: 20,
+    essentials: 7,
+    has_ended: false,
+    denied: 0,
+    flagged: 0,
+    origin: 1,
+    address: 1,
+};
+const UNPRICED: Sketch =
+    Sketch { members: 17, filled: 17, essentials: Sketch::ZIP | Sketch::STATUS, ..WHOLE };
+const WITHDRAWN: Sketch = Sketch { has_ended: true, ..UNPRICED };
 const OPTED_OUT: Sketch = Sketch { denied: 1, flagged: 1, ..WHOLE };
 const NO_ADDRESS: Sketch = Sketch { denied: 2, flagged: 2, ..WHOLE };
 const OTHER_HOME: Sketch = Sketch { origin: 2, address: 2, ..WHOLE };
@@ -36,7 +47,26 @@ struct Shard {
 
 impl Shard {
     fn admit(&mut self, step: usize, sketch: Option<Sketch>, policy: Policy) -> bool {
-        let (admission, mut after) = (admission(step, sketch), self.register.clone());
+        self.apply(admission(step, sketch), sketch, policy)
+    }
+
+    /// Delivers an upsert as the router does. `meanwhile` runs between its read and its repeat.
+    /// Returns `false` if the upsert must be delivered again.
+    fn deliver(&mut self, step: usize, sketch: Sketch, meanwhile: impl FnOnce(&mut Shard)) -> bool {
+        self.admit(step, Some(sketch), Policy::Check);
+        let (read, revision) = (self.listing(), self.register.revision);
+        meanwhile(self);
+        if !read.is_some_and(|stored| sketch.overrules(&stored)) {
+            return true;
+        }
+        let is_current = self.register.revision == revision;
+        let repeat = Admission { if_match: Some(revision), ..admission(step, Some(sketch)) };
+        self.apply(repeat, Some(sketch), Policy::Replace);
+        is_current
+    }
+
+    fn apply(&mut self, admission: Admission, sketch: Option<Sketch>, policy: Policy) -> bool {
+        let mut after = self.register.clone();
         after.admit(
             admission,
             None,
@@ -75,12 +105,42 @@ fn no_delivery_lifts_a_restriction_and_whole_listings_converge() {
 }
 
 #[test]
+fn an_opt_out_outlasts_newer_fragments_in_every_order_but_not_a_newer_whole_listing() {
+    let allowed = Sketch { flagged: 3, ..WHOLE };
+    for opt_out in [OPTED_OUT, NO_ADDRESS] {
+        for (last, expected) in [(SILENT, opt_out), (WITHDRAWN, opt_out), (allowed, allowed)] {
+            let feed = [WHOLE, opt_out, SILENT, last];
+            // Five deliveries of four messages include every order, with a duplicate anywhere.
+            let orders = (0..4_usize.pow(5)).map(|n| [1, 4, 16, 64, 256].map(|at| n / at % 4));
+            let orders = orders.filter(|order| (0..4).all(|step| order.contains(&step)));
+            for (order, raced) in orders.flat_map(|order| (0..5).map(move |at| (order, at))) {
+                let mut shard = Shard::default();
+                for (at, step) in order.into_iter().enumerate() {
+                    let next = order.get(at + 1).copied().filter(|_| at == raced);
+                    let race = |shard: &mut Shard| {
+                        assert!(next.is_none_or(|next| shard.deliver(next, feed[next], |_| {})));
+                    };
+                    if !shard.deliver(step, feed[step], race) {
+                        assert!(shard.deliver(step, feed[step], |_| {}));
+                    }
+                }
+                assert_eq!(shard.listing(), Some(expected), "{feed:?} {order:?} {raced}");
+            }
+        }
+    }
+    let no_photos = Sketch { denied: 8, flagged: 8, ..SILENT };
+    assert!(OPTED_OUT.overrules(&no_photos) && !NO_ADDRESS.overrules(&no_photos));
+}
+
+#[test]
 fn a_suspect_is_found_in_either_order() {
     for (feed, expected) in [
         ([WHOLE, SILENT], Some(SuspectReason::PartialRecord)),
         ([OPTED_OUT, SMALL], Some(SuspectReason::PartialRecord)),
         ([WHOLE, OTHER_HOME], Some(SuspectReason::KeyConflict)),
         ([SMALL, WHOLE], None),
+        ([WHOLE, UNPRICED], Some(SuspectReason::PartialRecord)),
+        ([WHOLE, WITHDRAWN], None),
         ([OPTED_OUT, WHOLE], Some(SuspectReason::PartialRecord)),
         ([OPTED_OUT, Sketch { flagged: 1, ..WHOLE }], None),
         ([Sketch { denied: 1, ..WHOLE }, WHOLE], None),
@@ -117,6 +177,8 @@ fn a_register_without_a_sketch_needs_one_only_for_sparse_listings() {
 #[test]
 fn admissions_round_trip_and_the_usual_one_does_not_grow() {
     assert_eq!(NO_ADDRESS.to_bytes(), [20, 20, 7, 0x22, 1, 0, 1, 0]);
+    assert_eq!(WITHDRAWN.to_bytes(), [17, 17, 13, 0, 1, 0, 1, 0]);
+    assert_eq!(Sketch::from_bytes(WITHDRAWN.to_bytes()), WITHDRAWN);
     let admission = admission(0, Some(WHOLE));
     let op = Op::Admit { id: "a", admission, body: None };
     let dating = Dating { received: Received::of(&admission), purpose: Purpose::Ordinary };

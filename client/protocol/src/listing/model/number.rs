@@ -2,7 +2,7 @@
 
 use super::names::is_any;
 use super::value::{Reading, Unreadable};
-use super::{Frequency, amount_of};
+use super::{Field, Frequency, amount_of};
 
 pub(super) const SQUARE_FEET_PER_ACRE: f64 = 43_560.0;
 const SQUARE_FEET_PER_METER: f64 = 10.763_910_416_709_722;
@@ -53,6 +53,17 @@ fn money_with_unit(text: &str) -> Option<f64> {
 /// Returns the period in a price such as `$2,400/mo`.
 pub(super) fn period(price: &str) -> Option<Frequency> {
     Some(split_unit(price).1).filter(|unit| !unit.is_empty()).and_then(Frequency::parse)
+}
+
+/// Converts a cost such as `$300/mo` to the period that the name of its field implies, if any.
+pub(super) fn restated(field: Field, amount: f64, text: &str) -> Result<f64, Unreadable> {
+    let implied = match field {
+        Field::TaxAnnualAmount => 1.0,
+        Field::AssociationFeeMonthly => 12.0,
+        _ => return Ok(amount),
+    };
+    let Some(period) = period(text) else { return Ok(amount) };
+    Ok(amount * f64::from(period.per_year().ok_or(Unreadable)?) / implied)
 }
 
 pub(super) fn count(text: &str) -> Reading<f64> {

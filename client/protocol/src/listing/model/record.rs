@@ -228,6 +228,11 @@ impl<'a> Record<'a> {
         self.number(field).map(|amount| amount as u64).filter(|amount| *amount > 0)
     }
 
+    /// Returns the period in the value of an amount, such as `$1200/yr`.
+    pub(crate) fn stated_period(&self, field: Field) -> Option<Frequency> {
+        number::period(&self.text(field)?)
+    }
+
     /// Returns the calendar date of a field as written, without converting between time zones.
     pub fn date(&self, field: Field) -> Option<Date> {
         self.parse(field, date::date).ok()?
@@ -295,7 +300,10 @@ impl<'a> Record<'a> {
 
     fn parse_number(&self, field: Field, text: &str) -> Reading<f64> {
         match field.kind() {
-            Kind::Money => number::money(text, self.raw(field) == Some(text)),
+            Kind::Money => {
+                let amount = number::money(text, self.raw(field) == Some(text))?;
+                amount.map(|amount| number::restated(field, amount, text)).transpose()
+            }
             Kind::Area => number::area(text, self.unit_of(field)),
             Kind::Year => number::year(text),
             Kind::Degrees if field == Field::Latitude => number::degrees(text, 90.0),

@@ -14,7 +14,7 @@ pub type Reading<T> = Result<Option<T>, Unreadable>;
 /// How database dumps write a null.
 const NULLS: [&str; 3] = ["", "null", "\\N"];
 /// Placeholders that represent a missing value.
-const PLACEHOLDERS: [&str; 15] = [
+const PLACEHOLDERS: [&str; 16] = [
     "n/a",
     "na",
     "<na>",
@@ -30,6 +30,7 @@ const PLACEHOLDERS: [&str; 15] = [
     "-",
     "--",
     "\u{2014}",
+    "__debezium_unavailable_value",
 ];
 
 fn is_in(text: &str, list: &[&str]) -> bool {
@@ -40,7 +41,7 @@ fn is_in(text: &str, list: &[&str]) -> bool {
 #[inline]
 fn may_be_missing(text: &str) -> bool {
     let first = text.as_bytes().first().map(u8::to_ascii_lowercase);
-    matches!(first, None | Some(b'n' | b't' | b'u' | b'\\' | b'<' | b'#' | b'-' | 0xe2))
+    matches!(first, None | Some(b'n' | b't' | b'u' | b'\\' | b'<' | b'#' | b'-' | b'_' | 0xe2))
 }
 
 fn is_placeholder(text: &str) -> bool {

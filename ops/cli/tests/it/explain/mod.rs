@@ -4,6 +4,7 @@
 
 mod bulk;
 mod copies;
+mod fragments;
 mod outcomes;
 
 use std::process::{Command, Output};
