@@ -6,11 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use platbook_input::BadRecord;
 use platbook_listing::names::{is_any, same};
-use platbook_listing::{Field, Kind, Record, Visibility};
-use platbook_protocol::internal::{Marker, Operation};
+use platbook_listing::{Field, Kind, Record};
+use platbook_protocol::internal::{Marker, Operation, is_unavailable};
 
 use crate::convert::{Rule, alone};
 use crate::events::{Request, is_display_flag, unknown_operation};
+use crate::fragments::is_restricted;
 use crate::key::Key;
 use crate::mapping::{STATUS_FIELDS, SourceMapping};
 use crate::object::{Object, Pointer, quoted, text};
@@ -25,9 +26,6 @@ const PLACEMENT: [Field; 3] =
 const NEAREST_ZIP: &str = "PostalCodeEstimatedYN";
 /// How Spark writes a value that the caller may not see.
 const MASKED: &str = "\"********\"";
-/// How Debezium writes a large value that an update has not changed, as text and as bytes.
-const UNAVAILABLE: [&str; 2] =
-    ["__debezium_unavailable_value", "X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ=="];
 
 pub(crate) fn invalid(detail: String) -> BadRecord {
     BadRecord { code: "bad_field", detail }
@@ -52,11 +50,6 @@ pub(crate) fn interpret<'a>(object: &Object<'a>) -> Record<'a> {
         platbook_listing::mapping(),
         object.0.iter().map(|(name, raw)| (name, *raw)),
     )
-}
-
-/// Returns whether a record hides its listing or its address. Holding it back would publish them.
-fn is_restricted(json: &[u8]) -> bool {
-    platbook_listing::read(json).visibility() != Visibility::Public
 }
 
 /// A record of the source.
@@ -138,7 +131,7 @@ impl<'a> Output<'a> {
     fn clear_unavailable(&mut self) -> Option<String> {
         let mut first = None;
         for (name, json) in &mut self.0 {
-            if UNAVAILABLE.contains(&json.trim_matches(['[', ']', '"'])) {
+            if is_unavailable(json) {
                 first.get_or_insert_with(|| name.clone());
                 *json = "null".into();
             }
@@ -170,6 +163,7 @@ impl SourceMapping {
         record: Bytes,
         row_id: Option<String>,
     ) -> Result<Bytes, BadRecord> {
+        let record = self.events.decoded(record);
         // The message parser describes invalid JSON better.
         let Some(top) = std::str::from_utf8(&record).ok().and_then(Object::parse) else {
             return Ok(record);
@@ -269,23 +263,6 @@ impl SourceMapping {
         Ok(format!(r#"{{"op":"delete","id":{}}}"#, quoted(&self.deleted_id(record)?)).into())
     }
 
-    /// Rejects a fragment. `mapped` is its translation.
-    fn check_required(&self, view: &View<'_>, mapped: &str) -> Result<(), BadRecord> {
-        let is_blank = |raw: &str| matches!(raw, "null" | "\"\"");
-        let lacking = self.required.iter().filter(|column| view.at(&column.0).is_none_or(is_blank));
-        let lacking: Vec<_> = lacking.map(Pointer::to_string).collect();
-        // Providers withdraw a listing with a short record, and an opt-out must take effect.
-        if lacking.is_empty() || is_restricted(mapped.as_bytes()) {
-            return Ok(());
-        }
-        let detail = format!(
-            "the record has no {}, which the mapping lists as `required`; it may hold only the \
-             changed fields",
-            lacking.join(" or ")
-        );
-        Err(BadRecord { code: "partial_record", detail })
-    }
-
     fn deleted_id(&self, message: &Object<'_>) -> Result<String, BadRecord> {
         let view = View::new(message.clone(), &self.root);
         let by_key = self.id(&view, &self.values(&view)?, None);
@@ -336,7 +313,9 @@ impl SourceMapping {
         output.0.extend(display.fields.into_iter().map(|(name, json)| (name, json.into())));
         let unavailable = output.clear_unavailable();
         let mapped = output.finish();
-        if let Some(name) = unavailable.filter(|_| !is_restricted(mapped.as_bytes())) {
+        if let Some(name) = unavailable
+            .filter(|_| !is_restricted(mapped.as_bytes()) && !self.ends_offer(&view, &mapped))
+        {
             let detail = format!(
                 "{name:.60} is Debezium's placeholder for a value that has not changed; set \
                  REPLICA IDENTITY FULL on the source's table"

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use anyhow::{Result, bail};
 use platbook_input::{Decimal, number_in};
-use platbook_listing::{Field, Kind, Listing, Mapping, Record, states, value};
+use platbook_listing::{Field, Kind, Listing, Mapping, Record, json, states, value};
 use toml::Value;
 
 use crate::dates::{self, DateFormat};
@@ -22,6 +22,8 @@ pub(crate) struct Rule {
     pub(crate) constant: Option<String>,
     pub(crate) unit: Option<Unit>,
     pub(crate) date: Option<DateFormat>,
+    /// The number of decimal places of a value in base64.
+    pub(crate) scale: Option<u32>,
     pub(crate) period: Option<crate::period::Period>,
 }
 
@@ -93,6 +95,9 @@ impl Rule {
         let Some(raw) = raw.filter(|raw| value::scalar(raw) != Ok(None)) else {
             return Ok(self.values.get("").or(self.constant.as_ref()).cloned());
         };
+        let decode = |scale| crate::encoding::decimal(&json::string(raw)?, scale);
+        let decoded = self.scale.and_then(decode);
+        let raw = decoded.as_deref().unwrap_or(raw);
         if !self.values.is_empty() {
             let stated =
                 value::scalar(raw).ok().flatten().or_else(|| text(raw)).unwrap_or_default();

@@ -12,13 +12,15 @@ const LABELLED_BYTES_MAX: usize = 40;
 pub(crate) enum DateFormat {
     DayFirst,
     MonthFirst,
+    /// The number of days since 1970, as in Debezium and Avro.
+    EpochDays,
     /// A `strptime` pattern.
     Pattern(String),
 }
 
 impl DateFormat {
     pub(crate) fn parse(text: &str) -> Result<DateFormat> {
-        let orders = [DateFormat::DayFirst, DateFormat::MonthFirst];
+        let orders = [DateFormat::DayFirst, DateFormat::MonthFirst, DateFormat::EpochDays];
         if let Some(order) = orders.into_iter().find(|order| order.name() == text) {
             return Ok(order);
         }
@@ -26,8 +28,8 @@ impl DateFormat {
         ensure!(
             strtime::format(text, example)
                 .is_ok_and(|example| by_pattern(text, &example).is_some()),
-            "invalid format {text:?}; use \"day-first\", \"month-first\" or a pattern such as \
-             \"%d.%m.%Y\""
+            "invalid format {text:?}; use \"day-first\", \"month-first\", \"epoch-days\" or a \
+             pattern such as \"%d.%m.%Y\""
         );
         Ok(DateFormat::Pattern(text.to_string()))
     }
@@ -36,6 +38,7 @@ impl DateFormat {
         match self {
             DateFormat::DayFirst => "day-first",
             DateFormat::MonthFirst => "month-first",
+            DateFormat::EpochDays => "epoch-days",
             DateFormat::Pattern(pattern) => pattern,
         }
     }
@@ -95,6 +98,11 @@ pub(crate) fn to_iso(text: &str, format: Option<&DateFormat>) -> Result<Option<S
     {
         return Ok(Some(iso));
     }
+    if format == Some(&DateFormat::EpochDays)
+        && let Some(day) = crate::encoding::day(text)
+    {
+        return Ok(Some(day));
+    }
     if let Some(date) = unlabelled(text) {
         return Ok(to_iso(date, format)?.or_else(|| Some(date.to_string())));
     }
@@ -116,7 +124,7 @@ pub(crate) fn to_iso(text: &str, format: Option<&DateFormat>) -> Result<Option<S
     let date = match format {
         DateFormat::DayFirst => Date::new(year, second, first).ok(),
         DateFormat::MonthFirst => Date::new(year, first, second).ok(),
-        DateFormat::Pattern(_) => None,
+        DateFormat::EpochDays | DateFormat::Pattern(_) => None,
     };
     let invalid = || format!("{text:.40} does not fit the column's format, {}", format.name());
     Ok(Some(format!("{}{time}", date.ok_or_else(invalid)?)))

@@ -13,6 +13,7 @@ use platbook_protocol::internal::{Marker, Operation};
 use toml::Value;
 
 use crate::apply::interpret;
+use crate::encoding::Encoding;
 use crate::object::{Object, Pointer, quoted, text};
 
 /// The value that matches every other, except a blank one.
@@ -65,6 +66,7 @@ pub(crate) struct Events {
     envelope: Vec<Pointer>,
     deletes: Marks,
     upserts: Marks,
+    pub(crate) encoding: Option<Encoding>,
 }
 
 /// What a message asks for.
@@ -89,7 +91,13 @@ impl Events {
             let both = others.flat_map(|(_, marks)| marks).any(|mark| marks.contains(mark));
             ensure!(!both, "a value of {pointer} is under both `deletes` and `upserts`");
         }
-        Ok(Events { envelope, deletes, upserts })
+        Ok(Events { envelope, deletes, upserts, encoding: None })
+    }
+
+    /// Returns a message with the values of its encoding as plain JSON.
+    pub(crate) fn decoded(&self, message: Bytes) -> Bytes {
+        let convert = |encoding: Encoding| encoding.converted(std::str::from_utf8(&message).ok()?);
+        self.encoding.and_then(convert).map_or(message, Bytes::from)
     }
 
     /// Returns the JSON of the record in an envelope, which may hold it as a string.
@@ -108,6 +116,7 @@ impl Events {
 
     /// Returns the record in an envelope, or the message itself if it has none.
     pub(crate) fn unwrapped(&self, message: &Bytes) -> Bytes {
+        let message = &self.decoded(message.clone());
         let text = std::str::from_utf8(message).ok().filter(|_| !self.envelope.is_empty());
         let payload = text.and_then(|text| self.payload(&Object::parse(text)?));
         payload.map_or_else(|| message.clone(), |json| json.into_owned().into())

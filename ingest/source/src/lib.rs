@@ -23,7 +23,9 @@ mod convert;
 mod date_order;
 mod dates;
 mod display;
+mod encoding;
 mod events;
+mod fragments;
 #[doc(hidden)]
 pub mod internal;
 mod key;

@@ -14,6 +14,7 @@ use toml::Value;
 use crate::check::Check;
 use crate::convert::{Rule, Unit, is_readable};
 use crate::dates::DateFormat;
+use crate::encoding::{Encoding, SCALE_MAX};
 use crate::events::{Events, Marks};
 use crate::key::Key;
 use crate::object::{Pointer, quoted};
@@ -21,7 +22,8 @@ use crate::period::Period;
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
 /// The keys that belong above the first table.
-const SETTINGS: &str = "root|records|id_prefix|decimal|accept|envelope|deletes|upserts|required";
+const SETTINGS: &str =
+    "root|records|id_prefix|decimal|accept|encoding|envelope|deletes|upserts|required";
 const MISPLACED: &str = "move this line above the first table";
 pub(crate) const STATUS_FIELDS: [Field; 3] =
     [Field::StandardStatus, Field::Status, Field::MlsStatus];
@@ -31,6 +33,7 @@ pub(crate) const STATUS_FIELDS: [Field; 3] =
 struct File {
     records: Option<String>,
     root: Option<String>,
+    encoding: Option<Encoding>,
     envelope: Option<Location>,
     deletes: BTreeMap<String, Value>,
     upserts: BTreeMap<String, Value>,
@@ -45,6 +48,7 @@ struct File {
     units: BTreeMap<String, Value>,
     dates: BTreeMap<String, String>,
     periods: BTreeMap<String, String>,
+    scales: BTreeMap<String, u32>,
     display: BTreeMap<String, String>,
 }
 
@@ -134,6 +138,12 @@ impl SourceMapping {
             display: crate::display::parse(file.display)?,
             ..SourceMapping::default()
         };
+        mapping.events.encoding = file.encoding;
+        mapping.set("scales", file.scales, |_, rule, scale| {
+            ensure!(scale <= SCALE_MAX, "a scale is at most {SCALE_MAX}");
+            rule.scale = Some(scale);
+            Ok(())
+        })?;
         for (name, location) in file.fields {
             mapping.locate(&name, location).with_context(|| format!("[fields] {name}"))?;
         }

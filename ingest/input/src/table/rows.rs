@@ -215,9 +215,12 @@ impl Table {
             None if self.header.is_keyless && self.header.is_repeated_by(row) => Built::Header,
             None => self.build_row(row),
         };
-        match (annotation::of(row, self.header.separator), built) {
+        match (annotation::of(row, self.header.separator, self.header.columns.len()), built) {
             (Some(Annotation::Summary(label)), Built::Record(_)) => {
                 Built::Bad(BadRecord::field(format!("{label:?} marks a summary row: remove it")))
+            }
+            (Some(Annotation::Note), Built::Record(_)) => {
+                Built::Bad(BadRecord::field("this row is a note, not a listing: remove it"))
             }
             (Some(Annotation::Units(None)), Built::Record(_) | Built::Bad(_)) => Built::Nothing,
             (Some(Annotation::Units(Some(unit))), Built::Record(_) | Built::Bad(_)) => {

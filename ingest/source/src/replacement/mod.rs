@@ -75,14 +75,21 @@ fn is_as_large(record: &Profile, stored: &Profile) -> bool {
     record.members >= stored.members + appended && record.filled >= stored.filled + appended
 }
 
+/// Returns whether a record closes the stored listing or takes it off the market.
+fn ends_offer(record: &Profile, stored: &Profile) -> bool {
+    let has_ended = |one: &Profile| one.is_closed || one.is_off_market;
+    has_ended(record) && !has_ended(stored)
+}
+
 /// Returns whether a record lacks so much that it cannot be a new version of the listing. A field
 /// that is null is not lacking: that is how a provider clears it.
 fn is_stub(record: &Profile, stored: &Profile) -> bool {
     // Without its status, a sold home would be taken for an offer.
     let lacks_status =
         stored.has_status && stored.is_inactive && !record.has_status && !record.is_inactive;
-    let lacks_essentials =
-        stored.zip != 0 && record.zip == 0 || stored.has_price && !record.has_price || lacks_status;
+    // Providers remove the price of an offer that has ended.
+    let lacks_price = stored.has_price && !record.has_price && !ends_offer(record, stored);
+    let lacks_essentials = stored.zip != 0 && record.zip == 0 || lacks_price || lacks_status;
     // Empty cells count as members, so a table is also judged by the names that it lacks.
     platbook_protocol::internal::is_stub(record.members, stored.filled, lacks_essentials)
         || lacks_essentials && stored.unseen > 0
@@ -123,7 +130,13 @@ pub fn objection(record: &Profile, stored: &Profile, is_narrow: bool) -> Option<
     if is_conflict(record, stored) {
         return Some(Objection::Conflict);
     }
-    let is_partial = is_stub(record, stored) || lacks_flags(record, stored, is_narrow);
+    // Rejecting the end of an offer would leave the home for sale. A narrow copy of sales is the
+    // exception, because it would erase the facts that make them comparables.
+    let is_partial = if ends_offer(record, stored) && (record.is_off_market || !is_narrow) {
+        lacks_flags(record, stored, false)
+    } else {
+        is_stub(record, stored) || lacks_flags(record, stored, is_narrow)
+    };
     // Providers withdraw a listing with a short record, and an opt-out must take effect.
     let hides = record.is_hidden && !stored.is_hidden;
     (is_partial && !hides).then_some(Objection::Partial)
@@ -144,7 +157,8 @@ pub struct Width {
 impl Width {
     /// Adds a record and the stored listing with its key.
     pub fn add(&mut self, record: &Profile, stored: &Profile) {
-        if record.is_hidden && !stored.is_hidden || is_conflict(record, stored) {
+        let is_withdrawal = record.is_off_market && ends_offer(record, stored);
+        if record.is_hidden && !stored.is_hidden || is_withdrawal || is_conflict(record, stored) {
             return;
         }
         // Providers drop fields when a listing closes, and when its address is withheld.

@@ -69,6 +69,10 @@ pub struct Profile {
     pub withholds_address: bool,
     /// Whether it has a known status other than Active.
     pub is_inactive: bool,
+    /// Whether it states that it has closed.
+    pub is_closed: bool,
+    /// Whether it states that it has left the market without closing.
+    pub is_off_market: bool,
 }
 
 /// The names of the fields that the records of a copy have, even without a value.
@@ -277,6 +281,8 @@ impl Profile {
             is_hidden: !listing.is_public(),
             withholds_address: listing.visibility() == Visibility::AddressWithheld,
             is_inactive: listing.status().is_some_and(|status| status != Status::Active),
+            is_closed: listing.stated_status().is_some() && listing.is_closed(),
+            is_off_market: listing.status().is_some_and(Status::is_off_market),
         };
         (profile, members)
     }
@@ -307,6 +313,8 @@ impl Profile {
                 | u32::from(self.is_inactive) << 3
                 | u32::from(self.has_status) << 4
                 | u32::from(self.has_unclear_flag) << 5
+                | u32::from(self.is_closed) << 6
+                | u32::from(self.is_off_market) << 7
                 | u32::from(self.appended) << 16,
             self.street,
             u32::from_le_bytes([named, stated, denied, self.unseen_flags]),
@@ -338,6 +346,8 @@ impl Profile {
             is_inactive: word(15) & 8 != 0,
             has_status: word(15) & 16 != 0,
             has_unclear_flag: word(15) & 32 != 0,
+            is_closed: word(15) & 64 != 0,
+            is_off_market: word(15) & 128 != 0,
             appended: (word(15) >> 16) as u16,
             street: word(16),
             flags: Flags { named, stated, denied },

@@ -136,3 +136,21 @@ fn a_record_may_clear_a_flag_or_a_status_but_not_omit_it() {
         assert_eq!(refused, expected, "{old} {new} {omitted}");
     }
 }
+
+#[test]
+fn a_record_that_ends_an_offer_applies_unless_it_lifts_an_opt_out() {
+    let partial = Some(Objection::Partial);
+    let stub = |status: &str| json!({"ListingKey": "7", "StandardStatus": status}).to_string();
+    let mut withheld = stored();
+    withheld["InternetAddressDisplayYN"] = false.into();
+    for status in ["Withdrawn", "Expired", "Canceled", "Closed"] {
+        assert_eq!(judge_version(json!({"StandardStatus": status}), "ListPrice Roof"), None);
+        assert_eq!(judge(&stored().to_string(), &stub(status), false), None);
+        assert_eq!(judge(&withheld.to_string(), &stub(status), false), partial);
+        let ended = version(&json!({"StandardStatus": status}), "");
+        assert_eq!(judge(&ended, &stub(status), false), partial);
+    }
+    assert_eq!(judge(&stored().to_string(), &stub("Withdrawn"), true), None);
+    assert_eq!(judge(&stored().to_string(), &stub("Closed"), true), partial);
+    assert_eq!(judge(&stored().to_string(), &stub("Active"), false), partial);
+}

@@ -399,9 +399,16 @@ impl<'a> Draft<'a> {
                 .iter()
                 .filter(|(field, one)| is_date(**field) && one.column.dates.is_numeric())
         };
+        let has_events = self.profile.deletes.as_ref().is_some_and(|one| one.has_events());
+        let counted = self.choices.iter().filter(|(field, one)| {
+            has_events && is_date(**field) && one.column.share(fields::is_day_count) > 0.9
+        });
+        let counted = counted.map(|(field, _)| {
+            line(&format!("{} = \"epoch-days\"", key_of(*field)), "guess: days since 1970")
+        });
         table(
             "dates",
-            columns().map(|(field, choice)| {
+            counted.chain(columns().map(|(field, choice)| {
                 let (order, doubt) =
                     choice.column.dates.decide(columns().map(|(_, one)| &one.column.dates));
                 let comment = doubt.map_or_else(
@@ -409,7 +416,7 @@ impl<'a> Draft<'a> {
                     |doubt| format!("guess: the column {doubt}"),
                 );
                 line(&format!("{} = \"{}\"", key_of(*field), order.name()), &comment)
-            }),
+            })),
         )
     }
 

@@ -240,6 +240,11 @@ pub(super) fn is_constant(column: &Column) -> bool {
     matches!(column.values()[..], [(_, 20..)])
 }
 
+/// Returns whether a value is a number of days since 1970, and too small for a spreadsheet's date.
+pub(super) fn is_day_count(text: &str) -> bool {
+    matches!(text.parse(), Ok(5_000..25_569))
+}
+
 fn is_date(text: &str) -> bool {
     // Prices and counts would pass as spreadsheet serial numbers, so those need a name with `date`.
     NumericDate::parse(text).is_some()
@@ -264,6 +269,7 @@ fn fits(field: Field, column: &Column, is_guess: bool) -> bool {
             && !text.starts_with("http")
     };
     match (field, field.kind()) {
+        _ if is_guess && super::kinds::is_other_kind(field, column) => false,
         (Field::StandardStatus, _) => !is_guess || !column.values().is_empty(),
         (Field::PropertyType | Field::PropertySubType, _) => {
             !is_guess || !is_flag && !column.values().is_empty() && mostly(&has_letters)
@@ -282,10 +288,11 @@ fn fits(field: Field, column: &Column, is_guess: bool) -> bool {
         (_, Kind::Date | Kind::Time) => {
             let is_named = Words::of(column.pointer.name()).has_any("date");
             column.share(|text| {
-                is_date(text)
-                    && (is_named
-                        || text.parse::<f64>().is_err()
-                        || median(column).is_some_and(|n| n > 1.9e7))
+                is_named && !is_guess && is_day_count(text)
+                    || is_date(text)
+                        && (is_named
+                            || text.parse::<f64>().is_err()
+                            || median(column).is_some_and(|n| n > 1.9e7))
             }) > 0.2
         }
         (_, Kind::Permission) => true,

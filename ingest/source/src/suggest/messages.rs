@@ -9,7 +9,8 @@ use super::draft::{line, location, records};
 use super::fields::Choices;
 use super::profile::Profile;
 use super::words::Words;
-use crate::object::{Object, quoted};
+use crate::encoding::Encoding;
+use crate::object::{Object, quoted, text};
 
 /// The fields that every kind of listing has. Land lacks rooms, rentals and sales may have their
 /// prices in other columns, and a seller may withhold the address.
@@ -17,9 +18,14 @@ const UNIVERSAL: [Field; 4] =
     [Field::PostalCode, Field::StandardStatus, Field::PropertyType, Field::StateOrProvince];
 /// The number of columns that mark deletes, and of the values of each.
 const MARKS_MAX: usize = 8;
-/// The field that names the operation, and those that hold the record, in the events of Debezium
-/// and EventBridge.
-const EVENTS: [(&str, &[&str]); 2] = [("op", &["after", "before"]), ("detail-type", &["detail"])];
+/// The field that names the operation, its value in a delete, and the places of the record, in the
+/// events of Debezium, EventBridge, DynamoDB and MongoDB.
+const EVENTS: [(&str, Option<&str>, &[&str]); 4] = [
+    ("op", Some("d"), &["after", "before"]),
+    ("detail-type", None, &["detail"]),
+    ("eventName", Some("REMOVE"), &["dynamodb/NewImage", "dynamodb/Keys"]),
+    ("operationType", Some("delete"), &["fullDocument", "documentKey"]),
+];
 
 /// The values that appear to mark deletes, by column.
 #[derive(Debug, Default)]
@@ -28,9 +34,21 @@ pub(super) struct Deletes {
     count: u64,
     /// The value of `envelope`, if the records are events.
     envelope: Option<String>,
+    encoding: Option<Encoding>,
 }
 
 impl Deletes {
+    /// Returns a message with plain values if it has a known encoding, which is noted.
+    pub(super) fn decode(&mut self, json: &str) -> Option<String> {
+        self.encoding = self.encoding.or_else(|| Encoding::detect(json));
+        self.encoding?.converted(json)
+    }
+
+    /// Returns whether the records are events of a known form.
+    pub(super) fn has_events(&self) -> bool {
+        self.envelope.is_some()
+    }
+
     /// Returns the record in an event of a known form, or else the message. Returns `None` for an
     /// event that is a delete.
     pub(super) fn open_event<'a>(&mut self, json: &'a str) -> Option<&'a str> {
@@ -38,16 +56,23 @@ impl Deletes {
         // Kafka Connect puts the event next to its schema.
         let payload = top.get("payload").and_then(Object::parse);
         let (event, prefix) = payload.map_or((top, ""), |payload| (payload, "/payload"));
-        for (operation, holders) in EVENTS {
-            let mut records = holders.iter().filter_map(|name| event.get(name));
+        for (operation, delete, holders) in EVENTS {
+            let mut records = holders.iter().filter_map(|path| {
+                event.at(&path.split('/').map(String::from).collect::<Vec<_>>())
+            });
             let record = records.find(|raw| raw.starts_with('{'));
             let Some(record) = record.filter(|_| event.get(operation).is_some()) else { continue };
             let pointers: Vec<_> =
                 holders.iter().map(|name| quoted(&format!("{prefix}/{name}"))).collect();
             self.envelope = Some(format!("[{}]", pointers.join(", ")));
-            // Debezium's mark is known, even if the sample has no delete.
-            if operation == "op" {
-                self.marks.entry(format!("{prefix}/op")).or_default().insert("d".to_string());
+            // The mark is known, even if the sample has no delete.
+            if let Some(delete) = delete {
+                let marks = self.marks.entry(format!("{prefix}/{operation}")).or_default();
+                marks.insert(delete.to_string());
+                if event.get(operation).and_then(text).is_some_and(|name| name == delete) {
+                    self.count += 1;
+                    return None;
+                }
             }
             return (!self.add_at(prefix, &event)).then_some(record);
         }
@@ -107,5 +132,8 @@ pub(super) fn settings(profile: &Profile, choices: &Choices<'_>, is_portal: bool
     let envelope = deletes.and_then(|deletes| deletes.envelope.as_ref());
     let envelope =
         envelope.map(|list| line(&format!("envelope = {list}"), "the record in an event"));
-    [envelope, required, deletes.and_then(Deletes::line)].into_iter().flatten().collect()
+    let encoding = deletes.and_then(|deletes| deletes.encoding).map(|encoding| {
+        line(&format!("encoding = {}", quoted(encoding.name())), "how the values are written")
+    });
+    [encoding, envelope, required, deletes.and_then(Deletes::line)].into_iter().flatten().collect()
 }

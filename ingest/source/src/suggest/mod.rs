@@ -1,7 +1,7 @@
 //! Writes a mapping from the names and values of a file.
 //!
 //! `profile` summarizes each column. `fields` assigns columns to fields with the vocabulary of
-//! `words` and the help of `place`. `standing` tells offers from sales, `identifier` chooses the
+//! `words`, `kinds` and `place`. `standing` tells offers from sales, `identifier` chooses the
 //! key, and `codes` translates statuses and types. `draft` puts the result into words, and `review`
 //! tries it on a sample. A source without a mapping uses the cautious part of the same draft,
 //! and `unused` names the columns that the rest of it would read. `messages` proposes `required`
@@ -13,6 +13,7 @@ mod draft;
 mod fields;
 mod flags;
 mod identifier;
+mod kinds;
 mod messages;
 mod place;
 mod profile;
@@ -133,6 +134,8 @@ fn is_simplyrets(profile: &Profile) -> bool {
 
 /// Adds a record, or the records of a page whose wrapper the input parser does not know.
 fn add(profile: &mut Profile, json: &str) {
+    let decoded = profile.deletes.as_mut().and_then(|deletes| deletes.decode(json));
+    let json = decoded.as_deref().unwrap_or(json);
     let opened = profile.deletes.as_mut().map_or(Some(json), |deletes| deletes.open_event(json));
     let Some(json) = opened else { return };
     if profile.records == 0 {

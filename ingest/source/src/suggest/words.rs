@@ -35,7 +35,9 @@ const CONTRARY: &str = "\
     median average avg mean rent rental lot garage basement bsmt source units unit month year \
     open school range history nearby id key url type date price days fee hoa sale deposit log \
     first second upper lower main master level pool porch deck effective projected expected by \
-    cumulative flood occupancy loan mortgage photo image baths beds half living built";
+    cumulative flood occupancy loan mortgage photo image baths beds half living built \
+    rank index score rating trend growth drop cut discount increase diff difference delta band \
+    bracket tier population income distance commission insurance currency flag";
 /// Words that mark a column about people, or one that is not for the public.
 const PRIVATE: &str = "\
     private priv confidential internal agent agt realtor broker office owner seller \

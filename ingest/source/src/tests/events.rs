@@ -58,6 +58,10 @@ fn a_message_is_understood_or_rejected() {
         ("envelope = '/a/before'", r#""a":{"op":"d","before":{HOME}}"#, "unknown_op"),
         (required, "KEY", "delete x1"),
         (required, r#"KEY,"ListPrice":480000,"PostalCode":null"#, "partial_record"),
+        (required, r#"KEY,"StandardStatus":"Withdrawn""#, "store x1 unknown"),
+        (required, r#"KEY,"StandardStatus":"Active""#, "partial_record"),
+        ("required = '/ShowAddress'", r#"HOME,"StandardStatus":"Withdrawn""#, "partial_record"),
+        ("required = '/Zip'\nconstants.status = 'Closed'", r#"KEY,"Price":5"#, "partial_record"),
         (required, r#"KEY,"MlgCanView":false"#, "hide x1"),
     ] {
         assert_eq!(outcome(mapping, fields), expected, "{mapping}: {fields}");
@@ -105,4 +109,58 @@ fn a_placeholder_for_an_unchanged_value_is_held_back_unless_the_seller_opts_out(
     };
     assert_eq!(apply(true).unwrap_err().code, "partial_record");
     assert!(!String::from_utf8_lossy(&apply(false).unwrap()).contains("debezium"));
+}
+
+#[test]
+fn the_placeholder_is_also_held_back_without_a_mapping() {
+    let parse = |more: &str| {
+        let body = format!(r#"{{{HOME},"PublicRemarks":"__debezium_unavailable_value"{more}}}"#);
+        let enveloped = format!(r#"{{"op":"upsert","listing":{body}}}"#);
+        let remarks = platbook_listing::Field::PublicRemarks;
+        assert_eq!(platbook_listing::read(body.as_bytes()).text(remarks), None);
+        [body, enveloped].map(|one| platbook_listing::parser().message(one.as_bytes()).is_ok())
+    };
+    assert_eq!(parse(r#","InternetAddressDisplayYN":true"#), [false; 2]);
+    for more in [r#","InternetAddressDisplayYN":false"#, r#","StandardStatus":"Withdrawn""#] {
+        assert_eq!(parse(more), [true; 2], "{more}");
+    }
+}
+
+#[test]
+fn the_default_encodings_of_change_streams_are_suggested_and_read() {
+    // 2024-05-06 is day 19,849, and `AvrwgA==` and `TEtA` are 50,000,000 and 5,000,000.
+    let fields = r#"[{"field":"CloseDate","name":"io.debezium.time.Date"},
+        {"field":"ClosePrice","name":"org.apache.kafka.connect.data.Decimal",
+        "parameters":{"scale":"2"}}]"#;
+    let schema = format!(r#"{{"fields":[{{"field":"after","fields":{fields}}}]}}"#);
+    let with_schema = format!(
+        r#"{{"schema":{schema},"payload":{{"op":"c","after":{{SALE,"CloseDate":19849,
+        "ClosePrice":"AvrwgA=="}}}}}}"#
+    );
+    for message in [
+        &with_schema,
+        r#"{"op":"c","after":{SALE,"CloseDate":19849,"ClosePrice":{"scale":1,"value":"TEtA"}}}"#,
+        r#"{"op":"c","after":{SALE,"CloseDate":1714953600000000,"ClosePrice":500000}}"#,
+        r#"{"eventName":"INSERT","dynamodb":{"Keys":{"ListingKey":{"S":"1"}},"NewImage":{
+        "ListingKey":{"S":"1"},"PostalCode":{"S":"98103"},"StandardStatus":{"S":"Closed"},
+        "CloseDate":{"S":"2024-05-06"},"ClosePrice":{"N":"500000"},"Roof":{"NULL":true},
+        "Rooms":{"L":[{"M":{"S":{"N":"1"}}}]}}}}"#,
+        r#"{"operationType":"insert","fullDocument":{SALE,"ClosePrice":{"$numberDecimal":"500000"},
+        "CloseDate":{"$date":{"$numberLong":"1714953600000"}}}}"#,
+        r#"{"op":"c","after":"{\"ListingKey\":{\"$oid\":\"1\"},\"PostalCode\":\"98103\",
+        \"StandardStatus\":\"Closed\",\"ClosePrice\":{\"$numberLong\":\"500000\"},
+        \"CloseDate\":{\"$date\":1714953600000}}"}"#,
+    ] {
+        let sale = r#""ListingKey":"1","PostalCode":"98103","StandardStatus":"Closed""#;
+        let text = message.replace("SALE", sale).replace('\n', "");
+        let mapping = suggest(&text).unwrap();
+        let facts = load(&text, Some(&mapping)).facts();
+        assert_eq!(facts, ["1 98103 Closed 500000 2024-05-06"], "{mapping}");
+    }
+    let remove = r#""eventName":"REMOVE","dynamodb":{"Keys":{"ListingKey":{"S":"1"}}}"#;
+    let mapping =
+        "encoding = 'dynamodb'\nenvelope = '/dynamodb/Keys'\ndeletes.'/eventName' = 'REMOVE'";
+    assert_eq!(outcome(mapping, remove), "delete x1");
+    let bare = r#"{"ListingKey":"1","PostalCode":"98103","ListPrice":"AvrwgA=="}"#;
+    assert_eq!(load(bare, Some("scales.price = 2")).listing(0).list_price(), Some(500_000));
 }

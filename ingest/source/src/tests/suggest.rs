@@ -285,3 +285,40 @@ fn grouped_areas_and_full_width_digits_are_read_or_named() {
         assert!(load(&table, None).notes.contains(area), "{area}");
     }
 }
+
+#[test]
+fn a_column_of_another_kind_of_fact_is_not_guessed() {
+    for (name, values) in [
+        ("Area", ["140", "705", "390"]),
+        ("Price Rank", ["120", "340", "560"]),
+        ("Price Quintile", ["1", "3", "5"]),
+        ("Price Set", ["20240506", "20240612", "20240701"]),
+        ("Zip Name", ["Fremont", "Ballard", "Magnolia"]),
+        ("Zip Population", ["45911", "23210", "18002"]),
+    ] {
+        let rows = (0..30).map(|n| format!("A{n},Active,{n} Elm St,{}\n", values[n % 3]));
+        let text = format!("MLS #,Status,Address,{name}\n{}", rows.collect::<String>());
+        let mapping = super::suggest(&text).unwrap();
+        let mut entries = mapping.lines().filter(|line| !line.starts_with('#'));
+        assert!(!entries.any(|line| line.contains(&format!("\"/{name}\""))), "{mapping}");
+    }
+}
+
+#[test]
+fn a_note_in_a_sheet_is_not_a_listing() {
+    let mapping = "fields.id = ['/Address', '/Zip']\nconstants.status = 'Active'";
+    for (row, is_note) in [
+        ("Prices as of March 2026 and subject to change,,,,", true),
+        ("Information deemed reliable but, as ever not guaranteed,,,", true),
+        ("Source:,County records,,,", true),
+        (",* under contract,,,", true),
+        ("New this week,,,,", true),
+        ("Lot 2 Cedar Ct,,98103,,", false),
+        ("The Old Mill House,Kent,98103,450000,", false),
+    ] {
+        let text =
+            format!("Address,City,Zip,List Price,Beds\n1 Elm St,Kent,98103,450000,3\n{row}\n");
+        let records = super::load(&text, Some(mapping)).records;
+        assert_eq!(records[1].is_err(), is_note, "{row}: {records:?}");
+    }
+}
