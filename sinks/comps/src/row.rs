@@ -7,6 +7,7 @@ use bincode::{Decode, Encode};
 use platbook_client::Change;
 use platbook_client::changes::ChangeOp;
 use platbook_criteria::internal::Activity;
+use platbook_listing::internal::is_slip;
 use platbook_listing::sales::PRICE_MIN;
 use platbook_listing::{Date, Field, HomeIdentity, Listing, Status, TimeOnMarket, Visibility};
 use platbook_protocol::internal::is_correction;
@@ -355,7 +356,9 @@ impl Row {
             let is_repriced = self.sale.price != old.sale.price;
             self.price_age = self.price_age.map(|age| age.after(old.price_age, is_repriced));
             // The public never saw the price of a hidden version.
-            let is_cut = old.profile.is_some() && self.sale.price < old.sale.price;
+            let is_cut = old.profile.is_some()
+                && self.sale.price < old.sale.price
+                && !is_slip(self.sale.price.into(), old.sale.price.into());
             self.history = self.history.after(old.history, is_cut);
         }
     }

@@ -1,4 +1,5 @@
-//! The homes that a search has recently reported, so that another listing of one is not news.
+//! The homes that a search has recently reported, so that neither another listing of one nor a price
+//! that goes back and forth is news.
 //!
 //! The list is most of an aged search's state, so it is packed: a version byte, and for each home
 //!
@@ -33,6 +34,8 @@ const HAS_PARCEL: u8 = 1 << 3;
 const HAS_PRICE: u8 = 1 << 4;
 const IN_THOUSANDS: u8 = 1 << 5;
 const IS_FLAGGED: u8 = 1 << 6;
+/// Earlier releases ignore this flag.
+const IS_REPRICED: u8 = 1 << 7;
 
 /// What an email said about a home.
 ///
@@ -50,6 +53,8 @@ pub(crate) struct Mention {
     status: u16,
     price: Option<u64>,
     flagged: bool,
+    /// Whether a change of the price alone was the reason.
+    is_repriced: bool,
     day: i32,
 }
 
@@ -68,7 +73,7 @@ impl From<Unpacked> for Mention {
     fn from(Unpacked { id, home, status, price, flagged, day }: Unpacked) -> Mention {
         let [place, home @ ..] = home;
         let [id, place, status] = [id, place, status].map(|hash| hash as u16);
-        Mention { id, place, home, status, price, flagged, day }
+        Mention { id, place, home, status, price, flagged, is_repriced: false, day }
     }
 }
 
@@ -94,6 +99,7 @@ impl Mention {
             status: hash(listing.status_name().unwrap_or_default()),
             price: listing.list_price(),
             flagged: event.kind == EventKind::Opportunity,
+            is_repriced: event.price_before.is_some() && event.status_before.is_none(),
             day: Date::of(TimeMs(event.at)).0,
         }
     }
@@ -105,6 +111,20 @@ impl Mention {
             && identity(self.home).is_same_offer(&identity(other.home), prices)
     }
 
+    /// Unlike `is_same_home`, this needs no parcel or address, and allows any price.
+    fn is_same_listing(&self, other: &Mention) -> bool {
+        (self.id, self.place, self.home) == (other.id, other.place, other.home)
+    }
+
+    /// Returns whether the listing has merely returned to a price that the reader knows, or to one
+    /// above a cut that the reader knows.
+    fn is_back_at(&self, earlier: &Mention) -> bool {
+        self.is_repriced
+            && self.is_same_listing(earlier)
+            && self.status == earlier.status
+            && (earlier.is_repriced || self.price == earlier.price)
+    }
+
     /// Returns whether `other` is a different listing of this home, in the same status.
     pub(crate) fn is_twin(&self, other: &Mention) -> bool {
         self.id != other.id && self.status == other.status && self.is_same_home(other)
@@ -112,7 +132,7 @@ impl Mention {
 
     /// Returns whether this tells the reader nothing better than `earlier` did.
     pub(crate) fn repeats(&self, earlier: &Mention) -> bool {
-        self.is_twin(earlier)
+        (self.is_twin(earlier) || self.is_back_at(earlier))
             && self.day - earlier.day <= DAYS_MAX
             && self.price.unwrap_or(u64::MAX) >= earlier.price.unwrap_or(u64::MAX)
             && (earlier.flagged || !self.flagged)
@@ -129,6 +149,7 @@ impl Mention {
             (HAS_PRICE, self.price.is_some()),
             (IN_THOUSANDS, is_round),
             (IS_FLAGGED, self.flagged),
+            (IS_REPRICED, self.is_repriced),
         ];
         let flags: u8 = flags.iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag).sum();
         bytes.push(flags);
@@ -157,7 +178,8 @@ impl Mention {
         let id = u16::from_le_bytes(input.array()?);
         let address = u32::from_le_bytes(input.array()?);
         let area = input.number()? as u32;
-        let mut mention = Mention { id, flagged: has(IS_FLAGGED), ..*previous };
+        let mut mention =
+            Mention { id, flagged: has(IS_FLAGGED), is_repriced: has(IS_REPRICED), ..*previous };
         for (flag, hash) in [(HAS_PLACE, &mut mention.place), (HAS_STATUS, &mut mention.status)] {
             if has(flag) {
                 *hash = u16::from_le_bytes(input.array()?);
@@ -217,15 +239,18 @@ impl RecentHomes {
     /// The order within a day is unknown, so each mention of that day must agree.
     pub(crate) fn cover(lists: &[&RecentHomes], mention: &Mention) -> bool {
         let all = lists.iter().flat_map(|list| &list.0);
-        let earlier: Vec<&Mention> = all.filter(|it| it.is_same_home(mention)).collect();
+        let earlier: Vec<&Mention> =
+            all.filter(|it| it.is_same_home(mention) || it.is_same_listing(mention)).collect();
         let latest = earlier.iter().map(|it| it.day).max();
         latest.is_some_and(|day| earlier.iter().all(|it| it.day < day || mention.repeats(it)))
     }
 
     pub(crate) fn add(&mut self, mention: Mention) {
-        self.0.retain(|old| !old.is_same_home(&mention) && mention.day - old.day <= DAYS_MAX);
-        // A record without a parcel or an address cannot be recognized, not even by itself.
-        if mention.is_same_home(&mention) {
+        let is_replaced =
+            |old: &Mention| old.is_same_home(&mention) || old.is_same_listing(&mention);
+        self.0.retain(|old| !is_replaced(old) && mention.day - old.day <= DAYS_MAX);
+        // A record without a parcel or an address is recognized only by its own price changes.
+        if mention.is_same_home(&mention) || mention.is_repriced {
             self.0.push(mention);
         }
         self.0.drain(..self.0.len().saturating_sub(HOMES_MAX));
@@ -264,6 +289,22 @@ mod tests {
             assert_eq!(!is_covered, is_news, "{id} {fields} {day}");
         }
         assert!(!RecentHomes::cover(&[&homes], &Mention { flagged: true, ..mention("b", "", 2) }));
+    }
+
+    #[test]
+    fn a_price_that_goes_back_and_forth_is_reported_once() {
+        for home in ["", r#","Address":"Elm St""#] {
+            let cut = |price: u64, day| {
+                let fields = format!(r#"{home},"ListPrice":{price}"#);
+                Mention { is_repriced: true, ..mention("a", &fields, day) }
+            };
+            let mut homes = RecentHomes::default();
+            homes.add(cut(490, 1));
+            let homes = RecentHomes::decode(&homes.encode()).unwrap();
+            let is_news = |mention| !RecentHomes::cover(&[&homes], &mention);
+            let later = [cut(490, 2), cut(495, 2), cut(480, 2), cut(490, 40)];
+            assert_eq!(later.map(is_news), [false, false, true, true], "{home}");
+        }
     }
 
     #[test]

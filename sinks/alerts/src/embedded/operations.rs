@@ -19,7 +19,7 @@ use crate::database::profiles::{Baseline, Retention};
 use crate::database::recipients::{MailQuery, UserMail};
 use crate::database::searches::{SaveOutcome, SaveRequest, UserSearch};
 use crate::database::suppressions::Suppression;
-use crate::database::transitions::{BATCH, CURSOR, Due, Evaluation, Limits, Step, Update};
+use crate::database::transitions::{BATCH, CURSOR, Due, Evaluation, Step, Update};
 use crate::database::{OPPORTUNITY_CURSOR, POSITION, Position, Result};
 use crate::model::history::{History, News};
 use crate::model::index::{Bucket, BucketQuery, IndexEntry};
@@ -147,7 +147,7 @@ impl Embedded {
         }
         let start = move |write: &WriteTransaction| {
             let ids = due.into_iter().map(|(id, _)| id);
-            let batch = transitions::take(write, ids, Limits::at(now, resolved))?;
+            let batch = transitions::take(write, ids, now, resolved)?;
             set_metadata(write, BATCH, Some(&serde_json::to_string(&batch)?))?;
             set_metadata(write, CURSOR, Some("null"))?;
             Ok(Some(Evaluation { id: 0, batch, at: None }))

@@ -7,6 +7,7 @@ use super::profiles::Profiles;
 use super::{METADATA, TRANSITIONS, TRANSITIONS_DUE, get, put};
 use crate::database::transitions::{DUE_MAX, Due, Limits, Update};
 use crate::database::{POSITION, Position, Result};
+use crate::model::slip;
 use crate::model::transition::Transition;
 
 #[derive(Deserialize, Serialize)]
@@ -28,7 +29,8 @@ impl Entry {
 
 /// Updates the profiles, queues the relevant changes and records the position after them.
 ///
-/// A listing that is already queued keeps its due time. Other listings become due at `due`.
+/// A listing that is already queued keeps its due time, unless it is held back. Other listings
+/// become due at `due`.
 pub(crate) fn add(
     write: &WriteTransaction,
     changes: Vec<Update>,
@@ -50,6 +52,11 @@ pub(crate) fn add(
             Some(mut entry) => {
                 entry.awaited = Some(entry.awaited().max(awaited));
                 entry.transition.merge(transition);
+                if entry.transition.held_since.is_some() && due < entry.due {
+                    by_due.remove((entry.due, &id[..]))?;
+                    by_due.insert((due, &id[..]), ())?;
+                    entry.due = due;
+                }
                 entry
             }
             None if !is_relevant || transition.is_neutral() => continue,
@@ -88,21 +95,27 @@ pub(crate) fn due(
 }
 
 /// Removes and returns those of the transitions that are still complete. A change may have been
-/// merged into one since [`due`] returned it.
+/// merged into one since [`due`] returned it. A [`slip`] stays in the queue.
 pub(crate) fn take(
     write: &WriteTransaction,
     ids: impl Iterator<Item = String>,
-    limits: Limits,
+    now: u64,
+    resolved: u64,
 ) -> Result<Vec<(String, Transition)>> {
+    let limits = Limits::at(now, resolved);
     let mut entries = write.open_table(TRANSITIONS)?;
     let mut by_due = write.open_table(TRANSITIONS_DUE)?;
     let mut taken = Vec::new();
     for id in ids {
-        if let Some(entry) = get::<Entry>(&entries, &id)?
+        if let Some(mut entry) = get::<Entry>(&entries, &id)?
             && limits.is_complete(entry.awaited(), entry.due)
         {
             by_due.remove((entry.due, &id[..]))?;
             entries.remove(&id[..])?;
+            if let Some((due, transition)) = slip::hold(&mut entry.transition, now) {
+                by_due.insert((due, &id[..]), ())?;
+                put(&mut entries, &id, &Entry { due, transition, awaited: Some(0) })?;
+            }
             taken.push((id, entry.transition));
         }
     }

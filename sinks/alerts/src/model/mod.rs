@@ -12,4 +12,5 @@ pub(crate) mod notification;
 pub(crate) mod profile;
 pub(crate) mod rule;
 pub(crate) mod schedule;
+pub(crate) mod slip;
 pub(crate) mod transition;

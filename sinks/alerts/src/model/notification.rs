@@ -4,7 +4,9 @@
 //! only exception is the status itself: a search for active homes learns that one is now pending.
 
 use platbook_criteria::{Filter, status_key};
-use platbook_listing::{Date, Listing, Status};
+pub(crate) use platbook_listing::internal::has_ended;
+use platbook_listing::internal::is_slip;
+use platbook_listing::{Date, Listing};
 use platbook_protocol::{TimeMs, Zip};
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +25,9 @@ pub(crate) struct Notification {
     /// The unit of `price_before`, such as `/mo`. Format 1 did not record it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) price_unit: Option<String>,
+    /// Whether the change of price looks like a slip, but has stood for a day.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) price_confirmed: bool,
     /// The previous status, if it changed.
     pub(crate) status_before: Option<String>,
     /// The asking price at which the listing was flagged as an opportunity.
@@ -41,6 +46,7 @@ impl Notification {
             kind,
             price_before: None,
             price_unit: None,
+            price_confirmed: false,
             status_before: None,
             opportunity_price: None,
             at,
@@ -60,6 +66,7 @@ impl Notification {
         {
             self.price_before = Some(old.amount);
             self.price_unit = Some(old.unit().to_string());
+            self.price_confirmed = is_slip(old.amount, new.amount);
         }
         self.status_before = before.status_name().map(String::from);
         if !self.has_other_status(after) {
@@ -74,16 +81,20 @@ impl Notification {
             self.price_before = later.price_before;
             self.price_unit = later.price_unit;
         }
+        self.price_confirmed |= later.price_confirmed;
         self.status_before = self.status_before.take().or(later.status_before);
         self.opportunity_price = later.opportunity_price.or(self.opportunity_price);
         // A deferred notification returns to its search after newer ones.
         self.at = self.at.max(later.at);
     }
 
-    /// Returns the previous asking price if it has the same unit as the listing's.
+    /// Returns the previous asking price if it has the same unit as the listing's, unless the
+    /// listing's price has slipped since the event.
     pub(crate) fn comparable_price(&self, listing: &Listing<'_>) -> Option<u64> {
-        let unit = listing.asking_price()?.unit();
-        self.price_before.filter(|_| self.price_unit.as_ref().is_none_or(|before| before == unit))
+        let price = listing.asking_price()?;
+        let has_same_unit = self.price_unit.as_ref().is_none_or(|before| before == price.unit());
+        let is_credible = |before: &u64| self.price_confirmed || !is_slip(*before, price.amount);
+        self.price_before.filter(|before| has_same_unit && is_credible(before))
     }
 
     /// Returns whether an event is true of a listing that meets all criteria but the status. This
@@ -117,10 +128,6 @@ impl Notification {
             (_, None) => false,
         }
     }
-}
-
-pub(crate) fn has_ended(listing: &Listing<'_>) -> bool {
-    listing.is_closed() || listing.status().is_some_and(Status::is_off_market)
 }
 
 /// Applies the status criterion. A search without one asks for listings that are on the market.
@@ -317,7 +324,14 @@ mod tests {
         let (before, previous) = version(before).unzip();
         let (after, current) = version(after).unzip();
         let previous = previous.map(|profile| (1, profile));
-        Transition { before: (2, before), after: (5, after), at: NOW, previous, current }
+        Transition {
+            before: (2, before),
+            after: (5, after),
+            at: NOW,
+            previous,
+            current,
+            held_since: None,
+        }
     }
 
     fn kinds(criteria: &str, transition: &Transition) -> String {
@@ -364,6 +378,40 @@ mod tests {
             let transition = Transition { previous: None, ..transition(before, "Baths=2") };
             assert_eq!(kinds("max_price=500 min_baths=2 status=Active", &transition), expected);
         }
+    }
+
+    #[test]
+    fn a_slip_is_announced_only_if_it_stands_for_a_day() {
+        use platbook_listing::internal::SLIP_WAIT_MS;
+
+        use crate::model::slip::hold;
+
+        let mut due = transition("Status=ComingSoon", "Price=39");
+        let (_, held) = hold(&mut due, NOW).unwrap();
+        assert_eq!(kinds("", &due), "status");
+        let merged = |fields: &str| {
+            let mut later = transition("Price=39", fields);
+            later.before.0 = 3;
+            later.after.0 = 7;
+            later.previous.as_mut().unwrap().0 = 2;
+            later.at = NOW + SLIP_WAIT_MS / 2;
+            later.merge(held.clone());
+            later
+        };
+        for (fields, waited, is_held, expected) in [
+            ("Price=390", 1, false, "price"),
+            ("Price=400", 1, false, ""),
+            ("Price=39 Beds=2", SLIP_WAIT_MS - 1, true, ""),
+            ("Price=39 Beds=2", SLIP_WAIT_MS, false, "price"),
+        ] {
+            let mut due = merged(fields);
+            assert_eq!(hold(&mut due, NOW + waited).is_some(), is_held, "{fields}");
+            assert_eq!(kinds("", &due), expected, "{fields}");
+        }
+        for fields in ["Price=200", "Price=40 PropertyType=ResidentialLease"] {
+            assert!(hold(&mut transition("", fields), NOW).is_none(), "{fields}");
+        }
+        assert!(hold(&mut transition("", "Price=4000"), NOW).is_some());
     }
 
     #[test]

@@ -127,9 +127,17 @@ impl Profile {
         let terms = [Field::PropertyType, Field::LeaseAmountFrequency];
         let has_same_terms = terms.into_iter().all(|field| self.get(field) == previous.get(field));
         if has_same_terms && self.get(Field::ListPrice).is_empty() {
-            return self.with(Field::ListPrice, previous.get(Field::ListPrice));
+            return self.with_price_of(previous);
         }
         self.clone()
+    }
+
+    pub(crate) fn with_price_of(&self, other: &Profile) -> Profile {
+        self.with(Field::ListPrice, other.get(Field::ListPrice))
+    }
+
+    pub(crate) fn list_price(&self) -> Option<u64> {
+        self.get(Field::ListPrice).parse().ok()
     }
 
     fn values(&self) -> impl Iterator<Item = (Field, &str)> {

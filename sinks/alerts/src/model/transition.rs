@@ -50,6 +50,9 @@ pub(crate) struct Transition {
     /// The profile after the latest change. `None` after a removal and in rows of format 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) current: Option<Profile>,
+    /// Since when its price has been [held back](crate::model::slip).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) held_since: Option<u64>,
 }
 
 impl Transition {
@@ -66,6 +69,7 @@ impl Transition {
             at: change.at.0,
             previous: None,
             current,
+            held_since: None,
         }
     }
 
@@ -99,6 +103,7 @@ impl Transition {
         let stored = self.previous.take().into_iter().chain(other.previous);
         self.previous = stored.min_by_key(|(revision, _)| *revision);
         self.at = self.at.max(other.at);
+        self.held_since = self.held_since.max(other.held_since);
     }
 }
 
@@ -123,6 +128,7 @@ mod tests {
             at: revision,
             previous: Some((revision - 1, Profile(String::new()))),
             current: after.map(|_| Profile(revision.to_string())),
+            held_since: None,
         };
         // The listing moves to another ZIP, and then its price drops.
         let changes = [

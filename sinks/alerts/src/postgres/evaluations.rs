@@ -10,6 +10,7 @@ use super::{Postgres, Session, decode, histories, notifications, signed};
 use crate::database::replicas::CLAIM_SECONDS;
 use crate::database::transitions::{BATCH, CURSOR, DUE_MAX, Evaluation, Limits, Step};
 use crate::database::{Result, StateError};
+use crate::model::slip;
 use crate::model::transition::Transition;
 
 impl Postgres {
@@ -53,7 +54,15 @@ impl Postgres {
         if rows.is_empty() {
             return session.commit().await.map(|()| None);
         }
-        let batch: Vec<_> = rows.iter().map(transition).collect::<Result<_>>()?;
+        let mut batch: Vec<_> = rows.iter().map(transition).collect::<Result<_>>()?;
+        for (listing, transition) in &mut batch {
+            if let Some((due, held)) = slip::hold(transition, now) {
+                let sql = "INSERT INTO transitions (owner, due, listing, at, json)
+                    VALUES ($1, $2, $3, 0, $4)";
+                let json = serde_json::to_string(&held)?;
+                session.execute(sql, &[&self.owner, &signed([due])[0], &*listing, &json]).await?;
+            }
+        }
         let id = rand::random::<i64>();
         let sql = "INSERT INTO evaluations
             VALUES ($1, $2, now() + make_interval(secs => $3), 'null', $4)";

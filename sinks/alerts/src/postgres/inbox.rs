@@ -26,6 +26,8 @@ const HAS_PRICE: u8 = 1 << 2;
 const HAS_UNIT: u8 = 1 << 3;
 const HAS_STATUS: u8 = 1 << 4;
 const HAS_OPPORTUNITY: u8 = 1 << 5;
+/// Earlier releases ignore this flag.
+const IS_CONFIRMED: u8 = 1 << 6;
 
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Inbox {
@@ -56,6 +58,7 @@ impl Inbox {
                 at: input.number()?,
                 price_before: has(HAS_PRICE).then(|| input.number()).transpose()?,
                 price_unit: has(HAS_UNIT).then(|| input.text()).transpose()?,
+                price_confirmed: has(IS_CONFIRMED),
                 status_before: has(HAS_STATUS).then(|| input.text()).transpose()?,
                 opportunity_price: has(HAS_OPPORTUNITY).then(|| input.number()).transpose()?,
             };
@@ -73,13 +76,21 @@ pub(super) fn encode(pending: &Pending) -> Vec<u8> {
 
 /// Appends one entry.
 pub(super) fn push(bytes: &mut Vec<u8>, listing: &str, notification: &Notification) {
-    let Notification { kind, price_before, price_unit, status_before, opportunity_price, at } =
-        notification;
+    let Notification {
+        kind,
+        price_before,
+        price_unit,
+        price_confirmed,
+        status_before,
+        opportunity_price,
+        at,
+    } = notification;
     let kind = KINDS.iter().position(|one| one == kind).expect("all kinds are listed") as u8;
     let flag = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
     bytes.push(
         kind | flag(price_before.is_some(), HAS_PRICE)
             | flag(price_unit.is_some(), HAS_UNIT)
+            | flag(*price_confirmed, IS_CONFIRMED)
             | flag(status_before.is_some(), HAS_STATUS)
             | flag(opportunity_price.is_some(), HAS_OPPORTUNITY),
     );
@@ -100,6 +111,7 @@ mod tests {
             kind: EventKind::Price,
             price_before: Some(300),
             price_unit: Some("/mo".into()),
+            price_confirmed: false,
             status_before: Some("Hold".into()),
             opportunity_price: Some(9),
             at: 7,

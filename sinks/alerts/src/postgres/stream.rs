@@ -154,7 +154,8 @@ async fn update_profiles(session: &mut Session, changes: &mut [Update]) -> Resul
     session.execute(sql, &[&kept, &revisions, &values, &removed, &removed_at]).await.map(drop)
 }
 
-/// Merges changes into the queue. A listing that is already queued keeps its due time.
+/// Merges changes into the queue. A listing that is already queued keeps its due time, unless its
+/// price is held back.
 ///
 /// The column `at` has the latest [`Update::awaited`]. Earlier releases store the time of the
 /// latest change there, which only makes a transition wait longer.
@@ -193,6 +194,8 @@ async fn queue(session: &mut Session, changes: Vec<Update>, due: Due, owner: i64
     let sql = "INSERT INTO transitions AS stored (owner, due, listing, at, json, more)
         SELECT $1, * FROM unnest($2::bigint[], $3::text[], $4::bigint[], $5::text[], $6::text[])
         ON CONFLICT (listing) DO UPDATE SET at = greatest(stored.at, excluded.at),
+            due = CASE WHEN strpos(stored.json, '\"held_since\":') > 0
+                THEN least(stored.due, excluded.due) ELSE stored.due END,
             json = excluded.json, more = coalesce(excluded.more, concat(stored.more, stored.json))";
     session.execute(sql, &[&owner, &dues, &ids, &times, &values, &more]).await.map(drop)
 }

@@ -18,6 +18,8 @@ const STATUSES: [&str; 3] = ["Active", "Pending", "Closed"];
 const SEARCHES: usize = 25;
 const HOMES: usize = 60;
 const ROUNDS: usize = 3;
+/// Prices start here, so that no change is tenfold. `mails::waits` covers those.
+const PRICE_MIN: u64 = 1_000;
 
 /// The model of a saved search.
 struct Search {
@@ -37,7 +39,7 @@ struct Home {
 
 impl Search {
     fn random(random: &mut StdRng) -> Search {
-        let minimum = random.random_range(0..8) * 100;
+        let minimum = PRICE_MIN + random.random_range(0..8) * 100;
         Search {
             zips: ZIPS.sample(random, 2).copied().collect(),
             status: random.random_bool(0.5).then_some("Active"),
@@ -73,7 +75,7 @@ impl Home {
         Home {
             zip: ZIPS.choose(random).unwrap(),
             status: STATUSES.choose(random).unwrap(),
-            price: random.random_range(1..14) * 100 - 50,
+            price: PRICE_MIN + random.random_range(1..14) * 100 - 50,
             beds: random.random_range(0..6),
         }
     }

@@ -4,10 +4,12 @@
 //! previous public one, even across a deletion, and can amend the events derived so far.
 
 use bincode::{Decode, Encode};
+use platbook_listing::internal::is_slip;
 use platbook_listing::sales::Defect;
 use platbook_listing::{Date, Frequency, Market, Status};
 use platbook_protocol::TimeMs;
 
+use super::slips::Tenure;
 use super::version::{Presence, Version};
 use crate::calendar::Calendar;
 use crate::column::{Column, Kind, Value};
@@ -170,6 +172,8 @@ pub(super) struct Timeline {
     pub(super) public: Option<Version>,
     /// The latest asking price.
     pub(super) priced: Option<(i64, Market, Option<Frequency>)>,
+    /// Whether a price was ignored that may yet stand for a day. This is not stored.
+    pub(super) has_doubt: bool,
 }
 
 impl Timeline {
@@ -337,6 +341,7 @@ impl Timeline {
 
     fn apply_price(&mut self, version: &Version, stated: Option<Date>, changed_on: Date) {
         let Some(price) = version.list_price else { return };
+        let last = self.priced;
         let before = match self.priced.replace((price, version.market, version.frequency)) {
             None => stated.and(version.previous_price),
             // Some feeds overwrite the asking price with the closing price.
@@ -345,7 +350,11 @@ impl Timeline {
                 ((market, frequency) == (version.market, version.frequency)).then_some(before)
             }
         };
-        if let Some(before) = before.filter(|before| *before != price) {
+        let has_slipped = |before: i64| is_slip(before.unsigned_abs(), price.unsigned_abs());
+        if version.tenure != Tenure::Lasting && before.is_some_and(has_slipped) {
+            self.priced = last;
+            self.has_doubt |= version.tenure == Tenure::Open;
+        } else if let Some(before) = before.filter(|before| *before != price) {
             let kind = if price < before { EventKind::PriceCut } else { EventKind::PriceRise };
             self.push(kind, stated.unwrap_or(changed_on), version).price_before = Some(before);
         }

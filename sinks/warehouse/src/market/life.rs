@@ -61,6 +61,10 @@ impl Lives {
         for ((change, _), time) in steps.iter_mut().zip(times) {
             change.order.0 = Month::of(TimeMs(*time as u64 / 1_000)).start().0;
         }
+        for life in &self.lives {
+            let changes = steps[life.steps.clone()].iter_mut().map(|step| &mut step.0);
+            super::slips::measure(changes.rev(), period.now);
+        }
         self.lives.iter().map(|life| relive(life, &steps[life.steps.clone()], period)).collect()
     }
 }
@@ -96,6 +100,7 @@ fn relive<'a>(
         let presence = state.timeline.presence;
         state.offers.apply(&version);
         let events = state.timeline.advance(&[version], &period.calendar).added;
+        result.is_provisional |= state.timeline.has_doubt;
         if change.zip == life.zip {
             result.first_day.get_or_insert(state.arrived_on);
             result.immutable.extend(events.into_iter().filter(|event| !event.is_revisable()));

@@ -10,6 +10,7 @@ mod events;
 mod inventory;
 mod life;
 pub(crate) mod settled;
+mod slips;
 pub(crate) mod state;
 #[cfg(test)]
 mod tests;

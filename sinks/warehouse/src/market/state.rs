@@ -18,6 +18,7 @@ use platbook_protocol::{TimeMs, codec};
 
 use super::events::{Event, EventKind, Timeline};
 use super::inventory::Offers;
+use super::slips::Tenure;
 use super::version::{Order, Presence, SaleFacts, Version};
 use crate::error::WarehouseError;
 
@@ -210,6 +211,7 @@ impl StoredListing {
             presence: self.presence,
             public: self.public.as_ref().map(StoredVersion::parse).transpose()?,
             priced,
+            has_doubt: false,
         };
         let StoredListing { order, arrived_on, offers, .. } = self;
         Ok(ListingState { order, arrived_on, offers, timeline })
@@ -306,6 +308,7 @@ impl StoredVersion {
             frequency: frequency(self.frequency)?,
             is_commercial_lease: self.is_commercial_lease,
             list_price: self.list_price,
+            tenure: Tenure::Lasting,
             original_price: self.original_price,
             previous_price: self.previous_price,
             close_price: self.close_price,

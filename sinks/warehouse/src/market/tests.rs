@@ -293,3 +293,37 @@ async fn a_listing_date_after_the_closing_gives_no_time_on_the_market() {
     }
     assert_eq!(feed.select(EVENTS_TABLE, "event days_listed").await[..2], ["closed,", "closed,40"]);
 }
+
+#[tokio::test]
+async fn a_tenfold_change_of_price_is_an_event_only_if_it_stands_for_a_day() {
+    let mut feed = Feed::new().await;
+    let prices = async |feed: &Feed| {
+        let mut events = feed.select(EVENTS_TABLE, "id day event price_before price").await;
+        events.retain(|event| event.contains("price_"));
+        events
+    };
+    for id in ["corrected", "stands"] {
+        feed.at("2024-05-20 12:00").put(id, json!({})).await;
+        feed.at("2024-05-20 23:00").put(id, json!({"ListPrice": 49_500})).await;
+    }
+    assert_eq!(prices(&feed).await, [""; 0]);
+    feed.at("2024-05-21 09:00").put("corrected", json!({"ListPrice": 495_000})).await;
+    feed.put("stands", json!({"ListPrice": 49_500, "BedroomsTotal": 3})).await;
+    let cut = "corrected,2024-05-21,price_cut,500000,495000";
+    assert_eq!(prices(&feed).await, [cut]);
+    feed.at("2024-05-22 00:01");
+    assert_eq!(prices(&feed).await, [cut, "stands,2024-05-20,price_cut,500000,49500"]);
+}
+
+#[tokio::test]
+async fn the_lots_of_one_parcel_are_separate_sales() {
+    let mut feed = Feed::new().await;
+    for lot in ["Lot 1 Cedar Ct", "Lot 2 Cedar Ct"] {
+        let mut fields = sale("2024-05-30", 510_000);
+        fields["UnparsedAddress"] = lot.into();
+        fields["ParcelNumber"] = "R-100".into();
+        fields["LivingArea"] = 1_800.into();
+        feed.put(lot, fields).await;
+    }
+    assert_eq!(feed.select(TABLE, "closed").await, ["2"]);
+}

@@ -92,7 +92,10 @@ pub(crate) fn update(
     period: &Period,
 ) -> Result<(RecordBatch, Update), WarehouseError> {
     let today = period.calendar.day(period.now).0;
-    let changes = version::sorted(changes, &period.calendar, Date(today));
+    let mut changes = version::sorted(changes, &period.calendar, Date(today));
+    for listing in changes.chunk_by_mut(|a, b| (a.zip, a.id) == (b.zip, b.id)) {
+        super::slips::measure(listing.iter_mut().rev(), period.now);
+    }
     let records: Vec<Record<'_>> = state::records(stored).collect();
     let mut zips: BTreeMap<&str, (&[Record<'_>], &[Change<'_>])> = BTreeMap::new();
     for records in records.chunk_by(|a, b| a.0 == b.0) {
@@ -265,6 +268,7 @@ impl<'a> Zip<'a> {
                 self.days.inventory_from = self.days.inventory_from.min(day);
             }
             let amendments = listing.timeline.advance(&versions, &period.calendar);
+            self.state.is_provisional |= listing.timeline.has_doubt;
             self.amend(id, &amendments, update);
         }
         for (id, amendments) in closings.amend(&mut self.listings, &mut self.settled)? {

@@ -6,10 +6,12 @@ use arrow_array::cast::AsArray;
 use arrow_array::types::{Date32Type, Float64Type, Int64Type, TimestampMicrosecondType};
 use arrow_array::{Array, ArrowPrimitiveType, RecordBatch};
 use bincode::{Decode, Encode};
+use platbook_listing::internal::with_partial_address;
 use platbook_listing::sales::{Defect, locality};
 use platbook_listing::{Date, Frequency, HomeIdentity, Market, PropertyType, Status};
 use platbook_protocol::TimeMs;
 
+use super::slips::Tenure;
 use crate::calendar::Calendar;
 use crate::changes::{CHANGED_AT, REASON, Reason};
 use crate::listing::HIDDEN;
@@ -34,6 +36,8 @@ pub(super) struct Change<'a> {
     pub(super) zip: &'a str,
     pub(super) id: &'a str,
     pub(super) order: Order,
+    /// When the version became current.
+    pub(super) at: TimeMs,
     /// Whether the row is dated after today, and counted as of today for now.
     pub(super) is_early: bool,
     pub(super) version: Version,
@@ -51,6 +55,7 @@ pub(super) struct Version {
     pub(super) frequency: Option<Frequency>,
     pub(super) is_commercial_lease: bool,
     pub(super) list_price: Option<i64>,
+    pub(super) tenure: Tenure,
     pub(super) original_price: Option<i64>,
     pub(super) previous_price: Option<i64>,
     pub(super) close_price: Option<i64>,
@@ -134,6 +139,7 @@ fn sale_facts(rows: &RecordBatch) -> impl Fn(usize) -> SaleFacts {
         ["latitude", "longitude"].map(|name| primitive::<Float64Type>(rows, name));
     let area = primitive::<Int64Type>(rows, "living_area");
     let city = text(rows, "city");
+    let line = text(rows, "unparsed_address");
     move |row| {
         if status(row) != Some(Status::Closed.name()) {
             return SaleFacts::default();
@@ -142,6 +148,8 @@ fn sale_facts(rows: &RecordBatch) -> impl Fn(usize) -> SaleFacts {
         // State of level 1 has no areas, and must give the same result as a rebuild from its rows.
         let area = parcel(row).or(address(row)).and_then(|_| area(row)?.try_into().ok());
         let home = HomeIdentity::new(parcel(row), address(row), area);
+        let street = line(row).and_then(|line| line.split(',').next());
+        let home = street.map_or(home, |street| with_partial_address(home, street));
         SaleFacts {
             home,
             locality: locality(city(row)),
@@ -203,6 +211,7 @@ pub(super) fn read<'a>(
             frequency: frequency(row).and_then(Frequency::parse),
             is_commercial_lease: property_type(row) == Some(PropertyType::CommercialLease.name()),
             list_price: list_price(row),
+            tenure: Tenure::Lasting,
             original_price: original_price(row),
             previous_price: previous_price(row),
             close_price: close_price(row),
@@ -217,6 +226,7 @@ pub(super) fn read<'a>(
             zip: zip(row).unwrap_or_default(),
             id: id(row).unwrap_or_default(),
             order: (start.0, !is_imported, revision(row).unwrap_or(0), !version.is_from_feed),
+            at: changed_at(row).unwrap_or(start),
             is_early: arrived_on > today,
             version,
         }
