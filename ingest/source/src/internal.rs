@@ -2,6 +2,7 @@
 
 pub use crate::check::Findings as ValueFindings;
 pub use crate::completeness::{Completeness, Findings, has_fixed_columns};
+pub use crate::dating::keep_dates;
 pub use crate::other_keys::{KeyScheme, SourceRow};
 pub use crate::source::{OnContradiction, collect_findings};
 pub use crate::suggest::{Suggestion, for_files as suggestion_for, unused_columns};

@@ -22,6 +22,7 @@ mod completeness;
 mod convert;
 mod date_order;
 mod dates;
+mod dating;
 mod display;
 mod encoding;
 mod events;

@@ -21,6 +21,7 @@ use crate::check::{Check, Claim, Context, Contradiction, Findings, Gate, listing
 use crate::convert::Rule;
 use crate::date_order::Evidence;
 use crate::dates::{DateFormat, NumericDate, is_date, to_iso};
+use crate::dating::dated;
 use crate::object::{Object, Pointer, text};
 use crate::period::is_misread;
 use crate::source::OnContradiction;
@@ -248,7 +249,9 @@ impl<R: Read> Records<R> {
             (_, Err(bad)) => Err(bad),
             (Some(mapping), Ok(json)) => {
                 status = source_status(mapping, &json);
-                mapping.apply_as(json, row_id)
+                let original = self.source.keeps_dates.then(|| json.clone());
+                let mapped = mapping.apply_as(json, row_id);
+                mapped.map(|new| original.and_then(|old| dated(mapping, &old, &new)).unwrap_or(new))
             }
             (None, Ok(json)) => {
                 let listing = listing_in(&json).filter(|one| !needs_help(one, self.dates.as_ref()));

@@ -74,6 +74,7 @@ pub struct Source {
     pub(crate) accepted: Vec<Check>,
     pub(crate) reporting: Option<(Findings, OnContradiction)>,
     pub(crate) is_verbatim: bool,
+    pub(crate) keeps_dates: bool,
 }
 
 impl SourceArgs {
@@ -105,6 +106,7 @@ impl SourceArgs {
             accepted: self.accept.clone(),
             reporting: self.reporting.clone(),
             is_verbatim: self.is_verbatim,
+            keeps_dates: false,
         })
     }
 }

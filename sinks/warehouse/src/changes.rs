@@ -73,7 +73,7 @@ pub(crate) enum Reason {
     State,
     /// A deletion that was inferred because a snapshot lacked the listing.
     Resync,
-    /// A row of an imported snapshot.
+    /// A row of an imported snapshot or archive.
     Import,
     /// A change that the store never made, because its message arrived after a newer one.
     Late,
@@ -221,7 +221,8 @@ pub(crate) fn encode(
     writer.finish()
 }
 
-fn batch(
+/// Converts rows to a record batch, in their order.
+pub(crate) fn batch(
     schema: &SchemaRef,
     rows: &[Row<'_>],
     interpreter: &Interpreter,

@@ -9,8 +9,9 @@ use platbook_storage::Location;
 use serde_json::{Value, json};
 
 use crate::compact::{Plan, Selection, merge_all};
-use crate::derive::{Mode, STATE_TABLE, derive_slots};
+use crate::derive::{Mode, STATE_TABLE, derive_slots, open_state, ranges_in};
 use crate::error::WarehouseError;
+use crate::ranges::{Layout, Part};
 use crate::source::Source;
 use crate::table::{Table, optional};
 use crate::vacuum::{delete_unused, storage_time};
@@ -37,6 +38,10 @@ pub struct CompactArgs {
     #[arg(long = "warehouse", alias = "at")]
     #[arg(value_name = "DIR|s3://BUCKET/PREFIX", env = "PLATBOOK_WAREHOUSE")]
     at: Location,
+    /// Maintain only part I of N of the slot ranges, counted from 0. This divides the tables into
+    /// at least N ranges
+    #[arg(long, value_name = "I/N", default_value = "0/1")]
+    part: Part,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -46,7 +51,13 @@ pub async fn run(args: CompactArgs) -> anyhow::Result<()> {
     let storage = args.at.open()?;
     let table = Table::open_scope(storage, changes::TABLE, Clock::system(), Scope::header());
     let mut table = table.await?;
-    let done = maintain(&table, Selection::Small).await?;
+    let Part(slots, count) = args.part;
+    if count > 1 {
+        Layout::refine(&mut table, &SlotRange::partition(count)).await?;
+        // The part that comes first divides the derived tables for all.
+        ranges_in(&table, &mut open_state(&table).await?, &[ranges::ALL]).await?;
+    }
+    let done = maintain(&table, Selection::Small, slots).await?;
     if let Some(version) = checkpoint(&mut table, 1).await? {
         tracing::error!("{}", audit::describe(version));
     }
@@ -64,7 +75,7 @@ pub async fn run(args: CompactArgs) -> anyhow::Result<()> {
 pub(crate) async fn once(mut changes: Table, source: &Source) -> anyhow::Result<()> {
     changes.refresh().await?;
     cutover::mark_complete(&mut changes).await?;
-    let done = maintain(&changes, Selection::Due).await?;
+    let done = maintain(&changes, Selection::Due, ranges::ALL).await?;
     if let Some(version) = checkpoint(&mut changes, CHECKPOINT_COMMITS).await? {
         recover(&mut changes, source, version).await?;
         anyhow::bail!("{}; then run this command again", audit::describe(version));
@@ -73,14 +84,25 @@ pub(crate) async fn once(mut changes: Table, source: &Source) -> anyhow::Result<
     Ok(())
 }
 
-async fn maintain(changes: &Table, selection: Selection) -> Result<Value, WarehouseError> {
-    cutover::finish(changes).await?;
-    let plan = Plan::whole(selection);
+/// Maintains the ranges that start in `slots`. The first range also looks after what they share.
+async fn maintain(
+    changes: &Table,
+    selection: Selection,
+    slots: SlotRange,
+) -> Result<Value, WarehouseError> {
+    let is_first = slots.first == ranges::ALL.first;
+    if is_first {
+        cutover::finish(changes).await?;
+    }
+    let plan = Plan { slots: vec![slots], ..Plan::whole(selection) };
     let mut table = changes.sibling(changes::TABLE, plan.scope()).await?;
     let (merged, into) = merge_all(&mut table, &plan).await?;
     drop(table);
-    let months = derive_slots(changes, ranges::ALL, Mode::Incremental).await?.months;
-    let deleted = vacuum(changes, &TABLES, &[ranges::ALL]).await? + shorten_logs(changes).await?;
+    let months = derive_slots(changes, slots, Mode::Incremental).await?.months;
+    let mut deleted = vacuum(changes, &TABLES, &[slots]).await?;
+    if is_first {
+        deleted += shorten_logs(changes).await?;
+    }
     Ok(json!({"merged": merged, "into": into, "deleted": deleted, "months": months}))
 }
 

@@ -14,6 +14,7 @@
 //!
 //! [Delta Lake]: https://github.com/delta-io/delta/blob/master/PROTOCOL.md
 
+mod archive_state;
 mod audit;
 mod by_zip;
 mod calendar;

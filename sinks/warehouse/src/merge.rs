@@ -18,7 +18,7 @@ use crate::error::WarehouseError;
 /// The maximum number of rows per output batch.
 const ROWS: usize = 1_024;
 
-type Rows = Pin<Box<dyn Stream<Item = Result<RecordBatch, WarehouseError>> + Send>>;
+pub(crate) type Rows = Pin<Box<dyn Stream<Item = Result<RecordBatch, WarehouseError>> + Send>>;
 
 /// The sort key: ZIP, id and revision.
 type Key = (String, String, i64);

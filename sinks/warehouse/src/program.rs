@@ -15,6 +15,7 @@ use platbook_storage::internal::is_outage;
 use crate::follow::{self, FollowArgs};
 use crate::forget::{self, ForgetArgs};
 use crate::housekeeping::{self, CompactArgs};
+use crate::import::archive::{self, VersionsArgs};
 use crate::import::{self, ImportArgs};
 use crate::rebuild::{self, RebuildArgs};
 use crate::repair::{self, RepairArgs};
@@ -44,6 +45,8 @@ enum Action {
     Status(StatusArgs),
     /// Import a historical snapshot of all listings
     Import(ImportArgs),
+    /// Import an archive of dated upserts and deletes, in any order
+    ImportVersions(VersionsArgs),
     /// Compare the tables with the store
     Verify(VerifyArgs),
     /// Permanently erase a listing from the tables, and keep restores from bringing it back
@@ -84,6 +87,7 @@ fn act(invocation: Invocation<Cli>) -> anyhow::Result<()> {
         }
         Some(Action::Status(args)) => interruptible(status::run(args), true),
         Some(Action::Import(args)) => interruptible(import::run(args), true),
+        Some(Action::ImportVersions(args)) => interruptible(archive::run(args), true),
         Some(Action::Verify(args)) => interruptible(verify::run(args), true),
         Some(Action::Forget(args)) => interruptible(forget::run(args), true),
         Some(Action::Repair(args)) => interruptible(repair::run(args), true),

@@ -22,6 +22,7 @@ const LABEL: &str = "/slots-";
 /// The length of a range in a name, such as `00000-04095`.
 const NAME_BYTES: usize = 11;
 const CLUSTERED: &str = "-clustered-";
+const SORTED: &str = "-clustered-sorted-";
 
 pub(crate) fn overlap(a: SlotRange, b: SlotRange) -> bool {
     a.first <= b.last && b.first <= a.last
@@ -64,6 +65,11 @@ pub(crate) fn new_path(folder: &str, range: SlotRange, is_clustered: bool) -> St
     format!("{folder}{LABEL}{}{}{unique}", name(range), if is_clustered { CLUSTERED } else { "-" })
 }
 
+/// Returns the path of a new file that [`is_sorted`].
+pub(crate) fn new_sorted_path(folder: &str, range: SlotRange) -> String {
+    new_path(folder, range, true).replacen(CLUSTERED, SORTED, 1)
+}
+
 /// Returns the range that a path or a domain key states, and its text up to the end of that range.
 pub(crate) fn label(path: &str) -> Option<(SlotRange, &str)> {
     let start = path.find('/')?;
@@ -76,8 +82,14 @@ pub(crate) fn of(path: &str) -> SlotRange {
     label(path).map_or(ALL, |(range, _)| range)
 }
 
-/// Returns whether a file covers few ZIPs, so that compaction is done with it. In the derived
-/// tables, this name marks the files of settled listings.
+/// Returns whether a file was sorted with all others of its finished month, so that compaction is
+/// done with it. Such a file is also clustered.
+pub(crate) fn is_sorted(path: &str) -> bool {
+    label(path).is_some_and(|(_, prefix)| path[prefix.len()..].starts_with(SORTED))
+}
+
+/// Returns whether a file covers few ZIPs. In the derived tables, this name marks the files of
+/// settled listings.
 pub(crate) fn is_clustered(path: &str) -> bool {
     label(path).is_some_and(|(_, prefix)| path[prefix.len()..].starts_with(CLUSTERED))
 }
@@ -138,9 +150,9 @@ impl Layout {
     }
 }
 
-/// One of several jobs that divide the ranges among them.
+/// The slots of one of several jobs that divide the ranges among them, and the number of jobs.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Part(pub(crate) SlotRange);
+pub(crate) struct Part(pub(crate) SlotRange, pub(crate) u32);
 
 impl FromStr for Part {
     type Err = String;
@@ -149,7 +161,7 @@ impl FromStr for Part {
         let numbers = text.split_once('/').and_then(|(a, b)| a.parse().ok().zip(b.parse().ok()));
         match numbers {
             Some((index, count @ 1..=4_096_u32)) if count > index => {
-                Ok(Part(SlotRange::partition(count)[index as usize]))
+                Ok(Part(SlotRange::partition(count)[index as usize], count))
             }
             _ => Err("expected an index from 0 and a count of up to 4096, such as 0/4".into()),
         }

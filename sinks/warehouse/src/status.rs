@@ -43,6 +43,7 @@ struct Status {
     complete_until: Option<u64>,
     /// In milliseconds since 1970.
     imports_assumed_until: Option<u64>,
+    unfinished_imports: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -115,6 +116,7 @@ async fn read(location: &Location) -> anyhow::Result<Status> {
         derived_retention_hours: retention::of(&table, history::TABLE).as_secs() / 3_600,
         complete_until: state.as_ref().and_then(internal::complete_until).map(|time| time.0),
         imports_assumed_until: cutover::imports_assumed_until(snapshot).map(|time| time.0),
+        unfinished_imports: crate::import::archive::unfinished(&table).await?,
     })
 }
 
@@ -160,6 +162,7 @@ fn print(status: &Status) -> anyhow::Result<()> {
     if let Some(at) = status.imports_assumed_until {
         output::line(&cutover::describe(TimeMs(at))?)?;
     }
+    status.unfinished_imports.iter().try_for_each(|line| output::line(line))?;
     if let Some(version) = status.overwritten_before {
         output::line(&audit::describe(version))?;
     }

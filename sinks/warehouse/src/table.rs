@@ -281,9 +281,19 @@ impl Table {
         is_clustered: bool,
         file: Encoded,
     ) -> Result<Add, WarehouseError> {
+        self.write_as(month, |folder| ranges::new_path(folder, range, is_clustered), file).await
+    }
+
+    /// Like [`Table::write`], with a path that `path_in` chooses in the partition's folder.
+    pub(crate) async fn write_as(
+        &self,
+        month: Month,
+        path_in: impl FnOnce(&str) -> String,
+        file: Encoded,
+    ) -> Result<Add, WarehouseError> {
         let month = month.to_string();
         let add = Add {
-            path: ranges::new_path(&format!("{}={month}", MONTH.name), range, is_clustered),
+            path: path_in(&format!("{}={month}", MONTH.name)),
             partition_values: BTreeMap::from([(MONTH.name.to_string(), month)]),
             size: file.bytes.len() as i64,
             modification_time: self.clock.wall().0 as i64,

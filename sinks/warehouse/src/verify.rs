@@ -112,7 +112,7 @@ async fn explain_forgotten(table: &Table, keys: &[String]) -> anyhow::Result<()>
 }
 
 /// Returns a filter for the shards that start in a part, and their slots.
-async fn select(client: &Client, Part(part): Part) -> anyhow::Result<(Filter, Vec<SlotRange>)> {
+async fn select(client: &Client, Part(part, _): Part) -> anyhow::Result<(Filter, Vec<SlotRange>)> {
     if part == ranges::ALL {
         return Ok((Filter::default(), vec![part]));
     }

@@ -1,17 +1,18 @@
 //! Compaction: turns the files of each month and slot range into large files of few ZIPs.
 //!
 //! Small files are merged with others of similar size, so a row is rewritten at most once per size
-//! tier. Large files are then clustered once. A merge commits only if its inputs are still in the
-//! table.
+//! tier. Large files are then clustered once, and a finished month is sorted as a whole. A merge
+//! commits only if its inputs are still in the table.
 
 mod plan;
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 
 use arrow_array::cast::AsArray;
 use arrow_array::{RecordBatch, UInt32Array};
 use arrow_select::take::take_record_batch;
-use futures_util::StreamExt;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use platbook_delta::action::{Action, Add, Remove};
 use platbook_delta::snapshot::Snapshot;
 use platbook_protocol::{Slot, SlotRange};
@@ -20,6 +21,7 @@ use tokio::task::spawn_blocking;
 
 use self::plan::Step;
 pub(crate) use self::plan::{Plan, Selection};
+use crate::archive_state::MergeState;
 use crate::changes::{CHANGED_AT, columns};
 use crate::column::Column;
 use crate::error::WarehouseError;
@@ -27,7 +29,7 @@ use crate::file::{Effort, FileWriter};
 use crate::merge::Merge;
 use crate::metrics::Metrics;
 use crate::month::Month;
-use crate::ranges::Layout;
+use crate::ranges::{self, Layout};
 use crate::scan;
 use crate::table::{Committed, Table};
 
@@ -44,7 +46,12 @@ pub(crate) async fn merge_next(
     table.check_rewrite(columns())?;
     let layout = Layout::of(table);
     let now = table.clock().wall();
-    let groups = plan.groups(table.files(), &layout, now);
+    let mut groups = plan.groups(table.files(), &layout, now);
+    if MergeState::is_active(table.snapshot()) {
+        // An import is still adding to the past months, which should be sorted only once.
+        groups
+            .retain(|group| group.month.next().next() > Month::of(now) && group.step != Step::Sort);
+    }
     let backlog = || groups.iter().flat_map(|group| &group.files);
     metrics.backlog_files.set(backlog().count() as i64);
     metrics.backlog_bytes.set(backlog().map(|file| file.size).sum());
@@ -54,16 +61,21 @@ pub(crate) async fn merge_next(
     });
     let Some(group) = next else { return Ok(None) };
     let plan::Group { step, month, range, .. } = group;
-    let files = plan.inputs(group);
+    let count = group.files.len();
+    let inputs = plan.inputs(group);
+    let files = inputs.concat();
+    let is_sorted = step == Step::Sort && files.len() == count;
     let bytes: i64 = files.iter().map(|file| file.size).sum();
     let is_last = plan.selection == Selection::Small && bytes >= plan.file_bytes / 2;
-    let is_kept =
-        step == Step::Cluster || (step == Step::Merge && (is_last || month < Month::of(now)));
+    let is_kept = is_sorted
+        || step == Step::Cluster
+        || (step == Step::Merge && (is_last || month < Month::of(now)));
     let rows = files.iter().map(rows_of).sum::<Option<usize>>();
     let output = Output {
         month,
         ranges: if step == Step::Divide { layout.divide(range) } else { vec![range] },
-        is_clustered: step == Step::Cluster,
+        is_clustered: matches!(step, Step::Cluster | Step::Sort),
+        is_sorted,
         effort: if is_kept { Effort::High } else { Effort::Fast },
         // The writer overestimates its size, so an exact limit could yield small files for ever.
         bytes_max: (plan.file_bytes as usize).max(32 << 20),
@@ -71,7 +83,7 @@ pub(crate) async fn merge_next(
             .filter(|_| step == Step::Cluster)
             .map_or(usize::MAX, |rows| rows.div_ceil(files.len()).max(1)),
     };
-    let merged = merge(table, &files, &output).await?;
+    let merged = merge(table, inputs, &output).await?;
     let found = merged.iter().filter_map(rows_of).sum();
     if let Some(expected) = rows.filter(|expected| *expected != found) {
         return Err(WarehouseError::Rows { expected, found });
@@ -95,7 +107,7 @@ pub(crate) async fn merge_all(
     let metrics = Metrics::default();
     let mut totals = (0, 0);
     // Running writers add files for ever, so the work is bounded by the files that exist now.
-    let pieces = Layout::of(table).divide(crate::ranges::ALL).len();
+    let pieces = Layout::of(table).divide(ranges::ALL).len();
     for _ in 0..table.snapshot().files.len() * (pieces + 1) {
         let Some((inputs, outputs)) = merge_next(table, plan, &metrics).await? else { break };
         totals = (totals.0 + inputs, totals.1 + outputs);
@@ -140,18 +152,20 @@ struct Output {
     month: Month,
     ranges: Vec<SlotRange>,
     is_clustered: bool,
+    is_sorted: bool,
     effort: Effort,
     bytes_max: usize,
     rows_max: usize,
 }
 
-async fn merge(table: &Table, files: &[Add], output: &Output) -> Result<Vec<Add>, WarehouseError> {
-    let columns: Vec<Column> = columns().collect();
-    let mut inputs = Vec::new();
-    for file in files {
-        inputs.push(scan::rows(table, file, &columns, None, INPUT_ROWS).await?.boxed());
-    }
-    let mut merged = Merge::new(inputs).await?;
+async fn merge(
+    table: &Table,
+    inputs: Vec<Vec<Add>>,
+    output: &Output,
+) -> Result<Vec<Add>, WarehouseError> {
+    let shared = Arc::new(table.clone());
+    let inputs = inputs.into_iter().map(|files| concatenated(shared.clone(), files));
+    let mut merged = Merge::new(inputs.collect()).await?;
     let mut open: HashMap<SlotRange, FileWriter> = HashMap::new();
     let mut written = Vec::new();
     while let Some(batch) = merged.try_next().await? {
@@ -178,6 +192,16 @@ async fn merge(table: &Table, files: &[Add], output: &Output) -> Result<Vec<Add>
     Ok(written)
 }
 
+/// Streams the rows of one file after the other.
+fn concatenated(table: Arc<Table>, files: Vec<Add>) -> crate::merge::Rows {
+    let open = move |file: Add| {
+        let table = table.clone();
+        let columns: Vec<Column> = columns().collect();
+        async move { scan::rows(&table, &file, &columns, None, INPUT_ROWS).await }
+    };
+    stream::iter(files).then(open).try_flatten().boxed()
+}
+
 async fn write(
     table: &Table,
     output: &Output,
@@ -185,7 +209,11 @@ async fn write(
     writer: FileWriter,
 ) -> Result<Add, WarehouseError> {
     let file = spawn_blocking(move || writer.finish()).await??;
-    let file = table.write_in(output.month, range, output.is_clustered, file).await?;
+    let file = if output.is_sorted {
+        table.write_as(output.month, |folder| ranges::new_sorted_path(folder, range), file).await?
+    } else {
+        table.write_in(output.month, range, output.is_clustered, file).await?
+    };
     Ok(Add { data_change: false, ..file })
 }
 
@@ -195,7 +223,7 @@ mod tests {
     use crate::changes::{Reason, Row};
     use crate::fixtures::{append, row, rows, table};
     use crate::scan::ZipRange;
-    use crate::{lookup, ranges, stored};
+    use crate::{lookup, stored};
 
     /// Compacts files that each span all ZIPs. Returns the table and the most files of any ZIP.
     async fn compacted(files: usize, shards: u32) -> (Table, usize) {
@@ -227,6 +255,29 @@ mod tests {
         let (table, most) = compacted(200, 1).await;
         assert_eq!(table.files().count(), 200);
         assert!(most <= 10, "{most}");
+    }
+
+    #[tokio::test]
+    async fn a_finished_month_is_sorted_as_a_whole_and_only_once() {
+        let mut table = table().await;
+        let month = "2020-01".parse().unwrap();
+        let interpreter = crate::listing::Interpreter::of(&table).unwrap();
+        // That is more files than one merge takes, and each has a version of every listing.
+        for ms in 0..40 {
+            let rows =
+                ["98004", "98103"].map(|zip| Row { zip, ..row("a", ms, Reason::Feed, None) });
+            let file = crate::changes::encode(rows.into(), &interpreter).unwrap();
+            let file = table.write_in(month, ranges::ALL, ms % 2 == 0, file).await.unwrap();
+            table.commit("WRITE", &[Action::Add(file)], |_| true).await.unwrap();
+        }
+        let plan = Plan::whole(Selection::Due);
+        // Nine files become one, which is then merged with the other 31.
+        assert_eq!(merge_all(&mut table, &plan).await.unwrap(), (9 + 32, 2));
+        assert_eq!(merge_all(&mut table, &plan).await.unwrap(), (0, 0));
+        assert!(table.files().all(|(_, file)| ranges::is_sorted(&file.path)));
+        let mut keys = Vec::new();
+        stored::visit(&table, |row| keys.push((row.zip.to_string(), row.revision))).await.unwrap();
+        assert!(keys.len() == 80 && keys.is_sorted());
     }
 
     #[tokio::test]

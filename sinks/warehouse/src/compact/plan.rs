@@ -1,6 +1,6 @@
 //! Chooses the files to merge. This module performs no I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use platbook_delta::action::Add;
 use platbook_delta::scope::Scope;
@@ -10,6 +10,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::file::GROUP_ROWS;
 use crate::month::Month;
 use crate::ranges::{self, Layout};
+use crate::scan::ZipRange;
 
 /// The target size of a merged file. A file of half this size is *large*.
 const FILE_BYTES: i64 = 128 << 20;
@@ -38,6 +39,8 @@ pub(crate) enum Selection {
 pub(super) enum Step {
     /// Distributes files that span several ranges over those ranges.
     Divide,
+    /// Merges all files of a finished month, so that a listing's versions are adjacent.
+    Sort,
     /// Cuts large files anew, so that each has a narrow interval of ZIPs.
     Cluster,
     /// Merges small files.
@@ -71,7 +74,7 @@ impl Plan {
     /// Selects the candidates. The row groups of another engine's huge files could exhaust memory.
     pub(crate) fn scope(&self) -> Scope {
         let slots = self.slots.clone();
-        Scope::files(move |path| !ranges::is_clustered(path) && ranges::touches(path, &slots))
+        Scope::files(move |path| !ranges::is_sorted(path) && ranges::touches(path, &slots))
             .up_to(2 * self.file_bytes)
     }
 
@@ -79,7 +82,8 @@ impl Plan {
     fn step(&self, file: &Add, layout: &Layout) -> Option<Step> {
         let range = ranges::of(&file.path);
         let step = match (file.size >= self.file_bytes / 2, layout.divide(range).len()) {
-            _ if ranges::is_clustered(&file.path) => return None,
+            _ if ranges::is_sorted(&file.path) => return None,
+            _ if ranges::is_clustered(&file.path) => Step::Sort,
             (false, 1) => Step::Merge,
             (true, ..=SPANNED_MAX) => Step::Cluster,
             _ => Step::Divide,
@@ -97,19 +101,20 @@ impl Plan {
         layout: &Layout,
         now: TimeMs,
     ) -> Vec<Group<'a>> {
-        let mut sets: BTreeMap<(Month, Step, Slot, Slot), Vec<&Add>> = BTreeMap::new();
+        let mut sets = Sets::new();
         for (month, file) in files {
             if let Some((month, step)) = month.zip(self.step(file, layout)) {
                 let SlotRange { first, last } = ranges::of(&file.path);
                 sets.entry((month, step, first, last)).or_default().push(file);
             }
         }
+        self.gather_finished(&mut sets, now);
         let mut groups = Vec::new();
         for ((month, step, first, last), files) in sets {
-            let takes_all =
-                self.selection == Selection::Small || month.next().start().0 + SETTLED_MS <= now.0;
+            let takes_all = self.selection == Selection::Small || is_finished(month, now);
             let (files_min, sets) = match (step, takes_all) {
-                (Step::Divide, _) => (1, vec![files]),
+                (Step::Sort, _) if !is_finished(month, now) || runs(&files).len() < 2 => continue,
+                (Step::Divide | Step::Sort, _) => (1, vec![files]),
                 (Step::Cluster, true) => (CLUSTER_FILES_MIN, vec![files]),
                 (Step::Cluster, false) => (INPUTS_MAX, vec![files]),
                 (Step::Merge, true) => (2, vec![files]),
@@ -122,6 +127,26 @@ impl Plan {
         groups
     }
 
+    /// Moves the files of each finished month and range to [`Step::Sort`], unless one merge can take
+    /// them all. The files of earlier releases stay, because their row groups can be huge.
+    fn gather_finished(&self, sets: &mut Sets<'_>, now: TimeMs) {
+        let finished = sets.keys().filter(|(month, ..)| is_finished(*month, now));
+        let finished: BTreeSet<_> = finished.map(|&(month, _, a, b)| (month, a, b)).collect();
+        for (month, first, last) in finished {
+            let files = |step| sets.get(&(month, step, first, last));
+            let small: i64 = files(Step::Merge).into_iter().flatten().map(|file| file.size).sum();
+            if files(Step::Sort).or(files(Step::Cluster)).is_none() && small <= self.file_bytes {
+                continue;
+            }
+            for step in [Step::Merge, Step::Cluster] {
+                let files = sets.entry((month, step, first, last)).or_default();
+                let own = files.extract_if(.., |file| ranges::label(&file.path).is_some());
+                let own: Vec<&Add> = own.collect();
+                sets.entry((month, Step::Sort, first, last)).or_default().extend(own);
+            }
+        }
+    }
+
     fn tiers<'a>(&self, files: Vec<&'a Add>) -> Vec<Vec<&'a Add>> {
         let mut tiers = vec![Vec::new(); TIERS as usize];
         for file in files {
@@ -131,8 +156,15 @@ impl Plan {
         tiers
     }
 
-    /// Returns the inputs of a group's next merge.
-    pub(super) fn inputs(&self, mut group: Group<'_>) -> Vec<Add> {
+    /// Returns the inputs of a group's next merge. The files of each are read one after the other.
+    pub(super) fn inputs(&self, mut group: Group<'_>) -> Vec<Vec<Add>> {
+        if group.step == Step::Sort {
+            let mut runs = runs(&group.files);
+            runs.sort_by_cached_key(|run| run.iter().map(|file| file.size).sum::<i64>());
+            // The first merge takes the remainder, so that the later and larger ones are full.
+            runs.truncate(runs.len().saturating_sub(2) % (INPUTS_MAX - 1) + 2);
+            return runs.into_iter().map(|run| run.into_iter().cloned().collect()).collect();
+        }
         // Files of similar age keep the time bounds of the outputs narrow.
         let is_merge = group.step == Step::Merge;
         group.files.sort_by_key(|file| if is_merge { file.size } else { file.modification_time });
@@ -148,8 +180,33 @@ impl Plan {
             }
             bytes <= 4 * FILE_BYTES
         });
-        fitting.cloned().collect()
+        fitting.map(|file| vec![file.clone()]).collect()
     }
+}
+
+/// The files of each month, step and range.
+type Sets<'a> = BTreeMap<(Month, Step, Slot, Slot), Vec<&'a Add>>;
+
+fn is_finished(month: Month, now: TimeMs) -> bool {
+    month.next().start().0 + SETTLED_MS <= now.0
+}
+
+/// Arranges files in the fewest sequences whose ZIPs ascend.
+fn runs<'a>(files: &[&'a Add]) -> Vec<Vec<&'a Add>> {
+    let bounds = |file: &&'a Add| (ZipRange::of_file(file).map(|it| (it.first, it.last)), *file);
+    let mut files: Vec<_> = files.iter().map(bounds).collect();
+    files.sort_by(|a, b| (&a.0, a.1.modification_time).cmp(&(&b.0, b.1.modification_time)));
+    let mut runs: Vec<Vec<&Add>> = Vec::new();
+    // The last ZIP and the index of each run that can be continued.
+    let mut ends: BTreeSet<(String, usize)> = BTreeSet::new();
+    for (zips, file) in files {
+        let fits = ends.first().zip(zips.as_ref()).is_some_and(|(end, zips)| end.0 <= zips.0);
+        let index = fits.then(|| ends.pop_first()).flatten().map_or(runs.len(), |end| end.1);
+        runs.resize_with(runs.len().max(index + 1), Vec::new);
+        runs[index].push(file);
+        ends.extend(zips.map(|(_, last)| (last, index)));
+    }
+    runs
 }
 
 #[cfg(test)]
@@ -199,7 +256,7 @@ mod tests {
         let mixed = files(SlotRange::partition(2)[0], sizes);
         assert_eq!(due(&mixed, 0, 2, MONTH).len(), 8);
         assert_eq!(due(&mixed[7..], 0, 2, MONTH).len(), 0);
-        assert_eq!(due(&mixed[7..], 0, 2, "2027-02").len(), 2);
+        assert_eq!(due(&mixed[7..], 0, 2, "2027-02").len(), 3);
         assert_eq!(due(&mixed[7..], 1, 2, "2027-02").len(), 0);
     }
 }

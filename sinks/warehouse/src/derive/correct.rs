@@ -125,9 +125,9 @@ fn replay(
     let mut corrected = BTreeMap::new();
     let mut departed = Keys::default();
     let last_month = Month::of(TimeMs(period.now.0 + ZONE_MARGIN_MS));
-    for (id, facts) in late::facts_by_id(stored) {
+    for (id, mut facts) in late::facts_by_id(stored) {
         let record = &triage.seeds[id];
-        let history = late::replay(&facts, record);
+        let history = late::join(&mut facts, record);
         let start = steps.places.len();
         history.steps.iter().for_each(|step| steps.push(step, &facts[step.row]));
         let times = |is_wanted: &dyn Fn(&Fact<'_>) -> bool| {

@@ -42,7 +42,7 @@ pub(crate) fn fence(range: SlotRange) -> Action {
     })
 }
 
-fn fences(table: &Snapshot, slots: &[SlotRange]) -> Vec<String> {
+pub(crate) fn fences(table: &Snapshot, slots: &[SlotRange]) -> Vec<String> {
     let all = table.domains.iter().filter(|(key, _)| key.starts_with(FENCE));
     all.filter(|(key, _)| ranges::touches(key, slots)).map(|(_, value)| value.clone()).collect()
 }
@@ -107,7 +107,7 @@ async fn attempt(
         forgotten,
         layout: layout.clone(),
     };
-    let outcome = spawn_blocking(move || batch.decide(&late::facts_by_id(&rows))).await??;
+    let outcome = spawn_blocking(move || batch.decide(&late::live_facts_by_id(&rows))).await??;
     if outcome.waiting.len() == count {
         return Ok(Committed::Done);
     }

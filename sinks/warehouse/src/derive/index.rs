@@ -9,12 +9,14 @@ use arrow_array::types::{Date32Type, Float64Type, Int64Type, TimestampMicrosecon
 use arrow_array::{Array, ArrayRef, RecordBatch};
 use arrow_schema::DataType;
 use bincode::Encode;
+use bincode::enc::Encoder;
+use bincode::error::EncodeError;
 use platbook_protocol::TimeMs;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::partition::Rows;
 use crate::error::WarehouseError;
-use crate::late::facts;
+use crate::late::{Fact, Lead, facts};
 use crate::market::state::{StateBuilder, decode, records};
 use crate::month::Month;
 use crate::stored::{self, StoredRow};
@@ -34,7 +36,7 @@ const SIGNIFICANT: [&str; 8] = [
 const MARKS_MAX: usize = 64;
 
 /// The stored value. Changing its encoding requires a new format level.
-#[derive(Debug, Default, Encode)]
+#[derive(Debug, Default)]
 pub(crate) struct Entry {
     /// The revision of the latest row from the store, whether it is live, and its digest.
     pub(crate) latest: Option<(u64, bool, i64)>,
@@ -45,6 +47,16 @@ pub(crate) struct Entry {
     has_moved: bool,
     /// The latest time at which a row takes effect, late rows aside. Level 4 has added it.
     pub(super) dated: Option<TimeMs>,
+    /// Level 5 has added it. It is omitted if it has the default value.
+    pub(super) lead: Lead,
+}
+
+impl Encode for Entry {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        let Entry { latest, marks, terms, has_moved, dated, lead } = self;
+        (latest, marks, terms, has_moved, dated).encode(encoder)?;
+        if *lead == Lead::default() { Ok(()) } else { lead.encode(encoder) }
+    }
 }
 
 struct Change<'a> {
@@ -52,14 +64,15 @@ struct Change<'a> {
     month: u64,
     terms: u64,
     is_move: bool,
-    at: TimeMs,
+    fact: Fact<'a>,
 }
 
 impl Entry {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Entry, WarehouseError> {
-        let ((latest, marks, terms, has_moved), dated) =
-            decode(bytes).or_else(|_| decode(bytes).map(|level_3| (level_3, None)))?;
-        Ok(Entry { latest, marks, terms, has_moved, dated })
+        let level_4 = decode(bytes).or_else(|_| decode(bytes).map(|level_3| (level_3, None)));
+        let (((latest, marks, terms, has_moved), dated), lead) =
+            level_4.map(|level_4| (level_4, Lead::default())).or_else(|_| decode(bytes))?;
+        Ok(Entry { latest, marks, terms, has_moved, dated, lead })
     }
 
     /// Returns the start of the first partition that can have a version of the listing.
@@ -67,9 +80,10 @@ impl Entry {
         TimeMs(self.marks.iter().map(|(month, _)| *month).min().unwrap_or(0))
     }
 
-    fn apply(&mut self, Change { row, month, terms, is_move, at }: &Change<'_>) {
+    fn apply(&mut self, Change { row, month, terms, is_move, fact }: &Change<'_>) {
         if !row.is_late() {
-            self.dated = self.dated.max(Some(*at));
+            self.lead.advance(fact, self.dated, self.latest.is_some());
+            self.dated = self.dated.max(Some(fact.at));
         }
         if row.is_from_store() {
             let digest = if row.is_live { row.digest } else { 0 };
@@ -80,7 +94,10 @@ impl Entry {
             if self.marks.len() == MARKS_MAX {
                 self.marks.remove(1);
             }
-            self.marks.push((*month, row.changed_at.0));
+            // An import can precede the marked versions, and the first mark must stay the earliest.
+            let mark = (*month, row.changed_at.0);
+            let later = self.marks.iter().position(|known| row.is_imported() && *known > mark);
+            self.marks.insert(later.unwrap_or(self.marks.len()), mark);
         }
     }
 }
@@ -102,10 +119,10 @@ pub(super) fn hash(column: &ArrayRef, row: usize, seed: u64) -> u64 {
 fn changes(month: Month, batch: &RecordBatch) -> impl Iterator<Item = Change<'_>> {
     let columns = SIGNIFICANT.map(|name| &batch[name]);
     let ops = batch["op"].as_string::<i32>();
-    let times = facts(0, month, batch).map(|fact| fact.at);
+    let facts = facts(0, month, batch);
     let month = month.start().0;
-    stored::rows(batch).zip(times).enumerate().map(move |(at, (row, time))| Change {
-        at: time,
+    stored::rows(batch).zip(facts).enumerate().map(move |(at, (row, fact))| Change {
+        fact,
         row,
         month,
         terms: columns.iter().fold(0, |seed, column| hash(column, at, seed)),
@@ -139,7 +156,14 @@ pub(super) fn update(
         entry.dated = entry.dated.or(known.and(since));
         let had_moved = entry.has_moved;
         changes.sort_by_key(|change| (change.row.changed_at, change.row.revision));
-        changes.iter().for_each(|change| entry.apply(change));
+        // Imported rows that precede the known ones are compared only with each other.
+        let is_earlier =
+            |one: &Change<'_>| one.row.is_imported() && Some(one.fact.at) < entry.dated;
+        let (earlier, later): (Vec<_>, Vec<_>) = changes.into_iter().partition(is_earlier);
+        let terms = std::mem::take(&mut entry.terms);
+        earlier.iter().for_each(|change| entry.apply(change));
+        entry.terms = terms;
+        later.iter().for_each(|change| entry.apply(change));
         index.push(key.0, key.1, &entry);
         if entry.has_moved && !had_moved {
             departures.push_encoded(key.0, key.1, &[]);

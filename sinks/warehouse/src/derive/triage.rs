@@ -65,7 +65,8 @@ pub(super) fn triage(rows: &Rows, known: Known) -> Result<Triage, WarehouseError
         // Earlier releases did not record the time, but dated nothing after their last round.
         let last = entry.as_ref().and_then(|entry| entry.dated.or(known.since));
         let record = known.records.get(&key(zip, id));
-        if triage.replayed.contains(zip, id) || !continues(facts, last, record) {
+        let is_appended = continues(facts, last, record) && needs_no_join(facts, entry.as_ref());
+        if triage.replayed.contains(zip, id) || !is_appended {
             triage.replayed.insert(zip, id);
             let seed = triage.seeds.entry(id.to_string()).or_default();
             seed.begin_by(entry.map(|entry| entry.first_partition()));
@@ -102,6 +103,19 @@ fn continues(new: &[Fact<'_>], mut last: Option<TimeMs>, record: Option<&Record>
     new.iter().filter(|fact| !fact.is_late()).all(|fact| {
         last = last.max(Some(fact.at));
         !fact.has_send_time || last == Some(fact.at)
+    })
+}
+
+/// Returns whether the store's rows begin only after those of an archive.
+fn needs_no_join(new: &[Fact<'_>], entry: Option<&Entry>) -> bool {
+    let mut lead = entry.map(|entry| entry.lead).unwrap_or_default();
+    let mut last = entry.and_then(|entry| entry.dated);
+    let mut is_stored = entry.is_some_and(|entry| entry.latest.is_some());
+    new.iter().filter(|fact| !fact.is_late()).all(|fact| {
+        let follows = lead.advance(fact, last, is_stored);
+        last = last.max(Some(fact.at));
+        is_stored |= fact.reason != Reason::Import;
+        follows
     })
 }
 

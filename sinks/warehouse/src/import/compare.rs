@@ -1,12 +1,13 @@
 //! Compares a snapshot with the earlier imports by a partitioned hash join on the listing id.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use anyhow::ensure;
 use platbook_program::spill::{Spill, SpillWriter};
 use platbook_protocol::listing::Listing;
 use platbook_protocol::{Revision, TimeMs};
 
+use super::later::{self, Extent};
 use super::{Difference, Imported};
 use crate::changes::digest;
 use crate::stored::visit;
@@ -64,8 +65,48 @@ impl Version {
     }
 }
 
+/// The place of a snapshot among the other imports.
+struct Order {
+    /// The rows from this revision on are later.
+    end: u64,
+    is_partial: bool,
+    /// The later snapshots, oldest first.
+    later: Vec<Extent>,
+}
+
+impl Order {
+    /// Returns the time of a later import that a listing's change from `before` to `zip` would
+    /// falsify. `next` are the listing's first later rows.
+    fn contradiction(
+        &self,
+        id: &str,
+        before: Option<&Version>,
+        zip: Option<[u8; ZIP_BYTES]>,
+        next: &[Version],
+    ) -> Option<TimeMs> {
+        let next_at = next.first().map(|row| Revision(row.position).time());
+        let mut silent = self.later.iter().take_while(|it| next_at.is_none_or(|at| it.at < at.0));
+        if let Some(other) = silent.find(|it| it.confirms(id, before.map(Version::zip).as_deref()))
+        {
+            return Some(TimeMs(other.at));
+        }
+        // Nothing would end the listing in its new ZIP.
+        next_at.filter(|_| zip.is_some_and(|zip| next.iter().all(|row| row.zip != zip)))
+    }
+}
+
+/// The imported rows of a partition, by listing.
+#[derive(Default)]
+struct Imports {
+    /// The version that the earlier imports have left live.
+    live: HashMap<String, Version>,
+    /// The rows with the first later revision.
+    next: HashMap<String, Vec<Version>>,
+}
+
 /// The earlier imports, and the part of the snapshot that has been read so far.
 pub(super) struct Comparison {
+    order: Order,
     stored: Spill<VERSION_BYTES>,
     snapshot: SpillWriter<VERSION_BYTES>,
     /// The digests of the records that are not valid messages, but could be listings. Most
@@ -74,22 +115,21 @@ pub(super) struct Comparison {
 }
 
 impl Comparison {
-    /// Reads the rows that were imported as of `at` or earlier. A snapshot says nothing about the
-    /// listings of other sources, which lack its `id_prefix`.
-    pub(super) async fn start(
-        table: &Table,
-        at: TimeMs,
-        id_prefix: &str,
-    ) -> anyhow::Result<Comparison> {
-        let end = Revision::at(TimeMs(at.0 + 1)).0;
+    /// Reads the imported rows. A snapshot says nothing about the listings of other sources, which
+    /// lack its `id_prefix`.
+    pub(super) async fn start(table: &Table, own: &Extent) -> anyhow::Result<Comparison> {
+        let end = Revision::at(TimeMs(own.at + 1)).0;
+        let mut later = later::recorded(table.snapshot());
+        later.retain(|other| other.at > own.at);
+        let mut times = BTreeSet::new();
         let mut stored = SpillWriter::create(&std::env::temp_dir())?;
         let mut result = Ok(());
         visit(table, |row| {
-            if result.is_ok()
-                && row.is_imported()
-                && row.revision < end
-                && row.id.starts_with(id_prefix)
-            {
+            if result.is_ok() && row.is_imported() && row.id.starts_with(&own.id_prefix) {
+                // The rows of an archive are never at the start of their millisecond.
+                if row.revision >= end && row.revision == Revision::at(row.changed_at).0 {
+                    times.insert(row.changed_at);
+                }
                 let version =
                     Version::encode(row.revision, row.digest, row.is_live, UNDATED, row.zip);
                 result = version.and_then(|version| stored.push(row.id, version));
@@ -99,7 +139,12 @@ impl Comparison {
         result?;
         let stored = stored.finish()?;
         let snapshot = SpillWriter::create(&std::env::temp_dir())?;
-        Ok(Comparison { stored, snapshot, ambiguous: None })
+        // An earlier release has not recorded its imports. They are taken to be like this one.
+        times.retain(|at| later.iter().all(|other| other.at != at.0));
+        later.extend(times.into_iter().map(|at| Extent::new(at, &own.id_prefix, own.is_partial)));
+        later.sort_by_key(|other| other.at);
+        let order = Order { end, is_partial: own.is_partial, later };
+        Ok(Comparison { order, stored, snapshot, ambiguous: None })
     }
 
     /// Adds the listing in the snapshot's record number `ordinal`.
@@ -128,12 +173,14 @@ impl Comparison {
 
     pub(super) fn finish(self) -> anyhow::Result<Sides> {
         let ambiguous = self.ambiguous.map(SpillWriter::finish).transpose()?;
-        Ok(Sides { stored: self.stored, snapshot: self.snapshot.finish()?, ambiguous })
+        let snapshot = self.snapshot.finish()?;
+        Ok(Sides { order: self.order, stored: self.stored, snapshot, ambiguous })
     }
 }
 
 /// Both complete sides of the join.
 pub(super) struct Sides {
+    order: Order,
     stored: Spill<VERSION_BYTES>,
     snapshot: Spill<VERSION_BYTES>,
     ambiguous: Option<Spill<8>>,
@@ -152,22 +199,32 @@ pub(super) struct Differences {
     pub(super) departures: Vec<Imported>,
     /// The listings that it does not mention.
     pub(super) missing: Vec<Imported>,
+    pub(super) unchanged_zips: BTreeSet<String>,
+    /// A listing whose change a later import contradicts, and the time of that import.
+    pub(super) contradiction: Option<(String, TimeMs)>,
 }
 
 impl Sides {
-    /// Returns the version of each listing that the earlier imports have left live.
-    fn stored(&self, partition: usize) -> anyhow::Result<HashMap<String, Version>> {
-        let mut latest = HashMap::new();
+    fn stored(&self, partition: usize) -> anyhow::Result<Imports> {
+        let mut imports = Imports::default();
         self.stored.read(partition, |id, bytes| {
             let row = Version::decode(bytes);
-            let known: &mut Version = latest.entry(id).or_insert(row);
+            if row.position >= self.order.end {
+                let next = imports.next.entry(id).or_default();
+                next.retain(|known| known.position <= row.position);
+                if next.iter().all(|known| known.position == row.position) {
+                    next.push(row);
+                }
+                return;
+            }
+            let known: &mut Version = imports.live.entry(id).or_insert(row);
             // A move is an upsert and a deletion with the same revision. The upsert wins.
             if (known.position, known.is_live) < (row.position, row.is_live) {
                 *known = row;
             }
         })?;
-        latest.retain(|_, known| known.is_live);
-        Ok(latest)
+        imports.live.retain(|_, known| known.is_live);
+        Ok(imports)
     }
 
     /// Returns the last record of each listing, unless an earlier one was modified later.
@@ -184,10 +241,24 @@ impl Sides {
     }
 
     pub(super) fn differences(&self, partition: usize) -> anyhow::Result<Differences> {
-        let mut unseen = self.stored(partition)?;
+        let Imports { live: mut unseen, next } = self.stored(partition)?;
+        let mut contradiction = None;
+        let mut check = |id: &str, before: Option<&Version>, zip| {
+            let next = next.get(id).map_or(&[][..], Vec::as_slice);
+            if let Some(at) = self.order.contradiction(id, before, zip, next) {
+                contradiction.get_or_insert_with(|| (id.to_string(), at));
+            }
+        };
         let mut differences = Differences { known: unseen.len() as u64, ..Differences::default() };
         for (id, record) in self.records(partition)? {
-            match unseen.remove(&id) {
+            let before = unseen.remove(&id);
+            let state = |one: &Version| one.is_live.then_some((one.zip, one.digest));
+            if before.as_ref().and_then(state) != state(&record) {
+                check(&id, before.as_ref(), record.is_live.then_some(record.zip));
+            } else if record.is_live {
+                differences.unchanged_zips.insert(record.zip());
+            }
+            match before {
                 Some(before) if !record.is_live => {
                     let change = Difference::Delete;
                     differences.departures.push(Imported { zip: before.zip(), id, change });
@@ -212,10 +283,13 @@ impl Sides {
             })?;
         }
         for (id, before) in unseen {
+            if !self.order.is_partial {
+                check(&id, Some(&before), None);
+            }
             let change = Difference::Delete;
             differences.missing.push(Imported { zip: before.zip(), id, change });
         }
-        Ok(differences)
+        Ok(Differences { contradiction, ..differences })
     }
 }
 

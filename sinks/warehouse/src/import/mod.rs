@@ -3,10 +3,12 @@
 //! The snapshot is compared with the earlier imports, and only the differences are stored. The
 //! input is read twice: first to compare digests on disk, and then to copy the listings that
 //! differ. All data files are committed together, so an interrupted import leaves the table
-//! unchanged.
+//! unchanged. An [`archive`] of dated versions has a command of its own.
 
+pub(crate) mod archive;
 mod compare;
 mod input;
+mod later;
 
 use std::path::PathBuf;
 
@@ -32,6 +34,8 @@ use tokio::task::JoinHandle;
 
 use self::compare::{Comparison, Ordinals};
 use self::input::Input;
+use self::later::Extent;
+use crate::archive_state::MergeState;
 use crate::calendar::{Calendar, ZoneArgs};
 use crate::changes::{self, Op, Reason, Row, columns, encode};
 use crate::cutover::{self, complete_since};
@@ -46,6 +50,8 @@ use crate::table::{Committed, Table};
 const FILE_BYTES: usize = 128 << 20;
 /// The number of invalid records that are logged. All of them are counted.
 const REASONS_MAX: usize = 10;
+const BARE_KEY: &str = "the record is a bare key, which deletes a listing only on the queue";
+const POINTER: &str = "the record is a file pointer";
 
 /// Arguments of `platbook warehouse import`.
 #[derive(Debug, clap::Args)]
@@ -102,6 +108,8 @@ struct Counts {
 struct Import {
     table: Table,
     at: TimeMs,
+    extent: Extent,
+    calendar: Calendar,
     forgotten: Forgotten,
     rows: Vec<Imported>,
     bytes: usize,
@@ -140,9 +148,16 @@ pub async fn run(mut args: ImportArgs) -> anyhow::Result<()> {
     args.zone.save(&mut table).await?;
     let mut forgotten = Forgotten::default();
     forgotten.load(&**table.storage()).await?;
+    ensure!(
+        !MergeState::is_active(table.snapshot()),
+        "cannot import while `import-versions` is merging an archive; finish that first"
+    );
+    let id_prefix = id_prefix(&source).unwrap_or_default();
     let mut import = Import {
+        calendar: Calendar::of(&table)?,
         table,
         at,
+        extent: Extent::new(at, id_prefix, args.partial),
         forgotten,
         rows: Vec::new(),
         bytes: 0,
@@ -156,8 +171,7 @@ pub async fn run(mut args: ImportArgs) -> anyhow::Result<()> {
     let parser = platbook_listing::parser();
     let inputs = args.files.iter().map(|path| Input::open(path, &source));
     let mut inputs = inputs.collect::<anyhow::Result<Vec<Input>>>()?;
-    let id_prefix = id_prefix(&source).unwrap_or_default();
-    let mut comparison = Comparison::start(&import.table, at, id_prefix).await?;
+    let mut comparison = Comparison::start(&import.table, &import.extent).await?;
     for input in &mut inputs {
         import.scan(input, &parser, &mut comparison, args.verbatim)?;
     }
@@ -179,12 +193,12 @@ enum Content<'a> {
 /// Returns the content of a record, or the reason why it is invalid.
 fn parse<'a>(parser: &Parser, json: &'a [u8]) -> Result<Content<'a>, String> {
     if parser.key_only(json).is_some() {
-        return Err("the record is a bare key, which deletes a listing only on the queue".into());
+        return Err(BARE_KEY.into());
     }
     match parser.message(json).map_err(|error| error.to_string())? {
         Parsed::Upsert(listing) => Ok(Content::Listing(listing)),
         Parsed::Delete { id, .. } => Ok(Content::Delete(id)),
-        Parsed::Pointer { .. } => Err("the record is a file pointer".to_string()),
+        Parsed::Pointer { .. } => Err(POINTER.to_string()),
     }
 }
 
@@ -210,9 +224,7 @@ impl Import {
             let json = content.as_ref().map_err(|error| error.to_string());
             match json.and_then(|json| parse(parser, json)) {
                 Ok(Content::Delete(id)) => comparison.delete(ordinal, id.as_str())?,
-                Ok(Content::Listing(listing))
-                    if self.forgotten.covers(listing.id.as_str(), self.at.0) =>
-                {
+                Ok(Content::Listing(listing)) if self.is_forgotten(&listing) => {
                     tracing::warn!(%file, line, "not imported: the listing was forgotten");
                 }
                 Ok(Content::Listing(listing)) => {
@@ -237,6 +249,13 @@ impl Import {
         Ok(())
     }
 
+    /// Returns whether `forget` covers a version, whenever it was exported.
+    fn is_forgotten(&self, listing: &Listing<'_>) -> bool {
+        let modified =
+            listing.order.modified.or(listing.modified.map(|at| self.calendar.resolve(at)));
+        self.forgotten.covers(listing.id.as_str(), self.at.min(modified.unwrap_or(self.at)).0)
+    }
+
     /// Records moves and deletions, and returns the records with new or changed listings.
     async fn compare(
         &mut self,
@@ -251,6 +270,15 @@ impl Import {
         self.counts.unchanged = self.counts.listings;
         for partition in 0..PARTITIONS {
             let differences = sides.differences(partition)?;
+            if let Some((id, at)) = differences.contradiction {
+                let at = jiff::Timestamp::from_millisecond(at.0.cast_signed())?;
+                anyhow::bail!(
+                    "nothing was imported: this snapshot changes {id}, and the import as of {at} \
+                     has stored only its differences from the earlier state; import the snapshots \
+                     oldest first into new tables, or use `platbook warehouse import-versions`"
+                );
+            }
+            self.extent.add_unchanged(differences.unchanged_zips);
             known += differences.known;
             self.counts.unreadable -= differences.recognized;
             self.counts.listings += differences.recognized;
@@ -359,13 +387,20 @@ impl Import {
     async fn commit(mut self) -> anyhow::Result<()> {
         self.written().await?;
         let written: i64 = self.files.iter().map(|file| file.size).sum();
-        if !self.files.is_empty() {
-            let mut actions: Vec<Action> = self.files.drain(..).map(Action::Add).collect();
-            actions.push(cutover::import_marker());
-            let always = |_: &Snapshot| true;
-            let done = self.table.commit("WRITE", &actions, always).await?;
-            ensure!(done == Committed::Done, "the import was not committed");
-        }
+        let marker = (!self.files.is_empty()).then(cutover::import_marker);
+        let actions = self.files.drain(..).map(Action::Add).chain(marker);
+        let actions: Vec<Action> = actions.chain([self.extent.action()]).collect();
+        let known = later::recorded(self.table.snapshot());
+        let merges = MergeState::of(self.table.snapshot())?;
+        let is_alone = |table: &Snapshot| {
+            let mut others = later::recorded(table).into_iter();
+            merges.is_that_of(table)
+                && others.all(|other| !self.extent.conflicts_with(&other) || known.contains(&other))
+        };
+        ensure!(
+            self.table.commit("WRITE", &actions, is_alone).await? == Committed::Done,
+            "nothing was imported: another import has run meanwhile; run this one again"
+        );
         let Counts { listings, unchanged, gone, unreadable, raw_bytes, .. } = self.counts;
         log_warnings();
         if listings == 0 {

@@ -4,7 +4,7 @@
 //! reports A and C as changes, and B as a late message.
 //!
 //! 1. The writer saves that [`Report`] in the inbox of the private [`Ledger`] table.
-//! 2. A round [resolves](resolve()) it. It [replays](replay()) the listing's messages and finds
+//! 2. A round [resolves](resolve()) it. It [replays](replay::replay) the listing's messages and finds
 //!    that B needs a row in `listing_changes`. The message moves to the listing's [`Record`].
 //! 3. The round of each ZIP in the record runs the same replay, and replaces the derived rows that
 //!    differ.
@@ -17,6 +17,7 @@
 //! moved, which lets its events continue in the new ZIP.
 
 mod fact;
+mod join;
 mod ledger;
 mod place;
 mod record;
@@ -25,9 +26,10 @@ mod resolve;
 mod unplaced;
 
 pub(crate) use self::fact::{Action, Fact, facts, facts_by_id};
+pub(crate) use self::join::{Lead, join, live_facts_by_id};
 pub(crate) use self::ledger::{Ledger, Records, TABLE};
 pub(crate) use self::record::{Record, Report};
-pub(crate) use self::replay::{Step, modified, replay};
+pub(crate) use self::replay::{Step, modified};
 pub(crate) use self::resolve::{Resolution, resolve};
 pub(crate) use self::unplaced::record_unplaced;
 pub use self::unplaced::{Span, unplaced_periods};

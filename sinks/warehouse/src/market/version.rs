@@ -13,7 +13,7 @@ use platbook_protocol::TimeMs;
 
 use super::slips::Tenure;
 use crate::calendar::Calendar;
-use crate::changes::{CHANGED_AT, REASON, Reason};
+use crate::changes::{CHANGED_AT, EFFECTIVE_AT, REASON, Reason};
 use crate::listing::HIDDEN;
 use crate::month::Month;
 
@@ -184,6 +184,7 @@ pub(super) fn read<'a>(
     let price_changed_at = time(rows, "price_change_timestamp");
     let modified_at = time(rows, "modification_timestamp");
     let sale = sale_facts(rows);
+    let sent = rows.column_by_name(EFFECTIVE_AT);
     let start = month.start();
     (0..rows.num_rows()).map(move |row| {
         let is_imported = reason(row) == Some(Reason::Import.name());
@@ -196,10 +197,9 @@ pub(super) fn read<'a>(
         let arrived_on = calendar.day(changed_at(row).unwrap_or(start).max(start));
         let version = Version {
             arrived_on: arrived_on.min(today),
-            is_from_feed: matches!(
-                reason(row).map(Reason::parse),
-                Some(Reason::Feed | Reason::Late)
-            ),
+            // An archive has the messages of a feed, and dates them as such.
+            is_from_feed: (is_imported && sent.is_some_and(|times| times.is_valid(row)))
+                || matches!(reason(row).map(Reason::parse), Some(Reason::Feed | Reason::Late)),
             presence: match op(row) {
                 Some("upsert") if visibility(row).is_none_or(|v| v == HIDDEN) => Presence::Hidden,
                 Some("upsert") => Presence::Public,

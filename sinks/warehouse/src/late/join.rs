@@ -1,0 +1,254 @@
+//! Joins the versions of an imported archive with the live history. This module performs no I/O.
+//!
+//! An archive can end before the feed begins, overlap it, or be ahead of it. The store's rows are
+//! [replayed](replay) alone, and the archived versions are then inserted among the resulting steps:
+//!
+//! - A version that both have counts once. It keeps its live time, unless the archive shows that it
+//!   began before the live history did.
+//! - Any other version lies between its neighbours by modification time, or else by its own time.
+//! - Nothing follows the store's last step, so the present is always that of the store.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use arrow_array::RecordBatch;
+use bincode::{Decode, Encode};
+use platbook_protocol::TimeMs;
+
+use super::fact::{Action, Fact, facts_by_id};
+use super::record::Record;
+use super::replay::{History, Step, replay};
+use crate::changes::Reason;
+use crate::month::Month;
+
+impl Fact<'_> {
+    /// Returns whether the row comes from an archive of dated versions, not from a snapshot.
+    pub(crate) fn is_archived(&self) -> bool {
+        self.is_imported() && self.has_send_time
+    }
+
+    /// Returns the best available measure of how new a version is.
+    fn age(&self) -> TimeMs {
+        self.modified.unwrap_or(self.at)
+    }
+}
+
+/// How new a listing's archived versions are, until the store has caught up with them. Changing its
+/// encoding requires a new format level.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
+pub(crate) struct Lead(Option<TimeMs>);
+
+impl Lead {
+    /// Notes the next row, and returns whether it can be appended without a [`join`]. No earlier
+    /// row takes effect after `last`, and `is_stored` tells whether any came from the store.
+    pub(crate) fn advance(
+        &mut self,
+        row: &Fact<'_>,
+        last: Option<TimeMs>,
+        is_stored: bool,
+    ) -> bool {
+        if row.is_archived() {
+            // A version from before the store's last one does not put the archive ahead.
+            if !is_stored || last <= Some(row.at) {
+                self.0 = self.0.max(Some(if row.is_live() { row.age() } else { TimeMs(0) }));
+            }
+            return !is_stored;
+        }
+        let Some(lead) = self.0.filter(|_| !row.is_imported()) else { return true };
+        let follows = last < Some(row.at) && (!row.is_live() || row.age() >= lead);
+        if follows && row.is_live() {
+            self.0 = None;
+        }
+        follows && !is_stored
+    }
+}
+
+/// If a listing has archived rows, removes and returns its imported rows and the deletions that
+/// were assumed for them.
+fn split_archive<'a>(facts: &mut Vec<Fact<'a>>) -> Vec<Fact<'a>> {
+    if !facts.iter().any(Fact::is_archived) {
+        return Vec::new();
+    }
+    let imports = facts.iter().filter(|fact| fact.is_imported());
+    let assumed: HashSet<_> = imports.map(|fact| (fact.zip, fact.revision + 1)).collect();
+    let is_assumed = |fact: &Fact<'a>| {
+        fact.reason == Reason::Resync && assumed.contains(&(fact.zip, fact.revision))
+    };
+    facts.extract_if(.., |fact| fact.is_imported() || is_assumed(fact)).collect()
+}
+
+/// Like [`facts_by_id`], but only with the rows that [`replay`] receives.
+pub(crate) fn live_facts_by_id(batches: &[(Month, RecordBatch)]) -> BTreeMap<&str, Vec<Fact<'_>>> {
+    let mut listings = facts_by_id(batches);
+    listings.values_mut().for_each(|facts| drop(split_archive(facts)));
+    listings
+}
+
+/// Returns the history of a listing from all its rows, which it may reorder.
+pub(crate) fn join<'a>(facts: &mut Vec<Fact<'a>>, record: &Record) -> History<'a> {
+    let mut archive = split_archive(facts);
+    let mut history = replay(facts, record);
+    if archive.is_empty() {
+        return history;
+    }
+    let stored = facts.len();
+    archive.sort_by_key(|fact| (!fact.is_imported(), fact.revision));
+    facts.extend(archive);
+    let facts = &facts[..];
+    // A move is written again wherever the joined versions have one.
+    let rows = (stored..facts.len()).filter(|row| {
+        facts[*row].is_imported() && !matches!(facts[*row].action, Action::MovedTo(_))
+    });
+    let rows: Vec<usize> = rows.collect();
+    let mut live = std::mem::take(&mut history.steps);
+    let follows = live.first().is_none_or(|first| {
+        let own = Some(&facts[first.row]).filter(|fact| fact.is_live()).map(Fact::age);
+        let is_earlier = |fact: &Fact<'_>| {
+            fact.at < first.at && (!fact.is_live() || own.is_none_or(|own| fact.age() <= own))
+        };
+        rows.iter().all(|row| is_earlier(&facts[*row]))
+    });
+    let places = if follows {
+        rows.iter().map(|row| Place { row: *row, before: 0, at: facts[*row].at }).collect()
+    } else {
+        interleave(facts, &rows, &mut live)
+    };
+    let assumed = facts[stored..].iter().filter(|fact| !fact.is_imported()).map(|fact| fact.at);
+    let assumed = assumed.min().filter(|at| live.first().is_none_or(|first| *at < first.at));
+    history.steps = play(facts, &places, assumed, &live);
+    history.is_corrected |= !follows || !matches_rows(&history.steps, facts);
+    history
+}
+
+/// The position of an archived row among the live steps.
+struct Place {
+    row: usize,
+    /// The index of the live step that follows it.
+    before: usize,
+    at: TimeMs,
+}
+
+/// Places the archived `rows` that the `live` steps lack, and backdates the copies of the others.
+fn interleave(facts: &[Fact<'_>], rows: &[usize], live: &mut [Step<'_>]) -> Vec<Place> {
+    let start = live[0].at;
+    // A dated body is one version. An undated one can return, so its time is part of its identity.
+    let identity =
+        |fact: &Fact<'_>, at: TimeMs| (fact.content, fact.modified.is_none().then_some(at));
+    let mut copies = HashMap::new();
+    let mut dated = Vec::new();
+    for (index, step) in live.iter().enumerate().filter(|(_, step)| step.action == Action::Upsert) {
+        let fact = &facts[step.row];
+        if fact.has_send_time || fact.modified.is_some() {
+            copies.entry(identity(fact, step.at)).or_insert(index);
+        }
+        // The running maximum is sorted, even if a forced row has put an older version later.
+        let newest = dated.last().map(|(time, _)| *time).max(fact.modified);
+        dated.extend(newest.filter(|_| fact.modified.is_some()).map(|time| (time, index)));
+    }
+    let copy = |fact: &Fact<'_>| copies.get(&identity(fact, fact.at)).filter(|_| fact.is_live());
+    let mut backdated = vec![TimeMs(u64::MAX); live.len()];
+    for fact in rows.iter().map(|row| &facts[*row]) {
+        // A row of a snapshot is dated only by its arrival.
+        let is_earlier =
+            |index: &&usize| fact.at < start || !facts[live[**index].row].has_send_time;
+        if let Some(&index) = copy(fact).filter(is_earlier) {
+            backdated[index] = backdated[index].min(fact.at);
+        }
+    }
+    let mut latest = TimeMs(u64::MAX);
+    for (step, backdated) in live.iter_mut().zip(backdated).rev() {
+        latest = latest.min(backdated);
+        step.at = step.at.min(latest);
+    }
+    let mut places: Vec<Place> = Vec::new();
+    let mut floor = 0;
+    for (&row, fact) in rows.iter().map(|row| (row, &facts[*row])) {
+        let mut place = Place { row, before: 0, at: fact.at };
+        place.before = live.partition_point(|step| step.at <= fact.at).max(floor);
+        if let Some(modified) = fact.modified.filter(|_| fact.is_live()) {
+            let older = dated.partition_point(|(time, _)| *time < modified);
+            let newer = dated.get(dated.partition_point(|(time, _)| *time <= modified));
+            place.before = place.before.max(older.checked_sub(1).map_or(0, |at| dated[at].1 + 1));
+            if let Some(&(_, index)) = newer.filter(|(_, index)| *index < place.before) {
+                place = Place { row, before: index, at: modified };
+            }
+        }
+        let own = copy(fact).copied();
+        // Whatever the archive has before this version also precedes it in the history.
+        let bound = own.unwrap_or(place.before);
+        places.iter_mut().rev().take_while(|it| it.before > bound).for_each(|it| it.before = bound);
+        floor = own.map_or(place.before, |index| index + 1);
+        places.extend(own.is_none().then_some(place));
+    }
+    places.retain(|place| place.before < live.len());
+    places
+}
+
+/// Merges the archived rows and the live steps, and ends each version in its own ZIP.
+fn play<'a>(
+    facts: &[Fact<'a>],
+    places: &[Place],
+    assumed: Option<TimeMs>,
+    live: &[Step<'a>],
+) -> Vec<Step<'a>> {
+    let mut steps = Steps(Vec::new());
+    let mut places = places.iter().peekable();
+    for index in 0..=live.len() {
+        let next = live.get(index);
+        while let Some(&Place { row, at, .. }) = places.next_if(|place| place.before == index) {
+            let fact = &facts[row];
+            let at = next.map_or(at, |next| at.min(next.at));
+            // The feed reports the same change next, only later.
+            let is_reported = index > 0
+                && places.peek().is_none_or(|place| place.before > index)
+                && next.is_some_and(|next| match next.action {
+                    Action::Upsert => fact.has_body_of(&facts[next.row]),
+                    action => action == fact.action,
+                });
+            let is_repeat =
+                index > 0 && steps.current().is_some_and(|it| fact.has_body_of(&facts[it.row]));
+            if !is_reported && !is_repeat {
+                steps.push(Step { zip: fact.zip, action: fact.action, at, row });
+            }
+        }
+        if let Some((at, current)) = assumed.filter(|_| index == 0).zip(steps.current()) {
+            steps.push(Step { action: Action::Delete, at, ..current });
+        }
+        let Some(&next) = next else { break };
+        // The old ZIP of a move can be erased after the new one was written.
+        let is_elsewhere = steps.current().is_some_and(|current| current.zip != next.zip);
+        let follows_archive = steps.current().is_some_and(|it| facts[it.row].is_imported());
+        if next.action == Action::Upsert || !is_elsewhere || follows_archive {
+            steps.push(next);
+        }
+    }
+    steps.0
+}
+
+struct Steps<'a>(Vec<Step<'a>>);
+
+impl<'a> Steps<'a> {
+    fn current(&self) -> Option<Step<'a>> {
+        self.0.last().copied().filter(|step| step.action == Action::Upsert)
+    }
+
+    fn push(&mut self, step: Step<'a>) {
+        let at = self.0.last().map_or(step.at, |last| last.at.max(step.at));
+        let ending = match step.action {
+            Action::Upsert => Action::MovedTo(step.zip),
+            ending => ending,
+        };
+        let left = self.current().filter(|current| ending != Action::MovedTo(current.zip));
+        self.0.extend(left.map(|current| Step { action: ending, at, ..current }));
+        self.0.extend((step.action == Action::Upsert).then_some(Step { at, ..step }));
+    }
+}
+
+/// Returns whether the steps are just the rows, each at its own time.
+fn matches_rows(steps: &[Step<'_>], facts: &[Fact<'_>]) -> bool {
+    let mut own: Vec<_> =
+        steps.iter().map(|it| (it.at, it.zip, it.action == Action::Upsert)).collect();
+    let mut rows: Vec<_> = facts.iter().map(|it| (it.at, it.zip, it.is_live())).collect();
+    own.sort_unstable();
+    rows.sort_unstable();
+    own == rows
+}
