@@ -72,6 +72,8 @@ enum Action {
     Growth(growth::GrowthArgs),
     /// Measure snapshot imports and historical queries in the warehouse
     Warehouse(warehouse::WarehouseArgs),
+    /// Measure the complete cost of importing an archive of dated versions
+    Archive(warehouse::archive::ArchiveArgs),
     /// Measure the delay until a written listing is searchable
     Search(search::SearchArgs),
 }
@@ -102,6 +104,7 @@ async fn act(action: Action) -> anyhow::Result<()> {
         Action::Changes(args) => changes::run(args).await,
         Action::Growth(args) => growth::run(args).await,
         Action::Warehouse(args) => warehouse::run(args).await,
+        Action::Archive(args) => warehouse::archive::run(&args).await,
         Action::Search(args) => search::run(args).await,
     }
 }

@@ -113,10 +113,14 @@ warehouse:
   # Hours for which the derived tables keep replaced files, up to 168. The tables remember the
   # setting, and 0 keeps it; they start with 168.
   derivedRetentionHours: 0
-  # Runs `rebuild` or `verify` as an Indexed Job whose parts divide the slot ranges. Every upgrade of
-  # the release starts it again, so empty `command` once it has finished.
+  # Runs `rebuild`, `verify`, `compact` or `import-versions` as an Indexed Job. Every upgrade of the
+  # release starts it again, so empty `command` once it has finished.
   job:
     command: ""
+    # The archive of `import-versions`: s3://BUCKET/PREFIX, or paths in `extraVolumeMounts`.
+    files: []
+    # Further flags of the command, such as [--mapping, /mappings/archive.toml].
+    flags: []
     parts: 16
     parallelism: 4
     # Each pod's volume for temporary files. Empty uses the host's disk.

@@ -1,6 +1,7 @@
 //! `platbook bench warehouse`: imports a series of mostly unchanged snapshots, then runs
 //! point-in-time queries by ZIP. The first snapshot is also loaded into [other databases](peers).
 
+pub(crate) mod archive;
 mod peers;
 
 use std::fs::File;

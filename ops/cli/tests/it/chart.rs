@@ -90,7 +90,14 @@ fn every_manifest_matches_the_kubernetes_schema() {
     let job = "warehouse.to=s3://bucket/a,warehouse.job.command=verify,warehouse.job.parts=8,\
                sql.enabled=true,warehouse.derivedRetentionHours=24";
     let restore = "restore.from=s3://bucket/a,restore.parts=3,restore.exchange=s3://bucket/b";
-    let all = [ALL, &replicated, changing, job, restore].map(|set| render(set).expect(set));
+    let import = "warehouse.to=s3://bucket/a,warehouse.job.command=import-versions";
+    assert!(render(import).unwrap_err().contains("requires warehouse.job.files"));
+    let import = format!("{import},warehouse.job.files={{s3://old/a}},warehouse.job.flags={{--ranges,8}}");
+    let sets = [ALL, &replicated, changing, job, restore, &import];
+    let all = sets.map(|set| render(set).expect(set));
+    let words: String = all[5].split_whitespace().collect();
+    assert!(words.contains(r#"---pod-$(JOB_COMPLETION_INDEX)/16-s3://old/a---ranges-"8""#));
+    assert!(all[5].contains("completions: 32") && all[5].contains("maxFailedIndexes: 0"));
     assert!(all[3].contains("completions: 8") && all[3].contains("- $(JOB_COMPLETION_INDEX)/8"));
     let retention = "- --derived-retention-hours";
     assert!(all[3].contains(retention) && !all[0].contains(retention));

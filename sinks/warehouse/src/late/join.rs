@@ -127,9 +127,8 @@ struct Place {
     at: TimeMs,
 }
 
-/// Places the archived `rows` that the `live` steps lack, and backdates the copies of the others.
+/// Places the archived `rows` that the `live` steps lack, and redates the copies of the others.
 fn interleave(facts: &[Fact<'_>], rows: &[usize], live: &mut [Step<'_>]) -> Vec<Place> {
-    let start = live[0].at;
     // A dated body is one version. An undated one can return, so its time is part of its identity.
     let identity =
         |fact: &Fact<'_>, at: TimeMs| (fact.content, fact.modified.is_none().then_some(at));
@@ -145,20 +144,13 @@ fn interleave(facts: &[Fact<'_>], rows: &[usize], live: &mut [Step<'_>]) -> Vec<
         dated.extend(newest.filter(|_| fact.modified.is_some()).map(|time| (time, index)));
     }
     let copy = |fact: &Fact<'_>| copies.get(&identity(fact, fact.at)).filter(|_| fact.is_live());
-    let mut backdated = vec![TimeMs(u64::MAX); live.len()];
+    let mut archived = vec![TimeMs(u64::MAX); live.len()];
     for fact in rows.iter().map(|row| &facts[*row]) {
-        // A row of a snapshot is dated only by its arrival.
-        let is_earlier =
-            |index: &&usize| fact.at < start || !facts[live[**index].row].has_send_time;
-        if let Some(&index) = copy(fact).filter(is_earlier) {
-            backdated[index] = backdated[index].min(fact.at);
+        if let Some(&index) = copy(fact) {
+            archived[index] = archived[index].min(fact.at);
         }
     }
-    let mut latest = TimeMs(u64::MAX);
-    for (step, backdated) in live.iter_mut().zip(backdated).rev() {
-        latest = latest.min(backdated);
-        step.at = step.at.min(latest);
-    }
+    redate(facts, live, &archived);
     let mut places: Vec<Place> = Vec::new();
     let mut floor = 0;
     for (&row, fact) in rows.iter().map(|row| (row, &facts[*row])) {
@@ -181,6 +173,24 @@ fn interleave(facts: &[Fact<'_>], rows: &[usize], live: &mut [Step<'_>]) -> Vec<
     }
     places.retain(|place| place.before < live.len());
     places
+}
+
+/// Gives each live step the time of its `archived` copy, if the archive knows better.
+fn redate(facts: &[Fact<'_>], live: &mut [Step<'_>], archived: &[TimeMs]) {
+    let start = live.iter().find(|step| !facts[step.row].is_late()).map(|step| step.at);
+    let mut next = TimeMs(u64::MAX);
+    for (step, &archived) in live.iter_mut().zip(archived).rev() {
+        let fact = &facts[step.row];
+        // A late row may have been placed without its predecessor, and a snapshot's row is dated
+        // only by its arrival.
+        let is_better = if fact.is_late() {
+            archived <= next && next < TimeMs(u64::MAX)
+        } else {
+            archived < step.at && (Some(archived) < start || !fact.has_send_time)
+        };
+        next = next.min(if is_better { archived } else { step.at });
+        step.at = next;
+    }
 }
 
 /// Merges the archived rows and the live steps, and ends each version in its own ZIP.

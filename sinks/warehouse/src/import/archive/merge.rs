@@ -25,7 +25,7 @@ use crate::column::Column;
 use crate::compact::rows_of;
 use crate::derive::inbox;
 use crate::import::later;
-use crate::late::{self, FACT_COLUMNS};
+use crate::late::{self, FACT_COLUMNS, Fact};
 use crate::month::Month;
 use crate::table::{Committed, Table};
 use crate::{cutover, ranges, scan};
@@ -114,7 +114,9 @@ async fn stage_rows(table: &Table, area: &Area, number: u64) -> anyhow::Result<O
         let mut batches =
             std::pin::pin!(scan::rows(table, file, &columns, None, scan::ROWS).await?);
         while let Some(batch) = batches.try_next().await? {
-            for fact in late::facts(0, month, &batch).filter(|fact| fact.reason != Reason::Resync) {
+            // These rows have only an inferred time, which an archived copy can improve.
+            let is_inferred = |fact: &Fact<'_>| matches!(fact.reason, Reason::Resync | Reason::Late);
+            for fact in late::facts(0, month, &batch).filter(|fact| !is_inferred(fact)) {
                 let item = Item::Row(Stored {
                     zip: fact.zip.to_string(),
                     revision: fact.revision,

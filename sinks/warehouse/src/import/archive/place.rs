@@ -184,18 +184,21 @@ fn assign_revisions(versions: &mut [Candidate]) {
     let mut ceiling = u64::MAX;
     for (at, Candidate { message, revision, .. }) in versions.iter().enumerate().rev() {
         if is_change(at) {
-            let is_in_order = message.sent <= first_sent;
-            let modified = message.modified.unwrap_or(message.sent);
-            let time = if is_in_order { message.sent } else { modified.min(first_sent) };
             ceiling = ceiling.saturating_sub(REVISION_GAP);
-            wanted[at] = Some((Revision::at(time).0 + REVISION_OFFSET, ceiling));
+            wanted[at] = Some((first_sent, ceiling));
         }
         ceiling = ceiling.min(revision.unwrap_or(u64::MAX));
         first_sent = first_sent.min(message.sent);
     }
     let mut previous = 0;
     for (version, wanted) in versions.iter_mut().zip(wanted) {
-        if let Some((revision, ceiling)) = wanted {
+        if let Some((first_sent, ceiling)) = wanted {
+            let Message { mut sent, modified, .. } = version.message;
+            if sent > first_sent {
+                let after_previous = TimeMs(Revision(previous).time().0 + 1);
+                sent = modified.unwrap_or(sent).max(after_previous).min(first_sent);
+            }
+            let revision = Revision::at(sent).0 + REVISION_OFFSET;
             let revision = revision.max(previous + REVISION_GAP).min(ceiling);
             version.revision = Some(revision.max(previous + 2));
         }

@@ -1,5 +1,6 @@
 //! Imports, erasure, and maintenance of files that other engines have rewritten.
 
+mod archive;
 mod statistics;
 
 use std::io::Write;
