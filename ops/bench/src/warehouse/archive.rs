@@ -8,11 +8,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, ensure};
-use platbook_chaos_tests::operator::timestamp;
+use platbook_chaos_tests::operator::{now_ms, timestamp};
 use platbook_program::output::{self, Format, OutputArgs};
 use platbook_program::scratch::Scratch;
 use platbook_program::sibling;
-use platbook_server::Clock;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde::{Deserialize, Serialize};
@@ -111,15 +110,19 @@ pub(crate) async fn run(args: &ArchiveArgs) -> anyhow::Result<()> {
     let scratch = Scratch::make("platbook-bench-", args.data.as_deref())?;
     let tables = scratch.path().join("tables");
     let warehouse = |words: &[&str]| {
-        took(Command::new(&program).args(words).arg("--at").arg(&tables).current_dir(scratch.path()))
+        took(
+            Command::new(&program).args(words).arg("--at").arg(&tables).current_dir(scratch.path()),
+        )
     };
     let mut report = Report { versions: args.versions, ..Report::default() };
     let file = |part: u64| scratch.path().join(format!("archive/{part:04}.ndjson"));
     std::fs::create_dir(scratch.path().join("archive"))?;
     (0..args.parts).try_for_each(|part| File::create(file(part)).map(drop))?;
-    let end = Clock::system().wall().0 - DAY_MS;
+    let end = now_ms() - DAY_MS;
     let count = args.parts.to_string();
-    for (step, part) in ["read", "merge"].into_iter().flat_map(|it| (0..args.parts).map(move |at| (it, at))) {
+    for (step, part) in
+        ["read", "merge"].into_iter().flat_map(|it| (0..args.parts).map(move |at| (it, at)))
+    {
         // Only one part's file has content at a time, which saves most of the disk.
         if step == "read" {
             write(&file(part), args, part, end)?;
@@ -135,8 +138,11 @@ pub(crate) async fn run(args: &ArchiveArgs) -> anyhow::Result<()> {
         report.json_bytes += imported.raw_bytes;
         report.staged_bytes += imported.staged_bytes;
         report.rows += imported.rows;
-        let seconds =
-            if step == "read" { &mut report.read_cpu_seconds } else { &mut report.merge_cpu_seconds };
+        let seconds = if step == "read" {
+            &mut report.read_cpu_seconds
+        } else {
+            &mut report.merge_cpu_seconds
+        };
         *seconds += took.cpu.as_secs_f64();
     }
     ensure!(report.rows == args.versions, "{} versions became {} rows", args.versions, report.rows);

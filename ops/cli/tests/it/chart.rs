@@ -92,7 +92,8 @@ fn every_manifest_matches_the_kubernetes_schema() {
     let restore = "restore.from=s3://bucket/a,restore.parts=3,restore.exchange=s3://bucket/b";
     let import = "warehouse.to=s3://bucket/a,warehouse.job.command=import-versions";
     assert!(render(import).unwrap_err().contains("requires warehouse.job.files"));
-    let import = format!("{import},warehouse.job.files={{s3://old/a}},warehouse.job.flags={{--ranges,8}}");
+    let import =
+        format!("{import},warehouse.job.files={{s3://old/a}},warehouse.job.flags={{--ranges,8}}");
     let sets = [ALL, &replicated, changing, job, restore, &import];
     let all = sets.map(|set| render(set).expect(set));
     let words: String = all[5].split_whitespace().collect();

@@ -141,8 +141,9 @@ class Story:
             late = self.versions[min(number + 1, len(self.versions) - 1)].modified + 30 * MINUTE
             message = {"op": "upsert", "sent": sent, "listing": self.body(version)}
             match self.random.randrange(20):
-                case 0 | 1:
-                    found.append(message | {"sent": late} if number + 1 < len(self.versions) else message)
+                # The successor of a late version is prompt, or the two could be in order again.
+                case 0 | 1 if number % 2 == 0 and number + 1 < len(self.versions):
+                    found.append(message | {"sent": late})
                 case 2:
                     found += [message, message | {"sent": late}]
                 case 3:
@@ -216,7 +217,9 @@ def import_parts(program: str, directory: Path, random: Random) -> None:
     def run(*words: str) -> Any:
         return json.loads(subprocess.run(words, check=True, stdout=subprocess.PIPE).stdout)
 
-    parts = random.sample(range(1, PARTS + 1), PARTS)
+    parts = list(range(1, PARTS + 1))
+    while parts == sorted(parts):
+        random.shuffle(parts)
     # The part cannot finish while its second file is a pipe that stays open.
     second = archive / f"{parts[1] - 1 + PARTS:02}.ndjson"
     saved = second.rename(directory / "saved")

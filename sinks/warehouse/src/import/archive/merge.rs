@@ -115,7 +115,8 @@ async fn stage_rows(table: &Table, area: &Area, number: u64) -> anyhow::Result<O
             std::pin::pin!(scan::rows(table, file, &columns, None, scan::ROWS).await?);
         while let Some(batch) = batches.try_next().await? {
             // These rows have only an inferred time, which an archived copy can improve.
-            let is_inferred = |fact: &Fact<'_>| matches!(fact.reason, Reason::Resync | Reason::Late);
+            let is_inferred =
+                |fact: &Fact<'_>| matches!(fact.reason, Reason::Resync | Reason::Late);
             for fact in late::facts(0, month, &batch).filter(|fact| !is_inferred(fact)) {
                 let item = Item::Row(Stored {
                     zip: fact.zip.to_string(),

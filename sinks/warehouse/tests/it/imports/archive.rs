@@ -116,7 +116,8 @@ fn archives_and_snapshots_complete_each_other() {
     ]);
     for command in ["compact -o json", "rebuild"] {
         site.report(command);
-        let found = site.tables.query("SELECT zip, event FROM listing_events ORDER BY day, zip, ordinal");
+        let found =
+            site.tables.query("SELECT zip, event FROM listing_events ORDER BY day, zip, ordinal");
         assert_eq!(found, events, "{command}");
     }
 }
@@ -143,13 +144,18 @@ fn undated_records_are_rejected_and_the_others_are_imported() {
 #[test]
 fn a_mapping_keeps_the_times_of_deletes_and_of_envelopes() {
     let site = Site::new();
-    site.write_text("m.toml", "id_prefix = 'x-'\nenvelope = '/data'\ndeletes = { '/action' = 'gone' }");
-    let rows = [("listed", 1), ("gone", 5)].map(|(action, day)| {
-        format!("A,98101,Active,500000,{action},{}\n", site.time(day))
-    });
+    site.write_text(
+        "m.toml",
+        "id_prefix = 'x-'\nenvelope = '/data'\ndeletes = { '/action' = 'gone' }",
+    );
+    let rows = [("listed", 1), ("gone", 5)]
+        .map(|(action, day)| format!("A,98101,Active,500000,{action},{}\n", site.time(day)));
     let header = "ListingKey,PostalCode,StandardStatus,ListPrice,action,ModificationTimestamp";
     site.write_text("a.csv", &format!("{header}\n{}", rows.concat()));
-    site.write("b.ndjson", &[json!({"sent": site.start + DAY_MS * 3, "data": home("A", "98101", 490_000)})]);
+    site.write(
+        "b.ndjson",
+        &[json!({"sent": site.start + DAY_MS * 3, "data": home("A", "98101", 490_000)})],
+    );
     site.report("import-versions a.csv b.ndjson --mapping m.toml");
     let query = format!(
         "SELECT id, op, (epoch_ms(effective_at) - {}) // {DAY_MS} FROM listing_changes ORDER BY revision",
@@ -238,6 +244,10 @@ fn the_staged_parts_of_level_1_are_merged() {
     succeeded(&tar.output().unwrap());
     assert_eq!(site.report("import-versions a.ndjson b.ndjson --part 2/2")["is_complete"], true);
     // The delete is kept from an earlier archive, the first upsert is staged, and the second is new.
-    let rows = json!([["98103", "upsert", 500_000], ["98103", "upsert", 480_000], ["98103", "delete", null]]);
+    let rows = json!([
+        ["98103", "upsert", 500_000],
+        ["98103", "upsert", 480_000],
+        ["98103", "delete", null]
+    ]);
     assert_eq!(site.tables.query(ROWS), rows);
 }
