@@ -25,7 +25,7 @@ RUN = {
     "run-comps.md": [1],
     "sinks.md": [0],
     "listings.md": [0],
-    "import-history.md": [0],
+    "import-history.md": [0, 1],
     "scale.md": [0, 1],
     "reference/strategies.md": [0],
 }

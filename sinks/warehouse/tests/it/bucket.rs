@@ -60,3 +60,33 @@ async fn a_profile_supplies_credentials_and_a_bucket_in_another_region_is_found(
     succeeded(&proxy.output().expect("Python runs"));
     assert_eq!(warehouse.verify(), json!({"listings": 1, "missing": 0, "outdated": 0, "gone": 0}));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_archive_is_imported_from_a_bucket_into_a_bucket() {
+    const UPLOAD: &str = "import boto3, gzip, sys\n\
+        for key, line in zip(sys.argv[1::2], sys.argv[2::2]):\n \
+        boto3.client('s3').put_object(Bucket='lake', Key=key, Body=gzip.compress(line.encode()))";
+    let (_server, env) = s3::start("lake").await;
+    let upsert = |day: u64, price: u32| {
+        let listing = json!({"ListingKey": "A", "PostalCode": "98103", "ListPrice": price});
+        json!({"op": "upsert", "sent": day * 86_400_000, "listing": listing}).to_string()
+    };
+    let objects = [
+        ["old/2024/a b.gz", &upsert(20_000, 500_000)],
+        ["old/2024/_SUCCESS", "not a listing"],
+        ["old/2025/c.gz", &upsert(20_100, 490_000)],
+        ["older.gz", &upsert(19_000, 510_000)],
+    ];
+    let mut upload = python();
+    upload.args(["-c", UPLOAD]).args(objects.as_flattened()).envs(env.clone());
+    succeeded(&upload.output().expect("Python runs"));
+    let warehouse =
+        Warehouse { dir: "s3://lake/tables".into(), router: String::new(), env: env.to_vec() };
+    let import = |part| {
+        warehouse.act(&["import-versions", "s3://lake/old", "s3://lake/older.gz", "--part", part])
+    };
+    assert_eq!(import("2/2")["missing_parts"], json!([1]));
+    let last = import("1/2");
+    assert_eq!([&last["files"], &last["rows"]], [2, 3]);
+    assert_eq!(warehouse.run("status")["unfinished_imports"], json!([]));
+}
