@@ -52,6 +52,23 @@ struct LastCheckpoint {
     size: usize,
 }
 
+/// The first line of Platbook's commits.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Head<I> {
+    commit_info: Counted<I>,
+}
+
+/// The provenance of a commit, which can have any fields, with the number of its lines. A file that
+/// is cut at the end of a line is valid otherwise.
+#[derive(Serialize, Deserialize)]
+struct Counted<I> {
+    #[serde(flatten)]
+    info: I,
+    #[serde(rename = "platbookActions")]
+    actions: usize,
+}
+
 impl Log {
     /// Creates a handle to the log of the table at `table`.
     ///
@@ -85,8 +102,10 @@ impl Log {
         actions: &[Action],
     ) -> Result<Outcome, LogError> {
         let path = self.commit_path(version);
-        let mut lines = Vec::new();
-        for action in std::iter::once(&Action::CommitInfo(info.clone())).chain(actions) {
+        let head = Head { commit_info: Counted { info, actions: actions.len() + 1 } };
+        let mut lines = serde_json::to_vec(&head).map_err(|error| malformed(&path, error))?;
+        lines.push(b'\n');
+        for action in actions {
             let written = serde_json::to_writer(&mut lines, action);
             written.map_err(|error| malformed(&path, error))?;
             lines.push(b'\n');
@@ -338,11 +357,20 @@ impl Log {
     async fn actions(&self, path: &Path) -> Result<Vec<Action>, LogError> {
         let text = self.read(path).await?;
         let lines = text.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
+        let first = lines.clone().next().ok_or_else(|| malformed(path, "the commit is empty"))?;
         let actions: Result<Vec<Action>, _> = lines.map(serde_json::from_slice).collect();
-        match actions {
-            Ok(actions) if actions.is_empty() => Err(malformed(path, "the commit is empty")),
-            actions => actions.map_err(|error| malformed(path, error)),
+        let actions = actions.map_err(|error| malformed(path, error))?;
+        // Earlier releases and other engines write no count.
+        let head = serde_json::from_slice::<Head<CommitInfo>>(first);
+        let expected = head.map_or(0, |head| head.commit_info.actions);
+        if actions.len() < expected {
+            let found = actions.len();
+            let reason = format!(
+                "the commit is truncated: it has {found} of its {expected} actions; restore the file"
+            );
+            return Err(malformed(path, reason));
         }
+        Ok(actions)
     }
 
     async fn read(&self, path: &Path) -> Result<Bytes, StorageError> {

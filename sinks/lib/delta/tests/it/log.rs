@@ -218,6 +218,26 @@ async fn a_corrupt_log_never_yields_a_partial_table() {
 }
 
 #[tokio::test]
+async fn a_commit_that_is_cut_at_any_byte_is_refused() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut table = Table::create(dir.path()).await;
+    let files = [0, 5].map(|first| Action::Add(table.write("2026-12", first..first + 5)));
+    table.commit(&files).await;
+    let path = dir.path().join("_delta_log/00000000000000000001.json");
+    let whole = std::fs::read_to_string(&path).expect("was written");
+    assert!(whole.lines().next().expect("a line").ends_with(r#","platbookActions":3}}"#));
+    for length in 0..whole.trim_end().len() {
+        std::fs::write(&path, &whole[..length]).expect("is written");
+        let error = table.log.snapshot().await.expect_err("a file is missing").to_string();
+        assert!(!whole[..length].ends_with('\n') || error.contains("is truncated"), "{error}");
+    }
+
+    // Earlier releases wrote no count.
+    std::fs::write(&path, whole.replace(r#","platbookActions":3"#, "")).expect("is written");
+    assert_eq!(table.log.snapshot().await.expect("is read").expect("a table").files.len(), 2);
+}
+
+#[tokio::test]
 async fn a_table_with_unsupported_features_is_refused() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut table = Table::create(dir.path()).await;
