@@ -73,6 +73,10 @@ pub(crate) enum Reason {
     State,
     /// A deletion that was inferred because a snapshot lacked the listing.
     Resync,
+    /// A `State` with which a replacing cluster contradicts the tables. It can be a step back.
+    RestoredState,
+    /// A `Resync` of a listing that a restored cluster lacks.
+    RestoredResync,
     /// A row of an imported snapshot or archive.
     Import,
     /// A change that the store never made, because its message arrived after a newer one.
@@ -84,8 +88,8 @@ impl Reason {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Reason::Feed => "feed",
-            Reason::State => "state",
-            Reason::Resync => "resync",
+            Reason::State | Reason::RestoredState => "state",
+            Reason::Resync | Reason::RestoredResync => "resync",
             Reason::Import => "import",
             Reason::Late => "late",
         }
@@ -165,7 +169,7 @@ impl<'a> Row<'a> {
     pub(crate) fn month(&self, now: Month) -> Month {
         match self.reason {
             Reason::Feed | Reason::Import | Reason::Late => Month::of(self.changed_at),
-            Reason::State | Reason::Resync => now,
+            Reason::State | Reason::Resync | Reason::RestoredState | Reason::RestoredResync => now,
         }
     }
 
@@ -238,7 +242,9 @@ pub(crate) fn batch(
         interpreter.append(body, row.effective_at.unwrap_or(row.changed_at), &mut builder);
         builder.push(Value::Text(interpreter.model()));
         builder.push(row.effective_at.map_or(Value::Null, |at| Value::Time(at.0)));
-        builder.push(Value::text(row.origin.map(origin::encode).as_deref()));
+        let is_restored = matches!(row.reason, Reason::RestoredState | Reason::RestoredResync);
+        let message = row.origin.map(origin::encode);
+        builder.push(Value::text(message.as_deref().or(is_restored.then_some(origin::RESTORED))));
         bodies.append_option(body);
     }
     let mut arrays = builder.finish()?.columns().to_vec();

@@ -11,6 +11,8 @@ use platbook_protocol::token::{Position, Token};
 use platbook_protocol::{ShardId, Slot, SlotRange};
 
 use crate::changes::Row;
+use crate::gaps::Extent;
+use crate::origin::effective_at;
 use crate::position::TablePosition;
 use crate::progress::{self, Progress};
 use crate::resync::{Baseline, Verdict};
@@ -36,6 +38,10 @@ pub(crate) struct Connection {
     received: BTreeMap<u32, Progress>,
     /// The shards whose snapshot is not older than the table.
     current: BTreeSet<u32>,
+    /// The shards that send their first snapshot since the cluster has replaced another.
+    pub(crate) replacing: BTreeSet<u32>,
+    /// Where and when the uncommitted gaps of each shard lie.
+    pub(crate) extents: BTreeMap<u32, Extent>,
     /// Nothing is committed until these are complete, because a snapshot that was resumed halfway
     /// could not tell which listings its first half contained.
     pub(crate) resyncs: BTreeMap<u32, Resync>,
@@ -56,6 +62,8 @@ impl Connection {
             committed: table.progress.clone(),
             received: BTreeMap::new(),
             current: BTreeSet::new(),
+            replacing: BTreeSet::new(),
+            extents: BTreeMap::new(),
             resyncs: BTreeMap::new(),
             has_expired: false,
         };
@@ -74,6 +82,16 @@ impl Connection {
                     replaces_changes = true;
                 }
             }
+            // A shard that is split off later continues its parent. A first snapshot that is
+            // resumed has already recorded its gap.
+            let is_first = (table.is_unknown(shard)
+                && (topology.split_at(shard).is_none() || table.progress.is_empty()))
+                || progress.gaps.first() == Some(&(1, seq));
+            if table.cluster_number > 1 && is_first && matches!(position, Position::State { .. }) {
+                connection.replacing.insert(shard);
+            }
+            let slots = topology.shards.get(&shard).map(|shard| shard.slots);
+            connection.extents.insert(shard, Extent { slots, doubted_from: None });
             if progress.seq <= Some(seq) {
                 connection.current.insert(shard);
             }
@@ -95,13 +113,20 @@ impl Connection {
             }
             if late.report.is_uncertain {
                 progress.doubt(late.seq.0);
+                let sent = late.report.late.map(|message| effective_at(message.sent, late.at));
+                let from = &mut self.extents.entry(late.shard.0).or_default().doubted_from;
+                *from = from.iter().copied().chain(sent).min();
             }
             return Verdict::Write;
         }
         let Event::Change(change) = event else { return Verdict::Skip };
         let row = Row::of(change);
         if change.is_state {
-            return baseline.judge(&row, self.current.contains(&change.shard.0));
+            let is_current = self.current.contains(&change.shard.0);
+            if self.replacing.contains(&change.shard.0) {
+                return baseline.judge_restored(&row, is_current);
+            }
+            return baseline.judge(&row, is_current);
         }
         baseline.observe_change(&row);
         let progress = self.received.entry(change.shard.0).or_default();
@@ -172,6 +197,7 @@ impl Connection {
 
     pub(crate) fn mark_committed(&mut self) {
         self.committed = self.received.clone();
+        self.extents.values_mut().for_each(|extent| extent.doubted_from = None);
     }
 }
 

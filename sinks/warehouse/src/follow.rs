@@ -232,7 +232,7 @@ impl Warehouse {
                     // An earlier release switched without asking. Once an empty cluster is
                     // admitted, nothing may wait for its listings: the feed waits for this process.
                     let own = cluster.to_string();
-                    let state = self.succession.admit(&self.table, &own, cluster).await?;
+                    let (state, _) = self.succession.admit(&self.table, &own, cluster).await?;
                     if state != RestoreState::Empty {
                         self.monitor.record_gap(Gap::ClusterReplaced);
                     }
@@ -248,9 +248,9 @@ impl Warehouse {
                      give all members the same --router"
                 )));
             }
-            self.succession.admit(&self.table, &other, cluster).await?;
+            let (_, is_restored) = self.succession.admit(&self.table, &other, cluster).await?;
             let at = self.table.clock().wall().0;
-            let replacement = Replacement { cluster: cluster.to_string(), at };
+            let replacement = Replacement { cluster: cluster.to_string(), at, is_restored };
             let actions = [progress::replace_cluster(table, &replacement)];
             let is_unchanged = |table: &Snapshot| cluster_number(table) == number;
             let committed = self.table.commit("SET CLUSTER", &actions, is_unchanged).await;

@@ -9,6 +9,7 @@ use crate::column::{Column, Kind};
 pub use crate::cutover::imports_assumed_until;
 use crate::derive::Watermark;
 use crate::error::WarehouseError;
+pub use crate::gaps::{Gap, gaps};
 pub use crate::late::{Span, unplaced_periods};
 use crate::lookup::{self, Locator};
 use crate::month::Month;

@@ -32,6 +32,7 @@ mod fixtures;
 pub mod fold;
 pub mod follow;
 pub mod forget;
+mod gaps;
 pub mod history;
 pub mod housekeeping;
 pub mod import;

@@ -7,6 +7,9 @@ use platbook_protocol::{TimeMs, codec};
 
 /// The first byte of an encoded origin.
 const FORMAT: u8 = 1;
+/// The origin of a row with which the first snapshot of a replacing cluster contradicts the tables.
+/// It is the format number 128 alone, so earlier releases read it as no origin.
+pub(crate) const RESTORED: &str = "gA";
 /// A message that claims to be older than three years has a wrong send time, such as a number of
 /// seconds. Believing it would create statistics for every day since 1970.
 const DELAY_MS_MAX: u64 = 1_096 * 24 * 60 * 60 * 1_000;
@@ -29,6 +32,11 @@ pub(crate) fn decode(text: &str) -> Option<Origin> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_origin_of_a_restored_row_is_stable_and_names_no_message() {
+        assert_eq!((RESTORED, decode(RESTORED)), (&*STANDARD_NO_PAD.encode([128]), None));
+    }
 
     #[test]
     fn a_send_time_in_the_future_or_in_1970_is_replaced_by_the_arrival() {

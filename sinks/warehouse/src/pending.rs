@@ -6,7 +6,7 @@ use platbook_client::changes::Event;
 use platbook_client::group::Batch;
 use platbook_protocol::{Slot, SlotRange, TimeMs};
 
-use crate::changes::{Row, encode};
+use crate::changes::{Reason, Row, encode};
 use crate::error::WarehouseError;
 use crate::file::Encoded;
 use crate::late::Report;
@@ -23,7 +23,7 @@ pub(crate) const ROW_BYTES: usize = 256;
 pub(crate) struct Pending {
     /// Each batch, with one verdict per event.
     batches: Vec<(Batch, Vec<Verdict>)>,
-    deletions: Vec<Deletion>,
+    deletions: Vec<(Deletion, Reason)>,
     bytes: usize,
 }
 
@@ -58,9 +58,9 @@ impl Pending {
         reports.collect()
     }
 
-    pub(crate) fn add_deletion(&mut self, deletion: Deletion) {
+    pub(crate) fn add_deletion(&mut self, deletion: Deletion, reason: Reason) {
         self.bytes += ROW_BYTES;
-        self.deletions.push(deletion);
+        self.deletions.push((deletion, reason));
     }
 
     /// Encodes one file for each month and range that has rows.
@@ -75,19 +75,22 @@ impl Pending {
             (row.month(current), layout.range_of(Slot::of(row.zip.as_bytes())).first)
         };
         let mut files: BTreeMap<(Month, Slot), Vec<Row<'_>>> = BTreeMap::new();
-        for row in self.deletions.iter().map(|deletion| deletion.row(now)) {
+        for (deletion, reason) in &self.deletions {
+            let row = Row { reason: *reason, ..deletion.row(now) };
             files.entry(place(&row)).or_default().push(row);
         }
         for (batch, verdicts) in &self.batches {
             for (event, verdict) in batch.events().iter().zip(verdicts) {
                 let Event::Change(change) = event else { continue };
-                let row = match *verdict {
+                let mut row = Row::of(change);
+                match *verdict {
                     Verdict::Skip => continue,
-                    Verdict::Write => Row::of(change),
-                    Verdict::WriteAs(revision) => {
-                        Row { revision, changed_at: now, ..Row::of(change) }
-                    }
-                };
+                    Verdict::Write | Verdict::WriteAs(_) => {}
+                    Verdict::Restore(_) => row.reason = Reason::RestoredState,
+                }
+                if let Verdict::WriteAs(revision) | Verdict::Restore(Some(revision)) = *verdict {
+                    row = Row { revision, changed_at: now, ..row };
+                }
                 files.entry(place(&row)).or_default().push(row);
             }
         }

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use platbook_client::Token;
 use platbook_delta::action::{Action, Domain, Transaction};
 use platbook_delta::snapshot::Snapshot;
+use platbook_protocol::TimeMs;
 use serde::{Deserialize, Serialize};
 
 /// Transaction key for a shard's last sequence number.
@@ -46,6 +47,9 @@ pub(crate) struct Replacement {
     pub(crate) cluster: String,
     /// When the new cluster was detected, in milliseconds since 1970.
     pub(crate) at: u64,
+    /// Whether it was restored or recovered from the previous one, and so lacks only recent writes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_restored: bool,
 }
 
 /// Returns the number of the cluster that the table follows: 1, plus 1 for each replacement.
@@ -66,7 +70,7 @@ pub(crate) fn replace_cluster(table: &Snapshot, replacement: &Replacement) -> Ac
     domain(format!("{CLUSTER}{}", cluster_number(table) + 1), text)
 }
 
-fn prefix(cluster: usize) -> String {
+pub(crate) fn prefix(cluster: usize) -> String {
     if cluster == 1 { "platbook.".to_string() } else { format!("platbook.{cluster}.") }
 }
 
@@ -98,6 +102,12 @@ pub fn of_cluster(table: &Snapshot, cluster: usize) -> BTreeMap<u32, Progress> {
         }
     }
     shards
+}
+
+/// Returns when the position in a shard of the current cluster was last committed.
+pub(crate) fn committed_at(table: &Snapshot, shard: u32) -> Option<TimeMs> {
+    let name = format!("{}{SEQ}{shard}", prefix(cluster_number(table)));
+    table.transactions.get(&name)?.last_updated?.try_into().ok().map(TimeMs)
 }
 
 /// Returns each member's domain name, last commit time and resume token.
@@ -234,7 +244,10 @@ mod tests {
         let at = |seq| [(1, Progress { seq: Some(seq), state_events: 2, gaps: vec![(1, 3)] })];
         let old = actions(&table, "a", &"old".into(), &at(900).into(), 1);
         commit(&mut table, old);
-        let switch = replace_cluster(&table, &Replacement { cluster: "2a-1".into(), at: 2 });
+        let switch = replace_cluster(
+            &table,
+            &Replacement { cluster: "2a-1".into(), at: 2, is_restored: false },
+        );
         commit(&mut table, vec![switch]);
         assert!(of_shards(&table).is_empty() && tokens(&table).is_empty());
         let new = actions(&table, "a", &"new".into(), &at(7).into(), 3);

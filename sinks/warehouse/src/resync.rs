@@ -53,6 +53,9 @@ pub(crate) enum Verdict {
     Write,
     /// Write it under this revision, to supersede a later version that the store does not have.
     WriteAs(u64),
+    /// Write it under this revision, if any, as a version with which a replacing cluster
+    /// contradicts the table.
+    Restore(Option<u64>),
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -63,6 +66,15 @@ struct Entry {
     received: u64,
     slot: u16,
     is_live: bool,
+}
+
+impl Entry {
+    fn equals(&self, row: &Row<'_>) -> bool {
+        match row.op {
+            Op::Upsert(body) => self.is_live && self.digest == digest(body),
+            Op::Delete | Op::MovedTo(_) => !self.is_live,
+        }
+    }
 }
 
 /// The table's latest version of each listing in some slots.
@@ -153,11 +165,19 @@ impl Baseline {
         if entry.revision < row.revision {
             return Verdict::Write;
         }
-        let is_equal = match row.op {
-            Op::Upsert(body) => entry.is_live && entry.digest == digest(body),
-            Op::Delete | Op::MovedTo(_) => !entry.is_live,
-        };
-        if is_equal || !is_current { Verdict::Skip } else { Verdict::WriteAs(entry.revision + 1) }
+        let is_known = entry.equals(row) || !is_current;
+        if is_known { Verdict::Skip } else { Verdict::WriteAs(entry.revision + 1) }
+    }
+
+    /// Like [`Baseline::judge`], for the first snapshot of a cluster that has replaced another.
+    pub(crate) fn judge_restored(&mut self, row: &Row<'_>, is_current: bool) -> Verdict {
+        let entry = self.entries.get(&key(row.zip, row.id));
+        let differs = entry.is_some_and(|entry| !entry.equals(row));
+        match self.judge(row, is_current) {
+            Verdict::Write if differs => Verdict::Restore(None),
+            Verdict::WriteAs(revision) => Verdict::Restore(Some(revision)),
+            verdict => verdict,
+        }
     }
 
     /// Returns `true`, once per listing, if `row` is live but was not delivered on this connection.
@@ -206,6 +226,18 @@ mod tests {
         // A new connection starts again from the committed rows.
         baseline.load(&table, SlotRange::partition(1)).await.unwrap();
         assert_eq!(baseline.judge(&state("uncommitted", 6), true), Verdict::Write);
+    }
+
+    #[tokio::test]
+    async fn only_the_rows_with_which_a_new_cluster_contradicts_the_table_are_marked() {
+        let (_, mut baseline) = baseline(&["same", "other", "rewound"]).await;
+        let other = |id, ms| Row { op: Op::Upsert(b"[]"), ..state(id, ms) };
+        let rows = [state("same", 9), other("new", 9), other("other", 9), other("rewound", 3)];
+        let next = Some(state("rewound", 5).revision + 1);
+        assert_eq!(
+            rows.map(|row| baseline.judge_restored(&row, true)),
+            [Verdict::Write, Verdict::Write, Verdict::Restore(None), Verdict::Restore(next)]
+        );
     }
 
     #[tokio::test]

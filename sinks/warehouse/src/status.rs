@@ -1,5 +1,7 @@
 //! `platbook warehouse status`: reports size, age, progress and gaps.
 
+use std::collections::BTreeSet;
+
 use platbook_program::output::{self, Format, OutputArgs};
 use platbook_program::table::{self as screen, number, text};
 use platbook_protocol::TimeMs;
@@ -9,6 +11,7 @@ use serde_json::json;
 
 use crate::compact::rows_of;
 use crate::derive::STATE_TABLE;
+use crate::gaps::{Gap, gaps};
 use crate::lookup::Freshness;
 use crate::progress::{self, Replacement};
 use crate::ranges::{self, Layout};
@@ -33,6 +36,8 @@ struct Status {
     #[serde(flatten)]
     changes: TableStatus,
     shards: Vec<ShardStatus>,
+    /// The gaps of all clusters.
+    gaps: Vec<GapStatus>,
     cluster_replacements: Vec<Replacement>,
     ranges: usize,
     overwritten_before: Option<u64>,
@@ -69,6 +74,27 @@ struct ShardStatus {
     /// A string, because JSON numbers lose the precision of 64 bits.
     seq: Option<String>,
     gaps: Vec<(u64, u64)>,
+}
+
+#[derive(Serialize)]
+struct GapStatus {
+    cluster: usize,
+    shard: u32,
+    first: u64,
+    last: u64,
+    /// Both in milliseconds since 1970.
+    missing_from: Option<u64>,
+    missing_until: Option<u64>,
+    #[serde(skip)]
+    period: String,
+}
+
+impl GapStatus {
+    fn of(gap: &Gap) -> GapStatus {
+        let Gap { cluster, shard, first, last, .. } = *gap;
+        let [missing_from, missing_until] = [gap.from, gap.until].map(|time| Some(time?.0));
+        GapStatus { cluster, shard, first, last, missing_from, missing_until, period: gap.period() }
+    }
 }
 
 /// Prints the status.
@@ -108,6 +134,7 @@ async fn read(location: &Location) -> anyhow::Result<Status> {
             committed_seconds_ago: newest.map(|newest| age(newest as u64)),
         },
         shards: shards.collect(),
+        gaps: gaps(&table).iter().map(GapStatus::of).collect(),
         cluster_replacements: progress::replacements(snapshot),
         ranges: Layout::of(&table).divide(ranges::ALL).len(),
         overwritten_before: audit::last_loss(snapshot),
@@ -166,12 +193,16 @@ fn print(status: &Status) -> anyhow::Result<()> {
     if let Some(version) = status.overwritten_before {
         output::line(&audit::describe(version))?;
     }
-    for Replacement { cluster, at } in &status.cluster_replacements {
+    for Replacement { cluster, at, .. } in &status.cluster_replacements {
         let at = jiff::Timestamp::from_millisecond(at.cast_signed())?;
         output::line(&format!("{at}: switched to cluster {cluster}"))?;
     }
     for ShardStatus { shard, gaps, .. } in status.shards.iter().filter(|it| !it.gaps.is_empty()) {
         output::line(&format!("shard {shard}: missed changes {}", json!(gaps)))?;
+    }
+    let periods: BTreeSet<&str> = status.gaps.iter().map(|gap| gap.period.as_str()).collect();
+    for period in periods {
+        output::line(&format!("the history is incomplete {period}"))?;
     }
     Ok(())
 }

@@ -69,14 +69,14 @@ impl Succession {
         Succession { client, accepted, metrics, refusal: None }
     }
 
-    /// Returns the state of `cluster` if it may succeed the cluster `previous`. A refusal is a
-    /// transient error, because a restore or a load ends it.
+    /// If `cluster` may succeed the cluster `previous`, returns its state and whether it was restored
+    /// or recovered. A refusal is a transient error, because a restore or a load ends it.
     pub(crate) async fn admit(
         &mut self,
         table: &Table,
         previous: &str,
         cluster: ClusterIdentity,
-    ) -> Result<RestoreState, SinkError> {
+    ) -> Result<(RestoreState, bool), SinkError> {
         let (state, is_restored) = match self.client.admin().restore_status().await {
             Ok(status) => (status.state, status.token.is_some()),
             Err(error) if is_unsupported(&error) => (RestoreState::Serving, false),
@@ -91,11 +91,11 @@ impl Succession {
             RestoreState::Serving => is_restored || is_same_lineage(previous, &identity),
         };
         if is_heir || self.accepted.as_deref() == Some(id) {
-            return Ok(state);
+            return Ok((state, is_heir));
         }
         self.compare(table, cluster).await.map_err(SinkError::Transient)?;
         let Some(Refusal { loss: Loss { live, missing }, .. }) = self.refusal else {
-            return Ok(state);
+            return Ok((state, false));
         };
         self.metrics.held_back.set(1);
         Err(SinkError::Transient(anyhow!(

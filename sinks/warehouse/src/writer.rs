@@ -14,14 +14,16 @@ use platbook_client::changes::Event;
 use platbook_client::group::Batch;
 use platbook_delta::action::{Action, Add};
 use platbook_delta::snapshot::Snapshot;
+use platbook_protocol::TimeMs;
 use platbook_runtime::{Gap, Monitor};
 use platbook_storage::internal::Forgotten;
 use tokio_util::sync::CancellationToken;
 
-use crate::changes::Row;
+use crate::changes::{Reason, Row};
 use crate::connection::Connection;
 use crate::error::WarehouseError;
 use crate::forget::is_forgotten;
+use crate::gaps;
 use crate::late::{Ledger, Report};
 use crate::listing::Interpreter;
 use crate::pending::Pending;
@@ -205,18 +207,23 @@ impl Writer {
         if self.baseline.unconfirmed_slots().is_empty() {
             return Ok(());
         }
+        let replacement = progress::replacements(self.table.snapshot()).pop();
+        let is_restored = replacement.is_some_and(|replacement| replacement.is_restored);
         // The baseline keeps only hashes, so the ids are read from the table again.
         for file in self.baseline.files() {
             file.visit(|row| {
                 if let Some(position) = connection.resync_of(row.zip)
                     && self.baseline.take_missing(&row)
                 {
-                    self.pending.add_deletion(Deletion {
+                    let is_lost = is_restored && connection.replacing.contains(&position.0);
+                    let reason = if is_lost { Reason::RestoredResync } else { Reason::Resync };
+                    let deletion = Deletion {
                         position: Some(position),
                         zip: row.zip.to_string(),
                         id: row.id.to_string(),
                         revision: row.revision,
-                    });
+                    };
+                    self.pending.add_deletion(deletion, reason);
                 }
             })
             .await?;
@@ -246,6 +253,15 @@ impl Writer {
         let mut actions: Vec<Action> = self.files.drain(..).map(Action::Add).collect();
         let member = &self.source.member;
         actions.extend(progress::actions(self.table.snapshot(), member, token, &shards, now));
+        if gaps::has_undated(self.table.snapshot(), &shards) {
+            let caught_up_at = Ledger::cached(&mut self.ledger, &self.table).await?.caught_up_at();
+            for (shard, progress) in shards.iter().filter(|(_, it)| !it.gaps.is_empty()) {
+                let extent = connection.extents.get(shard).copied().unwrap_or_default();
+                let table = self.table.snapshot();
+                let missed = &progress.gaps;
+                actions.push(gaps::date(table, *shard, missed, extent, caught_up_at, TimeMs(now)));
+            }
+        }
         let is_owner = |table: &Snapshot| {
             cluster_number(table) == self.cluster_number && connection.may_commit(table)
         };

@@ -1,6 +1,6 @@
 //! Replays the listings of a slice whose history cannot simply be continued.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use arrow_array::{ArrayRef, RecordBatch};
@@ -121,6 +121,7 @@ fn replay(
 ) -> Result<Corrections, WarehouseError> {
     let mut steps = Steps::default();
     let mut lives = Vec::new();
+    let mut astray = BTreeSet::new();
     let mut months: BTreeMap<Month, Keys> = BTreeMap::new();
     let mut corrected = BTreeMap::new();
     let mut departed = Keys::default();
@@ -129,6 +130,7 @@ fn replay(
         let record = &triage.seeds[id];
         let history = late::join(&mut facts, record);
         let start = steps.places.len();
+        astray.extend(history.astray.iter().map(|step| start + step));
         history.steps.iter().for_each(|step| steps.push(step, &facts[step.row]));
         let times = |is_wanted: &dyn Fn(&Fact<'_>) -> bool| {
             let rows = facts.iter().filter(|it| is_wanted(it)).map(|it| it.at);
@@ -139,9 +141,8 @@ fn replay(
             let own = facts.iter().filter(|fact| fact.zip == zip);
             let Some(revision) = own.clone().map(|fact| fact.revision).max() else { continue };
             let is_move = |action: Action<'_>| matches!(action, Action::MovedTo(_));
-            if history.steps.iter().any(|step| step.zip == zip && is_move(step.action))
-                && !own.clone().any(|fact| is_move(fact.action))
-            {
+            let has_left = history.steps.windows(2).any(|it| it[0].zip == zip && it[1].zip != zip);
+            if has_left && !own.clone().any(|fact| is_move(fact.action)) {
                 departed.insert(zip, id);
             }
             if history.is_corrected {
@@ -175,7 +176,7 @@ fn replay(
     }
     Ok(Corrections {
         listings: Arc::new(triage.replayed),
-        lives: Lives { steps: steps.finish(stored, schema)?, lives },
+        lives: Lives { steps: steps.finish(stored, schema)?, astray, lives },
         months: months.into_iter().map(|(month, keys)| (month, Arc::new(keys))).collect(),
         summary: summary.finish()?,
         departed: Arc::new(departed),

@@ -130,14 +130,14 @@ fn changes(month: Month, batch: &RecordBatch) -> impl Iterator<Item = Change<'_>
     })
 }
 
-/// Applies `rows` to the `stored` index of a ZIP range. Returns the new index, and a record for
-/// each listing that has left its ZIP for the first time. `since` is the time of the previous
-/// round.
+/// Applies `rows` to the `stored` index of a ZIP range. Returns the new index, a record for each
+/// listing that has left its ZIP for the first time, and one for each that has been deleted. `since`
+/// is the time of the previous round.
 pub(super) fn update(
     stored: &[RecordBatch],
     rows: &Rows,
     since: Option<TimeMs>,
-) -> Result<[RecordBatch; 2], WarehouseError> {
+) -> Result<[RecordBatch; 3], WarehouseError> {
     let mut listings: BTreeMap<(&str, &str), Vec<Change<'_>>> = BTreeMap::new();
     for (month, batches) in rows {
         for change in batches.iter().flat_map(|batch| changes(*month, batch)) {
@@ -146,6 +146,7 @@ pub(super) fn update(
     }
     let mut index = StateBuilder::default();
     let mut departures = StateBuilder::default();
+    let mut deletions = StateBuilder::default();
     let mut stored = records(stored).peekable();
     for (key, mut changes) in listings {
         while let Some((zip, id, value)) = stored.next_if(|(zip, id, _)| (*zip, *id) < key) {
@@ -168,7 +169,10 @@ pub(super) fn update(
         if entry.has_moved && !had_moved {
             departures.push_encoded(key.0, key.1, &[]);
         }
+        if changes.iter().any(|change| !change.row.is_live && !change.is_move) {
+            deletions.push_encoded(key.0, key.1, &[]);
+        }
     }
     stored.for_each(|(zip, id, value)| index.push_encoded(zip, id, value));
-    Ok([index.finish()?, departures.finish()?])
+    Ok([index.finish()?, departures.finish()?, deletions.finish()?])
 }

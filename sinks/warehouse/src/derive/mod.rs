@@ -36,6 +36,7 @@ mod moves;
 mod partition;
 mod plan;
 mod recall;
+mod returns;
 mod round;
 mod settling;
 mod slice;

@@ -2,6 +2,8 @@
 //!
 //! Only the old ZIP has a row that mentions a move, and the new one may belong to another range.
 //! A round therefore writes a record for both, and again whenever such a listing has new rows.
+//!
+//! A listing that a restore has contradicted gets a record too, which has all its rows replayed.
 
 use std::collections::HashSet;
 
@@ -11,15 +13,16 @@ use platbook_program::spill::PARTITIONS;
 use platbook_protocol::SlotRange;
 
 use super::imported::Search;
-use super::{Input, fetch};
+use super::{Input, fetch, returns};
+use crate::changes::ORIGIN;
 use crate::column::{Column, Kind};
 use crate::error::WarehouseError;
 use crate::keys::Keys;
 use crate::late::{Ledger, Records};
 use crate::ranges::{Layout, has_zip};
-use crate::scan;
 use crate::stored::key;
 use crate::table::Table;
+use crate::{origin, progress, scan};
 
 /// The number of listings at which their records are committed.
 const BATCH_LISTINGS: usize = 100_000;
@@ -50,19 +53,26 @@ pub(super) async fn link(
             linked.extend((one.zips.len() > 1).then(|| key(zip, id)))
         })
         .await?;
-    let columns = ["zip", "id", "moved_to"].map(|name| Column::new(name, Kind::Text));
+    let names = ["zip", "id", "moved_to"];
+    let is_replaced = progress::cluster_number(changes.snapshot()) > 1;
+    let columns = names.into_iter().chain(is_replaced.then_some(ORIGIN));
+    let columns: Vec<Column> = columns.map(|name| Column::new(name, Kind::Text)).collect();
     let mut records = Records::new();
     for (_, file) in files {
         let batches = scan::rows(changes, file, &columns, None, scan::ROWS).await?;
         let mut batches = std::pin::pin!(batches);
         while let Some(batch) = batches.try_next().await? {
-            let [zips, ids, targets] = columns.map(|one| batch[one.name].as_string::<i32>());
+            let [zips, ids, targets] = names.map(|name| batch[name].as_string::<i32>());
+            let origins = batch.column_by_name(ORIGIN).map(|column| column.as_string::<i32>());
             for (row, target) in targets.iter().enumerate() {
                 let zip = zips.value(row);
                 let id = ids.value(row);
-                if (target.is_some() && has_zip(range, zip)) || linked.contains(&key(zip, id)) {
-                    let zips = target.into_iter().chain([zip]).map(str::to_string);
-                    records.entry(id.to_string()).or_default().zips.extend(zips);
+                let is_restored = origins.is_some_and(|all| all.value(row) == origin::RESTORED);
+                let is_found = (target.is_some() || is_restored) && has_zip(range, zip);
+                if is_found || linked.contains(&key(zip, id)) {
+                    let record = records.entry(id.to_string()).or_default();
+                    record.zips.extend(target.into_iter().chain([zip]).map(str::to_string));
+                    record.through = record.through.max(is_restored.then_some(u64::MAX));
                 }
             }
         }
@@ -70,7 +80,12 @@ pub(super) async fn link(
             links.commit(changes, ledger, range, std::mem::take(&mut records)).await?;
         }
     }
-    if let Some(search) = Search::start(changes, range, files).await? {
+    let returned = returns::find(changes, range, files).await?;
+    let search = Search::start(changes, range, files, returned.is_none()).await?;
+    for (id, record) in returned.into_iter().flatten() {
+        records.entry(id).or_default().merge(record);
+    }
+    if let Some(search) = search {
         for partition in 0..PARTITIONS {
             for (id, record) in search.moved(partition).map_err(WarehouseError::Temporary)? {
                 records.entry(id).or_default().merge(record);

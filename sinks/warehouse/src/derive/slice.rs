@@ -89,9 +89,10 @@ pub(super) async fn apply_index(
         return Ok(());
     }
     let since = period.since;
-    let [index, departures] =
+    let [index, departures, deletions] =
         spawn_blocking(move || index::update(&stored, &rows, since)).await??;
     store(catalog, Role::Index, listings_month(), zips, settling.index(index)?).await?;
+    catalog.append(Role::Deletions, listings_month(), deletions).await?;
     catalog.append(Role::Departures, listings_month(), departures).await
 }
 

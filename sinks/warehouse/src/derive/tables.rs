@@ -48,11 +48,13 @@ pub(crate) enum Role {
     SettledListings,
     SettledIntervals,
     SettledIndex,
+    /// The listings that have been deleted in a ZIP, and may [return](super::returns) in another.
+    Deletions,
 }
 
 /// The stored name of each role, and the index of its public table. Two settled roles differ from
 /// their partners only in the names of their files, so that earlier releases still read them.
-const ROLES: [(Role, &str, Option<usize>); 14] = [
+const ROLES: [(Role, &str, Option<usize>); 15] = [
     (Role::Listings, "listings", None),
     (Role::Cells, "cells", None),
     (Role::OpenIntervals, "open", Some(0)),
@@ -67,6 +69,7 @@ const ROLES: [(Role, &str, Option<usize>); 14] = [
     (Role::SettledListings, "settled", None),
     (Role::SettledIntervals, "open", Some(0)),
     (Role::SettledIndex, "index", None),
+    (Role::Deletions, "deletions", None),
 ];
 /// The order of publication. A correction is listed only once the history has it.
 const PUBLIC: [&str; 5] = [

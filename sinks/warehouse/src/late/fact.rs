@@ -35,6 +35,8 @@ pub(crate) struct Fact<'a> {
     pub(crate) at: TimeMs,
     pub(crate) has_send_time: bool,
     pub(crate) origin: Option<Origin>,
+    /// Whether the first snapshot of a replacing cluster has contradicted the tables with this row.
+    pub(crate) is_restored: bool,
     /// The hash of the body, from the column `digest`.
     pub(crate) content: i64,
     pub(crate) modified: Option<TimeMs>,
@@ -166,6 +168,7 @@ pub(crate) fn facts(
             at: sent.unwrap_or_else(|| changed_at(row).unwrap_or(start).clamp(start, last)),
             has_send_time: sent.is_some(),
             origin: origin(row).and_then(origin::decode),
+            is_restored: origin(row) == Some(origin::RESTORED),
             content: digests.value(row),
             modified: modified(row),
             terms: Terms::new(price(row), [status(row), visibility(row), address(row)]),

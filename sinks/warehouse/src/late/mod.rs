@@ -16,6 +16,7 @@
 //! only grow, so every step can be repeated. A record also links the ZIPs of a listing that has
 //! moved, which lets its events continue in the new ZIP.
 
+mod detour;
 mod fact;
 mod join;
 mod ledger;

@@ -5,12 +5,13 @@
 //! history into segments, and the messages of each segment are replayed in send order. The
 //! versions that lose are then [placed](place) among the others.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use platbook_protocol::internal::{Origin, Received, Replay, Rule};
 use platbook_protocol::register::{Message, Upsert};
 use platbook_protocol::{Digest, TimeMs};
 
+use super::detour::Route;
 use super::fact::{Action, Fact};
 use super::place::{Loser, Mark, Placement, place};
 use super::record::{Delivery, Record};
@@ -31,6 +32,8 @@ pub(crate) struct Step<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct History<'a> {
     pub(crate) steps: Vec<Step<'a>>,
+    /// The indices of the steps that only follow a [restored store](super::detour).
+    pub(crate) astray: BTreeSet<usize>,
     /// Whether the steps may differ from the store's rows at their own times.
     pub(crate) is_corrected: bool,
     /// Whether the messages did not lead to the store's state, because a row or report is missing.
@@ -40,8 +43,16 @@ pub(crate) struct History<'a> {
 
 /// Returns the history. The store's rows in `facts` must be sorted by ZIP and [`Fact::order`].
 pub(crate) fn replay<'a>(facts: &[Fact<'a>], record: &Record) -> History<'a> {
+    let rows = in_store_order(facts);
+    match Route::find(facts, &rows, record) {
+        Some(route) => route.finish(replay_rows(&route.facts, route.rows.clone(), &route.record)),
+        None => replay_rows(facts, rows, record),
+    }
+}
+
+fn replay_rows<'a>(facts: &[Fact<'a>], rows: Vec<usize>, record: &Record) -> History<'a> {
     let (refuted, rows): (Vec<usize>, Vec<usize>) =
-        in_store_order(facts).into_iter().partition(|row| is_refuted(&facts[*row], facts, record));
+        rows.into_iter().partition(|row| is_refuted(&facts[*row], facts, record));
     let is_replayed = |row: &usize| {
         let fact = &facts[*row];
         // Only the store's own revisions can be compared with that of a report.

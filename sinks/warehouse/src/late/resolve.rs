@@ -49,7 +49,10 @@ pub(crate) fn resolve<'a>(
     let read_at = reports.iter().map(|report| report.read_at).max()?;
     let arrived = reports.iter().map(|report| report.at).max()?;
     let from_store = stored.iter().filter(|fact| !fact.is_late() && fact.reason != Reason::Import);
-    let reached = from_store.clone().map(|fact| fact.revision).filter(|at| *at >= reported).min();
+    let revisions = from_store.clone().map(|fact| fact.revision);
+    // A restored tombstone has no revision. All its rows come from the replaced cluster.
+    let reached =
+        if reported == 0 { revisions.max() } else { revisions.filter(|at| *at >= reported).min() };
     // A report can overtake rows, and would then store their versions a second time. The rows of
     // one ZIP arrive in order, so the latest one vouches for the others.
     if read_at > caught_up_at && (reached.is_none() || known.zips.len() > 1) {
@@ -123,6 +126,7 @@ fn candidate<'a>(report: &'a Report, interpreter: &Interpreter) -> Option<(Fact<
         at: report.at,
         has_send_time: true,
         origin: Some(Origin { received: *received, rule: report.rule }),
+        is_restored: false,
         content: digest(body),
         modified: interpreter.modified_at(body),
         terms: Terms::of(body),

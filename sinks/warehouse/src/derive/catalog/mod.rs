@@ -436,7 +436,8 @@ impl Catalog {
         let parts = self.listed(Role::Listings, listings_month());
         let part_of = |zip: &str| parts.partition_point(|part| *part.zips.first <= *zip);
         // Appended files must really have `rows_min` rows, or they would be merged for ever.
-        let extra = if role.is_public() || role == Role::Departures { 0 } else { ZIP_ROWS };
+        let is_list = matches!(role, Role::Departures | Role::Deletions);
+        let extra = if role.is_public() || is_list { 0 } else { ZIP_ROWS };
         // The number of rows of each ZIP, grouped by piece.
         let mut pieces: Vec<Vec<usize>> = Vec::new();
         let mut weight = 0;

@@ -18,7 +18,7 @@ pub(super) fn start() -> u64 {
 
 impl Feed {
     /// Returns the messages of one listing, in order.
-    fn life(&mut self, number: usize) -> Vec<Sent> {
+    pub(super) fn life(&mut self, number: usize) -> Vec<Sent> {
         let mut messages: Vec<Sent> = Vec::new();
         let mut at = start();
         let mut place = number % ZIPS;
@@ -240,7 +240,7 @@ impl Script {
         change.written.reason = Reason::State;
     }
 
-    async fn import(&mut self, sent: Sent) {
+    pub(super) async fn import(&mut self, sent: Sent) {
         let Sent { zip, id, at, body, .. } = sent;
         let row = Written { zip, id, at: TimeMs(at), reason: Reason::Import, body, moved_to: None };
         self.warehouse.append(&[row.row()]).await;
@@ -249,7 +249,7 @@ impl Script {
     }
 
     /// Completes the first snapshot.
-    async fn cut_over(&mut self, day: u64) {
+    pub(super) async fn cut_over(&mut self, day: u64) {
         self.warehouse.now.0 = start() + day * DAY_MS;
         self.warehouse.catch_up(&mut self.store).await;
         let mut changes = self.warehouse.open(changes::TABLE).await;

@@ -5,7 +5,9 @@ mod index;
 mod late;
 mod meter;
 mod published;
+mod restore;
 mod retention;
+mod returns;
 mod settled;
 mod store;
 
@@ -383,6 +385,13 @@ async fn a_round_reads_only_new_rows_and_rewrites_only_their_part() {
     let after = warehouse.open(history::TABLE).await;
     assert_eq!([before.files().count(), after.snapshot().removed.len()], [4, 1]);
 
+    // An import precedes the listing's other rows, so its ZIP is derived again.
+    let imported =
+        Row { zip: "98003", ..row("a", warehouse.now.0 - HOUR_MS, Reason::Import, None) };
+    warehouse.append(&[imported]).await;
+    assert_eq!(warehouse.derive().await.rows, 1 + 3);
+    warehouse.assert_equals_rebuild("import").await;
+
     // A change of January arrives after February has been derived.
     let january = warehouse.now;
     warehouse.now = parse_time("2024-02-01 00:01").unwrap();
@@ -397,12 +406,6 @@ async fn a_round_reads_only_new_rows_and_rewrites_only_their_part() {
     assert_eq!(warehouse.derive().await, Derived { months: 2, rows: 1 });
     assert_eq!(whole().await, Some(Month::of(january)));
     warehouse.assert_equals_rebuild("late").await;
-
-    // An import precedes the listing's other rows, so its ZIP is derived again.
-    let imported = Row { zip: "98003", ..row("a", january.0 - HOUR_MS, Reason::Import, None) };
-    warehouse.append(&[imported]).await;
-    assert_eq!(warehouse.derive().await.rows, 1 + 3);
-    warehouse.assert_equals_rebuild("import").await;
 }
 
 #[tokio::test]
