@@ -5,6 +5,7 @@
 //! a delete is also how a provider revokes the right to display one. Earlier versions that were
 //! hidden or in a forbidden ZIP are omitted.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::Json;
@@ -37,7 +38,16 @@ pub(crate) async fn get(
     let versions = warehouse.versions(&id).await?;
     let is_visible =
         |version: &Version| version.snapshot.is_some() && reader.may_read(&version.zip);
-    Ok(Json(versions.into_iter().filter(is_visible).map(Version::into_json).collect()))
+    let versions: Vec<Version> = versions.into_iter().filter(is_visible).collect();
+    let zips = versions.iter().map(|version| version.zip).collect();
+    let first = versions.first().and_then(|version| version.snapshot.as_ref()?.first_day());
+    let gaps = warehouse.gaps(zips, first).await?;
+    let mut rows: Vec<_> = versions.into_iter().map(Version::into_json).collect();
+    // The response is a list, so its last version names the gaps of all.
+    if let Some(last) = rows.last_mut().filter(|_| !gaps.is_empty()) {
+        last["gaps"] = json!(gaps);
+    }
+    Ok(Json(rows.into()))
 }
 
 /// Handles `GET /api/timeline/{id}`. It ends with the store's version, so it includes a change that
@@ -60,13 +70,22 @@ pub(crate) async fn timeline(
         Some(warehouse) => warehouse.snapshots(&id, zip).await,
         None => Ok(Vec::new()),
     };
-    let is_incomplete = earlier.is_err();
+    let mut is_incomplete = earlier.is_err();
     let visible = earlier.into_iter().flatten().filter(|(zip, _)| reader.may_read(zip));
-    let mut versions: Vec<Snapshot> = visible.map(|(_, snapshot)| snapshot).collect();
+    let (mut zips, mut versions): (BTreeSet<_>, Vec<Snapshot>) = visible.unzip();
     if !versions.is_empty() {
         current.modified_on.get_or_insert(app.today());
     }
+    zips.insert(zip);
     versions.push(current);
     let events = timeline::events(&versions);
-    Ok(Json(json!({"events": events, "incomplete": is_incomplete, "contact": contact})))
+    let mut page = json!({"events": events, "contact": contact});
+    if let Some(warehouse) = app.warehouse.as_ref().filter(|_| !is_incomplete) {
+        match warehouse.gaps(zips, versions[0].first_day()).await {
+            Ok(gaps) => page["gaps"] = json!(gaps),
+            Err(_) => is_incomplete = true,
+        }
+    }
+    page["incomplete"] = is_incomplete.into();
+    Ok(Json(page))
 }

@@ -27,6 +27,7 @@ mod events;
 mod facets;
 mod files;
 mod freshness;
+mod gaps;
 mod gateway;
 mod history;
 mod home;

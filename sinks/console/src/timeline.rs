@@ -20,6 +20,11 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
+    /// Returns the first day on which the listing is known to have existed.
+    pub(crate) fn first_day(&self) -> Option<Date> {
+        self.listed_on.into_iter().chain(self.modified_on).min()
+    }
+
     /// Returns `None` for a hidden version. `stored_on` dates one that has no modification time.
     pub(crate) fn of(listing: &Listing<'_>, stored_on: Option<Date>) -> Option<Snapshot> {
         listing.is_public().then(|| Snapshot {

@@ -1,6 +1,6 @@
 //! Queries and verifies the warehouse by running `platbook-sql` and `platbook-warehouse`.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::ffi::OsString;
 use std::process::Stdio;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use platbook_api::ApiError;
 use platbook_api::job::Job;
-use platbook_listing::{Field, Listing, Mapping, Market, read};
+use platbook_listing::{Date, Field, Listing, Mapping, Market, read};
 use platbook_program::{parent, sibling};
 use platbook_protocol::problem::Code;
 use platbook_protocol::{ListingId, Zip};
@@ -21,6 +21,7 @@ use tokio::time::timeout;
 use crate::api::ApiResult;
 use crate::cache::Expiring;
 use crate::card::price_json;
+use crate::gaps::{self, Gap};
 use crate::sql::Sql;
 use crate::timeline::Snapshot;
 
@@ -44,6 +45,7 @@ pub(crate) struct Warehouse {
     slots: Semaphore,
     snapshots: Expiring<ListingId, Vec<(Zip, Snapshot)>>,
     reports: Expiring<(&'static str, Zip, &'static str), Vec<Value>>,
+    gaps: Expiring<Zip, Vec<Gap>>,
     /// The variables with which a subprocess connects to the store.
     env: Vec<(&'static str, OsString)>,
     /// The latest comparison of the tables with the store.
@@ -109,6 +111,7 @@ impl Warehouse {
             reports: Expiring::expiring(RESULTS_CACHE_BYTES, |rows: &Vec<Value>| {
                 rows.iter().filter_map(Value::as_object).map(|row| row.len() * FIELD_BYTES).sum()
             }),
+            gaps: Expiring::expiring(RESULTS_CACHE_BYTES, |all: &Vec<_>| size_of_val(&all[..])),
             env,
             verified: Job::default(),
         }
@@ -145,6 +148,21 @@ impl Warehouse {
         let load = self.query(&query, Ok);
         with_deadline(self.reports.get_or_load((name, zip, market.name()), RESULT_AGE_MAX, load))
             .await
+    }
+
+    /// Returns the periods from the day `first` on in which changes of any of the ZIPs are missing.
+    pub(crate) async fn gaps(
+        &self,
+        zips: BTreeSet<Zip>,
+        first: Option<Date>,
+    ) -> ApiResult<Vec<Gap>> {
+        let mut all = Vec::new();
+        for zip in zips {
+            let query = ["@gaps", zip.as_str()];
+            let load = self.query(&query, |row| Ok(serde_json::from_value(row)?));
+            all.extend(with_deadline(self.gaps.get_or_load(zip, RESULT_AGE_MAX, load)).await?);
+        }
+        Ok(gaps::since(all, first))
     }
 
     /// Runs a query, given with its parameters, and converts each row as it arrives.

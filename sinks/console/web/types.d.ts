@@ -286,9 +286,16 @@ interface Opportunities {
   notice: string;
 }
 
+/** A period in which the warehouse has missed changes, in milliseconds. Null is unknown. */
+interface HistoryGap {
+  from: number | null;
+  until: number | null;
+}
+
 interface Timeline {
   events: { day: string | null; event: string; price: Price | null }[];
   incomplete: boolean;
+  gaps?: HistoryGap[];
   contact?: Record<"agent" | "phone" | "email" | "office_phone" | "attribution", string | null>;
 }
 

@@ -27,6 +27,7 @@ use platbook_warehouse::{changes, history, market};
 use tokio::sync::{OwnedRwLockReadGuard, RwLock};
 use tokio::time::Instant;
 
+use crate::coverage::{Coverage, Reach, with_reach};
 use crate::files::Files;
 use crate::listings_at::{self, ListingsAt};
 use crate::query::{Query, SALES, SALES_SQL};
@@ -145,13 +146,16 @@ impl Engine {
         let mut context = planner::context(config, self.runtime.clone());
         json::register(&mut context)?;
         let header = self.header().await?;
-        context.register_table(gaps::TABLE, Arc::new(gaps::table(&header)?))?;
+        let missed = platbook_warehouse::internal::gaps(&header);
+        context.register_table(gaps::TABLE, Arc::new(gaps::table(&missed)?))?;
         let state =
             if query.mentions(gaps::PROGRESS_TABLE) { self.state.pin().await? } else { None };
         let progress = gaps::progress_table(&header, state.as_deref())?;
         drop(state);
         context.register_table(gaps::PROGRESS_TABLE, Arc::new(progress))?;
-        let mut session = Session { context, pins: BTreeMap::new(), warnings: Vec::new() };
+        let coverage = Coverage::new(missed);
+        let mut session =
+            Session { context, pins: BTreeMap::new(), warnings: Vec::new(), coverage };
         if TABLES[1..].iter().any(|name| query.reads(name)) {
             let freshness = Freshness::of(&header, self.state.pin().await?.as_deref());
             session.warnings.extend(warnings::staleness(freshness, &self.at));
@@ -163,8 +167,9 @@ impl Engine {
             .iter()
             .all(|name| session.context.table_exist(*name).unwrap_or(false));
         if has_sales && (lists_tables || query.mentions(SALES)) {
-            let view = session.context.sql(SALES_SQL).await?.into_view();
-            session.context.register_table(SALES, view)?;
+            let (state, plan) = session.context.sql(SALES_SQL).await?.into_parts();
+            let plan = with_reach(plan, Reach::Nothing, |table| table == history::TABLE)?;
+            session.context.register_table(SALES, DataFrame::new(state, plan).into_view())?;
         }
         let corrections = session.pins.get(CORRECTIONS_TABLE);
         let function = ListingsAt {
@@ -213,6 +218,7 @@ impl Engine {
             }
             let files = Files::new(&self.url, session.table(name), columns(name).into_iter());
             let files = files.with_copies(session.table(by_zip::TABLE));
+            let files = files.with_coverage(&session.coverage);
             session.context.register_table(*name, Arc::new(files))?;
         }
         Ok(())
@@ -236,6 +242,7 @@ pub(crate) struct Session {
     pins: BTreeMap<&'static str, Arc<Pinned>>,
     /// Reasons why the result may not be what the user expects.
     pub(crate) warnings: Vec<String>,
+    pub(crate) coverage: Arc<Coverage>,
 }
 
 /// Returns the options that forbid every change.

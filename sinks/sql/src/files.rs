@@ -24,6 +24,7 @@ use platbook_warehouse::internal::files_within;
 use platbook_warehouse::table::Table;
 
 use crate::copies::Request;
+use crate::coverage::{Coverage, Reach};
 use crate::engine::Pinned;
 use crate::prune::{self, DataFile};
 
@@ -31,12 +32,14 @@ use crate::prune::{self, DataFile};
 const IN_LIST_MAX: usize = 1_000;
 
 /// The files of a table.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Files {
     url: ObjectStoreUrl,
     schema: TableSchema,
     table: Weak<Pinned>,
     copies: Weak<Pinned>,
+    coverage: Weak<Coverage>,
+    reach: Reach,
 }
 
 impl Files {
@@ -56,12 +59,23 @@ impl Files {
                 .build(),
             table,
             copies: Weak::new(),
+            coverage: Weak::new(),
+            reach: Reach::Filtered,
         }
     }
 
     /// Lets scans read the [copies](crate::copies) of files instead.
     pub(crate) fn with_copies(self, copies: Weak<Pinned>) -> Files {
         Files { copies, ..self }
+    }
+
+    /// Lets scans note the gaps that they cover.
+    pub(crate) fn with_coverage(self, coverage: &Arc<Coverage>) -> Files {
+        Files { coverage: Arc::downgrade(coverage), ..self }
+    }
+
+    pub(crate) fn with_reach(self, reach: Reach) -> Files {
+        Files { reach, ..self }
     }
 
     /// Returns the files that can have rows that satisfy the filters, which accept only `zips`.
@@ -85,6 +99,9 @@ impl Files {
                 .with_file_schema(self.schema())
                 .with_max_in_list_size(IN_LIST_MAX)
                 .build(predicate);
+        }
+        if let Some(coverage) = self.coverage.upgrade() {
+            coverage.note(self.reach, zips, pruning.as_deref());
         }
         // A filter that cannot be evaluated on the bounds, such as a failing cast, prunes nothing.
         let matching = pruning.and_then(|pruning| prune::matching(&candidates, &pruning).ok());

@@ -8,19 +8,20 @@ use datafusion::datasource::MemTable;
 use datafusion::error::Result;
 use platbook_protocol::TimeMs;
 use platbook_warehouse::column::Kind;
-use platbook_warehouse::internal::{complete_until, imports_assumed_until};
-use platbook_warehouse::progress;
+use platbook_warehouse::internal::{Gap, complete_until, imports_assumed_until};
 use platbook_warehouse::table::Table;
 
 pub(crate) const TABLE: &str = "warehouse_gaps";
 pub(crate) const PROGRESS_TABLE: &str = "warehouse_progress";
 
+fn times(times: impl Iterator<Item = Option<TimeMs>>) -> ArrayRef {
+    let micros = times.map(|time| time.map(|time| time.0 as i64 * 1_000));
+    Arc::new(TimestampMicrosecondArray::from_iter(micros).with_data_type(Kind::Time.arrow()))
+}
+
 /// Builds the one row of [`PROGRESS_TABLE`]. `state` is the state of the derived tables.
 pub(crate) fn progress_table(changes: &Table, state: Option<&Table>) -> Result<MemTable> {
-    let column = |time: Option<TimeMs>| -> ArrayRef {
-        let micros = time.map(|time| time.0 as i64 * 1_000);
-        Arc::new(TimestampMicrosecondArray::from(vec![micros]).with_data_type(Kind::Time.arrow()))
-    };
+    let column = |time| times(std::iter::once(time));
     let rows = RecordBatch::try_from_iter_with_nullable([
         ("complete_until", column(state.and_then(complete_until)), true),
         ("imports_assumed_until", column(imports_assumed_until(changes.snapshot())), true),
@@ -28,20 +29,17 @@ pub(crate) fn progress_table(changes: &Table, state: Option<&Table>) -> Result<M
     MemTable::try_new(rows.schema(), vec![vec![rows]])
 }
 
-/// Builds the table from the log of `listing_changes`.
-pub(crate) fn table(changes: &Table) -> Result<MemTable> {
-    let mut gaps = Vec::new();
-    for cluster in 1..=progress::cluster_number(changes.snapshot()) {
-        for (shard, progress) in progress::of_cluster(changes.snapshot(), cluster) {
-            let row = |(first, last)| [u64::from(shard), first, last, cluster as u64];
-            gaps.extend(progress.gaps.into_iter().map(row));
-        }
-    }
-    let column = |at: usize| -> ArrayRef {
-        Arc::new(Int64Array::from_iter_values(gaps.iter().map(|gap| gap[at] as i64)))
+pub(crate) fn table(gaps: &[Gap]) -> Result<MemTable> {
+    let numbers = |of: fn(&Gap) -> u64| -> ArrayRef {
+        Arc::new(Int64Array::from_iter_values(gaps.iter().map(|gap| of(gap) as i64)))
     };
-    let columns =
-        [("shard", column(0)), ("first", column(1)), ("last", column(2)), ("cluster", column(3))];
-    let rows = RecordBatch::try_from_iter(columns)?;
+    let rows = RecordBatch::try_from_iter_with_nullable([
+        ("shard", numbers(|gap| gap.shard.into()), false),
+        ("first", numbers(|gap| gap.first), false),
+        ("last", numbers(|gap| gap.last), false),
+        ("cluster", numbers(|gap| gap.cluster as u64), false),
+        ("missing_from", times(gaps.iter().map(|gap| gap.from)), true),
+        ("missing_until", times(gaps.iter().map(|gap| gap.until)), true),
+    ])?;
     MemTable::try_new(rows.schema(), vec![vec![rows]])
 }

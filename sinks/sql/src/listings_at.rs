@@ -23,6 +23,7 @@ use platbook_warehouse::internal::{CORRECTIONS_TABLE, WholeMonths};
 use platbook_warehouse::month::Month;
 use platbook_warehouse::{changes, history};
 
+use crate::coverage::{Reach, with_reach};
 use crate::engine::Pinned;
 use crate::query::{NOW, Query};
 
@@ -92,7 +93,7 @@ impl TableFunctionImpl for ListingsAt {
         let Some(plan) = planned else {
             return plan_err!("cannot plan {}: a table is missing", self.name);
         };
-        Ok(Arc::new(ViewTable::new(plan?, None)))
+        Ok(Arc::new(ViewTable::new(with_reach(plan?, Reach::At(at), |_| true)?, None)))
     }
 }
 

@@ -4,6 +4,7 @@
 //! result to [`mod@print`] or [`plot`].
 
 mod copies;
+mod coverage;
 mod duckdb;
 mod engine;
 mod files;
@@ -174,6 +175,7 @@ async fn execute(cli: &Cli, at: &Location, query: &Query) -> anyhow::Result<()> 
     // A warning can also explain why planning has failed.
     session.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let rows = planned?.execute_stream().await?;
+    session.coverage.warning().iter().for_each(|warning| tracing::warn!("{warning}"));
     drop((session, engine));
     if cli.plot {
         plot::print(rows).await

@@ -13,8 +13,10 @@ use datafusion::arrow::json::WriterBuilder;
 use datafusion::arrow::json::writer::LineDelimited;
 use futures_util::TryStreamExt;
 use platbook_protocol::TimeMs;
+use platbook_warehouse::internal::gaps;
 use platbook_warehouse::lookup::{Locator, Versions};
 use platbook_warehouse::month::Month;
+use serde_json::json;
 use tokio::task::{JoinSet, block_in_place, spawn_blocking};
 
 use crate::engine::Engine;
@@ -25,6 +27,8 @@ use crate::{history, reductions};
 /// The request `@timeline ID ZIP` returns the versions that make up a listing's price history.
 /// Without the ZIP, it returns all versions.
 const TIMELINE: &str = "@timeline";
+/// The request `@gaps ZIP` returns the periods in which changes of the ZIP can be missing.
+const GAPS: &str = "@gaps";
 /// The columns of a version that takes effect at its own time.
 const VERSION: &str = "coalesce(effective_at, changed_at) AS began, zip, revision, body";
 
@@ -62,6 +66,13 @@ async fn answer(
     words: &[String],
 ) -> anyhow::Result<()> {
     let query = match words {
+        [name, zip] if name == GAPS => {
+            for gap in gaps(&engine.header().await?).iter().filter(|gap| gap.has_zip(zip)) {
+                let [from, until] = [gap.from, gap.until].map(|time| Some(time?.0));
+                send(number, &json!({"from": from, "until": until}).to_string())?;
+            }
+            return Ok(());
+        }
         [name, id, zip] if name == TIMELINE => {
             let versions = match engine.index.pin().await? {
                 Some(state) => locator.versions(&state, zip, id).await?,

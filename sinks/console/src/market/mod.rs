@@ -209,10 +209,14 @@ pub(crate) async fn trends(
     let zip = params::zip(&zip)?;
     reader.check(&[zip])?;
     let market = Selection::parse(&uri)?.whole_market()?;
-    let months =
-        configured(app.warehouse.as_ref(), "warehouse")?.report("@trends", zip, market).await?;
-    Ok(Json(json!({"months": months})))
+    let warehouse = configured(app.warehouse.as_ref(), "warehouse")?;
+    let months = warehouse.report("@trends", zip, market).await?;
+    let gaps = warehouse.gaps([zip].into(), None).await?;
+    Ok(Json(json!({"months": months, "gaps": gaps})))
 }
+
+/// The period that `@reductions` covers.
+const REDUCTION_DAYS: i32 = 30;
 
 /// A row of `@reductions`.
 #[derive(serde::Deserialize)]
@@ -234,8 +238,9 @@ pub(crate) async fn reductions(
     let zip = params::zip(&zip)?;
     reader.check(&[zip])?;
     let market = Selection::parse(&uri)?.whole_market()?;
-    let rows =
-        configured(app.warehouse.as_ref(), "warehouse")?.report("@reductions", zip, market).await?;
+    let warehouse = configured(app.warehouse.as_ref(), "warehouse")?;
+    let rows = warehouse.report("@reductions", zip, market).await?;
+    let gaps = warehouse.gaps([zip].into(), Some(Date(app.today().0 - REDUCTION_DAYS))).await?;
     let cut = |row: &Value| {
         let cut: Reduction = serde::Deserialize::deserialize(row).ok()?;
         reader.may_read(&Zip::try_parse(&cut.zip)?).then_some((cut.id, cut.price_before))
@@ -249,7 +254,7 @@ pub(crate) async fn reductions(
         (cut > 0.0).then_some(card)
     };
     let cards = read_cards(&app, &reader, &ids).await?.into_iter().zip(prices);
-    Ok(Json(json!({"cuts": cards.filter_map(confirm).collect::<Value>()})))
+    Ok(Json(json!({"cuts": cards.filter_map(confirm).collect::<Value>(), "gaps": gaps})))
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ import { listingPath } from "../core/navigation.js";
 import { card, locality, picture, status, title } from "../ui/card.js";
 import { priceChart } from "../ui/chart.js";
 import { comparisonRows, exportComparison, haveSameUnit, LETTERS } from "../ui/comparison-rows.js";
+import { gapNotice } from "../ui/gaps.js";
 import { icon } from "../ui/icons.js";
 import { panel } from "../ui/layout.js";
 import { failure, fullPage, loaded, ownDataNotice } from "../ui/states.js";
@@ -146,6 +147,7 @@ export function show(page) {
       timeline: timelines.value?.get(id),
     }));
     const chart = haveSameUnit(homes) ? priceChart(histories) : nothing;
+    const gaps = gapNotice(histories.map(({ timeline }) => timeline?.gaps));
     const notice = homes.find((home) => home?.valuation)?.valuation?.notice;
     const headers = columns.map(({ id, home }, at) =>
       columnHeader(home, at, () => choose(ids.filter((other) => other !== id))),
@@ -163,7 +165,7 @@ export function show(page) {
         <thead><tr><th scope="col">Home</th>${headers}</tr></thead>
         <tbody>${comparisonRows(homes, onlyDifferences)}</tbody></table>
         ${notice && html`<p class="note">${notice}</p>`}</div>
-      ${chart === nothing ? nothing : panel("Price history", chart)}
+      ${chart === nothing ? nothing : panel("Price history", html`${chart}${gaps}`)}
       ${
         suggestions.value?.length
           ? html`<h2>Similar homes to compare</h2>

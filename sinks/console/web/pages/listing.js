@@ -27,6 +27,7 @@ import { HomeMap } from "../map/map.js";
 import { actions, badges, locality, picture, pinOf, price, title } from "../ui/card.js";
 import { priceChart } from "../ui/chart.js";
 import { comparablePin, comparables } from "../ui/comparables.js";
+import { gapNotice } from "../ui/gaps.js";
 import { homePath } from "../ui/home-form.js";
 import { contactPanel, relatedPanel } from "../ui/home-story.js";
 import { badge, panel, statistics, table } from "../ui/layout.js";
@@ -104,6 +105,7 @@ const priceHistory = (home, timeline) => {
   return html`${priceChart([{ label: "Price", home, timeline }])}
     ${table(["Date", "Event", "Price"], rows.reverse())}
     ${about.warehouse ? nothing : html`<p class="note">This site keeps no history, so the home may have had earlier prices that its listing does not state.</p>`}
+    ${gapNotice([timeline.gaps])}
     ${timeline.incomplete ? html`<p class="notice warn">Earlier changes are unavailable right now.</p>` : nothing}`;
 };
 

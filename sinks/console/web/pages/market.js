@@ -19,6 +19,7 @@ import { listingPath, query, setQuery } from "../core/navigation.js";
 import { HomeMap } from "../map/map.js";
 import { cards, facts, pinOf, price, title } from "../ui/card.js";
 import { chip, segments, select, zipForm } from "../ui/controls.js";
+import { gapNotice } from "../ui/gaps.js";
 import { badge, panel, statistics, table } from "../ui/layout.js";
 import { changeRange, homeTypeMenu, homeTypeParameter } from "../ui/market-figures.js";
 import { applyText } from "../ui/place-box.js";
@@ -244,9 +245,9 @@ export function show(page, zip) {
       const wanted = isCount() ? (reports.value ?? []) : [];
       return Promise.all(
         wanted.map(async ({ zip, market }) => {
-          /** @type {{months: Month[]}} */
-          const { months } = await request(`/api/trends/${zip}?market=${market}`, { signal });
-          return { zip, months };
+          /** @type {{months: Month[], gaps: HistoryGap[]}} */
+          const found = await request(`/api/trends/${zip}?market=${market}`, { signal });
+          return { zip, ...found };
         }),
       );
     },
@@ -256,10 +257,10 @@ export function show(page, zip) {
     async (signal) => {
       await reports.loaded;
       const own = reports.value?.[0];
-      if (!hasHistory() || !own) return [];
-      /** @type {{cuts: Card[]}} */
-      const { cuts } = await request(`/api/reductions/${own.zip}?market=${own.market}`, { signal });
-      return cuts;
+      if (!hasHistory() || !own) return { cuts: [], gaps: [] };
+      /** @type {{cuts: Card[], gaps: HistoryGap[]}} */
+      const found = await request(`/api/reductions/${own.zip}?market=${own.market}`, { signal });
+      return found;
     },
     { live: true },
   );
@@ -272,7 +273,7 @@ export function show(page, zip) {
     await reports.reload();
     if (["home_type", "market", "vs"].some((name) => name in changes)) places.reload();
     trends.reload();
-    if ("market" in changes || "home_type" in changes) reductions.value = [];
+    if ("market" in changes || "home_type" in changes) reductions.value = { cuts: [], gaps: [] };
     reductions.reload();
   };
 
@@ -299,11 +300,13 @@ export function show(page, zip) {
     if (!markets.length)
       return empty("No listings in this ZIP", "They appear here as soon as they are listed.");
     const trend = chosenTrend();
-    /** @param {{zip: string, months: Month[]}[]} zips */
-    const trendView = (zips) => trendChart(zips, trend, update);
+    /** @param {{zip: string, months: Month[], gaps?: HistoryGap[]}[]} zips */
+    const trendView = (zips) =>
+      html`${trendChart(zips, trend, update)}${gapNotice(zips.map((one) => one.gaps))}`;
     const trendMenu = select("Trend", trendsOffered(), trend[0], (trend) => update({ trend }));
     const hasChoice = markets.some(([key]) => key !== "sale" || key !== report.market);
-    const cuts = [...report.cuts, ...(reductions.value ?? [])];
+    const cuts = [...report.cuts, ...(reductions.value?.cuts ?? [])];
+    const cutsView = () => html`${priceCuts(cuts)}${gapNotice([reductions.value?.gaps])}`;
     return html`${hasChoice ? segments("Market", markets, report.market, (market) => update({ market, stage: null, offset: null })) : nothing}
       <div class="row">${homeTypeMenu(update)}
         <button ?disabled=${!all.some((one) => one.months.length)} @click=${() => exportMonths(all)}>Export CSV</button></div>
@@ -311,7 +314,7 @@ export function show(page, zip) {
       ${all.length > 1 ? comparison(all, places.value) : nothing}
       ${panel("Monthly trends", isCount() ? loaded(trends, trendView) : trendView(all), trendMenu)}
       <div class="columns">${panel("Price distribution", distribution(report))}
-        ${panel("Recent price cuts", cuts.length ? priceCuts(cuts) : loaded(reductions, priceCuts))}</div>
+        ${panel("Recent price cuts", cuts.length ? cutsView() : loaded(reductions, cutsView))}</div>
       ${listings(report, map, update)}`;
   }
 

@@ -374,6 +374,7 @@ impl<'a> Connection<'a> {
         let mut warnings = std::mem::take(&mut session.warnings);
         warnings.extend(planned.warnings().iter().cloned());
         let stream = DataFrame::new(planned.state, planned.plan).execute_stream().await?;
+        warnings.extend(session.coverage.warning());
         // A client that does not read must not keep the tables pinned.
         drop(session);
         self.notify(warnings).await?;

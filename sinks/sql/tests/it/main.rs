@@ -1,6 +1,7 @@
 //! The integration tests of `platbook-sql`.
 
 mod analysis;
+mod gaps;
 mod late;
 mod months;
 mod pruning;

@@ -1,5 +1,6 @@
 """Checks `platbook sql serve` on the tables in ./warehouse: sessions.py PLATBOOK"""
 
+import json
 import threading
 from datetime import UTC, date, datetime
 from decimal import Decimal
@@ -63,6 +64,12 @@ def notices(db):
     assert db.execute(count).fetchone() == (5,)
     db.execute("@trends 98103")
     assert "stale" in found.pop()
+    log = Path("warehouse/listing_changes/_delta_log")
+    version = max(int(path.stem) for path in log.glob("*.json")) + 1
+    gap = {"domain": "platbook.gaps-1", "configuration": "[[5,9]]", "removed": False}
+    (log / f"{version:020}.json").write_text(json.dumps({"domainMetadata": gap}))
+    db.execute("SELECT id FROM listings_at(%s)", ["2026-12-02"])
+    assert "covers a gap in the history at an unknown time" in found.pop()
 
 
 def limits(db):

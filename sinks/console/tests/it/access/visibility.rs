@@ -68,6 +68,15 @@ impl Fixture {
         fixture.put("withdrawn", "98103", 9, &[HIDDEN]).await;
         fixture.write("DELETE", "withdrawn", "").await;
         fixture.site.run(&export);
+        // The warehouse loses its position, and so has a gap.
+        let flags = fixture.site.client_flags();
+        let group: Value = fixture.site.run(&format!("group list {flags}")).parse().expect("JSON");
+        fixture.put("sold", "10001", 8, &[]).await;
+        fixture.write("DELETE", "sold", "").await;
+        fixture
+            .site
+            .run(&format!("group delete {} {flags}", group["name"].as_str().expect("a name")));
+        fixture.site.run(&export);
         // The warehouse does not have this change.
         fixture.put("hidden", "98103", 3, &[HIDDEN]).await;
         fixture.site.start_web_services("--warehouse tables --disclaimer Unverified").await;
@@ -137,6 +146,15 @@ impl Fixture {
             let prices: Vec<f64> =
                 serde_json::from_value(column(&rows, "list_price")).expect("numbers");
             assert_eq!(prices, expected, "{id}");
+        }
+    }
+
+    async fn check_gaps(&self) {
+        for path in ["trends/10001", "reductions/10001", "timeline/outside", "history/outside"] {
+            let page = self.get(&self.ada, path).await;
+            let gap = &page.get(0).unwrap_or(&page)["gaps"][0];
+            let times = gap["from"].as_u64().zip(gap["until"].as_u64());
+            assert!(times.is_some_and(|(from, until)| from < until), "{path}: {page}");
         }
     }
 
@@ -222,6 +240,7 @@ async fn callers_see_only_public_listings_in_their_zips_and_their_own_searches()
     fixture.check_reads().await;
     fixture.check_derived_views().await;
     fixture.check_history().await;
+    fixture.check_gaps().await;
     fixture.check_accounts().await;
     fixture.check_emails().await;
     fixture.check_shares().await;
