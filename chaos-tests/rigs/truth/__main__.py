@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from .daily import DailyScenario, is_daily
+from .listing import ZONE, ZONES
 from .report import Report
 from .scenario import Scenario
 from .site import Programs, Site
@@ -28,6 +29,7 @@ def run(seed: int, programs: Programs, sites: list[Site]) -> bool:
     site = Site(programs, Path(tempfile.mkdtemp(prefix=f"platbook-truth-{seed}-")))
     sites.append(site)
     report = Report()
+    ZONE.set(list(ZONES)[seed % len(ZONES)])
     scenario = DailyScenario(seed, site, report) if is_daily(seed) else Scenario(seed, site, report)
     errors = []
     try:

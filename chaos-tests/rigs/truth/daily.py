@@ -12,7 +12,7 @@ from rigs.launcher import until
 from . import history, oracle, present, shapes
 from .backups import Rehearsal
 from .delivery import Message
-from .listing import DAY, MINUTE, Listing, now, timestamp
+from .listing import DAY, MINUTE, Listing, midnight, now, timestamp
 from .market import DAYS, Change, Market
 from .report import Report, Row
 from .shapes import RECODED, RENAMED, RESCALED, Record, Shape
@@ -47,7 +47,7 @@ class DailyScenario:
         self.report = report
         self.is_pulled, choices = VARIANTS[seed % CYCLE]
         self.shape = choices[seed // CYCLE % len(choices)] if choices else None
-        self.market = Market(seed, end=(now() - MINUTE) // DAY * DAY, is_prompt=True)
+        self.market = Market(seed, end=midnight(now() - MINUTE), is_prompt=True)
         self.received: list[Message] = []
         # What the provider last said about each listing.
         self.records: dict[str, Record] = {}

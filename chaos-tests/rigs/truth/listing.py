@@ -4,6 +4,7 @@ import csv
 import gzip
 import json
 import time
+from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta
 from functools import cached_property
@@ -18,6 +19,11 @@ SALES = Path(__file__).resolve().parents[3] / "ops/demo/data/king-county-sales.c
 # Only the remarks of hidden versions have this word.
 SECRET = "confidential"
 
+# These zones have no daylight saving time. The values are their distances from UTC.
+ZONES = {"UTC": 0, "Pacific/Honolulu": -10 * HOUR, "Asia/Kolkata": 5 * HOUR + 30 * MINUTE}
+# The time zone of the market. Each seed runs in a thread of its own, and sets it first.
+ZONE: ContextVar[str] = ContextVar("zone", default="UTC")
+
 Status = Literal["Active", "Pending", "Closed", "Expired"]
 
 
@@ -30,7 +36,12 @@ def timestamp(at: int) -> str:
 
 
 def day_of(at: int) -> date:
-    return EPOCH.date() + timedelta(days=at // DAY)
+    return EPOCH.date() + timedelta(days=(at + ZONES[ZONE.get()]) // DAY)
+
+
+def midnight(at: int) -> int:
+    """Returns the start of the market's day."""
+    return at - (at + ZONES[ZONE.get()]) % DAY
 
 
 @dataclass(frozen=True)

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from .listing import DAY, Listing, day_of
+from .listing import DAY, Listing, day_of, midnight
 from .market import Change
 
 FOREVER = 2**62
@@ -113,7 +113,7 @@ def days(changes: list[Change], end: int) -> Iterator[DayRow]:
     all_events = list(events(changes))
     versions = sorted((start, change.listing.zip) for change, start, _ in timed(changes) if change.listing)
     first_seen = {zip_code: start for start, zip_code in reversed(versions)}
-    for last_moment in range(min(change.due for change in changes) // DAY * DAY - 1, end, DAY):
+    for last_moment in range(midnight(min(change.due for change in changes)) - 1, end, DAY):
         day = day_of(last_moment)
         inventory = [listing for listing in listings(changes, last_moment) if listing.is_inventory]
         for zip_code, seen in first_seen.items():

@@ -8,9 +8,10 @@ from . import feed, history, oracle, present, shapes
 from .backups import Rehearsal
 from .delivery import OLD_EXPORT_AGE, Message, Schedule, export
 from .emails import Subscriber
-from .listing import DAY, MINUTE, Listing, now
+from .listing import DAY, MINUTE, Listing, midnight, now
 from .market import Change, Market
 from .news import News
+from .recovery import Recovery
 from .relistings import Relistings
 from .report import Report
 from .site import TIMEOUT_S, WAREHOUSE, WRITER, Site
@@ -32,8 +33,10 @@ class Scenario:
         self.site = site
         self.report = report
         self.random = Random(f"scenario {seed}")
-        self.market = Market(seed, end=(now() - MINUTE) // DAY * DAY)
+        self.market = Market(seed, end=midnight(now() - MINUTE))
         self.schedule = Schedule(self.market, seed)
+        # The batch before which a shard is split.
+        self.split = Random(f"split {seed}").randrange(len(self.schedule.batches))
         self.queue = feed.Queue(site, seed)
         self.select = history.platbook_sql(site)
         self.received: list[Message] = []
@@ -55,10 +58,13 @@ class Scenario:
         self.trade("first half", range(batches // 2), victims)
         self.trade("second half", range(batches // 2, batches), victims)
         self.deliver_stragglers()
+        replayable = list(self.received)
         self.reload_and_forget()
         self.report.compare("feed watch", [], shapes.warnings(self.site, "ingest"))
         self.report.stage = "backtest"
         history.check_function(self.report, self.select, "listings_known_at", self.stored)
+        halfway = min(self.stored)
+        Recovery(self.site, self.report, self.market, self.seed).run(halfway, self.stored[halfway], replayable)
         self.restore()
         Relistings(self.site, self.report, self.market).run()
 
@@ -67,6 +73,9 @@ class Scenario:
         with self.stage(stage):
             for number in batches:
                 messages = self.schedule.batches[number]
+                if number == self.split:
+                    self.site.wait_ready()
+                    self.site.run("cluster", "split", "1", *self.site.store)
                 if number == self.schedule.outage:
                     self.deliver_backlog(messages)
                 else:

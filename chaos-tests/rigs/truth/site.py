@@ -8,6 +8,8 @@ import requests
 from rigs.availability.processes import Server, session
 from rigs.launcher import free_port
 
+from .listing import ZONE
+
 # No check depends on speed. This limit only ends a run that is stuck.
 TIMEOUT_S = 180
 WAREHOUSE = ("--warehouse", "tables")
@@ -74,7 +76,7 @@ class Site:
                    "--listing-page", "https://homes.example.com/listing/{id}", *self.store)
         self.start_queue(queue_faults)
         # History starts with the tables' first snapshot, so that must precede the first message.
-        self.run(*WRITER, "--until-now", *self.store)
+        self.run(*WRITER, "--until-now", "--time-zone", ZONE.get(), *self.store)
         self.serve("warehouse", *WRITER, "--every", str(commit_seconds), *self.store)
         self.wait_ready()
 
@@ -96,12 +98,18 @@ class Site:
             self.servers[name].start()
 
     def run(self, *arguments: str, statuses: tuple[int, ...] = (0,)) -> str:
+        return self.complete(arguments, statuses).stdout
+
+    def log(self, *arguments: str) -> str:
+        return self.complete(arguments, (0,)).stderr
+
+    def complete(self, arguments: tuple[str, ...], statuses: tuple[int, ...]) -> subprocess.CompletedProcess[str]:
         done = subprocess.run([self.programs.product, *arguments], cwd=self.directory, stdin=subprocess.DEVNULL,
                               capture_output=True, text=True, timeout=TIMEOUT_S)
         if done.returncode not in statuses:
             output = (done.stdout + done.stderr)[-2_000:]
             raise RuntimeError(f"platbook {' '.join(arguments)} exited with {done.returncode}: {output}")
-        return done.stdout
+        return done
 
     def metric(self, server: str, name: str) -> float:
         self.servers[server].process.check()
