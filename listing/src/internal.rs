@@ -1,6 +1,9 @@
 //! Items for Platbook's own crates. They may change in any release.
 
-pub use platbook_protocol::internal::{DisplayFlag, IGNORE_FLAGS, Subject, Verdict, display_flags};
+pub use platbook_protocol::internal::{
+    ABSENT_SINCE, DisplayFlag, IGNORE_FLAGS, OFF_THE_MARKET, Subject, Verdict, display_flags,
+    is_absent,
+};
 
 pub use crate::home::{address_stem, with_partial_address};
 pub use crate::media::COPIED_PHOTOS;

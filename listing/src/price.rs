@@ -76,7 +76,9 @@ pub fn is_slip(one: u64, other: u64) -> bool {
 
 /// Returns whether a listing has closed or left the market.
 pub fn has_ended(listing: &Listing<'_>) -> bool {
-    listing.is_closed() || listing.status().is_some_and(crate::Status::is_off_market)
+    listing.is_closed()
+        || listing.status().is_some_and(crate::Status::is_off_market)
+        || crate::internal::is_absent(listing)
 }
 
 impl Listing<'_> {

@@ -66,7 +66,8 @@ impl Listing<'_> {
             Field::ClosePrice if self.is_closed() => self.close_price()?.into(),
             // The agreed price is confidential until the transaction closes.
             Field::ClosePrice | Field::CloseDate
-                if self.status().is_some_and(crate::Status::is_under_contract) =>
+                if self.status().is_some_and(crate::Status::is_under_contract)
+                    || crate::internal::is_absent(self) =>
             {
                 return None;
             }

@@ -23,6 +23,7 @@ pub use crate::late::{
     LATE_LEVEL, LATE_PREFERENCE, LateReport, Origin, PROVIDER_ORDER_LEVEL, Received, Replay, Rule,
 };
 pub use crate::listing::bookkeeping::is_bookkeeping;
+pub use crate::listing::model::absence::{ABSENT_SINCE, OFF_THE_MARKET, is_absent};
 pub use crate::listing::model::display::{DisplayFlag, IGNORE_FLAGS, Subject, Verdict};
 pub use crate::listing::operation::{KNOWN_OPERATION, Marker, Operation};
 pub use crate::listing::unavailable::{UNCHANGED_VALUE, is_unavailable};

@@ -191,6 +191,11 @@ fn offer(listing: &Readable) -> String {
             format!("It would otherwise be shown as an offer, because its status is {name}.")
         }
         Some(_) => format!("It is an offer because its status is {name}."),
+        None if name == platbook_listing::internal::OFF_THE_MARKET => {
+            "It is not an offer because it was absent from an export, and has been taken off the \
+             market. It returns with the next file that has it."
+                .into()
+        }
         None if name.is_empty() => {
             "It is not an offer because it has no usable status, and none could be inferred.".into()
         }

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use super::absence::OFF_THE_MARKET;
 use super::names::is_any;
 use super::property::{mentions_lease, sub_type};
 use super::{Field, Frequency, Market, PropertyType, Record, Status, Summary, json, number, value};
@@ -32,11 +33,16 @@ impl Class {
         };
         let statuses = || STATUS_FIELDS.into_iter().filter_map(label);
         let mut status = statuses().find_map(|text| status_of(record, &text));
-        let local_status = if status.is_none() { statuses().next() } else { None };
+        let mut local_status = if status.is_none() { statuses().next() } else { None };
         if status.is_none() && local_status.is_none() {
             status = implied_status(record);
         }
-        let is_assumed_active = status.is_none() && is_unlabelled_offer(record);
+        let mut is_assumed_active = status.is_none() && is_unlabelled_offer(record);
+        // A copy of the body that has since been given an outcome keeps that outcome.
+        if record.is_marked_absent && status.map_or(is_assumed_active, Status::is_on_market) {
+            (status, is_assumed_active) = (None, false);
+            local_status = Some(OFF_THE_MARKET.into());
+        }
         let type_text = label(Field::PropertyType);
         let stated = type_text.as_deref().and_then(PropertyType::parse);
         let stated = stated.or_else(|| PropertyType::parse(&label(Field::PropertySubType)?));

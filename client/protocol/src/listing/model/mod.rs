@@ -6,6 +6,7 @@
 //! addresses and media to the same record, so the two cannot disagree. `display` recognizes the
 //! display flags that have none of the catalog's names.
 
+pub(crate) mod absence;
 mod date;
 mod derived;
 pub(crate) mod display;

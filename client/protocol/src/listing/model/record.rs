@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use super::absence::{ABSENT_SINCE, is_absent};
 use super::derived::Class;
 use super::display::{DisplayFlag, Flags};
 use super::layout::Layout;
@@ -22,6 +23,7 @@ pub struct Record<'a> {
     permissions: Vec<(Field, &'a str)>,
     flags: Flags<'a>,
     is_portal_export: bool,
+    pub(super) is_marked_absent: bool,
     pub(super) class: Class,
 }
 
@@ -33,6 +35,7 @@ impl Default for Record<'_> {
             permissions: Vec::new(),
             flags: Flags::default(),
             is_portal_export: false,
+            is_marked_absent: false,
             class: Class::default(),
         }
     }
@@ -93,12 +96,14 @@ impl<'a> Record<'a> {
 
     /// Adds a top-level field.
     fn add(&mut self, mapping: &Mapping, name: &str, raw: &'a str) {
+        self.is_marked_absent |= name == ABSENT_SINCE;
         self.add_as(mapping, mapping.root.children.get(name), name, raw);
     }
 
     /// Adds a top-level field, whose name `layout` has usually predicted.
     #[inline]
     fn add_next(&mut self, mapping: &Mapping, layout: &mut Layout, name: &str, raw: &'a str) {
+        self.is_marked_absent |= name == ABSENT_SINCE;
         let class = layout.classify(name);
         if !class.is_ignored || matches!(raw.as_bytes(), [b'{' | b'[', ..]) {
             let node = class.place.map(|place| mapping.root.children.at(place));
@@ -270,7 +275,9 @@ impl<'a> Record<'a> {
             return false;
         }
         let is_unknown = match field {
-            Field::StandardStatus | Field::MlsStatus | Field::Status => self.status().is_none(),
+            Field::StandardStatus | Field::MlsStatus | Field::Status => {
+                self.status().is_none() && !is_absent(self)
+            }
             Field::PropertyType => self.property_type().is_none(),
             _ => false,
         };
