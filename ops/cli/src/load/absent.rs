@@ -2,23 +2,29 @@
 //!
 //! A load has already joined its records with their stored listings, so [`Presence`] only remembers
 //! their keys, and the store is then searched for other ones. The search reads a bounded multiple
-//! of the input: the whole store if it is small enough, and otherwise the ZIPs of the input.
+//! of the input: the whole store if it is small enough, and otherwise the ZIPs of the input. Only a
+//! load that acts on the result searches without that bound.
 
 use std::collections::{BTreeSet, HashSet};
 
 use anyhow::Context;
 use platbook_client::{Client, ListingId};
-use platbook_listing::{Field, Status};
+use platbook_listing::Status;
+use platbook_listing::internal::OFF_THE_MARKET;
+use platbook_program::max_deletes::MaxDeletes;
 use platbook_program::spill::{PARTITIONS, Spill, SpillWriter};
 use platbook_protocol::listing::Parser;
 use platbook_protocol::{TimeMs, Zip};
-use platbook_source::internal::replacement::{Columns, PROFILE_BYTES, Profile, label};
-use platbook_source::internal::{Completeness, as_listing};
+use platbook_source::internal::replacement::{Columns, PROFILE_BYTES, Profile, is_older, label};
+use platbook_source::internal::{Completeness, Findings, as_listing};
 use tokio::task::block_in_place;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::off_market::AbsentArgs;
 use crate::export::Listings;
-use crate::scope::{STAGES, Scope};
+use crate::reconcile::Removal;
+use crate::scope::{Facet, STAGES, Scope};
+use crate::screen::counted;
 
 /// The number of keys that are remembered, in a table of 72 MiB.
 const KEYS_MAX: usize = 7_000_000;
@@ -28,6 +34,7 @@ const READS_MIN: u64 = 20_000;
 /// store, and from the ZIPs of the input, which may hold years of sales.
 const STORE_READS_PER_LISTING: u64 = 2;
 const ZIP_READS_PER_LISTING: u64 = 10;
+const CANNOT_READ: &str = "cannot read the stored listings";
 const TOO_SMALL: &str = "the input is too small a part of the stored listings to be a full copy";
 
 fn hash(id: &str) -> u64 {
@@ -57,6 +64,11 @@ pub(super) struct Presence {
     zips: BTreeSet<Zip>,
     /// The earliest modification time.
     oldest: Option<TimeMs>,
+    newest: Option<TimeMs>,
+    /// Whether the store has a later version of a record, so that the input is out of date.
+    has_late_record: bool,
+    /// The records whose keys are unknown.
+    unreadable: u64,
     listings: u64,
     has_offers: bool,
     /// The stored listings that the input has, and the offers among them.
@@ -67,6 +79,8 @@ pub(super) struct Presence {
 /// The result of a search.
 pub(super) enum Absence {
     Found(Box<AbsentOffers>),
+    /// Why no offer can be absent, as a clause.
+    Impossible(&'static str),
     /// Why nothing can be said, as a clause.
     Unknown(String),
 }
@@ -76,27 +90,59 @@ pub(super) struct AbsentOffers {
     scope: Scope,
     /// The stored listings that the input lacks, whether or not it covers them.
     lacking: Option<Spill<PROFILE_BYTES>>,
+    /// A listing that was modified after this time is later than the input.
+    horizon: Option<TimeMs>,
     pub(super) count: u64,
+    /// What the limits need to know.
+    removal: Removal,
+    /// The records whose listings may be among the offers.
+    unreadable: u64,
 }
 
 impl AbsentOffers {
-    /// Visits the ID and the profile of each listing that `reconcile` calls extra. Blocks.
-    fn for_each_extra(&self, mut visit: impl FnMut(String, &Profile)) -> anyhow::Result<()> {
+    /// The number of parts in which the offers can be read.
+    pub(super) const PARTS: usize = PARTITIONS;
+
+    /// Returns whether `reconcile` would call a listing that the input lacks extra.
+    fn is_extra(&self, id: &str, profile: &Profile) -> bool {
+        let is_later = self.horizon.is_some() && profile.modified > self.horizon;
+        !is_later && self.scope.excluding(id, profile).is_none()
+    }
+
+    /// Visits the profile of each extra listing. Blocks.
+    fn for_each_extra(&self, mut visit: impl FnMut(&Profile)) -> anyhow::Result<()> {
         let Some(lacking) = &self.lacking else { return Ok(()) };
         read_all(lacking, |id, profile| {
-            if self.scope.excluding(&id, profile).is_none() {
-                visit(id, profile);
+            if self.is_extra(&id, profile) {
+                visit(profile);
             }
         })
     }
 
-    /// Visits the ID of each offer. Blocks.
-    pub(super) fn for_each(&self, mut visit: impl FnMut(String)) -> anyhow::Result<()> {
-        self.for_each_extra(|id, profile| {
-            if is_offer(profile) {
-                visit(id);
+    /// Returns the IDs of the offers in one part. Blocks.
+    pub(super) fn ids_in(&self, part: usize) -> anyhow::Result<Vec<ListingId>> {
+        let mut ids = Vec::new();
+        let Some(lacking) = &self.lacking else { return Ok(ids) };
+        lacking.read(part, |id, bytes| {
+            let profile = Profile::decode(&bytes);
+            if is_offer(&profile) && self.is_extra(&id, &profile) {
+                ids.extend(ListingId::try_new(&id));
             }
-        })
+        })?;
+        Ok(ids)
+    }
+
+    /// Returns why the offers must stay on the market, as a clause.
+    pub(super) fn obstacle(&self) -> Option<String> {
+        (self.unreadable > 0)
+            .then(|| format!("{} unreadable", counted(self.unreadable, "record is", "records are")))
+    }
+
+    /// Describes the offers, as a clause, if they are too many to go without a confirmation.
+    pub(super) fn excess(&self, limit: Option<MaxDeletes>, is_complete: bool) -> Option<String> {
+        let hint = self.removal.doubt(limit, is_complete)?;
+        let Removal { count, stored, .. } = self.removal;
+        Some(format!("the input lacks {count} of its source's {stored} offers{hint}"))
     }
 }
 
@@ -110,9 +156,10 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    fn new(presence: &Presence, reads_per_listing: u64) -> Search<'_> {
+    fn new(presence: &Presence, reads_per_listing: Option<u64>) -> Search<'_> {
         let parser = platbook_listing::parser().without_summaries();
-        let reads_left = READS_MIN + presence.stored * reads_per_listing;
+        let reads_left =
+            reads_per_listing.map_or(u64::MAX, |reads| READS_MIN + presence.stored * reads);
         Search { presence, parser, reads_left, lacking: None }
     }
 
@@ -129,6 +176,10 @@ impl Search<'_> {
             return Ok(());
         }
         let profile = Profile::of_stored(id, &listing.body, &Columns::default(), prefix.is_some());
+        // Every export lacks these, so they would distort the evidence about what this one covers.
+        if profile.status == label(OFF_THE_MARKET) {
+            return Ok(());
+        }
         let lacking = match &mut self.lacking {
             Some(lacking) => lacking,
             None => self.lacking.insert(SpillWriter::create(&std::env::temp_dir())?),
@@ -174,6 +225,9 @@ impl Presence {
             keys: HashSet::new(),
             zips: BTreeSet::new(),
             oldest: None,
+            newest: None,
+            has_late_record: false,
+            unreadable: 0,
             listings: 0,
             has_offers: false,
             stored: 0,
@@ -187,6 +241,11 @@ impl Presence {
         self.keys.len() < KEYS_MAX && self.keys.insert(hash(id.as_str()))
     }
 
+    /// Counts records that may be those of any listing.
+    pub(super) fn add_unreadable(&mut self, count: usize) {
+        self.unreadable += count as u64;
+    }
+
     /// Adds a record, whether or not the load accepts it, and the listing that it would replace.
     pub(super) fn add(
         &mut self,
@@ -197,8 +256,10 @@ impl Presence {
     ) {
         self.has_offers |= is_offer(record);
         self.oldest = self.oldest.into_iter().chain(record.modified).min();
+        self.newest = self.newest.max(record.modified);
         self.zips.insert(zip);
         if self.add_key(id) {
+            self.has_late_record |= stored.is_some_and(|stored| is_older(record, stored));
             self.listings += 1;
             self.stored += u64::from(stored.is_some());
             self.stored_offers += u64::from(stored.is_some_and(is_offer));
@@ -215,51 +276,78 @@ impl Presence {
         self,
         client: &Client,
         completeness: &Completeness,
+        args: &AbsentArgs,
     ) -> anyhow::Result<Absence> {
         let unknown = |reason: &str| Ok(Absence::Unknown(reason.to_string()));
         let findings = completeness.findings(self.listings, self.oldest);
+        let gap = findings.gap.as_ref().filter(|_| findings.is_unfinished || !args.complete);
         if !self.has_offers {
-            return unknown("the input has no offers");
+            return Ok(Absence::Impossible("the input has no offers"));
         } else if self.stored == 0 {
-            return unknown("the store had none of the input's listings");
+            return Ok(Absence::Impossible("the store had none of the input's listings"));
         } else if self.keys.len() == KEYS_MAX {
             return unknown("the input has too many listings");
-        } else if let Some(gap) = &findings.gap {
+        } else if let Some(gap) = gap {
             return unknown(gap);
         }
-        let mut search = Search::new(&self, STORE_READS_PER_LISTING);
-        // An identity may be allowed to read ZIPs but not to export. Other errors will recur.
-        if !matches!(search.read_store(client).await, Ok(true)) {
-            search = Search::new(&self, ZIP_READS_PER_LISTING);
-            if !search.read_zips(client).await.context("cannot read the stored listings")? {
-                return unknown(TOO_SMALL);
+        let mut search = Search::new(&self, (!args.complete).then_some(STORE_READS_PER_LISTING));
+        match search.read_store(client).await {
+            Ok(true) => {}
+            // A complete input also speaks for the ZIPs that it lacks.
+            Err(error) if args.complete => return Err(error.context(CANNOT_READ)),
+            // An identity may be allowed to read ZIPs but not to export. Other errors will recur.
+            Ok(false) | Err(_) => {
+                search = Search::new(&self, (!args.mark_absent).then_some(ZIP_READS_PER_LISTING));
+                if !search.read_zips(client).await.context(CANNOT_READ)? {
+                    return unknown(TOO_SMALL);
+                }
             }
         }
         let lacking = search.lacking.map(SpillWriter::finish).transpose()?;
-        block_in_place(|| self.classify(lacking, &findings.filtered))
+        block_in_place(|| self.classify(lacking, &findings, args))
     }
 
     fn classify(
         mut self,
         lacking: Option<Spill<PROFILE_BYTES>>,
-        filtered: &[Field],
+        findings: &Findings,
+        args: &AbsentArgs,
     ) -> anyhow::Result<Absence> {
+        let mut removal =
+            Removal { unverified_part: findings.unverified_part, ..Removal::default() };
         if let Some(lacking) = &lacking {
+            let applies = |facet: &&Facet| facet.is_source() || !args.complete;
             for stage in STAGES {
                 read_all(lacking, |id, profile| self.scope.on_absent(stage, &id, profile))?;
-                stage.iter().for_each(|facet| self.scope.decide(*facet, filtered));
+                for facet in stage.iter().filter(applies) {
+                    self.scope.decide(*facet, &findings.filtered);
+                }
             }
+            read_all(lacking, |id, profile| {
+                let is_part = self.scope.excluding(&id, profile).is_some_and(|it| !it.is_source());
+                removal.has_uncovered |= is_part && is_offer(profile);
+            })?;
         }
-        let mut absent = AbsentOffers { scope: self.scope, lacking, count: 0 };
+        let mut absent = AbsentOffers {
+            scope: self.scope,
+            lacking,
+            horizon: self.newest.filter(|_| self.has_late_record),
+            count: 0,
+            removal,
+            unreadable: self.unreadable,
+        };
         let mut extra = 0;
         let mut offers = 0;
-        absent.for_each_extra(|_, profile| {
+        absent.for_each_extra(|profile| {
             extra += 1;
             offers += u64::from(is_offer(profile));
         })?;
         absent.count = offers;
-        // A file of changes lacks most of what it covers, and says nothing about the rest.
-        if extra >= self.stored && offers >= self.stored_offers.max(1) {
+        // Past sales would dilute the share, and hide that most of the market is missing.
+        absent.removal = Removal { count: offers, stored: self.stored_offers + offers, ..removal };
+        // A file of changes lacks most of what it covers, and says nothing about the rest. If the
+        // operator takes it for a full copy, the limit decides instead.
+        if !args.mark_absent && extra >= self.stored && offers >= self.stored_offers.max(1) {
             return Ok(Absence::Unknown(TOO_SMALL.to_string()));
         }
         Ok(Absence::Found(Box::new(absent)))

@@ -5,12 +5,14 @@
 
 use std::cmp::Ordering;
 
+use platbook_listing::internal::is_absent;
 use platbook_listing::{Date, Field, Listing, Market, Status};
 
 /// The facts by which two versions are compared.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Facts {
     status: Option<Status>,
+    is_absent: bool,
     market: Market,
     list_price: Option<u64>,
     close_price: Option<u64>,
@@ -51,6 +53,7 @@ impl Facts {
         let repriced_on = listing.price_changed_at().map(Date::of);
         Facts {
             status: listing.status(),
+            is_absent: is_absent(listing),
             market: listing.market(),
             list_price: listing.list_price(),
             close_price: listing.close_price(),
@@ -96,7 +99,8 @@ fn order<T: Ord>(record: Option<T>, stored: Option<T>) -> Option<Ordering> {
 /// Returns what replacing `stored` with `record` does to the home.
 pub(super) fn change(record: &Facts, stored: &Facts) -> Change {
     let has_ended = stored.status.is_some_and(|status| !status.is_on_market())
-        && stored.status != Some(Status::Incomplete);
+        && stored.status != Some(Status::Incomplete)
+        || stored.is_absent;
     let is_another_sale = order(record.closed_on, stored.closed_on) == Some(Ordering::Greater)
         && record.close_price != stored.close_price;
     if record.is_closed() {
@@ -116,6 +120,16 @@ pub(super) fn change(record: &Facts, stored: &Facts) -> Change {
 
 /// Judges the age of a record that is loaded `today`.
 pub(super) fn age(record: &Facts, stored: &Facts, today: Date) -> Age {
+    if stored.is_absent {
+        // Its body is from before the export that lacked it. A record that follows that body may
+        // still precede the export, so it can only prove to be earlier.
+        let last_seen = Facts { status: Some(Status::Active), is_absent: false, ..*stored };
+        return if age(record, &last_seen, today) == Age::Earlier {
+            Age::Earlier
+        } else {
+            Age::Unknown
+        };
+    }
     match (record.is_closed(), stored.is_closed()) {
         (false, false) => age_while_open(record, stored),
         (false, true) => age_against_closing(record, stored, today),
@@ -222,6 +236,13 @@ mod tests {
             ("Pending", "Active", (Reopened, PerhapsEarlier)),
             ("Pending DOM=7", "Active DOM=8", (Reopened, Later)),
             ("Withdrawn", "Active", (Reopened, Unknown)),
+            ("Active @platbook.absent_since=2026-11-24", "Active", (Reopened, Unknown)),
+            ("Active @platbook.absent_since=2026-11-24", sold, (Sold, Unknown)),
+            (
+                "Active DOM=14 @platbook.absent_since=2026-11-24",
+                "Active DOM=7",
+                (Reopened, Earlier),
+            ),
             ("Active ListDate=2026-09-01", sold, (Sold, Later)),
             ("Active ListDate=2026-11-20", sold, (Sold, Earlier)),
             (sold, "Active", (Reopened, BeforeSale)),

@@ -16,11 +16,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::batch::rejection;
 use super::guard::Checked;
-use super::older;
 use super::outlook::Outlook;
 use super::progress::Progress;
 use super::run::{LoadArgs, all_superseded, now};
 use super::survey::{Survey, rejections};
+use super::{off_market, older};
 use crate::output::{self, Format};
 use crate::screen::Screen;
 use crate::table::{self, Column};
@@ -149,9 +149,11 @@ pub(super) async fn run(mut args: LoadArgs, stop: &CancellationToken) -> anyhow:
         report.survey.warnings.remove(WarningKind::TimeWithoutZone.as_str());
     }
     let narrowed = guard.advice();
-    report.outlook = Outlook::of(guard, Some(&report.survey.completeness), stop).await;
+    report.outlook =
+        Outlook::of(guard, Some(&report.survey.completeness), &args.absent, stop).await;
     let advice = report.survey.all_advice(&findings, &args);
-    let advice = advice.into_iter().chain(narrowed).chain(report.outlook.advice()).collect();
+    let advice =
+        advice.into_iter().chain(narrowed).chain(report.outlook.advice(&args.absent)).collect();
     conclude(&args, &report, advice, parser.id_name())
 }
 
@@ -185,6 +187,12 @@ fn conclude(
     }
     ensure!(rejected == 0, rejections(rejected, lines, "would be", id_name));
     ensure!(lines == 0 || stale < lines, "nothing would be stored: {}", all_superseded(lines));
+    if args.absent.mark_absent {
+        let refusal = "no offer would be taken off the market";
+        if let Some((offers, Some(excess))) = report.outlook.absent().context(refusal)? {
+            bail!("{refusal}: {excess}; {}", off_market::remedy(offers.count));
+        }
+    }
     Ok(())
 }
 

@@ -29,6 +29,7 @@ use tokio::task::block_in_place;
 use super::absent::Presence;
 use super::batch::{self, Batch, rejection};
 use super::change::Facts;
+use super::off_market::outranks_its_record;
 use super::other_keys::{NewRecord, OtherKeys};
 use super::read::{Chunk, Row};
 use super::repeats::{Key, key};
@@ -260,6 +261,16 @@ impl Rules {
         }
     }
 
+    /// Lets a record that is not late replace a mark that outranks its modification time.
+    fn bring_back(&self, row: &mut Row, one: &Replacement) {
+        let record = row.record.clone();
+        if one.stored.as_ref().is_some_and(|(_, body)| outranks_its_record(body))
+            && let Ok(Parsed::Upsert(listing)) = self.parser.message(&record)
+        {
+            row.record = batch::upsert(&listing, Some(self.sent), None);
+        }
+    }
+
     /// Returns the fields of the stored listing that a row lacks.
     fn lacking(&self, row: &Row, replacement: &Replacement) -> Vec<String> {
         match (self.parser.message(&row.record), &replacement.stored) {
@@ -316,6 +327,7 @@ impl Guard {
     fn judge(&mut self, Compared { chunk, actions, columns, is_narrow }: Compared) -> Checked {
         let is_undo =
             actions.iter().all(|one| matches!(one, Action::Restore(_) | Action::Delete(_)));
+        self.presence.add_unreadable(chunk.rejected.len());
         let mut checked = Checked {
             batch: Batch { unsent: chunk.rejected, ..Batch::default() },
             superseded: chunk.superseded,
@@ -323,9 +335,15 @@ impl Guard {
             has_consent: is_undo || self.rules.overwrites,
             older: None,
         };
-        for (row, action) in chunk.rows.into_iter().zip(actions) {
+        for (mut row, action) in chunk.rows.into_iter().zip(actions) {
             let verdict = match action {
-                Action::Replace(one) => self.admit(&row, &one, is_narrow.then_some(&columns)),
+                Action::Replace(one) => {
+                    let verdict = self.admit(&row, &one, is_narrow.then_some(&columns));
+                    if matches!(verdict, Ok(false)) {
+                        self.rules.bring_back(&mut row, &one);
+                    }
+                    verdict
+                }
                 Action::Delete(id) => {
                     self.remember(&id, Profile::default());
                     self.presence.add_key(&id);
@@ -340,7 +358,10 @@ impl Guard {
                     self.presence.add_key(&listing.id);
                     Ok(false)
                 }
-                Action::Pass => Ok(false),
+                Action::Pass => {
+                    self.presence.add_unreadable(1);
+                    Ok(false)
+                }
                 Action::Reject(id, rejection) => {
                     self.presence.add_key(&id);
                     Err(rejection)
@@ -423,9 +444,9 @@ impl Guard {
         self.reader().is_ok()
     }
 
-    /// Returns what the comparison has found, or why there was none.
-    pub(super) fn into_comparison(self) -> Result<(Client, Counts, Presence), &'static str> {
-        Ok((self.reader()?.clone(), self.tally.total, self.presence))
+    /// Returns the listings that the input has, or why they were not compared.
+    pub(super) fn into_presence(self) -> Result<(Client, Presence), &'static str> {
+        Ok((self.reader()?.clone(), self.presence))
     }
 
     /// Returns the warning about the columns that stored listings lose.

@@ -8,7 +8,8 @@
 //!
 //! The guard also keeps a [`tally`] of each listing's [`change`]. It stops an input that is
 //! [`older`] than the store, and is reported with the [`absent`] offers as the [`outlook`]. It
-//! also stops an input whose homes are stored under [`other_keys`].
+//! also stops an input whose homes are stored under [`other_keys`]. If the operator asks for it,
+//! the absent offers are finally taken [`off_market`].
 //!
 //! [`survey`] records how the listing model interprets the first records. [`census`] counts what
 //! all of them are, and [`coverage`] which fields they have.
@@ -20,6 +21,7 @@ mod change;
 mod coverage;
 mod dry_run;
 mod guard;
+mod off_market;
 mod older;
 mod other_keys;
 mod outlook;

@@ -8,12 +8,14 @@ use std::io::{IsTerminal, Write};
 use std::sync::Arc;
 
 use anyhow::{Context, bail, ensure};
+use platbook_protocol::TimeMs;
 use platbook_source::Keys;
 use platbook_source::internal::{OnContradiction, collect_findings};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
-use super::read::Plan;
+use super::guard::Guard;
+use super::read::{Plan, ReadResult};
 use super::run::{LoadArgs, now};
 use super::stored::Stored;
 use crate::screen::Screen;
@@ -45,19 +47,43 @@ pub(super) async fn check_ahead(
         output::line(&json!({"refused": true}).to_string())?;
         bail!("nothing was stored: {evidence}");
     }
-    if !(std::io::stdin().is_terminal() && std::io::stderr().is_terminal()) {
+    let Some(response) = ask(&format!("{evidence}. To load it anyway, type yes"), stop).await?
+    else {
         bail!("nothing was stored: {evidence}; {REMEDY}");
+    };
+    ensure!(response.eq_ignore_ascii_case("yes"), "nothing was stored: the load was not confirmed");
+    Ok(())
+}
+
+/// Returns the response to a question, which is empty after an interruption, or `None` without a
+/// terminal.
+pub(super) async fn ask(
+    question: &str,
+    stop: &CancellationToken,
+) -> anyhow::Result<Option<String>> {
+    if !(std::io::stdin().is_terminal() && std::io::stderr().is_terminal()) {
+        return Ok(None);
     }
-    write!(std::io::stderr(), "warning: {evidence}. To load it anyway, type yes: ")?;
+    write!(std::io::stderr(), "warning: {question}: ")?;
     // A read of the terminal cannot be cancelled, and the runtime would wait for its own threads.
     let (sender, response) = tokio::sync::oneshot::channel();
     std::thread::spawn(move || sender.send(std::io::stdin().lines().next()));
     let response = stop.run_until_cancelled(response).await.and_then(|line| line.ok()??.ok());
-    ensure!(
-        response.is_some_and(|response| response.trim().eq_ignore_ascii_case("yes")),
-        "nothing was stored: the load was not confirmed"
-    );
-    Ok(())
+    Ok(Some(response.unwrap_or_default().trim().to_string()))
+}
+
+/// Starts to compare the files with the store, in a pass that neither writes nor reports.
+pub(super) fn start_comparison(
+    args: &LoadArgs,
+    plan: &Plan,
+    stored: &Arc<Stored>,
+    sent: TimeMs,
+) -> anyhow::Result<(Guard, ReadResult)> {
+    let mut input = args.input.clone();
+    // The load reads the files too, and reports on them. It stops at the same record as this.
+    collect_findings(&mut input.source, OnContradiction::Stop);
+    let records = input.records(&args.files, Keys::Required, Arc::default())?.quietly();
+    args.start(records, plan.clone(), Some(stored.clone()), sent)
 }
 
 /// Returns the evidence that the files are older than the store, if they are.
@@ -66,15 +92,11 @@ async fn compare(
     plan: &Plan,
     stored: &Arc<Stored>,
 ) -> anyhow::Result<Option<String>> {
-    let mut input = args.input.clone();
-    // The load reads the files again, and reports on them. It stops at the same record as this.
-    collect_findings(&mut input.source, OnContradiction::Stop);
-    let records = input.records(&args.files, Keys::Required, Arc::default())?.quietly();
     let is_large = input::total_bytes(&args.files).is_some_and(|bytes| bytes >= LARGE_INPUT_BYTES);
     if is_large && stored.is_empty().await {
         return Ok(None);
     }
-    let (mut guard, _ended) = args.start(records, plan.clone(), Some(stored.clone()), now())?;
+    let (mut guard, _ended) = start_comparison(args, plan, stored, now())?;
     let mut screen = Screen::new();
     let mut count = 0;
     while let Some(checked) = guard.try_next().await? {

@@ -1,11 +1,14 @@
 //! Reports what a load changes, in the same form before and after it.
 
+use anyhow::bail;
 use platbook_source::internal::Completeness;
 use serde::Serialize;
+use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
 
-use super::absent::Absence;
+use super::absent::{Absence, AbsentOffers};
 use super::guard::Guard;
+use super::off_market::AbsentArgs;
 use super::tally::Counts;
 use crate::screen::counted;
 
@@ -13,7 +16,7 @@ use crate::screen::counted;
 const EXAMPLES: usize = 3;
 
 /// The fields of a report that describe the comparison with the stored listings.
-#[derive(Debug, Default, Serialize)]
+#[derive(Default, Serialize)]
 pub(super) struct Outlook {
     /// `None` if the records were not compared.
     changes: Option<Changes>,
@@ -22,7 +25,7 @@ pub(super) struct Outlook {
     not_compared: Option<&'static str>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Default, Serialize)]
 struct Changes {
     #[serde(flatten)]
     counts: Counts,
@@ -34,19 +37,48 @@ struct Changes {
     /// Why they were not counted, as a clause.
     #[serde(skip_serializing_if = "Option::is_none")]
     absent_unknown: Option<String>,
+    /// Why they cannot be taken off the market, as a clause.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    absent_obstacle: Option<String>,
+    /// Why taking them off the market needs a confirmation, as a clause.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    absent_excess: Option<String>,
+    /// How many of them the load has taken off the market, if it was asked to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    marked_absent: Option<u64>,
+    #[serde(skip)]
+    offers: Option<Box<AbsentOffers>>,
 }
 
 impl Changes {
-    fn set_absent(&mut self, absence: anyhow::Result<Absence>) -> anyhow::Result<()> {
-        match absence? {
-            Absence::Unknown(reason) => self.absent_unknown = Some(reason),
+    fn set_absent(&mut self, absence: Absence, args: &AbsentArgs) -> anyhow::Result<()> {
+        self.absent = None;
+        self.absent_examples.clear();
+        (self.absent_unknown, self.absent_obstacle, self.absent_excess) = (None, None, None);
+        match absence {
+            Absence::Impossible(reason) => self.absent_unknown = Some(reason.to_string()),
+            Absence::Unknown(reason) => {
+                self.absent_obstacle = Some(reason.clone());
+                self.absent_unknown = Some(reason);
+            }
             Absence::Found(offers) => {
-                offers.for_each(|id| {
-                    if self.absent_examples.len() < EXAMPLES {
-                        self.absent_examples.push(id);
+                for part in 0..AbsentOffers::PARTS {
+                    let wanted = EXAMPLES.min(offers.count as usize) - self.absent_examples.len();
+                    if wanted == 0 {
+                        break;
                     }
-                })?;
+                    let ids = offers.ids_in(part)?;
+                    self.absent_examples.extend(ids.iter().take(wanted).map(ToString::to_string));
+                }
                 self.absent = Some(offers.count);
+                if offers.count > 0 {
+                    // An older export lacks the homes that have been listed since.
+                    let older =
+                        self.is_older.then(|| "the input looks older than the store".into());
+                    self.absent_obstacle = older.or(offers.obstacle());
+                    self.absent_excess = offers.excess(args.max_absent, args.complete);
+                    self.offers = Some(offers);
+                }
             }
         }
         Ok(())
@@ -59,32 +91,66 @@ impl Outlook {
     pub(super) async fn of(
         guard: Guard,
         files: Option<&Completeness>,
+        args: &AbsentArgs,
         stop: &CancellationToken,
     ) -> Outlook {
-        let (client, counts, presence) = match guard.into_comparison() {
+        let counts = guard.counts();
+        let is_older = counts.is_older();
+        let changes = Some(Changes { counts, is_older, ..Changes::default() });
+        let mut outlook = Outlook { changes, not_compared: None };
+        outlook.count_absent(guard, files, args, stop).await;
+        outlook
+    }
+
+    /// Searches for the offers that the input of a guard lacks.
+    pub(super) async fn count_absent(
+        &mut self,
+        guard: Guard,
+        files: Option<&Completeness>,
+        args: &AbsentArgs,
+        stop: &CancellationToken,
+    ) {
+        let (client, presence) = match guard.into_presence() {
             Ok(comparison) => comparison,
-            Err(reason) => return Outlook { changes: None, not_compared: Some(reason) },
+            Err(reason) => {
+                *self = Outlook { changes: None, not_compared: Some(reason) };
+                return;
+            }
         };
+        let Some(changes) = &mut self.changes else { return };
         let search = async {
             match files {
-                Some(files) => presence.find_absent(&client, files).await,
+                Some(files) => presence.find_absent(&client, files, args).await,
                 None => Ok(Absence::Unknown("the load was resumed".to_string())),
             }
         };
         let absence = stop.run_until_cancelled(search).await;
         let absence = absence.unwrap_or_else(|| Err(anyhow::anyhow!("interrupted")));
-        let mut changes = Changes {
-            counts,
-            is_older: counts.is_older(),
-            absent: None,
-            absent_examples: Vec::new(),
-            absent_unknown: None,
-        };
         // The records are stored by now, so a failure to count must not fail the load.
-        if let Err(error) = tokio::task::block_in_place(|| changes.set_absent(absence)) {
+        if let Err(error) = block_in_place(|| changes.set_absent(absence?, args)) {
             changes.absent_unknown = Some(format!("{error:#}"));
+            changes.absent_obstacle.clone_from(&changes.absent_unknown);
         }
-        Outlook { changes: Some(changes), not_compared: None }
+    }
+
+    /// Returns the offers to take off the market, if there are any, and why that needs a
+    /// confirmation.
+    ///
+    /// # Errors
+    ///
+    /// Fails with a clause if the input is no proof of their absence.
+    pub(super) fn absent(&self) -> anyhow::Result<Option<(&AbsentOffers, Option<&str>)>> {
+        let Some(changes) = &self.changes else { bail!(self.not_compared.unwrap_or_default()) };
+        if let Some(obstacle) = &changes.absent_obstacle {
+            bail!("{obstacle}");
+        }
+        Ok(changes.offers.as_deref().map(|offers| (offers, changes.absent_excess.as_deref())))
+    }
+
+    pub(super) fn set_marked(&mut self, count: u64) {
+        if let Some(changes) = &mut self.changes {
+            changes.marked_absent = Some(count);
+        }
     }
 
     pub(super) fn is_compared(&self) -> bool {
@@ -107,17 +173,20 @@ impl Outlook {
             (None, Some(reason)) => format!("; absent offers are not counted, as {reason}"),
             (None, None) => String::new(),
         };
-        format!("changes: {}{absent}", changes.counts.line())
+        let marked = changes.marked_absent.filter(|_| changes.absent > Some(0));
+        let marked = marked.map(|count| format!(" ({count} taken off the market)"));
+        format!("changes: {}{absent}{}", changes.counts.line(), marked.unwrap_or_default())
     }
 
     /// Returns the warnings about erased sales and absent offers.
-    pub(super) fn advice(&self) -> Vec<String> {
+    pub(super) fn advice(&self, args: &AbsentArgs) -> Vec<String> {
         let Some(changes) = &self.changes else { return Vec::new() };
-        let absent = changes.absent.filter(|count| *count > 0).map(|count| {
+        let absent = changes.absent.filter(|count| *count > 0 && !args.mark_absent).map(|count| {
             let ids = changes.absent_examples.iter().map(|id| format!("{id:?}"));
             let more = (count > EXAMPLES as u64).then(|| "...".to_string());
             format!(
-                "{} absent from the input ({}); a load leaves such homes on the market",
+                "{} absent from the input ({}); to take such homes off the market, pass \
+                 --mark-absent",
                 counted(count, "stored offer is", "stored offers are"),
                 Vec::from_iter(ids.chain(more)).join(", ")
             )

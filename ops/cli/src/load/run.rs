@@ -21,6 +21,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::guard::{Checked, Guard, Rules};
+use super::off_market::{self, AbsentArgs, Marker};
 use super::outlook::Outlook;
 use super::progress::Progress;
 use super::read::{self, Plan, ReadResult};
@@ -40,6 +41,7 @@ const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1);
 const REJECTED_SHOWN: u64 = 10;
 /// The maximum number of warnings to print. All warnings are counted.
 const WARNED_SHOWN: usize = 10;
+const LOADED: &str = "the records were loaded";
 
 /// Load listings from NDJSON, JSON arrays, RESO Web API or RETS responses, GeoJSON, or CSV or TSV
 /// with a header, optionally compressed with gzip or zstd. A record is a listing or a queue
@@ -78,6 +80,8 @@ pub(crate) struct LoadArgs {
     /// reopens many sales
     #[arg(long)]
     pub(super) allow_older: bool,
+    #[command(flatten)]
+    pub(super) absent: AbsentArgs,
     /// Do not read the stored listings first: replace them even with partial records, or with
     /// other homes that have the same keys
     #[arg(long)]
@@ -292,8 +296,8 @@ impl Load {
             self.screen.say(&format!("resuming after {lines} lines that are already loaded"));
         }
         let (sent, zone) = (self.state.sent(), self.args.input.time_zone.clone());
-        let plan = Plan { skip: self.first_line, ..plan };
-        let (mut guard, ended) = self.args.start(records, plan, Some(self.stored.clone()), sent)?;
+        let rest = Plan { skip: self.first_line, ..plan.clone() };
+        let (mut guard, ended) = self.args.start(records, rest, Some(self.stored.clone()), sent)?;
         let timeout = Duration::from_secs(self.args.patience);
         let sending = Sending { sent, zone, timeout };
         let mut running: JoinSet<anyhow::Result<(u64, usize, Loaded)>> = JoinSet::new();
@@ -335,7 +339,8 @@ impl Load {
         if let Some(evidence) = refusal {
             return self.refuse(&evidence);
         }
-        self.conclude(guard, ended, &stop).await
+        let marker = Marker::new(client, sending, self.args.as_of.is_some());
+        self.conclude(guard, ended, &plan, marker, &stop).await
     }
 
     /// Ends the load of a pipe before a batch that is older than the store.
@@ -357,6 +362,8 @@ impl Load {
         mut self,
         guard: Guard,
         ended: ReadResult,
+        plan: &Plan,
+        mut marker: Marker,
         stop: &CancellationToken,
     ) -> anyhow::Result<()> {
         let survey = ended.await.context("the reader thread exited unexpectedly")?;
@@ -370,8 +377,9 @@ impl Load {
         let advice = survey.all_advice(&self.findings, &self.args);
         let narrowed = guard.advice();
         let files = (self.first_line == 0).then_some(&survey.completeness);
-        let outlook = Outlook::of(guard, files, stop).await;
-        for advice in advice.into_iter().chain(narrowed).chain(outlook.advice()) {
+        let absent = self.args.absent;
+        let mut outlook = Outlook::of(guard, files, &absent, stop).await;
+        for advice in advice.into_iter().chain(narrowed).chain(outlook.advice(&absent)) {
             self.screen.say(&format!("warning: {advice}"));
         }
         if survey.census.has_assumed_offers() {
@@ -380,7 +388,56 @@ impl Load {
         if let Some(hint) = self.args.input.hint.filter(|_| self.has_unknown_op) {
             self.screen.say(&format!("hint: {hint}"));
         }
-        self.finish(&survey, &outlook)
+        let mut refusal = None;
+        if absent.mark_absent {
+            // A failure here leaves the checkpoint, so that the next attempt resumes with this step.
+            let marking = self.mark_absent(&mut outlook, plan, &mut marker, stop);
+            let marked = stop.run_until_cancelled(marking).await.filter(|_| !stop.is_cancelled());
+            refusal =
+                marked.context("load interrupted; rerun it with the same files to resume")??;
+            outlook.set_marked(marker.marked);
+        }
+        let finished = self.finish(&survey, &outlook);
+        let Some(refusal) = refusal else { return finished };
+        let loaded = finished.map_or_else(|error| error.to_string(), |()| LOADED.to_string());
+        bail!("{loaded}, but no offer was taken off the market: {refusal:#}")
+    }
+
+    /// Takes the absent offers off the market, or returns why that is not allowed.
+    async fn mark_absent(
+        &mut self,
+        outlook: &mut Outlook,
+        plan: &Plan,
+        marker: &mut Marker,
+        stop: &CancellationToken,
+    ) -> anyhow::Result<Option<anyhow::Error>> {
+        self.screen.end();
+        if self.first_line > 0 {
+            // The keys of the records before the interruption are not known yet.
+            let (mut guard, ended) =
+                older::start_comparison(&self.args, plan, &self.stored, self.state.sent())?;
+            while guard.try_next().await?.is_some() {}
+            let survey = ended.await.context("the reader thread exited unexpectedly")??;
+            outlook.count_absent(guard, Some(&survey.completeness), &self.args.absent, stop).await;
+        }
+        let (offers, excess) = match outlook.absent() {
+            Ok(Some(found)) => found,
+            Ok(None) => return Ok(None),
+            Err(obstacle) => return Ok(Some(obstacle)),
+        };
+        if let Some(excess) = excess
+            && let Err(refusal) = off_market::confirm(excess, offers.count, stop).await
+        {
+            return Ok(Some(refusal));
+        }
+        let report = |marked: u64| {
+            if !self.args.for_console {
+                let text = format!("{marked} of {} offers taken off the market", offers.count);
+                self.screen.progress(marked, 0, &text);
+            }
+        };
+        marker.run(offers, report).await.context("cannot take the absent offers off the market")?;
+        Ok(None)
     }
 
     fn on_loaded(&mut self, number: u64, lines: usize, loaded: Loaded) -> anyhow::Result<()> {

@@ -21,6 +21,8 @@ const EARLIER_MIN_IF_MOST: u64 = 3;
 /// The number of steps back that is no coincidence, even where other listings go forward or each
 /// step has an innocent explanation.
 const MANY: u64 = 10;
+/// Fewer steps back suffice if they are one in this many of the stored listings that the input has.
+const SMALL_MARKET_PARTS: u64 = 10;
 /// Erased sales count despite later versions if they are one in this many of the stored listings.
 const ERASED_SALES_PARTS: u64 = 100;
 /// The number of new or changed listings that are counted once even if their keys repeat. They take
@@ -91,7 +93,15 @@ impl Counts {
             && erased_sales > sold
             && erased_sales * ERASED_SALES_PARTS >= stored;
         let steps_back = earlier + perhaps_earlier;
-        goes_back || erases_sales || steps_back >= MANY && steps_back > later + new
+        // A week changes few listings of a small market, but they are a large part of it.
+        let is_small_market = earlier >= EARLIER_MIN_IF_MOST
+            && steps_back >= EARLIER_MIN
+            && steps_back * SMALL_MARKET_PARTS >= stored
+            && steps_back > 2 * (later + new);
+        goes_back
+            || erases_sales
+            || is_small_market
+            || steps_back >= MANY && steps_back > later + new
     }
 
     /// Describes the evidence that the input is older, as a clause.
@@ -234,6 +244,13 @@ mod tests {
             (sales(5), true, "last week's export"),
             (sales(4), false, "a few sales were entered by mistake"),
             (Counts { stored: 3, ..sales(3) }, true, "a small export"),
+            (Counts { stored: 38, perhaps_earlier: 2, later: 1, ..sales(4) }, true, "a small town"),
+            (
+                Counts { stored: 38, perhaps_earlier: 2, later: 9, ..sales(4) },
+                false,
+                "its next week",
+            ),
+            (Counts { perhaps_earlier: 2, ..sales(4) }, false, "corrections in a large market"),
             (Counts { stored: 1, ..sales(1) }, false, "a correction"),
             (Counts { later: 300, ..sales(9) }, false, "this week's export"),
             (Counts { later: 300, ..sales(10) }, true, "one of two sources is old"),

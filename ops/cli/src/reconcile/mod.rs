@@ -19,4 +19,5 @@ mod spill;
 mod tests;
 mod undo;
 
+pub(crate) use limit::Removal;
 pub(crate) use run::{ReconcileArgs, run};

@@ -148,3 +148,82 @@ async fn rows_with_later_modification_times_reopen_sales_without_a_confirmation(
     assert!(stderr(&dated("Active", 2)).contains("--allow-older"), "equal times decide nothing");
     assert_eq!(changes(&dated("Active", 3)), json!([0, 0, 0, 20, 0]));
 }
+
+/// Returns the number of listings that the store's own filter finds with a status.
+fn with_status(cluster: &Cluster, status: &str) -> usize {
+    let output = command(cluster, "zip").args(["97085", "--status", status]).output();
+    String::from_utf8_lossy(&output.expect("the command runs").stdout).lines().count()
+}
+
+/// Returns the number of offers that a command has taken off the market. It must have succeeded.
+fn marked(output: &Output) -> Value {
+    assert!(output.status.success(), "{}", stderr(output));
+    report(output)["changes"]["marked_absent"].clone()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn absent_offers_leave_the_market_only_on_complete_evidence_and_within_the_limit() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dir = dir.path();
+    let cluster = beside::store(dir, 1).await.expect("a store");
+    let offers = |first| rows(first..40, "Active", 500_000);
+    let sales = rows(40..50, "Closed", 500_000);
+    let mark = |rows: &[String], flags: &[&str]| {
+        load(&cluster, &export(dir, "week.csv", rows), &[&["--mark-absent"], flags].concat())
+    };
+    let soon = rows(50..51, "Coming Soon", 500_000);
+    assert_eq!(marked(&mark(&[offers(0), sales.clone(), soon], &[])), 0);
+    let before = listings(&cluster);
+    assert_eq!(marked(&mark(&[sales], &[])), 0, "a file without offers");
+    for (rows, reason) in [
+        (offers(2) + ",Active,97085,1\n", "1 record is unreadable"),
+        (offers(2) + "K60,Act", "ends in the middle of a row"),
+        (offers(12), "lacks 12 of its source's 40 offers; if the export is complete, pass --max-"),
+        (offers(38), "pass --max-absent 38"),
+    ] {
+        for flags in [&["--dry-run"][..], &[]] {
+            let output = mark(std::slice::from_ref(&rows), flags);
+            assert_eq!(output.status.code(), Some(1));
+            let is_rejected = flags.len() == 1 && stderr(&output).contains("would be rejected");
+            assert!(is_rejected || stderr(&output).contains(reason), "{}", stderr(&output));
+        }
+    }
+    assert!(mark(&[offers(2)], &["--dry-run"]).status.success());
+    assert_eq!(listings(&cluster), before);
+
+    assert_eq!(marked(&mark(&[offers(2)], &[])), 2);
+    assert_eq!(marked(&mark(&[offers(2)], &[])), 0, "they are no longer offers");
+    assert_eq!(marked(&mark(&[offers(12)], &["--max-absent=10"])), 10);
+    assert_eq!(marked(&mark(&[offers(12)], &["--complete"])), 1, "the only one of its status");
+    let counts = ["Active", "Off the market", "Closed"].map(|name| with_status(&cluster, name));
+    assert_eq!(counts, [28, 13, 10]);
+    let all = export(dir, "all.csv", &[offers(0), rows(50..51, "Coming Soon", 500_000)]);
+    assert_eq!(changes(&load(&cluster, &all, &[])), json!([0, 0, 0, 13, 0]));
+    assert_eq!(listings(&cluster), before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_absent_offer_returns_with_its_modification_time_but_not_with_an_earlier_one() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let cluster = beside::store(dir.path(), 1).await.expect("a store");
+    let file = dir.path().join("dated.csv");
+    let dated = |numbers, day: u32, flags: &[&str]| {
+        let rows = rows(numbers, "Active", 500_000).replace('\n', &format!(",2026-01-0{day}\n"));
+        let header = HEADER.replace('\n', ",ModificationTimestamp\n");
+        std::fs::write(&file, header + &rows).expect("a file");
+        load(&cluster, &file, flags)
+    };
+    // With --copy-wins, the store orders the listings by a later time than their own.
+    for flags in [&[][..], &["--copy-wins"]] {
+        changes(&dated(0..20, 2, flags));
+        assert_eq!(marked(&dated(2..20, 2, &[flags, &["--mark-absent"]].concat())), 2);
+        dated(0..20, 1, &[]);
+        assert_eq!(with_status(&cluster, "Active"), 18, "{flags:?}");
+        changes(&dated(0..20, 2, &[]));
+        assert_eq!(with_status(&cluster, "Active"), 20, "{flags:?}");
+        // An earlier export says nothing about the listings that have changed since.
+        for flags in [&["--mark-absent"][..], &["--mark-absent", "--as-of=2026-01-01T12:00:00Z"]] {
+            assert_eq!(report(&dated(2..20, 1, flags))["changes"]["marked_absent"], 0);
+        }
+    }
+}
