@@ -222,6 +222,7 @@ async fn about(State(app): State<Arc<App>>, reader: Reader, headers: HeaderMap) 
         "members": app.members.is_some(),
         "disclaimer": app.disclaimer,
         "notice": app.notice,
+        "updated": if is_stranger { None } else { crate::updated::time(&app).await },
         "sign_in": app.sign_in.as_ref().map(auth::SignIn::describe),
         "user": user,
         "email": session.as_ref().map(|session| &session.email),

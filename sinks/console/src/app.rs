@@ -23,6 +23,7 @@ use crate::operations::{Sampler, Tools};
 use crate::photos::Photos;
 use crate::public::Certificates;
 use crate::service::Service;
+use crate::updated::Updated;
 use crate::warehouse::Warehouse;
 
 /// The console's back ends and settings.
@@ -37,6 +38,7 @@ pub(crate) struct App {
     pub(crate) reports: Option<PathBuf>,
     pub(crate) live: Live,
     pub(crate) freshness: Freshness,
+    pub(crate) updated: Updated,
     /// Whether an outage of the store makes the service unready.
     pub(crate) has_strict_readiness: bool,
     /// Whether listing pages name the agent.

@@ -12,7 +12,7 @@ use axum::Json;
 use axum::extract::State;
 use platbook_api::Reader;
 use platbook_api::params::{self, Segment};
-use platbook_listing::read;
+use platbook_listing::{Date, read};
 use serde_json::json;
 
 use crate::api::{ApiResult, read_store};
@@ -61,6 +61,7 @@ pub(crate) async fn timeline(
     let current = read_store(&app, app.client.get(id.as_str())).await?;
     let current = current.filter(|current| reader.may_read(&current.zip));
     let contact = current.as_ref().map(|found| Contact::read(found.body(), app.with_agents));
+    let stored_at = current.as_ref().map(|found| found.revision.time());
     let Some((zip, mut current)) = current
         .and_then(|found| Some((found.zip, Snapshot::of(&read(found.listing.body()), None)?)))
     else {
@@ -77,9 +78,10 @@ pub(crate) async fn timeline(
         current.modified_on.get_or_insert(app.today());
     }
     zips.insert(zip);
+    current.stored_on = stored_at.map(Date::of);
     versions.push(current);
     let events = timeline::events(&versions);
-    let mut page = json!({"events": events, "contact": contact});
+    let mut page = json!({"events": events, "contact": contact, "stored_at": stored_at});
     if let Some(warehouse) = app.warehouse.as_ref().filter(|_| !is_incomplete) {
         match warehouse.gaps(zips, versions[0].first_day()).await {
             Ok(gaps) => page["gaps"] = json!(gaps),

@@ -49,6 +49,7 @@ mod shares;
 mod sink;
 mod sql;
 mod timeline;
+mod updated;
 mod valuations;
 mod warehouse;
 

@@ -213,6 +213,7 @@ fn open(args: ServeArgs, url: &str, streams: Streams) -> anyhow::Result<App> {
         reports: args.reports,
         live: Live::new(),
         freshness: Freshness::new(),
+        updated: crate::updated::Updated::default(),
         has_strict_readiness: args.strict_readiness,
         with_agents: args.agent_contacts || sign_in.is_none(),
         streams,

@@ -52,6 +52,9 @@ impl Sink for LiveSink<'_> {
         for event in events {
             let Event::Change(change) = event else { continue };
             self.app.markets.marks.record(&change);
+            if !change.is_state {
+                self.app.updated.on_change(change.at);
+            }
             if let ChangeOp::MovedTo(zip) = change.what {
                 self.pending.push(Changed::new(change.id.to_string(), zip));
             }

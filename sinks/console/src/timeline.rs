@@ -1,5 +1,6 @@
 //! Derives a listing's market events from its versions, dated by the provider's own fields.
 
+use platbook_listing::internal::{OFF_THE_MARKET, is_absent};
 use platbook_listing::{Date, Field, Listing, Price, PriceKind, Status};
 use serde_json::{Value, json};
 
@@ -9,11 +10,13 @@ use crate::card::price_json;
 #[derive(Clone, Debug)]
 pub(crate) struct Snapshot {
     pub(crate) modified_on: Option<Date>,
+    pub(crate) stored_on: Option<Date>,
     listed_on: Option<Date>,
     repriced_on: Option<Date>,
     status_on: Option<Date>,
     closed_on: Option<Date>,
     status: Option<Status>,
+    is_absent: bool,
     original: Option<u64>,
     asking: Option<Price>,
     pub(crate) price: Option<Price>,
@@ -29,11 +32,13 @@ impl Snapshot {
     pub(crate) fn of(listing: &Listing<'_>, stored_on: Option<Date>) -> Option<Snapshot> {
         listing.is_public().then(|| Snapshot {
             modified_on: listing.date(Field::ModificationTimestamp).or(stored_on),
+            stored_on,
             listed_on: listing.listed_on(),
             repriced_on: listing.date(Field::PriceChangeTimestamp),
             status_on: listing.status_on(),
             closed_on: listing.date(Field::CloseDate),
             status: listing.status(),
+            is_absent: is_absent(listing),
             original: listing.money(Field::OriginalListPrice),
             asking: listing.asking_price().map(|price| Price { kind: PriceKind::Asking, ..price }),
             price: listing.price(),
@@ -44,7 +49,8 @@ impl Snapshot {
     fn first(&self) -> Snapshot {
         let amount = |price: Price| self.original.unwrap_or(price.amount);
         let asking = self.asking.map(|price| Price { amount: amount(price), ..price });
-        Snapshot { asking, status: None, repriced_on: None, status_on: None, ..self.clone() }
+        let first = Snapshot { asking, repriced_on: None, status_on: None, ..self.clone() };
+        Snapshot { status: None, is_absent: false, ..first }
     }
 }
 
@@ -69,7 +75,12 @@ pub(crate) fn events(versions: &[Snapshot]) -> Vec<Value> {
         // A date that did not change with the value belongs to an earlier event.
         let fresh = |old, new: Option<Date>| new.filter(|_| new > old).or(after.modified_on);
         let status = status_event(before, after);
-        let status_on = fresh(before.status_on, after.status_on);
+        let mut status_on = fresh(before.status_on, after.status_on);
+        // Leaving an export does not change the provider's dates, and neither need returning to it.
+        let is_undated = after.modified_on == before.modified_on && status_on == after.modified_on;
+        if after.is_absent || before.is_absent && is_undated {
+            status_on = after.stored_on;
+        }
         if let Some(name) = price_event(before.asking, after.asking) {
             let day = fresh(before.repriced_on, after.repriced_on);
             let day = if after.status == Some(Status::Closed) { day.min(status_on) } else { day };
@@ -94,6 +105,9 @@ fn price_event(before: Option<Price>, after: Option<Price>) -> Option<&'static s
 
 fn status_event(before: &Snapshot, after: &Snapshot) -> Option<(&'static str, Option<Price>)> {
     let closing = after.price.filter(|price| price.kind == PriceKind::Closing);
+    if after.is_absent {
+        return (!before.is_absent).then_some((OFF_THE_MARKET, None));
+    }
     if before.status == after.status {
         let is_corrected = closing.is_some() && closing != before.price;
         return is_corrected.then_some(("Closing price reported", closing));
@@ -101,7 +115,9 @@ fn status_event(before: &Snapshot, after: &Snapshot) -> Option<(&'static str, Op
     Some(match after.status? {
         Status::Closed if after.price.is_some_and(|price| price.is_rent) => ("Leased", closing),
         Status::Closed => ("Sold", closing),
-        Status::Active if before.status? == Status::ComingSoon => ("Active", after.asking),
+        Status::Active if !before.is_absent && before.status? == Status::ComingSoon => {
+            ("Active", after.asking)
+        }
         Status::Active => ("Back on market", after.asking),
         status => (status.name(), None),
     })
@@ -150,6 +166,21 @@ mod tests {
             json!({"StandardStatus": "Closed", "ClosePrice": 660_000, "CloseDate": "2014-06-13"}),
         ]);
         assert_eq!(found.last().unwrap(), "2014-06-13 Sold $660,000");
+    }
+
+    #[test]
+    fn an_absence_and_a_return_are_dated_when_they_were_stored() {
+        let fields = r#""Status":"Active","ListPrice":500000,"ModificationTimestamp":"2024-10-01""#;
+        let mark = r#","@platbook.absent_since":"2024-10-11T00:00:00Z""#;
+        let versions = [("", 20_000), (mark, 20_007), (mark, 20_008), ("", 20_014)];
+        let versions = versions.map(|(mark, day)| {
+            let body = format!("{{{fields}{mark}}}");
+            Snapshot::of(&platbook_listing::read(body.as_bytes()), Some(Date(day))).unwrap()
+        });
+        let line = |row: &Value| format!("{} {}", row["day"], row["event"]).replace('"', "");
+        let expected =
+            ["2024-10-01 First seen", "2024-10-11 Off the market", "2024-10-18 Back on market"];
+        assert_eq!(Vec::from_iter(events(&versions).iter().map(line)), expected);
     }
 
     #[test]

@@ -10,8 +10,9 @@ use platbook_api::ApiError;
 use platbook_api::job::Job;
 use platbook_listing::{Date, Field, Listing, Mapping, Market, read};
 use platbook_program::{parent, sibling};
+use platbook_protocol::listing::parse_time;
 use platbook_protocol::problem::Code;
-use platbook_protocol::{ListingId, Zip};
+use platbook_protocol::{ListingId, TimeMs, Zip};
 use platbook_server::Clock;
 use serde_json::{Value, json};
 use tokio::process::Command;
@@ -135,6 +136,13 @@ impl Warehouse {
             Ok(versions.into_iter().filter_map(|one| Some((one.zip, one.snapshot?))).collect())
         };
         with_deadline(self.snapshots.get_or_load(id.clone(), RESULT_AGE_MAX, load)).await
+    }
+
+    /// Returns the time of the latest change in the tables.
+    pub(crate) async fn last_change(&self) -> ApiResult<Option<TimeMs>> {
+        let query = ["SELECT max(changed_at) AS latest FROM listing_changes"];
+        let convert = |row: Value| Ok(row["latest"].as_str().and_then(parse_time));
+        Ok(with_deadline(self.query(&query, convert)).await?.pop().flatten())
     }
 
     /// Runs a named query such as `@trends` for one ZIP, from the cache if possible.

@@ -20,6 +20,8 @@ interface About {
   email: string | null;
   disclaimer: string | null;
   notice?: string | null;
+  /** When the listings were last changed or uploaded, in Unix milliseconds. */
+  updated?: number | null;
   sign_in: { email: boolean; oidc: boolean; origin: string } | null;
   map: {
     outlines: boolean;
@@ -296,6 +298,7 @@ interface Timeline {
   events: { day: string | null; event: string; price: Price | null }[];
   incomplete: boolean;
   gaps?: HistoryGap[];
+  stored_at?: number;
   contact?: Record<"agent" | "phone" | "email" | "office_phone" | "attribution", string | null>;
 }
 

@@ -29,6 +29,9 @@ interface LoadChanges {
   absent: number | null;
   absent_examples: string[];
   absent_unknown?: string;
+  absent_obstacle?: string;
+  absent_excess?: string;
+  marked_absent?: number;
 }
 
 interface LoadReport {

@@ -74,6 +74,7 @@ impl Row {
             Some(Status::Active) => Stage::Active,
             Some(status) if status.is_under_contract() => Stage::Pending,
             Some(status) if status.is_off_market() => Stage::OffMarket,
+            _ if platbook_listing::internal::is_absent(&listing) => Stage::OffMarket,
             _ => Stage::Other,
         };
         let is_closed = stage == Stage::Closed;

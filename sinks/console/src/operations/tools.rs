@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use futures_util::future::OptionFuture;
 use platbook_client::ClientFlags;
+use platbook_protocol::TimeMs;
 
 use super::command::Launcher;
 use super::findings::Doctor;
@@ -58,6 +59,11 @@ impl ToolArgs {
 }
 
 impl Tools {
+    /// Returns the start of the latest upload that was loaded to its end.
+    pub(crate) fn last_upload(&self) -> Option<TimeMs> {
+        self.uploads.as_ref()?.last_load().map(|seconds| TimeMs(seconds * 1_000))
+    }
+
     /// Does the background work until the future is dropped.
     pub(crate) async fn run(&self, app: &App) {
         tokio::join!(

@@ -47,6 +47,13 @@ async function leaveIfSignedOut() {
   if (about.user && !now.user) location.replace(signInPath());
 }
 
+/** Asks again how old the listings are. After a failure, the known time still holds. */
+export async function refreshUpdated() {
+  /** @type {About} */
+  const now = await request("/api/about").catch(() => about);
+  about.updated = now.updated ?? about.updated;
+}
+
 export async function loadAccount() {
   about = await request("/api/about");
   if (!isGuest()) connect();

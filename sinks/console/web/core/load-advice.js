@@ -18,6 +18,7 @@ const REMEDIES = [
   ],
   [/specify --decimal comma or --decimal point/, "choose the decimal separator under Meanings"],
   [/ without --long and --ultra/, " with the default settings"],
+  [/if the export is complete, pass --max-absent \d+/, "upload the file again to confirm that"],
   [/--as-of/g, "“Exported at”"],
 ];
 /** Text from the file is in quotes, and may well contain two hyphens. */

@@ -18,6 +18,8 @@ export class Uploader {
   draft;
   /** @type {number | undefined} The revision at which the load of an older file was confirmed. */
   confirmed;
+  /** @type {{revision: number, choice: "mark" | "mark_confirmed"} | undefined} For absent offers. */
+  absent;
   /** The number of actions that are waiting or under way. */
   pending = 0;
   failures = 0;
@@ -30,8 +32,13 @@ export class Uploader {
     /** @type {import("./page.js").Resource<Uploads | null>} */
     this.state = page.load((signal) => request(PATH, { signal }));
     // A mapping under review is not refreshed, so a colleague's change cannot slip in unseen.
-    const poll = () =>
-      WORKING.includes(`${this.state.value?.upload?.stage}`) && this.state.refresh();
+    let previous = "";
+    const poll = () => {
+      const stage = `${this.state.value?.upload?.stage}`;
+      if (stage === "loaded" && previous !== stage) dispatchEvent(new Event("listingsloaded"));
+      previous = stage;
+      if (WORKING.includes(stage)) this.state.refresh();
+    };
     const timer = setInterval(poll, POLL_MS);
     page.signal.addEventListener("abort", () => clearInterval(timer));
   }
@@ -66,9 +73,15 @@ export class Uploader {
     return revision + 1;
   }
 
+  /** Returns the choice for absent offers, which holds only for the revision that was reviewed. */
+  absentChoice() {
+    return this.absent?.revision === this.state.value?.revision ? this.absent?.choice : undefined;
+  }
+
   /** @param {"load" | "load_older" | "stop" | "discard"} action */
   act(action) {
-    this.#enqueue(() => this.#post({ action }));
+    const absent = action === "load" ? this.absentChoice() : undefined;
+    this.#enqueue(() => this.#post({ action, absent }));
     scrollTo(0, 0);
   }
 

@@ -11,6 +11,7 @@ import {
   withEdits,
 } from "../core/estimates.js";
 import {
+  ago,
   area,
   capitalize,
   change,
@@ -117,6 +118,18 @@ function gallery({ listing }) {
     : nothing;
 }
 
+/** @param {Card} home */
+const absence = ({ listing }) =>
+  listing.StandardStatus === "Off the market"
+    ? html`<p class="notice warn">This home is no longer in its source’s export. Whether it was sold is not known.</p>`
+    : nothing;
+
+/** @param {Maybe<Timeline>} timeline */
+const lastChange = (timeline) =>
+  timeline?.stored_at
+    ? html`<span class="note">Listing last changed ${ago(timeline.stored_at)}</span>`
+    : nothing;
+
 /** @type {(home: Card, hasNotes: boolean) => unknown} */
 const header = (home, hasNotes) => {
   const market = html`<a href="/zip/${home.zip}">Prices and trends in ${home.zip}</a>`;
@@ -192,12 +205,13 @@ export function show(page, id) {
         loaded(valuation, summary),
         home.listing.Market === "sale" ? html`<div class="row">${today}${next}</div>` : nothing,
       );
-    return html`${header(home, about.alerts && Boolean(own.value))}${ownDataNotice(own)}${annotations(home)}${gallery(home)}${keyFacts(home)}
+    return html`${header(home, about.alerts && Boolean(own.value))}${ownDataNotice(own)}${absence(home)}${annotations(home)}${gallery(home)}${keyFacts(home)}
       <div class="columns story">
         <div class="stack">${panel("About this home", description(home))}
           ${panel(
             "Price history",
             loaded(timeline, (found) => priceHistory(home, found)),
+            lastChange(timeline.value),
           )}${loaded(related, relatedPanel)}</div>
         <div class="stack">${estimateView && html`<div class="leading">${estimateView}</div>`}
           ${contactPanel(home, timeline.value?.contact)}

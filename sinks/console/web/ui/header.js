@@ -1,11 +1,15 @@
 // The site header: navigation, the state of the live connection, and the account.
-import { about, isGuest } from "../core/account.js";
+import { about, isGuest, refreshUpdated } from "../core/account.js";
 import { compared, comparePath } from "../core/comparison.js";
-import { duration } from "../core/format.js";
+import { ago, duration, time } from "../core/format.js";
 import { html, nothing, render } from "../core/html.js";
 import { connection, staleSince } from "../core/live.js";
 import { signInPath } from "../core/navigation.js";
 import { icon } from "./icons.js";
+
+const REFRESH_MS = 60_000;
+/** A weekly export is overdue after this time. */
+const OVERDUE_MS = 8 * 86_400_000;
 
 /** @type {(href: string, label: string, name: import("./icons.js").Icon, count?: number) => unknown} */
 const link = (href, label, name, count) => {
@@ -27,6 +31,14 @@ function account() {
   return html`<a class="button" href=${signInPath()} @click=${update}>Sign in</a>`;
 }
 
+/** A live connection does not make the listings current, so this shows their age. */
+function age() {
+  const { updated } = about;
+  if (!updated) return html`<span class="live unknown">Connected</span>`;
+  const tone = Date.now() - updated > OVERDUE_MS ? "overdue" : "";
+  return html`<span class="live ${tone}" title="The listings were last updated on ${time(updated)}"><span>Updated </span>${ago(updated)}</span>`;
+}
+
 const guestControls = () => html`<div class="header-end">${account()}</div>`;
 
 const controls = () => html`
@@ -39,7 +51,7 @@ const controls = () => html`
     ${about.alerts ? link("/saved", "Saved", "heart") : nothing}
   </nav>
   <div class="header-end">
-    ${connection === "live" ? html`<span class="live">Live</span>` : nothing}
+    ${connection === "live" ? age() : nothing}
     ${connection === "stale" ? html`<span class="badge warn">Stale: ${duration((Date.now() - staleSince) / 1000)} old</span>` : nothing}
     ${about.administrator ? link("/cluster", "Operations", "pulse") : nothing}
     ${account()}
@@ -57,5 +69,11 @@ export function drawHeader() {
   render(view, /** @type {HTMLElement} */ (document.getElementById("header")));
 }
 
+const refresh = () =>
+  connection === "live" && !document.hidden && refreshUpdated().then(drawHeader);
+
 addEventListener("redraw", drawHeader);
+addEventListener("listingsloaded", refresh);
+document.addEventListener("visibilitychange", refresh);
+setInterval(refresh, REFRESH_MS);
 setInterval(() => connection === "stale" && drawHeader(), 1000);

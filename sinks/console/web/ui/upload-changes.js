@@ -1,5 +1,5 @@
 // What a load changes in the stored listings, in its review and in its result.
-import { MISSING, number, plural } from "../core/format.js";
+import { MISSING, number, plural, sentence } from "../core/format.js";
 import { html, inputOf, nothing, redraw } from "../core/html.js";
 import { statistics } from "./layout.js";
 
@@ -23,8 +23,17 @@ const ageNotice = ({ is_older: isOlder, erased_sales: sales }, isLoaded) => {
   return html`<p class="notice warn">${text}</p>`;
 };
 
-/** @param {LoadChanges} changes */
-const absentNotice = ({ absent, absent_examples: examples, absent_unknown: reason }) => {
+/** @type {(changes: LoadChanges, isLoaded: boolean) => string} */
+const absentOutcome = ({ absent_obstacle: obstacle, marked_absent: marked }, isLoaded) => {
+  if (marked)
+    return `${plural(marked, "home")} ${marked === 1 ? "was" : "were"} taken off the market.`;
+  if (obstacle) return `Such homes stay on the market, as ${aboutFile(obstacle)}.`;
+  return `Such homes stay on the market${isLoaded ? "" : ", unless you choose otherwise"}.`;
+};
+
+/** @type {(changes: LoadChanges, isLoaded: boolean) => unknown} */
+const absentNotice = (changes, isLoaded) => {
+  const { absent, absent_examples: examples, absent_unknown: reason } = changes;
   if (reason)
     return html`<p class="muted">Offers that have left the export are not counted, as ${aboutFile(reason)}.</p>`;
   if (!absent) return nothing;
@@ -32,8 +41,8 @@ const absentNotice = ({ absent, absent_examples: examples, absent_unknown: reaso
     (id, at) =>
       html`${at ? ", " : ""}<a href="/listing/${encodeURIComponent(id)}" target="_blank">${id}</a>`,
   );
-  return html`<p class="notice warn">${plural(absent, "stored offer")} ${absent === 1 ? "is" : "are"} absent from
-    this file (${links}${absent > examples.length ? ", …" : ""}). A load leaves such homes on the market.</p>`;
+  return html`<p class="notice ${changes.marked_absent ? "" : "warn"}"><span>${plural(absent, "stored offer")} ${absent === 1 ? "is" : "are"} absent from
+    this file (${links}${absent > examples.length ? ", …" : ""}). ${absentOutcome(changes, isLoaded)}</span></p>`;
 };
 
 /** @type {(report: LoadReport | null, isLoaded: boolean) => unknown} */
@@ -55,7 +64,7 @@ export const changesView = (report, isLoaded) => {
   ]);
   return html`<div class="stack upload-changes">${figures}
     ${report.resumed_behind ? html`<p class="muted">These counts omit the records before the interruption.</p>` : nothing}
-    ${ageNotice(changes, isLoaded)}${absentNotice(changes)}</div>`;
+    ${ageNotice(changes, isLoaded)}${absentNotice(changes, isLoaded)}</div>`;
 };
 
 /**
@@ -70,4 +79,28 @@ export const olderConfirmation = (uploader, revision) => {
   };
   return html`<label class="check"><input type="checkbox" .checked=${uploader.confirmed === revision} @change=${onChange}>
     <span>Load this older file anyway</span></label>`;
+};
+
+/**
+ * Offers to take the absent homes off the market. Suspiciously many need a second confirmation.
+ * @type {(uploader: Uploader, revision: number, changes: LoadChanges | undefined) => unknown}
+ */
+export const absentControls = (uploader, revision, changes) => {
+  if (!changes?.absent || changes.absent_obstacle) return nothing;
+  const choice = uploader.absentChoice();
+  /** @type {(label: string, own: "mark" | "mark_confirmed", fallback?: "mark") => unknown} */
+  const box = (label, own, fallback) => {
+    /** @param {Event} event */
+    const onChange = (event) => {
+      const next = inputOf(event).checked ? own : fallback;
+      uploader.absent = next && { revision, choice: next };
+      redraw();
+    };
+    return html`<label class="check"><input type="checkbox" .checked=${choice === own || choice === "mark_confirmed"} @change=${onChange}>
+      <span>${label}</span></label>`;
+  };
+  const excess = choice && changes.absent_excess && sentence(aboutFile(changes.absent_excess));
+  return html`${box(`Take ${plural(changes.absent, "absent home")} off the market`, "mark")}
+    <p class="note">They keep their pages and price histories, their followers are told, and they return with the next file that has them.</p>
+    ${excess ? html`<p class="notice warn">${excess}</p>${box("This export is complete", "mark_confirmed", "mark")}` : nothing}`;
 };

@@ -9,7 +9,12 @@ import { withCommands } from "./findings.js";
 import { panel, statistics } from "./layout.js";
 import { fieldsPanel, meaningsPanel, share } from "./mapping-form.js";
 import { failure } from "./states.js";
-import { CHANGE_MESSAGES, changesView, olderConfirmation } from "./upload-changes.js";
+import {
+  absentControls,
+  CHANGE_MESSAGES,
+  changesView,
+  olderConfirmation,
+} from "./upload-changes.js";
 
 /** @typedef {import("../core/uploader.js").Uploader} Uploader */
 
@@ -149,6 +154,8 @@ const earlierMappings = (uploader, { history, entries }, { id, mapping }) => {
 const actions = (uploader, { records, revision }, { stage, check }) => {
   const count = check && !check.failed_check ? check.lines - check.rejected - check.stale : 0;
   let obstacle = count ? "" : "Nothing can be loaded: see the reason at the top.";
+  if (check?.changes?.absent_excess && uploader.absentChoice() === "mark")
+    obstacle = "Confirm that the export is complete.";
   if (uploader.draft !== undefined) obstacle = "Apply the edited text first.";
   if (stage === "checking" || uploader.pending)
     obstacle = `Checking… ${records ? plural(records, "record") : ""}`;
@@ -167,13 +174,17 @@ const actions = (uploader, { records, revision }, { stage, check }) => {
 export const reviewView = (uploader, uploads, upload) => {
   const { name, check, mapping } = upload;
   const form = uploads.entries && { uploader, upload, entries: uploads.entries };
+  // While another check runs, the count of absent offers is that of the previous one.
+  const isChecked = upload.stage === "review" && !uploader.pending;
+  const changes = html`${changesView(check, false)}
+    ${isChecked ? absentControls(uploader, uploads.revision, check?.changes) : nothing}`;
   return html`<div class="stack">
     ${panel(
       `Review ${name}`,
       html`<p class="muted">Nothing changes until you choose Load.</p>
       ${messagesView(upload)}${storedKeysButton(uploader, upload)}${earlierMappings(uploader, uploads, upload)}`,
     )}
-    ${check?.changes || check?.not_compared ? panel("What the load would change", changesView(check, false)) : nothing}
+    ${check?.changes || check?.not_compared ? panel("What the load would change", changes) : nothing}
     ${check && census(check)}
     ${
       form &&

@@ -17,7 +17,7 @@ use tokio::io::AsyncReadExt;
 
 use super::Uploads;
 use super::job::Files;
-use super::state::{Options, State};
+use super::state::{AbsentChoice, Options, State};
 use crate::api::{ApiResult, configured};
 use crate::app::App;
 
@@ -46,7 +46,10 @@ enum Action {
         mapping: Option<String>,
         options: Options,
     },
-    Load,
+    Load {
+        #[serde(default)]
+        absent: AbsentChoice,
+    },
     #[serde(rename = "load_older")]
     LoadOlder,
     Stop,
@@ -82,8 +85,10 @@ pub(crate) async fn act(app: Shared, uri: Uri, Document(body): Document) -> ApiR
         uploads.change(revision, |state| match action {
             Action::Begin { name, bytes } => state.begin(name, bytes, uploads.bytes_max()?),
             Action::Review { mapping, options } => state.review(mapping, options),
-            Action::Load => state.load(now),
-            Action::LoadOlder => state.load_confirmed(now),
+            Action::Load { absent } => state.choose_absent(absent).and_then(|()| state.load(now)),
+            Action::LoadOlder => {
+                state.choose_absent(AbsentChoice::Keep).and_then(|()| state.load_confirmed(now))
+            }
             Action::Stop => state.stop(),
             Action::Discard => state.discard(),
         })?;

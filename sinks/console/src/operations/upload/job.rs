@@ -81,6 +81,9 @@ pub(super) async fn start(
     if upload.stage == Stage::Loading {
         command.arg("--state").arg(&files.checkpoint).arg("--rejects").arg(&files.rejects);
         command.args(upload.is_older().then_some("--allow-older"));
+        if let Some(count) = upload.max_absent {
+            command.arg("--mark-absent").arg(format!("--max-absent={count}"));
+        }
     } else {
         // A load under another mapping must start from the first record.
         for file in [&files.checkpoint, &files.rejects] {

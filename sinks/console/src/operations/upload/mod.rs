@@ -73,6 +73,11 @@ impl Uploads {
         Ok(uploads)
     }
 
+    /// Returns [`State::last_load`].
+    pub(super) fn last_load(&self) -> Option<u64> {
+        self.state.borrow().last_load()
+    }
+
     /// Runs one of the methods that block.
     async fn on_disk<T: Send + 'static>(
         self: &Arc<Uploads>,

@@ -61,9 +61,29 @@ pub(super) struct Report {
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub(super) struct Changes {
     pub(super) is_older: bool,
+    /// The number of stored offers that the file lacks, if it looks like a full copy.
+    #[serde(default)]
+    pub(super) absent: Option<u64>,
+    /// Why they cannot be taken off the market.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) absent_obstacle: Option<String>,
+    /// Why taking them off the market needs a confirmation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) absent_excess: Option<String>,
     /// The counts, which only the page reads.
     #[serde(flatten)]
     pub(super) rest: serde_json::Map<String, Value>,
+}
+
+/// What an administrator wants done with the offers that a file lacks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum AbsentChoice {
+    #[default]
+    Keep,
+    Mark,
+    /// Take them off the market, even if they are suspiciously many.
+    MarkConfirmed,
 }
 
 #[derive(Debug, Deserialize)]
@@ -95,6 +115,10 @@ pub(super) struct Upload {
     columns: Vec<Value>,
     /// The last dry run. It stays on the page while the next one runs.
     check: Option<Report>,
+    /// The number of absent offers that the load may take off the market, which is the number that
+    /// the administrator has seen.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) max_absent: Option<u64>,
     result: Option<Report>,
     messages: Vec<String>,
     error: Option<String>,
@@ -221,9 +245,41 @@ impl State {
         upload.check.take_if(|_| mapping.is_none());
         upload.mapping = mapping;
         upload.options = options;
+        upload.max_absent = None;
         upload.result = None;
         upload.error = None;
         Ok(())
+    }
+
+    /// Returns the start of the latest load that has stored or confirmed listings, in Unix seconds.
+    pub(super) fn last_load(&self) -> Option<u64> {
+        let has_effect = |report: &Report| report.lines > report.rejected + report.stale;
+        let loads = self.history.iter();
+        loads.filter(|load| load.result.as_ref().is_some_and(has_effect)).map(|it| it.started).max()
+    }
+
+    /// Records the choice for a load that is about to start. A resumed load keeps its choice.
+    pub(super) fn choose_absent(&mut self, choice: AbsentChoice) -> ApiResult<()> {
+        let Ok(upload) = self.upload_in(&[Stage::Review]) else { return Ok(()) };
+        upload.max_absent = None;
+        if choice == AbsentChoice::Keep {
+            return Ok(());
+        }
+        let refuse = |reason: &str| {
+            let detail = format!("cannot take absent offers off the market: {reason}");
+            Err(ApiError::new(Code::PreconditionFailed, detail))
+        };
+        match upload.check.as_ref().and_then(|check| check.changes.as_ref()) {
+            Some(Changes { absent_obstacle: Some(reason), .. }) => refuse(reason),
+            Some(Changes { absent_excess: Some(reason), .. }) if choice == AbsentChoice::Mark => {
+                refuse(reason)
+            }
+            Some(Changes { absent: Some(count), .. }) => {
+                upload.max_absent = Some(*count);
+                Ok(())
+            }
+            Some(_) | None => refuse("they have not been counted"),
+        }
     }
 
     /// Starts or resumes the load, unless it needs a confirmation.

@@ -1,6 +1,6 @@
 //! Tests the stages and the files of an upload. The browser tests run the real commands.
 
-use super::state::{Changes, Options, Report, Suggestion};
+use super::state::{AbsentChoice, Changes, Options, Report, Suggestion};
 use super::*;
 
 fn open(dir: &Path) -> Uploads {
@@ -80,6 +80,33 @@ fn an_older_file_is_loaded_only_after_a_confirmation_which_also_holds_for_resumi
     let uploads = open(dir.path());
     uploads.change(3, |state| state.load(0)).unwrap();
     assert!(uploads.state.borrow().upload.as_ref().unwrap().is_older());
+}
+
+#[test]
+fn absent_offers_leave_the_market_only_by_a_choice_which_holds_for_resuming() {
+    use AbsentChoice::{Keep, Mark, MarkConfirmed};
+    let reason = || Some("a reason".to_string());
+    let three = || Changes { absent: Some(3), ..Changes::default() };
+    for (changes, choice, expected) in [
+        (three(), Keep, Some(None)),
+        (three(), Mark, Some(Some(3))),
+        (Changes { absent_excess: reason(), ..three() }, Mark, None),
+        (Changes { absent_excess: reason(), ..three() }, MarkConfirmed, Some(Some(3))),
+        (Changes { absent_obstacle: reason(), ..three() }, MarkConfirmed, None),
+        (Changes::default(), MarkConfirmed, None),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let report = Report { changes: Some(changes), ..Report::default() };
+        let uploads = checked(dir.path(), Some(report));
+        let load = |choice| move |state: &mut State| state.choose_absent(choice).and(state.load(0));
+        let found = uploads.change(1, load(choice)).ok().map(|()| {
+            uploads.change(2, State::stop).unwrap();
+            let uploads = open(dir.path());
+            uploads.change(3, load(Keep)).unwrap();
+            uploads.state.borrow().upload.as_ref().unwrap().max_absent
+        });
+        assert_eq!(found, expected, "{choice:?}");
+    }
 }
 
 #[test]

@@ -23,6 +23,11 @@ fn an_administrator_fills_an_empty_installation_and_hears_of_its_findings() {
 }
 
 #[test]
+fn an_absent_home_leaves_the_market_and_returns_with_the_next_file() {
+    run("weekly.mjs");
+}
+
+#[test]
 #[ignore = "opens 10,000 connections; run `make bench-streams`"]
 fn ten_thousand_streams_fit_in_512_mib() {
     run("streams.mjs");
