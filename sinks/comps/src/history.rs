@@ -40,7 +40,8 @@ impl History {
                     Status::Hold | Status::Withdrawn | Status::Canceled | Status::Expired
                 )
         });
-        History { has_returned: self.has_returned || had_left, ..self }
+        let was_absent = status == Some(platbook_listing::internal::OFF_THE_MARKET);
+        History { has_returned: self.has_returned || had_left || was_absent, ..self }
     }
 
     pub(crate) fn activity(self, days_on_market: Option<u32>) -> Activity {

@@ -59,6 +59,7 @@ impl HomeListing {
             return HomeListing::gone(id, revision);
         };
         let HomeIdentity { parcel, address, area } = listing.home();
+        let is_known = listing.status().is_some() || has_ended(&listing);
         HomeListing {
             zip: zip.as_str().parse().unwrap_or(0),
             parcel,
@@ -66,7 +67,7 @@ impl HomeListing {
             area,
             is_lease: listing.market() == Market::Lease,
             standing: if has_ended(&listing) { Standing::Ended } else { Standing::Open },
-            status: listing.status().and(listing.status_name()).map(String::from),
+            status: listing.status_name().filter(|_| is_known).map(String::from),
             price: listing.list_price(),
             listed: listing.listed_on().or(listing.closed_on()).map(|date| date.0),
             ..HomeListing::gone(id, revision)

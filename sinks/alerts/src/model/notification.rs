@@ -5,8 +5,8 @@
 
 use platbook_criteria::{Filter, status_key};
 pub(crate) use platbook_listing::internal::has_ended;
-use platbook_listing::internal::is_slip;
-use platbook_listing::{Date, Listing};
+use platbook_listing::internal::{is_absent, is_slip};
+use platbook_listing::{Date, Listing, Status};
 use platbook_protocol::{TimeMs, Zip};
 use serde::{Deserialize, Serialize};
 
@@ -130,6 +130,11 @@ impl Notification {
     }
 }
 
+/// Returns whether a listing has left the market without a known transaction.
+pub(crate) fn is_off_market(listing: &Listing<'_>) -> bool {
+    listing.status().is_some_and(Status::is_off_market) || is_absent(listing)
+}
+
 /// Applies the status criterion. A search without one asks for listings that are on the market.
 pub(crate) fn is_wanted(filter: &Filter, listing: &Listing<'_>) -> bool {
     filter.criteria.accepts_status(listing.status_name())
@@ -165,7 +170,9 @@ fn events(
     let known = known.filter(|(zip, old)| filter.matches_ignoring_status(*zip, old));
     let known = known.map(|(_, old)| old);
     // A listing that was last known to be open is reported however late its outcome arrives.
-    let was_open = known.is_some_and(|old| old.status().is_some() && !has_ended(old));
+    let is_open = |old: &Listing<'_>| old.status().is_some() && !has_ended(old);
+    // So is an absent one, whose outcome is still unknown.
+    let was_open = known.is_some_and(|old| is_open(old) || is_absent(old));
     if !was_open && is_backfill(after, at) {
         return Vec::new();
     }
@@ -292,6 +299,13 @@ mod tests {
         |Status=Pending|Status=Pending Price=300|
         |Status=Pending|Status=Closed CloseDate=2026-03-01|status
         ||Status=Withdrawn|status
+        ||@platbook.absent_since=2026-06-01|status
+        status=Active||@platbook.absent_since=2026-06-01|status
+        |Status=|Status= @platbook.absent_since=2026-06-01|status
+        |-|@platbook.absent_since=2026-06-01|
+        |@platbook.absent_since=2026-06-01||status new
+        |@platbook.absent_since=2026-06-01|Status=Withdrawn|
+        |@platbook.absent_since=2026-05-01|Status=Closed CloseDate=2026-05-20|status
         ||Status=Delete|
         ||Status=|
         |Status=||

@@ -1,5 +1,6 @@
 //! The text that describes one listing in an email.
 
+use platbook_listing::internal::{OFF_THE_MARKET, is_absent};
 use platbook_listing::{Field, Listing, Market, Price, PriceKind, Status};
 use platbook_protocol::TimeMs;
 use serde::Serialize;
@@ -75,13 +76,15 @@ impl Card {
 
 fn headline(event: &Notification, listing: &Listing<'_>) -> String {
     let before = event.status_before.as_deref().and_then(Status::parse);
-    let was_taken = before.is_some_and(|old| !old.is_on_market() || old.is_under_contract());
+    let was_taken = before.is_some_and(|old| !old.is_on_market() || old.is_under_contract())
+        || event.status_before.as_deref() == Some(OFF_THE_MARKET);
     let listed_on = listing.listed_on_or_counted(TimeMs(event.at));
     let is_established = event.price_before.is_some() || is_history(listed_on, event.at);
     let text = match event.kind {
         EventKind::Opportunity => "Opportunity",
         EventKind::Price => "Price cut",
         _ if was_taken && listing.status() == Some(Status::Active) => "Back on the market",
+        _ if is_absent(listing) => OFF_THE_MARKET,
         EventKind::New if listing.is_offer() && is_established => "New match",
         EventKind::New if listing.is_offer() => "New",
         EventKind::New | EventKind::Status => {

@@ -10,7 +10,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 use platbook_criteria::Filter;
-use platbook_listing::{HomeIdentity, Listing, Status, read};
+use platbook_listing::{HomeIdentity, Listing, read};
 use platbook_protocol::Zip;
 use tokio::time::Instant;
 
@@ -18,7 +18,7 @@ use crate::comps::{Comps, Valuation};
 use crate::database::outbox::{SHOWN_MAX, Shown};
 use crate::database::recent_homes::Mention;
 use crate::database::recipients::Recipient;
-use crate::model::notification::{Notification, is_wanted};
+use crate::model::notification::{Notification, is_off_market, is_wanted};
 use crate::render::card::Card;
 use crate::render::listings::{Listings, READ_MAX, Read};
 use crate::strategy::{Verdict, judge};
@@ -171,7 +171,7 @@ impl Selector<'_> {
     /// Returns whether a listing has left the market while its home has not. The home's other
     /// listing may be no news, and a withdrawal must then not be the last word.
     async fn is_relisted(&self, id: &str, zip: Zip, listing: &Listing<'_>) -> Read<bool> {
-        if !listing.status().is_some_and(Status::is_off_market) {
+        if !is_off_market(listing) {
             return Ok(false);
         }
         let others = self.listings.other_offers(id, zip, listing).await?;

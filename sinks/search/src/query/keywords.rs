@@ -4,6 +4,7 @@
 //! counts, so `pool` finds "two pools" but neither "no pool" nor a listing whose flag is false.
 
 use platbook_criteria::key;
+use platbook_listing::internal::OFF_THE_MARKET;
 use platbook_listing::{Feature, Status};
 
 use super::free_text::described;
@@ -136,7 +137,10 @@ impl Parser<'_> {
                 Term { sort: Sort::parse("newest").ok(), ..term.with("sort", "newest") }
             }
             Meaning::Status(statuses) => {
-                let names = statuses.iter().map(|status| status.name());
+                let is_off_market =
+                    statuses.len() > 1 && statuses.iter().all(|s| s.is_off_market());
+                let absent = is_off_market.then_some(OFF_THE_MARKET);
+                let names = statuses.iter().map(|status| status.name()).chain(absent);
                 let condition = named(TermField::Status, names.clone());
                 // No date limit applies, so the label must not promise recent sales.
                 let is_sold = statuses == [Status::Closed];

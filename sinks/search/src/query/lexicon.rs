@@ -149,7 +149,7 @@ pub(super) const KEYWORDS: &[(&str, Meaning)] = &[
         Meaning::Status(&[Status::Closed]),
     ),
     (
-        "off market",
+        "off market|off the market",
         Meaning::Status(&[Status::Withdrawn, Status::Canceled, Status::Expired, Status::Hold]),
     ),
     ("expired", Meaning::Status(&[Status::Expired])),

@@ -389,10 +389,16 @@ impl Timeline {
             }
             return;
         };
+        // Only an absent listing leaves the market without a status, so its event identifies it.
+        let ending = self.find(EventKind::OffMarket).map(|index| self.events[index].version);
+        let was_absent = before.status.is_none() && ending.is_some_and(|it| it.status.is_none());
+        let left = if was_absent { Some(EventKind::OffMarket) } else { status_event(before) };
         let is_back = version.status == Some(Status::Active)
             && self.was_offered
-            && (has_ended(before) || status_event(before).is_some());
-        let entered = status_event(version).filter(|kind| Some(*kind) != status_event(before));
+            && (has_ended(before) || left.is_some());
+        let leaves = version.is_absent && before.status.is_some();
+        let entered = status_event(version).or(leaves.then_some(EventKind::OffMarket));
+        let entered = entered.filter(|kind| Some(*kind) != left);
         if let Some(kind) = entered.or(is_back.then_some(EventKind::BackOnMarket)) {
             let stated = version.status_on.filter(|day| Some(*day) > before.status_on);
             self.push(kind, stated.unwrap_or(changed_on), version);

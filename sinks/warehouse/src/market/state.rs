@@ -304,6 +304,7 @@ impl StoredVersion {
             is_from_feed: self.is_from_feed,
             presence: self.presence,
             status: self.status.map(|code| value(&STATUSES, code)).transpose()?,
+            is_absent: false,
             market: market(self.market)?,
             frequency: frequency(self.frequency)?,
             is_commercial_lease: self.is_commercial_lease,

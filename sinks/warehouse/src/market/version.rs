@@ -6,7 +6,7 @@ use arrow_array::cast::AsArray;
 use arrow_array::types::{Date32Type, Float64Type, Int64Type, TimestampMicrosecondType};
 use arrow_array::{Array, ArrowPrimitiveType, RecordBatch};
 use bincode::{Decode, Encode};
-use platbook_listing::internal::with_partial_address;
+use platbook_listing::internal::{OFF_THE_MARKET, with_partial_address};
 use platbook_listing::sales::{Defect, locality};
 use platbook_listing::{Date, Frequency, HomeIdentity, Market, PropertyType, Status};
 use platbook_protocol::TimeMs;
@@ -51,6 +51,8 @@ pub(super) struct Version {
     pub(super) is_from_feed: bool,
     pub(super) presence: Presence,
     pub(super) status: Option<Status>,
+    /// Whether it has no status because it has left its export. The state does not keep this.
+    pub(super) is_absent: bool,
     pub(super) market: Market,
     pub(super) frequency: Option<Frequency>,
     pub(super) is_commercial_lease: bool,
@@ -207,6 +209,7 @@ pub(super) fn read<'a>(
                 _ => Presence::Deleted,
             },
             status: status(row).and_then(Status::parse),
+            is_absent: status(row) == Some(OFF_THE_MARKET),
             market,
             frequency: frequency(row).and_then(Frequency::parse),
             is_commercial_lease: property_type(row) == Some(PropertyType::CommercialLease.name()),
