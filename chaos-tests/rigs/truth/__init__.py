@@ -9,6 +9,7 @@
 - `backups` restores what the doctor calls backed up.
 - `scenario` is the sequence of deliveries, faults and checks of most seeds.
 - `daily` is that of the others, which use `sources` and change the feed's `shapes`.
+- `weekly` follows some seeds, and loads their market from weekly exports.
 
 The modules of the first three items do not contact the product, and none imports its code or client.
 The oracle has no rule for ordering messages or for inferring events from versions: the market

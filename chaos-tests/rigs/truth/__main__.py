@@ -16,6 +16,7 @@ from .listing import ZONE, ZONES
 from .report import Report
 from .scenario import Scenario
 from .site import Programs, Site
+from .weekly import WeeklyScenario, is_weekly
 
 # The processes see no other variable, so that no configuration can point them at a real system.
 INHERITED = ("PATH", "TMPDIR", "RUST_LOG", "RUST_BACKTRACE", "PLATBOOK_BUG")
@@ -27,17 +28,23 @@ def run(seed: int, programs: Programs, sites: list[Site]) -> bool:
     """Runs one seed, prints its result, and returns whether it passed."""
     started = time.monotonic()
     site = Site(programs, Path(tempfile.mkdtemp(prefix=f"platbook-truth-{seed}-")))
-    sites.append(site)
+    weekly = Site(programs, site.directory / "weekly")
+    sites += [weekly, site]
     report = Report()
     ZONE.set(list(ZONES)[seed % len(ZONES)])
     scenario = DailyScenario(seed, site, report) if is_daily(seed) else Scenario(seed, site, report)
     errors = []
     try:
         scenario.run()
+        if is_weekly(seed):
+            site.stop()
+            weekly.directory.mkdir()
+            WeeklyScenario(scenario.market, weekly, report).run()
     except Exception:  # The differences that were found before the error often explain it.
         errors.append(f"  {report.stage}: {traceback.format_exc()}")
     finally:
         site.stop()
+        weekly.stop()
     failures = [difference.describe() for difference in report.differences] + errors
     result = (f"seed {seed}: {'FAILED' if failures else 'ok'}, {len(scenario.market.changes)} changes, "
               f"{len(scenario.received)} messages, {report.rows} rows compared, {time.monotonic() - started:.0f} s")
