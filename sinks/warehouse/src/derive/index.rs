@@ -157,6 +157,9 @@ pub(super) fn update(
         entry.dated = entry.dated.or(known.and(since));
         let had_moved = entry.has_moved;
         changes.sort_by_key(|change| (change.row.changed_at, change.row.revision));
+        if changes.iter().any(|change| !change.row.is_live && !change.is_move) {
+            deletions.push_encoded(key.0, key.1, &[]);
+        }
         // Imported rows that precede the known ones are compared only with each other.
         let is_earlier =
             |one: &Change<'_>| one.row.is_imported() && Some(one.fact.at) < entry.dated;
@@ -168,9 +171,6 @@ pub(super) fn update(
         index.push(key.0, key.1, &entry);
         if entry.has_moved && !had_moved {
             departures.push_encoded(key.0, key.1, &[]);
-        }
-        if changes.iter().any(|change| !change.row.is_live && !change.is_move) {
-            deletions.push_encoded(key.0, key.1, &[]);
         }
     }
     stored.for_each(|(zip, id, value)| index.push_encoded(zip, id, value));

@@ -45,7 +45,7 @@ impl Script {
         self.deliver(day, sent_on(day, sent)).await;
     }
 
-    async fn events(&self) -> String {
+    async fn event_kinds(&self) -> String {
         let rows = self.warehouse.select(market::EVENTS_TABLE, "zip ordinal event price").await;
         Vec::from_iter(rows.iter().map(|row| row.splitn(3, ',').last().unwrap())).join(" ")
     }
@@ -99,7 +99,7 @@ async fn a_version_without_room_still_gives_its_events() {
     assert_eq!(script.prices().await, [(5, 500), (5, 480)]);
     let expected =
         "new,500000 price_cut,490000 pending,490000 price_cut,480000 back_on_market,480000";
-    assert_eq!(script.events().await, expected);
+    assert_eq!(script.event_kinds().await, expected);
 }
 
 #[tokio::test]
@@ -113,7 +113,7 @@ async fn sequence_numbers_place_undated_versions_and_deletes() {
     }
     let expected =
         "new,500000 price_cut,480000 price_rise,500000 removed, shown,470000 price_cut,470000";
-    assert_eq!(script.events().await, expected);
+    assert_eq!(script.event_kinds().await, expected);
     assert_eq!((script.stored().await.0, script.warehouse.unplaced().await), (4, vec![]));
     script.warehouse.assert_equals_rebuild("numbered").await;
 }
@@ -167,7 +167,7 @@ async fn a_late_opt_out_hides_its_period_and_a_late_fragment_reveals_nothing() {
     script.publish(6, hidden(2, 444)).await;
     script.publish(7, with(offer(3, 333), "StandardStatus", json!(null))).await;
     assert_eq!(script.prices().await, [(1, 500), (2, 444), (5, 500)]);
-    assert_eq!(script.events().await, "new,500000 hidden, shown,500000");
+    assert_eq!(script.event_kinds().await, "new,500000 hidden, shown,500000");
 
     // The fragment has a row by the time that the opt-out arrives.
     let whole = |sent| with(sent, "UnparsedAddress", json!("1 Elm St"));
@@ -176,7 +176,7 @@ async fn a_late_opt_out_hides_its_period_and_a_late_fragment_reveals_nothing() {
     script.publish(5, whole(offer(5, 500))).await;
     script.publish(6, offer(3, 333)).await;
     script.publish(7, whole(hidden(2, 444))).await;
-    assert_eq!(script.events().await, "new,500000 hidden, shown,500000");
+    assert_eq!(script.event_kinds().await, "new,500000 hidden, shown,500000");
     assert_eq!(script.warehouse.unplaced().await, [(1, 5)]);
 }
 
