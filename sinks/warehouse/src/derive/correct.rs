@@ -130,7 +130,7 @@ fn replay(
         let record = &triage.seeds[id];
         let history = late::join(&mut facts, record);
         let start = steps.places.len();
-        astray.extend(history.astray.iter().map(|step| start + step));
+        astray.extend((start..).zip(&history.steps).filter(|it| it.1.is_astray).map(|it| it.0));
         history.steps.iter().for_each(|step| steps.push(step, &facts[step.row]));
         let times = |is_wanted: &dyn Fn(&Fact<'_>) -> bool| {
             let rows = facts.iter().filter(|it| is_wanted(it)).map(|it| it.at);

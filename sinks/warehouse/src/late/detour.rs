@@ -227,13 +227,15 @@ impl<'a> Route<'a> {
         let copies = self.astray.iter().map(|copy| &self.facts[*copy]);
         let deletions: HashSet<TimeMs> =
             copies.filter(|it| !it.is_live()).map(|it| it.at).collect();
-        let steps = &history.steps;
-        let is_astray = |at: &usize| match steps[*at].action {
-            Action::Upsert => self.astray.contains(&steps[*at].row),
-            Action::MovedTo(_) => steps.get(at + 1).is_some_and(|it| self.astray.contains(&it.row)),
-            Action::Delete => deletions.contains(&steps[*at].at),
-        };
-        history.astray = (0..steps.len()).filter(is_astray).collect();
+        let mut is_next_astray = false;
+        for step in history.steps.iter_mut().rev() {
+            step.is_astray = match step.action {
+                Action::Upsert => self.astray.contains(&step.row),
+                Action::MovedTo(_) => is_next_astray,
+                Action::Delete => deletions.contains(&step.at),
+            };
+            is_next_astray = step.is_astray;
+        }
         let first_copy = self.facts.len() - self.originals.len();
         for step in history.steps.iter_mut().filter(|step| step.row >= first_copy) {
             step.row = self.originals[step.row - first_copy];

@@ -217,7 +217,7 @@ fn play<'a>(
             let is_repeat =
                 index > 0 && steps.current().is_some_and(|it| fact.has_body_of(&facts[it.row]));
             if !is_reported && !is_repeat {
-                steps.push(Step { zip: fact.zip, action: fact.action, at, row });
+                steps.push(Step { zip: fact.zip, action: fact.action, at, row, is_astray: false });
             }
         }
         if let Some((at, current)) = assumed.filter(|_| index == 0).zip(steps.current()) {
@@ -247,8 +247,9 @@ impl<'a> Steps<'a> {
             Action::Upsert => Action::MovedTo(step.zip),
             ending => ending,
         };
+        let is_astray = step.is_astray;
         let left = self.current().filter(|current| ending != Action::MovedTo(current.zip));
-        self.0.extend(left.map(|current| Step { action: ending, at, ..current }));
+        self.0.extend(left.map(|current| Step { action: ending, at, is_astray, ..current }));
         self.0.extend((step.action == Action::Upsert).then_some(Step { at, ..step }));
     }
 }

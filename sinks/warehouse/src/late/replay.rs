@@ -5,7 +5,7 @@
 //! history into segments, and the messages of each segment are replayed in send order. The
 //! versions that lose are then [placed](place) among the others.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use platbook_protocol::internal::{Origin, Received, Replay, Rule};
 use platbook_protocol::register::{Message, Upsert};
@@ -26,14 +26,14 @@ pub(crate) struct Step<'a> {
     pub(crate) at: TimeMs,
     /// The index of the row with the version. A deletion or a move refers to any row of its ZIP.
     pub(crate) row: usize,
+    /// Whether it only follows a [restored store](super::detour), and is no change of the market.
+    pub(crate) is_astray: bool,
 }
 
 /// The steps of a listing in all its ZIPs.
 #[derive(Debug, Default)]
 pub(crate) struct History<'a> {
     pub(crate) steps: Vec<Step<'a>>,
-    /// The indices of the steps that only follow a [restored store](super::detour).
-    pub(crate) astray: BTreeSet<usize>,
     /// Whether the steps may differ from the store's rows at their own times.
     pub(crate) is_corrected: bool,
     /// Whether the messages did not lead to the store's state, because a row or report is missing.
@@ -283,7 +283,7 @@ impl<'a, 'f> Builder<'a, 'f> {
             self.end(Action::MovedTo(zip), at);
         }
         let at = self.not_before_last(at);
-        self.history.steps.push(Step { zip, action: Action::Upsert, at, row });
+        self.history.steps.push(Step { zip, action: Action::Upsert, at, row, is_astray: false });
     }
 
     fn end(&mut self, action: Action<'a>, at: TimeMs) {
@@ -472,6 +472,6 @@ impl<'a, 'f> Builder<'a, 'f> {
             at = earlier.map(|step| step.at).fold(at, TimeMs::max);
             self.history.is_corrected |= at != self.facts[row].at;
         }
-        self.history.steps.push(Step { zip, action, at, row });
+        self.history.steps.push(Step { zip, action, at, row, is_astray: false });
     }
 }
