@@ -7,6 +7,7 @@
 //!   began before the live history did.
 //! - Any other version lies between its neighbours by modification time, or else by its own time.
 //! - Nothing follows the store's last step, so the present is always that of the store.
+//! - A step that only follows a [restored store](super::detour) is no copy, and has no rank.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -113,7 +114,10 @@ pub(crate) fn join<'a>(facts: &mut Vec<Fact<'a>>, record: &Record) -> History<'a
         interleave(facts, &rows, &mut live)
     };
     let assumed = facts[stored..].iter().filter(|fact| !fact.is_imported()).map(|fact| fact.at);
-    let assumed = assumed.min().filter(|at| live.first().is_none_or(|first| *at < first.at));
+    // The archive can show that the listing has outlived the deletion that was assumed for it.
+    let outlived = rows.iter().map(|row| facts[*row].at).max();
+    let assumed = assumed.min().map(|at| at.max(outlived.unwrap_or(at)));
+    let assumed = assumed.filter(|at| live.first().is_none_or(|first| *at < first.at));
     history.steps = play(facts, &places, assumed, &live);
     history.is_corrected |= !follows || !matches_rows(&history.steps, facts);
     history
@@ -134,7 +138,8 @@ fn interleave(facts: &[Fact<'_>], rows: &[usize], live: &mut [Step<'_>]) -> Vec<
         |fact: &Fact<'_>, at: TimeMs| (fact.content, fact.modified.is_none().then_some(at));
     let mut copies = HashMap::new();
     let mut dated = Vec::new();
-    for (index, step) in live.iter().enumerate().filter(|(_, step)| step.action == Action::Upsert) {
+    let is_version = |step: &Step<'_>| step.action == Action::Upsert && !step.is_astray;
+    for (index, step) in live.iter().enumerate().filter(|(_, step)| is_version(step)) {
         let fact = &facts[step.row];
         if fact.has_send_time || fact.modified.is_some() {
             copies.entry(identity(fact, step.at)).or_insert(index);
@@ -210,13 +215,17 @@ fn play<'a>(
             // The feed reports the same change next, only later.
             let is_reported = index > 0
                 && places.peek().is_none_or(|place| place.before > index)
-                && next.is_some_and(|next| match next.action {
+                && next.filter(|next| !next.is_astray).is_some_and(|next| match next.action {
                     Action::Upsert => fact.has_body_of(&facts[next.row]),
                     action => action == fact.action,
                 });
-            let is_repeat =
-                index > 0 && steps.current().is_some_and(|it| fact.has_body_of(&facts[it.row]));
-            if !is_reported && !is_repeat {
+            let previous = steps.current().filter(|_| index > 0).map(|it| &facts[it.row]);
+            let is_repeat = previous.is_some_and(|it| fact.has_body_of(it));
+            // The store has refused such a fragment, but the import knew only its own opt-outs.
+            let lifts = previous.is_some_and(|it| {
+                !it.is_imported() && fact.is_live() && fact.terms.lifts(it.terms)
+            });
+            if !is_reported && !is_repeat && !lifts {
                 steps.push(Step { zip: fact.zip, action: fact.action, at, row, is_astray: false });
             }
         }
