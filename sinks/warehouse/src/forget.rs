@@ -28,9 +28,10 @@ use crate::table::{Committed, Table};
 use crate::{by_zip, lookup, ranges};
 
 /// The copies that this command cannot change.
-const NOT_REACHED: [&str; 7] = [
+const NOT_REACHED: [&str; 8] = [
     "the store, unless the listing was deleted there; its log for a day; its quarantine",
     "the tables' replaced files for up to seven days, and any copy of the tables",
+    "the versions that an unfinished import has staged, and the times and ZIPs in _archive",
     "the files of backups, until their series expire",
     "the Kafka topic, until the broker compacts it",
     "sent emails, the delivery log and favourites of the alerts service, and its backups",

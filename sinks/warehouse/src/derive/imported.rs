@@ -4,12 +4,14 @@
 //! assumed, and the new one has a version from before that. Either can be written first, so a round
 //! that reads one of them looks up its ID in the index of all ranges, with a hash join on disk. The
 //! same join finds the [listings that return](super::returns) if a lookup cannot.
-
-use std::collections::HashSet;
+//!
+//! The listings of an archive are already [linked](Linked), so their deletions are joined only with
+//! the rows that the store has added since.
 
 use arrow_array::cast::AsArray;
 use arrow_array::types::TimestampMicrosecondType;
 use futures_util::TryStreamExt;
+use platbook_delta::scope::Scope;
 use platbook_program::spill::{Spill, SpillWriter};
 use platbook_protocol::{SlotRange, TimeMs};
 
@@ -17,8 +19,10 @@ use super::{Input, latest, returns};
 use crate::changes::{self, EFFECTIVE_AT};
 use crate::column::Column;
 use crate::error::WarehouseError::{self, Temporary};
+use crate::import::Linked;
 use crate::late::Records;
-use crate::stored::StoredRow;
+use crate::month::Month;
+use crate::stored::{StoredRow, visit_file};
 use crate::table::Table;
 use crate::{cutover, ranges, scan};
 
@@ -28,8 +32,12 @@ const COLUMNS: [&str; 3] = ["zip", "id", EFFECTIVE_AT];
 
 /// Both sides of the join, by ID.
 pub(super) struct Search {
-    wanted: Spill<0>,
+    wanted: Spill<ZIP_BYTES>,
     zips: Spill<ZIP_BYTES>,
+}
+
+fn padded(zip: &str) -> [u8; ZIP_BYTES] {
+    std::array::from_fn(|at| zip.as_bytes().get(at).copied().unwrap_or(b' '))
 }
 
 impl Search {
@@ -41,37 +49,44 @@ impl Search {
         with_returns: bool,
     ) -> Result<Option<Search>, WarehouseError> {
         let until = cutover::imports_assumed_until(changes.snapshot());
-        if until.is_none() && !with_returns {
+        let linked = Linked::of(changes.snapshot());
+        if until.is_none() && !with_returns && linked.is_none() {
             return Ok(None);
         }
-        let wanted = candidates(changes, range, files, until, with_returns).await?;
+        let (wanted, linked) =
+            candidates(changes, range, files, until, linked, with_returns).await?;
         if wanted.records() == 0 {
             return Ok(None);
         }
         let mut zips = SpillWriter::create(&std::env::temp_dir()).map_err(Temporary)?;
-        for source in latest::sources(changes, &[ranges::ALL]).await?.values() {
-            let mut result = Ok(());
-            let add = |row: StoredRow<'_>| {
-                let byte = |at: usize| row.zip.as_bytes().get(at).copied().unwrap_or(b' ');
-                if result.is_ok() {
-                    result = zips.push(row.id, std::array::from_fn(byte));
+        let mut result = Ok(());
+        let mut add = |row: StoredRow<'_>| {
+            if result.is_ok() && !(linked.is_some() && row.is_imported()) {
+                result = zips.push(row.id, padded(row.zip));
+            }
+        };
+        match linked {
+            Some(linked) => visit_since(changes, linked.until(), &mut add).await?,
+            None => {
+                for source in latest::sources(changes, &[ranges::ALL]).await?.values() {
+                    source.visit(&mut add).await?;
                 }
-            };
-            source.visit(add).await?;
-            result.map_err(Temporary)?;
+            }
         }
-        Ok(Some(Search { wanted, zips: zips.finish().map_err(Temporary)? }))
+        Ok(Some(Search { wanted, zips: result.and_then(|()| zips.finish()).map_err(Temporary)? }))
     }
 
     /// Returns the listings that have several ZIPs, in one partition of the join.
     pub(super) fn moved(&self, partition: usize) -> anyhow::Result<Records> {
-        let mut wanted = HashSet::new();
-        self.wanted.read(partition, |id, []| wanted.extend([id]))?;
+        let text =
+            |zip: [u8; ZIP_BYTES]| String::from_utf8_lossy(zip.trim_ascii_end()).into_owned();
         let mut records = Records::new();
+        self.wanted.read(partition, |id, zip| {
+            records.entry(id).or_default().zips.insert(text(zip));
+        })?;
         self.zips.read(partition, |id, zip| {
-            if wanted.contains(&id) {
-                let zip = String::from_utf8_lossy(zip.trim_ascii_end()).into_owned();
-                records.entry(id).or_default().zips.insert(zip);
+            if let Some(record) = records.get_mut(&id) {
+                record.zips.insert(text(zip));
             }
         })?;
         records.retain(|_, record| record.zips.len() > 1);
@@ -79,34 +94,60 @@ impl Search {
     }
 }
 
-/// Returns the IDs of the rows that were sent before `until`, and `with_returns` those of all
-/// deletions and new listings. An assumed deletion always causes the latter.
+/// Calls `visitor` for the rows of all ranges that the store has added since a time, among others.
+async fn visit_since(
+    changes: &Table,
+    since: TimeMs,
+    mut visitor: impl FnMut(StoredRow<'_>),
+) -> Result<(), WarehouseError> {
+    let since = TimeMs(since.0.saturating_sub(returns::SKEW_MS));
+    // The row of a snapshot has an old time, but is in the partition of its arrival.
+    let first = format!("month={}", Month::of(since));
+    let recent = changes.sibling(changes::TABLE, Scope::files(move |path| *path >= *first)).await?;
+    for file in recent.snapshot().files.values() {
+        visit_file(&recent, file, &mut visitor).await?;
+    }
+    Ok(())
+}
+
+/// Returns the listings of the rows that were sent before `until`, and `with_returns` those of all
+/// deletions and new listings. An assumed deletion always causes the latter. Of a `linked` archive,
+/// only the deletions count, and `linked` is returned if nothing else does.
 async fn candidates(
     changes: &Table,
     range: SlotRange,
     files: &[Input],
     until: Option<TimeMs>,
+    linked: Option<Linked>,
     with_returns: bool,
-) -> Result<Spill<0>, WarehouseError> {
-    let is_needed = |name| COLUMNS.contains(&name) || returns::COLUMNS.contains(&name);
-    let columns: Vec<Column> = changes::columns().filter(|it| is_needed(it.name)).collect();
+) -> Result<(Spill<ZIP_BYTES>, Option<Linked>), WarehouseError> {
+    let names = [&COLUMNS[..], &returns::COLUMNS, &Linked::COLUMNS].concat();
+    let columns: Vec<Column> = changes::columns().filter(|it| names.contains(&it.name)).collect();
     let until_ms = until.map_or(i64::MIN, |until| until.0.cast_signed());
     let mut wanted = SpillWriter::create(&std::env::temp_dir()).map_err(Temporary)?;
+    let mut has_others = false;
     for (_, file) in files {
         let batches = scan::rows(changes, file, &columns, None, scan::ROWS).await?;
         let mut batches = std::pin::pin!(batches);
         while let Some(batch) = batches.try_next().await? {
-            let [zips, ids] = ["zip", "id"].map(|it| batch[it].as_string::<i32>());
+            let [zips, ids, ops] = ["zip", "id", "op"].map(|it| batch[it].as_string::<i32>());
             let may_return = returns::is_candidate(&batch);
+            let is_archived = Linked::covers(&batch);
             let times = batch[EFFECTIVE_AT].as_primitive::<TimestampMicrosecondType>();
             for (row, sent_us) in times.iter().enumerate() {
                 let is_backlog = sent_us.is_some_and(|us| us / 1_000 < until_ms);
-                let is_wanted = is_backlog || (with_returns && may_return(row));
+                let is_linked = linked.is_some() && is_archived(row);
+                let is_wanted = if is_linked {
+                    ops.value(row) == "delete"
+                } else {
+                    is_backlog || (with_returns && may_return(row))
+                };
                 if is_wanted && ranges::has_zip(range, zips.value(row)) {
-                    wanted.push(ids.value(row), []).map_err(Temporary)?;
+                    has_others |= !is_linked;
+                    wanted.push(ids.value(row), padded(zips.value(row))).map_err(Temporary)?;
                 }
             }
         }
     }
-    wanted.finish().map_err(Temporary)
+    Ok((wanted.finish().map_err(Temporary)?, linked.filter(|_| !has_others)))
 }

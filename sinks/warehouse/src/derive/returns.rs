@@ -21,6 +21,7 @@ use super::{Input, Role, STATE_TABLE, Watermark};
 use crate::changes::{self, CHANGED_AT, REASON, Reason};
 use crate::column::Column;
 use crate::error::WarehouseError;
+use crate::import::Linked;
 use crate::late::Records;
 use crate::month::Month;
 use crate::ranges::{self, has_zip};
@@ -32,7 +33,7 @@ pub(super) const COLUMNS: [&str; 3] = ["op", "price_before", "status_before"];
 /// The number of IDs that are looked up in memory.
 const CANDIDATES_MAX: usize = 250_000;
 /// How far the clocks of two shards, which date the two rows, may differ.
-const SKEW_MS: u64 = 60_000;
+pub(super) const SKEW_MS: u64 = 60_000;
 
 /// Returns whether a row is a deletion, or a version that has no known predecessor in its ZIP.
 pub(super) fn is_candidate(rows: &RecordBatch) -> impl Fn(usize) -> bool {
@@ -99,6 +100,8 @@ async fn candidates(
 ) -> Result<Option<Candidates>, WarehouseError> {
     let is_needed =
         |name| ["zip", "id", REASON, CHANGED_AT].contains(&name) || COLUMNS.contains(&name);
+    let is_linked = Linked::of(changes.snapshot()).is_some();
+    let is_needed = |name| is_needed(name) || Linked::COLUMNS.contains(&name);
     let columns: Vec<Column> = changes::columns().filter(|it| is_needed(it.name)).collect();
     let mut found = Candidates::default();
     for (_, file) in files {
@@ -109,7 +112,10 @@ async fn candidates(
                 ["zip", "id", "op", REASON].map(|name| batch[name].as_string::<i32>());
             let times = batch[CHANGED_AT].as_primitive::<TimestampMicrosecondType>();
             let is_candidate = is_candidate(&batch);
+            // The join finds the partners of an archive's rows.
+            let is_archived = Linked::covers(&batch);
             let rows = (0..batch.num_rows()).filter(|row| is_candidate(*row));
+            let rows = rows.filter(|row| !(is_linked && is_archived(*row)));
             for row in rows.filter(|row| has_zip(range, zips.value(*row))) {
                 if ops.value(row) == "delete" {
                     // An inferred or imported deletion is not dated before the listing's return.

@@ -9,6 +9,7 @@ pub(crate) mod archive;
 mod compare;
 mod input;
 mod later;
+mod linked;
 
 use std::path::PathBuf;
 
@@ -35,6 +36,7 @@ use tokio::task::JoinHandle;
 use self::compare::{Comparison, Ordinals};
 use self::input::Input;
 use self::later::Extent;
+pub(crate) use self::linked::Linked;
 use crate::archive_state::MergeState;
 use crate::calendar::{Calendar, ZoneArgs};
 use crate::changes::{self, Op, Reason, Row, columns, encode};

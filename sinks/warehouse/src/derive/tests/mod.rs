@@ -1,5 +1,6 @@
 //! Compares incrementally derived tables with tables that are built from all changes at once.
 
+mod archive;
 mod benchmark;
 mod index;
 mod late;

@@ -13,7 +13,7 @@ use crate::stored::{StoredRow, visit};
 
 const EVENT: &str = "zip id day event price price_before";
 
-fn delete(day: u64) -> Sent {
+pub(super) fn delete(day: u64) -> Sent {
     Sent { body: None, ..offer(day, 0) }
 }
 
@@ -25,7 +25,7 @@ fn resent(day: u64, sent: &Sent) -> Sent {
 impl Script {
     /// Replaces the store with one that has had only the messages in `backup`, and writes what the
     /// writer would make of its first snapshot.
-    async fn restore(&mut self, day: u64, backup: &[Sent]) {
+    pub(super) async fn restore(&mut self, day: u64, backup: &[Sent]) {
         let now = TimeMs(start() + day * DAY_MS);
         self.warehouse.now = now;
         self.store = Store::default();
@@ -67,7 +67,7 @@ impl Script {
         self.warehouse.derive().await;
     }
 
-    async fn events(&self) -> Vec<String> {
+    pub(super) async fn events(&self) -> Vec<String> {
         self.warehouse.select(market::EVENTS_TABLE, EVENT).await
     }
 
@@ -89,7 +89,7 @@ impl Script {
         versions
     }
 
-    async fn of(messages: &[Sent], day: u64) -> Script {
+    pub(super) async fn of(messages: &[Sent], day: u64) -> Script {
         let mut script = Script::new().await;
         script.warehouse.limits = LIMITS;
         messages.iter().for_each(|sent| script.store.receive(sent, TimeMs(sent.at)));
@@ -97,7 +97,7 @@ impl Script {
         script
     }
 
-    async fn settle(&mut self, day: u64) {
+    pub(super) async fn settle(&mut self, day: u64) {
         self.warehouse.now.0 = start() + day * DAY_MS;
         self.warehouse.catch_up(&mut self.store).await;
         self.warehouse.derive().await;

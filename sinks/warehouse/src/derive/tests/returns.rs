@@ -5,7 +5,7 @@ use super::store::Sent;
 use super::*;
 
 /// Returns a script with two ranges, and a ZIP that is not in the range of the first one.
-async fn divided() -> (Script, usize) {
+pub(super) async fn divided() -> (Script, usize) {
     let mut script = Script::new().await;
     script.warehouse.limits = LIMITS;
     let halves = SlotRange::partition(2);
@@ -14,7 +14,7 @@ async fn divided() -> (Script, usize) {
     (script, (1..).find(|at| half(at) != half(&0)).unwrap())
 }
 
-fn sale(day: u64, place: usize, address: &str, price: u32) -> Sent {
+pub(super) fn sale(day: u64, place: usize, address: &str, price: u32) -> Sent {
     let mut sent = home(day, place, 500, "Closed");
     let facts = format!(
         r#"{{"CloseDate":"2024-01-20","ClosePrice":{price}000,"UnparsedAddress":"{address}","#
@@ -27,7 +27,7 @@ fn delete(day: u64) -> Sent {
     Sent { body: None, ..home(day, 0, 0, "") }
 }
 
-async fn assert_sales(script: &Script, places: &[usize], context: &str) {
+pub(super) async fn assert_sales(script: &Script, places: &[usize], context: &str) {
     let expected: Vec<String> = places.iter().map(|at| format!("{},closed", zip(*at))).collect();
     assert_eq!(
         script.warehouse.select(market::EVENTS_TABLE, "zip event").await,

@@ -7,6 +7,8 @@
 //! | committing some buckets | the next attempt continues with the others |
 //! | committing all buckets | the next attempt deletes the staged files and ends the merge |
 
+use arrow_array::Array;
+use arrow_array::cast::AsArray;
 use futures_util::TryStreamExt;
 use object_store::path::Path;
 use platbook_delta::action::Action;
@@ -24,8 +26,9 @@ use crate::changes::{self, Reason};
 use crate::column::Column;
 use crate::compact::rows_of;
 use crate::derive::inbox;
-use crate::import::later;
-use crate::late::{self, FACT_COLUMNS, Fact};
+use crate::import::{Linked, later};
+use crate::late::{self, FACT_COLUMNS, Ledger};
+use crate::listing::HIDDEN;
 use crate::month::Month;
 use crate::table::{Committed, Table};
 use crate::{cutover, ranges, scan};
@@ -85,6 +88,9 @@ async fn begin(changes: &mut Table, area: &Area, state: &MergeState) -> anyhow::
         return Ok(false);
     }
     let number = state.number + 1;
+    // Read before the table, which then has every row of the store from before that time.
+    let now = changes.clock().wall();
+    let until = Ledger::open(changes).await?.caught_up_at().map_or(now, |at| at.min(now));
     let table = changes.sibling(changes::TABLE, Scope::files(|_| true)).await?;
     let rows = stage_rows(&table, area, number).await?;
     let mut written: Vec<Path> = rows.paths().collect();
@@ -94,7 +100,10 @@ async fn begin(changes: &mut Table, area: &Area, state: &MergeState) -> anyhow::
         // A snapshot that was imported meanwhile has rows which the plan lacks.
         let snapshots = later::count(table.snapshot());
         let is_alone = |now: &Snapshot| state.is_that_of(now) && later::count(now) == snapshots;
-        if changes.commit("BEGIN IMPORT", &[next.action()], is_alone).await? == Committed::Done {
+        // The rows of an earlier archive may still be underived, so its time stays.
+        let linked = (number == 1).then(|| Linked::action(until, snapshots));
+        let actions = Vec::from_iter(linked.into_iter().chain([next.action()]));
+        if changes.commit("BEGIN IMPORT", &actions, is_alone).await? == Committed::Done {
             return Ok(true);
         }
         written.push(path);
@@ -114,10 +123,9 @@ async fn stage_rows(table: &Table, area: &Area, number: u64) -> anyhow::Result<O
         let mut batches =
             std::pin::pin!(scan::rows(table, file, &columns, None, scan::ROWS).await?);
         while let Some(batch) = batches.try_next().await? {
-            // These rows have only an inferred time, which an archived copy can improve.
-            let is_inferred =
-                |fact: &Fact<'_>| matches!(fact.reason, Reason::Resync | Reason::Late);
-            for fact in late::facts(0, month, &batch).filter(|fact| !is_inferred(fact)) {
+            let visibility = batch["visibility"].as_string::<i32>();
+            for fact in late::facts(0, month, &batch) {
+                let row = fact.place.1;
                 let item = Item::Row(Stored {
                     zip: fact.zip.to_string(),
                     revision: fact.revision,
@@ -131,6 +139,8 @@ async fn stage_rows(table: &Table, area: &Area, number: u64) -> anyhow::Result<O
                     modified: fact.modified,
                     is_imported: fact.reason == Reason::Import,
                     has_send_time: fact.has_send_time,
+                    is_hidden: visibility.is_valid(row) && visibility.value(row) == HIDDEN,
+                    is_inferred: matches!(fact.reason, Reason::Resync | Reason::Late),
                 });
                 writer.push(&Entry { id: fact.id, item, body: Packed::default() }).await?;
                 if pace.step().await {

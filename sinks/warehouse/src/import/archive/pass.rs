@@ -4,7 +4,7 @@
 //! follow the descriptions of all its versions. Only those descriptions must fit in memory. The new
 //! rows are then sorted into the order of the table.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use anyhow::Context;
@@ -55,6 +55,7 @@ pub(super) async fn run(
         kept: area.kept_writer(buckets),
         moved: Records::new(),
         repeats: Vec::new(),
+        fragments: 0,
     };
     let mut listing = Listing::default();
     let mut pace = Pace::new();
@@ -82,6 +83,9 @@ pub(super) async fn run(
     pass.read_repeats().await?;
     pass.link_moves().await?;
     pass.kept.finish().await?;
+    if pass.fragments > 0 {
+        tracing::warn!(count = pass.fragments, "left out fragments that would end an opt-out");
+    }
     pass.output.write(changes, &plan.staged).await
 }
 
@@ -142,6 +146,7 @@ struct Pass<'a> {
     kept: Writer,
     moved: Records,
     repeats: Vec<Repeat>,
+    fragments: usize,
 }
 
 impl Pass<'_> {
@@ -153,28 +158,26 @@ impl Pass<'_> {
             return Ok(());
         }
         let id = &listing.id;
-        let Placement { rows, kept } = place(&listing.items);
+        let Placement { rows, kept, fragments } = place(&listing.items);
+        self.fragments += fragments;
         for item in kept {
             self.kept.push(&Entry { id, item, body: Packed::default() }).await?;
         }
-        let first = rows.first().map(|row| Month::of(Revision(row.revision).time()).start());
-        for row in rows {
-            match &row.op {
-                NewOp::Upsert(digest) => {
-                    listing.upserts.entry(*digest).or_default().push(row);
-                    continue;
-                }
-                NewOp::Delete => {}
-                NewOp::MovedTo(zip) => {
-                    let record = self.moved.entry(id.clone()).or_default();
-                    record.zips.extend([row.zip.clone(), zip.clone()]);
-                    record.begin_by(first);
-                }
-            }
-            self.output.push(id, &row, Body::default())?;
-        }
-        if let Some(record) = self.moved.get_mut(id) {
+        // No row mentions a return in another ZIP. Linking all ZIPs here spares each range a search
+        // of the whole archive.
+        let zips = stored(&listing.items).map(|row| &row.zip);
+        let zips: BTreeSet<&String> = zips.chain(rows.iter().map(|row| &row.zip)).collect();
+        if let Some(first) = rows.first().filter(|_| zips.len() > 1) {
+            let record = self.moved.entry(id.clone()).or_default();
+            record.zips.extend(zips.into_iter().cloned());
+            record.begin_by(Some(Month::of(Revision(first.revision).time()).start()));
             record.begin_by(stored(&listing.items).map(|row| row.month).min());
+        }
+        for row in rows {
+            match row.op {
+                NewOp::Upsert(digest) => listing.upserts.entry(digest).or_default().push(row),
+                NewOp::Delete | NewOp::MovedTo(_) => self.output.push(id, &row, Body::default())?,
+            }
         }
         Ok(())
     }
@@ -233,7 +236,7 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Tells both ZIPs about each move, so that their ranges can be derived in any order.
+    /// Tells the ZIPs of each listing about each other, so that their ranges can be derived in any order.
     async fn link_moves(&mut self) -> anyhow::Result<()> {
         let moved = std::mem::take(&mut self.moved);
         if !moved.is_empty() {

@@ -8,8 +8,9 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+use platbook_protocol::internal::Sketch;
 use platbook_protocol::register::Version;
-use platbook_protocol::{Digest, Revision, TimeMs};
+use platbook_protocol::{Digest, Revision, TimeMs, Zip};
 
 use super::staged::{Item, Message, Stored, StoredOp};
 
@@ -42,6 +43,8 @@ pub(super) struct Placement {
     pub(super) rows: Vec<NewRow>,
     /// The records that a further archive will need, because the rows do not describe them.
     pub(super) kept: Vec<Item>,
+    /// The number of fragments that are left out because they would end an opt-out.
+    pub(super) fragments: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -61,11 +64,12 @@ struct Candidate {
 
 pub(super) fn place(items: &[Item]) -> Placement {
     let rows = items.iter().filter_map(|item| match item {
-        Item::Row(row) => Some(row),
-        Item::Read(_) | Item::Kept(..) => None,
+        Item::Row(row) if !row.is_inferred => Some(row),
+        Item::Row(_) | Item::Read(_) | Item::Kept(..) => None,
     });
     let (imported, live): (Vec<&Stored>, Vec<&Stored>) = rows.partition(|row| row.is_imported);
     let mut versions = in_provider_order(candidates(items, &imported));
+    let fragments = drop_fragments(&mut versions);
     assign_revisions(&mut versions);
     versions.sort_by_key(|version| version.revision);
     let (mut rows, written) = missing_rows(&versions, &imported);
@@ -78,13 +82,14 @@ pub(super) fn place(items: &[Item]) -> Placement {
                 message.sequence.is_some()
                     || message.is_overridden
                     || message.sent != revision.time()
+                    || message.sketch.is_some_and(|it| Sketch::from_bytes(it).denied != 0)
             }
             // A repeat of a dated version always directly follows its original.
             None => message.content.is_none() || message.modified.is_none(),
         };
         is_needed.then_some(Item::Kept(message, revision))
     });
-    Placement { rows, kept: kept.collect() }
+    Placement { rows, kept: kept.collect(), fragments }
 }
 
 /// Returns every distinct message, including those that the imported rows stand for.
@@ -98,6 +103,10 @@ fn candidates(items: &[Item], imported: &[&Stored]) -> Vec<Candidate> {
             StoredOp::Delete => None,
             StoredOp::Moved => continue,
         };
+        // A snapshot keeps no sketch, but its rows show that a listing is hidden.
+        let essentials = if row.zip == Zip::Unknown.as_str() { 0 } else { Sketch::ZIP };
+        let hidden =
+            Sketch { denied: Sketch::LISTING, essentials, filled: u8::MAX, ..Sketch::default() };
         let message = Message {
             sent: row.at,
             modified: row.modified,
@@ -105,6 +114,7 @@ fn candidates(items: &[Item], imported: &[&Stored]) -> Vec<Candidate> {
             is_overridden: false,
             sequence: None,
             content,
+            sketch: row.is_hidden.then(|| hidden.to_bytes()),
         };
         stored.insert(row.revision, message);
     }
@@ -170,6 +180,21 @@ fn survives_before(upsert: &Message) -> TimeMs {
         zoneless: upsert.is_zoneless,
     };
     upsert.sent.min(TimeMs(version.modified_latest().0.saturating_add(SKEW_MS + 1)))
+}
+
+/// Removes the fragments that would end an opt-out by omitting it, as the store does, and returns
+/// their number.
+fn drop_fragments(versions: &mut Vec<Candidate>) -> usize {
+    let count = versions.len();
+    let mut previous: Option<Sketch> = None;
+    versions.retain(|version| {
+        let own = version.message.sketch.map(Sketch::from_bytes);
+        let lifts = previous.zip(own).is_some_and(|(previous, own)| previous.overrules(&own));
+        let stays = !lifts || version.source == Source::Table;
+        previous = if stays { own } else { previous };
+        stays
+    });
+    count - versions.len()
 }
 
 /// Gives a revision to each new message that differs from its predecessor.
@@ -274,6 +299,7 @@ mod tests {
                 is_overridden: false,
                 sequence: sequence.parse().ok(),
                 content: digest.map(|digest| Content { digest, zip: content[..1].to_string() }),
+                sketch: None,
             })
         };
         text.split(' ').map(one).collect()
@@ -285,7 +311,7 @@ mod tests {
         let mut rows = Vec::new();
         for archive in archives {
             let items = [known.clone(), read(archive)].concat();
-            let Placement { rows: new, kept } = place(&items);
+            let Placement { rows: new, kept, .. } = place(&items);
             known.extend(kept);
             for NewRow { zip, revision, op } in new {
                 let at = Revision(revision).time();
@@ -314,6 +340,8 @@ mod tests {
                     modified,
                     is_imported,
                     has_send_time,
+                    is_hidden: false,
+                    is_inferred: false,
                 };
                 known.push(Item::Row(row));
             }

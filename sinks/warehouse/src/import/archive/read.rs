@@ -6,6 +6,7 @@ use anyhow::Context;
 use platbook_input::Record;
 use platbook_listing::Field;
 use platbook_protocol::TimeMs;
+use platbook_protocol::internal::{Sketch, sketch_of, with_sketcher};
 use platbook_protocol::listing::{Listing, Parsed, Parser, read_time};
 use platbook_source::Source;
 use platbook_source::internal::{check_flags_of, is_verbatim};
@@ -69,7 +70,7 @@ impl<'a> Reader<'a> {
         forgotten.load(&**changes.storage()).await?;
         Ok(Reader {
             source,
-            parser: platbook_listing::parser().without_summaries(),
+            parser: with_sketcher(platbook_listing::parser(), platbook_listing::internal::sketch),
             calendar: Calendar::of(changes)?,
             now: changes.clock().wall(),
             forgotten,
@@ -157,6 +158,7 @@ impl<'a> Reader<'a> {
             is_overridden: order.modified.is_some(),
             sequence: order.sequence,
             content: listing.map(content),
+            sketch: listing.and_then(sketch_of).map(Sketch::to_bytes),
         };
         Ok((parsed, message))
     }

@@ -24,9 +24,10 @@ use crate::archive_state::Buckets;
 pub(super) const BUCKETS: u16 = 4_096;
 const OFFSET_BYTES: usize = 4;
 const OBJECT_BYTES: usize = 128 << 20;
-/// The largest read of an object, and the number of concurrent reads.
-const PIECE_BYTES: u64 = 4 << 20;
-const READS_MAX: usize = 16;
+/// The largest read of an object, and the number of concurrent reads. A large archive has only a
+/// few kilobytes of each object in a bucket, so the latency of requests limits its merge.
+const PIECE_BYTES: u64 = 1 << 20;
+const READS_MAX: usize = 64;
 /// A smaller body would take more time to compress than its bytes are worth.
 const PACKED_BYTES_MIN: usize = 512;
 /// A negative level omits the entropy coding, which takes most of the time.
@@ -53,6 +54,8 @@ pub(super) struct Message {
     pub(super) sequence: Option<u64>,
     /// `None` for a delete.
     pub(super) content: Option<Content>,
+    /// The outline by which the store tells a fragment from a whole listing, if it is known.
+    pub(super) sketch: Option<[u8; 8]>,
 }
 
 /// A row that `listing_changes` had when the merge began.
@@ -67,6 +70,9 @@ pub(super) struct Stored {
     pub(super) modified: Option<TimeMs>,
     pub(super) is_imported: bool,
     pub(super) has_send_time: bool,
+    pub(super) is_hidden: bool,
+    /// Whether its time is only inferred, so that an archived copy can improve it.
+    pub(super) is_inferred: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
@@ -288,6 +294,7 @@ mod tests {
             is_overridden: false,
             sequence: None,
             content: None,
+            sketch: None,
         };
         // Random text hardly shrinks, so the entries fill several pieces.
         let text = |number: u64| (0..number * 40).map(|at| xxh3_64(&at.to_le_bytes()) as u8 % 128);

@@ -123,6 +123,50 @@ fn archives_and_snapshots_complete_each_other() {
 }
 
 #[test]
+fn a_sale_that_returns_in_another_zip_counts_once() {
+    let site = Site::new();
+    let sale = |day, zip| {
+        let mut message = site.upsert(day, zip, 500_000);
+        message["listing"]["StandardStatus"] = "Closed".into();
+        message["listing"]["CloseDate"] = site.time(0).into();
+        message
+    };
+    site.write("archive", &[sale(1, "98101"), site.delete(2), sale(3, "98102")]);
+    site.report("import-versions archive");
+    site.report("compact -o json");
+    let found = site.tables.query("SELECT zip, event FROM listing_events");
+    assert_eq!(found, json!([["98102", "closed"]]));
+}
+
+#[test]
+fn a_fragment_ends_no_opt_out() {
+    let site = Site::new();
+    let flagged = |day, is_public: bool| {
+        let mut message = site.upsert(day, "98101", 500_000);
+        message["listing"]["InternetEntireListingDisplayYN"] = is_public.into();
+        message
+    };
+    let fragment = |day: u64| {
+        let mut message = site.upsert(day, "98101", 490_000 - day as u32);
+        message["listing"].as_object_mut().expect("an object").remove("StandardStatus");
+        message
+    };
+    // The opt-out is in a snapshot, in the same archive, and in an earlier one.
+    site.write("snapshot", &[flagged(1, false)["listing"].take()]);
+    site.report(&format!("import snapshot --as-of {}", site.time(1)));
+    site.write("first", &[fragment(2), flagged(3, true), fragment(5), flagged(4, false)]);
+    site.write("second", &[fragment(6), flagged(7, true), fragment(8)]);
+    site.report("import-versions first");
+    site.report("import-versions second");
+    let query = "SELECT visibility, list_price FROM listing_changes ORDER BY revision";
+    let [hidden, public] = ["hidden", "public"].map(|visibility| json!([visibility, 500_000]));
+    assert_eq!(
+        site.tables.query(query),
+        json!([hidden, public, hidden, public, ["public", 489_992]])
+    );
+}
+
+#[test]
 fn undated_records_are_rejected_and_the_others_are_imported() {
     let site = Site::new();
     let seconds = json!({"op": "delete", "id": "A", "sent": site.start / 1_000});
