@@ -9,6 +9,8 @@
 //! | `kept/` | The records that further archives need; they have no bodies |
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, ErrorKind};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::Context;
@@ -52,7 +54,35 @@ impl Archive {
 }
 
 #[derive(Clone)]
-pub(super) struct Area(pub(super) Arc<dyn ObjectStore>);
+pub(super) struct Area {
+    pub(super) storage: Arc<dyn ObjectStore>,
+    /// The location of the storage, if it is a directory.
+    pub(super) directory: Option<PathBuf>,
+}
+
+/// What a complete merge no longer needs.
+pub(super) struct Leftovers {
+    folders: Vec<String>,
+    files: Vec<Path>,
+}
+
+/// Deletes the files that killed processes were writing. The storage does not list them, and names
+/// them with a `#`.
+fn delete_partial_files(folder: &std::path::Path) -> io::Result<()> {
+    let absent =
+        |error: io::Error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) };
+    let entries = match std::fs::read_dir(folder) {
+        Ok(entries) => entries,
+        Err(error) => return absent(error),
+    };
+    for entry in entries {
+        let entry = entry?;
+        if entry.file_name().to_string_lossy().contains('#') {
+            std::fs::remove_file(entry.path()).or_else(absent)?;
+        }
+    }
+    Ok(())
+}
 
 fn found<T>(result: object_store::Result<T>) -> object_store::Result<Option<T>> {
     match result {
@@ -77,30 +107,33 @@ pub(super) fn may_have(kept: &str, buckets: &Buckets) -> bool {
 
 impl Area {
     pub(super) fn part_writer(&self, archive: &str, part: u16) -> Writer {
-        Writer::new(self.0.clone(), &format!("{DIRECTORY}/staged/{archive}/{part}/"))
+        Writer::new(self.storage.clone(), &format!("{DIRECTORY}/staged/{archive}/{part}/"))
     }
 
     pub(super) fn merge_writer(&self, number: u64) -> Writer {
-        Writer::new(self.0.clone(), &format!("{DIRECTORY}/merges/{number}/"))
+        Writer::new(self.storage.clone(), &format!("{DIRECTORY}/merges/{number}/"))
     }
 
     pub(super) fn kept_writer(&self, buckets: &Buckets) -> Writer {
-        Writer::new(self.0.clone(), &format!("{DIRECTORY}/kept/{}-{}-", buckets.start, buckets.end))
+        Writer::new(
+            self.storage.clone(),
+            &format!("{DIRECTORY}/kept/{}-{}-", buckets.start, buckets.end),
+        )
     }
 
     async fn list(&self, folder: &str) -> anyhow::Result<Vec<Path>> {
-        let files = self.0.list(Some(&Path::from(format!("{DIRECTORY}/{folder}"))));
+        let files = self.storage.list(Some(&Path::from(format!("{DIRECTORY}/{folder}"))));
         Ok(files.map_ok(|file| file.location).try_collect().await?)
     }
 
     pub(super) async fn read<T: DeserializeOwned>(&self, path: &Path) -> anyhow::Result<Option<T>> {
-        let Some(file) = found(self.0.get(path).await)? else { return Ok(None) };
+        let Some(file) = found(self.storage.get(path).await)? else { return Ok(None) };
         let value = serde_json::from_slice(&file.bytes().await?);
         value.map(Some).with_context(|| format!("{path} is damaged"))
     }
 
     pub(super) async fn delete(&self, paths: impl IntoIterator<Item = Path>) -> anyhow::Result<()> {
-        let deletes = stream::iter(paths).map(async |path| found(self.0.delete(&path).await));
+        let deletes = stream::iter(paths).map(async |path| found(self.storage.delete(&path).await));
         Ok(deletes.buffer_unordered(REQUESTS_MAX).map_ok(drop).try_collect().await?)
     }
 
@@ -116,15 +149,15 @@ impl Area {
             Path::from(format!("{DIRECTORY}/parts/{archive}/{part}-{hash:016x}.{extension}"))
         });
         // The end of a merge creates the second file before it deletes the first.
-        let is_known = found(self.0.head(&waiting).await)?.is_some()
-            || found(self.0.head(&merged).await)?.is_some();
+        let is_known = found(self.storage.head(&waiting).await)?.is_some()
+            || found(self.storage.head(&merged).await)?.is_some();
         if !is_known {
             for path in objects.paths() {
                 let failed = "a concurrent merge has deleted the staged files; run the part again";
-                found(self.0.head(&path).await)?.context(failed)?;
+                found(self.storage.head(&path).await)?.context(failed)?;
             }
             let json = serde_json::to_vec(objects)?;
-            match self.0.put_opts(&waiting, json.into(), PutMode::Create.into()).await {
+            match self.storage.put_opts(&waiting, json.into(), PutMode::Create.into()).await {
                 Ok(_) => return Ok(true),
                 // A retried request can collide with its own first attempt, so the objects may be
                 // in use. Otherwise the end of the merge deletes them.
@@ -167,17 +200,12 @@ impl Area {
         };
         let names = |paths: Vec<Path>| paths.into_iter().map(String::from).collect();
         let plan = Plan { parts: names(parts), staged, kept: names(self.list("kept").await?) };
-        self.0.put(&path, serde_json::to_vec(&plan)?.into()).await?;
+        self.storage.put(&path, serde_json::to_vec(&plan)?.into()).await?;
         Ok(Some(path))
     }
 
-    /// Returns the files that a complete merge no longer needs, in the order of their deletion.
-    pub(super) async fn leftovers(
-        &self,
-        number: u64,
-        plan: &Plan,
-    ) -> anyhow::Result<[Vec<Path>; 2]> {
-        let mut staged = Vec::new();
+    pub(super) async fn leftovers(&self, number: u64, plan: &Plan) -> anyhow::Result<Leftovers> {
+        let mut folders = vec![format!("merges/{number}")];
         let mut archives = self.archives().await?;
         archives.values_mut().for_each(|archive| {
             archive.waiting.retain(|path| plan.parts.iter().all(|own| own != path.as_ref()))
@@ -186,17 +214,34 @@ impl Area {
             // The part may have finished again since, with other records.
             let waiting = archives.get(archive).into_iter().flat_map(|one| &one.waiting);
             if waiting.filter_map(|path| part_of(path.as_ref())).all(|(_, other)| other != part) {
-                staged.extend(self.list(&format!("staged/{archive}/{part}")).await?);
+                folders.push(format!("staged/{archive}/{part}"));
             }
         }
-        Ok([staged, self.list(&format!("merges/{number}")).await?])
+        let mut files = Vec::new();
+        for folder in &folders {
+            files.extend(self.list(folder).await?);
+        }
+        Ok(Leftovers { folders, files })
+    }
+
+    /// Deletes the `plan` last, because the next attempt needs it to find the other files.
+    pub(super) async fn clear(&self, leftovers: Leftovers, plan: Path) -> anyhow::Result<()> {
+        self.delete(leftovers.files.into_iter().filter(|file| *file != plan)).await?;
+        if let Some(directory) = &self.directory {
+            for folder in leftovers.folders {
+                let folder = directory.join(DIRECTORY).join(folder);
+                let failed = || format!("cannot clear {}", folder.display());
+                delete_partial_files(&folder).with_context(failed)?;
+            }
+        }
+        self.delete([plan]).await
     }
 
     /// Records that the parts of a plan are merged.
     pub(super) async fn mark_merged(&self, plan: &Plan) -> anyhow::Result<()> {
         for part in &plan.parts {
             let merged = format!("{}{MERGED}", part.trim_end_matches(WAITING));
-            self.0.put(&Path::from(merged), Default::default()).await?;
+            self.storage.put(&Path::from(merged), Default::default()).await?;
         }
         self.delete(plan.parts.iter().map(|part| Path::from(part.as_str()))).await
     }

@@ -164,14 +164,14 @@ async fn merge_buckets(
     tracing::info!("merging buckets {} to {} of {BUCKETS}", buckets.start + 1, buckets.end);
     let own = MergeState::of(changes.snapshot())?.plan;
     let mut forgotten = Forgotten::default();
-    let erasures = forgotten.load(&*area.0).await?;
+    let erasures = forgotten.load(&*area.storage).await?;
     let files = pass::run(changes, area, plan, buckets, &forgotten).await?;
     loop {
         changes.refresh().await?;
         let state = MergeState::of(changes.snapshot())?;
         // `forget` saves its record, then changes the fence, and then looks for rows.
         let fences = inbox::fences(changes.snapshot(), &[ranges::ALL]);
-        let is_allowed = forgotten.load(&*area.0).await? == erasures && state.plan == own;
+        let is_allowed = forgotten.load(&*area.storage).await? == erasures && state.plan == own;
         let Some(next) = state.without(buckets).filter(|_| is_allowed) else {
             return area.delete(files.iter().map(|file| changes.path_of(file))).await;
         };
@@ -191,15 +191,14 @@ async fn merge_buckets(
 async fn end(changes: &mut Table, area: &Area, state: &MergeState) -> anyhow::Result<()> {
     let path = Path::from(state.plan.as_deref().unwrap_or_default());
     if let Some(plan) = area.read::<Plan>(&path).await? {
-        let [staged, own] = area.leftovers(state.number, &plan).await?;
+        let leftovers = area.leftovers(state.number, &plan).await?;
         // If the merge has ended meanwhile, those files may belong to a later import.
         changes.refresh().await?;
         if !state.is_that_of(changes.snapshot()) {
             return Ok(());
         }
         area.mark_merged(&plan).await?;
-        area.delete(staged).await?;
-        area.delete(own).await?;
+        area.clear(leftovers, path.clone()).await?;
     }
     let actions = [MergeState { number: state.number, ..MergeState::default() }.action()];
     let actions = [&actions[..], &[cutover::import_marker()]].concat();

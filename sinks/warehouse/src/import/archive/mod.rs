@@ -162,8 +162,10 @@ pub(crate) async fn run(mut args: VersionsArgs) -> anyhow::Result<()> {
     keep_dates(&mut source);
     let files = files::list(&args.files).await?;
     let name = files::archive_name(&files, id_prefix(&source).unwrap_or_default(), part);
-    let area = Area(args.at.open_or_create().await?);
-    let (storage, columns) = (area.0.clone(), changes::columns());
+    let directory =
+        if let Location::Directory(path) = &args.at { Some(path.clone()) } else { None };
+    let area = Area { storage: args.at.open_or_create().await?, directory };
+    let (storage, columns) = (area.storage.clone(), changes::columns());
     let mut table =
         Table::open_or_create(storage, changes::TABLE, Clock::system(), columns, Scope::header())
             .await?;
@@ -244,7 +246,7 @@ pub(crate) async fn unfinished(changes: &Table) -> anyhow::Result<Vec<String>> {
     let state = MergeState::of(changes.snapshot())?;
     let remaining: usize = state.remaining.iter().map(ExactSizeIterator::len).sum();
     let mut lines = Vec::new();
-    for (name, archive) in Area(storage).archives().await? {
+    for (name, archive) in (Area { storage, directory: None }).archives().await? {
         let missing = archive.missing();
         if !missing.is_empty() {
             lines.push(format!("archive {name}: {}", describe(&missing)));

@@ -117,7 +117,7 @@ async fn sort_by_id(
         }
         Ok(())
     };
-    staged::visit(&*area.0, objects, buckets, add)
+    staged::visit(&*area.storage, objects, buckets, add)
         .await
         .context("cannot read the staged versions")?;
     sorter.finish()

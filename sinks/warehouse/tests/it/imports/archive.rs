@@ -286,7 +286,11 @@ fn the_staged_parts_of_level_1_are_merged() {
     let mut tar = Command::new("tar");
     tar.args(["-xzf", &package_file("tests/stored/archive-1.tar.gz")]).current_dir(&site.dir);
     succeeded(&tar.output().unwrap());
+    // An attempt that is killed while it writes leaves such a file.
+    let folder = "warehouse/_archive/1/staged/79590665d30a2efa-2/1";
+    site.write_text(&format!("{folder}/0-0#1"), "a body");
     assert_eq!(site.report("import-versions a.ndjson b.ndjson --part 2/2")["is_complete"], true);
+    assert_eq!(std::fs::read_dir(site.dir.path().join(folder)).unwrap().count(), 0);
     // The delete is kept from an earlier archive, the first upsert is staged, and the second is new.
     let rows = json!([
         ["98103", "upsert", 500_000],
