@@ -7,7 +7,7 @@ use bincode::{Decode, Encode};
 use platbook_client::Change;
 use platbook_client::changes::ChangeOp;
 use platbook_criteria::internal::Activity;
-use platbook_listing::internal::is_slip;
+use platbook_listing::internal::{is_absent, is_slip};
 use platbook_listing::sales::PRICE_MIN;
 use platbook_listing::{Date, Field, HomeIdentity, Listing, Status, TimeOnMarket, Visibility};
 use platbook_protocol::internal::is_correction;
@@ -186,9 +186,14 @@ pub(crate) fn asked(id: &str, listing: &Listing<'_>, day: i32) -> Option<Sale> {
     Some(Sale { home, price, day, is_imported: false })
 }
 
+/// Returns whether a listing has left the market without a known sale.
+pub(crate) fn is_unsold(listing: &Listing<'_>) -> bool {
+    listing.status().is_some_and(Status::is_off_market) || is_absent(listing)
+}
+
 /// Reads a listing of [`Source::Unsold`] or [`Source::Unmeasured`].
 fn unmodelled(id: &str, listing: &Listing<'_>) -> Option<Sale> {
-    if listing.status().is_some_and(Status::is_off_market) {
+    if is_unsold(listing) {
         return asked(id, listing, NEVER).filter(|_| listing.visibility() == Visibility::Public);
     }
     let is_offered = can_be_bought(listing) && listing.is_public();

@@ -3,7 +3,7 @@
 use platbook_listing::{Listing, Status};
 use platbook_protocol::TimeMs;
 
-use crate::row::ended_on;
+use crate::row::{ended_on, is_unsold};
 use crate::value::{Asking, Stage};
 
 /// An older asking price belongs to another market.
@@ -17,18 +17,18 @@ pub(super) fn anchor(
     today: i32,
 ) -> Option<Asking> {
     let asked = listing.list_price();
-    let (price, stage) = match listing.status()? {
+    let (price, stage) = match listing.status() {
         // A sold home is valued on its closing date, so its price is never too old.
-        Status::Closed => {
+        Some(Status::Closed) => {
             let paid = listing.close_price().filter(|_| listing.sale_defect().is_none());
             (paid.or(asked), Stage::Sold)
         }
-        status if status.is_off_market() => {
+        _ if is_unsold(listing) => {
             let is_old =
                 ended_on(listing, stored_at).is_some_and(|on| on < today - UNSOLD_DAYS_MAX);
             (asked.filter(|_| !is_old), Stage::Unsold)
         }
-        status if listing.is_offer() || status.is_under_contract() => (asked, Stage::Offered),
+        Some(status) if listing.is_offer() || status.is_under_contract() => (asked, Stage::Offered),
         _ => return None,
     };
     Some(Asking { price: price.filter(|price| *price > 0)?, days, stage })

@@ -1,13 +1,14 @@
 //! Collects what a strategy starts from. Valuations and rankings share this, so they agree.
 
 use platbook_criteria::internal::{Cost, Inputs, Worth};
-use platbook_listing::{Market, Status};
+use platbook_listing::Market;
 use platbook_valuation::{Caveat, Caveats, Facts, Home};
 
 use super::subject::Subject;
 use super::{App, Result};
 use crate::costs::Costs;
 use crate::engine::{Fitted, Tenure};
+use crate::row::is_unsold;
 use crate::valuation::{MarketValue, Valuation};
 use crate::value::{Asking, Stage};
 
@@ -65,12 +66,11 @@ impl App {
         let listed_caveats = || valuation.caveats.iter().copied().collect();
         // The purchase is at the price from which the value starts, or their gap would be a profit.
         let price = asking.map(|it| it.price);
-        let is_unsold = subject.listing.status().is_some_and(Status::is_off_market);
         let offered = asking.filter(|it| it.stage == Stage::Offered);
         let likely = offered.and_then(|it| market.as_ref()?.likely_close(home.as_ref()?, it));
         let known = Known {
             asking_price: price
-                .or(valuation.asking_price.filter(|_| !is_unsold))
+                .or(valuation.asking_price.filter(|_| !is_unsold(&subject.listing)))
                 .filter(|_| subject.listing.market() != Market::Lease),
             likely_price: likely.map(|it| it.price),
             caveats: home.map_or_else(listed_caveats, |home| home.details().caveats),

@@ -22,6 +22,8 @@ fn a_relisted_home_keeps_its_days_and_cuts_in_any_order_of_arrival() {
     let old = |numbers, more: &str| listing("old", "Canceled", numbers, more);
     let first = listing("first", "Expired", [150, 30, 420], r#","OriginalListPrice":450000"#);
     let dated = format!(r#","CancellationDate":"{}""#, Date(TODAY - 200));
+    let absent =
+        listing("old", "Active", [20, 60, 400], r#","@platbook.absent_since":"2026-01-01""#);
     let fresh = (10, 0, false);
     let dir = tempfile::tempdir().unwrap();
     let (engine, mut position) = open(dir.path());
@@ -31,6 +33,7 @@ fn a_relisted_home_keeps_its_days_and_cuts_in_any_order_of_arrival() {
         (vec![old([0, 60, 400], &dated)], "", fresh),
         (vec![old([20, 60, 410], ""), first], "", (100, 3, true)),
         (vec![old([5, 60, 400], "")], "", (65, 0, true)),
+        (vec![absent], "", (70, 0, true)),
         (vec![old([0, 11, 410], "")], "", (11, 0, false)),
         (vec![old([20, 60, 400], WITHHELD)], "", fresh),
         (vec![old([20, 60, 400], "")], WITHHELD, fresh),

@@ -102,6 +102,7 @@ async fn check_relisting(store: &Store, service: &Service, fresh: &Value) {
     for fields in [
         json!({"StandardStatus": "Withdrawn"}),
         json!({"StandardStatus": "Canceled"}),
+        json!({"@platbook.absent_since": "2026-01-01T00:00:00Z"}),
         json!({"ListingKey": "second", "DaysOnMarket": 0, "StandardStatus": "Pending"}),
         json!({"ListingKey": "second", "DaysOnMarket": 0}),
     ] {
