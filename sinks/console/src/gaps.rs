@@ -11,6 +11,13 @@ pub(crate) struct Gap {
     until: Option<u64>,
 }
 
+impl Gap {
+    /// Returns whether a time is known to be in the period.
+    pub(crate) fn contains(&self, at: TimeMs) -> bool {
+        self.from.zip(self.until).is_some_and(|(from, until)| (from..=until).contains(&at.0))
+    }
+}
+
 /// Returns the periods that reach into the day `first` or later, with those that overlap joined.
 pub(crate) fn since(mut gaps: Vec<Gap>, first: Option<Date>) -> Vec<Gap> {
     gaps.retain(|gap| gap.until.is_none_or(|until| Some(Date::of(TimeMs(until))) >= first));

@@ -84,7 +84,12 @@ pub(crate) async fn timeline(
     let mut page = json!({"events": events, "contact": contact, "stored_at": stored_at});
     if let Some(warehouse) = app.warehouse.as_ref().filter(|_| !is_incomplete) {
         match warehouse.gaps(zips, versions[0].first_day()).await {
-            Ok(gaps) => page["gaps"] = json!(gaps),
+            Ok(gaps) => {
+                // A restore leaves a gap, and gives every listing a revision of that time.
+                let is_genuine = |at: &_| !gaps.iter().any(|gap| gap.contains(*at));
+                page["stored_at"] = json!(stored_at.filter(is_genuine));
+                page["gaps"] = json!(gaps);
+            }
             Err(_) => is_incomplete = true,
         }
     }

@@ -140,7 +140,9 @@ impl Warehouse {
 
     /// Returns the time of the latest change in the tables.
     pub(crate) async fn last_change(&self) -> ApiResult<Option<TimeMs>> {
-        let query = ["SELECT max(changed_at) AS latest FROM listing_changes"];
+        // A snapshot of a restored cluster dates every listing by the restore.
+        let query = ["SELECT coalesce(max(CASE WHEN reason = 'feed' THEN changed_at END), \
+                      max(changed_at)) AS latest FROM listing_changes"];
         let convert = |row: Value| Ok(row["latest"].as_str().and_then(parse_time));
         Ok(with_deadline(self.query(&query, convert)).await?.pop().flatten())
     }

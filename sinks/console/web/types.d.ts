@@ -298,7 +298,7 @@ interface Timeline {
   events: { day: string | null; event: string; price: Price | null }[];
   incomplete: boolean;
   gaps?: HistoryGap[];
-  stored_at?: number;
+  stored_at?: number | null;
   contact?: Record<"agent" | "phone" | "email" | "office_phone" | "attribution", string | null>;
 }
 

@@ -121,7 +121,7 @@ function gallery({ listing }) {
 /** @param {Card} home */
 const absence = ({ listing }) =>
   listing.StandardStatus === "Off the market"
-    ? html`<p class="notice warn">This home is no longer in its source’s export. Whether it was sold is not known.</p>`
+    ? html`<p class="notice warn leading">This home is no longer in its source’s export. Whether it was sold is not known.</p>`
     : nothing;
 
 /** @param {Maybe<Timeline>} timeline */
