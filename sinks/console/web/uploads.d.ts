@@ -31,6 +31,7 @@ interface LoadChanges {
   absent_unknown?: string;
   absent_obstacle?: string;
   absent_excess?: string;
+  not_covered?: string;
   marked_absent?: number;
 }
 

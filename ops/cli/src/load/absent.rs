@@ -34,6 +34,8 @@ const READS_MIN: u64 = 20_000;
 /// store, and from the ZIPs of the input, which may hold years of sales.
 const STORE_READS_PER_LISTING: u64 = 2;
 const ZIP_READS_PER_LISTING: u64 = 10;
+/// The number of offers whose IDs are shown.
+pub(super) const EXAMPLES: usize = 3;
 const CANNOT_READ: &str = "cannot read the stored listings";
 const TOO_SMALL: &str = "the input is too small a part of the stored listings to be a full copy";
 
@@ -52,6 +54,40 @@ fn read_all(
 ) -> anyhow::Result<()> {
     (0..PARTITIONS)
         .try_for_each(|part| listings.read(part, |id, bytes| visit(id, &Profile::decode(&bytes))))
+}
+
+/// Lists the first IDs of `count` offers.
+pub(super) fn examples(ids: &[String], count: u64) -> String {
+    let more = (count > ids.len() as u64).then(|| "...".to_string());
+    Vec::from_iter(ids.iter().map(|id| format!("{id:?}")).chain(more)).join(", ")
+}
+
+/// The offers of the input's source that it neither has nor covers.
+#[derive(Default)]
+pub(super) struct Uncovered {
+    count: u64,
+    ids: Vec<String>,
+    facets: BTreeSet<Facet>,
+}
+
+impl Uncovered {
+    fn add(&mut self, id: String, facet: Facet) {
+        self.count += 1;
+        self.facets.insert(facet);
+        self.ids.extend((self.ids.len() < EXAMPLES).then_some(id));
+    }
+
+    /// Describes them as a clause, if there are any.
+    pub(super) fn describe(&self) -> Option<String> {
+        (self.count > 0).then(|| {
+            format!(
+                "the input does not cover the {} of {} ({}), which will stay on the market",
+                Vec::from_iter(self.facets.iter().map(|facet| facet.name())).join(" or "),
+                counted(self.count, "stored offer", "stored offers"),
+                examples(&self.ids, self.count)
+            )
+        })
+    }
 }
 
 /// What the records of an input say about its coverage.
@@ -93,6 +129,7 @@ pub(super) struct AbsentOffers {
     /// A listing that was modified after this time is later than the input.
     horizon: Option<TimeMs>,
     pub(super) count: u64,
+    pub(super) uncovered: Uncovered,
     /// What the limits need to know.
     removal: Removal,
     /// The records whose listings may be among the offers.
@@ -313,8 +350,7 @@ impl Presence {
         findings: &Findings,
         args: &AbsentArgs,
     ) -> anyhow::Result<Absence> {
-        let mut removal =
-            Removal { unverified_part: findings.unverified_part, ..Removal::default() };
+        let mut uncovered = Uncovered::default();
         if let Some(lacking) = &lacking {
             let applies = |facet: &&Facet| facet.is_source() || !args.complete;
             for stage in STAGES {
@@ -324,15 +360,25 @@ impl Presence {
                 }
             }
             read_all(lacking, |id, profile| {
-                let is_part = self.scope.excluding(&id, profile).is_some_and(|it| !it.is_source());
-                removal.has_uncovered |= is_part && is_offer(profile);
+                if let Some(facet) = self.scope.excluding(&id, profile)
+                    && !facet.is_source()
+                    && is_offer(profile)
+                {
+                    uncovered.add(id, facet);
+                }
             })?;
         }
+        let removal = Removal {
+            unverified_part: findings.unverified_part,
+            has_uncovered: uncovered.count > 0,
+            ..Removal::default()
+        };
         let mut absent = AbsentOffers {
             scope: self.scope,
             lacking,
             horizon: self.newest.filter(|_| self.has_late_record),
             count: 0,
+            uncovered,
             removal,
             unreadable: self.unreadable,
         };

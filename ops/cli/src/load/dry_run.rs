@@ -59,11 +59,11 @@ struct Report {
 
 impl Report {
     fn add(&mut self, checked: Checked, parser: &Parser, files: &[PathBuf], screen: &mut Screen) {
-        let Checked { mut batch, superseded, late, .. } = checked;
+        let Checked { mut batch, superseded, late, has_only_upserts, .. } = checked;
         self.lines += (batch.count() + superseded) as u64;
         self.stale += (superseded + late) as u64;
         // A real load leaves this step to the router.
-        for (line, place) in batch.lines.iter().zip(batch.places) {
+        for (line, place) in batch.lines.iter().zip(batch.places).filter(|_| !has_only_upserts) {
             let (code, detail) = match parser.message(line) {
                 Ok(Parsed::Upsert(_)) => continue,
                 Ok(Parsed::Delete { .. }) => {
@@ -131,6 +131,12 @@ pub(super) async fn run(mut args: LoadArgs, stop: &CancellationToken) -> anyhow:
     }
     let mut report = Report { compared: client.is_some(), ..Report::default() };
     let stored = client.map(|client| args.stored(client));
+    // Unlike a load, a dry run leaves an empty store empty.
+    if let Some(stored) = &stored
+        && stop.run_until_cancelled(stored.is_empty_for(&args.files)).await == Some(true)
+    {
+        stored.assume_empty();
+    }
     let (mut guard, ended) = args.start(records, plan, stored, args.as_of.unwrap_or_else(now))?;
     while let Some(checked) =
         stop.run_until_cancelled(guard.try_next()).await.context("interrupted")??

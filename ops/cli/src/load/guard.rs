@@ -29,7 +29,7 @@ use tokio::task::block_in_place;
 use super::absent::Presence;
 use super::batch::{self, Batch, rejection};
 use super::change::Facts;
-use super::off_market::outranks_its_record;
+use super::off_market::{is_mark_of, outranks_its_record};
 use super::other_keys::{NewRecord, OtherKeys};
 use super::read::{Chunk, Row};
 use super::repeats::{Key, key};
@@ -105,6 +105,8 @@ pub(super) struct Checked {
     pub(super) superseded: usize,
     /// The number of messages that are older than their listings, which the store will ignore.
     pub(super) late: usize,
+    /// Whether every line of the batch is known to be a valid upsert.
+    pub(super) has_only_upserts: bool,
     /// Whether the operator has consented to every replacement, so that none makes a suspect.
     pub(super) has_consent: bool,
     /// The counts that show this chunk, or the input up to it, to be older than the store.
@@ -263,8 +265,12 @@ impl Rules {
 
     /// Lets a record that is not late replace a mark that outranks its modification time.
     fn bring_back(&self, row: &mut Row, one: &Replacement) {
+        let Some((stored, body)) = &one.stored else { return };
+        // A time that was only in the message could not be read, so the mark has that of its load.
+        // Only an equal body then shows that the record is not an earlier version.
+        let has_lost_time = one.record.modified.is_some() && stored.modified.is_none();
         let record = row.record.clone();
-        if one.stored.as_ref().is_some_and(|(_, body)| outranks_its_record(body))
+        if (outranks_its_record(body) || has_lost_time && is_mark_of(body, &one.body))
             && let Ok(Parsed::Upsert(listing)) = self.parser.message(&record)
         {
             row.record = batch::upsert(&listing, Some(self.sent), None);
@@ -332,6 +338,7 @@ impl Guard {
             batch: Batch { unsent: chunk.rejected, ..Batch::default() },
             superseded: chunk.superseded,
             late: 0,
+            has_only_upserts: actions.iter().all(|one| matches!(one, Action::Replace(_))),
             has_consent: is_undo || self.rules.overwrites,
             older: None,
         };

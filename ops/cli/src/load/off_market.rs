@@ -69,6 +69,12 @@ pub(super) fn outranks_its_record(body: &[u8]) -> bool {
     rest.is_some_and(|rest| rest.ends_with(OUTRANKS.as_bytes()))
 }
 
+/// Returns whether `stored` is the listing `body` with a mark.
+pub(super) fn is_mark_of(stored: &[u8], body: &[u8]) -> bool {
+    let mark = || stored.strip_prefix(body.strip_suffix(b"}")?)?.strip_prefix(b",\"");
+    mark().is_some_and(|mark| mark.starts_with(ABSENT_SINCE.as_bytes()))
+}
+
 /// Builds the message that marks a stored listing at the time `at`.
 fn message(id: &ListingId, body: &[u8], at: TimeMs, outranks: bool) -> anyhow::Result<String> {
     let mut listing = String::from("{");
@@ -172,17 +178,26 @@ mod tests {
 
     use super::*;
 
+    /// Stores and backups hold these bodies, so their bytes must not change.
     #[test]
     fn a_mark_keeps_the_body_and_its_time_unless_it_has_to_outrank_them() {
         let fields = r#"{"ListingKey":"a","Status":"Active","ModificationTimestamp":"2024-05-06""#;
         let (id, at) = (ListingId::try_new("a").unwrap(), TimeMs(1_800_000_000_123));
-        for outranks in [false, true] {
-            let message = message(&id, format!("{fields}}}").as_bytes(), at, outranks).unwrap();
+        let body = format!("{fields}}}");
+        for (outranks, end) in [
+            (false, r#","@platbook.absent_since":"2027-01-15T08:00:00Z"}"#),
+            (
+                true,
+                r#","@platbook.absent_since":"2027-01-15T08:00:00Z","@platbook.outranks":true}"#,
+            ),
+        ] {
+            let message = message(&id, body.as_bytes(), at, outranks).unwrap();
             let Ok(Parsed::Upsert(mark)) = Parser::default().message(message.as_bytes()) else {
                 panic!("{message}")
             };
-            let expected = format!(r#"{fields},"{ABSENT_SINCE}":"2027-01-15T08:00:00Z""#);
-            assert!(mark.body.starts_with(expected.as_bytes()), "{message}");
+            assert_eq!(String::from_utf8_lossy(&mark.body), format!("{fields}{end}"));
+            assert_eq!(read(&mark.body).status_name(), Some("Off the market"));
+            assert!(is_mark_of(&mark.body, body.as_bytes()));
             assert_eq!(mark.order.modified, outranks.then_some(at));
             assert_eq!(outranks_its_record(&mark.body), outranks);
         }

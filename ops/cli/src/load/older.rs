@@ -18,11 +18,9 @@ use super::guard::Guard;
 use super::read::{Plan, ReadResult};
 use super::run::{LoadArgs, now};
 use super::stored::Stored;
+use crate::output;
 use crate::screen::Screen;
-use crate::{input, output};
 
-/// The size from which it pays to ask whether the store is empty, instead of comparing.
-const LARGE_INPUT_BYTES: u64 = 1 << 20;
 const PROGRESS_RECORDS: u64 = 50_000;
 
 pub(super) const REMEDY: &str = "to load it anyway, pass --allow-older";
@@ -92,8 +90,7 @@ async fn compare(
     plan: &Plan,
     stored: &Arc<Stored>,
 ) -> anyhow::Result<Option<String>> {
-    let is_large = input::total_bytes(&args.files).is_some_and(|bytes| bytes >= LARGE_INPUT_BYTES);
-    if is_large && stored.is_empty().await {
+    if stored.is_empty_for(&args.files).await {
         return Ok(None);
     }
     let (mut guard, _ended) = start_comparison(args, plan, stored, now())?;

@@ -6,14 +6,11 @@ use serde::Serialize;
 use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
 
-use super::absent::{Absence, AbsentOffers};
+use super::absent::{Absence, AbsentOffers, EXAMPLES, examples};
 use super::guard::Guard;
 use super::off_market::AbsentArgs;
 use super::tally::Counts;
 use crate::screen::counted;
-
-/// The number of absent offers whose IDs are shown.
-const EXAMPLES: usize = 3;
 
 /// The fields of a report that describe the comparison with the stored listings.
 #[derive(Default, Serialize)]
@@ -43,7 +40,10 @@ struct Changes {
     /// Why taking them off the market needs a confirmation, as a clause.
     #[serde(skip_serializing_if = "Option::is_none")]
     absent_excess: Option<String>,
-    /// How many of them the load has taken off the market, if it was asked to.
+    /// The further offers of the source about which the input says nothing, as a clause.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    not_covered: Option<String>,
+    /// How many absent offers the load has taken off the market, if it was asked to.
     #[serde(skip_serializing_if = "Option::is_none")]
     marked_absent: Option<u64>,
     #[serde(skip)]
@@ -52,7 +52,7 @@ struct Changes {
 
 impl Changes {
     fn set_absent(&mut self, absence: Absence, args: &AbsentArgs) -> anyhow::Result<()> {
-        self.absent = None;
+        (self.absent, self.not_covered) = (None, None);
         self.absent_examples.clear();
         (self.absent_unknown, self.absent_obstacle, self.absent_excess) = (None, None, None);
         match absence {
@@ -71,6 +71,7 @@ impl Changes {
                     self.absent_examples.extend(ids.iter().take(wanted).map(ToString::to_string));
                 }
                 self.absent = Some(offers.count);
+                self.not_covered = offers.uncovered.describe();
                 if offers.count > 0 {
                     // An older export lacks the homes that have been listed since.
                     let older =
@@ -182,15 +183,17 @@ impl Outlook {
     pub(super) fn advice(&self, args: &AbsentArgs) -> Vec<String> {
         let Some(changes) = &self.changes else { return Vec::new() };
         let absent = changes.absent.filter(|count| *count > 0 && !args.mark_absent).map(|count| {
-            let ids = changes.absent_examples.iter().map(|id| format!("{id:?}"));
-            let more = (count > EXAMPLES as u64).then(|| "...".to_string());
             format!(
                 "{} absent from the input ({}); to take such homes off the market, pass \
                  --mark-absent",
                 counted(count, "stored offer is", "stored offers are"),
-                Vec::from_iter(ids.chain(more)).join(", ")
+                examples(&changes.absent_examples, count)
             )
         });
-        changes.counts.advice().into_iter().chain(absent).collect()
+        // Without the flag, nothing says that the input is meant to be a full copy.
+        let kept = changes.not_covered.as_ref().filter(|_| args.mark_absent);
+        let kept =
+            kept.map(|it| format!("{it}; if it is all that its source has, pass --complete"));
+        changes.counts.advice().into_iter().chain(absent).chain(kept).collect()
     }
 }

@@ -1,5 +1,6 @@
 //! Reads the listings that a load would replace.
 
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -8,11 +9,14 @@ use platbook_protocol::listing::Listing as Record;
 use platbook_protocol::problem::Code;
 
 use crate::export::Listings;
+use crate::input::total_bytes;
 use crate::lookup::Request;
 use crate::screen::Screen;
 
 /// The pause before a read is repeated. The client has already retried until its deadline.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// The size from which it pays to ask whether the store is empty, instead of comparing.
+const LARGE_INPUT_BYTES: u64 = 1 << 20;
 
 /// Looks up listings by ID for one load.
 pub(crate) struct Stored {
@@ -21,11 +25,12 @@ pub(crate) struct Stored {
     timeout: Duration,
     /// Set once the router has refused a read.
     cannot_read: AtomicBool,
+    is_assumed_empty: AtomicBool,
 }
 
 impl Stored {
     pub(crate) fn new(client: Client, timeout: Duration) -> Stored {
-        Stored { client, timeout, cannot_read: AtomicBool::new(false) }
+        Stored { client, timeout, cannot_read: false.into(), is_assumed_empty: false.into() }
     }
 
     /// Returns the client, unless the router has refused a read.
@@ -33,8 +38,16 @@ impl Stored {
         (!self.cannot_read.load(Ordering::Relaxed)).then_some(&self.client)
     }
 
-    /// Returns whether the store is known to have no listings.
-    pub(super) async fn is_empty(&self) -> bool {
+    /// Makes every later lookup find nothing, without a request.
+    pub(super) fn assume_empty(&self) {
+        self.is_assumed_empty.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether the store is known to have no listings. It is not asked for small `files`.
+    pub(super) async fn is_empty_for(&self, files: &[PathBuf]) -> bool {
+        if total_bytes(files).is_none_or(|bytes| bytes < LARGE_INPUT_BYTES) {
+            return false;
+        }
         let Ok(mut listings) = Listings::open(&self.client).await else { return false };
         loop {
             match listings.try_next().await {
@@ -57,6 +70,9 @@ impl Stored {
 
     /// Returns the listing of each ID, or nothing if this identity may not read.
     pub(crate) async fn read(&self, wanted: &[&ListingId]) -> anyhow::Result<Vec<Option<Listing>>> {
+        if self.is_assumed_empty.load(Ordering::Relaxed) {
+            return Ok(wanted.iter().map(|_| None).collect());
+        }
         let mut stored = Vec::with_capacity(wanted.len());
         let mut last_progress = Instant::now();
         let mut ids_max = usize::MAX;

@@ -7,7 +7,7 @@ import { statistics } from "./layout.js";
 
 /** The command's own sentences about the figures that are shown here. */
 export const CHANGE_MESSAGES =
-  /^changes: |^warning: (the input (looks older|reopens)|\d+ stored offers? \w+ absent)/;
+  /^changes: |^warning: (the input (looks older|reopens|does not cover)|\d+ stored offers? \w+ absent)/;
 
 /** @param {string} clause The command speaks of its input. */
 const aboutFile = (clause) => clause.replace("the input", "the file");
@@ -64,7 +64,8 @@ export const changesView = (report, isLoaded) => {
   ]);
   return html`<div class="stack upload-changes">${figures}
     ${report.resumed_behind ? html`<p class="muted">These counts omit the records before the interruption.</p>` : nothing}
-    ${ageNotice(changes, isLoaded)}${absentNotice(changes, isLoaded)}</div>`;
+    ${ageNotice(changes, isLoaded)}${absentNotice(changes, isLoaded)}
+    ${changes.not_covered ? html`<p class="muted">${sentence(aboutFile(changes.not_covered))}</p>` : nothing}</div>`;
 };
 
 /**

@@ -177,7 +177,7 @@ async fn absent_offers_leave_the_market_only_on_complete_evidence_and_within_the
     assert_eq!(marked(&mark(&[sales], &[])), 0, "a file without offers");
     for (rows, reason) in [
         (offers(2) + ",Active,97085,1\n", "1 record is unreadable"),
-        (offers(2) + "K60,Act", "ends in the middle of a row"),
+        (rows(2..39, "Active", 500_000) + "K39,Act", "ends in the middle of a row"),
         (offers(12), "lacks 12 of its source's 40 offers; if the export is complete, pass --max-"),
         (offers(38), "pass --max-absent 38"),
     ] {
@@ -192,7 +192,10 @@ async fn absent_offers_leave_the_market_only_on_complete_evidence_and_within_the
     assert_eq!(listings(&cluster), before);
 
     assert_eq!(marked(&mark(&[offers(2)], &[])), 2);
-    assert_eq!(marked(&mark(&[offers(2)], &[])), 0, "they are no longer offers");
+    let again = mark(&[offers(2)], &[]);
+    assert_eq!(marked(&again), 0, "they are no longer offers");
+    let kept = r#"does not cover the status of 1 stored offer ("K50")"#;
+    assert!(stderr(&again).contains(kept), "{}", stderr(&again));
     assert_eq!(marked(&mark(&[offers(12)], &["--max-absent=10"])), 10);
     assert_eq!(marked(&mark(&[offers(12)], &["--complete"])), 1, "the only one of its status");
     let counts = ["Active", "Off the market", "Closed"].map(|name| with_status(&cluster, name));
@@ -225,5 +228,24 @@ async fn an_absent_offer_returns_with_its_modification_time_but_not_with_an_earl
         for flags in [&["--mark-absent"][..], &["--mark-absent", "--as-of=2026-01-01T12:00:00Z"]] {
             assert_eq!(report(&dated(2..20, 1, flags))["changes"]["marked_absent"], 0);
         }
+    }
+
+    // These times are only in the messages, and the store does not return them.
+    let file = dir.path().join("messages.ndjson");
+    let wrapped = |numbers: Range<u32>, day: u32, flags: &[&str]| {
+        let message = |number| {
+            let listing = json!({"ListingKey": format!("M{number}"), "PostalCode": "97085",
+                "Status": "Active", "ListPrice": 500_000 - day, "SourceSystemName": "Coast"});
+            let modified = (20_454 + u64::from(day)) * 86_400_000;
+            format!("{}\n", json!({"op": "upsert", "modified": modified, "listing": listing}))
+        };
+        std::fs::write(&file, String::from_iter(numbers.map(message))).expect("a file");
+        load(&cluster, &file, flags)
+    };
+    changes(&wrapped(0..20, 2, &[]));
+    assert_eq!(marked(&wrapped(2..20, 2, &["--mark-absent"])), 2);
+    for (day, absent) in [(1, 2), (2, 0)] {
+        wrapped(0..20, day, &[]);
+        assert_eq!(with_status(&cluster, "Off the market"), absent, "day {day}");
     }
 }
