@@ -91,8 +91,9 @@ impl Lives {
         });
         let mut steps: Vec<Step<'_>> = steps.collect();
         for life in &self.lives {
-            let steps = steps[life.steps.clone()].iter_mut().filter(|step| !step.is_astray);
-            super::slips::measure(steps.map(|step| &mut step.change).rev(), period.now);
+            // A step that is astray is no event, but it ends the price that a restore has undone.
+            let changes = steps[life.steps.clone()].iter_mut().map(|step| &mut step.change);
+            super::slips::measure(changes.rev(), period.now);
         }
         self.lives.iter().map(|life| relive(life, &steps[life.steps.clone()], period)).collect()
     }

@@ -192,6 +192,27 @@ async fn a_restore_that_undoes_a_mistake_stays_in_the_history() {
 }
 
 #[tokio::test]
+async fn a_mistyped_price_that_a_restore_undoes_is_an_event_only_if_it_is_replayed() {
+    let cuts = async |script: &Script| {
+        let events = script.warehouse.select(market::EVENTS_TABLE, "event price").await;
+        Vec::from_iter(events.into_iter().filter(|event| event.starts_with("price_")))
+    };
+    // The price is sent an hour before the restore.
+    let at = start() + 3 * DAY_MS - DAY_MS / 24;
+    let slip = Sent { at, modified: Some(at), ..offer(2, 50) };
+    for (next, expected) in [(offer(7, 490), "price_cut,490000"), (slip.clone(), "price_cut,50000")]
+    {
+        let mut script = Script::of(&[offer(0, 500), slip.clone()], 3).await;
+        script.restore(3, &[offer(0, 500)]).await;
+        script.settle(5).await;
+        assert_eq!(cuts(&script).await, [""; 0]);
+        script.deliver(7, next).await;
+        assert_eq!(cuts(&script).await, [expected]);
+        script.warehouse.assert_equals_rebuild(expected).await;
+    }
+}
+
+#[tokio::test]
 async fn a_version_that_only_the_backup_has_is_an_event() {
     let messages = [offer(0, 500), offer(2, 490)];
     let mut script = Script::of(&messages[..1], 1).await;
