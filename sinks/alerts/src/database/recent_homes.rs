@@ -116,13 +116,14 @@ impl Mention {
         (self.id, self.place, self.home) == (other.id, other.place, other.home)
     }
 
-    /// Returns whether the listing has merely returned to a price that the reader knows, or to one
-    /// above a cut that the reader knows.
+    /// Returns whether this reports only another price of the listing in `earlier`.
+    fn reprices(&self, earlier: &Mention) -> bool {
+        self.is_repriced && self.is_same_listing(earlier) && self.status == earlier.status
+    }
+
+    /// Returns whether the listing has merely returned to a price that the reader knows.
     fn is_back_at(&self, earlier: &Mention) -> bool {
-        self.is_repriced
-            && self.is_same_listing(earlier)
-            && self.status == earlier.status
-            && (earlier.is_repriced || self.price == earlier.price)
+        self.reprices(earlier) && self.price == earlier.price
     }
 
     /// Returns whether `other` is a different listing of this home, in the same status.
@@ -238,16 +239,31 @@ impl RecentHomes {
     /// Returns whether `mention` repeats the latest news of its home in all of a recipient's lists.
     /// The order within a day is unknown, so each mention of that day must agree.
     pub(crate) fn cover(lists: &[&RecentHomes], mention: &Mention) -> bool {
-        let all = lists.iter().flat_map(|list| &list.0);
-        let earlier: Vec<&Mention> =
-            all.filter(|it| it.is_same_home(mention) || it.is_same_listing(mention)).collect();
+        let mut all = lists.iter().flat_map(|list| &list.0);
+        if all.any(|it| mention.is_back_at(it) && mention.repeats(it)) {
+            return true;
+        }
+        let mut earlier: Vec<&Mention> = Vec::new();
+        for list in lists {
+            // Only the last price of a listing is compared with another listing of the home.
+            let start = earlier.len();
+            for it in list.0.iter().rev().filter(|it| it.is_same_home(mention)) {
+                if !earlier[start..].iter().any(|later| later.is_same_listing(it)) {
+                    earlier.push(it);
+                }
+            }
+        }
         let latest = earlier.iter().map(|it| it.day).max();
         latest.is_some_and(|day| earlier.iter().all(|it| it.day < day || mention.repeats(it)))
     }
 
     pub(crate) fn add(&mut self, mention: Mention) {
-        let is_replaced =
-            |old: &Mention| old.is_same_home(&mention) || old.is_same_listing(&mention);
+        let is_replaced = |old: &Mention| {
+            // Earlier cuts stay, because a price can alternate among more than two values.
+            let is_other_cut =
+                old.is_repriced && mention.reprices(old) && old.price != mention.price;
+            (old.is_same_home(&mention) || old.is_same_listing(&mention)) && !is_other_cut
+        };
         self.0.retain(|old| !is_replaced(old) && mention.day - old.day <= DAYS_MAX);
         // A record without a parcel or an address is recognized only by its own price changes.
         if mention.is_same_home(&mention) || mention.is_repriced {
@@ -300,10 +316,11 @@ mod tests {
             };
             let mut homes = RecentHomes::default();
             homes.add(cut(490, 1));
+            homes.add(cut(485, 1));
             let homes = RecentHomes::decode(&homes.encode()).unwrap();
             let is_news = |mention| !RecentHomes::cover(&[&homes], &mention);
-            let later = [cut(490, 2), cut(495, 2), cut(480, 2), cut(490, 40)];
-            assert_eq!(later.map(is_news), [false, false, true, true], "{home}");
+            let later = [cut(490, 2), cut(485, 2), cut(495, 2), cut(480, 2), cut(490, 40)];
+            assert_eq!(later.map(is_news), [false, false, true, true, true], "{home}");
         }
     }
 

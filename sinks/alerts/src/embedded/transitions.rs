@@ -191,6 +191,29 @@ mod tests {
     }
 
     #[test]
+    fn a_slip_stays_in_the_queue_until_it_has_stood_for_a_day() {
+        use platbook_listing::internal::SLIP_WAIT_MS;
+
+        let backend = redb::backends::InMemoryBackend::new();
+        let database = redb::Database::builder().create_with_backend(backend).unwrap();
+        let listing = platbook_listing::read(br#"{"Zip": "10001", "ListPrice": 50}"#);
+        let state = |price: u64| serde_json::json!({"zip": "10001", "facts": {"price": price}});
+        let transition = serde_json::json!({
+            "before": [2, state(500)], "after": [5, state(50)], "at": 0,
+            "current": Profile::new(listing.zip(), &listing),
+        });
+        let transition = serde_json::from_value(transition).unwrap();
+        let update = Update { id: "a".to_string(), transition, is_relevant: true, is_move: false };
+        let write = database.begin_write().unwrap();
+        add(&write, vec![update], Due { change: 1, deletion: 1 }, &Position::default()).unwrap();
+        let prices = [1, SLIP_WAIT_MS - 1, SLIP_WAIT_MS, SLIP_WAIT_MS + 1].map(|now| {
+            let taken = take(&write, ["a".to_string()].into_iter(), now, now).unwrap();
+            taken.first()?.1.current.as_ref()?.list_price()
+        });
+        assert_eq!(prices, [Some(500), Some(500), Some(50), None]);
+    }
+
+    #[test]
     fn a_row_of_format_1_round_trips() {
         let state = serde_json::json!({"zip": "10001", "facts": {"price": 5, "status": "Active"}});
         let transition = serde_json::json!({"before": [1, null], "after": [3, state], "at": 7});

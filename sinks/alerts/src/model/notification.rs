@@ -417,6 +417,9 @@ mod tests {
             ("Price=400", 1, false, ""),
             ("Price=39 Beds=2", SLIP_WAIT_MS - 1, true, ""),
             ("Price=39 Beds=2", SLIP_WAIT_MS, false, "price"),
+            // A second slip arrived after half a day.
+            ("Price=4", SLIP_WAIT_MS, true, ""),
+            ("Price=4", SLIP_WAIT_MS * 3 / 2, false, "price"),
         ] {
             let mut due = merged(fields);
             assert_eq!(hold(&mut due, NOW + waited).is_some(), is_held, "{fields}");

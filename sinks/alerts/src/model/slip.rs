@@ -11,7 +11,10 @@ use crate::model::transition::Transition;
 
 /// Removes a slip that is still in doubt from a transition. Returns it with its next due time.
 pub(crate) fn hold(transition: &mut Transition, now: u64) -> Option<(u64, Transition)> {
-    let since = transition.held_since.unwrap_or(transition.at).min(now);
+    // A held transition starts from the summary with the held price. Another price has its own day.
+    let [held, latest] =
+        [&transition.before, &transition.after].map(|(_, state)| state.as_ref()?.facts.price);
+    let since = transition.held_since.filter(|_| held == latest).unwrap_or(transition.at).min(now);
     if now >= since + SLIP_WAIT_MS {
         return None;
     }

@@ -24,6 +24,7 @@ mod replicas;
 mod rewind;
 #[path = "../mails/roster.rs"]
 mod roster;
+mod slips;
 #[path = "../mails/subscriptions.rs"]
 mod subscriptions;
 mod upgrade;

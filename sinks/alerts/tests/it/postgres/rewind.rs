@@ -26,7 +26,7 @@ async fn divided_positions_detect_a_rewind_that_nobody_has_declared() {
     }
     replicas[0].subscribe("ada", "98103").await;
     postgres.reaches("SELECT count(DISTINCT owner) FROM positions", 2).await;
-    store.put("home", home("98103", 1_000, "")).await.unwrap();
+    store.put("home", home("98103", 2_000, "")).await.unwrap();
     replicas[0].expect_events("ada", "home:price").await;
     replicas.iter_mut().for_each(|replica| replica.process.kill().unwrap());
     assert_eq!(postgres.number("SELECT count(*) FROM positions WHERE marked <> token").await, 4);
