@@ -13,6 +13,8 @@ const STREET: [Field; 4] =
     [Field::StreetDirPrefix, Field::StreetName, Field::StreetSuffix, Field::StreetDirSuffix];
 /// The USPS unit designators that `#` can replace without losing information.
 const DESIGNATORS: &str = "#|apt|apartment|unit|ste|suite";
+/// The words that name a home on a shared street or site.
+const PLOTS: &str = "lot|lots|homesite|site|space|spc|tract|trailer|trlr";
 
 /// A postal address. It displays as `88 SW Tamarack Ave #4B, Portland, OR 97031`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -56,6 +58,13 @@ fn starts_unit(word: &str) -> bool {
     word.starts_with('#') || is_any(word, DESIGNATORS)
 }
 
+/// Returns whether a part of a line is like `Lot 12` or `Homesite B`, and not like `Tract Hills`.
+fn is_plot(segment: &str) -> bool {
+    segment.split_once(' ').is_some_and(|(word, name)| {
+        is_any(word, PLOTS) && (name.len() == 1 || name.contains(char::is_numeric))
+    })
+}
+
 fn starts_with_digit(word: &str) -> bool {
     word.starts_with(|first: char| first.is_ascii_digit())
 }
@@ -93,9 +102,11 @@ impl Address {
         let mut segments = line.split([',', '\n']).map(str::trim).filter(|part| !part.is_empty());
         let mut words: Vec<&str> = segments.next().unwrap_or_default().split_whitespace().collect();
         let mut rest: Vec<&str> = segments.collect();
+        let continues =
+            |next: &&str| next.split(' ').next().is_some_and(starts_unit) || is_plot(next);
         if !rest.is_empty() && words.first().is_some_and(|word| starts_unit(word)) {
             words.splice(..0, rest.remove(0).split_whitespace());
-        } else if rest.first().and_then(|next| next.split(' ').next()).is_some_and(starts_unit) {
+        } else if rest.first().is_some_and(continues) {
             words.extend(rest.remove(0).split_whitespace());
         } else if rest.is_empty() {
             self.strip_locality(&mut words);

@@ -155,10 +155,13 @@ pub(crate) fn key(sale: &Sale) -> Key {
 }
 
 /// Returns the buckets that may have unsold listings of a home: that of its house number and unit,
-/// and that of its parcel. A listing is stored in its first one.
+/// and that of its parcel. A listing is stored in its first one, which is 0 for a partial address.
 pub(crate) fn buckets(home: HomeIdentity) -> impl Iterator<Item = u32> {
     let by_door = (home.address != 0).then_some(home.address >> 16);
-    by_door.into_iter().chain((home.parcel != 0).then_some(1 << 16 | home.parcel >> 16))
+    let by_parcel = (home.parcel != 0).then_some(1 << 16 | home.parcel >> 16);
+    // The home may have been listed on the same parcel before it had a number.
+    let unnumbered = (by_parcel.is_some() && by_door != Some(0)).then_some(0);
+    by_door.into_iter().chain(by_parcel).chain(unnumbered)
 }
 
 pub(crate) fn unsold_keys(block: BlockId, bucket: u32) -> RangeInclusive<Key> {
