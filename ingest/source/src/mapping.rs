@@ -18,7 +18,7 @@ use crate::encoding::{Encoding, SCALE_MAX};
 use crate::events::{Events, Marks};
 use crate::key::Key;
 use crate::object::{Pointer, quoted};
-use crate::period::Period;
+use crate::period::{FEES, Period, UNCLEAR};
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
 /// The keys that belong above the first table.
@@ -277,6 +277,7 @@ fn literal(field: Field, value: Value) -> Result<String> {
         Value::Table(_) => bail!("expected a value; put a key that has a dot in quotes"),
         other => serde_json::to_string(&other)?,
     };
+    let is_unclear_period = FEES.iter().any(|fee| fee.1 == field) && json == quoted(UNCLEAR);
     if STATUS_FIELDS.contains(&field) {
         let text = value::scalar(&json).ok().flatten().unwrap_or_default();
         ensure!(
@@ -284,7 +285,7 @@ fn literal(field: Field, value: Value) -> Result<String> {
             "{json} is not a status; use Active, Active Under Contract, Coming Soon, Pending, \
              Closed, Hold, Withdrawn, Canceled, Expired, For Rent, Leased or Unknown"
         );
-    } else if field != Field::PropertyType {
+    } else if field != Field::PropertyType && !is_unclear_period {
         ensure!(is_readable(field, &json), "{json} is not a valid {}", field.name());
     }
     Ok(json)

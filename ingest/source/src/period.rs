@@ -21,6 +21,8 @@ pub(crate) const FEES: [(Field, Field); 3] = [
     (Field::AssociationFee2, Field::AssociationFee2Frequency),
     (Field::AssociationFee3, Field::AssociationFee3Frequency),
 ];
+/// The period that a mapping gives a fee to leave its cost unknown.
+pub(crate) const UNCLEAR: &str = "Other";
 /// The amounts whose names fix their period, and its number per year.
 const FIXED: [(Field, u32); 2] = [(Field::TaxAnnualAmount, 1), (Field::AssociationFeeMonthly, 12)];
 /// The codes of MLSs that the model does not know. `S` and `Biannual` have two meanings each.
@@ -71,10 +73,12 @@ pub(crate) fn split(text: &str) -> Option<(&str, Frequency)> {
     Some((text[..end].trim(), period))
 }
 
-/// Returns the amount in a value, whatever its period is.
+/// Returns the amount in a value, whatever its period is. No cost has three decimal places, so
+/// `3.600` is a grouped number.
 pub(crate) fn amount(text: &str) -> Option<f64> {
     let text = split(text).map_or(text, |(amount, _)| amount);
-    number_in(text, Decimal::Point).or_else(|| number_in(text, Decimal::Comma))?.parse().ok()
+    let read = |decimal| number_in(text, decimal)?.parse().ok();
+    [Decimal::Point, Decimal::Comma].into_iter().filter_map(read).reduce(f64::max)
 }
 
 /// Returns whether the model would misread a cost, because it ignores the period in its value.

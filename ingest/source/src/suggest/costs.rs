@@ -1,8 +1,9 @@
-//! Finds the association fees and the property tax, with the periods for which they are stated.
+//! Finds the association fees and the property tax, and the periods of those and of a rent.
 //!
 //! A period in the name of a column outranks a column of periods, which then says only how often
 //! the amount is billed. A period within a value needs no entry, because a mapping always reads it.
 
+use platbook_listing::names::contains_any;
 use platbook_listing::statistics::upper_median;
 use platbook_listing::{Field, Frequency, value};
 
@@ -11,11 +12,16 @@ use super::fields::{Choices, candidates, guess};
 use super::profile::{Column, Profile};
 use super::words::{Words, is_in};
 use crate::object::quoted;
-use crate::period::{self, FEES};
+use crate::period::{self, FEES, UNCLEAR};
 
 /// Besides `hoa`, the words that make a `fee` that of an association.
 const ASSOCIATIONS: &str =
     "condo condominium maintenance maint poa coa strata homeowner homeowners community coop";
+/// The names that mean an association's fee without saying so.
+const CHARGES: &str = "dues|commoncharge";
+/// Words that state a period which has several meanings, or no name.
+const UNCLEAR_PERIODS: &str = "bi biannual biannually biyearly biennial biennially triannual \
+    trimester every installment instalment";
 const TAXES: &str = "tax taxes";
 /// Words that do not change the meaning of an amount's name.
 const NEUTRAL: &str = "amount total approx price usd per current cost value 1 property";
@@ -29,8 +35,9 @@ const TAX_PER_YEAR: std::ops::Range<f64> = 100.0..60_000.0;
 /// The periods that no entry of `[fields]` can express.
 #[derive(Default)]
 pub(super) struct Periods<'a> {
-    /// The fields that hold the periods of fees, with the period that the fee's name states.
-    fees: Vec<(Field, Frequency)>,
+    /// The fields that hold the periods of fees and rents, with the period that the amount's name
+    /// states.
+    named: Vec<(Field, &'static str)>,
     tax: Option<TaxPeriod<'a>>,
 }
 
@@ -42,9 +49,18 @@ enum TaxPeriod<'a> {
 impl Periods<'_> {
     /// Returns the entries of `[constants]`.
     pub(super) fn constants(&self) -> impl Iterator<Item = String> {
-        self.fees.iter().map(|(field, period)| {
-            line(&format!("{} = \"{}\"", field.name(), period.name()), "guess: from the fee's name")
+        self.named.iter().map(|(field, period)| {
+            let comment = match *period {
+                UNCLEAR => "guess: the fee is unknown until its period is written here",
+                _ => "guess: from the column's name",
+            };
+            line(&format!("{} = \"{period}\"", field.name()), comment)
         })
+    }
+
+    /// Returns whether a constant gives the period of the rent.
+    pub(super) fn has_rent(&self) -> bool {
+        self.named.iter().any(|(field, _)| *field == Field::LeaseAmountFrequency)
     }
 
     /// Returns the entry of `[periods]`.
@@ -102,10 +118,44 @@ fn is_about_fee(words: &Words) -> bool {
     words.has_any("hoa") || words.has_any(ASSOCIATIONS) && words.has_any("fee")
 }
 
-fn fee_name(column: &Column) -> Option<Option<Frequency>> {
+/// Returns the name of the period that a column's name states, if that is the name of a fee.
+fn fee_name(column: &Column) -> Option<Option<&'static str>> {
     let words = words(column);
-    let known = ["hoa fee 2 3 second third", ASSOCIATIONS];
-    named_period(&words, &known).filter(|_| is_about_fee(&words))
+    if !is_about_fee(&words) && !contains_any(column.pointer.name(), CHARGES) {
+        return None;
+    }
+    let known = ["hoa fee 2 3 second third assessment common charge charges", ASSOCIATIONS];
+    match named_period(&words, &known) {
+        Some(period) => Some(period.map(Frequency::name)),
+        // Left unmapped, the fee would pass for none at all.
+        None => words.has_any(UNCLEAR_PERIODS).then_some(Some(UNCLEAR)),
+    }
+}
+
+/// Returns the columns that no field reads, and whose names state a fee and its period.
+pub(super) fn unread_fees(profile: &Profile) -> impl Iterator<Item = &Column> {
+    let columns = candidates(profile).into_iter().map(|one| one.0);
+    columns
+        .filter(|column| matches!(fee_name(column), Some(Some(_))))
+        .filter(|column| typical_amount(column).is_some())
+}
+
+/// Finds a rent whose name states its period, and returns that unless it is a month.
+fn rent_period<'a>(free: &[&'a Column], choices: &mut Choices<'a>) -> Option<Frequency> {
+    let stated = |column: &Column| {
+        let words = Words::of(column.pointer.name());
+        let is_rent = words.has_any("rent") && typical_amount(column).is_some();
+        named_period(&words, &["rent list lease"]).filter(|_| is_rent)?
+    };
+    let prices = [Field::ListPrice, Field::CurrentPrice, Field::ClosePrice];
+    // Beside a price, a rent is the income of a home for sale.
+    if prices.iter().any(|field| choices.contains_key(field)) {
+        return None;
+    }
+    let chosen = choices.get(&Field::LeaseAmount).map(|choice| choice.column);
+    let column = chosen.or_else(|| free.iter().copied().find(|one| stated(one).is_some()))?;
+    choices.entry(Field::LeaseAmount).or_insert_with(|| guess(column));
+    stated(column).filter(|period| *period != Frequency::Monthly)
 }
 
 fn tax_name(column: &Column) -> Option<Option<Frequency>> {
@@ -180,18 +230,23 @@ pub(super) fn complete<'a>(profile: &'a Profile, choices: &mut Choices<'a>) -> P
         });
         let Some((column, period)) = found else { continue };
         choices.insert(fee, guess(column));
-        periods.fees.extend(period.map(|period| (field, period)));
+        periods.named.extend(period.map(|period| (field, period)));
     }
     add_fee_periods(profile, choices);
-    for (field, _) in &periods.fees {
+    let rent = rent_period(&free, choices);
+    periods.named.extend(rent.map(|period| (Field::LeaseAmountFrequency, period.name())));
+    for (field, _) in &periods.named {
         choices.remove(field);
     }
     let taxes = free.iter().filter_map(|column| Some((*column, tax_name(column)?)));
     let is_partial =
         |period: Option<Frequency>| period.is_some_and(|one| one != Frequency::Annually);
     let tax = taxes.min_by_key(|(_, period)| is_partial(*period));
-    if let Some((column, period)) = tax.filter(|_| !choices.contains_key(&Field::TaxAnnualAmount)) {
-        choices.insert(Field::TaxAnnualAmount, guess(column));
+    // The model reads a column that is called `Tax`, but not its period.
+    let chosen = choices.get(&Field::TaxAnnualAmount).map(|choice| choice.column);
+    let tax = chosen.map_or(tax, |column| tax_name(column).map(|period| (column, period)));
+    if let Some((column, period)) = tax {
+        choices.entry(Field::TaxAnnualAmount).or_insert_with(|| guess(column));
         periods.tax = match period {
             Some(Frequency::Annually) => None,
             Some(period) => Some(TaxPeriod::Named(period)),

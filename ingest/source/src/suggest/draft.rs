@@ -345,7 +345,9 @@ impl<'a> Draft<'a> {
         if let Some(Rentals::All { is_nightly, typical }) = self.revisions.rentals {
             let reason = format!("guess: a typical price is {typical}, which is a rent");
             lines.push(line("TransactionType = \"For Rent\"", &reason));
-            if is_nightly && !self.choices.contains_key(&Field::LeaseAmountFrequency) {
+            let has_period =
+                self.choices.contains_key(&Field::LeaseAmountFrequency) || self.periods.has_rent();
+            if is_nightly && !has_period {
                 lines.push(line("LeaseAmountFrequency = \"Daily\"", "guess: columns count nights"));
             }
         }
@@ -371,6 +373,8 @@ impl<'a> Draft<'a> {
         let lot = area(Field::LotSizeArea, Field::LotSizeUnits).map(|(words, median)| {
             let unit = if words.has_any("sqft") {
                 "square feet"
+            } else if words.has_any("ha hectare hectares") {
+                "hectares"
             } else if words.has_any("acres") || metric.is_none() && median < LOT_SQUARE_FEET_MIN {
                 "acres"
             } else if words.has_any("sqm") || metric.is_some() {
@@ -399,7 +403,7 @@ impl<'a> Draft<'a> {
                 .iter()
                 .filter(|(field, one)| is_date(**field) && one.column.dates.is_numeric())
         };
-        let has_events = self.profile.deletes.as_ref().is_some_and(|one| one.has_events());
+        let has_events = self.profile.has_events();
         let counted = self.choices.iter().filter(|(field, one)| {
             has_events && is_date(**field) && one.column.share(fields::is_day_count) > 0.9
         });
@@ -461,6 +465,7 @@ impl fmt::Display for Draft<'_> {
         }
         f.write_str(&self.rentals())?;
         write!(f, "{}{}{}", self.constants(), self.units(), self.dates())?;
+        f.write_str(&table("scales", super::messages::scales(self.profile)))?;
         write!(f, "{}{}", table("periods", self.periods.tax().into_iter()), self.profile.flags)?;
         let others = self.others();
         if !others.is_empty() {

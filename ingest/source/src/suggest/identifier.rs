@@ -187,7 +187,8 @@ fn guess<'a>(
 ) -> Option<Identifier<'a>> {
     let is_complete = |column: &Column| column.filled * 100 >= profile.records * 99;
     let mut columns = candidates(profile);
-    columns.retain(|(column, _)| !is_row_number(column, profile));
+    // In a change stream, a serial number is the key of the table, and all that a delete has.
+    columns.retain(|(column, _)| profile.has_events() || !is_row_number(column, profile));
     let named = |phrases| {
         let found = columns.iter().filter(|(column, _)| is_complete(column));
         let found = found.filter_map(|(column, words)| {

@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use platbook_listing::Field;
+use platbook_listing::{Field, Kind};
 use platbook_protocol::internal::{Marker, Operation};
 
-use super::draft::{line, location, records};
+use super::draft::{key_of, line, location, records};
 use super::fields::Choices;
 use super::profile::Profile;
 use super::words::Words;
-use crate::encoding::Encoding;
+use crate::encoding::{Encoding, decimal};
 use crate::object::{Object, quoted, text};
 
 /// The fields that every kind of listing has. Land lacks rooms, rentals and sales may have their
@@ -19,12 +19,13 @@ const UNIVERSAL: [Field; 4] =
 /// The number of columns that mark deletes, and of the values of each.
 const MARKS_MAX: usize = 8;
 /// The field that names the operation, its value in a delete, and the places of the record, in the
-/// events of Debezium, EventBridge, DynamoDB and MongoDB.
-const EVENTS: [(&str, Option<&str>, &[&str]); 4] = [
+/// events of Debezium, EventBridge, DynamoDB, MongoDB and Maxwell.
+const EVENTS: [(&str, Option<&str>, &[&str]); 5] = [
     ("op", Some("d"), &["after", "before"]),
     ("detail-type", None, &["detail"]),
     ("eventName", Some("REMOVE"), &["dynamodb/NewImage", "dynamodb/Keys"]),
     ("operationType", Some("delete"), &["fullDocument", "documentKey"]),
+    ("type", Some("delete"), &["data"]),
 ];
 
 /// The values that appear to mark deletes, by column.
@@ -37,16 +38,18 @@ pub(super) struct Deletes {
     encoding: Option<Encoding>,
 }
 
+impl Profile {
+    /// Returns whether the records are events of a known form.
+    pub(super) fn has_events(&self) -> bool {
+        self.deletes.as_ref().is_some_and(|deletes| deletes.envelope.is_some())
+    }
+}
+
 impl Deletes {
     /// Returns a message with plain values if it has a known encoding, which is noted.
     pub(super) fn decode(&mut self, json: &str) -> Option<String> {
         self.encoding = self.encoding.or_else(|| Encoding::detect(json));
         self.encoding?.converted(json)
-    }
-
-    /// Returns whether the records are events of a known form.
-    pub(super) fn has_events(&self) -> bool {
-        self.envelope.is_some()
     }
 
     /// Returns the record in an event of a known form, or else the message. Returns `None` for an
@@ -62,6 +65,10 @@ impl Deletes {
             });
             let record = records.find(|raw| raw.starts_with('{'));
             let Some(record) = record.filter(|_| event.get(operation).is_some()) else { continue };
+            // Many wrappers have a `type` and a `data`, but only Maxwell's names a table.
+            if operation == "type" && event.get("table").is_none() {
+                continue;
+            }
             let pointers: Vec<_> =
                 holders.iter().map(|name| quoted(&format!("{prefix}/{name}"))).collect();
             self.envelope = Some(format!("[{}]", pointers.join(", ")));
@@ -110,6 +117,21 @@ impl Deletes {
         let comment = format!("guess: marks {}", records(self.count));
         (!self.marks.is_empty()).then(|| line(&format!("deletes = {{ {entries} }}"), &comment))
     }
+}
+
+/// Returns the entries of `[scales]` for the decimals in base64. They are comments, because only
+/// the source's schema knows where the point belongs.
+pub(super) fn scales(profile: &Profile) -> impl Iterator<Item = String> {
+    let decoded = |text: &str| decimal(text, 2).filter(|_| text.parse::<f64>().is_err());
+    let columns = profile.columns.iter().filter(|_| profile.has_events());
+    columns.filter_map(move |column| {
+        let (field, _) = column.pointer.builtin()?;
+        let is_encoded = matches!(field.kind(), Kind::Money | Kind::Area | Kind::Count)
+            && column.share(|text| decoded(text).is_some()) == 1.0;
+        let example = column.examples.first().filter(|_| is_encoded)?;
+        let comment = format!("check: with 2 decimal places, {example} is {}", decoded(example)?);
+        Some(line(&format!("# {} = 2", key_of(field)), &comment))
+    })
 }
 
 /// Returns the lines for `envelope`, `required` and `deletes`, where the records support them.

@@ -4,8 +4,8 @@ use platbook_listing::names::same;
 use platbook_listing::{Field, Listing};
 
 use super::draft::key_of;
-use super::fields;
 use super::profile::{Column, Profile};
+use super::{costs, fields};
 use crate::convert::alone;
 use crate::object::{Object, quoted};
 
@@ -72,5 +72,13 @@ pub fn unused_columns(sample: &[String], mapped: &[&str]) -> Vec<String> {
             )
         })
     });
-    warnings.collect()
+    let has_fees = read.iter().any(|(_, listing)| listing.has_association());
+    let fees = costs::unread_fees(&profile).filter(|_| !has_fees).map(|column| {
+        format!(
+            "column {} is not read, so no listing has a fee; --suggest-mapping finds it with its \
+             period",
+            quoted(&column.pointer.to_string())
+        )
+    });
+    warnings.chain(fees).collect()
 }

@@ -29,6 +29,9 @@ fn a_period_is_read_from_a_name_a_value_or_another_column() {
         ("Annual HOA Fee,Monthly Taxes", "$100/mo,3600 per year"),
         ("HOA Fee,Taxes", "\"$1,200 annually\",$900 (quarterly)"),
         ("Monthly HOA,Taxes", "$1200/yr,3600"),
+        ("Annual Dues,Tax,Tax Frequency", "1200,300,Monthly"),
+        ("Common Charges,Taxes", "100,3600"),
+        ("Quarterly HOA Assessment,Taxes", "300,3600"),
         ("HOA Fee,HOA Fee 2,HOA Fee 2 Freq,Taxes", "50,600,A,3600"),
     ] {
         assert_eq!(costs(columns, values, true), (Some(100.0), Some(3_600)), "{columns}: {values}");
@@ -40,6 +43,41 @@ fn a_stated_period_that_cannot_be_read_leaves_the_cost_unknown() {
     let columns = "HOA Fee,HOA Fee Freq,Taxes,Tax Frequency";
     assert_eq!(costs(columns, "600,S,1800,Other", true), (None, None));
     assert_eq!(costs(columns, "100,,3600,", true), (Some(100.0), Some(3_600)));
+    for name in ["Biannual HOA Fee", "HOA Fee (Bi-Annual)", "HOA Dues every 4 months"] {
+        assert_eq!(costs(name, "600", true).0, None, "{name}");
+    }
+}
+
+#[test]
+fn a_tax_with_a_grouping_point_is_found() {
+    let table = "MLS #;Zip;Status;Price;Taxes\n7;97091;Active;450.000,00;3.600\n";
+    let loaded = load(table, Some(&suggest(table).unwrap()));
+    assert_eq!(loaded.listing(0).money(Field::TaxAnnualAmount), Some(3_600));
+}
+
+#[test]
+fn a_fee_that_only_a_mapping_can_read_is_named() {
+    let table = "MLS #,Zip,Status,List Price,Annual HOA Fee\n7,97091,Active,450000,1200\n";
+    let warnings = |mapping: Option<&str>| {
+        let bodies: Vec<_> = load(table, mapping).records.into_iter().flatten().collect();
+        crate::suggest::unused_columns(&bodies, &[]).concat()
+    };
+    assert!(warnings(None).contains("\"/Annual HOA Fee\" is not read"), "{}", warnings(None));
+    assert_eq!(warnings(Some(&suggest(table).unwrap())), "");
+}
+
+#[test]
+fn the_name_of_a_rent_or_a_lot_gives_its_unit() {
+    for (name, value, price) in [
+        ("Weekly Rent", 600, "$600/week"),
+        ("Rent per year", 24_000, "$24,000/yr"),
+        ("Rent/Month", 2_000, "$2,000/mo"),
+    ] {
+        let table = format!("MLS #,Zip,Status,{name},Lot Size (ha)\n7,97091,Active,{value},2\n");
+        let loaded = load(&table, Some(&suggest(&table).unwrap()));
+        assert_eq!(loaded.listing(0).price().unwrap().to_string(), price, "{name}");
+        assert_eq!(loaded.listing(0).lot_acres().map(f64::round), Some(5.0));
+    }
 }
 
 #[test]

@@ -164,3 +164,21 @@ fn the_default_encodings_of_change_streams_are_suggested_and_read() {
     let bare = r#"{"ListingKey":"1","PostalCode":"98103","ListPrice":"AvrwgA=="}"#;
     assert_eq!(load(bare, Some("scales.price = 2")).listing(0).list_price(), Some(500_000));
 }
+
+#[test]
+fn a_change_stream_is_keyed_by_its_serial_number_and_its_scales_are_left_to_decide() {
+    for event in [
+        r#"{"op":"c","before":null,"after":ROW}"#,
+        r#"{"database":"mls","table":"listings","type":"insert","data":ROW}"#,
+    ] {
+        let message = |id| {
+            let row = r#"{"id":ID,"zip":"98103","status":"Active","list_price":"AvrwgA=="}"#;
+            event.replace("ROW", &row.replace("ID", id)) + "\n"
+        };
+        let text = ["1", "2", "3"].map(message).concat();
+        let mapping = suggest(&text).unwrap();
+        assert!(mapping.contains("AvrwgA== is 500000"), "{mapping}");
+        let decided = mapping.replace("# price = 2", "price = 2");
+        assert_eq!(load(&text, Some(&decided)).facts()[2], "3 98103 Active 500000", "{mapping}");
+    }
+}
