@@ -12,11 +12,15 @@ fn home() -> Value {
     })
 }
 
-async fn send(store: &Store, id: &str, hour: u64, mut listing: Value) {
+/// Returns whether the listing was refused because it would lift an opt-out.
+async fn send(store: &Store, id: &str, hour: u64, mut listing: Value) -> bool {
     listing["ListingKey"] = id.into();
     let time = store.hour(hour);
     let line = json!({"op": "upsert", "modified": time, "sent": time, "listing": listing});
-    store.post("/v1/listings", line).await;
+    let response = http::post(&store.router, "/v1/listings", &[], line.to_string()).await.unwrap();
+    let is_refused = response.text().contains("would lift the stored opt-out");
+    assert_eq!(response.status, if is_refused { 400 } else { 200 }, "{}", response.text());
+    is_refused
 }
 
 async fn get(store: &Store, path: &str) -> String {
@@ -35,7 +39,9 @@ async fn an_opt_out_applies_in_every_order_and_a_withdrawal_needs_no_price() {
     let feed = [home(), opted_out, json!({"ListPrice": 480_000}), allowed];
     for order in ["012", "021", "102", "120", "201", "210", "02121", "0213", "0321"] {
         for step in order.bytes().map(|digit| digit - b'0') {
-            send(&store, order, u64::from(step) + 1, feed[usize::from(step)].clone()).await;
+            let listing = feed[usize::from(step)].clone();
+            let is_refused = send(&store, order, u64::from(step) + 1, listing).await;
+            assert!(!is_refused || step == 2, "{order}: only the fragment may be refused");
         }
         let stored = get(&store, &format!("/v1/listings/{order}")).await;
         let stored: Value = serde_json::from_str(&stored).unwrap();
