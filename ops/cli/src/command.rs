@@ -127,7 +127,7 @@ pub(crate) enum Command {
         "quarantine drop --code bad_json --yes",
     ]))]
     Quarantine(lists::QuarantineArgs),
-    /// List or clear listings whose provider and queue timestamps conflict
+    /// List or clear listings with conflicting timestamps, partial records or key conflicts
     #[command(after_help = examples(&["suspects list", "suspects clear --all --yes"]))]
     Suspects(lists::SuspectsArgs),
     /// Inject faults into a cluster and check its guarantees
