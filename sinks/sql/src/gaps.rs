@@ -1,5 +1,6 @@
-//! The table `warehouse_gaps`: ranges of changes that the warehouse never received. The other
-//! tables contain only their net effect. `warehouse_progress` tells up to when they are complete.
+//! The table `warehouse_gaps`: ranges of changes that the warehouse never received, and periods
+//! that lack a version without a known place. The other tables contain only their net effect.
+//! `warehouse_progress` tells up to when they are complete.
 
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use datafusion::datasource::MemTable;
 use datafusion::error::Result;
 use platbook_protocol::TimeMs;
 use platbook_warehouse::column::Kind;
-use platbook_warehouse::internal::{Gap, complete_until, imports_assumed_until};
+use platbook_warehouse::internal::{Gap, Missed, complete_until, imports_assumed_until};
 use platbook_warehouse::table::Table;
 
 pub(crate) const TABLE: &str = "warehouse_gaps";
@@ -30,14 +31,14 @@ pub(crate) fn progress_table(changes: &Table, state: Option<&Table>) -> Result<M
 }
 
 pub(crate) fn table(gaps: &[Gap]) -> Result<MemTable> {
-    let numbers = |of: fn(&Gap) -> u64| -> ArrayRef {
-        Arc::new(Int64Array::from_iter_values(gaps.iter().map(|gap| of(gap) as i64)))
+    let numbers = |of: fn(Missed) -> u64| -> ArrayRef {
+        Arc::new(Int64Array::from_iter(gaps.iter().map(|gap| Some(of(gap.missed?) as i64))))
     };
     let rows = RecordBatch::try_from_iter_with_nullable([
-        ("shard", numbers(|gap| gap.shard.into()), false),
-        ("first", numbers(|gap| gap.first), false),
-        ("last", numbers(|gap| gap.last), false),
-        ("cluster", numbers(|gap| gap.cluster as u64), false),
+        ("shard", numbers(|gap| gap.shard.into()), true),
+        ("first", numbers(|gap| gap.first), true),
+        ("last", numbers(|gap| gap.last), true),
+        ("cluster", numbers(|gap| gap.cluster as u64), true),
         ("missing_from", times(gaps.iter().map(|gap| gap.from)), true),
         ("missing_until", times(gaps.iter().map(|gap| gap.until)), true),
     ])?;

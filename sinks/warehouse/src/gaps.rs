@@ -1,7 +1,8 @@
 //! The periods in which the history is incomplete.
 //!
 //! [`Progress`] has the sequence numbers that a shard's writer has missed. The commit that records
-//! them also stores their times, in a domain of its own, which earlier releases ignore.
+//! them also stores their times, in a domain of its own, which earlier releases ignore. A
+//! version whose [place is unknown](crate::late) leaves a gap too, without sequence numbers.
 
 use std::collections::BTreeMap;
 
@@ -12,6 +13,7 @@ use platbook_protocol::{Slot, SlotRange, TimeMs};
 use serde::{Deserialize, Serialize};
 
 use crate::calendar::Calendar;
+use crate::late::unplaced_periods;
 use crate::progress::{self, Progress};
 use crate::table::Table;
 
@@ -19,8 +21,8 @@ use crate::table::Table;
 const TIMES: &str = "gap-times-";
 
 /// Changes that the warehouse never received.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Gap {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct Missed {
     /// The number of the cluster, counted from 1.
     pub cluster: usize,
     /// The shard.
@@ -29,6 +31,13 @@ pub struct Gap {
     pub first: u64,
     /// The last missing sequence number.
     pub last: u64,
+}
+
+/// A period in which the history may lack versions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Gap {
+    /// The cause, or `None` if it is a version that has no known place.
+    pub missed: Option<Missed>,
     /// The time up to which the history was complete, if that is known.
     pub from: Option<TimeMs>,
     /// The time from which it is complete again, if that is known.
@@ -85,6 +94,10 @@ pub fn gaps(changes: &Table) -> Vec<Gap> {
     let table = changes.snapshot();
     let calendar = Calendar::of(changes).unwrap_or_default();
     let replacements = progress::replacements(table);
+    let gap = |missed, from: Option<TimeMs>, until: Option<TimeMs>, slots| {
+        let days = [from, until].map(|time| time.map(|time| calendar.day(time)));
+        Gap { missed, from, until, days, slots }
+    };
     let mut gaps = Vec::new();
     for cluster in 1..=progress::cluster_number(table) {
         let replaced_at = replacements.get(cluster - 1).map(|next| next.at);
@@ -98,11 +111,12 @@ pub fn gaps(changes: &Table) -> Vec<Gap> {
                 let until = until.or(replaced_at).map(TimeMs);
                 let slots = span.and_then(|span| span.slots);
                 let slots = slots.map(|(a, b)| SlotRange { first: Slot(a), last: Slot(b) });
-                let days = [from, until].map(|time| time.map(|time| calendar.day(time)));
-                gaps.push(Gap { cluster, shard, first, last, from, until, days, slots });
+                gaps.push(gap(Some(Missed { cluster, shard, first, last }), from, until, slots));
             }
         }
     }
+    let unplaced = unplaced_periods(table).into_iter();
+    gaps.extend(unplaced.map(|span| gap(None, Some(span.from), Some(span.until), None)));
     gaps
 }
 

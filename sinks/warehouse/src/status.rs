@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::compact::rows_of;
 use crate::derive::STATE_TABLE;
-use crate::gaps::{Gap, gaps};
+use crate::gaps::{Gap, Missed, gaps};
 use crate::lookup::Freshness;
 use crate::progress::{self, Replacement};
 use crate::ranges::{self, Layout};
@@ -78,10 +78,8 @@ struct ShardStatus {
 
 #[derive(Serialize)]
 struct GapStatus {
-    cluster: usize,
-    shard: u32,
-    first: u64,
-    last: u64,
+    #[serde(flatten)]
+    missed: Option<Missed>,
     /// Both in milliseconds since 1970.
     missing_from: Option<u64>,
     missing_until: Option<u64>,
@@ -91,9 +89,8 @@ struct GapStatus {
 
 impl GapStatus {
     fn of(gap: &Gap) -> GapStatus {
-        let Gap { cluster, shard, first, last, .. } = *gap;
         let [missing_from, missing_until] = [gap.from, gap.until].map(|time| Some(time?.0));
-        GapStatus { cluster, shard, first, last, missing_from, missing_until, period: gap.period() }
+        GapStatus { missed: gap.missed, missing_from, missing_until, period: gap.period() }
     }
 }
 

@@ -7,6 +7,13 @@ use serde_json::json;
 use crate::analysis::import;
 use crate::queries::sql;
 
+/// Returns the line of a commit that sets a domain.
+fn domain(name: &str, value: serde_json::Value) -> String {
+    let name = format!("platbook.{name}");
+    let domain = json!({"domain": name, "configuration": value.to_string(), "removed": false});
+    json!({"domainMetadata": domain}).to_string() + "\n"
+}
+
 #[test]
 fn only_a_query_that_covers_the_times_and_the_zips_of_a_gap_warns() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -16,12 +23,7 @@ fn only_a_query_that_covers_the_times_and_the_zips_of_a_gap_warns() {
         ["2026-12-10 08:00", "2026-12-12 10:00"].map(|at| parse_time(at).unwrap().0);
     let slot = Slot::of(b"98103").0;
     let span = json!({"first": 5, "last": 9, "from": from, "until": until, "slots": [slot, slot]});
-    let domains = [("gaps", json!([[5, 9]])), ("gap-times", json!([span]))].map(|(name, value)| {
-        let domain = format!("platbook.{name}-1");
-        let domain =
-            json!({"domain": domain, "configuration": value.to_string(), "removed": false});
-        json!({"domainMetadata": domain}).to_string() + "\n"
-    });
+    let domains = [domain("gaps-1", json!([[5, 9]])), domain("gap-times-1", json!([span]))];
     warehouse.write_commit(warehouse.version() + 1, &domains.concat());
 
     let period = "from 2026-12-10T08:00:00Z until 2026-12-12T10:00:00Z";
@@ -47,4 +49,15 @@ fn only_a_query_that_covers_the_times_and_the_zips_of_a_gap_warns() {
     let listed = String::from_utf8(sql(&warehouse.dir, query, &["-o", "csv"]).stdout).unwrap();
     assert!(listed.ends_with("\n2026-12-10T08:00:00Z,2026-12-12T10:00:00Z\n"), "{listed}");
     assert_eq!(warehouse.run("status")["gaps"][0]["missing_until"], until);
+
+    // A version without a known place leaves a gap in every ZIP, without sequence numbers.
+    let [from, until] = ["2026-12-20", "2026-12-22"].map(|at| parse_time(at).unwrap().0);
+    warehouse.write_commit(warehouse.version() + 1, &domain("unplaced", json!([[from, until]])));
+    let query = "SELECT missing_from FROM warehouse_gaps WHERE shard IS NULL \
+                 AND 0 = (SELECT count(*) FROM listings_at('2026-12-21') WHERE zip = '98004')";
+    let output = sql(&warehouse.dir, query, &["-o", "csv"]);
+    assert!(output.stdout.ends_with(b"\n2026-12-20T00:00:00Z\n"), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("until 2026-12-22"), "{output:?}");
+    let expected = json!({"missing_from": from, "missing_until": until});
+    assert_eq!(warehouse.run("status")["gaps"][1], expected);
 }

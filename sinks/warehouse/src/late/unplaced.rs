@@ -15,11 +15,11 @@ const SPANS_MAX: usize = 64;
 
 /// A period, including both ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Span {
+pub(crate) struct Span {
     /// The start of the version that precedes the unplaced one.
-    pub from: TimeMs,
+    pub(crate) from: TimeMs,
     /// The start of the first version that is known to follow it.
-    pub until: TimeMs,
+    pub(crate) until: TimeMs,
 }
 
 fn decode(text: &str) -> Vec<Span> {
@@ -56,7 +56,7 @@ fn joined(mut spans: Vec<Span>) -> Vec<Span> {
 }
 
 /// Returns the periods of all ranges, in order. `changes` is a version of `listing_changes`.
-pub fn unplaced_periods(changes: &Snapshot) -> Vec<Span> {
+pub(crate) fn unplaced_periods(changes: &Snapshot) -> Vec<Span> {
     let domains = changes.domains.iter().filter(|(key, _)| key.starts_with(DOMAIN));
     joined(domains.flat_map(|(_, text)| decode(text)).collect())
 }
