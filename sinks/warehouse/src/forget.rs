@@ -77,6 +77,7 @@ pub(crate) fn is_forgotten(
     let is_covered = |body| {
         let message = row.origin.as_ref().map(|origin| &origin.received);
         (row.reason == Reason::State && erasure.digests.contains(&digest(body)))
+            || row.effective_at.is_some_and(|sent| sent.0 <= erasure.until)
             || was_modified_by(erasure, message, Some(body), interpreter)
     };
     row.changed_at.0 <= erasure.until || matches!(row.op, Op::Upsert(body) if is_covered(body))
@@ -232,6 +233,10 @@ mod tests {
                 "{id} {ms} {reason:?}"
             );
         }
+        // Only its send time dates a numbered version without a modification time.
+        let sent = Some(platbook_protocol::TimeMs(50));
+        let backlog = Row { effective_at: sent, ..row("a", 90, Reason::Feed, Some(1)) };
+        assert!(is_forgotten(&forgotten, &backlog, &interpreter));
         let noon = 1_778_068_800_000;
         forgotten.add(Erasure::new("c", noon));
         for (time, expected) in [("12:00:00", true), ("12:00:01", false)] {

@@ -49,12 +49,18 @@ pub(crate) struct Entry {
     pub(super) dated: Option<TimeMs>,
     /// Level 5 has added it. It is omitted if it has the default value.
     pub(super) lead: Lead,
+    /// Whether a version that [may precede](Fact::may_precede) a deletion has followed it. Level 5
+    /// has added it. It is omitted if it is false.
+    pub(super) is_revived: bool,
 }
 
 impl Encode for Entry {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
-        let Entry { latest, marks, terms, has_moved, dated, lead } = self;
+        let Entry { latest, marks, terms, has_moved, dated, lead, is_revived } = self;
         (latest, marks, terms, has_moved, dated).encode(encoder)?;
+        if *is_revived {
+            return (lead, is_revived).encode(encoder);
+        }
         if *lead == Lead::default() { Ok(()) } else { lead.encode(encoder) }
     }
 }
@@ -70,9 +76,16 @@ struct Change<'a> {
 impl Entry {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Entry, WarehouseError> {
         let level_4 = decode(bytes).or_else(|_| decode(bytes).map(|level_3| (level_3, None)));
-        let (((latest, marks, terms, has_moved), dated), lead) =
-            level_4.map(|level_4| (level_4, Lead::default())).or_else(|_| decode(bytes))?;
-        Ok(Entry { latest, marks, terms, has_moved, dated, lead })
+        let with_lead =
+            level_4.map(|level_4| (level_4, Lead::default())).or_else(|_| decode(bytes));
+        let ((((latest, marks, terms, has_moved), dated), lead), is_revived) =
+            with_lead.map(|with_lead| (with_lead, false)).or_else(|_| decode(bytes))?;
+        Ok(Entry { latest, marks, terms, has_moved, dated, lead, is_revived })
+    }
+
+    /// Returns whether the store's latest row removes the listing from the ZIP.
+    pub(super) fn is_gone(&self) -> bool {
+        self.latest.is_some_and(|(_, is_live, _)| !is_live)
     }
 
     /// Returns the start of the first partition that can have a version of the listing.
@@ -82,6 +95,7 @@ impl Entry {
 
     fn apply(&mut self, Change { row, month, terms, is_move, fact }: &Change<'_>) {
         if !row.is_late() {
+            self.is_revived |= self.is_gone() && fact.may_precede(self.dated);
             self.lead.advance(fact, self.dated, self.latest.is_some());
             self.dated = self.dated.max(Some(fact.at));
         }
@@ -175,4 +189,18 @@ pub(super) fn update(
     }
     stored.for_each(|(zip, id, value)| index.push_encoded(zip, id, value));
     Ok([index.finish()?, departures.finish()?, deletions.finish()?])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_mark_of_a_revived_listing_follows_the_lead() {
+        let bytes = [0, 0, 0, 0, 0, 0, 1];
+        let entry = Entry { is_revived: true, ..Entry::default() };
+        assert_eq!(platbook_protocol::codec::encode(&entry), bytes);
+        assert!(Entry::decode(&bytes).unwrap().is_revived);
+        assert!(!Entry::decode(&bytes[..6]).unwrap().is_revived);
+    }
 }

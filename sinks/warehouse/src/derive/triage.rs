@@ -65,7 +65,9 @@ pub(super) fn triage(rows: &Rows, known: Known) -> Result<Triage, WarehouseError
         // Earlier releases did not record the time, but dated nothing after their last round.
         let last = entry.as_ref().and_then(|entry| entry.dated.or(known.since));
         let record = known.records.get(&key(zip, id));
-        let is_appended = continues(facts, last, record) && needs_no_join(facts, entry.as_ref());
+        let is_appended = continues(facts, last, record)
+            && needs_no_join(facts, entry.as_ref())
+            && !is_revived(facts, entry.as_ref(), last);
         if triage.replayed.contains(zip, id) || !is_appended {
             triage.replayed.insert(zip, id);
             let seed = triage.seeds.entry(id.to_string()).or_default();
@@ -117,6 +119,18 @@ fn needs_no_join(new: &[Fact<'_>], entry: Option<&Entry>) -> bool {
         is_stored |= fact.reason != Reason::Import;
         follows
     })
+}
+
+/// Returns whether a restored store may have taken back a version from before a deletion. Its
+/// snapshot says nothing about a listing that was created and deleted after the backup.
+fn is_revived(new: &[Fact<'_>], entry: Option<&Entry>, mut last: Option<TimeMs>) -> bool {
+    let mut is_gone = entry.is_some_and(Entry::is_gone);
+    entry.is_some_and(|entry| entry.is_revived)
+        || new.iter().filter(|fact| !fact.is_late() && fact.reason != Reason::Import).any(|fact| {
+            let is_revival = is_gone && fact.may_precede(last);
+            (is_gone, last) = (!fact.is_live(), last.max(Some(fact.at)));
+            is_revival
+        })
 }
 
 /// Selects rows, and replaces the arrival of those that have a send time.

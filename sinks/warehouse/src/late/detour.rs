@@ -12,30 +12,34 @@
 //! | a new one that was sent before the detour | the same holds until that time |
 //! | any other new one | the detour stays, because the restore may have undone a mistake |
 //!
-//! A detour that stays or is still open belongs to the history and the inventory, so the present
-//! follows the store. Its steps are *astray*, and cause no events.
+//! The market is replayed without the detours, but with any message that only they have. A detour
+//! that stays or is still open is then inserted, so the present follows the store. Its steps are
+//! *astray*: they belong to the history and the inventory, and cause no events.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 
-use platbook_protocol::internal::Received;
+use platbook_protocol::internal::{Received, Replay};
 use platbook_protocol::{Revision, TimeMs};
 
 use super::fact::{Action, Fact};
+use super::join::Steps;
 use super::record::{Delivery, Record};
-use super::replay::History;
+use super::replay::{History, Step, modified};
 use crate::changes::Reason;
 
-/// The input of a replay without the detours that are dropped.
+/// The input of the market's replay, and the detours to insert afterwards.
 pub(super) struct Route<'a> {
-    /// The listing's rows, followed by copies that take effect when they arrived.
+    /// The listing's rows, followed by amended copies of some.
     pub(super) facts: Vec<Fact<'a>>,
     /// The indices of the facts to replay, in order.
     pub(super) rows: Vec<usize>,
     pub(super) record: Record,
     /// The original of each copy.
     originals: Vec<usize>,
-    /// The copies that belong to a detour.
-    astray: BTreeSet<usize>,
+    /// The rows of each detour that stays or is still open, as steps.
+    detours: Vec<Vec<Step<'a>>>,
+    /// The store's present state.
+    present: Step<'a>,
 }
 
 /// How a row relates to the market's last known state.
@@ -81,13 +85,24 @@ impl<'a> Market<'a> {
             .is_some_and(|last| last.has_body_of(fact) || !(last.is_live() || fact.is_live()))
     }
 
+    /// Returns whether a store that had lost nothing would have rejected the message of a row.
+    fn outranks(&self, fact: &Fact<'_>) -> bool {
+        let mut register = Replay::default();
+        let known = self.version.iter().chain(&self.ending).chain([fact]);
+        // A new cluster can have the other kind of ordering.
+        let known = known.filter(|other| sequence(other).is_some() == sequence(fact).is_some());
+        for origin in known.filter_map(|fact| fact.origin) {
+            register.apply(origin);
+        }
+        fact.origin.is_some_and(|origin| !register.is_led_by(origin))
+    }
+
     /// Returns whether a row shows that the store has lost writes. A snapshot omits a listing that
     /// a replay changes meanwhile, and one that was created and deleted after the backup.
     fn reveals_loss(&self, fact: &Fact<'_>) -> bool {
         let Some(own) = received(fact).filter(|_| fact.is_live()) else { return fact.is_restored };
         let delete = self.ending.as_ref().and_then(received).filter(|it| it.upsert().is_none());
-        self.messages.contains(&own)
-            || delete.is_some_and(|delete| own.message.sent() < delete.message.sent())
+        self.messages.contains(&own) || (delete.is_some() && self.outranks(fact))
     }
 
     fn direction(&self, fact: &Fact<'_>) -> Direction {
@@ -97,13 +112,13 @@ impl<'a> Market<'a> {
         if self.is_level(fact) {
             return Direction::Level;
         }
-        let was_sent_before = match sequence(fact).zip(sequence(last)) {
-            Some((own, other)) => own < other,
-            None => fact.has_send_time && fact.at < last.at,
-        };
-        let is_back = if fact.is_live() {
-            let times = fact.modified.zip(version.modified).filter(|_| sequence(fact).is_none());
+        let was_sent_before = fact.has_send_time && fact.at < last.at;
+        let is_back = if let Some((own, other)) = sequence(fact).zip(sequence(last)) {
+            own < other
+        } else if fact.is_live() {
+            let times = fact.modified.zip(version.modified);
             self.bodies.contains(&(fact.zip, fact.content))
+                || self.outranks(fact)
                 || times.is_some_and(|(own, other)| own < other)
                 || (was_sent_before && (!last.is_live() || times.is_none_or(|(a, b)| a == b)))
         } else {
@@ -112,11 +127,25 @@ impl<'a> Market<'a> {
         if is_back { Direction::Back } else { Direction::Onward }
     }
 
-    /// Returns whether a row of a detour has a message that the past lacks.
-    fn lacks(&self, fact: &Fact<'_>) -> bool {
-        let is_new = fact.is_live() && !self.bodies.contains(&(fact.zip, fact.content));
-        received(fact).is_some_and(|own| !self.messages.contains(&own))
-            && (is_new || self.last().is_some_and(|last| fact.at < last.at))
+    /// Returns whether a row has an old version that only a new send time would make the latest.
+    fn is_resent(&self, fact: &Fact<'_>) -> bool {
+        sequence(fact).is_none()
+            && self.bodies.contains(&(fact.zip, fact.content))
+            && self.last().is_some_and(|last| fact.at >= last.at)
+    }
+
+    /// Returns when a row enters the history as part of a detour.
+    fn time_of(&self, fact: &Fact<'_>) -> TimeMs {
+        self.last().map_or(arrival(fact), |last| last.at.max(arrival(fact)))
+    }
+}
+
+impl Fact<'_> {
+    /// Returns whether this can be a version from before a deletion, which only a store that has
+    /// lost that deletion accepts.
+    pub(crate) fn may_precede(&self, deleted_at: Option<TimeMs>) -> bool {
+        let is_older = |own| modified(&own).is_none_or(|at| Some(at) < deleted_at);
+        self.is_live() && received(self).is_some_and(is_older)
     }
 }
 
@@ -133,12 +162,29 @@ fn arrival(fact: &Fact<'_>) -> TimeMs {
     if fact.has_send_time { Revision(fact.revision).time().max(fact.at) } else { fact.at }
 }
 
+fn astray<'a>(fact: &Fact<'a>, row: usize, at: TimeMs) -> Step<'a> {
+    let action = if fact.is_live() { Action::Upsert } else { Action::Delete };
+    Step { zip: fact.zip, action, at, row, is_astray: true }
+}
+
+/// Returns the row that describes the store's state after `rows`, which must not be empty.
+fn present(facts: &[Fact<'_>], rows: &[usize]) -> usize {
+    let last = rows[rows.len() - 1];
+    if facts[last].action == Action::Delete && !facts[last].is_restored {
+        return last;
+    }
+    // A move or a restore can erase one ZIP under a higher revision than it has written in another.
+    let mut zips = HashSet::new();
+    let mut stored = rows.iter().copied().rev().filter(|row| !facts[*row].is_imported());
+    stored.find(|row| zips.insert(facts[*row].zip) && facts[*row].is_live()).unwrap_or(last)
+}
+
 impl<'a> Route<'a> {
     /// Returns `None` if the listing has had no detour. `rows` are the store's, in its order.
     pub(super) fn find(facts: &[Fact<'a>], rows: &[usize], record: &Record) -> Option<Route<'a>> {
         let mut market = Market::default();
         let mut route: Option<Route<'a>> = None;
-        let mut detour: Vec<usize> = Vec::new();
+        let mut detour: Vec<Step<'a>> = Vec::new();
         for (place, &row) in rows.iter().enumerate() {
             let fact = &facts[row];
             let is_move = matches!(fact.action, Action::MovedTo(_));
@@ -151,19 +197,17 @@ impl<'a> Route<'a> {
                 direction = market.direction(fact);
             }
             if direction == Direction::Back {
-                let route = route.get_or_insert_with(|| Route::new(facts, &rows[..place], record));
+                let route = route.get_or_insert_with(|| Route::new(facts, rows, place, record));
                 if detour.is_empty() {
                     route.rows.pop_if(|last| is_half_of_move(facts, *last, fact));
                 }
-                if let Some(origin) = fact.origin.filter(|_| market.lacks(fact)) {
-                    // With the hash of its body, the message would pass for a repeat of the copy.
-                    let delivery = Delivery { at: arrival(fact), rule: origin.rule, content: None };
-                    route.record.add(origin.received, delivery);
+                if !market.is_resent(fact) {
+                    route.add_message(fact);
                 }
                 market.bodies.extend(fact.is_live().then_some((fact.zip, fact.content)));
-                detour.push(route.copy(row, market.last()));
+                detour.push(astray(fact, row, market.time_of(fact)));
             } else if let Some(route) = route.as_mut().filter(|_| !detour.is_empty()) {
-                route.rejoin(&std::mem::take(&mut detour), row, direction, &mut market);
+                route.rejoin(std::mem::take(&mut detour), row, direction, &mut market);
             } else {
                 route.iter_mut().for_each(|route| route.rows.push(row));
                 // An import can be newer than the store's rows, which are then no step back.
@@ -172,75 +216,99 @@ impl<'a> Route<'a> {
                 }
             }
         }
-        route.iter_mut().for_each(|route| route.keep(&detour));
-        route
+        let mut route = route?;
+        route.detours.extend((!detour.is_empty()).then_some(detour));
+        Some(route)
     }
 
-    fn new(facts: &[Fact<'a>], rows: &[usize], record: &Record) -> Route<'a> {
+    /// Begins a route whose first detour follows `count` of the `rows`.
+    fn new(facts: &[Fact<'a>], rows: &[usize], count: usize, record: &Record) -> Route<'a> {
+        let last = present(facts, rows);
         Route {
             facts: facts.to_vec(),
-            rows: rows.to_vec(),
+            rows: rows[..count].to_vec(),
             // Only the replay of the messages adds the moves that a dropped row has made.
             record: Record { through: Some(u64::MAX), ..record.clone() },
             originals: Vec::new(),
-            astray: BTreeSet::new(),
+            detours: Vec::new(),
+            present: astray(&facts[last], last, arrival(&facts[last])),
         }
     }
 
-    /// Adds a copy of a row that takes effect on arrival, and returns its index.
-    fn copy(&mut self, row: usize, last: Option<&Fact<'_>>) -> usize {
-        let fact = self.facts[row];
-        let at = last.map_or(arrival(&fact), |last| last.at.max(arrival(&fact)));
-        let reason = Reason::State;
-        self.facts.push(Fact { at, reason, has_send_time: false, origin: None, ..fact });
-        self.originals.push(row);
-        self.facts.len() - 1
+    /// Treats the message of a row as a late one, because the past may lack it.
+    fn add_message(&mut self, fact: &Fact<'_>) {
+        let Some(origin) = fact.origin else { return };
+        let content = fact.is_live().then_some(fact.content);
+        self.record
+            .add(origin.received, Delivery { at: arrival(fact), rule: origin.rule, content });
     }
 
-    fn keep(&mut self, detour: &[usize]) {
-        self.rows.extend(detour);
-        self.astray.extend(detour);
+    /// Replays `copy` in place of a row.
+    fn add_copy(&mut self, row: usize, copy: Fact<'a>) {
+        self.rows.push(self.facts.len());
+        self.facts.push(copy);
+        self.originals.push(row);
     }
 
     /// Ends a detour with a row.
-    fn rejoin(&mut self, detour: &[usize], row: usize, to: Direction, market: &mut Market<'a>) {
+    fn rejoin(
+        &mut self,
+        detour: Vec<Step<'a>>,
+        row: usize,
+        to: Direction,
+        market: &mut Market<'a>,
+    ) {
         let fact = self.facts[row];
         if to == Direction::Level {
+            self.add_message(&fact);
             // The version continues under the store's revision.
             if fact.is_live() {
-                let copy = self.copy(row, market.last());
-                self.rows.push(copy);
+                let (at, reason) = (market.time_of(&fact), Reason::State);
+                self.add_copy(row, Fact { at, reason, has_send_time: false, origin: None, ..fact });
             }
             return;
         }
-        if self.facts[detour[0]].at < fact.at {
-            self.keep(detour);
+        if detour[0].at < fact.at {
+            self.detours.push(detour);
         }
-        self.rows.push(row);
         // The store deletes the listing where the detour has left it.
         let zip = market.version.filter(|_| !fact.is_live()).map_or(fact.zip, |last| last.zip);
+        self.add_copy(row, Fact { zip, ..fact });
         market.advance(&Fact { zip, ..fact });
     }
 
-    /// Marks the steps that are astray, and makes all steps refer to the original rows.
-    pub(super) fn finish(&self, mut history: History<'a>) -> History<'a> {
-        let copies = self.astray.iter().map(|copy| &self.facts[*copy]);
-        let deletions: HashSet<TimeMs> =
-            copies.filter(|it| !it.is_live()).map(|it| it.at).collect();
-        let mut is_next_astray = false;
-        for step in history.steps.iter_mut().rev() {
-            step.is_astray = match step.action {
-                Action::Upsert => self.astray.contains(&step.row),
-                Action::MovedTo(_) => is_next_astray,
-                Action::Delete => deletions.contains(&step.at),
-            };
-            is_next_astray = step.is_astray;
-        }
+    /// Inserts the detours into the market's history, and makes it end in the store's state. All
+    /// steps then refer to the original rows.
+    pub(super) fn finish(&self, history: History<'a>) -> History<'a> {
         let first_copy = self.facts.len() - self.originals.len();
-        for step in history.steps.iter_mut().filter(|step| step.row >= first_copy) {
-            step.row = self.originals[step.row - first_copy];
+        let mut steps = Steps::default();
+        let mut detours = self.detours.iter().peekable();
+        for next in history.steps.iter().map(Some).chain([None]) {
+            // The market's next change ends a detour, even if the store learns of it only later.
+            let is_earlier = |step: &&Step<'_>| next.is_none_or(|next| step.at < next.at);
+            while let Some(detour) = detours.next_if(|detour| is_earlier(&&detour[0])) {
+                for step in detour.iter().take_while(is_earlier) {
+                    let is_here = steps.current().is_some_and(|current| current.zip == step.zip);
+                    if step.action == Action::Upsert || is_here {
+                        steps.push(*step);
+                    }
+                }
+            }
+            let Some(&next) = next else { break };
+            let row = next.row.checked_sub(first_copy).map_or(next.row, |at| self.originals[at]);
+            if next.action == Action::Delete && steps.current().is_none() {
+                // The detour has already ended the version, but without an event.
+                steps.0.push(Step { row, ..next });
+            } else {
+                steps.push(Step { row, ..next });
+            }
         }
-        history
+        let present = &self.facts[self.present.row];
+        match steps.current().filter(|current| self.facts[current.row].has_body_of(present)) {
+            Some(_) => steps.0.last_mut().expect("a version is current").row = self.present.row,
+            None => steps.push(self.present),
+        }
+        History { steps: steps.0, ..history }
     }
 }
 

@@ -119,6 +119,9 @@ pub(crate) fn join<'a>(facts: &mut Vec<Fact<'a>>, record: &Record) -> History<'a
     let assumed = assumed.min().map(|at| at.max(outlived.unwrap_or(at)));
     let assumed = assumed.filter(|at| live.first().is_none_or(|first| *at < first.at));
     history.steps = play(facts, &places, assumed, &live);
+    if !follows {
+        advance_delayed(facts, &mut history.steps, &history.placement.delayed);
+    }
     history.is_corrected |= !follows || !matches_rows(&history.steps, facts);
     history
 }
@@ -198,6 +201,21 @@ fn redate(facts: &[Fact<'_>], live: &mut [Step<'_>], archived: &[TimeMs]) {
     }
 }
 
+/// Moves the `delayed` versions towards their modification times, if the archive has shown that their
+/// predecessors began earlier.
+fn advance_delayed(facts: &[Fact<'_>], steps: &mut [Step<'_>], delayed: &HashSet<(usize, TimeMs)>) {
+    for index in 1..steps.len() {
+        let Step { action, row, at, .. } = steps[index];
+        let is_delayed = action == Action::Upsert && delayed.contains(&(row, at));
+        let Some(modified) = facts[row].modified.filter(|_| is_delayed) else { continue };
+        // A move happens together with the version that follows it.
+        let first = index - usize::from(matches!(steps[index - 1].action, Action::MovedTo(_)));
+        let Some(previous) = steps[..first].last() else { continue };
+        let start = modified.max(TimeMs(previous.at.0 + 1)).min(at);
+        steps[first..=index].iter_mut().for_each(|step| step.at = start);
+    }
+}
+
 /// Merges the archived rows and the live steps, and ends each version in its own ZIP.
 fn play<'a>(
     facts: &[Fact<'a>],
@@ -243,14 +261,16 @@ fn play<'a>(
     steps.0
 }
 
-struct Steps<'a>(Vec<Step<'a>>);
+/// Steps in which each version is ended in its own ZIP.
+#[derive(Default)]
+pub(super) struct Steps<'a>(pub(super) Vec<Step<'a>>);
 
 impl<'a> Steps<'a> {
-    fn current(&self) -> Option<Step<'a>> {
+    pub(super) fn current(&self) -> Option<Step<'a>> {
         self.0.last().copied().filter(|step| step.action == Action::Upsert)
     }
 
-    fn push(&mut self, step: Step<'a>) {
+    pub(super) fn push(&mut self, step: Step<'a>) {
         let at = self.0.last().map_or(step.at, |last| last.at.max(step.at));
         let ending = match step.action {
             Action::Upsert => Action::MovedTo(step.zip),

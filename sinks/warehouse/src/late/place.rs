@@ -60,6 +60,8 @@ pub(super) struct Point<'a> {
 pub(crate) struct Placement {
     /// No loser begins before this time, whichever neighbours it has had in earlier replays.
     pub(crate) earliest: Option<TimeMs>,
+    /// The row and the start of each loser that would begin earlier but for its predecessor.
+    pub(super) delayed: HashSet<(usize, TimeMs)>,
     /// The copies of versions that the history has.
     pub(super) repeats: Vec<Received>,
     /// The losers whose place is unknown, and the period that may lack them.
@@ -298,6 +300,11 @@ impl<'a> Placer<'a, '_> {
             fit(&mut times, previous.map(|point| point.at), successor.at);
             let Some(&first) = times.first() else { continue };
             self.reach(first);
+            for (loser, &at) in run.iter().zip(&times) {
+                let is_delayed = previous.is_some_and(|point| point.is_step)
+                    && loser.modified(facts).is_some_and(|modified| modified < at);
+                self.placement.delayed.extend(loser.row.filter(|_| is_delayed).map(|it| (it, at)));
+            }
             // The moves are derived again, and a renumbering applies only to its own version.
             let kept = |point: &&Point<'_>| point.row.is_some() && point.at < first;
             merged.extend(self.points[start..after].iter().filter(kept));

@@ -44,13 +44,27 @@ pub(crate) struct History<'a> {
 /// Returns the history. The store's rows in `facts` must be sorted by ZIP and [`Fact::order`].
 pub(crate) fn replay<'a>(facts: &[Fact<'a>], record: &Record) -> History<'a> {
     let rows = in_store_order(facts);
-    match Route::find(facts, &rows, record) {
-        Some(route) => route.finish(replay_rows(&route.facts, route.rows.clone(), &route.record)),
-        None => replay_rows(facts, rows, record),
-    }
+    let Some(route) = Route::find(facts, &rows, record) else {
+        return replay_rows(facts, rows, record, Ending::Stored);
+    };
+    route.finish(replay_rows(&route.facts, route.rows.clone(), &route.record, Ending::Free))
 }
 
-fn replay_rows<'a>(facts: &[Fact<'a>], rows: Vec<usize>, record: &Record) -> History<'a> {
+/// The state in which a replay ends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ending {
+    /// That of the last row.
+    Stored,
+    /// Whichever the messages lead to.
+    Free,
+}
+
+fn replay_rows<'a>(
+    facts: &[Fact<'a>],
+    rows: Vec<usize>,
+    record: &Record,
+    ending: Ending,
+) -> History<'a> {
     let (refuted, rows): (Vec<usize>, Vec<usize>) =
         rows.into_iter().partition(|row| is_refuted(&facts[*row], facts, record));
     let is_replayed = |row: &usize| {
@@ -67,7 +81,9 @@ fn replay_rows<'a>(facts: &[Fact<'a>], rows: Vec<usize>, record: &Record) -> His
         let last = replayed.last().map(|row| present(facts, replayed, *row));
         // If all messages were late, the store still lacks the listing, as the cutover has found.
         let stored = last.filter(|row| !facts[*row].is_imported());
-        builder.end_in(stored.or(refuted.last().copied()).or(last));
+        if ending == Ending::Stored {
+            builder.end_in(stored.or(refuted.last().copied()).or(last));
+        }
         builder.place_losers();
     }
     later.iter().for_each(|row| builder.append(*row));
@@ -156,10 +172,18 @@ fn segments(facts: &[Fact<'_>], rows: &[usize], record: &Record) -> Vec<Segment>
         } else {
             segments.push(Segment { forced: Some(row), ..Segment::default() });
         }
-        previous = Some(fact);
+        // The old ZIP of a move can be erased after the new one was written.
+        if previous.is_none_or(|previous: &Fact<'_>| fact.action != Action::MovedTo(previous.zip)) {
+            previous = Some(fact);
+        }
     }
+    let is_numbered = known.iter().chain(record.messages.keys()).any(|it| it.sequence().is_some());
     for (message, delivery) in record.messages.iter().filter(|(one, _)| !known.contains(*one)) {
         let at = effective_at(message.sent, delivery.at);
+        // A restored store reports its own message with the sequence number as the send time.
+        if is_numbered && message.sequence().is_none() && at != message.sent {
+            continue;
+        }
         let entry = Entry { at, rule: delivery.rule, content: delivery.content };
         if let Some(index) = defeated_in(facts, &segments, record, message, delivery) {
             segments[index].defeated.push((*message, entry));

@@ -17,6 +17,7 @@ use super::unplaced::Span;
 use crate::changes::{Op, Reason, Row, digest};
 use crate::listing::Interpreter;
 use crate::month::Month;
+use crate::origin::effective_at;
 
 /// How long reports wait for a write that the store has decided but not completed.
 const WAIT_MS_MAX: u64 = 24 * 60 * 60 * 1_000;
@@ -77,14 +78,21 @@ pub(crate) fn resolve<'a>(
         }
     }
     let mut history = replay(&facts, &record);
-    if history.is_incomplete && reached.is_none() && read_at.0 + WAIT_MS_MAX > caught_up_at.0 {
+    let lacks_row = history.is_incomplete && reached.is_none();
+    if lacks_row && reported != 0 && read_at.0 + WAIT_MS_MAX > caught_up_at.0 {
         return None;
     }
     let before = replay(stored, known);
     let placement = std::mem::take(&mut history.placement);
     let unplaced =
         placement.unplaced.iter().filter(|(one, _)| !before.placement.unplaced.contains_key(one));
-    let unplaced = unplaced.map(|(_, span)| *span).collect();
+    let mut unplaced: Vec<Span> = unplaced.map(|(_, span)| *span).collect();
+    // No write is to come. The versions have lost to a restored tombstone, whose time is unknown.
+    if lacks_row && reported == 0 {
+        let start = |fact: &Fact<'_>| effective_at(fact.modified.unwrap_or(fact.at), arrived);
+        let starts = history.steps.iter().map(|step| start(&facts[step.row]).min(step.at));
+        unplaced.extend(starts.min().map(|from| Span { from, until: arrived }));
+    }
     // A loser never wins a later replay. If its body is dropped, the record does not need it
     // either, and must not grow with each load of an old export.
     let count = record.messages.len();

@@ -59,6 +59,16 @@ async fn an_archive_that_is_ahead_of_the_store_refutes_the_assumed_deletion() {
 }
 
 #[tokio::test]
+async fn a_redriven_version_begins_before_the_export_that_repeats_its_archived_predecessor() {
+    let sent_on = |day, sent| Sent { at: start() + day * DAY_MS, ..sent };
+    let live = [sent_on(4, offer(0, 500)), offer(5, 480), sent_on(6, offer(2, 490))];
+    let mut script = Script::of(&live, 7).await;
+    script.archive(&[offer(0, 500), live[2].clone()]).await;
+    script.settle(7).await;
+    assert_eq!(script.prices().await, [(0, 500), (2, 490), (5, 480)]);
+}
+
+#[tokio::test]
 async fn an_archived_fragment_ends_no_opt_out_of_the_live_history() {
     let mut hidden = offer(0, 500);
     hidden.body =

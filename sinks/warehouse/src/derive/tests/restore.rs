@@ -28,7 +28,7 @@ impl Script {
     pub(super) async fn restore(&mut self, day: u64, backup: &[Sent]) {
         let now = TimeMs(start() + day * DAY_MS);
         self.warehouse.now = now;
-        self.store = Store::default();
+        self.store = Store { is_sequenced: self.store.is_sequenced, ..Store::default() };
         backup.iter().for_each(|sent| self.store.receive(sent, TimeMs(sent.at)));
         let changes = std::mem::take(&mut self.store.changes).into_iter().map(|it| it.written);
         let versions = changes.filter(|it| it.body.is_some()).map(|it| (it.id.clone(), it));
@@ -234,4 +234,70 @@ async fn a_late_version_takes_its_place_whatever_the_restored_store_makes_of_it(
         messages.insert(2, offer(2, 480));
         assert_eq!(script.events().await, Script::of(&messages, 7).await.events().await, "{saved}");
     }
+}
+
+/// Delivers one listing for each case: `before`, of which the backup has the first `saved`, and
+/// `after` the restore on day 6. Returns the script, and one that was never restored.
+async fn restored(cases: &[(&[Sent], usize, &[Sent])], is_sequenced: bool) -> [Script; 2] {
+    let (mut before, mut backup, mut after) = (vec![], vec![], vec![]);
+    for (number, (early, saved, late)) in cases.iter().enumerate() {
+        let named = |sent: &Sent| Sent { id: format!("L{number}"), ..sent.clone() };
+        before.extend(early.iter().map(named));
+        backup.extend(early[..*saved].iter().map(named));
+        after.extend(late.iter().map(named).enumerate());
+    }
+    let mut scripts = [Script::new().await, Script::new().await];
+    for (script, is_restored) in scripts.iter_mut().zip([true, false]) {
+        script.warehouse.limits = LIMITS;
+        script.store.is_sequenced = is_sequenced;
+        before.iter().for_each(|sent| script.receive(5, sent));
+        script.settle(5).await;
+        if is_restored {
+            script.restore(6, &backup).await;
+        }
+        // Each message of a listing has a round of its own.
+        for (place, day) in (7..10).enumerate() {
+            after.iter().filter(|it| it.0 == place).for_each(|it| script.receive(day, &it.1));
+            script.settle(day).await;
+        }
+    }
+    scripts
+}
+
+#[tokio::test]
+async fn old_versions_take_their_place_whenever_they_are_sent_to_a_restored_store() {
+    let [first, second, third] = [offer(1, 500), offer(2, 490), offer(3, 480)];
+    let [cut, deleted] = [third.clone(), delete(4)].map(|last| [first.clone(), last]);
+    let whole = [first.clone(), second.clone(), delete(4)];
+    let cases: [(&[Sent], usize, &[Sent]); 6] = [
+        // A version that the history lacks is sent during the outage, or after the restore.
+        (&cut, 1, &[resent(5, &second)]),
+        (&cut, 1, &[resent(7, &second), offer(8, 470)]),
+        (&deleted, 1, &[resent(7, &second)]),
+        // The snapshot cannot mention a listing that was created and deleted after the backup.
+        (&whole, 0, &[resent(7, &first), resent(8, &second)]),
+        // The restored version began before the repeat that wrote its row.
+        (&[resent(2, &first), first.clone(), third.clone()], 1, &[]),
+        // The store gets its own version again, and then has a reason to report both copies.
+        (&cut, 2, &[third.clone(), second.clone()]),
+    ];
+    for is_sequenced in [false, true] {
+        let [script, expected] = restored(&cases, is_sequenced).await;
+        assert_eq!(script.events().await, expected.events().await, "{is_sequenced}");
+        let past = async |script: &Script| {
+            let mut versions = script.versions().await;
+            versions.retain(|it| it[2] < format!("{}000", start() + 6 * DAY_MS));
+            Vec::from_iter(versions.into_iter().map(|[_, id, from, _, price]| [id, from, price]))
+        };
+        assert_eq!(past(&script).await, past(&expected).await, "{is_sequenced}");
+        script.warehouse.assert_equals_rebuild("old versions").await;
+    }
+}
+
+#[tokio::test]
+async fn a_version_that_loses_to_a_tombstone_of_the_backup_gives_its_events_and_a_gap() {
+    let mut script = Script::of(&[delete(4)], 5).await;
+    script.restore(6, &[delete(4)]).await;
+    script.deliver(7, offer(1, 500)).await;
+    assert_eq!((script.events().await.len(), script.warehouse.unplaced().await), (2, vec![(1, 7)]));
 }
