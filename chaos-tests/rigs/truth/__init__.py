@@ -6,6 +6,8 @@
 - `site` runs the processes, and `feed` sends them the messages.
 - `present`, `history` and `emails` ask the product, and record the differences in a `report`.
 - `relistings` checks the exact emails about relisted homes, and after an outage of the relay.
+- `recovery` lets the warehouse follow a restored cluster, and then leaves a gap.
+- `past` imports the first weeks from an archive, and continues them with a feed.
 - `backups` restores what the doctor calls backed up.
 - `scenario` is the sequence of deliveries, faults and checks of most seeds.
 - `daily` is that of the others, which use `sources` and change the feed's `shapes`.

@@ -8,7 +8,7 @@ from random import Random
 
 from . import feed, history, oracle
 from .delivery import Message
-from .listing import DAY, now
+from .listing import DAY, ZONE, now
 from .market import Market
 from .report import Report, Row
 from .site import Site
@@ -79,7 +79,7 @@ class Past:
                 for part in self.random.sample(range(1, PARTS + 1), PARTS)]
 
     def catch_up(self) -> None:
-        self.site.run("warehouse", *TABLES, "--member", "past", "--until-now", *self.store)
+        self.site.run("warehouse", *TABLES, "--member", "past", "--until-now", "--time-zone", ZONE.get(), *self.store)
 
     def check(self) -> None:
         market = self.market

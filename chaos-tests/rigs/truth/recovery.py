@@ -73,28 +73,31 @@ class Recovery:
         self.report.compare("listing_history", expected, [(*row[:-1], history.parse_time(row[-1])) for row in found])
 
     def miss_changes(self) -> None:
-        """Lists a home and cuts its price twice, and removes the position from which the warehouse would read that."""
+        """Cuts the price of a new listing twice, and removes the position from which the warehouse would read that."""
         self.report.stage = "gap"
+        life = Life("", offer("MISSED", self.market.unlisted.pop(), now(), has_timestamps=True), self.market.zips, lag=0)
+        # A gap begins no later than the last commit of its shard.
+        feed.post(self.router, [Message(change, change.sent) for change in life.changes])
         complete = now()
         self.follow()
-        life = Life("", offer("MISSED", self.market.unlisted.pop(), now(), has_timestamps=True), self.market.zips, lag=0)
+        life.at = now()
         for _ in range(2):
             life.at += 1
             life.cut()
             life.publish("cut")
-        feed.post(self.router, [Message(change, change.sent) for change in life.changes])
+        feed.post(self.router, [Message(change, change.sent) for change in life.changes[1:]])
         for line in self.site.run("group", "list", *self.store).splitlines():
             self.site.run("group", "delete", json.loads(line)["name"], *self.store)
         self.follow()
 
-        listed = timestamp(life.changes[0].sent)
+        missed = timestamp(life.changes[1].sent)
         zip_code = life.listing.zip
         present = oracle.listings([*self.market.changes, *life.changes])
         history.check_function(self.report, self.select, "listings_at", {now(): present})
-        around = f"warehouse_gaps WHERE missing_from <= '{listed}' AND missing_until > '{listed}'"
+        around = f"warehouse_gaps WHERE missing_from <= '{missed}' AND missing_until > '{missed}'"
         self.report.compare("warehouse_gaps", [(1,)], self.select(["count(*)"], around))
         expected: list[Row] = [
-            (f"listings_at('{listed}') WHERE zip = '{zip_code}'", True),
+            (f"listings_at('{missed}') WHERE zip = '{zip_code}'", True),
             (f"listings_at('{timestamp(complete)}')", False),
             (f"zip_days WHERE zip = '{zip_code}' AND day = DATE '{day_of(life.at)}'", True),
             (f"zip_days WHERE day < DATE '{day_of(self.market.end)}'", False),

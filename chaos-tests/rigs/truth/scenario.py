@@ -11,6 +11,7 @@ from .emails import Subscriber
 from .listing import DAY, MINUTE, Listing, midnight, now
 from .market import Change, Market
 from .news import News
+from .past import Past
 from .recovery import Recovery
 from .relistings import Relistings
 from .report import Report
@@ -65,6 +66,7 @@ class Scenario:
         history.check_function(self.report, self.select, "listings_known_at", self.stored)
         halfway = min(self.stored)
         Recovery(self.site, self.report, self.market, self.seed).run(halfway, self.stored[halfway], replayable)
+        Past(self.site, self.report, self.market, self.seed).run(replayable)
         self.restore()
         Relistings(self.site, self.report, self.market).run()
 
