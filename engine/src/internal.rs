@@ -1,9 +1,8 @@
 //! Items that other Platbook crates need. They are not a stable API.
 
 pub use crate::follow::events::{Event, Events, FollowedReport, read_events};
-pub use crate::history::{CONTENTS_LEVEL, ops_counted, ops_in_era, ops_ordered, rewind};
 pub use crate::store::capture::{Capture, RangeHash};
-pub use crate::store::checkpoints::{change_checkpoint, checkpoint_names, checkpoint_of};
+pub use crate::store::checkpoints::{checkpoint_names, checkpoint_of};
 pub use crate::store::command_sum::{AppliedCommands, CommandSum, applied_commands};
 pub use crate::store::contents::check::{Check, is_counted, is_intact, lose_slots_for_test};
 pub use crate::store::contents::condemned::Condemned;
@@ -14,6 +13,7 @@ pub use crate::store::lists::{standing, suspects};
 pub use crate::store::ordering_cache::{
     OrderingCacheUsage, limit_ordering_cache, ordering_cache_usage,
 };
+pub use crate::store::reply::Reply;
 pub use crate::store::silent_loss::{
     count_rows_for_test, lose_zip_for_test, store_command_sum_for_test,
 };

@@ -1,7 +1,8 @@
 //! The storage engine, which persists the logs and state of a node's shards.
 //!
 //! Reading order:
-//! 1. [`command`], [`system`]: log entry payloads and system shard commands.
+//! 1. [`command`], [`system`]: the limits on operations, and the released forms of the commands
+//!    that `platbook_protocol::internal::command` lists.
 //! 2. [`store`]: the state machine and its read operations.
 //! 3. [`error`]: store errors.
 //! 4. [`log`]: the log shared by all Raft groups on a node, which is independent of the store.
@@ -10,7 +11,6 @@
 pub mod command;
 pub mod error;
 pub mod follow;
-mod history;
 #[doc(hidden)]
 pub mod internal;
 pub mod log;

@@ -1,16 +1,15 @@
-//! System shard commands and their results.
+//! The results of the system shard's operations, and the released forms of those operations.
 //!
 //! The system shard stores the shard map, compression dictionaries, cluster settings and consumer
 //! groups. Its commands are applied in `store/apply/system.rs`.
 
 use bincode::{Decode, Encode};
 use bytes::Bytes;
+use platbook_protocol::TimeMs;
 use platbook_protocol::group::owner::GroupRequest;
 use platbook_protocol::group::{GroupChange, GroupOutcome};
+use platbook_protocol::internal::command::{Command, SystemOperation};
 use platbook_protocol::map::ShardMap;
-use platbook_protocol::{TimeMs, codec};
-
-use crate::command::{CommandError, GROUP_HEAD};
 
 /// A system shard command, which occupies one log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -52,6 +51,38 @@ pub enum SystemCommand {
     },
 }
 
+impl SystemCommand {
+    pub(crate) fn into_operation(self) -> SystemOperation {
+        match self {
+            SystemCommand::Form { map } => SystemOperation::Form { map },
+            SystemCommand::PutMap { expected_epoch, map } => {
+                SystemOperation::PutMap { expected_epoch, map }
+            }
+            SystemCommand::PutDictionary { bytes } => SystemOperation::PutDictionary { bytes },
+            SystemCommand::PutSetting { key, value } => SystemOperation::PutSetting { key, value },
+            SystemCommand::ChangeGroup { name, now, change } => {
+                SystemOperation::ChangeGroup { name, now, change }
+            }
+        }
+    }
+
+    /// Returns `None` for an operation that is newer than this type.
+    pub(crate) fn of_operation(operation: SystemOperation) -> Option<SystemCommand> {
+        Some(match operation {
+            SystemOperation::Form { map } => SystemCommand::Form { map },
+            SystemOperation::PutMap { expected_epoch, map } => {
+                SystemCommand::PutMap { expected_epoch, map }
+            }
+            SystemOperation::PutDictionary { bytes } => SystemCommand::PutDictionary { bytes },
+            SystemOperation::PutSetting { key, value } => SystemCommand::PutSetting { key, value },
+            SystemOperation::ChangeGroup { name, now, change } => {
+                SystemCommand::ChangeGroup { name, now, change }
+            }
+            _ => return None,
+        })
+    }
+}
+
 /// A system shard command that changes a consumer group on behalf of a requester. Its result is
 /// [`SystemAnswer::Group`].
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -69,15 +100,8 @@ impl GroupCommand {
     ///
     /// Requires format level 5: a replica of an earlier release stops at such an entry.
     pub fn payload(&self) -> Bytes {
-        let mut out = GROUP_HEAD.to_vec();
-        codec::encode_into(self, &mut out);
-        Bytes::from(out)
-    }
-
-    /// Decodes a payload that starts with [`GROUP_HEAD`].
-    pub(crate) fn of_payload(payload: &[u8]) -> Result<GroupCommand, CommandError> {
-        let rest = payload.get(GROUP_HEAD.len()..).unwrap_or_default();
-        codec::decode_borrowed(rest).map_err(|source| CommandError::Codec { ordinal: 0, source })
+        let GroupCommand { name, now, request } = self.clone();
+        Command::System(SystemOperation::RequestGroup { name, now, request }).encode()
     }
 }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use platbook_protocol::ShardId;
 use platbook_protocol::frame::{Decompressor, Dictionary, FrameHead};
 use platbook_protocol::internal::DictionaryName;
-use platbook_protocol::op::{Op, OpIter};
+use platbook_protocol::internal::command::{Operation, Operations, Submission};
 use platbook_protocol::rpc::GetDictionary;
 
 use crate::client;
@@ -87,10 +87,11 @@ impl Dictionaries {
 fn samples(ops: &[u8]) -> BTreeMap<u32, &[u8]> {
     let gain = |frame: &[u8]| FrameHead::raw_bytes_of(frame).saturating_sub(frame.len());
     let mut samples = BTreeMap::new();
-    for op in OpIter::new(ops).flatten() {
-        if let Op::Write { body, .. }
-        | Op::Admit { body: Some(body), .. }
-        | Op::Deliver { body: Some(body), .. } = op
+    for op in Operations::proposed(ops).flatten() {
+        if let Operation::Write { body, .. }
+        | Operation::Admit(Submission { body: Some(body), .. })
+        | Operation::Deliver(Submission { body: Some(body), .. })
+        | Operation::Report { body: Some(body), .. } = op
             && let Ok((FrameHead { dictionary: id @ 1.., .. }, _)) = FrameHead::parse(body.frame)
         {
             let best = samples.entry(id).or_insert(body.frame);
@@ -115,7 +116,7 @@ fn fits(dictionary: &Arc<Dictionary>, name: Option<&DictionaryName>, frame: &[u8
 #[cfg(test)]
 mod tests {
     use platbook_protocol::frame::Compressor;
-    use platbook_protocol::op::{Body, OpList};
+    use platbook_protocol::op::{Body, Op, OpList};
     use platbook_protocol::{Digest, Revision, Zip};
 
     use super::*;

@@ -14,9 +14,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use platbook_engine::command::{self, Command};
 use platbook_engine::store::Compaction;
-use platbook_protocol::op::Op;
+use platbook_protocol::internal::command::{Command, Operation};
 use tracing::{error, info, warn};
 
 use crate::config::{DISK_FREE_PERCENT, LOG_SEGMENT_BYTES_MIN, NodeConfig};
@@ -153,11 +152,15 @@ impl Space {
 /// Returns the disk space that an entry takes from the reserve. Maintenance entries, which
 /// read-only leaders still propose, are free.
 fn charged_bytes(payload: &[u8]) -> usize {
-    let Ok(Command::Ops { ops, .. }) = command::decode(payload) else { return 0 };
+    let Ok(Some((_, ops))) = Command::decode_batch(payload) else { return 0 };
     let charge = |op| match op {
-        Ok(op) if op == command::MIGRATE_ROWS => MIGRATION_STEP_BYTES.max(payload.len()),
-        Ok(Op::Claim { .. } | Op::Acknowledge { .. } | Op::ForgetOffset { .. }) => 0,
-        Ok(Op::Sweep { .. }) => 0,
+        Ok(Operation::MigrateRows) => MIGRATION_STEP_BYTES.max(payload.len()),
+        Ok(
+            Operation::Claim { .. }
+            | Operation::Acknowledge { .. }
+            | Operation::ForgetOffset { .. },
+        ) => 0,
+        Ok(Operation::Sweep { .. }) => 0,
         Ok(_) | Err(_) => payload.len(),
     };
     ops.map(charge).max().unwrap_or(0)
@@ -234,7 +237,8 @@ pub(crate) async fn watch(node: Arc<Node>) {
 
 #[cfg(test)]
 mod tests {
-    use platbook_protocol::op::{OpList, Stamp};
+    use platbook_engine::command;
+    use platbook_protocol::op::{Op, OpList, Stamp};
     use platbook_protocol::register::Recreate;
     use platbook_protocol::{Revision, TimeMs};
 

@@ -20,9 +20,9 @@ use std::time::Duration;
 use futures_util::future::{join_all, try_join_all};
 use platbook_protocol::backup::RestorePoint;
 use platbook_protocol::internal::{
-    BUNDLES_LEVEL, CheckHistory, CheckSystemHistory, DeclareRewind, ERAS_LEVEL, HistoryEnd, Marks,
-    Point, marks_of,
+    CheckHistory, CheckSystemHistory, DeclareRewind, HistoryEnd, Marks, Point, marks_of,
 };
+use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::problem::Code;
 use platbook_protocol::token::Token;
@@ -68,7 +68,7 @@ impl Witness {
     /// Services ask for it to learn why their group has disappeared.
     pub(crate) async fn incarnation(&self, map: &ShardMap) -> u64 {
         let view = self.leaders.cluster_view();
-        if map.level >= ERAS_LEVEL {
+        if map.level >= Level::ERAS {
             let encode =
                 |deadline_ms| codec::encode(&RestorePoint { deadline_ms, put: None }).into();
             let deadline = Instant::now() + TIMEOUT;
@@ -85,7 +85,7 @@ impl Witness {
     /// Declares a rewind if a leader lacks something that this router has seen.
     async fn check(&self) {
         let view = self.leaders.cluster_view();
-        let Some(map) = view.map().filter(|map| map.level >= ERAS_LEVEL) else { return };
+        let Some(map) = view.map().filter(|map| map.level >= Level::ERAS) else { return };
         let reports = self.survey(&map).await;
         let idle = unchanged(&map, &reports, |id| self.seen(&map, id), |id| view.leader(id));
         let deadline = Instant::now() + TIMEOUT;
@@ -101,7 +101,7 @@ impl Witness {
 
     /// Returns the ends of the replicas on every node that responds in time.
     async fn survey(&self, map: &ShardMap) -> Vec<(NodeId, HistoryEnd)> {
-        if map.level < BUNDLES_LEVEL {
+        if map.level < Level::BUNDLES {
             return Vec::new();
         }
         let deadline = Instant::now() + SURVEY_TIMEOUT;

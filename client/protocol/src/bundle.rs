@@ -7,10 +7,7 @@
 use bincode::{BorrowDecode, Encode};
 
 use crate::codec::{CodecError, MESSAGE_BYTES_MAX};
-use crate::level::Level;
 
-/// The format level from which every node accepts bundles.
-pub const BUNDLES_LEVEL: Level = Level(7);
 /// Maximum number of calls in a bundle.
 pub const BUNDLE_CALLS_MAX: usize = 128;
 /// The index of a reply that refuses every call of the bundle.

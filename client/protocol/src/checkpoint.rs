@@ -5,10 +5,6 @@
 
 use bincode::{Decode, Encode};
 
-use crate::level::Level;
-
-/// The format level from which the system shard stores checkpoints.
-pub const CHECKPOINT_LEVEL: Level = Level(7);
 /// Maximum size of a checkpoint's value, in bytes.
 pub const CHECKPOINT_BYTES_MAX: usize = 128 << 10;
 /// Maximum number of checkpoints in a cluster. Replicas must agree on it.

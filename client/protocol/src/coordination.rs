@@ -24,8 +24,8 @@
 
 use bincode::{Decode, Encode};
 
+use crate::command::Tag;
 use crate::conditional::WriteKey;
-use crate::conditional_op::Tag;
 use crate::correction::without_times;
 use crate::op::OpOutcome;
 use crate::register::{Admission, Admitted, Decision, Label, Message, Register, Settled};

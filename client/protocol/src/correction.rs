@@ -5,13 +5,10 @@
 //! register are [lowered](Lowering) by a command in the shard's log. Revisions are never lowered:
 //! they only order the versions of a listing, and consumers rely on that order.
 
-use crate::level::Level;
 use crate::planted::OrderingBug;
 use crate::register::{Admission, Message, Upsert};
 use crate::{Revision, TimeMs};
 
-/// The format level that permits `Repair::LowerTimes`.
-pub const LOWERED_TIMES: Level = Level(6);
 /// A time that falls by more than this has been corrected. Smaller steps back also occur with
 /// right clocks, because a resolved timestamp may be five seconds old.
 pub const CORRECTION_MS: u64 = 10_000;

@@ -4,11 +4,8 @@
 //! repair, new writes can have the same revisions as a fenced one, so only the listing tells them
 //! apart.
 
-use crate::level::Level;
 use crate::{Revision, slot};
 
-/// The format level that permits `Repair::FenceListing`.
-pub const FENCES_LEVEL: Level = Level(7);
 /// The number of listings whose fences a shard remembers.
 pub const FENCES_MAX: usize = 256;
 

@@ -14,16 +14,12 @@ use crate::listing::{
     Clocks, Listing, Order, Parsed, Parser, Prepared, WrittenTime, Zone, prepared,
 };
 use crate::register::{Message, Upsert};
-use crate::{Digest, ListingId, Revision, TimeMs, Zip};
+use crate::{Digest, ListingId, TimeMs, Zip};
 
 /// The route that accepts a batch.
 pub const FORWARD_PATH: &str = "/v1/ingest";
 /// Maximum number of messages in a batch.
 pub const FORWARDED_MAX: usize = 1_024;
-/// The [`if_match`](crate::register::Admission::if_match) of an upsert without its body. No listing
-/// has this revision, so the register admits the upsert only as a repetition of the live listing,
-/// and is otherwise unchanged.
-pub const IF_UNCHANGED: Revision = Revision(0);
 
 const VERSION: u8 = 1;
 const LENGTH_BYTES: usize = size_of::<u32>();

@@ -1,26 +1,23 @@
 //! Items that other Platbook crates need. They are not a stable API.
 
-pub use crate::annotations::Annotations;
 pub use crate::bundle::*;
 pub use crate::checkpoint::*;
-pub use crate::conditional_op::{Tag, has_conditional_ops};
 pub use crate::correction::{
-    CORRECTION_MS, FUTURE_MS, LOWERED_TIMES, Lowering, follow_time, is_correction, without_times,
+    CORRECTION_MS, FUTURE_MS, Lowering, follow_time, is_correction, without_times,
 };
 pub use crate::fences::*;
 pub use crate::forward::*;
 pub use crate::group::state::{Group, GroupResult, Ownership};
 pub use crate::history::calls::*;
 pub use crate::history::marks::{Marks, marks_of, with_marks};
-pub use crate::history::{ERAS_LEVEL, Era, Eras, Point};
-pub use crate::late::op::{Dating, Purpose, push_dated};
+pub use crate::history::{Era, Eras, Point};
 pub use crate::late::stream::{
     LateEvent, Note, decode_message, push_noted_message, push_noted_record, split_record,
 };
 pub use crate::late::trail::{Finding, Losers, Trail};
-pub use crate::late::write::{BODY_NEEDED, DatedWrite};
+pub use crate::late::write::DatedWrite;
 pub use crate::late::{
-    LATE_LEVEL, LATE_PREFERENCE, LateReport, Origin, PROVIDER_ORDER_LEVEL, Received, Replay, Rule,
+    Dating, LATE_PREFERENCE, LateReport, Origin, Purpose, Received, Replay, Rule,
 };
 pub use crate::listing::bookkeeping::is_bookkeeping;
 pub use crate::listing::model::absence::{ABSENT_SINCE, OFF_THE_MARKET, is_absent};
@@ -30,12 +27,15 @@ pub use crate::listing::unavailable::{UNCHANGED_VALUE, is_unavailable};
 use crate::listing::{Listing, Parser, message, model};
 pub use crate::planted::repair::RepairBug;
 pub use crate::register::state::{Matched, RegisterState};
-pub use crate::released::write_key::pack_op;
 pub use crate::replication::*;
-pub use crate::vetting::op::{annotated_ops, dated_ops, has_dated_ops, push_annotated};
 pub use crate::vetting::sketch::{Sketch, is_stub};
 pub use crate::vetting::suspects::{ListPage, Standing, SuspectReason};
-pub use crate::vetting::{ENDINGS_LEVEL, Policy, REPLACE_PREFERENCE, Vetted, Vetting, vet};
+pub use crate::vetting::{Policy, REPLACE_PREFERENCE, Vetted, Vetting, vet};
+
+/// Everything that a shard can be asked to do, and what it answers.
+pub mod command {
+    pub use crate::command::*;
+}
 
 /// The attribute of a quarantined message to whose body its source's mapping has been applied. Its
 /// value is the mapping's `id_prefix`.

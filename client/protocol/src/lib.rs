@@ -4,7 +4,8 @@
 //! Reading order:
 //! 1. [`id`], [`zip`], [`slot`]: identifiers and hash partitioning.
 //! 2. [`register`], [`version`], [`row`]: conflict resolution for a listing and its rows.
-//! 3. [`op`], [`codec`]: shard operations, their results and their encoding.
+//! 3. `command`: everything that a shard can be asked to do. `command_codec`, [`codec`]: its bytes.
+//!    [`op`]: lists of operations, and the released types of operations and their results.
 //! 4. [`coordination`], [`read_by_id`], [`conditional`]: the write and read protocols.
 //!    [`time`], [`repair`]: the limits on wrong clocks, and the commands that repair a shard.
 //!    `correction`: the recovery from clocks that were wrong together.
@@ -21,14 +22,14 @@
 //! 11. [`oracle`], `planted`: a reference model and feature-gated bug injection for tests.
 //! 12. `released`: adapters between the store's types and those of earlier releases.
 
-mod annotations;
 pub mod backoff;
 pub mod backup;
 mod bundle;
 mod checkpoint;
 pub mod codec;
+mod command;
+mod command_codec;
 pub mod conditional;
-mod conditional_op;
 pub mod coordination;
 mod correction;
 mod fences;

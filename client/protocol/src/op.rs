@@ -1,4 +1,5 @@
-//! Shard operations, their results and their batch encoding.
+//! Lists of shard operations, and the released types of operations and their results. The store
+//! itself works on the types in `command`.
 //!
 //! A batch is one Raft entry. Each sender encodes its operations once, and the leader validates and
 //! concatenates them under one [`Stamp`]. They are never re-encoded, so frames are slices of the
@@ -7,13 +8,13 @@
 use bincode::{BorrowDecode, Decode, Encode};
 
 use crate::codec::{self, CodecError};
+use crate::command_codec::operation::decode_released;
 use crate::coordination::Verdict;
 use crate::group::OffsetOutcome;
 use crate::listing::LISTING_BYTES_MAX;
 use crate::register::{Admission, Admitted, Label, Recreate, Settled};
-use crate::released::write_key::pack_op;
 use crate::row::WriteOutcome;
-use crate::{Digest, Revision, TimeMs, Zip, vetting};
+use crate::{Digest, Revision, TimeMs, Zip};
 
 /// Maximum operations per batch.
 pub const BATCH_OPS_MAX: usize = 512;
@@ -245,30 +246,30 @@ impl<'a> OpIter<'a> {
     pub fn new(bytes: &'a [u8]) -> OpIter<'a> {
         OpIter { rest: bytes }
     }
-
-    /// Returns the bytes of the next operation.
-    pub(crate) fn next_encoded(&mut self) -> Option<Result<&'a [u8], CodecError>> {
-        if self.rest.is_empty() {
-            return None;
-        }
-        let rest = std::mem::take(&mut self.rest);
-        let Some((head, tail)) = rest.split_first_chunk::<4>() else {
-            return Some(Err(CodecError::Truncated { bytes: rest.len() }));
-        };
-        let len = u32::from_le_bytes(*head) as usize;
-        let Some((op, tail)) = tail.split_at_checked(len) else {
-            return Some(Err(CodecError::Truncated { bytes: tail.len() }));
-        };
-        self.rest = tail;
-        Some(Ok(op))
-    }
 }
 
 impl<'a> Iterator for OpIter<'a> {
     type Item = Result<Op<'a>, CodecError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let decoded = self.next_encoded()?.and_then(vetting::op::decode);
-        Some(decoded.map(|(op, annotations)| pack_op(op, annotations.tag)))
+        Some(next_encoded(&mut self.rest)?.and_then(decode_released))
     }
+}
+
+/// Removes the first operation from an [`OpList`]'s bytes, and returns it without its length. An
+/// error leaves `list` empty.
+pub(crate) fn next_encoded<'a>(list: &mut &'a [u8]) -> Option<Result<&'a [u8], CodecError>> {
+    if list.is_empty() {
+        return None;
+    }
+    let rest = std::mem::take(list);
+    let Some((head, tail)) = rest.split_first_chunk::<4>() else {
+        return Some(Err(CodecError::Truncated { bytes: rest.len() }));
+    };
+    let len = u32::from_le_bytes(*head) as usize;
+    let Some((op, tail)) = tail.split_at_checked(len) else {
+        return Some(Err(CodecError::Truncated { bytes: tail.len() }));
+    };
+    *list = tail;
+    Some(Ok(op))
 }

@@ -2,12 +2,13 @@
 
 use bytes::Bytes;
 use platbook_protocol::follow::ChangeKind;
-use platbook_protocol::internal::{LateReport, Origin, Rule, dated_ops};
-use platbook_protocol::op::{Body, Op};
+use platbook_protocol::internal::command::{Command, Operation, Submission};
+use platbook_protocol::internal::{LateReport, Origin, Received, Rule};
+use platbook_protocol::op::Body;
 use platbook_protocol::{Seq, ShardId, TimeMs};
 
 use super::{CatchUpPlan, Entries, FollowError, Followed, FollowedBody, retained_changes};
-use crate::command::{self, Command, CommandError};
+use crate::command::CommandError;
 use crate::error::StoreError;
 use crate::log::Record;
 use crate::store::{Change, Effect, EffectsRecord, ShardStore};
@@ -113,35 +114,37 @@ fn join(shard: ShardId, record: &Record, stored: EffectsRecord) -> Result<Vec<Ev
     let index = record.index;
     let unreadable = |source| StoreError::Entry { shard, index, source };
     let mismatch = || FollowError::Mismatch { shard, index };
-    let Command::Ops { ops, stamp } = command::decode(&record.payload).map_err(unreadable)? else {
-        return Err(mismatch());
-    };
-    let (clock, rule) = (stored.clock, Rule::of(&stamp));
-    let mut ops = dated_ops(ops).zip(0u32..);
+    let batch = Command::decode_batch(&record.payload).map_err(CommandError::of);
+    let (header, ops) = batch.map_err(unreadable)?.ok_or_else(mismatch)?;
+    let (clock, rule) = (stored.clock, Rule::of(&header.stamp));
+    let mut ops = ops.zip(0u32..);
     // One operation may have several effects.
     let mut current = None;
     let mut events = Vec::with_capacity(stored.effects.len());
     for effect in stored.effects {
-        let (op, dating) = match current {
-            Some((ordinal, dated)) if ordinal == effect.ordinal() => dated,
+        let op = match current {
+            Some((ordinal, op)) if ordinal == effect.ordinal() => op,
             _ => {
                 let found = ops.find(|(_, ordinal)| *ordinal == effect.ordinal());
-                let (dated, ordinal) = found.ok_or_else(mismatch)?;
-                dated.map_err(|source| unreadable(CommandError::Codec { ordinal, source }))?
+                let (op, ordinal) = found.ok_or_else(mismatch)?;
+                op.map_err(|source| unreadable(CommandError::Codec { ordinal, source }))?
             }
         };
-        current = Some((effect.ordinal(), (op, dating)));
+        current = Some((effect.ordinal(), op));
         events.push(match effect {
             Effect::Change(change) => {
                 let body = body_of(&op, &change).ok_or_else(mismatch)?.map(|body| FollowedBody {
                     summary: record.payload.slice_ref(body.summary),
                     frame: record.payload.slice_ref(body.frame),
                 });
-                let origin = dating.map(|dating| Origin::new(dating.received, rule));
+                let origin = cause_of(&op).map(|received| Origin::new(received, rule));
                 Event::Change(Followed { clock, change, body }, origin)
             }
             Effect::Late { seq, finding, .. } => {
-                let (Op::Admit { id, body, .. } | Op::Deliver { id, body, .. }) = op else {
+                let (Operation::Admit(Submission { id, body, .. })
+                | Operation::Deliver(Submission { id, body, .. })
+                | Operation::Report { id, body, .. }) = op
+                else {
                     return Err(mismatch());
                 };
                 let frame = match finding.needs_body {
@@ -156,23 +159,38 @@ fn join(shard: ShardId, record: &Record, stored: EffectsRecord) -> Result<Vec<Ev
     Ok(events)
 }
 
+/// Returns the message on whose behalf `op` has changed a row, if it names one.
+fn cause_of(op: &Operation<'_>) -> Option<Received> {
+    match op {
+        Operation::Write { cause, .. } | Operation::Erase { cause, .. } => *cause,
+        Operation::Deliver(one) => one.dating.map(|dating| dating.received),
+        _ => None,
+    }
+}
+
 /// Returns the body that `op` wrote for `change`, `Some(None)` for a removal, or `None` if `op`
 /// cannot have caused the change.
-fn body_of<'a>(op: &Op<'a>, change: &Change) -> Option<Option<Body<'a>>> {
+fn body_of<'a>(op: &Operation<'a>, change: &Change) -> Option<Option<Body<'a>>> {
     let is_put = match change.kind {
         ChangeKind::Created | ChangeKind::Updated => true,
         ChangeKind::Deleted | ChangeKind::Moved { .. } => false,
     };
     match *op {
-        Op::Write { id, zip, body, .. } if is_put && id == change.id && zip == change.zip => {
+        Operation::Write { id, zip, body, .. }
+            if is_put && id == change.id && zip == change.zip =>
+        {
             Some(Some(body))
         }
-        Op::Erase { id, zip, .. } if !is_put && id == change.id && zip == change.zip => Some(None),
-        Op::Deliver { id, body, .. } if id == change.id => match (is_put, body) {
-            (true, Some(body)) => Some(Some(body)),
-            (true, None) => None,
-            (false, _) => Some(None),
-        },
+        Operation::Erase { id, zip, .. } if !is_put && id == change.id && zip == change.zip => {
+            Some(None)
+        }
+        Operation::Deliver(Submission { id, body, .. }) if id == change.id => {
+            match (is_put, body) {
+                (true, Some(body)) => Some(Some(body)),
+                (true, None) => None,
+                (false, _) => Some(None),
+            }
+        }
         _ => None,
     }
 }

@@ -1,25 +1,13 @@
 //! Encodes and reads the checkpoints of the system shard.
 
-use bytes::Bytes;
-use platbook_protocol::codec;
-use platbook_protocol::internal::{Checkpoint, CheckpointChange};
+use platbook_protocol::internal::Checkpoint;
 
 use super::key::{self, Key};
 use super::layout::{LayoutError, Reader, Writer};
 use super::shard::{ShardStore, read};
-use crate::command::CHECKPOINT_HEAD;
 use crate::error::StoreError;
 
 const VERSION: u8 = 1;
-
-/// Encodes a change as the payload of a log entry.
-///
-/// Requires format level 7: a replica of an earlier release stops at such an entry.
-pub fn change_checkpoint(change: &CheckpointChange) -> Bytes {
-    let mut out = CHECKPOINT_HEAD.to_vec();
-    codec::encode_into(change, &mut out);
-    Bytes::from(out)
-}
 
 /// Returns the current version of a checkpoint.
 pub fn checkpoint_of(store: &ShardStore, name: &str) -> Result<Option<Checkpoint>, StoreError> {
@@ -46,13 +34,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_checkpoint_and_its_command_have_their_golden_bytes() {
+    fn a_checkpoint_has_its_golden_bytes() {
         let checkpoint = Checkpoint { version: 9, value: b"{}".to_vec() };
         let golden = b"\x01\x09\0\0\0\0\0\0\0{}";
         assert_eq!(encode(&checkpoint), golden);
         assert_eq!(decode(golden).unwrap(), checkpoint);
-        let change =
-            CheckpointChange { name: "c".into(), expected: Some(7), next: Some(checkpoint) };
-        assert_eq!(change_checkpoint(&change), b"\x01\x0b\x01c\x01\x07\x01\x09\x02{}"[..]);
     }
 }

@@ -45,6 +45,7 @@ pub(crate) mod ordering_cache;
 mod phase;
 mod prefetch;
 mod ranges;
+pub(crate) mod reply;
 mod salvage;
 mod scan;
 mod scrub;
@@ -60,6 +61,7 @@ mod value;
 mod working_set;
 
 use bytes::Bytes;
+use platbook_protocol::internal::command::Command;
 use platbook_protocol::op::OpOutcome;
 use platbook_protocol::{Revision, Seq, TimeMs};
 
@@ -83,7 +85,6 @@ pub(crate) use value::effects::{Effect, EffectsRecord};
 pub use value::unconfirmed::Unconfirmed;
 pub use value::{Change, Effects};
 
-use crate::command;
 use crate::system::SystemAnswer;
 
 /// A position in a shard's log.
@@ -107,7 +108,7 @@ pub struct Entry {
 impl Entry {
     /// Whether it splits the shard.
     fn is_split(&self) -> bool {
-        matches!(&self.body, EntryBody::Command(payload) if command::is_split(payload))
+        matches!(&self.body, EntryBody::Command(payload) if Command::is_split(payload))
     }
 }
 
@@ -118,7 +119,7 @@ pub enum EntryBody {
     Blank,
     /// A Raft membership, opaque to the store.
     Membership(Bytes),
-    /// A payload made by [`crate::command`].
+    /// An encoded command.
     Command(Bytes),
 }
 

@@ -8,7 +8,8 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 
-use platbook_protocol::op::Op;
+use platbook_protocol::internal::command::{Command, Operation, Submission};
+use platbook_protocol::level::Level;
 use platbook_protocol::register::Message;
 use platbook_protocol::{Slot, SlotRange};
 use tokio::runtime::Handle;
@@ -17,7 +18,6 @@ use super::db::Db;
 use super::key::Key;
 use super::working_set::{CellId, WorkingSet};
 use super::{Entry, EntryBody};
-use crate::command::{self, Command};
 use crate::error::StoreError;
 
 /// Maximum number of concurrent reads per shard.
@@ -103,24 +103,27 @@ fn payloads(entries: &[Entry]) -> impl Iterator<Item = &[u8]> {
 fn keys_of(entries: &[Entry], reach: Reach, with_suspects: bool) -> Vec<Key<'_>> {
     let mut keys = Vec::new();
     for payload in payloads(entries) {
-        let Ok(Command::Ops { ops, .. }) = command::decode(payload) else { continue };
-        let row = if command::is_level_4(payload) { Key::RowMetadata } else { Key::Row };
-        for op in ops.flatten() {
-            if let Op::Admit { id, .. } | Op::Deliver { id, .. } | Op::Settle { id, .. } = op {
-                keys.push(Key::Register(id));
-            }
-            if let Op::Admit { id, .. } | Op::Deliver { id, .. } = op
-                && with_suspects
-            {
-                keys.push(Key::Suspect(id));
-            }
-            if let Op::Write { id, zip, .. } | Op::Erase { id, zip, .. } = op {
-                keys.push(row(zip, id));
+        let Ok(Some((header, operations))) = Command::decode_batch(payload) else { continue };
+        let row = if header.level >= Level::ROW_METADATA { Key::RowMetadata } else { Key::Row };
+        for op in operations.flatten() {
+            match op {
+                Operation::Admit(Submission { id, .. })
+                | Operation::Deliver(Submission { id, .. }) => {
+                    keys.push(Key::Register(id));
+                    keys.extend(with_suspects.then_some(Key::Suspect(id)));
+                }
+                Operation::Report { id, .. } | Operation::Settle { id, .. } => {
+                    keys.push(Key::Register(id));
+                }
+                Operation::Write { id, zip, .. } | Operation::Erase { id, zip, .. } => {
+                    keys.push(row(zip, id));
+                }
+                _ => {}
             }
             // Without a body, as in a reload, or with the row in another shard, only the register
             // is read.
-            if let Op::Deliver { id, admission, body: Some(_) } = op
-                && let Message::Upsert(upsert) = admission.message
+            if let Operation::Deliver(Submission { id, message, body: Some(_), .. }) = op
+                && let Message::Upsert(upsert) = message
                 && reach.slots.is_some_and(|slots| slots.contains(Slot::of_zip(&upsert.zip)))
             {
                 keys.push(row(upsert.zip, id));

@@ -26,6 +26,7 @@ use super::key::{self, Key};
 use super::layout::LayoutError;
 use super::node::Shared;
 use super::prefetch::{Prefetcher, Reach};
+use super::reply::Reply;
 use super::value::map;
 use super::value::register::RegisterRecord;
 use super::value::row::{RowRecord, TotalsByZip, ZipTotals, decode_migration};
@@ -140,7 +141,7 @@ impl Inner {
     }
 
     /// Applies entries if that is possible without blocking.
-    fn apply_at_once(&self, entries: &[Entry]) -> Result<Vec<Applied>, StoreError> {
+    fn apply_at_once(&self, entries: &[Entry]) -> Result<Vec<Reply>, StoreError> {
         let life = match self.writing.try_lock() {
             Ok(life) => life,
             Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
@@ -204,7 +205,7 @@ impl Inner {
         entries: &[Entry],
         may_wait: MayWait,
         prefetched: WorkingSet<'_>,
-    ) -> Result<Vec<Applied>, StoreError> {
+    ) -> Result<Vec<Reply>, StoreError> {
         let VisibleState { state: before, ledger, .. } = self.shown();
         let mut known = self.totals.lock().unwrap_or_else(PoisonError::into_inner);
         let stored = (&*known, &*ledger);
@@ -214,7 +215,7 @@ impl Inner {
         let applied = entries
             .iter()
             .map(|entry| applying.entry(entry))
-            .collect::<Result<Vec<Applied>, StoreError>>()
+            .collect::<Result<Vec<Reply>, StoreError>>()
             .inspect_err(|error| {
                 if let StoreError::Corrupt { source: LayoutError::Contradiction { what }, .. } =
                     error
@@ -317,6 +318,12 @@ impl ShardStore {
     ///
     /// A batch that fails to apply has no visible effect. After any error, the shard must stop.
     pub fn apply(&self, entries: Vec<Entry>) -> Result<Vec<Applied>, StoreError> {
+        Ok(self.execute(&entries)?.into_iter().map(Reply::into_released).collect())
+    }
+
+    /// Like [`ShardStore::apply`], with results that distinguish every outcome.
+    #[doc(hidden)]
+    pub fn execute(&self, entries: &[Entry]) -> Result<Vec<Reply>, StoreError> {
         self.inner.write_alone(|| {
             let mut applied = Vec::with_capacity(entries.len());
             // A split changes the slots, so the entries after it need a new batch.
@@ -345,6 +352,12 @@ impl ShardStore {
     /// Applies entries without blocking, or fails with [`StoreError::WouldBlock`] and has no
     /// effect.
     pub fn apply_at_once(&self, entries: &[Entry]) -> Result<Vec<Applied>, StoreError> {
+        Ok(self.execute_at_once(entries)?.into_iter().map(Reply::into_released).collect())
+    }
+
+    /// Like [`ShardStore::apply_at_once`], with results that distinguish every outcome.
+    #[doc(hidden)]
+    pub fn execute_at_once(&self, entries: &[Entry]) -> Result<Vec<Reply>, StoreError> {
         self.inner.apply_at_once(entries)
     }
 
@@ -413,7 +426,7 @@ impl ShardStore {
         read(self.inner.db(), &Key::Setting(self.inner.shard, name), map::decode_opaque)
     }
 
-    /// Returns whether [`MIGRATE_ROWS`](crate::command::MIGRATE_ROWS) has visited every row.
+    /// Returns whether the migration to metadata keys has visited every row.
     pub fn is_migrated(&self) -> Result<bool, StoreError> {
         let next = read(self.inner.db(), &Key::Migration(self.inner.shard), decode_migration)?;
         Ok(next.is_some_and(|next| next.is_empty()))

@@ -16,6 +16,7 @@
 use std::sync::PoisonError;
 
 use bytes::Bytes;
+use platbook_protocol::internal::command::{Command, Split};
 use platbook_protocol::lineage::at_birth;
 use platbook_protocol::{ReplicaId, Seq, ShardId, Slot, SlotRange, TimeMs};
 
@@ -25,12 +26,12 @@ use super::contents::ledger::Ledger;
 use super::db::{Access, Batch, MayWait};
 use super::key::{self, Due, DueKind, Key, SlotList};
 use super::layout::LayoutError;
+use super::reply::Reply;
 use super::shard::Inner;
 use super::value::row::TotalsByZip;
 use super::value::state::{Membership, SplitState, State, encode_replica};
 use super::value::{group, journal};
-use super::{Applied, Entry, EntryBody, Position};
-use crate::command::{self, Command, SplitShard};
+use super::{Entry, EntryBody, Position};
 use crate::error::StoreError;
 
 /// The initial position of a child shard. No log entry exists at this position.
@@ -39,7 +40,7 @@ const BIRTH: Position = Position { term: 0, index: 0 };
 impl Inner {
     /// Applies and flushes a split, after which the child may vote and write. A duplicate split has
     /// no effect.
-    pub(super) fn split(&self, entry: &Entry) -> Result<Applied, StoreError> {
+    pub(super) fn split(&self, entry: &Entry) -> Result<Reply, StoreError> {
         let (before, known) = (self.shown_state(), TotalsByZip::new());
         let ledger = self.ledger();
         let stored = (&known, &*ledger);
@@ -50,7 +51,7 @@ impl Inner {
         let Some((command, slots)) = self.due_split(entry) else {
             self.db().write(outcome.batch)?;
             self.show(outcome.state, outcome.ledger);
-            return Ok(Applied::Split(false));
+            return Ok(Reply::Split(false));
         };
         let (mut batch, mut state) = (outcome.batch, outcome.state);
         let born = state.seq;
@@ -94,13 +95,13 @@ impl Inner {
         self.counter.reset();
         self.show(state, lower);
         self.shared.splits.send_modify(|count| *count += 1);
-        Ok(Applied::Split(true))
+        Ok(Reply::Split(true))
     }
 
     /// Returns the command and the current slots, or `None` if the split no longer applies.
-    fn due_split(&self, entry: &Entry) -> Option<(SplitShard, SlotRange)> {
+    fn due_split(&self, entry: &Entry) -> Option<(Split, SlotRange)> {
         let EntryBody::Command(payload) = &entry.body else { return None };
-        let Ok(Command::Split(command)) = command::decode(payload) else { return None };
+        let Ok(Command::Split(command)) = Command::decode(payload) else { return None };
         let slots = self.slots()?;
         let is_due = command.slots.first > slots.first
             && command.slots.first <= command.slots.last
@@ -109,7 +110,7 @@ impl Inner {
     }
 
     /// Writes the child's membership and replica ID.
-    fn found(&self, command: &SplitShard, batch: &mut Batch) {
+    fn found(&self, command: &Split, batch: &mut Batch) {
         let bytes = Bytes::copy_from_slice(&command.membership);
         let membership = Membership { position: Some(BIRTH), bytes };
         batch.put(&Key::Membership(command.child).encode(), &membership.encode());
@@ -122,7 +123,7 @@ impl Inner {
     /// Writes and returns the ledgers of the parent and the child, and moves the child's witnesses.
     fn divide_ledger(
         &self,
-        command: &SplitShard,
+        command: &Split,
         kept: SlotRange,
         batch: &mut Batch,
     ) -> Result<(Ledger, Ledger), StoreError> {
@@ -149,7 +150,7 @@ impl Inner {
         Ok((lower, upper))
     }
 
-    fn move_time_index(&self, command: &SplitShard, batch: &mut Batch) -> Result<(), StoreError> {
+    fn move_time_index(&self, command: &Split, batch: &mut Batch) -> Result<(), StoreError> {
         for kind in [DueKind::Marker, DueKind::Dead, DueKind::Unsettled] {
             let range = key::due_range(self.shard, kind, TimeMs(u64::MAX));
             let mut cursor = self.db().cursor(&range.lower, &range.upper, Access::Bulk)?;

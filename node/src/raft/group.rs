@@ -10,9 +10,10 @@ use openraft::errors::{ClientWriteError, Fatal, LinearizableReadError, RaftError
 use openraft::raft::ClientWriteResult;
 use openraft::{Raft, RaftMetrics, ReadPolicy, ServerState, SnapshotPolicy};
 use platbook_engine::error::StoreError;
+use platbook_engine::internal::Reply;
 use platbook_engine::internal::doubt_of;
 use platbook_engine::log::GroupLog;
-use platbook_engine::store::{Applied, Installer, ShardStore};
+use platbook_engine::store::{Installer, ShardStore};
 use platbook_protocol::planted::Bug;
 use platbook_protocol::rpc::{Consistency, RpcError};
 use platbook_protocol::{NodeId, ReplicaId, ShardId};
@@ -488,7 +489,7 @@ impl Pending {
     }
 
     /// Waits until the command is applied, and records the log sync as a child of `span`.
-    pub(crate) async fn outcome(self, span: Option<Span>) -> Result<Applied, RpcError> {
+    pub(crate) async fn outcome(self, span: Option<Span>) -> Result<Reply, RpcError> {
         let Pending { group, response: reply } = self;
         tokio::select! {
             reply = reply => match reply {

@@ -10,8 +10,9 @@ use futures_util::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
 use platbook_engine::error::StoreError;
+use platbook_engine::internal::Reply;
 use platbook_engine::log::GroupLog;
-use platbook_engine::store::{self, Applied, EntryBody, Installer, Position, ShardStore};
+use platbook_engine::store::{self, EntryBody, Installer, Position, ShardStore};
 use platbook_protocol::planted::Bug;
 use platbook_server::blocking::blocking;
 use platbook_server::internal::catch_panic;
@@ -90,15 +91,15 @@ impl Machine {
 
     /// Applies a small batch inline if it does not block, which is cheaper than switching threads.
     /// Other batches run on the blocking pool.
-    async fn apply_batch(&self, entries: Vec<store::Entry>) -> Result<Vec<Applied>, io::Error> {
+    async fn apply_batch(&self, entries: Vec<store::Entry>) -> Result<Vec<Reply>, io::Error> {
         if entries.iter().map(command_bytes).sum::<usize>() <= AT_ONCE_BYTES_MAX {
-            match catch_panic(|| self.shard.apply_at_once(&entries)).ok_or_else(panicked)? {
+            match catch_panic(|| self.shard.execute_at_once(&entries)).ok_or_else(panicked)? {
                 Err(StoreError::WouldBlock) => {}
                 done => return done.map_err(io::Error::other),
             }
         }
         let shard = self.shard.clone();
-        let done = blocking(move || catch_panic(|| shard.apply(entries))).await;
+        let done = blocking(move || catch_panic(|| shard.execute(&entries))).await;
         done.map_err(io::Error::other)?.ok_or_else(panicked)?.map_err(io::Error::other)
     }
 

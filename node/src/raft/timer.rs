@@ -24,9 +24,6 @@ use crate::peer::Peers;
 use crate::peer::link::Link;
 use crate::peer::message::Kind;
 
-/// Earlier releases close a link that carries beats.
-const BEATS_LEVEL: Level = Level(7);
-
 /// A beat and the state that its answer updates. The replica may stop in the meantime.
 struct PendingBeat {
     beat: Beat,
@@ -50,7 +47,7 @@ pub(crate) async fn run(groups: RaftGroups, peers: Peers, timing: Timing) {
         let mut round = (now >= round_at).then(|| {
             round_at = now + interval;
             let level = peers.cluster_view().map().map(|map| map.level);
-            Round { allows_beats: level >= Some(BEATS_LEVEL), beats: BTreeMap::new() }
+            Round { allows_beats: level >= Some(Level::BEATS), beats: BTreeMap::new() }
         });
         let mut wake_at = round_at;
         groups.for_each(|group| {

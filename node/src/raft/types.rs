@@ -6,7 +6,7 @@ use std::fmt;
 use bytes::Bytes;
 use openraft::impls::leader_id_std;
 use openraft::vote::RaftLeaderId;
-use platbook_engine::store::Applied;
+use platbook_engine::internal::Reply;
 use platbook_protocol::{NodeId, ReplicaId};
 
 openraft::declare_raft_types!(
@@ -48,7 +48,7 @@ impl fmt::Display for Command {
 
 /// The result of applying one entry.
 #[derive(Debug)]
-pub(crate) struct RaftResponse(pub(crate) Applied);
+pub(crate) struct RaftResponse(pub(crate) Reply);
 
 impl fmt::Display for RaftResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

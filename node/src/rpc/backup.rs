@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use platbook_engine::system::SystemCommand;
 use platbook_protocol::backup::{OrderingPage, ReadOrderingPage, RestorePoint};
+use platbook_protocol::internal::command::SystemOperation;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::rpc::{Consistency, RpcError};
 use platbook_protocol::{ShardId, codec};
@@ -36,8 +36,8 @@ pub(super) async fn restore_point(
     if let Some(token) = request.put {
         platbook_protocol::token::Token::decode(&token)
             .map_err(|error| RpcError::BadRequest { reason: error.to_string() })?;
-        let command = SystemCommand::PutSetting { key: RESTORED.into(), value: token.into() };
-        shard.propose_system(&command, PUT_TIMEOUT).await?;
+        let command = SystemOperation::PutSetting { key: RESTORED.into(), value: token.into() };
+        shard.propose_system(command, PUT_TIMEOUT).await?;
     }
     shard.barrier(Consistency::Linearizable, deadline(request.deadline_ms)).await?;
     let stored = read(&shard, |shard| Ok((shard.store().map()?, shard.store().setting(RESTORED)?)));

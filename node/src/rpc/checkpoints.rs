@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use platbook_engine::internal::{change_checkpoint, checkpoint_names, checkpoint_of};
+use platbook_engine::internal::{checkpoint_names, checkpoint_of};
 use platbook_protocol::group::is_name;
+use platbook_protocol::internal::command::SystemOperation;
 use platbook_protocol::internal::{
-    CHECKPOINT_BYTES_MAX, CHECKPOINT_LEVEL, ChangeCheckpoint, Checkpoint, ListCheckpoints,
-    ReadCheckpoint,
+    CHECKPOINT_BYTES_MAX, ChangeCheckpoint, Checkpoint, ListCheckpoints, ReadCheckpoint,
 };
+use platbook_protocol::level::Level;
 use platbook_protocol::rpc::{Consistency, RpcError};
 use platbook_protocol::{ShardId, codec};
 
@@ -24,19 +25,20 @@ pub(super) async fn change(node: &Node, body: Bytes) -> Result<Option<u64>, RpcE
         return Err(RpcError::BadRequest { reason: "invalid checkpoint name or size".into() });
     }
     let shard = shard_of(node, ShardId::SYSTEM)?;
-    if node.cluster_view().map().is_none_or(|map| map.level < CHECKPOINT_LEVEL) {
+    if node.cluster_view().map().is_none_or(|map| map.level < Level::CHECKPOINTS) {
         // The router may have learned the new level before this node.
         shard.barrier(Consistency::Linearizable, deadline(deadline_ms)).await?;
         let map = read(&shard, |shard| shard.store().map()).await?;
-        if map.is_none_or(|map| map.level < CHECKPOINT_LEVEL) {
-            let reason = format!("checkpoints require format level {CHECKPOINT_LEVEL}");
+        if map.is_none_or(|map| map.level < Level::CHECKPOINTS) {
+            let reason = format!("checkpoints require format level {}", Level::CHECKPOINTS);
             return Err(RpcError::BadRequest { reason });
         }
     }
     let timeout = Duration::from_millis(u64::from(deadline_ms));
-    shard.propose_system_payload(change_checkpoint(&change), timeout).await?;
+    let name = change.name.clone();
+    shard.propose_system(SystemOperation::ChangeCheckpoint(change), timeout).await?;
     // The entry has been applied, so a failure from here on must not claim that it had no effect.
-    match read(&shard, move |shard| checkpoint_of(shard.store(), &change.name)).await {
+    match read(&shard, move |shard| checkpoint_of(shard.store(), &name)).await {
         Ok(current) => Ok(current.map(|current| current.version)),
         Err(error) => Err(RpcError::Unknown { shard: ShardId::SYSTEM, reason: error.to_string() }),
     }

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use platbook_engine::follow::Backlog;
-use platbook_engine::system::{GroupCommand, SystemAnswer, SystemCommand};
+use platbook_engine::system::SystemAnswer;
 use platbook_protocol::group::calls::{
     ChangeAt, ChangeGroup, GroupProgress, Offsets, ReadGroups, ReadOffsets, RequestGroup,
 };
 use platbook_protocol::group::owner::{GroupAction, GroupRequest, is_identity};
 use platbook_protocol::group::roster::{CHANGE_BYTES_MAX, SESSION_MS_MAX, SESSION_MS_MIN};
 use platbook_protocol::group::{ConsumerGroup, GroupChange, GroupOutcome, is_name};
+use platbook_protocol::internal::command::SystemOperation;
 use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::rpc::{Consistency, RpcError};
@@ -32,9 +33,9 @@ pub(super) async fn change_group(node: &Arc<Node>, body: Bytes) -> Result<GroupO
     check(&name, &change)?;
     let shard = shard_of(node, ShardId::SYSTEM)?;
     let command =
-        SystemCommand::ChangeGroup { name: name.clone(), now: shard.time().await?, change };
+        SystemOperation::ChangeGroup { name: name.clone(), now: shard.time().await?, change };
     let timeout = Duration::from_millis(u64::from(deadline_ms));
-    let outcome = outcome(shard.propose_system(&command, timeout).await?)?;
+    let outcome = outcome(shard.propose_system(command, timeout).await?)?;
     Ok(sessions::end_future(&shard, &name, outcome).await)
 }
 
@@ -52,9 +53,10 @@ pub(super) async fn request(node: &Arc<Node>, body: Bytes) -> Result<GroupOutcom
             return Err(RpcError::BadRequest { reason });
         }
     }
-    let payload = GroupCommand { name: name.clone(), now: shard.time().await?, request }.payload();
+    let command =
+        SystemOperation::RequestGroup { name: name.clone(), now: shard.time().await?, request };
     let timeout = Duration::from_millis(u64::from(deadline_ms));
-    let outcome = outcome(shard.propose_system_payload(payload, timeout).await?)?;
+    let outcome = outcome(shard.propose_system(command, timeout).await?)?;
     Ok(sessions::end_future(&shard, &name, outcome).await)
 }
 

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use platbook_engine::system::{SystemAnswer, SystemCommand};
+use platbook_engine::system::SystemAnswer;
 use platbook_protocol::codec;
+use platbook_protocol::internal::command::SystemOperation;
 use platbook_protocol::level::{GetLevels, Levels, PrepareLevel, RaiseLevel};
 use platbook_protocol::map::{GetResources, Resources, ShardMap};
 use platbook_protocol::rpc::{
@@ -78,8 +79,8 @@ pub(super) async fn put_dictionary(node: &Arc<Node>, body: Bytes) -> Result<u32,
         // Another caller has stored a dictionary in the meantime, so use that one.
         return Ok(latest_dictionary(node));
     }
-    let command = SystemCommand::PutDictionary { bytes: request.bytes };
-    match shard.propose_system(&command, SYSTEM_TIMEOUT).await? {
+    let command = SystemOperation::PutDictionary { bytes: request.bytes };
+    match shard.propose_system(command, SYSTEM_TIMEOUT).await? {
         SystemAnswer::Dictionary(id) => Ok(id),
         SystemAnswer::Map(_)
         | SystemAnswer::MapRefused(_)
@@ -129,8 +130,8 @@ async fn edit_map(
 async fn swap_map(node: &Node, request: PutMap) -> Result<MapPut, RpcError> {
     let shard = shard_of(node, ShardId::SYSTEM)?;
     let PutMap { expected_epoch, map } = request;
-    let command = SystemCommand::PutMap { expected_epoch, map };
-    match shard.propose_system(&command, SYSTEM_TIMEOUT).await? {
+    let command = SystemOperation::PutMap { expected_epoch, map };
+    match shard.propose_system(command, SYSTEM_TIMEOUT).await? {
         SystemAnswer::Map(map) => Ok(MapPut { accepted: true, map: Some(map) }),
         SystemAnswer::MapRefused(map) => Ok(MapPut { accepted: false, map }),
         SystemAnswer::Dictionary(_)

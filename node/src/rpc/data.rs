@@ -7,14 +7,13 @@ use platbook_engine::error::StoreError;
 use platbook_engine::internal::suspects;
 use platbook_engine::store::{Lookup, MayWait};
 use platbook_protocol::codec::{self, ExpectedSlots};
-use platbook_protocol::internal::{
-    ERAS_LEVEL, LATE_LEVEL, ListPage, ProposeNamed, ZipEras, has_conditional_ops, has_dated_ops,
-};
-use platbook_protocol::op::{BATCH_OPS_MAX, Op, OpIter, PROPOSAL_BYTES_MAX};
+use platbook_protocol::internal::command::{Operation, Operations, Response, level_of_operations};
+use platbook_protocol::internal::{ListPage, ProposeNamed, ZipEras};
+use platbook_protocol::op::{BATCH_OPS_MAX, PROPOSAL_BYTES_MAX};
 use platbook_protocol::register::Register;
 use platbook_protocol::rpc::{
-    List, ListKind, Propose, Proposed, ReadRegisters, ReadRows, ReadZipState, RegisterView,
-    RowView, RpcError, ZipState,
+    List, ListKind, Propose, ReadRegisters, ReadRows, ReadZipState, RegisterView, RowView,
+    RpcError, ZipState,
 };
 use platbook_protocol::{ShardId, Slot, Zip};
 use platbook_server::blocking::blocking;
@@ -128,7 +127,7 @@ pub(super) async fn propose(
     node: &Node,
     dictionaries: &Dictionaries,
     body: Bytes,
-) -> Result<Proposed, RpcError> {
+) -> Result<Response, RpcError> {
     let request: Propose<'_> = codec::decode_versioned_borrowed(&body).map_err(bad_request)?;
     let shard = check_proposal(node, &request)?;
     if let Some(id) = dictionaries.missing(node, request.ops, &[]).await {
@@ -146,7 +145,7 @@ pub(super) async fn named(
     node: &Node,
     dictionaries: &Dictionaries,
     body: Bytes,
-) -> Result<Option<Proposed>, RpcError> {
+) -> Result<Option<Response>, RpcError> {
     let named: ProposeNamed<'_> = codec::decode_versioned_borrowed(&body).map_err(bad_request)?;
     let shard = check_proposal(node, &named.propose)?;
     if dictionaries.missing(node, named.propose.ops, &named.dictionaries).await.is_some() {
@@ -155,10 +154,10 @@ pub(super) async fn named(
     submit(&shard, &named.propose, &body).await.map(Some)
 }
 
-async fn submit(shard: &Shard, request: &Propose<'_>, body: &Bytes) -> Result<Proposed, RpcError> {
+async fn submit(shard: &Shard, request: &Propose<'_>, body: &Bytes) -> Result<Response, RpcError> {
     let ops = body.slice_ref(request.ops);
     let proposed = shard.propose(ops, request.count as usize, deadline(request.deadline_ms));
-    Ok(Proposed { outcomes: proposed.await? })
+    Ok(Response::new(proposed.await?))
 }
 
 /// Validates a proposal, and returns its shard.
@@ -193,11 +192,7 @@ fn check_proposal(node: &Node, request: &Propose<'_>) -> Result<Shard, RpcError>
         });
     }
     let known = node.cluster_view().map().map(|map| map.level);
-    let lacks = |level, uses: fn(&[u8]) -> bool| {
-        (known < Some(level) && uses(request.ops)).then_some(level)
-    };
-    if let Some(level) = lacks(ERAS_LEVEL, has_conditional_ops).or(lacks(LATE_LEVEL, has_dated_ops))
-    {
+    if let Some(level) = level_of_operations(request.ops).filter(|level| known < Some(*level)) {
         let reason = format!("this node has not learned of format level {level} yet");
         return Err(RpcError::Unavailable { shard: request.shard, reason });
     }
@@ -207,8 +202,13 @@ fn check_proposal(node: &Node, request: &Propose<'_>) -> Result<Shard, RpcError>
 /// Returns whether the operations only update consumer group offsets. These use negligible space
 /// and allow the log on a full disk to be purged.
 fn frees_log(ops: &[u8]) -> bool {
-    OpIter::new(ops).all(|op| {
-        matches!(op, Ok(Op::Claim { .. } | Op::Acknowledge { .. } | Op::ForgetOffset { .. }))
+    Operations::proposed(ops).all(|op| {
+        matches!(
+            op,
+            Ok(Operation::Claim { .. }
+                | Operation::Acknowledge { .. }
+                | Operation::ForgetOffset { .. })
+        )
     })
 }
 

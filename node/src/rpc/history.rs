@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use platbook_engine::internal::{AppliedCommands, applied_commands, eras_of, rewind};
+use platbook_engine::internal::{AppliedCommands, applied_commands, eras_of};
 use platbook_engine::system::SystemAnswer;
+use platbook_protocol::internal::command::SystemOperation;
 use platbook_protocol::internal::{
-    AppliedHistory, CheckHistory, CheckSystemHistory, DeclareRewind, ERAS_LEVEL, Eras,
-    GetAppliedHistory, HistoryEnd, Point, ZipEras,
+    AppliedHistory, CheckHistory, CheckSystemHistory, DeclareRewind, Eras, GetAppliedHistory,
+    HistoryEnd, Point, ZipEras,
 };
+use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::rpc::{Consistency, RpcError, ZipState};
 use platbook_protocol::{ShardId, codec, slot};
@@ -102,12 +104,12 @@ pub(super) async fn check_system(node: &Node, body: Bytes) -> Result<bool, RpcEr
 pub(super) async fn declare(node: &Node, body: Bytes) -> Result<ShardMap, RpcError> {
     let declared: DeclareRewind = codec::decode(&body).map_err(bad_request)?;
     let shard = shard_of(node, ShardId::SYSTEM)?;
-    if node.cluster_view().map().is_none_or(|map| map.level < ERAS_LEVEL) {
-        let reason = format!("declaring a rewind requires format level {ERAS_LEVEL}");
+    if node.cluster_view().map().is_none_or(|map| map.level < Level::ERAS) {
+        let reason = format!("declaring a rewind requires format level {}", Level::ERAS);
         return Err(RpcError::BadRequest { reason });
     }
     let SystemAnswer::Map(map) =
-        shard.propose_system_payload(rewind(declared), DECLARE_TIMEOUT).await?
+        shard.propose_system(SystemOperation::DeclareRewind(declared), DECLARE_TIMEOUT).await?
     else {
         return Err(unavailable(&shard, "no map is stored yet"));
     };

@@ -1,7 +1,7 @@
 //! Reads and records the cluster's [ordering mode](platbook_protocol::ordering).
 
 use bytes::Bytes;
-use platbook_engine::system::SystemCommand;
+use platbook_protocol::internal::command::SystemOperation;
 use platbook_protocol::level::Level;
 use platbook_protocol::ordering::{CLOCKED, ResolveOrdering, SEQUENCED, SETTING};
 use platbook_protocol::rpc::{Consistency, RpcError};
@@ -28,8 +28,8 @@ pub(super) async fn resolve(node: &Node, body: Bytes) -> Result<Option<String>, 
     match request.proposed.as_deref() {
         None => shard.barrier(Consistency::Linearizable, deadline).await?,
         Some(mode @ (CLOCKED | SEQUENCED)) => {
-            let command = SystemCommand::PutSetting { key: SETTING.into(), value: mode.into() };
-            shard.propose_system(&command, deadline.duration_since(Instant::now())).await?;
+            let command = SystemOperation::PutSetting { key: SETTING.into(), value: mode.into() };
+            shard.propose_system(command, deadline.duration_since(Instant::now())).await?;
         }
         Some(_) => return Err(RpcError::BadRequest { reason: "unknown ordering mode".into() }),
     }

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use platbook_protocol::internal::{FENCES_LEVEL, LOWERED_TIMES};
+use platbook_protocol::internal::command::Response;
 use platbook_protocol::level::Level;
 use platbook_protocol::repair::{ProposeRepairs, REPAIRS_MAX, Repair};
-use platbook_protocol::rpc::{Proposed, RpcError};
+use platbook_protocol::rpc::RpcError;
 use platbook_protocol::time::{ReadTime, TimeAnswer};
 use platbook_protocol::{ShardId, codec};
 
@@ -29,24 +29,19 @@ pub(super) fn time(node: &Node, caller: Caller, body: Bytes) -> Result<TimeAnswe
     Ok(TimeAnswer { now, wrong_routers: node.clocks().on_report(router), wrong_horizons })
 }
 
-pub(super) async fn repair(node: &Arc<Node>, body: Bytes) -> Result<Proposed, RpcError> {
+pub(super) async fn repair(node: &Arc<Node>, body: Bytes) -> Result<Response, RpcError> {
     let ProposeRepairs { shard, deadline_ms, repairs } =
         codec::decode(&body).map_err(bad_request)?;
     if repairs.len() > REPAIRS_MAX || shard == ShardId::SYSTEM {
         let reason = format!("repairs need a data shard and at most {REPAIRS_MAX} commands");
         return Err(RpcError::BadRequest { reason });
     }
-    let level_of = |repair: &Repair| match repair {
-        Repair::FenceListing { .. } => FENCES_LEVEL,
-        Repair::LowerTimes { .. } => LOWERED_TIMES,
-        _ => Level::REPAIRS,
-    };
-    let level = repairs.iter().map(level_of).max().unwrap_or(Level::REPAIRS);
+    let level = repairs.iter().map(Repair::level).max().unwrap_or(Level::REPAIRS);
     // The caller may have learned of the upgrade before this node.
     if node.cluster_view().map().is_none_or(|map| map.level < level) {
         let reason = format!("repairs require format level {level}");
         return Err(RpcError::Unavailable { shard, reason });
     }
-    let outcomes = shard_of(node, shard)?.repair(&repairs, deadline(deadline_ms)).await?;
-    Ok(Proposed { outcomes })
+    let outcomes = shard_of(node, shard)?.repair(repairs, deadline(deadline_ms)).await?;
+    Ok(Response::new(outcomes))
 }

@@ -5,12 +5,13 @@
 
 use std::time::Duration;
 
-use platbook_engine::system::{GroupCommand, SystemAnswer, SystemCommand};
+use platbook_engine::system::SystemAnswer;
 use platbook_protocol::TimeMs;
 use platbook_protocol::group::owner::{GroupAction, GroupRequest, Rank, Requester};
 use platbook_protocol::group::roster::SESSION_MS_MAX;
 use platbook_protocol::group::{ConsumerGroup, GroupChange, GroupOutcome};
 use platbook_protocol::internal::CORRECTION_MS;
+use platbook_protocol::internal::command::SystemOperation;
 use platbook_protocol::rpc::RpcError;
 use tracing::{debug, info};
 
@@ -58,10 +59,10 @@ async fn remove(
     let change = GroupChange::Leave { member: member.to_string() };
     // Only an owner proves that the format level permits a command with a requester.
     if group.owner().is_none() {
-        let command = SystemCommand::ChangeGroup { name, now, change };
-        return shard.propose_system(&command, TIMEOUT).await;
+        let command = SystemOperation::ChangeGroup { name, now, change };
+        return shard.propose_system(command, TIMEOUT).await;
     }
     let requester = Requester { identity: None, rank: Rank::Operator, wants_ownership: false };
     let request = GroupRequest { requester, action: GroupAction::Change(change) };
-    shard.propose_system_payload(GroupCommand { name, now, request }.payload(), TIMEOUT).await
+    shard.propose_system(SystemOperation::RequestGroup { name, now, request }, TIMEOUT).await
 }

@@ -8,12 +8,13 @@ use std::time::Duration;
 use bincode::{Decode, Encode};
 use platbook_protocol::group::ConsumerGroup;
 use platbook_protocol::group::calls::ReadGroups;
+use platbook_protocol::internal::command::{Outcome, Response};
 use platbook_protocol::level::Level;
-use platbook_protocol::op::{OpList, OpOutcome};
+use platbook_protocol::op::OpList;
 use platbook_protocol::ordering::{CLOCKED, ResolveOrdering};
 use platbook_protocol::repair::{ProposeRepairs, Repair};
 use platbook_protocol::row::Row;
-use platbook_protocol::rpc::{Consistency, Propose, Proposed, ReadRows, RowView, RpcError};
+use platbook_protocol::rpc::{Consistency, Propose, ReadRows, RowView, RpcError};
 use platbook_protocol::{NodeId, ShardId, Slot, Zip};
 
 use super::Turns;
@@ -57,11 +58,11 @@ impl ShardClient {
         &self,
         shard: ShardId,
         ops: &OpList,
-    ) -> Result<Vec<OpOutcome>, RpcError> {
+    ) -> Result<Vec<Outcome>, RpcError> {
         let deadline_ms = TIMEOUT.as_millis() as u32;
         let request = Propose { shard, deadline_ms, count: ops.count() as u32, ops: ops.bytes() };
-        let response: Proposed = self.ask(shard, "/rpc/propose", &request).await?;
-        Ok(response.outcomes)
+        let response: Response = self.ask(shard, "/rpc/propose", &request).await?;
+        Ok(response.into_outcomes([ops.bytes()]))
     }
 
     /// Proposes repair commands and returns their outcomes in order.
@@ -69,10 +70,10 @@ impl ShardClient {
         &self,
         shard: ShardId,
         repairs: Vec<Repair>,
-    ) -> Result<Vec<OpOutcome>, RpcError> {
+    ) -> Result<Vec<Outcome>, RpcError> {
         let request = ProposeRepairs { shard, deadline_ms: TIMEOUT.as_millis() as u32, repairs };
-        let response: Proposed = self.ask(shard, "/rpc/repair", &request).await?;
-        Ok(response.outcomes)
+        let response: Response = self.ask(shard, "/rpc/repair", &request).await?;
+        Ok(response.into_outcomes([]))
     }
 
     /// Reads rows linearizably, without their bodies.

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use platbook_engine::follow::Backlog;
 use platbook_protocol::group::Offset;
-use platbook_protocol::op::Op;
+use platbook_protocol::internal::command::Operation;
 use platbook_protocol::rpc::RpcError;
 use platbook_server::blocking::blocking;
 use tracing::{info, warn};
@@ -129,7 +129,7 @@ async fn forget_deleted(
     };
     for (name, offset, _) in found.iter().filter(|(name, ..)| !reads(name)) {
         let generation = offset.generation;
-        propose_one(shard, &Op::ForgetOffset { group: name, generation }).await?;
+        propose_one(shard, Operation::ForgetOffset { group: name, generation }).await?;
         info!(shard = %shard.id(), group = %name, "removed the offset of a deleted group");
     }
     Ok(())

@@ -24,11 +24,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use platbook_engine::command;
-use platbook_engine::internal::Events;
-use platbook_engine::store::{Applied, ShardStore};
-use platbook_engine::system::{SystemAnswer, SystemCommand};
-use platbook_protocol::op::{OpOutcome, Stamp};
+use platbook_engine::internal::{Events, Reply};
+use platbook_engine::store::ShardStore;
+use platbook_engine::system::SystemAnswer;
+use platbook_protocol::internal::command::{Command, Outcome, SystemOperation};
+use platbook_protocol::op::Stamp;
 use platbook_protocol::register::Recreate;
 use platbook_protocol::repair::Repair;
 use platbook_protocol::rpc::{Consistency, RpcError};
@@ -198,7 +198,7 @@ impl Shard {
         ops: Bytes,
         count: usize,
         deadline: Instant,
-    ) -> Result<Vec<OpOutcome>, RpcError> {
+    ) -> Result<Vec<Outcome>, RpcError> {
         let (response, responded) = oneshot::channel();
         let queued = proposer::Queued::now();
         let proposal = proposer::Proposal { ops, count, deadline, response, queued };
@@ -219,36 +219,27 @@ impl Shard {
     /// Proposes repair commands and waits until they are applied.
     pub(crate) async fn repair(
         &self,
-        repairs: &[Repair],
+        repairs: Vec<Repair>,
         deadline: Instant,
-    ) -> Result<Vec<OpOutcome>, RpcError> {
-        let payload = command::repairs(self.rules.stamp(self.time().await?), repairs);
+    ) -> Result<Vec<Outcome>, RpcError> {
+        let payload = Command::Repairs(self.rules.stamp(self.time().await?), repairs).encode();
         let applied = proposer::outcomes_of(self.group.propose(payload).await?, None);
         let reason = "not applied within the deadline".into();
         let unknown = Err(RpcError::Unknown { shard: self.id(), reason });
         tokio::time::timeout_at(deadline, applied).await.unwrap_or(unknown)
     }
 
-    /// Proposes one command of the system shard.
+    /// Proposes one operation of the system shard.
     pub(crate) async fn propose_system(
         &self,
-        command: &SystemCommand,
-        timeout: Duration,
-    ) -> Result<SystemAnswer, RpcError> {
-        self.propose_system_payload(command::system(command), timeout).await
-    }
-
-    /// Like [`Shard::propose_system`], for a command that is already encoded.
-    pub(crate) async fn propose_system_payload(
-        &self,
-        payload: Bytes,
+        operation: SystemOperation,
         timeout: Duration,
     ) -> Result<SystemAnswer, RpcError> {
         let unknown = |reason: &str| RpcError::Unknown { shard: self.id(), reason: reason.into() };
-        let pending = self.group.propose(payload).await?;
+        let pending = self.group.propose(Command::System(operation).encode()).await?;
         match tokio::time::timeout(timeout, pending.outcome(None)).await {
-            Ok(Ok(Applied::System(response))) => Ok(*response),
-            Ok(Ok(Applied::Blank | Applied::Ops(_) | Applied::Split(_))) => {
+            Ok(Ok(Reply::System(response))) => Ok(*response),
+            Ok(Ok(Reply::Blank | Reply::Outcomes(_) | Reply::Split(_))) => {
                 Err(unknown("unexpected response type"))
             }
             Ok(Err(refusal)) => Err(refusal),

@@ -6,12 +6,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use platbook_engine::command;
-use platbook_engine::internal::{CONTENTS_LEVEL, ops_counted, ops_in_era, ops_ordered};
-use platbook_engine::store::Applied;
-use platbook_protocol::internal::{ERAS_LEVEL, Era, PROVIDER_ORDER_LEVEL};
+use platbook_engine::internal::Reply;
+use platbook_protocol::internal::Era;
+use platbook_protocol::internal::command::{Header, Outcome};
 use platbook_protocol::level::Level;
-use platbook_protocol::op::{BATCH_BYTES_MAX, BATCH_OPS_MAX, OpOutcome, Stamp};
+use platbook_protocol::op::{BATCH_BYTES_MAX, BATCH_OPS_MAX, Stamp};
 use platbook_protocol::row::CATCH_UP_RETENTION_MS;
 use platbook_protocol::rpc::RpcError;
 use platbook_server::ClusterClock;
@@ -27,14 +26,14 @@ pub(super) const QUEUE_MAX: usize = 1024;
 /// Maximum number of entries proposed but not yet applied.
 const ENTRIES_IN_FLIGHT_MAX: usize = 2;
 
-type Outcome = Result<Vec<OpOutcome>, RpcError>;
+type Outcomes = Result<Vec<Outcome>, RpcError>;
 
 /// Operations of one caller, already encoded.
 pub(crate) struct Proposal {
     pub(super) ops: Bytes,
     pub(super) count: usize,
     pub(super) deadline: Instant,
-    pub(super) response: oneshot::Sender<Outcome>,
+    pub(super) response: oneshot::Sender<Outcomes>,
     pub(super) queued: Queued,
 }
 
@@ -107,28 +106,14 @@ pub(super) async fn run(
 
 /// Encodes an entry that every replica of a cluster at `level` can apply.
 fn payload(level: Level, stamp: Stamp, era: Era, sections: &[&[u8]]) -> Bytes {
-    if level >= PROVIDER_ORDER_LEVEL {
-        ops_ordered(stamp, CATCH_UP_RETENTION_MS, era, sections)
-    } else if level >= CONTENTS_LEVEL {
-        ops_counted(stamp, CATCH_UP_RETENTION_MS, era, sections)
-    } else if level >= ERAS_LEVEL {
-        ops_in_era(stamp, CATCH_UP_RETENTION_MS, era, sections)
-    } else if level >= Level::FENCED_ROWS {
-        command::ops_fenced(stamp, CATCH_UP_RETENTION_MS, sections)
-    } else if level >= Level::ROW_METADATA {
-        command::ops_with_row_metadata(stamp, CATCH_UP_RETENTION_MS, sections)
-    } else if level >= Level::MARKER_RETENTION {
-        command::ops_with_retention(stamp, CATCH_UP_RETENTION_MS, sections)
-    } else {
-        command::ops(stamp, sections)
-    }
+    Header { level, stamp, marker_retention_ms: CATCH_UP_RETENTION_MS, era }.encode_batch(sections)
 }
 
-pub(super) async fn outcomes_of(pending: Pending, span: Option<Span>) -> Outcome {
+pub(super) async fn outcomes_of(pending: Pending, span: Option<Span>) -> Outcomes {
     let shard = pending.shard();
     match pending.outcome(span).await? {
-        Applied::Ops(outcomes) => Ok(outcomes),
-        Applied::Blank | Applied::System(_) | Applied::Split(_) => {
+        Reply::Outcomes(outcomes) => Ok(outcomes),
+        Reply::Blank | Reply::System(_) | Reply::Split(_) => {
             Err(RpcError::Unknown { shard, reason: "unexpected response type".into() })
         }
     }
@@ -174,7 +159,7 @@ impl Batch {
     }
 
     /// Sends each caller its results, ignoring callers that have stopped waiting.
-    fn respond(self, outcome: Outcome) {
+    fn respond(self, outcome: Outcomes) {
         match outcome {
             Err(refusal) => {
                 for proposal in self.proposals {
@@ -195,6 +180,7 @@ impl Batch {
 #[cfg(test)]
 mod tests {
     use platbook_protocol::TimeMs;
+    use platbook_protocol::internal::command::Command;
     use platbook_protocol::register::Recreate;
 
     use super::*;
@@ -203,17 +189,13 @@ mod tests {
     fn marker_retention_is_stamped_only_after_the_upgrade_is_finished() {
         let recreate = Recreate::BothClocks;
         let stamp = Stamp { clock: TimeMs(1), skew_ms: 2, recreate, tombstone_retention_ms: 3 };
-        let payload = |level, stamp, sections: &[&[u8]]| payload(level, stamp, Era(4), sections);
-        assert_eq!(payload(Level(6), stamp, &[]), ops_in_era(stamp, 604_800_000, Era(4), &[]));
-        assert_eq!(payload(Level(7), stamp, &[]), ops_counted(stamp, 604_800_000, Era(4), &[]));
-        assert_eq!(payload(Level(8), stamp, &[]), ops_ordered(stamp, 604_800_000, Era(4), &[]));
-        for level in [Level(1), Level(2)] {
-            assert_eq!(payload(level, stamp, &[]), command::ops(stamp, &[]));
+        for level in (1..=Level::NEWEST.0).map(Level) {
+            let payload = payload(level, stamp, Era(4), &[]);
+            let (header, _) = Command::decode_batch(&payload).unwrap().unwrap();
+            // Level 2 has no kind of entry of its own.
+            assert_eq!(header.level, if level == Level(2) { Level(1) } else { level });
+            assert_eq!(header.marker_retention_ms == 604_800_000, level >= Level(3));
+            assert_eq!(header.era == Era(4), level >= Level(6));
         }
-        let week = command::ops_with_retention(stamp, 604_800_000, &[]);
-        assert_eq!(payload(Level(3), stamp, &[]), week);
-        let with_metadata = command::ops_with_row_metadata(stamp, 604_800_000, &[]);
-        assert_eq!(payload(Level(4), stamp, &[]), with_metadata);
-        assert_eq!(payload(Level(5), stamp, &[]), command::ops_fenced(stamp, 604_800_000, &[]));
     }
 }

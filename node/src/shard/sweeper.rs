@@ -10,10 +10,8 @@ pub(super) mod unconfirmed;
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use platbook_engine::command::MIGRATE_ROWS;
+use platbook_protocol::internal::command::{Operation, Outcome};
 use platbook_protocol::level::Level;
-use platbook_protocol::op::{Op, OpList, OpOutcome};
 use platbook_protocol::rpc::RpcError;
 use tokio::time::Instant;
 use tracing::debug;
@@ -78,8 +76,8 @@ async fn sweep(shard: &Shard, level: Level, health: &Health) -> bool {
 /// Returns whether everything that has expired was collected.
 async fn collect(shard: &Shard) -> Result<bool, RpcError> {
     for _ in 0..COLLECT_ROUNDS_MAX {
-        match propose_one(shard, &Op::Sweep { collect_max: COLLECT_MAX }).await? {
-            OpOutcome::Swept { more: true, .. } => {}
+        match propose_one(shard, Operation::Sweep { collect_max: COLLECT_MAX }).await? {
+            Outcome::Swept { more: true, .. } => {}
             _ => return Ok(true),
         }
     }
@@ -93,18 +91,18 @@ async fn migrate(shard: &Shard, health: &Health) -> Result<(), RpcError> {
         if health.space().is_read_only() || shard.store().is_migrated().unwrap_or(false) {
             break;
         }
-        if let OpOutcome::Swept { more: false, .. } = propose_one(shard, &MIGRATE_ROWS).await? {
+        if let Outcome::Migrated { more: false } =
+            propose_one(shard, Operation::MigrateRows).await?
+        {
             break;
         }
     }
     Ok(())
 }
 
-pub(super) async fn propose_one(shard: &Shard, op: &Op<'_>) -> Result<OpOutcome, RpcError> {
-    let mut ops = OpList::default();
-    ops.push(op);
+pub(super) async fn propose_one(shard: &Shard, op: Operation<'_>) -> Result<Outcome, RpcError> {
     let deadline = Instant::now() + STEP_TIMEOUT;
-    let outcomes = shard.propose(Bytes::from(ops.into_bytes()), 1, deadline).await?;
+    let outcomes = shard.propose(op.encode(), 1, deadline).await?;
     outcomes
         .into_iter()
         .next()

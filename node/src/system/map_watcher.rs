@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use platbook_engine::system::SystemCommand;
+use platbook_protocol::internal::command::SystemOperation;
 use platbook_protocol::rpc::{GetMap, MapAnswer};
 use platbook_protocol::{NodeId, ShardId};
 use tracing::{debug, info, warn};
@@ -51,15 +51,15 @@ async fn follow_own(node: &Node, system: &Shard) {
             learn(node, map);
             if let Some(map) = corrected.filter(|_| system.group().is_leader()) {
                 // `map_changes` would send this to the address that is being replaced.
-                let command = SystemCommand::PutMap { expected_epoch, map };
-                if let Err(error) = system.propose_system(&command, PROPOSE_TIMEOUT).await {
+                let command = SystemOperation::PutMap { expected_epoch, map };
+                if let Err(error) = system.propose_system(command, PROPOSE_TIMEOUT).await {
                     debug!(%error, "failed to store this node's new address");
                 }
             }
         }
         Ok(None) if system.group().is_leader() => {
-            let command = SystemCommand::Form { map: node.first_map() };
-            match system.propose_system(&command, PROPOSE_TIMEOUT).await {
+            let command = SystemOperation::Form { map: node.first_map() };
+            match system.propose_system(command, PROPOSE_TIMEOUT).await {
                 Ok(_) => info!("stored the initial map in the system shard"),
                 Err(error) => debug!(%error, "failed to store the initial map"),
             }

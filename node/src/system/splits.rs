@@ -15,8 +15,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use platbook_engine::command::{self, SplitShard};
 use platbook_placement::publish;
+use platbook_protocol::internal::command::{Command, Split};
 use platbook_protocol::map::{Shard as MapShard, ShardMap};
 use platbook_protocol::placement::PrepareSplit;
 use platbook_protocol::rpc::RpcError;
@@ -84,8 +84,8 @@ async fn carry_out(
     if shard.store().slots().is_some_and(|own| own.contains(slots.first)) {
         let members: Vec<_> = new.replicas.iter().map(|r| (r.id, r.node)).collect();
         let membership = RaftGroup::first_members(&members)?;
-        let command = SplitShard { child, slots, replicas: pairs(old, new), membership };
-        let pending = shard.group().propose(command::split(&command)).await?;
+        let split = Split { child, slots, replicas: pairs(old, new), membership };
+        let pending = shard.group().propose(Command::Split(split).encode()).await?;
         let applied = tokio::time::timeout(APPLY_TIMEOUT, pending.outcome(None)).await;
         applied.map_err(|_| unavailable("the split is not applied yet"))??;
     }

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use platbook_engine::internal::{
-    applied_commands, eras_of, ops_counted, store_command_sum_for_test,
-};
+use platbook_engine::internal::{applied_commands, eras_of, store_command_sum_for_test};
 use platbook_engine::store::{Entry, EntryBody, Position, Store, StoreConfig};
+use platbook_protocol::internal::command::Header;
+use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::op::{OpList, Stamp};
 use platbook_protocol::register::Recreate;
@@ -39,7 +39,8 @@ fn falsify(cluster: &Cluster, map: &ShardMap, (node, shard): (NodeId, ShardId), 
     // With another era or sum, the replica would notice that its history is not the shard's.
     let sum = applied_commands(&state).expect("it has one").sum;
     let era = eras_of(&state).expect("they are readable").era_of(applied.seq).expect("it has one");
-    let command = ops_counted(stamp, 0, era, &[ops.bytes()]);
+    let header = Header { level: Level::LEDGERS, stamp, marker_retention_ms: 0, era };
+    let command = header.encode_batch(&[ops.bytes()]);
     // The store has no way to write outside the log, so build another history of the same length.
     let entry = |index| match members_at.filter(|at| at.index == index) {
         Some(position) => Entry { position, body: EntryBody::Membership(members.clone()) },

@@ -7,12 +7,14 @@ use bincode::Decode;
 use bytes::Bytes;
 use platbook_protocol::codec;
 use platbook_protocol::coordination::Verdict;
-use platbook_protocol::internal::{ERAS_LEVEL, ProposeNamed};
-use platbook_protocol::op::{BATCH_BYTES_MAX, BATCH_OPS_MAX, OpOutcome};
+use platbook_protocol::internal::ProposeNamed;
+use platbook_protocol::internal::command::{Outcome, Response};
+use platbook_protocol::level::Level;
+use platbook_protocol::op::{BATCH_BYTES_MAX, BATCH_OPS_MAX};
 use platbook_protocol::read_by_id::ListingView;
 use platbook_protocol::register::{Admitted, Decision};
 use platbook_protocol::rpc::{
-    Consistency, Propose, Proposed, ReadRegisters, ReadRows, RegisterView, RowView,
+    Consistency, Propose, ReadRegisters, ReadRows, RegisterView, RowView,
 };
 use platbook_protocol::{ListingId, ShardId, Zip};
 
@@ -48,7 +50,7 @@ pub(crate) struct Proposals {
 #[derive(Clone, Debug)]
 pub(crate) struct ProposalOutcome {
     /// The outcome of the last attempt.
-    pub(crate) outcome: OpOutcome,
+    pub(crate) outcome: Outcome,
     /// Whether an earlier attempt received no response and may have been applied too.
     pub(crate) is_lost: bool,
 }
@@ -82,7 +84,7 @@ impl Kind for Proposals {
         let Call { shard, deadline, effect, is_waiting } = call;
         // The indices of the items in the last attempt.
         let carried = Mutex::new(Vec::new());
-        let is_named = self.leaders.cluster_view().has_level(ERAS_LEVEL);
+        let is_named = self.leaders.cluster_view().has_level(Level::ERAS);
         let encode = |deadline_ms| {
             let places: Vec<usize> = (0..items.len()).filter(|at| is_waiting(*at)).collect();
             let ops = places.iter().map(|at| items[*at].as_ref()).collect::<Vec<_>>().concat();
@@ -94,7 +96,7 @@ impl Kind for Proposals {
             }
             codec::encode(&ProposeNamed { dictionaries: self.dictionaries.names(), propose }).into()
         };
-        let proposed: Option<Proposed> = if is_named {
+        let proposed: Option<Response> = if is_named {
             self.leaders.write(shard, "propose-named", deadline, effect, encode).await?
         } else {
             Some(self.leaders.write(shard, "propose", deadline, effect, encode).await?)
@@ -109,10 +111,11 @@ impl Kind for Proposals {
             });
         };
         let carried = carried.into_inner().unwrap_or_else(PoisonError::into_inner);
-        if proposed.outcomes.contains(&OpOutcome::WrongShard) {
+        let outcomes = proposed.into_outcomes(carried.iter().map(|at| &items[*at][..]));
+        if outcomes.contains(&Outcome::WrongShard) {
             self.leaders.cluster_view().mark_outdated();
         }
-        let outcomes = in_places(carried, proposed.outcomes, items.len()).into_iter();
+        let outcomes = in_places(carried, outcomes, items.len()).into_iter();
         Ok(outcomes.map(|outcome| ProposalOutcome { outcome, is_lost: false }).collect())
     }
 
@@ -125,12 +128,13 @@ impl Kind for Proposals {
     ) -> Result<ProposalOutcome, Failure> {
         let is_refused = matches!(
             &response.outcome,
-            OpOutcome::Admitted(Admitted { decision: Decision::PreconditionFailed { .. }, .. })
-                | OpOutcome::Delivered { verdict: Verdict::PreconditionFailed { .. }, .. }
+            Outcome::Admitted(Admitted { decision: Decision::PreconditionFailed { .. }, .. })
+                | Outcome::Delivered { verdict: Verdict::PreconditionFailed { .. }, .. }
+                | Outcome::Protected { .. }
         );
         match (is_lost && is_refused, &response.outcome) {
             (true, _) => Err(Failure::Unknown { shard, reason: LOST.into() }),
-            (false, OpOutcome::WrongShard) => Err(Failure::Split { shard, is_lost }),
+            (false, Outcome::WrongShard) => Err(Failure::Split { shard, is_lost }),
             (false, _) => Ok(ProposalOutcome { is_lost, ..response }),
         }
     }
@@ -141,12 +145,12 @@ impl Kind for Proposals {
 }
 
 /// Puts the outcomes of an attempt at the indices of its items. The other indices are not read.
-fn in_places(carried: Vec<usize>, outcomes: Vec<OpOutcome>, count: usize) -> Vec<OpOutcome> {
+fn in_places(carried: Vec<usize>, outcomes: Vec<Outcome>, count: usize) -> Vec<Outcome> {
     if carried.len() == count || carried.len() != outcomes.len() {
         // Either every item was sent, or the counts differ and the batcher reports the mismatch.
         return outcomes;
     }
-    let mut placed = vec![OpOutcome::Noted; count];
+    let mut placed = vec![Outcome::Noted; count];
     for (place, outcome) in carried.into_iter().zip(outcomes) {
         placed[place] = outcome;
     }
@@ -282,7 +286,7 @@ mod tests {
 
     #[test]
     fn outcomes_are_at_the_indices_of_their_items() {
-        let (erased, noted) = (OpOutcome::Erased, OpOutcome::Noted);
+        let (erased, noted) = (Outcome::Erased, Outcome::Noted);
         let placed = in_places(vec![2], vec![erased.clone()], 3);
         assert_eq!(placed, [noted.clone(), noted, erased.clone()]);
         assert_eq!(in_places(vec![0], vec![erased.clone()], 1).len(), 1);

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use platbook_protocol::op::OpOutcome;
+use platbook_protocol::internal::command::Outcome;
 use platbook_protocol::read_by_id::ListingView;
 use platbook_protocol::rpc::{Consistency, RegisterView, RowView};
 use platbook_protocol::{ListingId, ShardId, Zip};
@@ -152,7 +152,7 @@ impl Shards {
         request: RequestNumber,
         ops: Vec<Bytes>,
         deadline: Instant,
-    ) -> Vec<Result<OpOutcome, Failure>> {
+    ) -> Vec<Result<Outcome, Failure>> {
         let results = self.propose_with_losses(shard, request, ops, deadline).await;
         results.into_iter().map(|result| result.map(|proposed| proposed.outcome)).collect()
     }

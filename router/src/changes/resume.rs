@@ -10,7 +10,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use platbook_protocol::internal::{ERAS_LEVEL, Marks, marks_of};
+use platbook_protocol::internal::{Marks, marks_of};
+use platbook_protocol::level::Level;
 use platbook_protocol::lineage::{self, CompletedSplit};
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::problem::Code;
@@ -286,7 +287,7 @@ async fn first_marks(
         // The token has been validated.
         Start::Token(text) => Ok(marks_of(text).unwrap_or_default()),
         // These readers wait on the shared tails, and open no stream until a change arrives.
-        Start::Now if map.level >= ERAS_LEVEL => {
+        Start::Now if map.level >= Level::ERAS => {
             app.witness.marks(&positions.keys().copied().collect::<Vec<_>>(), deadline).await
         }
         Start::Now | Start::Beginning | Start::Time(_) => Ok(Marks::new()),

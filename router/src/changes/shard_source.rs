@@ -13,9 +13,8 @@ use hyper::body::Incoming;
 use platbook_protocol::backoff::Backoff;
 use platbook_protocol::codec::{self, ExpectedSlots};
 use platbook_protocol::follow::{FOLLOW_MESSAGE_BYTES_MAX, Follow, FollowMessage, FollowStart};
-use platbook_protocol::internal::{
-    ERAS_LEVEL, Era, EraStart, FollowEras, decode_message, era_of_message,
-};
+use platbook_protocol::internal::{Era, EraStart, FollowEras, decode_message, era_of_message};
+use platbook_protocol::level::Level;
 use platbook_protocol::map::ClusterId;
 use platbook_protocol::rpc::RpcError;
 use platbook_protocol::token::Position;
@@ -368,7 +367,7 @@ impl ShardSource {
         let from = self.position.clone();
         let slots = self.request.slots;
         let follow = Follow { shard, deadline_ms, from, zips, is_live, with_bodies, slots };
-        let has_eras = self.cluster_view.has_level(ERAS_LEVEL);
+        let has_eras = self.cluster_view.has_level(Level::ERAS);
         let (name, request) = if has_eras {
             ("follow-eras", codec::encode(&FollowEras { era: self.era, follow }).into())
         } else {

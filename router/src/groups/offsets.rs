@@ -8,8 +8,8 @@ use platbook_protocol::group::calls::{Offsets, ReadOffsets};
 use platbook_protocol::group::offset::progress;
 use platbook_protocol::group::{Claim, OffsetOutcome};
 use platbook_protocol::internal::Group;
+use platbook_protocol::internal::command::{Operation, Outcome};
 use platbook_protocol::lineage::Positions;
-use platbook_protocol::op::{Op, OpList, OpOutcome};
 use platbook_protocol::token::Position;
 use platbook_protocol::{ShardId, codec};
 use tokio::time::Instant;
@@ -48,7 +48,7 @@ pub(crate) async fn claim(
         let start = group.start.get(shard)?.clone();
         let (origin, generation, lease) = (group.origin, group.generation, group.settings.lease);
         let claim = codec::encode(&Claim { origin, generation, start, lease });
-        Some((*shard, encoded(&Op::Claim { group: name, claim: &claim })))
+        Some((*shard, Operation::Claim { group: name, claim: &claim }.encode()))
     });
     let claimed = propose(app, ops.collect(), deadline).await;
     // A member that has lost one of these shards then learns it from its next acknowledgement.
@@ -66,8 +66,8 @@ pub(crate) async fn acknowledge(
 ) -> Result<Outcomes, Failure> {
     let ops = positions.iter().map(|(shard, position)| {
         let position = codec::encode(position);
-        let op = Op::Acknowledge { group: name, generation, position: &position };
-        (*shard, encoded(&op))
+        let op = Operation::Acknowledge { group: name, generation, position: &position };
+        (*shard, op.encode())
     });
     propose(app, ops.collect(), deadline).await
 }
@@ -99,12 +99,6 @@ pub(crate) async fn divide(
     Ok((moved, unmoved))
 }
 
-fn encoded(op: &Op<'_>) -> Bytes {
-    let mut list = OpList::default();
-    list.push(op);
-    list.into_bytes().into()
-}
-
 async fn propose(
     app: &App,
     ops: Vec<(ShardId, Bytes)>,
@@ -115,8 +109,8 @@ async fn propose(
         let mut outcomes = app.shards.propose(shard, request, vec![op], deadline).await;
         let unexpected = || Failure::Unknown { shard, reason: "unexpected response type".into() };
         match outcomes.pop().ok_or_else(unexpected)?? {
-            OpOutcome::Offset(OffsetOutcome::Stands(position)) => Ok((shard, Some(position))),
-            OpOutcome::Offset(OffsetOutcome::Stale { .. }) => Ok((shard, None)),
+            Outcome::Offset(OffsetOutcome::Stands(position)) => Ok((shard, Some(position))),
+            Outcome::Offset(OffsetOutcome::Stale { .. }) => Ok((shard, None)),
             _ => Err(unexpected()),
         }
     });
@@ -133,7 +127,8 @@ pub(crate) async fn delete(app: &App, name: &str, group: &Group, deadline: Insta
     join_all(found.flat_map(|(shard, report)| {
         let offsets = report.offsets.into_iter().map(|(_, found)| found.offset);
         offsets.filter(|offset| offset.origin == group.origin).map(move |offset| {
-            let op = encoded(&Op::ForgetOffset { group: name, generation: offset.generation });
+            let op =
+                Operation::ForgetOffset { group: name, generation: offset.generation }.encode();
             app.shards.propose(shard, request, vec![op], deadline)
         })
     }))

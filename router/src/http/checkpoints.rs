@@ -7,9 +7,10 @@ use axum::extract::State;
 use http::{StatusCode, Uri};
 use platbook_protocol::group::{NAME_BYTES_MAX, is_name};
 use platbook_protocol::internal::{
-    CHECKPOINT_BYTES_MAX, CHECKPOINT_LEVEL, CHECKPOINTS_MAX, ChangeCheckpoint, Checkpoint,
-    CheckpointChange, ListCheckpoints, ReadCheckpoint,
+    CHECKPOINT_BYTES_MAX, CHECKPOINTS_MAX, ChangeCheckpoint, Checkpoint, CheckpointChange,
+    ListCheckpoints, ReadCheckpoint,
 };
+use platbook_protocol::level::Level;
 use platbook_protocol::problem::Code;
 use platbook_protocol::{ShardId, codec};
 use serde::{Deserialize, Serialize};
@@ -159,8 +160,8 @@ pub(super) async fn compare_and_set(
 
 /// Returns the way to the system shard, if the cluster's format has checkpoints.
 async fn leaders(app: &App, deadline: Instant) -> Result<Leaders, ApiError> {
-    if app.shard_map(deadline).await?.level < CHECKPOINT_LEVEL {
-        let detail = format!("checkpoints require format level {CHECKPOINT_LEVEL}");
+    if app.shard_map(deadline).await?.level < Level::CHECKPOINTS {
+        let detail = format!("checkpoints require format level {}", Level::CHECKPOINTS);
         return Err(ApiError::new(Code::EarlierRelease, detail));
     }
     Ok(app.shards.leaders().clone())

@@ -8,11 +8,11 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
+use platbook_protocol::internal::command::Operation;
 use platbook_protocol::internal::{
     MAPPED_ATTRIBUTE, MAPPED_PREFERENCE, Policy, SuspectReason, UNMAPPED_ATTRIBUTE,
 };
 use platbook_protocol::listing::{LISTING_BYTES_MAX, MESSAGE_BYTES_MAX};
-use platbook_protocol::op::Op;
 use platbook_protocol::problem::Code;
 use platbook_protocol::rpc::{ListKind, QuarantineRecord};
 use platbook_protocol::{TimeMs, codec};
@@ -206,8 +206,8 @@ pub(crate) async fn put(
             .map_err(|error| ApiError::new(Code::BadJson, format!("line {number}: {error}")))?;
         let (message_id, record) = put.into_record(app.clock.estimate())?;
         let record = codec::encode(&record);
-        let op = Op::Quarantine { message_id: &message_id, record: &record };
-        ops.push(SlotOp::new(&message_id, &op));
+        let op = Operation::Quarantine { message_id: &message_id, record: &record };
+        ops.push(SlotOp::new(&message_id, op));
         if ops.len() > PUTS_MAX {
             let detail = format!("more than {PUTS_MAX} messages");
             return Err(ApiError::new(Code::BodyTooLarge, detail));
@@ -255,7 +255,8 @@ pub(crate) async fn retry(
     }
     let delivery = Delivery::new(message.prepared, true).vetted(message.sketch, Policy::Check);
     let response = write_one(&app, delivery, deadline).await?;
-    propose_one(&app, &message_id, Op::Unquarantine { message_id: &message_id }, deadline).await?;
+    propose_one(&app, &message_id, Operation::Unquarantine { message_id: &message_id }, deadline)
+        .await?;
     Ok(response)
 }
 
@@ -294,7 +295,8 @@ pub(crate) async fn drop_quarantined(
     Deadline(deadline): Deadline,
 ) -> Result<StatusCode, ApiError> {
     check_message_id(&message_id)?;
-    propose_one(&app, &message_id, Op::Unquarantine { message_id: &message_id }, deadline).await
+    propose_one(&app, &message_id, Operation::Unquarantine { message_id: &message_id }, deadline)
+        .await
 }
 
 /// `DELETE /v1/suspects/{id}`.
@@ -304,7 +306,7 @@ pub(crate) async fn drop_suspect(
     Deadline(deadline): Deadline,
 ) -> Result<StatusCode, ApiError> {
     let id = params::listing_id(&id)?;
-    propose_one(&app, id.as_str(), Op::ClearSuspect { id: id.as_str() }, deadline).await
+    propose_one(&app, id.as_str(), Operation::ClearSuspect { id: id.as_str() }, deadline).await
 }
 
 /// Validates the ID up front, because a node would reject the entire batch that contains it.
@@ -317,10 +319,10 @@ fn check_message_id(message_id: &str) -> Result<(), ApiError> {
 async fn propose_one(
     app: &Arc<App>,
     key: &str,
-    op: Op<'_>,
+    op: Operation<'_>,
     deadline: tokio::time::Instant,
 ) -> Result<StatusCode, ApiError> {
-    let ops = vec![SlotOp::new(key, &op)];
+    let ops = vec![SlotOp::new(key, op)];
     app.shard_map(deadline).await?;
     for result in propose_each(app.shards.clone(), app.next_request_number(), ops, deadline).await {
         result?;

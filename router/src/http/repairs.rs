@@ -10,7 +10,6 @@ use futures_util::future::{join_all, try_join_all};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use platbook_protocol::backup::OrderingCursor;
 use platbook_protocol::coordination::Verdict;
-use platbook_protocol::internal::LOWERED_TIMES;
 use platbook_protocol::level::Level;
 use platbook_protocol::listing::{Prepared, PreparedBody};
 use platbook_protocol::map::ShardMap;
@@ -93,7 +92,7 @@ pub(crate) async fn repair_clock(
     }
     let found = future_times::find(&app, cursor, now, deadline).await?;
     if !dry_run && !found.listings.is_empty() {
-        upgraded_map(&app, LOWERED_TIMES, deadline).await?;
+        upgraded_map(&app, Level::LOWERED_TIMES, deadline).await?;
         future_times::lower(&app, &found.listings, deadline).await?;
     }
     Ok(axum::Json(ClockRepairs { repaired, found }).into_response())
@@ -157,7 +156,7 @@ async fn republish_one(
         // If the listing has changed meanwhile, that change has its own event.
         Some(WriteResult::Verdict(Verdict::Acknowledge { .. })) => Ok(Republished::Done),
         Some(WriteResult::Verdict(Verdict::TooOld)) => Ok(Republished::Absent),
-        Some(WriteResult::Verdict(_) | WriteResult::LiftsOptOut) => Ok(Republished::Busy),
+        Some(WriteResult::Verdict(_) | WriteResult::LiftsOptOut { .. }) => Ok(Republished::Busy),
         Some(WriteResult::Failed(failure)) => Err(failure.into()),
         None => Err(lost("the message was lost".to_string())),
     }

@@ -21,7 +21,6 @@ use platbook_protocol::backup::{
 };
 use platbook_protocol::group::GroupChange;
 use platbook_protocol::group::owner::GroupAction;
-use platbook_protocol::internal::CHECKPOINT_LEVEL;
 use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::problem::Code;
@@ -175,7 +174,7 @@ pub(super) async fn claim(
     let Some(source) = source(headers)? else { return Ok(()) };
     let (mut map, mut record) = restore_point(app, None, deadline).await?;
     let is_open = map.is_restoring() && record.source.is_none();
-    if is_open && map.level >= CHECKPOINT_LEVEL {
+    if is_open && map.level >= Level::CHECKPOINTS {
         record.source = Some(restore_source::claim(app, &map, source, deadline).await?);
     } else if is_open && map.level >= Level::RESTORE_IDENTITY {
         let setting = restore_record::encode(&map, Some(source), &BTreeMap::new());

@@ -13,8 +13,9 @@ use http::HeaderMap;
 use platbook_protocol::backup::{Rejection, RestoreBatch, RestoredListing, SavedMessage};
 use platbook_protocol::coordination::Verdict;
 use platbook_protocol::internal::Policy;
+use platbook_protocol::internal::command::Operation;
 use platbook_protocol::listing::Prepared;
-use platbook_protocol::op::{Op, PROPOSAL_BYTES_MAX};
+use platbook_protocol::op::PROPOSAL_BYTES_MAX;
 use platbook_protocol::problem::Code;
 use platbook_protocol::register::{IF_ABSENT, Message};
 use platbook_protocol::{TimeMs, codec};
@@ -109,7 +110,7 @@ fn quarantine_ops(messages: &[(String, SavedMessage)]) -> Result<Vec<SlotOp>, Ap
             let detail = "a quarantined message or its ID is too large";
             return Err(ApiError::new(Code::ListingTooLarge, detail));
         }
-        Ok(SlotOp::new(message_id, &Op::Quarantine { message_id, record: &record }))
+        Ok(SlotOp::new(message_id, Operation::Quarantine { message_id, record: &record }))
     };
     messages.iter().map(encode).collect()
 }
@@ -180,7 +181,7 @@ async fn write(
         WriteResult::Verdict(Verdict::PreconditionFailed { .. }) => Ok(false),
         WriteResult::Verdict(Verdict::Busy) => Err(incomplete(&"a newer write is in progress")),
         WriteResult::Verdict(Verdict::TooOld) => Err(incomplete(&"the router's clock is behind")),
-        WriteResult::LiftsOptOut => Err(incomplete(&"a register refused its listing")),
+        WriteResult::LiftsOptOut { .. } => Err(incomplete(&"a register refused its listing")),
         WriteResult::Failed(failure) => Err(incomplete(&failure)),
     };
     results.into_iter().map(is_own).collect()

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
-use platbook_protocol::internal::ERAS_LEVEL;
+use platbook_protocol::level::Level;
 use platbook_protocol::problem::Code;
 use serde::{Deserialize, Serialize};
 
@@ -28,9 +28,9 @@ pub(crate) async fn declare(
     Document(body): Document,
 ) -> Result<Json<Incarnation>, ApiError> {
     let ended: Incarnation = parse(&body)?;
-    let map = app.shard_map_for(ERAS_LEVEL, deadline).await?;
-    if map.level < ERAS_LEVEL {
-        let detail = format!("declaring a rewind requires format level {ERAS_LEVEL}");
+    let map = app.shard_map_for(Level::ERAS, deadline).await?;
+    if map.level < Level::ERAS {
+        let detail = format!("declaring a rewind requires format level {}", Level::ERAS);
         return Err(ApiError::new(Code::EarlierRelease, detail));
     }
     if ended.incarnation > map.incarnation {

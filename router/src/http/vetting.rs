@@ -57,9 +57,11 @@ pub(super) async fn write_vetted(
         return results;
     }
     for (index, result) in indices.into_iter().zip(write(app, repeated, deadline).await) {
-        results[index] = match refused_at(&result) {
-            None => result,
-            Some(_) => WriteResult::Failed(unavailable(CHANGED)),
+        results[index] = match result {
+            WriteResult::Verdict(Verdict::PreconditionFailed { .. }) => {
+                WriteResult::Failed(unavailable(CHANGED))
+            }
+            result => result,
         };
     }
     results
@@ -107,7 +109,7 @@ async fn write_sparse(
     let mut results = write(app, deliveries, deadline).await;
     let mut reads = Vec::new();
     for (index, delivery) in sparse {
-        let Some(revision) = refused_at(&results[index]) else { continue };
+        let WriteResult::LiftsOptOut { revision } = results[index] else { continue };
         reads.push(async move {
             let stored = stored_sketch(app, &delivery.prepared.id, deadline).await;
             let sketch = delivery.vetting.map(|vetting| vetting.sketch);
@@ -133,20 +135,14 @@ async fn write_sparse(
         }
     }
     for (index, result) in indices.into_iter().zip(write(app, repeated, deadline).await) {
-        results[index] = match refused_at(&result) {
-            None => result,
-            Some(_) if result == results[index] => WriteResult::LiftsOptOut,
-            Some(_) => WriteResult::Failed(unavailable(CHANGED)),
+        results[index] = match result {
+            WriteResult::LiftsOptOut { .. } if result != results[index] => {
+                WriteResult::Failed(unavailable(CHANGED))
+            }
+            result => result,
         };
     }
     results
-}
-
-fn refused_at(result: &WriteResult) -> Option<Revision> {
-    match result {
-        WriteResult::Verdict(Verdict::PreconditionFailed { revision }) => Some(*revision),
-        _ => None,
-    }
 }
 
 /// Returns the revision and the sketch of a listing, if a version of it has been written.

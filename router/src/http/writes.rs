@@ -200,7 +200,7 @@ async fn verdict(
     match written.map_err(lost)?.pop() {
         Some(WriteResult::Verdict(verdict)) => Ok(verdict),
         Some(WriteResult::Failed(failure)) => Err(failure.into()),
-        Some(WriteResult::LiftsOptOut) => Err(lifts_opt_out()),
+        Some(WriteResult::LiftsOptOut { .. }) => Err(lifts_opt_out()),
         None => Err(ApiError::new(Code::OutcomeUnknown, "the message was lost")),
     }
 }

@@ -17,7 +17,8 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
-use platbook_protocol::internal::{ERAS_LEVEL, ZipEras, with_marks};
+use platbook_protocol::internal::{ZipEras, with_marks};
+use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::problem::Code;
 use platbook_protocol::rpc::scan::Rescan;
@@ -149,7 +150,7 @@ impl ZipRead {
         };
         let (scan, previous) = self.scan().await?;
         let state = scan.state;
-        self.eras = scan.eras.filter(|_| self.map.level >= ERAS_LEVEL);
+        self.eras = scan.eras.filter(|_| self.map.level >= Level::ERAS);
         if self.is_unmodified(if_none_match, &state) {
             return Ok(self.not_modified(&state));
         }
@@ -221,7 +222,7 @@ impl ZipRead {
                 codec::encode(&ReadZipState { shard, deadline_ms, consistency, zip }).into()
             };
             let leaders = self.app.shards.leaders();
-            let response = if self.map.level >= ERAS_LEVEL {
+            let response = if self.map.level >= Level::ERAS {
                 let read = leaders.read(shard, "zip-eras", self.deadline, encode).await;
                 read.map(|(state, eras): (ZipState, ZipEras)| (state, Some(eras)))
             } else {

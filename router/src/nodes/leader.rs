@@ -11,7 +11,7 @@ use std::time::Duration;
 use bincode::Decode;
 use bytes::Bytes;
 use platbook_protocol::backoff::Backoff;
-use platbook_protocol::internal::BUNDLES_LEVEL;
+use platbook_protocol::level::Level;
 use platbook_protocol::map::ClusterId;
 use platbook_protocol::rpc::RpcError;
 use platbook_protocol::{NodeId, ShardId};
@@ -147,7 +147,7 @@ impl Leaders {
         name: &str,
         request: Bytes,
     ) -> Result<A, CallError> {
-        if self.cluster_view.has_level(BUNDLES_LEVEL) {
+        if self.cluster_view.has_level(Level::BUNDLES) {
             return self.bundler.call(attempt, name, request).await;
         }
         call(&attempt.link, name, Some(attempt.cluster), request, attempt.deadline).await

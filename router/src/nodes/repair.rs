@@ -1,8 +1,7 @@
 //! Proposes repair commands to a shard's leader.
 
-use platbook_protocol::op::OpOutcome;
+use platbook_protocol::internal::command::{Outcome, Response};
 use platbook_protocol::repair::{ProposeRepairs, Repair};
-use platbook_protocol::rpc::Proposed;
 use platbook_protocol::{ShardId, codec};
 use tokio::time::Instant;
 
@@ -29,8 +28,8 @@ pub(crate) async fn propose_all(
     let encode = |deadline_ms| {
         codec::encode(&ProposeRepairs { shard, deadline_ms, repairs: repairs.to_vec() }).into()
     };
-    let Proposed { outcomes } = leaders.read(shard, "repair", deadline, encode).await?;
-    if outcomes != vec![OpOutcome::Noted; repairs.len()] {
+    let response: Response = leaders.read(shard, "repair", deadline, encode).await?;
+    if response.into_outcomes([]) != vec![Outcome::Noted; repairs.len()] {
         leaders.cluster_view().mark_outdated();
         return Err(Failure::Split { shard, is_lost: false });
     }

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use platbook_protocol::conditional::{Arbitration, ArbitrationStep, Ruling};
-use platbook_protocol::internal::FENCES_LEVEL;
 use platbook_protocol::level::Level;
 use platbook_protocol::repair::Repair;
 use platbook_protocol::rpc::{Consistency, RegisterView};
@@ -63,7 +62,7 @@ async fn rule(
             ArbitrationStep::Fence { zip, revision } => {
                 let fence = || async {
                     let shard = shard_of(app, Slot::of_zip(&zip))?;
-                    let fence = match app.cluster_view.has_level(FENCES_LEVEL) {
+                    let fence = match app.cluster_view.has_level(Level::LISTING_FENCES) {
                         true => Repair::FenceListing { zip, id: id.as_str().into(), revision },
                         false => Repair::Fence { zip, revision },
                     };

@@ -3,9 +3,8 @@
 use bytes::Bytes;
 use platbook_protocol::Revision;
 use platbook_protocol::conditional::WriteKey;
-use platbook_protocol::internal::{
-    ENDINGS_LEVEL, IF_UNCHANGED, LATE_LEVEL, Policy, Sketch, Vetting,
-};
+use platbook_protocol::internal::command::Condition;
+use platbook_protocol::internal::{Policy, Sketch, Vetting};
 use platbook_protocol::level::Level;
 use platbook_protocol::listing::Prepared;
 use platbook_protocol::register::Message;
@@ -62,7 +61,7 @@ impl Delivery {
 
     /// Creates the delivery of an upsert that has no body.
     pub(crate) fn if_unchanged(prepared: Prepared) -> Delivery {
-        let if_match = Some(IF_UNCHANGED);
+        let if_match = Some(Condition::Unchanged.to_if_match());
         Delivery { if_match, mode: Mode::Digest, ..Delivery::new(prepared, false) }
     }
 
@@ -74,10 +73,10 @@ impl Delivery {
     /// Adapts the message to the cluster's format level. Nodes of the first release do not support
     /// the `zoneless` flag, so it is cleared and they interpret `modified` as UTC.
     pub(crate) fn at_level(mut self, level: Level) -> Delivery {
-        self.is_dated &= level >= LATE_LEVEL;
-        self.vetting = self.vetting.filter(|_| level >= LATE_LEVEL);
+        self.is_dated &= level >= Level::LATE_REPORTS;
+        self.vetting = self.vetting.filter(|_| level >= Level::SKETCHES);
         if let Some(vetting) = &mut self.vetting {
-            vetting.sketch.has_ended &= level >= ENDINGS_LEVEL;
+            vetting.sketch.has_ended &= level >= Level::ENDINGS;
         }
         if level < Level::WRITE_KEYS {
             self.mode = Mode::Plain;

@@ -6,12 +6,10 @@
 //! may have seen.
 
 use bytes::Bytes;
-use platbook_protocol::coordination::{Answer, Coordination, Step, Verdict};
-use platbook_protocol::internal::{
-    Annotations, DatedWrite, Dating, IF_UNCHANGED, Purpose, Received, Tag, Vetting,
-};
+use platbook_protocol::coordination::{Coordination, Step, UnexpectedAnswer, Verdict};
+use platbook_protocol::internal::command::{Operation, Outcome, Tag};
+use platbook_protocol::internal::{DatedWrite, Dating, Purpose, Received, Vetting};
 use platbook_protocol::listing::{Prepared, PreparedBody};
-use platbook_protocol::op::{Op, OpOutcome};
 use platbook_protocol::planted::OrderingBug;
 use platbook_protocol::register::{Admission, Label, Message};
 use platbook_protocol::rpc::RowView;
@@ -31,8 +29,9 @@ pub(crate) enum WriteResult {
     Verdict(Verdict),
     /// The write did not complete. The failure applies to the message as a whole.
     Failed(Failure),
-    /// The message had no effect, because it would lift an opt-out that it does not mention.
-    LiftsOptOut,
+    /// The message had no effect, because it would lift an opt-out that it does not mention, or
+    /// because the register at this revision has no sketch by which to rule that out.
+    LiftsOptOut { revision: Revision },
 }
 
 /// The next call of a message.
@@ -78,6 +77,8 @@ pub(crate) struct PendingWrite {
     /// messages.
     is_resent: bool,
     is_digest: bool,
+    /// Whether the register has answered with [`Outcome::Protected`].
+    is_protected: bool,
     busy_tries: u8,
     /// Whether the last verdict was "busy".
     is_busy: bool,
@@ -127,6 +128,7 @@ impl PendingWrite {
             is_lost: false,
             is_resent: !keep_body || matches!(mode, Mode::Republish(_)),
             is_digest: mode == Mode::Digest,
+            is_protected: false,
             busy_tries: 0,
             is_busy: false,
             last_failure: None,
@@ -159,12 +161,6 @@ impl PendingWrite {
         self.coordination.needs_body() || matches!(self.coordination.next(), Step::Write { .. })
     }
 
-    /// Returns what the next operation must be encoded with.
-    pub(crate) fn annotations(&self) -> Annotations {
-        let vetting = self.vetting.filter(|_| matches!(self.coordination.next(), Step::Admit(_)));
-        Annotations { tag: self.coordination.tag(), dating: self.coordination.dating(), vetting }
-    }
-
     /// The ZIP of the listing, if this message has written it.
     pub(crate) fn new_zip(&self) -> Option<Zip> {
         match (&self.result, self.coordination.message()) {
@@ -177,42 +173,23 @@ impl PendingWrite {
     }
 
     /// Takes the operation that releases the body, once, with its slot.
-    pub(crate) fn take_release(&mut self) -> Option<(Slot, Op<'_>)> {
+    pub(crate) fn take_release(&mut self) -> Option<(Slot, Operation<'_>)> {
         let revision = self.release.take()?;
         let id = self.id.as_str();
-        Some((Slot::of_id(id), Op::Settle { id, revision }))
+        Some((Slot::of_id(id), Operation::Settle { id, revision }))
     }
 
     /// Returns the next operation, or `None` if the next call is not an operation. `may_deliver`
-    /// reports whether the target shard supports [`Op::Deliver`] and also owns the given slot.
-    pub(crate) fn op(&self, may_deliver: impl Fn(Slot) -> bool) -> Option<Op<'_>> {
+    /// reports whether the target shard supports [`Operation::Deliver`] and also owns the slot.
+    pub(crate) fn op(&self, may_deliver: impl Fn(Slot) -> bool) -> Option<Operation<'_>> {
         let id = self.id.as_str();
         let body = self.body.as_ref().filter(|_| self.uncompressed.is_none());
         let body = body.map(PreparedBody::as_body);
-        match self.coordination.next() {
-            Step::Admit(admission) => {
-                let row_slot = match admission.message {
-                    Message::Upsert(upsert) => Slot::of_zip(&upsert.zip),
-                    // Only the register records which ZIPs hold the rows.
-                    Message::Delete { .. } => Slot::of_id(id),
-                };
-                Some(match may_deliver(row_slot) {
-                    true => Op::Deliver { id, admission, body },
-                    false => {
-                        let body = body.filter(|_| admission.keep_body || self.needs_body());
-                        Op::Admit { id, admission, body }
-                    }
-                })
-            }
-            Step::Write { zip, revision, digest } => {
-                body.map(|body| Op::Write { id, zip, revision, digest, body })
-            }
-            Step::Erase { zip, revision, moved_to } => {
-                Some(Op::Erase { id, zip, revision, moved_to })
-            }
-            Step::Settle { revision } => Some(Op::Settle { id, revision }),
-            Step::CheckRow { .. } | Step::Release { .. } | Step::Finished(_) => None,
-        }
+        self.coordination.operation(id, body, self.vetting, |message| match message {
+            Message::Upsert(upsert) => may_deliver(Slot::of_zip(&upsert.zip)),
+            // Only the register records which ZIPs hold the rows.
+            Message::Delete { .. } => may_deliver(Slot::of_id(id)),
+        })
     }
 
     /// Returns the JSON that [`NextCall::Compress`] refers to.
@@ -242,12 +219,13 @@ impl PendingWrite {
         self.on_op(shard, result.map(|proposed| proposed.outcome))
     }
 
-    fn on_op(&mut self, shard: ShardId, result: Result<OpOutcome, Failure>) -> Progress {
+    fn on_op(&mut self, shard: ShardId, result: Result<Outcome, Failure>) -> Progress {
         match result {
-            Ok(outcome) => match Answer::from_outcome(outcome) {
-                Some(response) => self.on_response(shard, response),
-                None => self.fail(unexpected(shard)),
-            },
+            Ok(outcome) => {
+                self.is_protected = matches!(outcome, Outcome::Protected { .. });
+                let advanced = self.coordination.on_outcome(outcome);
+                self.on_response(shard, advanced)
+            }
             Err(failure) => self.on_failure(failure),
         }
     }
@@ -259,7 +237,10 @@ impl PendingWrite {
         result: Result<Option<RowView>, Failure>,
     ) -> Progress {
         match result {
-            Ok(view) => self.on_response(shard, Answer::Row(view.map(|view| view.row))),
+            Ok(view) => {
+                let advanced = self.coordination.on_row(view.map(|view| view.row));
+                self.on_response(shard, advanced)
+            }
             Err(failure) => self.on_failure(failure),
         }
     }
@@ -299,8 +280,8 @@ impl PendingWrite {
         self.result.expect("giving up sets a result")
     }
 
-    fn on_response(&mut self, shard: ShardId, response: Answer) -> Progress {
-        if self.coordination.on(response).is_err() {
+    fn on_response(&mut self, shard: ShardId, advanced: Result<(), UnexpectedAnswer>) -> Progress {
+        if advanced.is_err() {
             return self.fail(unexpected(shard));
         }
         self.last_failure = None;
@@ -315,9 +296,10 @@ impl PendingWrite {
             Step::Write { revision, .. } if self.is_digest => {
                 Verdict::PreconditionFailed { revision }
             }
-            // The digest has been overtaken, and history needs its listing.
+            // The digest has been overtaken, and history needs its listing. The shard does not say
+            // at which revision.
             Step::Admit(_) if self.is_digest && self.needs_body() => {
-                Verdict::PreconditionFailed { revision: IF_UNCHANGED }
+                Verdict::PreconditionFailed { revision: Revision(0) }
             }
             Step::Admit(_)
             | Step::CheckRow { .. }
@@ -378,7 +360,12 @@ impl PendingWrite {
                 let is_refused = matches!(verdict, Verdict::PreconditionFailed { .. });
                 let is_futile = is_refused || self.outranked_at(verdict).is_some();
                 let verdict = self.first_verdict.filter(|_| is_futile).unwrap_or(verdict);
-                self.result = Some(WriteResult::Verdict(verdict));
+                self.result = Some(match verdict {
+                    Verdict::PreconditionFailed { revision } if self.is_protected => {
+                        WriteResult::LiftsOptOut { revision }
+                    }
+                    verdict => WriteResult::Verdict(verdict),
+                });
                 Progress::Done
             }
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use platbook_protocol::op::{Op, OpList, OpOutcome};
+use platbook_protocol::internal::command::{Operation, Outcome};
 use platbook_protocol::problem::Code;
 use platbook_protocol::{ShardId, Slot};
 use tokio::time::Instant;
@@ -24,10 +24,8 @@ pub(crate) struct SlotOp {
 
 impl SlotOp {
     /// Encodes `op`, which belongs to the slot of `key`.
-    pub(crate) fn new(key: &str, op: &Op<'_>) -> SlotOp {
-        let mut list = OpList::default();
-        list.push(op);
-        SlotOp { slot: Slot::of(key.as_bytes()), op: list.into_bytes().into() }
+    pub(crate) fn new(key: &str, op: Operation<'_>) -> SlotOp {
+        SlotOp { slot: Slot::of(key.as_bytes()), op: op.encode() }
     }
 }
 
@@ -38,7 +36,7 @@ pub(crate) async fn propose_each(
     ops: Vec<SlotOp>,
     deadline: Instant,
 ) -> Vec<Result<(), ApiError>> {
-    let mut results: Vec<Result<OpOutcome, Failure>> = Vec::new();
+    let mut results: Vec<Result<Outcome, Failure>> = Vec::new();
     let mut left: Vec<usize> = (0..ops.len()).collect();
     loop {
         let asked = left.iter().map(|index| ops[*index].clone()).collect();
@@ -62,7 +60,7 @@ async fn propose_once(
     request: RequestNumber,
     ops: Vec<SlotOp>,
     deadline: Instant,
-) -> Vec<Result<OpOutcome, Failure>> {
+) -> Vec<Result<Outcome, Failure>> {
     let count = ops.len();
     let mut by_shard: BTreeMap<Option<ShardId>, (Vec<usize>, Vec<Bytes>)> = BTreeMap::new();
     for (index, SlotOp { slot, op }) in ops.into_iter().enumerate() {
@@ -88,22 +86,26 @@ async fn propose_once(
     results.into_iter().map(|(_, result)| result).collect()
 }
 
-fn conclude(result: Result<OpOutcome, Failure>) -> Result<(), ApiError> {
+fn conclude(result: Result<Outcome, Failure>) -> Result<(), ApiError> {
     match result? {
-        OpOutcome::Noted => Ok(()),
-        OpOutcome::QuarantineFull => {
+        Outcome::Noted => Ok(()),
+        Outcome::QuarantineFull => {
             Err(ApiError::new(Code::QuarantineFull, "the quarantine of the shard is full"))
         }
-        OpOutcome::WrongShard => {
+        Outcome::WrongShard => {
             Err(ApiError::new(Code::ShardUnavailable, "the slot moved to another shard"))
         }
-        OpOutcome::Admitted(_)
-        | OpOutcome::Delivered { .. }
-        | OpOutcome::Written(_)
-        | OpOutcome::Erased
-        | OpOutcome::Settled(_)
-        | OpOutcome::Swept { .. }
-        | OpOutcome::Offset(_) => {
+        Outcome::Admitted(_)
+        | Outcome::Delivered { .. }
+        | Outcome::Protected { .. }
+        | Outcome::BodyNeeded
+        | Outcome::Reported
+        | Outcome::Written(_)
+        | Outcome::Erased
+        | Outcome::Settled(_)
+        | Outcome::Swept { .. }
+        | Outcome::Migrated { .. }
+        | Outcome::Offset(_) => {
             Err(ApiError::new(Code::OutcomeUnknown, "unexpected response type for this operation"))
         }
     }

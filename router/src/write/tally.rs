@@ -43,7 +43,7 @@ impl Tally {
                 let detail = format!("the current revision is {revision}");
                 self.reject(line, ApiError::new(Code::PreconditionFailed, detail));
             }
-            WriteResult::LiftsOptOut => self.reject(line, lifts_opt_out()),
+            WriteResult::LiftsOptOut { .. } => self.reject(line, lifts_opt_out()),
             WriteResult::Failed(failure) => {
                 if let Failure::Overloaded { retry_after_ms, .. } = failure {
                     self.retry_after_ms = self.retry_after_ms.max(retry_after_ms);

@@ -16,7 +16,6 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use platbook_protocol::backoff::Backoff;
-use platbook_protocol::internal::{ERAS_LEVEL, pack_op, push_annotated};
 use platbook_protocol::level::Level;
 use platbook_protocol::op::OpList;
 use platbook_protocol::rpc::RowView;
@@ -185,18 +184,14 @@ impl WriteBatch {
         let mut ends = Vec::with_capacity(indices.len());
         let mut asked = Vec::with_capacity(indices.len());
         let cluster_view = self.shards.leaders().cluster_view();
-        let delivers = cluster_view.has_level(Level::WHOLE_WRITES);
-        let has_key_field = cluster_view.has_level(ERAS_LEVEL);
+        let level = cluster_view.map().map_or(Level::FIRST, |map| map.level);
+        let delivers = level >= Level::WHOLE_WRITES;
         let may_deliver = |slot| delivers && cluster_view.shard_of(slot) == Some(shard);
         for index in indices {
             let write = &mut self.writes[index];
             match write.op(may_deliver) {
-                Some(mut op) => {
-                    let mut annotations = write.annotations();
-                    if !has_key_field && annotations.vetting.is_none() {
-                        op = pack_op(op, annotations.tag.take());
-                    }
-                    push_annotated(&mut list, op, annotations);
+                Some(op) => {
+                    op.encode_into(&mut list, level);
                     ends.push(list.bytes().len());
                     asked.push(index);
                 }
@@ -246,9 +241,7 @@ impl WriteBatch {
             let Some((slot, op)) = write.take_release() else { continue };
             // The slot has no shard at the moment: the sweeper releases the body later.
             let Some(shard) = self.shards.leaders().cluster_view().shard_of(slot) else { continue };
-            let mut list = OpList::default();
-            list.push(&op);
-            lists.entry(shard).or_default().push(list.into_bytes().into());
+            lists.entry(shard).or_default().push(op.encode());
         }
         for (shard, ops) in lists {
             let permit = self.shards.try_reserve_cleanup(ops.len());

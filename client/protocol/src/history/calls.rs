@@ -1,4 +1,5 @@
-//! The RPCs that compare histories. Routers use them from [`ERAS_LEVEL`](super::ERAS_LEVEL) on.
+//! The RPCs that compare histories. Routers use them from
+//! [`Level::ERAS`](crate::level::Level::ERAS) on.
 
 use bincode::{BorrowDecode, Decode, Encode};
 

@@ -17,16 +17,13 @@ pub(crate) mod marks;
 use bincode::{Decode, Encode};
 
 use crate::Seq;
-use crate::level::Level;
 use crate::planted::OrderingBug;
 
-/// The format level from which shards record eras and tokens name them.
-pub const ERAS_LEVEL: Level = Level(6);
 /// The number of eras that a shard remembers.
 const ERAS_MAX: usize = 1_024;
 
 /// Identifies the changes that one replica proposed during one run of its process. The default
-/// stands for the changes before [`ERAS_LEVEL`].
+/// stands for the changes before [`Level::ERAS`](crate::level::Level::ERAS).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Era(pub u32);
 

@@ -13,15 +13,14 @@
 //! - A message that arrives in order and changes nothing, as in a reload, is *withheld* in the
 //!   register's [`Trail`](trail::Trail) until a late message can make it matter.
 //!
-//! `trail` decides what to report, `write` adds the necessary steps to the write protocol, and `op`
-//! and `stream` are the encodings in the log and in the change stream.
+//! `trail` decides what to report, `write` adds the necessary steps to the write protocol, and
+//! `stream` is the encoding in the change stream.
 //!
 //! # Invariant
 //!
 //! Once all messages are acknowledged, replaying the reported ones gives the same history as
 //! replaying all of them, unless a report [says otherwise](LateReport::is_uncertain).
 
-pub(crate) mod op;
 pub(crate) mod stream;
 #[cfg(test)]
 mod tests;
@@ -32,16 +31,11 @@ use std::cmp::Ordering;
 
 use bincode::{Decode, Encode};
 
-use crate::level::Level;
 use crate::op::Stamp;
 use crate::register::state::RegisterState;
 use crate::register::{Admission, Context, Message, Recreate, Upsert, clamp};
 use crate::{Revision, TimeMs, Zip};
 
-/// The format level from which changes have origins and late messages are reported.
-pub const LATE_LEVEL: Level = Level(7);
-/// The format level from which versions that were published out of order are reported too.
-pub const PROVIDER_ORDER_LEVEL: Level = Level(8);
 /// The value of the `Prefer` header that asks for late reports. Unlike the parameter `late`, it is
 /// ignored by routers of earlier releases.
 pub const LATE_PREFERENCE: &str = "late";
@@ -90,6 +84,27 @@ impl PartialOrd for Received {
     fn partial_cmp(&self, other: &Received) -> Option<Ordering> {
         Some(self.cmp(other))
     }
+}
+
+/// The message on whose behalf an operation is proposed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
+pub struct Dating {
+    /// The message.
+    pub received: Received,
+    /// What an admission asks for. Other operations have [`Purpose::Ordinary`].
+    pub purpose: Purpose,
+}
+
+/// What a dated admission asks of the register's shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
+pub enum Purpose {
+    /// Admit the message, and report it if it is late.
+    Ordinary,
+    /// Admit the message, but do not report that it has lost.
+    Unreported,
+    /// Leave the register as it is. Report the message if it has been overtaken since its
+    /// admission, and everything that is withheld.
+    Report,
 }
 
 /// The settings of the register's rule.

@@ -1,10 +1,7 @@
 //! Tests of the encodings and of the trail's limits. The model checks what is reported.
 
-use super::op::{Dating, Purpose, push_dated};
 use super::trail::{Finding, Losers, Trail, WITHHELD_MAX, ZIPS_MAX};
 use super::*;
-use crate::internal::{dated_ops, has_dated_ops};
-use crate::op::{Body, Op, OpIter, OpList};
 use crate::register::Version;
 use crate::{Digest, codec};
 
@@ -125,34 +122,4 @@ fn a_trail_and_a_report_match_their_golden_bytes() {
     let withheld = [&[3][..], &copy(4), &copy(6), &[7, 1, 7]].concat();
     let golden = [&[1, 1, 5, 1, 5][..], &withheld, b"\x01\x0098103\x02\x00"].concat();
     assert_eq!(codec::encode(&report), golden);
-}
-
-#[test]
-fn dated_operations_match_their_golden_bytes() {
-    let (id, zip, revision) = ("a", ZIP, Revision::at(TimeMs(9)));
-    let Received { sent: queued_at, message } = delete(7);
-    let admission =
-        Admission { message, queued_at, floor: Revision(0), if_match: None, keep_body: false };
-    let admit = Op::Admit { id, admission, body: None };
-    let body = Body { summary: b"s", frame: b"f" };
-    let write = Op::Write { id, zip, revision, digest: Digest([1; 16]), body };
-    let erase = Op::Erase { id, zip, revision, moved_to: None };
-    let sequenced = Received { sent: TimeMs(8), message };
-    for (op, received, purpose, prefix) in [
-        (admit, delete(7), Purpose::Ordinary, &[201][..]),
-        (write, upsert(4, 7, 1), Purpose::Ordinary, &[202, 4, 12]),
-        (write, upsert(11, 10, 1), Purpose::Ordinary, &[202, 1, 3]),
-        (erase, delete(7), Purpose::Ordinary, &[203, 4]),
-        (erase, sequenced, Purpose::Ordinary, &[204, 8, 1, 7, 0]),
-        (admit, delete(7), Purpose::Report, &[204, 7, 1, 7, 2]),
-    ] {
-        let (mut plain, mut dated) = (OpList::default(), OpList::default());
-        let dating = Dating { received, purpose };
-        plain.push(&op);
-        push_dated(&mut dated, op, dating);
-        assert_eq!(dated.bytes()[4..], [prefix, &plain.bytes()[4..]].concat());
-        assert!(dated_ops(OpIter::new(dated.bytes())).eq([Ok((op, Some(dating)))]));
-        assert!(has_dated_ops(dated.bytes()) && !has_dated_ops(plain.bytes()));
-    }
-    assert!(op::decode(&[201, 4, 9]).is_err());
 }

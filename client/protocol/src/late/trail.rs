@@ -6,8 +6,7 @@
 
 use bincode::{Decode, Encode};
 
-use super::op::{Dating, Purpose};
-use super::{LateReport, Origin, Received, Rule};
+use super::{Dating, LateReport, Origin, Purpose, Received, Rule};
 use crate::planted::OrderingBug;
 use crate::register::state::RegisterState;
 use crate::register::{Message, Upsert, is_alive};

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use super::{
-    Admission, Admitted, Context, Decision, IF_ABSENT, IF_PRESENT, Label, Message, Settled,
-    Suspicion, Upsert, clamp, is_alive,
+    Admission, Admitted, Context, Decision, Label, Message, Settled, Suspicion, Upsert, clamp,
+    is_alive,
 };
+use crate::command::{Condition, Tag};
 use crate::conditional::WriteKey;
-use crate::conditional_op::Tag;
 use crate::planted::OrderingBug;
 use crate::{Revision, TimeMs, Zip};
 
@@ -57,8 +57,7 @@ impl RegisterState {
             is_repeat = self.is_retry(&message, expected, tag);
             if !is_repeat {
                 let Some(raised) = self.accept(message, expected, tag, context.skew_ms) else {
-                    let decision = Decision::PreconditionFailed { revision: self.revision };
-                    return Admitted::plain(decision, Label::Stale);
+                    return Admitted::refused(self.revision);
                 };
                 message = raised;
             }
@@ -215,10 +214,11 @@ impl RegisterState {
 
     /// Returns whether a precondition holds.
     fn meets(&self, expected: Revision) -> bool {
-        match expected {
-            IF_ABSENT => !self.alive,
-            IF_PRESENT => self.alive,
-            revision => self.alive && self.revision == revision,
+        match Condition::from_if_match(expected) {
+            Condition::Absent => !self.alive,
+            Condition::Present => self.alive,
+            Condition::Revision(revision) => self.alive && self.revision == revision,
+            Condition::Unchanged => false,
         }
     }
 
@@ -274,10 +274,11 @@ impl RegisterState {
     /// Recognises the retry of a write without a key by its content, which cannot tell it from an
     /// identical write by another client.
     ///
-    /// `IF_ABSENT` and `IF_PRESENT` do not identify a single write. For those, a retry is
+    /// `Absent` and `Present` do not identify a single write. For those, a retry is
     /// distinguished from a new identical write by carrying the first attempt's `sent`.
     fn is_repeat_of(&self, message: &Message, expected: Revision) -> bool {
-        let is_open = matches!(expected, IF_ABSENT | IF_PRESENT);
+        let is_open =
+            matches!(Condition::from_if_match(expected), Condition::Absent | Condition::Present);
         match message {
             Message::Upsert(m) => {
                 let taken = self.upsert.map(|u| u.version.sent);
@@ -330,6 +331,11 @@ fn is_body_of(message: &Message, upsert: Option<Upsert>) -> bool {
 }
 
 impl Admitted {
+    /// Returns the result of a failed precondition in a register at `revision`.
+    pub(crate) fn refused(revision: Revision) -> Admitted {
+        Admitted::plain(Decision::PreconditionFailed { revision }, Label::Stale)
+    }
+
     fn plain(decision: Decision, label: Label) -> Admitted {
         Admitted { decision, label, suspect: None }
     }

@@ -4,6 +4,7 @@
 //! Those forms remain in stored data, on the wire and in the public API. Only this module knows
 //! them: the rules work on types that have a field for each fact, and that are free to change.
 
+mod command;
 mod group;
 mod register;
 pub(crate) mod write_key;

@@ -1,8 +1,8 @@
 //! The forms of a write key in format level 5: in place of an admission's queue time, and in place
 //! of the revision that a register has matched.
 
+use crate::command::Tag;
 use crate::conditional::WriteKey;
-use crate::conditional_op::{Tag, admission_of};
 use crate::op::Op;
 use crate::register::Admission;
 use crate::register::state::Matched;
@@ -34,8 +34,16 @@ pub(crate) fn unpack(admission: Admission) -> (Admission, Option<Tag>) {
     (Admission { queued_at: admission.message.sent(), ..admission }, Some(tag))
 }
 
+pub(crate) fn admission_of<'o>(op: &'o mut Op<'_>) -> Option<&'o mut Admission> {
+    if let Op::Admit { admission, .. } | Op::Deliver { admission, .. } = op {
+        Some(admission)
+    } else {
+        None
+    }
+}
+
 /// Returns a tagged operation in the form of format level 5.
-pub fn pack_op(mut op: Op<'_>, tag: Option<Tag>) -> Op<'_> {
+pub(crate) fn pack_op(mut op: Op<'_>, tag: Option<Tag>) -> Op<'_> {
     if let Some(admission) = admission_of(&mut op) {
         *admission = pack(*admission, tag);
     }
@@ -94,9 +102,10 @@ impl Admission {
 #[expect(deprecated, reason = "these are the tests of the deprecated functions")]
 mod tests {
     use super::*;
-    use crate::conditional_op::{decode, push_conditional};
+    use crate::command::{Operation, Operations, Submission};
     use crate::coordination::{Coordination, Step};
     use crate::late::Rule;
+    use crate::level::Level;
     use crate::op::{OpIter, OpList};
     use crate::register::{
         Context, Decision, IF_ABSENT, IF_PRESENT, Label, Message, Recreate, Register,
@@ -122,12 +131,12 @@ mod tests {
             assert_eq!(released.queued_at, TimeMs(bits));
             assert_eq!(Coordination::new(released), Coordination::tagged(PLAIN, tag));
             assert_eq!(Coordination::new(released).next(), Step::Admit(released));
-            let mut level_5 = OpList::default();
-            level_5.push(&pack_op(admit(PLAIN), tag));
-            let mut level_6 = OpList::default();
-            push_conditional(&mut level_6, admit(PLAIN), tag);
-            for list in [level_5, level_6] {
-                assert_eq!(decode(&list.bytes()[4..]), Ok((admit(PLAIN), tag)));
+            let operation =
+                Operation::Admit(Submission { tag, ..Submission::new("a", PLAIN, None) });
+            for level in [Level(5), Level(6)] {
+                let mut list = OpList::default();
+                operation.encode_into(&mut list, level);
+                assert!(Operations::new(list.bytes(), level).eq([Ok(operation)]));
                 assert!(OpIter::new(list.bytes()).eq([Ok(admit(released))]));
             }
         }

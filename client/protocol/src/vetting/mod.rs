@@ -15,7 +15,6 @@
 //!   version, so the router repeats an opt-out that [overrules](Sketch::overrules) the winner as a
 //!   conditional write, before it acknowledges the opt-out.
 
-pub(crate) mod op;
 pub(crate) mod sketch;
 pub(crate) mod suspects;
 #[cfg(test)]
@@ -23,16 +22,12 @@ mod tests;
 
 use self::sketch::Sketch;
 use self::suspects::SuspectReason;
-use crate::level::Level;
 use crate::register::Message;
 use crate::register::state::RegisterState;
 use crate::{Revision, Zip};
 
 /// The value of the `Prefer` header with which a bulk write replaces listings as `PUT` does.
 pub const REPLACE_PREFERENCE: &str = "replace";
-
-/// The format level from which a sketch says whether its offer has ended.
-pub const ENDINGS_LEVEL: Level = Level(8);
 
 /// What an admission says about its listing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,10 +1,8 @@
 //! Checks the invariants for every short delivery, and the encodings.
 
-use super::op::{annotated_ops, push_annotated};
 use super::suspects::{ListPage, Standing};
 use super::*;
-use crate::internal::{Annotations, Dating, Purpose, Received, Rule, has_dated_ops, push_dated};
-use crate::op::{Op, OpIter, OpList};
+use crate::internal::Rule;
 use crate::register::{Admission, Recreate, Suspicion, Upsert, Version};
 use crate::rpc::Listed;
 use crate::rpc::lookup::Winners;
@@ -175,30 +173,10 @@ fn a_register_without_a_sketch_needs_one_only_for_sparse_listings() {
 }
 
 #[test]
-fn admissions_round_trip_and_the_usual_one_does_not_grow() {
+fn sketches_match_their_golden_bytes() {
     assert_eq!(NO_ADDRESS.to_bytes(), [20, 20, 7, 0x22, 1, 0, 1, 0]);
     assert_eq!(WITHDRAWN.to_bytes(), [17, 17, 13, 0, 1, 0, 1, 0]);
     assert_eq!(Sketch::from_bytes(WITHDRAWN.to_bytes()), WITHDRAWN);
-    let admission = admission(0, Some(WHOLE));
-    let op = Op::Admit { id: "a", admission, body: None };
-    let dating = Dating { received: Received::of(&admission), purpose: Purpose::Ordinary };
-    let mut plain = OpList::default();
-    push_dated(&mut plain, op, dating);
-    for (marker, dating, policy) in [
-        (205, Some(dating), Policy::Check),
-        (206, None, Policy::Check),
-        (207, Some(dating), Policy::Replace),
-        (208, Some(dating), Policy::CheckAgainst(Revision(5), OPTED_OUT)),
-    ] {
-        let (mut list, vetting) = (OpList::default(), Vetting { sketch: NO_ADDRESS, policy });
-        let annotations = Annotations { tag: None, dating, vetting: Some(vetting) };
-        push_annotated(&mut list, op, annotations);
-        let bytes = list.bytes();
-        assert!(annotated_ops(OpIter::new(bytes)).eq([Ok((op, annotations))]));
-        assert!(bytes[4] == marker && has_dated_ops(bytes));
-        assert_eq!(bytes.len() == plain.bytes().len(), marker == 205);
-        assert!((4..bytes.len()).all(|end| op::decode(&bytes[4..end]).is_err()));
-    }
 }
 
 #[test]

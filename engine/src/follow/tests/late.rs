@@ -1,11 +1,12 @@
 //! Tests of origins and late reports.
 
-use platbook_protocol::internal::{BODY_NEEDED, Dating, Era, Purpose, Received, push_dated};
+use platbook_protocol::internal::command::{Header, Operation, Submission};
+use platbook_protocol::internal::{Dating, Era, Purpose, Received};
+use platbook_protocol::level::Level;
 use platbook_protocol::op::OpOutcome;
-use platbook_protocol::register::{Admission, Message, Upsert, Version};
+use platbook_protocol::register::{Admission, Message, Settled, Upsert, Version};
 
 use super::*;
-use crate::history::{ops_counted, ops_ordered};
 use crate::store::Applied;
 
 fn upsert(sent: u64, body: u8) -> Received {
@@ -20,8 +21,9 @@ fn deliveries(messages: &[(Received, Option<&[u8]>)]) -> OpList {
         let (Received { sent: queued_at, message }, floor) = (received, Revision(0));
         let admission = Admission { message, queued_at, floor, if_match: None, keep_body: false };
         let body = frame.map(|frame| Body { summary: b"summary", frame });
-        let op = Op::Deliver { id: "a", admission, body };
-        push_dated(&mut list, op, Dating { received, purpose: Purpose::Ordinary });
+        let dating = Some(Dating { received, purpose: Purpose::Ordinary });
+        let submission = Submission { dating, ..Submission::new("a", admission, body) };
+        Operation::Deliver(submission).encode_into(&mut list, Level::NEWEST);
     }
     list
 }
@@ -33,9 +35,7 @@ fn a_late_version_is_reported_with_its_body_and_leaves_the_row_alone() {
     f.ops(&deliveries(&[(first, Some(b"500")), (back, None)]));
     let (rows, register) = (f.rows(), f.store.register("a").unwrap());
     let refused = f.ops(&deliveries(&[(cut, None)]));
-    assert!(
-        matches!(&refused[..], [Applied::Ops(all)] if all == &[OpOutcome::Settled(BODY_NEEDED)])
-    );
+    assert_eq!(refused, [Applied::Ops(vec![OpOutcome::Settled(Settled::NotCurrent)])]);
     assert_eq!(f.store.applied().seq, Seq(1));
     f.ops(&deliveries(&[(cut, Some(b"480"))]));
     assert_eq!((f.rows(), f.store.register("a").unwrap()), (rows, register));
@@ -55,11 +55,14 @@ fn only_an_entry_of_level_8_reports_a_version_that_was_published_late() {
         upsert.version.modified = TimeMs(10);
     }
     let list = deliveries(&[(upsert(20, 2), Some(b"480")), (late, Some(b"500"))]);
+    let batch = |level, stamp| {
+        Header { level, stamp, marker_retention_ms: 0, era: Era(1) }.encode_batch(&[list.bytes()])
+    };
     let mut f = Fixture::new();
-    f.stamped(|stamp| ops_counted(stamp, 0, Era(1), &[list.bytes()]));
+    f.stamped(|stamp| batch(Level(7), stamp));
     assert_eq!(f.store.applied().seq, Seq(1));
     let (rows, register) = (f.rows(), f.store.register("a").unwrap());
-    f.stamped(|stamp| ops_ordered(stamp, 0, Era(1), &[list.bytes()]));
+    f.stamped(|stamp| batch(Level(8), stamp));
     assert_eq!((f.rows(), f.store.register("a").unwrap()), (rows, register));
     let events = read_events(&f.store, &f.log, Seq(1), usize::MAX).unwrap().unwrap();
     let [Event::Late(found)] = &events[..] else { panic!("{events:?}") };

@@ -1,31 +1,20 @@
 //! Applies the compare-and-set of a checkpoint.
 
 use platbook_protocol::internal::{CHECKPOINTS_MAX, CheckpointChange};
-use platbook_protocol::{ShardId, codec};
 
 use super::ApplyBatch;
-use crate::command::{CHECKPOINT_HEAD, CommandError};
 use crate::error::StoreError;
 use crate::store::checkpoints;
 use crate::store::key::{self, Key};
 use crate::system::SystemAnswer;
 
 impl ApplyBatch<'_> {
-    /// Applies a payload that starts with [`CHECKPOINT_HEAD`]. `index` is its log index.
-    ///
     /// The proposer learns the outcome by reading the checkpoint, which also covers a change that
     /// an earlier attempt has made.
     pub(super) fn change_checkpoint(
         &mut self,
-        payload: &[u8],
-        index: u64,
+        change: &CheckpointChange,
     ) -> Result<SystemAnswer, StoreError> {
-        let change: CheckpointChange = codec::decode_borrowed(&payload[CHECKPOINT_HEAD.len()..])
-            .map_err(|source| self.bad_entry(index, CommandError::Codec { ordinal: 0, source }))?;
-        if self.shard != ShardId::SYSTEM {
-            return Ok(SystemAnswer::WrongShard);
-        }
-        self.operations += 1;
         let key = Key::Checkpoint(self.shard, &change.name);
         let current = self.overlay.get(&key, checkpoints::decode)?.map(|stored| stored.version);
         if current == change.expected {

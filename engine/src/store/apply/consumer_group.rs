@@ -2,22 +2,21 @@
 //! data shards. The rules are in `protocol::group`.
 
 use bincode::Decode;
-use platbook_protocol::group::owner::GroupAction;
+use platbook_protocol::group::owner::{GroupAction, GroupRequest};
 use platbook_protocol::group::roster::GROUPS_MAX;
 use platbook_protocol::group::{Claim, GroupChange, GroupOutcome, OffsetOutcome};
+use platbook_protocol::internal::command::Outcome;
 use platbook_protocol::internal::{Group, GroupResult};
 use platbook_protocol::lineage::add_born;
 use platbook_protocol::map::ShardMap;
-use platbook_protocol::op::OpOutcome;
 use platbook_protocol::token::Position;
-use platbook_protocol::{ShardId, TimeMs, codec};
+use platbook_protocol::{TimeMs, codec};
 
 use super::{ApplyBatch, Scope};
 use crate::command::CommandError;
 use crate::error::StoreError;
 use crate::store::key::{self, Key};
 use crate::store::value::group;
-use crate::system::{GroupCommand, SystemAnswer};
 
 impl ApplyBatch<'_> {
     /// Applies a group change without a requester. `index` is the command's log index.
@@ -39,25 +38,20 @@ impl ApplyBatch<'_> {
         self.store_group(name, known.is_none(), change.apply(known, now, index + 1))
     }
 
-    /// Applies the payload of a [`GroupCommand`]. `index` is its log index.
+    /// Applies a group change on behalf of a requester. `index` is the command's log index.
     pub(super) fn request_group(
         &mut self,
-        payload: &[u8],
+        name: &str,
+        mut request: GroupRequest,
+        now: TimeMs,
         index: u64,
-    ) -> Result<SystemAnswer, StoreError> {
-        let GroupCommand { name, now, mut request } =
-            GroupCommand::of_payload(payload).map_err(|error| self.bad_entry(index, error))?;
-        if self.shard != ShardId::SYSTEM {
-            return Ok(SystemAnswer::WrongShard);
-        }
-        self.operations += 1;
+    ) -> Result<GroupOutcome, StoreError> {
         let known =
-            self.overlay.get(&Key::Group(self.shard, &name), group::decode)?.map(Group::from);
+            self.overlay.get(&Key::Group(self.shard, name), group::decode)?.map(Group::from);
         if let GroupAction::Change(change) | GroupAction::Restart(change) = &mut request.action {
             self.add_new_shards(known.as_ref(), change)?;
         }
-        self.store_group(&name, known.is_none(), request.apply(known, now, index + 1))
-            .map(SystemAnswer::Group)
+        self.store_group(name, known.is_none(), request.apply(known, now, index + 1))
     }
 
     /// Stores the outcome of a change, unless it would exceed the limit on groups.
@@ -132,11 +126,11 @@ impl ApplyBatch<'_> {
         scope: &Scope,
         name: &str,
         claim: &[u8],
-    ) -> Result<OpOutcome, StoreError> {
+    ) -> Result<Outcome, StoreError> {
         let claim: Claim = self.decode(scope, claim)?;
         let key = Key::Offset(self.shard, name);
         let known = self.overlay.get(&key, group::decode_offset)?;
-        Ok(OpOutcome::Offset(match claim.on(known, scope.stamp.clock) {
+        Ok(Outcome::Offset(match claim.on(known, scope.stamp.clock) {
             Ok(offset) => {
                 self.overlay.put(&key, group::encode_offset(&offset));
                 OffsetOutcome::Stands(offset.position)
@@ -151,14 +145,14 @@ impl ApplyBatch<'_> {
         name: &str,
         generation: u64,
         position: &[u8],
-    ) -> Result<OpOutcome, StoreError> {
+    ) -> Result<Outcome, StoreError> {
         let position: Position = self.decode(scope, position)?;
         let key = Key::Offset(self.shard, name);
         let Some(mut offset) = self.overlay.get(&key, group::decode_offset)? else {
-            return Ok(OpOutcome::Offset(OffsetOutcome::Stale { generation: 0 }));
+            return Ok(Outcome::Offset(OffsetOutcome::Stale { generation: 0 }));
         };
         let done = offset.acknowledge(generation, position, scope.stamp.clock);
-        Ok(OpOutcome::Offset(match done {
+        Ok(Outcome::Offset(match done {
             Ok(()) => {
                 self.overlay.put(&key, group::encode_offset(&offset));
                 OffsetOutcome::Stands(offset.position)
@@ -171,13 +165,13 @@ impl ApplyBatch<'_> {
         &mut self,
         name: &str,
         generation: u64,
-    ) -> Result<OpOutcome, StoreError> {
+    ) -> Result<Outcome, StoreError> {
         let key = Key::Offset(self.shard, name);
         let known = self.overlay.get(&key, group::decode_offset)?;
         if known.is_some_and(|known| known.generation == generation) {
             self.overlay.delete(&key);
         }
-        Ok(OpOutcome::Noted)
+        Ok(Outcome::Noted)
     }
 
     /// Decodes a value that was validated before it was proposed.

@@ -1,12 +1,11 @@
 //! Records the start of an era, and applies the declaration of a rewind.
 
+use platbook_protocol::Seq;
 use platbook_protocol::group::roster::GROUPS_MAX;
-use platbook_protocol::internal::Era;
-use platbook_protocol::{Seq, ShardId};
+use platbook_protocol::internal::{DeclareRewind, Era};
 
 use super::ApplyBatch;
 use crate::error::StoreError;
-use crate::history::decode_rewind;
 use crate::store::eras;
 use crate::store::key::{self, Key};
 use crate::store::value::map;
@@ -24,17 +23,8 @@ impl ApplyBatch<'_> {
         Ok(())
     }
 
-    /// Applies the payload of a [`rewind`](crate::history::rewind). `index` is its log index.
-    pub(super) fn rewind(
-        &mut self,
-        payload: &[u8],
-        index: u64,
-    ) -> Result<SystemAnswer, StoreError> {
-        let declared = decode_rewind(payload).map_err(|error| self.bad_entry(index, error))?;
-        if self.shard != ShardId::SYSTEM {
-            return Ok(SystemAnswer::WrongShard);
-        }
-        self.operations += 1;
+    /// Ends an incarnation, unless it has ended already.
+    pub(super) fn rewind(&mut self, declared: DeclareRewind) -> Result<SystemAnswer, StoreError> {
         let Some(stored) = self.map()? else { return Ok(SystemAnswer::MapRefused(None)) };
         let next = declared.on(&stored);
         if next.incarnation != stored.incarnation {

@@ -1,7 +1,7 @@
 //! Maintains the quarantine, a bounded list of messages that cannot be applied.
 
 use platbook_protocol::codec;
-use platbook_protocol::op::OpOutcome;
+use platbook_protocol::internal::command::Outcome;
 use platbook_protocol::rpc::QuarantineRecord;
 
 use super::{ApplyBatch, Scope};
@@ -23,11 +23,11 @@ impl ApplyBatch<'_> {
         scope: &Scope,
         message_id: &str,
         record: &[u8],
-    ) -> Result<OpOutcome, StoreError> {
+    ) -> Result<Outcome, StoreError> {
         let key = Key::Quarantine(message_id);
         // A duplicate succeeds even if the quarantine has filled up since the original.
         if self.overlay.get(&key, |value| Ok(value.len()))?.is_some() {
-            return Ok(OpOutcome::Noted);
+            return Ok(Outcome::Noted);
         }
         let ordinal = scope.ordinal;
         let record: QuarantineRecord = codec::decode(record).map_err(|source| {
@@ -38,19 +38,19 @@ impl ApplyBatch<'_> {
         let count = self.state.quarantine_count + 1;
         let bytes = self.state.quarantine_bytes + (message_id.len() + value.len()) as u64;
         if count > QUARANTINE_COUNT_MAX || bytes > QUARANTINE_BYTES_MAX {
-            return Ok(OpOutcome::QuarantineFull);
+            return Ok(Outcome::QuarantineFull);
         }
         self.state.quarantine_count = count;
         self.state.quarantine_bytes = bytes;
         self.journal(&key, &value);
         self.overlay.put(&key, value);
-        Ok(OpOutcome::Noted)
+        Ok(Outcome::Noted)
     }
 
-    pub(super) fn unquarantine(&mut self, message_id: &str) -> Result<OpOutcome, StoreError> {
+    pub(super) fn unquarantine(&mut self, message_id: &str) -> Result<Outcome, StoreError> {
         let key = Key::Quarantine(message_id);
         let Some(value_bytes) = self.overlay.get(&key, |value| Ok(value.len()))? else {
-            return Ok(OpOutcome::Noted);
+            return Ok(Outcome::Noted);
         };
         let wrong = || {
             key.corrupt(LayoutError::Contradiction {
@@ -64,6 +64,6 @@ impl ApplyBatch<'_> {
             self.state.quarantine_bytes.checked_sub(bytes).ok_or_else(wrong)?;
         self.journal(&key, &[]);
         self.overlay.delete(&key);
-        Ok(OpOutcome::Noted)
+        Ok(Outcome::Noted)
     }
 }

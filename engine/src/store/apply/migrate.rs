@@ -4,7 +4,7 @@
 //! without a metadata key remains valid: lookups fall back to the row itself.
 
 use platbook_protocol::Zip;
-use platbook_protocol::op::OpOutcome;
+use platbook_protocol::internal::command::Outcome;
 
 use super::ApplyBatch;
 use super::overlay::KnownRow;
@@ -17,7 +17,7 @@ use crate::store::value::row::{RowRecord, decode_migration, encode_migration};
 const STEP_KEYS: usize = 512;
 
 impl ApplyBatch<'_> {
-    pub(super) fn migrate_rows(&mut self) -> Result<OpOutcome, StoreError> {
+    pub(super) fn migrate_rows(&mut self) -> Result<Outcome, StoreError> {
         let cursor = Key::Migration(self.shard);
         let mut range = match (self.slots, self.overlay.get(&cursor, decode_migration)?) {
             (Some(slots), None) => key::slots_range(slots),
@@ -25,7 +25,7 @@ impl ApplyBatch<'_> {
                 let range = key::slots_range(slots);
                 key::KeyRange { lower: range.lower.max(next), upper: range.upper }
             }
-            (Some(_) | None, _) => return Ok(OpOutcome::Swept { collected: 0, more: false }),
+            (Some(_) | None, _) => return Ok(Outcome::Migrated { more: false }),
         };
         // The ledger follows this cursor, which must then not depend on where the batch began.
         if self.state.contents.is_some() {
@@ -38,7 +38,7 @@ impl ApplyBatch<'_> {
         }
         range.lower = page.get(STEP_KEYS - 1).map(|last| behind(last)).unwrap_or_default();
         self.overlay.put(&cursor, encode_migration(&range.lower));
-        Ok(OpOutcome::Swept { collected: 0, more: !range.lower.is_empty() })
+        Ok(Outcome::Migrated { more: !range.lower.is_empty() })
     }
 
     pub(super) fn migrate_row(&mut self, zip: Zip, id: &str) -> Result<(), StoreError> {

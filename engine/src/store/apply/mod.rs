@@ -21,8 +21,11 @@ mod system;
 mod totals;
 
 pub use list::{QUARANTINE_BYTES_MAX, QUARANTINE_COUNT_MAX};
-use platbook_protocol::internal::{Annotations, Dating, Tag, Vetting, annotated_ops};
-use platbook_protocol::op::{Op, OpIter, OpOutcome, Stamp};
+use platbook_protocol::internal::command::{
+    Command, Header, Operation, Operations, Outcome, Repair,
+};
+use platbook_protocol::level::Level;
+use platbook_protocol::op::Stamp;
 use platbook_protocol::planted::Bug;
 use platbook_protocol::time::credible_stamp;
 use platbook_protocol::{ShardId, Slot, SlotRange};
@@ -33,13 +36,14 @@ use super::contents::ledger::Ledger;
 use super::db::{Batch, Db, MayWait};
 use super::headcount::Headcount;
 use super::key::Key;
+use super::reply::Reply;
 use super::value::effects::{Effect, EffectsRecord};
 use super::value::row::TotalsByZip;
 use super::value::state::{Membership, State};
 use super::value::unconfirmed::Unconfirmed;
 use super::working_set::WorkingSet;
-use super::{Applied, Entry, EntryBody, Position};
-use crate::command::{self, Command, CommandError};
+use super::{Entry, EntryBody, Position};
+use crate::command::{self, CommandError};
 use crate::error::StoreError;
 
 /// Entries being applied; nothing is visible before the batch is written.
@@ -63,7 +67,7 @@ pub(super) struct ApplyBatch<'a> {
 }
 
 /// A write batch and the state that it produces.
-pub(super) struct Outcome {
+pub(super) struct Finished {
     pub(super) batch: Batch,
     pub(super) state: State,
     /// The membership, where one of the entries set it.
@@ -85,15 +89,9 @@ pub(super) struct Outcome {
 struct Scope {
     stamp: Stamp,
     marker_retention_ms: u64,
-    is_level_4: bool,
-    is_level_8: bool,
+    /// The format level whose rules apply to the entry.
+    level: Level,
     ordinal: u32,
-    /// The tag of the current operation or step.
-    tag: Option<Tag>,
-    /// The message that the current operation or step names.
-    dating: Option<Dating>,
-    /// What the current operation says about its listing.
-    vetting: Option<Vetting>,
     effects: Vec<Effect>,
 }
 
@@ -131,39 +129,20 @@ impl<'a> ApplyBatch<'a> {
     }
 
     /// Applies the next entry.
-    pub(super) fn entry(&mut self, entry: &'a Entry) -> Result<Applied, StoreError> {
+    pub(super) fn entry(&mut self, entry: &'a Entry) -> Result<Reply, StoreError> {
         self.check_order(entry.position)?;
         let index = entry.position.index;
         let applied = match &entry.body {
-            EntryBody::Blank => Applied::Blank,
+            EntryBody::Blank => Reply::Blank,
             EntryBody::Membership(bytes) => {
                 let position = Some(entry.position);
                 self.membership = Some(Membership { position, bytes: bytes.clone() });
-                Applied::Blank
-            }
-            EntryBody::Command(payload) if payload.starts_with(&command::GROUP_HEAD) => {
-                Applied::System(Box::new(self.request_group(payload, index)?))
-            }
-            EntryBody::Command(payload) if payload.starts_with(&command::REWIND_HEAD) => {
-                Applied::System(Box::new(self.rewind(payload, index)?))
-            }
-            EntryBody::Command(payload) if payload.starts_with(&command::CHECKPOINT_HEAD) => {
-                Applied::System(Box::new(self.change_checkpoint(payload, index)?))
+                Reply::Blank
             }
             EntryBody::Command(payload) => {
-                let (command, marker_retention_ms) = command::decode_with_retention(payload)
-                    .map_err(|e| self.bad_entry(index, e))?;
-                match command {
-                    Command::Ops { stamp, ops } => {
-                        let scope = self.scope(payload, stamp, marker_retention_ms);
-                        Applied::Ops(self.ops(index, payload, scope, ops)?)
-                    }
-                    Command::System(command) => {
-                        Applied::System(Box::new(self.system(command, index)?))
-                    }
-                    // The caller performs the split separately.
-                    Command::Split(_) => Applied::Split(false),
-                }
+                let command = Command::decode(payload)
+                    .map_err(|error| self.bad_entry(index, CommandError::of(error)))?;
+                self.command(index, command)?
             }
         };
         if let Some(sum) = &mut self.state.command_sum {
@@ -173,68 +152,74 @@ impl<'a> ApplyBatch<'a> {
         Ok(applied)
     }
 
-    /// Starts an entry with operations. The first one of format level 5 sets the retention clock.
-    fn scope(&mut self, payload: &[u8], mut stamp: Stamp, marker_retention_ms: u64) -> Scope {
-        if command::is_level_5(payload) {
-            self.state.retention_clock.get_or_insert(stamp.clock);
-        }
-        // A repair needs the true time, because the retention clock may be what it corrects.
-        if let Some(retention) = self.state.retention_clock
-            && !command::is_repairs(payload)
-        {
-            stamp.clock = credible_stamp(stamp.clock, retention);
-        }
-        let is_level_4 = command::is_level_4(payload);
-        Scope {
-            stamp,
-            marker_retention_ms,
-            is_level_4,
-            is_level_8: command::is_level_8(payload),
-            ordinal: 0,
-            tag: None,
-            dating: None,
-            vetting: None,
-            effects: Vec::new(),
-        }
+    fn command(&mut self, index: u64, command: Command<'a>) -> Result<Reply, StoreError> {
+        Ok(match command {
+            Command::Batch(header, operations) => {
+                Reply::Outcomes(self.operations(index, header, operations)?)
+            }
+            Command::Repairs(stamp, repairs) => {
+                Reply::Outcomes(self.repairs(index, stamp, repairs)?)
+            }
+            Command::System(operation) => Reply::System(Box::new(self.system(operation, index)?)),
+            // The caller performs the split separately.
+            Command::Split(_) => Reply::Split(false),
+        })
     }
 
-    /// Applies the operations or the repair commands of an entry.
-    fn ops(
+    fn operations(
         &mut self,
         index: u64,
-        payload: &[u8],
-        mut scope: Scope,
-        ops: OpIter<'a>,
-    ) -> Result<Vec<OpOutcome>, StoreError> {
-        if command::is_level_7(payload) {
+        header: Header,
+        operations: Operations<'a>,
+    ) -> Result<Vec<Outcome>, StoreError> {
+        let Header { level, mut stamp, marker_retention_ms, era } = header;
+        if level >= Level::FENCED_ROWS {
+            self.state.retention_clock.get_or_insert(stamp.clock);
+        }
+        if let Some(retention) = self.state.retention_clock {
+            stamp.clock = credible_stamp(stamp.clock, retention);
+        }
+        if level >= Level::LEDGERS {
             self.start_counting()?;
         }
+        let mut scope =
+            Scope { stamp, marker_retention_ms, level, ordinal: 0, effects: Vec::new() };
         let mut outcomes = Vec::new();
-        for op in annotated_ops(ops) {
+        for op in operations {
             let ordinal = scope.ordinal;
-            let (op, Annotations { tag, dating, vetting }) = op
-                .map_err(|source| CommandError::Codec { ordinal, source })
-                .and_then(|dated| command::check_op(ordinal, &dated.0).map(|()| dated))
-                .map_err(|e| self.bad_entry(index, e))?;
-            (scope.tag, scope.dating, scope.vetting) = (tag, dating, vetting);
-            outcomes.push(self.op(&mut scope, op)?);
+            let op = op
+                .map_err(|source| self.bad_entry(index, CommandError::Codec { ordinal, source }))?;
+            command::check_op(ordinal, &op).map_err(|error| self.bad_entry(index, error))?;
+            self.operations += 1;
+            let is_own = op.slot().is_none_or(|slot| self.owns(slot));
+            outcomes.push(if is_own { self.op(&mut scope, op)? } else { Outcome::WrongShard });
             scope.ordinal += 1;
         }
-        for repair in command::decode_repairs(payload).map_err(|e| self.bad_entry(index, e))? {
-            outcomes.push(self.repair(&scope.stamp, repair)?);
-        }
-        if let (Some(era), Some(first)) = (crate::history::era_of(payload), scope.effects.first()) {
+        if let Some(first) = scope.effects.first().filter(|_| level >= Level::ERAS) {
             self.enter_era(era, first.seq())?;
         }
-        let clock = scope.stamp.clock;
         self.record(index, scope);
         self.record_unconfirmed(index);
-        self.write_journal(index, clock, command::is_level_3(payload))?;
+        self.write_journal(index, stamp.clock, level >= Level::ORDERING_JOURNAL)?;
+        Ok(outcomes)
+    }
+
+    fn repairs(
+        &mut self,
+        index: u64,
+        stamp: Stamp,
+        repairs: Vec<Repair>,
+    ) -> Result<Vec<Outcome>, StoreError> {
+        // The stamp keeps the true time, because the retention clock may be what a repair corrects.
+        self.state.retention_clock.get_or_insert(stamp.clock);
+        let outcomes = repairs.into_iter().map(|repair| self.repair(&stamp, repair));
+        let outcomes = outcomes.collect::<Result<_, _>>()?;
+        self.write_journal(index, stamp.clock, true)?;
         Ok(outcomes)
     }
 
     /// Ends the batch.
-    pub(super) fn finish(mut self) -> Result<Outcome, StoreError> {
+    pub(super) fn finish(mut self) -> Result<Finished, StoreError> {
         let mut headcounts = self.listing_changes()?;
         headcounts.extend(self.overlay.suspect_changes()?);
         let totals = self.finish_totals();
@@ -245,7 +230,7 @@ impl<'a> ApplyBatch<'a> {
         if let Some(membership) = &self.membership {
             self.overlay.put(&Key::Membership(self.shard), membership.encode());
         }
-        Ok(Outcome {
+        Ok(Finished {
             batch: self.overlay.into_batch(),
             state: self.state,
             membership: self.membership,
@@ -259,38 +244,36 @@ impl<'a> ApplyBatch<'a> {
         })
     }
 
-    fn op(&mut self, scope: &mut Scope, op: Op<'a>) -> Result<OpOutcome, StoreError> {
-        self.operations += 1;
-        if op_slot(&op).is_some_and(|slot| !self.owns(slot)) {
-            return Ok(OpOutcome::WrongShard);
-        }
+    /// Applies an operation whose slot belongs to the shard.
+    fn op(&mut self, scope: &mut Scope, op: Operation<'a>) -> Result<Outcome, StoreError> {
         match op {
-            Op::Admit { id, admission, body } => self.admit(scope, id, admission, body),
-            Op::Deliver { id, admission, body } => self.deliver(scope, id, admission, body),
-            Op::Write { id, zip, revision, digest, body } => {
+            Operation::Admit(submission) => self.admit(scope, submission),
+            Operation::Deliver(submission) => self.deliver(scope, submission),
+            Operation::Report { id, received, body, .. } => self.report(scope, id, received, body),
+            Operation::Write { id, zip, revision, digest, body, .. } => {
                 self.write(scope, row::RowKey { zip, id }, revision, digest, body)
             }
-            Op::Erase { id, zip, revision, moved_to } => {
+            Operation::Erase { id, zip, revision, moved_to, .. } => {
                 self.erase(scope, row::RowKey { zip, id }, revision, moved_to)
             }
-            Op::Settle { id, revision } => self.settle(&scope.stamp, id, revision),
-            Op::Sweep { .. } if scope.is_level_4 && op == command::MIGRATE_ROWS => {
-                self.migrate_rows()
-            }
-            Op::Sweep { collect_max } => {
+            Operation::Settle { id, revision } => self.settle(&scope.stamp, id, revision),
+            Operation::Sweep { collect_max } => {
                 self.sweep(&scope.stamp, scope.marker_retention_ms, collect_max)
             }
-            Op::Quarantine { message_id, record } => self.quarantine(scope, message_id, record),
-            Op::Unquarantine { message_id } => self.unquarantine(message_id),
-            Op::ClearSuspect { id } => {
-                self.overlay.delete(&Key::Suspect(id));
-                Ok(OpOutcome::Noted)
+            Operation::MigrateRows => self.migrate_rows(),
+            Operation::Quarantine { message_id, record } => {
+                self.quarantine(scope, message_id, record)
             }
-            Op::Claim { group, claim } => self.claim(scope, group, claim),
-            Op::Acknowledge { group, generation, position } => {
+            Operation::Unquarantine { message_id } => self.unquarantine(message_id),
+            Operation::ClearSuspect { id } => {
+                self.overlay.delete(&Key::Suspect(id));
+                Ok(Outcome::Noted)
+            }
+            Operation::Claim { group, claim } => self.claim(scope, group, claim),
+            Operation::Acknowledge { group, generation, position } => {
                 self.acknowledge(scope, group, generation, position)
             }
-            Op::ForgetOffset { group, generation } => self.forget_offset(group, generation),
+            Operation::ForgetOffset { group, generation } => self.forget_offset(group, generation),
         }
     }
 
@@ -323,22 +306,5 @@ impl<'a> ApplyBatch<'a> {
 
     fn bad_entry(&self, index: u64, source: CommandError) -> StoreError {
         StoreError::Entry { shard: self.shard, index, source }
-    }
-}
-
-/// Returns an operation's slot, or `None` if it applies to the whole shard.
-fn op_slot(op: &Op<'_>) -> Option<Slot> {
-    match op {
-        Op::Admit { id, .. }
-        | Op::Deliver { id, .. }
-        | Op::Settle { id, .. }
-        | Op::ClearSuspect { id } => Some(Slot::of_id(id)),
-        Op::Write { zip, .. } | Op::Erase { zip, .. } => Some(Slot::of_zip(zip)),
-        Op::Quarantine { message_id, .. } | Op::Unquarantine { message_id } => {
-            Some(Slot::of(message_id.as_bytes()))
-        }
-        Op::Sweep { .. } | Op::Claim { .. } | Op::Acknowledge { .. } | Op::ForgetOffset { .. } => {
-            None
-        }
     }
 }

@@ -1,15 +1,16 @@
-//! Applies `Admit` and `Settle`, which update a listing's register, held body and time index entry.
+//! Applies `Admit`, `Report` and `Settle`, which update a listing's register, held body and time
+//! index entry.
 
 use platbook_protocol::backup::SavedRegister;
+use platbook_protocol::internal::command::{Outcome, Submission};
 use platbook_protocol::internal::{
-    BODY_NEEDED, Dating, Finding, Losers, Lowering, Purpose, RegisterState, Rule, SuspectReason,
+    Dating, Finding, Losers, Lowering, Purpose, Received, RegisterState, Rule, SuspectReason,
     Trail, Vetted, vet,
 };
-use platbook_protocol::op::{Body, OpOutcome, Stamp};
+use platbook_protocol::level::Level;
+use platbook_protocol::op::{Body, Stamp};
 use platbook_protocol::planted::OrderingBug;
-use platbook_protocol::register::{
-    Admission, Admitted, Context, Decision, Label, Message, Settled,
-};
+use platbook_protocol::register::{Admitted, Context, Decision, Label, Message, Settled};
 use platbook_protocol::{Revision, Seq, TimeMs};
 
 use super::{ApplyBatch, Scope};
@@ -39,7 +40,7 @@ fn lacks_body(finding: Option<&Finding>, body: Option<Body<'_>>) -> bool {
 
 impl Scope {
     fn losers(&self) -> Losers {
-        if self.is_level_8 { Losers::Reported } else { Losers::Dropped }
+        if self.level >= Level::PROVIDER_ORDER { Losers::Reported } else { Losers::Dropped }
     }
 }
 
@@ -47,42 +48,41 @@ impl<'a> ApplyBatch<'a> {
     pub(super) fn admit(
         &mut self,
         scope: &mut Scope,
-        id: &str,
-        admission: Admission,
-        body: Option<Body<'a>>,
-    ) -> Result<OpOutcome, StoreError> {
+        mut submission: Submission<'a>,
+    ) -> Result<Outcome, StoreError> {
+        let Submission { id, body, .. } = submission;
+        submission.keep_body &= body.is_some();
         let before = self.register(id)?.unwrap_or_default();
-        if let Some(dating) = scope.dating.filter(|dating| dating.purpose == Purpose::Report) {
-            return Ok(OpOutcome::Settled(self.report(scope, id, before, dating, body)));
-        }
-        // Ignore `keep_body` if there is no body.
-        let admission = Admission { keep_body: admission.keep_body && body.is_some(), ..admission };
-        let decided = self.decide(scope, before, admission);
+        let revision = before.register.revision;
+        let Some(decided) = self.decide(scope, before, &submission) else {
+            return Ok(Outcome::Protected { revision, is_delivery: false });
+        };
         if lacks_body(decided.finding.as_ref(), body) {
-            return Ok(OpOutcome::Settled(BODY_NEEDED));
+            return Ok(Outcome::BodyNeeded);
         }
-        Ok(OpOutcome::Admitted(self.take(scope, id, decided, body)?))
+        Ok(Outcome::Admitted(self.take(scope, id, decided, body)?))
     }
 
     /// Reports a message that was admitted earlier, without a new decision.
-    fn report(
+    pub(super) fn report(
         &mut self,
         scope: &mut Scope,
         id: &str,
-        before: RegisterRecord,
-        dating: Dating,
+        received: Received,
         body: Option<Body<'a>>,
-    ) -> Settled {
+    ) -> Result<Outcome, StoreError> {
+        let before = self.register(id)?.unwrap_or_default();
         let mut after = before.clone();
         let register = &before.register;
         let rule = Rule::of(&scope.stamp);
+        let dating = Dating { received, purpose: Purpose::Report };
         let finding = after.trail.observe(dating, register, register, rule, scope.losers());
         if lacks_body(finding.as_ref(), body) {
-            return BODY_NEEDED;
+            return Ok(Outcome::BodyNeeded);
         }
         self.publish(scope, finding);
         self.put_record(id, &before, after, scope.stamp.clock);
-        Settled::Done
+        Ok(Outcome::Reported)
     }
 
     /// Adds a report to the change stream.
@@ -92,13 +92,14 @@ impl<'a> ApplyBatch<'a> {
         scope.effects.push(Effect::Late { ordinal: scope.ordinal, seq: self.state.seq, finding });
     }
 
-    /// Evaluates a message against the register without storing anything.
+    /// Evaluates a message against the register without storing anything. Returns `None` if the
+    /// register is [protected](Outcome::Protected) from it.
     pub(super) fn decide(
         &self,
         scope: &Scope,
         before: RegisterRecord,
-        admission: Admission,
-    ) -> Decided {
+        submission: &Submission<'_>,
+    ) -> Option<Decided> {
         let stamp = &scope.stamp;
         let mut register = before.register.clone();
         let context = Context {
@@ -108,22 +109,16 @@ impl<'a> ApplyBatch<'a> {
             shard_floor: self.state.floor,
             register_horizon: self.state.register_horizon,
         };
-        let mut admitted = register.admit(admission, scope.tag, &context);
-        let message = admission.message;
-        let vetted = vet(&message, scope.vetting, before.sketch, (&before.register, &register));
-        if vetted.is_none() {
-            register.clone_from(&before.register);
-            let decision = Decision::PreconditionFailed { revision: register.revision };
-            admitted = Admitted { decision, label: Label::Stale, suspect: None };
-        }
-        let vetted = vetted.unwrap_or(Vetted { sketch: before.sketch, suspect: None });
+        let admitted = register.admit(submission.admission(), submission.tag, &context);
+        let Submission { message, vetting, .. } = *submission;
+        let vetted = vet(&message, vetting, before.sketch, (&before.register, &register))?;
         let is_refused =
             matches!(admitted.decision, Decision::TooOld | Decision::PreconditionFailed { .. });
         let mut trail = before.trail.clone();
         let (rule, losers) = (Rule::of(stamp), scope.losers());
         let observe = |dating| trail.observe(dating, &before.register, &register, rule, losers);
-        let finding = scope.dating.filter(|_| !is_refused).and_then(observe);
-        Decided { before, register, admitted, message, trail, finding, vetted }
+        let finding = submission.dating.filter(|_| !is_refused).and_then(observe);
+        Some(Decided { before, register, admitted, message, trail, finding, vetted })
     }
 
     /// Stores a decision.
@@ -210,7 +205,7 @@ impl<'a> ApplyBatch<'a> {
         stamp: &Stamp,
         id: &str,
         revision: Revision,
-    ) -> Result<OpOutcome, StoreError> {
+    ) -> Result<Outcome, StoreError> {
         let before = self.register(id)?.unwrap_or_default();
         let mut register = before.register.clone();
         let settled = register.settle(revision);
@@ -221,7 +216,7 @@ impl<'a> ApplyBatch<'a> {
             self.clear_half_written(id)?;
             self.put_register(id, &before, (register, false), stamp.clock);
         }
-        Ok(OpOutcome::Settled(settled))
+        Ok(Outcome::Settled(settled))
     }
 
     pub(super) fn register(&self, id: &str) -> Result<Option<RegisterRecord>, StoreError> {

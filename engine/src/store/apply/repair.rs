@@ -1,7 +1,8 @@
 //! Applies repair commands, and records the decisions whose rows the leader must check.
 
+use platbook_protocol::internal::command::Outcome;
 use platbook_protocol::internal::{Fences, Lowering};
-use platbook_protocol::op::{OpOutcome, Stamp};
+use platbook_protocol::op::Stamp;
 use platbook_protocol::repair::Repair;
 use platbook_protocol::{Revision, Slot, TimeMs};
 
@@ -14,11 +15,7 @@ use crate::store::value::{fences, unconfirmed};
 const CONFIRMED_MAX: usize = 8_192;
 
 impl ApplyBatch<'_> {
-    pub(super) fn repair(
-        &mut self,
-        stamp: &Stamp,
-        repair: Repair,
-    ) -> Result<OpOutcome, StoreError> {
+    pub(super) fn repair(&mut self, stamp: &Stamp, repair: Repair) -> Result<Outcome, StoreError> {
         match repair {
             Repair::Fence { zip, revision } if self.owns(Slot::of_zip(&zip)) => {
                 self.state.horizon = self.state.horizon.max(revision.next());
@@ -47,9 +44,9 @@ impl ApplyBatch<'_> {
                 // The search for half-written listings may have advanced with the wrong clock.
                 self.overlay.delete(&Key::Swept(self.shard));
             }
-            _ => return Ok(OpOutcome::WrongShard),
+            _ => return Ok(Outcome::WrongShard),
         }
-        Ok(OpOutcome::Noted)
+        Ok(Outcome::Noted)
     }
 
     /// Returns the horizon that applies to a write of a listing, in an entry with this clock.

@@ -1,7 +1,9 @@
 //! Applies `Write` and `Erase`, which update a row and its ZIP totals and record the change.
 
 use platbook_protocol::follow::ChangeKind;
-use platbook_protocol::op::{Body, OpOutcome};
+use platbook_protocol::internal::command::Outcome;
+use platbook_protocol::level::Level;
+use platbook_protocol::op::Body;
 use platbook_protocol::planted::Bug;
 use platbook_protocol::row::{self, Effect, Row};
 use platbook_protocol::{Digest, Revision, Seq, Zip};
@@ -36,14 +38,14 @@ impl<'a> ApplyBatch<'a> {
         revision: Revision,
         digest: Digest,
         body: Body<'a>,
-    ) -> Result<OpOutcome, StoreError> {
+    ) -> Result<Outcome, StoreError> {
         let known = self.overlay.row(place.zip, place.id)?;
         let row = known.as_ref().map(|known| known.row);
         let write = if self.state.is_level_5() { row::write_fenced } else { row::write };
         let horizon = self.horizon_for(place.id, revision, scope.stamp.clock)?;
         let (outcome, effect) = write(row, revision, digest, horizon);
         self.put_row(scope, place, known, effect, Content::Listing(body))?;
-        Ok(OpOutcome::Written(outcome))
+        Ok(Outcome::Written(outcome))
     }
 
     pub(super) fn erase(
@@ -52,12 +54,12 @@ impl<'a> ApplyBatch<'a> {
         place: RowKey<'_>,
         revision: Revision,
         moved_to: Option<Zip>,
-    ) -> Result<OpOutcome, StoreError> {
+    ) -> Result<Outcome, StoreError> {
         let known = self.overlay.row(place.zip, place.id)?;
         let row = known.as_ref().map(|known| known.row);
         let effect = row::erase(row, revision, scope.stamp.clock);
         self.put_row(scope, place, known, effect, Content::Gone { moved_to })?;
-        Ok(OpOutcome::Erased)
+        Ok(Outcome::Erased)
     }
 
     fn put_row(
@@ -72,7 +74,7 @@ impl<'a> ApplyBatch<'a> {
         let RowKey { zip, id } = place;
         let was = known.as_ref().map(|known| known.row);
         // A new leader may briefly use an earlier level, which must not leave stale metadata.
-        let has_metadata = scope.is_level_4
+        let has_metadata = scope.level >= Level::ROW_METADATA
             || self.state.contents.is_some()
             || known.as_ref().is_some_and(|row| row.has_metadata);
         let frame_before = known.as_ref().filter(|k| k.row.is_live()).map(|k| k.frame_bytes);

@@ -4,7 +4,8 @@
 
 use platbook_protocol::TimeMs;
 use platbook_protocol::internal::SuspectReason;
-use platbook_protocol::op::{OpOutcome, Stamp};
+use platbook_protocol::internal::command::Outcome;
+use platbook_protocol::op::Stamp;
 use platbook_protocol::row;
 use platbook_protocol::time::advance_retention;
 
@@ -37,7 +38,7 @@ impl ApplyBatch<'_> {
         stamp: &Stamp,
         marker_retention_ms: u64,
         collect_max: u32,
-    ) -> Result<OpOutcome, StoreError> {
+    ) -> Result<Outcome, StoreError> {
         let retention = self.state.retention_clock.map(|was| advance_retention(was, stamp.clock));
         self.state.retention_clock = retention;
         let clock = retention.map_or(stamp.clock, |retention| retention.min(stamp.clock));
@@ -52,7 +53,7 @@ impl ApplyBatch<'_> {
         more |= self.collect(DueKind::Dead, registers, clock, &mut allowance)?;
         self.list_half_written(clock)?;
         more |= self.count_more()?;
-        Ok(OpOutcome::Swept { collected: allowance.collected, more })
+        Ok(Outcome::Swept { collected: allowance.collected, more })
     }
 
     /// Collects items older than `before`. Returns whether it stopped because the budget ran out.

@@ -1,33 +1,34 @@
-//! Applies system shard commands for the map, dictionaries, settings and consumer groups.
+//! Applies the system shard's operations.
 
 use platbook_protocol::ShardId;
+use platbook_protocol::internal::command::SystemOperation;
+use platbook_protocol::level::Level;
 use platbook_protocol::map::ShardMap;
 use platbook_protocol::ordering;
 
 use super::ApplyBatch;
 use crate::error::StoreError;
-use crate::history::CONTENTS_LEVEL;
 use crate::store::key::Key;
 use crate::store::value::map;
-use crate::system::{SystemAnswer, SystemCommand};
+use crate::system::SystemAnswer;
 
 impl ApplyBatch<'_> {
-    /// Applies a system command. `index` is its log index.
+    /// Applies an operation of the system shard. `index` is its log index.
     pub(super) fn system(
         &mut self,
-        command: SystemCommand,
+        operation: SystemOperation,
         index: u64,
     ) -> Result<SystemAnswer, StoreError> {
         if self.shard != ShardId::SYSTEM {
             return Ok(SystemAnswer::WrongShard);
         }
         self.operations += 1;
-        match command {
-            SystemCommand::Form { map } => match self.map()? {
+        match operation {
+            SystemOperation::Form { map } => match self.map()? {
                 Some(present) => Ok(SystemAnswer::Map(present)),
                 None => self.put_map(map, None),
             },
-            SystemCommand::PutMap { expected_epoch, map } => match self.map()? {
+            SystemOperation::PutMap { expected_epoch, map } => match self.map()? {
                 Some(present)
                     if present.epoch == expected_epoch
                         && map.epoch > present.epoch
@@ -42,22 +43,27 @@ impl ApplyBatch<'_> {
                 }
                 present => Ok(SystemAnswer::MapRefused(present)),
             },
-            SystemCommand::PutDictionary { bytes } => {
+            SystemOperation::PutDictionary { bytes } => {
                 self.state.dictionary += 1;
                 let id = self.state.dictionary;
                 self.overlay.put(&Key::Dictionary(self.shard, id), map::encode_opaque(&bytes));
                 Ok(SystemAnswer::Dictionary(id))
             }
-            SystemCommand::PutSetting { key, value } => {
+            SystemOperation::PutSetting { key, value } => {
                 let stored = Key::Setting(self.shard, &key);
                 if key != ordering::SETTING || self.overlay.get(&stored, |_| Ok(()))?.is_none() {
                     self.overlay.put(&stored, map::encode_opaque(&value));
                 }
                 Ok(SystemAnswer::Done)
             }
-            SystemCommand::ChangeGroup { name, now, change } => {
+            SystemOperation::ChangeGroup { name, now, change } => {
                 self.change_group(&name, change, now, index).map(SystemAnswer::Group)
             }
+            SystemOperation::RequestGroup { name, now, request } => {
+                self.request_group(&name, request, now, index).map(SystemAnswer::Group)
+            }
+            SystemOperation::DeclareRewind(declared) => self.rewind(declared),
+            SystemOperation::ChangeCheckpoint(change) => self.change_checkpoint(&change),
         }
     }
 
@@ -69,7 +75,7 @@ impl ApplyBatch<'_> {
         if !map::is_storable(&map) {
             return Ok(SystemAnswer::MapRefused(present));
         }
-        if map.level >= CONTENTS_LEVEL {
+        if map.level >= Level::LEDGERS {
             self.start_counting()?;
         }
         self.overlay.put(&Key::Map(self.shard), map::encode(&map));

@@ -3,7 +3,7 @@
 use platbook_protocol::internal::{CHECKPOINTS_MAX, Checkpoint, CheckpointChange};
 
 use super::*;
-use crate::internal::{change_checkpoint, checkpoint_names, checkpoint_of};
+use crate::internal::{checkpoint_names, checkpoint_of};
 
 impl Fixture {
     /// Applies a change, and returns the version that is current afterwards.
@@ -15,7 +15,7 @@ impl Fixture {
     ) -> Option<u64> {
         let next = next.map(|version| Checkpoint { version, value: b"{}".to_vec() });
         let change = CheckpointChange { name: name.into(), expected, next };
-        self.push(EntryBody::Command(change_checkpoint(&change)));
+        self.push(system_body(SystemOperation::ChangeCheckpoint(change)));
         checkpoint_of(&self.shard, name).unwrap().map(|stored| stored.version)
     }
 }

@@ -2,7 +2,6 @@
 
 use platbook_protocol::NodeId;
 use platbook_protocol::backup::OrderingCursor;
-use platbook_protocol::internal::Era;
 use platbook_protocol::level::Level;
 use platbook_protocol::map::{ClusterId, Node, ShardMap};
 use rand::rngs::StdRng;
@@ -13,7 +12,7 @@ use super::recovery::crash;
 use super::snapshot::{install, stream};
 use super::*;
 use crate::error::StoreError;
-use crate::internal::{Check, Condemned, doubt_of, is_counted, is_intact, ops_counted};
+use crate::internal::{Check, Condemned, doubt_of, is_counted, is_intact};
 use crate::store::db::{Access, Batch};
 use crate::store::key::{self, Key, KeyRange};
 use crate::store::stream::{Frame, push_entry};
@@ -29,7 +28,7 @@ pub(super) fn counted(body: EntryBody) -> EntryBody {
     let Ok(command::Command::Ops { stamp, ops }) = command::decode(payload) else { return body };
     let mut list = OpList::default();
     ops.for_each(|op| list.push(&op.unwrap()));
-    EntryBody::Command(ops_counted(stamp, DAY, Era(1), &[list.bytes()]))
+    batch_at(7, 1, stamp, &list)
 }
 
 fn zip(number: usize) -> Zip {

@@ -1,19 +1,19 @@
 //! Eras and declared rewinds.
 
 use platbook_protocol::group::{GroupChange, GroupSettings, Lease};
-use platbook_protocol::internal::{DeclareRewind, Era};
+use platbook_protocol::internal::DeclareRewind;
 use platbook_protocol::map::{ClusterId, Node, ShardMap};
 use platbook_protocol::{NodeId, Seq};
 
 use super::contents::counted;
 use super::*;
-use crate::internal::{applied_commands, checkpoint_names, eras_of, ops_in_era, rewind};
+use crate::internal::{applied_commands, checkpoint_names, eras_of};
 use crate::system::SystemCommand;
 
 fn in_era(era: u32, op: Op<'_>) -> EntryBody {
     let mut list = OpList::default();
     list.push(&op);
-    EntryBody::Command(ops_in_era(stamp(NOW), DAY, Era(era), &[list.bytes()]))
+    batch_at(6, era, stamp(NOW), &list)
 }
 
 #[test]
@@ -58,7 +58,7 @@ fn only_the_first_declaration_of_a_rewind_deletes_the_groups_and_checkpoints() {
     let mut fixture = Fixture::of(ShardId::SYSTEM, None);
     let node = Node { id: NodeId(1), address: "a:1".into(), zone: String::new() };
     let map = ShardMap::initial(ClusterId(7), vec![node], 1);
-    let declared = EntryBody::Command(rewind(DeclareRewind::of(&map)));
+    let declared = system_body(SystemOperation::DeclareRewind(DeclareRewind::of(&map)));
     fixture.push(EntryBody::Command(command::system(&SystemCommand::Form { map })));
     for groups_left in [0, 1] {
         let settings = GroupSettings { query: Vec::new(), lease: Lease { ms: HOUR, bytes: 1 } };

@@ -15,6 +15,7 @@ mod metadata;
 mod model;
 mod non_blocking;
 mod ordering_cache;
+mod outcomes;
 mod recovery;
 mod repairs;
 mod rescan;
@@ -27,6 +28,9 @@ mod sweep;
 mod system;
 mod usage;
 
+use platbook_protocol::internal::Era;
+use platbook_protocol::internal::command::{Command, Header, SystemOperation};
+use platbook_protocol::level::Level;
 use platbook_protocol::op::{Body, Op, OpList, OpOutcome, Stamp};
 use platbook_protocol::register::{Admission, Message, Recreate, Upsert, Version};
 use platbook_protocol::{Digest, ReplicaId, Revision, ShardId, Slot, SlotRange, TimeMs, Zip};
@@ -49,6 +53,16 @@ const NOW: u64 = 1_000 * DAY;
 
 /// Sizes of the ordering cache: none, about one key per partition, and room for every key.
 const CACHES: [u64; 3] = [0, 4 << 10, 8 << 20];
+
+/// Encodes a batch for a cluster at `level`.
+fn batch_at(level: u32, era: u32, stamp: Stamp, list: &OpList) -> EntryBody {
+    let header = Header { level: Level(level), stamp, marker_retention_ms: DAY, era: Era(era) };
+    EntryBody::Command(header.encode_batch(&[list.bytes()]))
+}
+
+fn system_body(operation: SystemOperation) -> EntryBody {
+    EntryBody::Command(Command::System(operation).encode())
+}
 
 fn config(dir: &TempDir) -> StoreConfig {
     StoreConfig {

@@ -334,9 +334,11 @@ fn random_operations_match_the_reference_model() {
         let mut model = Model::default();
         for body in random_entries(seed, 120) {
             let EntryBody::Command(payload) = &body else { unreachable!() };
-            let (decoded, retention) = command::decode_with_retention(payload).unwrap();
-            let command::Command::Ops { stamp, ops } = decoded else { unreachable!() };
-            model.marker_retention_ms = retention;
+            let (header, _) = Command::decode_batch(payload).unwrap().unwrap();
+            let Ok(command::Command::Ops { stamp, ops }) = command::decode(payload) else {
+                unreachable!()
+            };
+            model.marker_retention_ms = header.marker_retention_ms;
             let expected: Vec<OpOutcome> = ops.map(|op| model.apply(&stamp, op.unwrap())).collect();
             for outcome in &expected {
                 match outcome {

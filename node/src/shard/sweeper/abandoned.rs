@@ -14,11 +14,11 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use platbook_engine::error::StoreError;
 use platbook_engine::store::{ShardStore, Unsettled};
-use platbook_protocol::coordination::{Answer, Coordination, Step};
-use platbook_protocol::internal::{
-    DatedWrite, Dating, LATE_LEVEL, Purpose, Received, push_dated, without_times,
-};
-use platbook_protocol::op::{BATCH_BYTES_MAX, BATCH_OPS_MAX, Body, Op, OpList};
+use platbook_protocol::coordination::{Coordination, Step, UnexpectedAnswer};
+use platbook_protocol::internal::command::Operation;
+use platbook_protocol::internal::{DatedWrite, Dating, Purpose, Received};
+use platbook_protocol::level::Level;
+use platbook_protocol::op::{BATCH_BYTES_MAX, BATCH_OPS_MAX, Body, OpList};
 use platbook_protocol::rpc::RpcError;
 use platbook_protocol::{ShardId, TimeMs, Zip};
 use platbook_server::blocking::blocking;
@@ -140,9 +140,12 @@ impl Write<'_> {
         }
     }
 
-    /// Advances the coordination, and returns whether it has a next step.
-    fn on(&mut self, response: Answer) -> bool {
-        self.coordination.as_mut().is_some_and(|coordination| coordination.on(response).is_ok())
+    /// Advances the coordination with a result, and returns whether it has a next step.
+    fn advance(
+        &mut self,
+        on: impl FnOnce(&mut DatedWrite) -> Result<(), UnexpectedAnswer>,
+    ) -> bool {
+        self.coordination.as_mut().is_some_and(|coordination| on(coordination).is_ok())
     }
 }
 
@@ -240,48 +243,39 @@ impl Sweep {
         if coordination.as_ref().map(Coordination::message) != received.map(|one| one.message) {
             return None;
         }
-        let received = received.filter(|_| self.client.level() >= LATE_LEVEL);
+        let received = received.filter(|_| self.client.level() >= Level::LATE_REPORTS);
         let dating = received.map(|received| Dating { received, purpose: Purpose::Unreported });
-        let coordination = coordination.map(|coordination| DatedWrite::new(coordination, dating));
+        let coordination =
+            coordination.map(|coordination| DatedWrite::new(coordination, dating).omitting_times());
         Some(Write { unsettled, coordination, unconfirmed })
     }
 
     /// Adds the next step of a write to its shard's batch, or drops a write that cannot continue.
     fn enqueue<'a>(&self, write: Write<'a>, batches: &mut BTreeMap<ShardId, Batch<'a>>) {
         let Unsettled { id, held, .. } = write.unsettled;
-        let own = Some(self.shard.id());
-        let body = held.as_ref().map(|held| Body { summary: &held.summary, frame: &held.frame });
-        let needs_body = write.coordination.as_ref().is_some_and(DatedWrite::needs_body);
-        let (target, op) = match write.next() {
-            Step::Finished(_) => return,
-            Step::Admit(admission) => {
-                let admission = without_times(admission);
-                (own, Op::Admit { id, admission, body: body.filter(|_| needs_body) })
-            }
-            Step::Settle { revision } | Step::Release { revision, .. } => {
-                (own, Op::Settle { id, revision })
-            }
-            Step::Erase { zip, revision, moved_to } => {
-                (self.client.shard_of(zip), Op::Erase { id, zip, revision, moved_to })
-            }
-            Step::Write { zip, revision, digest } => {
-                let Some(body) = body else { return };
-                (self.client.shard_of(zip), Op::Write { id, zip, revision, digest, body })
-            }
-            Step::CheckRow { zip } => {
-                let Some(target) = self.client.shard_of(zip) else { return };
-                let batch = batches.entry(target).or_default();
-                batch.rows.push((zip, id));
-                batch.reading.push(write);
-                return;
+        let step = write.next();
+        let target = match step {
+            Step::Finished(_) => None,
+            Step::Admit(_) | Step::Settle { .. } | Step::Release { .. } => Some(self.shard.id()),
+            Step::Write { zip, .. } | Step::Erase { zip, .. } | Step::CheckRow { zip } => {
+                self.client.shard_of(zip)
             }
         };
         let Some(target) = target else { return };
-        let batch = batches.entry(target).or_default();
-        match write.coordination.as_ref().and_then(DatedWrite::dating) {
-            Some(dating) => push_dated(&mut batch.ops, op, dating),
-            None => batch.ops.push(&op),
+        if let Step::CheckRow { zip } = step {
+            let batch = batches.entry(target).or_default();
+            batch.rows.push((zip, id));
+            batch.reading.push(write);
+            return;
         }
+        let body = held.as_ref().map(|held| Body { summary: &held.summary, frame: &held.frame });
+        let op = match &write.coordination {
+            Some(coordination) => coordination.operation(id, body, None, |_| false),
+            None => Some(Operation::Settle { id, revision: write.unsettled.register.revision }),
+        };
+        let Some(op) = op else { return };
+        let batch = batches.entry(target).or_default();
+        op.encode_into(&mut batch.ops, self.client.level());
         batch.proposing.push(write);
     }
 
@@ -298,7 +292,7 @@ impl Sweep {
                 let revision = write.unsettled.register.revision;
                 let continues = match write.unconfirmed.take() {
                     Some(_) => row.is_some_and(|row| row.revision() >= revision),
-                    None => write.on(Answer::Row(row)),
+                    None => write.advance(|coordination| coordination.on_row(row)),
                 };
                 advanced.extend(continues.then_some(write));
             }
@@ -313,8 +307,7 @@ impl Sweep {
             };
             for (mut write, outcome) in batch.proposing.into_iter().zip(outcomes) {
                 // After a split, an operation can miss its shard. A revisit uses the new map.
-                let response = Answer::from_outcome(outcome);
-                let continues = response.is_some_and(|response| write.on(response));
+                let continues = write.advance(|coordination| coordination.on_outcome(outcome));
                 advanced.extend(continues.then_some(write));
             }
         }

@@ -7,8 +7,9 @@
 use std::time::Duration;
 
 use platbook_protocol::backup::{OrderingCursor, OrderingRecord};
-use platbook_protocol::internal::{LOWERED_TIMES, Lowering, is_correction};
-use platbook_protocol::op::OpOutcome;
+use platbook_protocol::internal::command::Outcome;
+use platbook_protocol::internal::{Lowering, is_correction};
+use platbook_protocol::level::Level;
 use platbook_protocol::repair::{REPAIRS_MAX, Repair};
 use platbook_protocol::rpc::{Consistency, RpcError};
 use platbook_protocol::{ShardId, Slot, TimeMs};
@@ -35,7 +36,7 @@ pub(in crate::shard) async fn run(shard: Shard, client: ShardClient) {
         tokio::time::sleep(shard.aligned(INTERVAL)).await;
         let Some(now) = shard.clock().now() else { continue };
         let is_due = watch.observe(now, shard.store().horizons().retention, Instant::now());
-        if !is_due || !shard.group().is_leader() || client.level() < LOWERED_TIMES {
+        if !is_due || !shard.group().is_leader() || client.level() < Level::LOWERED_TIMES {
             continue;
         }
         match lower_all(&shard, &client).await {
@@ -101,8 +102,8 @@ async fn lower_all(shard: &Shard, client: &ShardClient) -> Result<usize, RpcErro
         };
         let repairs: Vec<Repair> = page.records.into_iter().filter_map(repair).collect();
         for repairs in repairs.chunks(REPAIRS_MAX) {
-            let outcomes = shard.repair(repairs, Instant::now() + STEP_TIMEOUT).await?;
-            count += outcomes.iter().filter(|outcome| **outcome == OpOutcome::Noted).count();
+            let outcomes = shard.repair(repairs.to_vec(), Instant::now() + STEP_TIMEOUT).await?;
+            count += outcomes.iter().filter(|outcome| **outcome == Outcome::Noted).count();
         }
         if page.next.scan.is_none() {
             return Ok(count);

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use platbook_engine::store::Unconfirmed;
-use platbook_protocol::op::OpOutcome;
+use platbook_protocol::internal::command::Outcome;
 use platbook_protocol::repair::{REPAIRS_MAX, Repair};
 use platbook_protocol::row::Row;
 use platbook_protocol::rpc::RpcError;
@@ -58,7 +58,7 @@ async fn check(shard: &Shard, client: &ShardClient, through: u64) -> Result<(), 
             warn!(shard = %shard.id(), count = missing.len(), "found half-written listings");
             report(client, missing).await?;
         }
-        shard.repair(&[Repair::Confirmed { through }], Instant::now() + STEP_TIMEOUT).await?;
+        shard.repair(vec![Repair::Confirmed { through }], Instant::now() + STEP_TIMEOUT).await?;
     }
     Ok(())
 }
@@ -87,7 +87,7 @@ async fn report(client: &ShardClient, missing: Vec<Unconfirmed>) -> Result<(), R
         let repair = |Unconfirmed { id, revision, .. }| Repair::HalfWritten { id, revision };
         let repairs: Vec<Repair> = decisions.into_iter().map(repair).collect();
         for repairs in repairs.chunks(REPAIRS_MAX) {
-            if client.repair(target, repairs.to_vec()).await?.contains(&OpOutcome::WrongShard) {
+            if client.repair(target, repairs.to_vec()).await?.contains(&Outcome::WrongShard) {
                 return Err(RpcError::Split { shard: target });
             }
         }

@@ -1,5 +1,6 @@
 //! Tests of the state machine for one message.
 
+use platbook_protocol::internal::command::{Condition, Submission};
 use platbook_protocol::register::{Admitted, Decision};
 use platbook_protocol::row::WriteOutcome;
 use platbook_protocol::{TimeMs, Zip};
@@ -22,8 +23,8 @@ fn write_of(keep_body: bool) -> PendingWrite {
     })
 }
 
-fn admitted(decision: Decision) -> Result<OpOutcome, Failure> {
-    Ok(OpOutcome::Admitted(Admitted { decision, label: Label::Applied, suspect: None }))
+fn admitted(decision: Decision) -> Result<Outcome, Failure> {
+    Ok(Outcome::Admitted(Admitted { decision, label: Label::Applied, suspect: None }))
 }
 
 fn erase_two() -> Decision {
@@ -86,13 +87,13 @@ fn busy_is_tried_again_and_then_reported_as_busy() {
 fn a_write_that_was_applied_before_it_was_busy_is_reported_as_applied() {
     let mut write = write();
     write.on_op(SHARD, admitted(Decision::Busy));
-    let Some(Op::Admit { admission, .. }) = write.op(|_| false) else {
+    let Some(Operation::Admit(submission)) = write.op(|_| false) else {
         panic!("it is admitted again")
     };
-    assert_eq!(admission.if_match, None);
+    assert_eq!(submission.condition, None);
     let decision = Decision::Settled { revision: Revision(12) };
     let again = Admitted { decision, label: Label::Stale, suspect: None };
-    assert_eq!(write.on_op(SHARD, Ok(OpOutcome::Admitted(again))), Progress::Done);
+    assert_eq!(write.on_op(SHARD, Ok(Outcome::Admitted(again))), Progress::Done);
     let (label, revision) = (Label::Applied, Revision(12));
     let verdict = Verdict::Acknowledge { label, revision, is_own: false };
     assert_eq!(write.into_result(), WriteResult::Verdict(verdict));
@@ -112,10 +113,10 @@ fn a_write_is_done_once_its_row_exists_and_its_body_is_released_later() {
     let decision = Decision::Do { revision, target, erase: Vec::new(), settle: true };
     assert_eq!(write.on_op(SHARD, admitted(decision)), Progress::Continue);
     assert_eq!(write.take_release(), None);
-    let written = Ok(OpOutcome::Written(WriteOutcome::Done));
+    let written = Ok(Outcome::Written(WriteOutcome::Done));
     assert_eq!(write.on_op(SHARD, written), Progress::Done);
     assert_eq!(write.next_call(), NextCall::Nothing);
-    let release = (Slot::of_id("a"), Op::Settle { id: "a", revision });
+    let release = (Slot::of_id("a"), Operation::Settle { id: "a", revision });
     assert_eq!(write.take_release(), Some(release));
     assert_eq!(write.take_release(), None, "once");
     let verdict = Verdict::Acknowledge { label: Label::Applied, revision, is_own: true };
@@ -131,13 +132,27 @@ fn a_deferred_body_is_sent_only_after_it_has_been_compressed() {
     let uncompressed = Some(json.into_owned().into());
     let delivery = Delivery { uncompressed, ..Delivery::new(prepared, false) };
     let mut write = PendingWrite::new(delivery);
-    assert!(matches!(write.op(|_| true), Some(Op::Deliver { body: None, .. })));
+    assert!(matches!(write.op(|_| true), Some(Operation::Deliver(Submission { body: None, .. }))));
     let (revision, target) = (Revision(9), Some(Zip::Unknown));
     let decision = Decision::Do { revision, target, erase: Vec::new(), settle: false };
     write.on_op(SHARD, admitted(decision));
     assert_eq!((write.next_call(), write.op(|_| true)), (NextCall::Compress, None));
     write.on_compressed(Some(b"frame".to_vec()));
-    assert!(matches!(write.op(|_| true), Some(Op::Write { body, .. }) if body.frame == b"frame"));
+    assert!(
+        matches!(write.op(|_| true), Some(Operation::Write { body, .. }) if body.frame == b"frame")
+    );
+}
+
+#[test]
+fn a_protected_opt_out_is_told_from_a_failed_precondition() {
+    let revision = Revision(9);
+    let mut protected = write();
+    protected.on_op(SHARD, Ok(Outcome::Protected { revision, is_delivery: false }));
+    assert_eq!(protected.into_result(), WriteResult::LiftsOptOut { revision });
+    let mut refused = write();
+    refused.on_op(SHARD, admitted(Decision::PreconditionFailed { revision }));
+    let verdict = Verdict::PreconditionFailed { revision };
+    assert_eq!(refused.into_result(), WriteResult::Verdict(verdict));
 }
 
 #[test]
@@ -162,30 +177,30 @@ fn a_write_that_is_not_resent_waits_for_the_newer_one_and_is_never_refused_as_bu
 fn an_unexpected_response_after_admission_is_unknown() {
     let mut write = write();
     write.on_op(SHARD, admitted(erase_two()));
-    let odd = Ok(OpOutcome::Written(WriteOutcome::Done));
+    let odd = Ok(Outcome::Written(WriteOutcome::Done));
     assert_eq!(write.on_op(SHARD, odd), Progress::Done);
     assert!(matches!(write.into_result(), WriteResult::Failed(f) if f.is_unknown()));
 }
 
 /// A delete that the router has stamped, and the response that calls it stale.
-fn stale_delete() -> (PendingWrite, OpOutcome) {
+fn stale_delete() -> (PendingWrite, Outcome) {
     let (id, sent) = (ListingId::try_new("a").unwrap(), TimeMs(5));
     let prepared = Prepared { id, message: Message::Delete { sent }, queued_at: sent, body: None };
     let (label, revision) = (Label::Stale, Revision(9));
     let verdict = Verdict::Acknowledge { label, revision, is_own: false };
     let delivery = Delivery { mode: Mode::Immediate, ..Delivery::new(prepared, true) };
-    (PendingWrite::new(delivery), OpOutcome::Delivered { label, verdict })
+    (PendingWrite::new(delivery), Outcome::Delivered { label, verdict })
 }
 
 #[test]
 fn a_write_that_the_router_stamped_is_reordered_once_unless_a_newer_one_intervenes() {
     let (mut write, stale) = stale_delete();
     assert_eq!(write.on_op(SHARD, Ok(stale.clone())), Progress::Continue);
-    let Some(Op::Admit { admission, .. }) = write.op(|_| false) else { panic!("no admission") };
-    assert_eq!(admission.if_match, Some(Revision(9)));
+    let Some(Operation::Admit(submission)) = write.op(|_| false) else { panic!("no admission") };
+    assert_eq!(submission.condition, Some(Condition::Revision(Revision(9))));
     let refused = admitted(Decision::PreconditionFailed { revision: Revision(10) });
     assert_eq!(write.on_op(SHARD, refused), Progress::Done);
-    let OpOutcome::Delivered { verdict, .. } = stale else { panic!("no verdict") };
+    let Outcome::Delivered { verdict, .. } = stale else { panic!("no verdict") };
     assert_eq!(write.into_result(), WriteResult::Verdict(verdict));
 }
 

@@ -7,12 +7,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use platbook_protocol::coordination::{Answer, Coordination, Step, Verdict};
+use platbook_protocol::coordination::{Coordination, Step, Verdict};
+use platbook_protocol::internal::command::{Operation, Outcome};
 use platbook_protocol::internal::{
-    BODY_NEEDED, DatedWrite, Dating, Losers, Origin, Purpose, Received, RegisterState, Replay,
-    Rule, Trail,
+    DatedWrite, Dating, Losers, Origin, Purpose, Received, RegisterState, Replay, Rule, Trail,
 };
-use platbook_protocol::register::{Admission, Message, Recreate, Settled, Upsert, Version};
+use platbook_protocol::op::Body;
+use platbook_protocol::register::{Admission, Message, Recreate, Upsert, Version};
 use platbook_protocol::row::{self, Effect, Row};
 use platbook_protocol::{Digest, Revision, TimeMs, Zip};
 use rand::rngs::StdRng;
@@ -81,24 +82,12 @@ impl World {
 
     fn step(&mut self, router: usize) {
         let (received, mut write) = self.routers[router].take().unwrap();
-        let row = |zip| self.rows.get(&zip).copied();
-        let answer = match write.next() {
-            Step::Admit(admission) => self.admit(admission, &write),
-            Step::CheckRow { zip } => Answer::Row(row(zip)),
-            Step::Write { zip, revision, digest } => {
-                let (outcome, effect) = row::write_fenced(row(zip), revision, digest, Revision(0));
-                self.bodies.extend(effect.is_change.then_some(digest));
-                self.put(zip, effect, &write);
-                Answer::Written(outcome)
-            }
-            Step::Erase { zip, revision, .. } => {
-                self.put(zip, row::erase(row(zip), revision, TimeMs(0)), &write);
-                Answer::Erased
-            }
-            Step::Settle { revision } => Answer::Settled(self.register.settle(revision)),
-            Step::Finished(_) | Step::Release { .. } => unreachable!("the write has ended"),
-        };
-        write.on(answer).unwrap();
+        let body = Some(Body { summary: &[], frame: &[] });
+        match (write.next(), write.operation("a", body, None, |_| false)) {
+            (Step::CheckRow { zip }, None) => write.on_row(self.rows.get(&zip).copied()),
+            (_, operation) => write.on_outcome(self.apply(operation.expect("it has not ended"))),
+        }
+        .unwrap();
         match write.next() {
             // One router retries a busy message, and the other leaves it to the queue.
             Step::Finished(Verdict::Busy) if router == 0 => write.start_over(),
@@ -111,26 +100,50 @@ impl World {
         self.routers[router] = Some((received, write));
     }
 
-    fn put(&mut self, zip: Zip, effect: Effect, write: &DatedWrite) {
-        self.rows.extend(effect.put.map(|row| (zip, row)));
-        self.reported.extend(write.dating().filter(|_| effect.is_change).map(|one| one.received));
+    fn apply(&mut self, operation: Operation<'_>) -> Outcome {
+        let row = |zip| self.rows.get(&zip).copied();
+        match operation {
+            Operation::Admit(one) => {
+                self.admit(Some(one.admission()), one.dating.unwrap(), one.body.is_some())
+            }
+            Operation::Report { .. } if self.without == Some(Without::ReportStep) => {
+                Outcome::Reported
+            }
+            Operation::Report { received, body, .. } => {
+                self.admit(None, Dating { received, purpose: Purpose::Report }, body.is_some())
+            }
+            Operation::Write { zip, revision, digest, cause, .. } => {
+                let (outcome, effect) = row::write_fenced(row(zip), revision, digest, Revision(0));
+                self.bodies.extend(effect.is_change.then_some(digest));
+                self.put(zip, effect, cause);
+                Outcome::Written(outcome)
+            }
+            Operation::Erase { zip, revision, cause, .. } => {
+                self.put(zip, row::erase(row(zip), revision, TimeMs(0)), cause);
+                Outcome::Erased
+            }
+            Operation::Settle { revision, .. } => Outcome::Settled(self.register.settle(revision)),
+            other => unreachable!("{other:?} is not a step of this write"),
+        }
     }
 
-    fn admit(&mut self, admission: Admission, write: &DatedWrite) -> Answer {
-        let dating = write.dating().unwrap();
+    fn put(&mut self, zip: Zip, effect: Effect, cause: Option<Received>) {
+        self.rows.extend(effect.put.map(|row| (zip, row)));
+        self.reported.extend(cause.filter(|_| effect.is_change));
+    }
+
+    /// Admits a message, or only reports it if there is no `admission`.
+    fn admit(&mut self, admission: Option<Admission>, dating: Dating, has_body: bool) -> Outcome {
         let (mut register, mut trail) = (self.register.clone(), self.trail.clone());
-        let answer = match dating.purpose {
-            Purpose::Report if self.without == Some(Without::ReportStep) => {
-                return Answer::Settled(Settled::Done);
-            }
-            Purpose::Report => Answer::Settled(Settled::Done),
-            _ => Answer::Admitted(register.admit(admission, None, &RULE.context())),
+        let outcome = match admission {
+            Some(admission) => Outcome::Admitted(register.admit(admission, None, &RULE.context())),
+            None => Outcome::Reported,
         };
         let losers =
             if self.without == Some(Without::Losers) { Losers::Dropped } else { Losers::Reported };
         if let Some(found) = trail.observe(dating, &self.register, &register, RULE, losers) {
-            if found.needs_body && !write.needs_body() {
-                return Answer::Settled(BODY_NEEDED);
+            if found.needs_body && !has_body {
+                return Outcome::BodyNeeded;
             }
             let body = dating.received.upsert().filter(|_| found.needs_body);
             self.bodies.extend(body.map(|upsert| upsert.version.digest));
@@ -144,7 +157,7 @@ impl World {
             assert!(versions.all(|version| found.report.zips.contains(&version.zip)));
         }
         (self.register, self.trail) = (register, trail);
-        answer
+        outcome
     }
 
     fn is_quiet(&self) -> bool {

@@ -2,7 +2,7 @@
 //! action is one atomic step of one actor.
 
 use platbook_protocol::coordination::{Answer, Coordination, Step, Verdict};
-use platbook_protocol::internal::IF_UNCHANGED;
+use platbook_protocol::internal::command::Condition;
 use platbook_protocol::read_by_id::{ReadById, ReadStep};
 use platbook_protocol::register::{Admission, Register};
 use platbook_protocol::row::{self, Row};
@@ -314,7 +314,7 @@ impl World {
         message: u8,
         is_digest: bool,
     ) -> Result<(), Violation> {
-        let if_match = is_digest.then_some(IF_UNCHANGED);
+        let if_match = is_digest.then_some(Condition::Unchanged.to_if_match());
         let coordination =
             Coordination::new(Admission { if_match, ..self.take_delivery(config, message) });
         let carrier = Carrier { message, coordination, is_digest, early: Vec::new() };
