@@ -8,7 +8,8 @@ use std::collections::{HashSet, VecDeque};
 
 use platbook_protocol::conditional::{Arbitration, ArbitrationStep, Ruling, WriteKey};
 use platbook_protocol::coordination::{Answer, Coordination, Step, Verdict};
-use platbook_protocol::internal::{FUTURE_MS, Fences, Lowering, RegisterState, Tag};
+use platbook_protocol::internal::command::Tag;
+use platbook_protocol::internal::{FUTURE_MS, Fences, Lowering, RegisterState};
 use platbook_protocol::register::{Admission, Context, IF_ABSENT, Label, Message, Recreate};
 use platbook_protocol::row::{self, Row};
 use platbook_protocol::rpc::RegisterView;

@@ -3,7 +3,8 @@
 
 use platbook_protocol::conditional::WriteKey;
 use platbook_protocol::coordination::{Answer, Coordination, Step, Verdict};
-use platbook_protocol::internal::{Lowering, Tag};
+use platbook_protocol::internal::Lowering;
+use platbook_protocol::internal::command::Tag;
 use platbook_protocol::register::{
     Admitted, Context, Decision, IF_ABSENT, IF_PRESENT, Label, Message, Recreate, Register, Settled,
 };
