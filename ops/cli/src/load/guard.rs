@@ -29,6 +29,7 @@ use tokio::task::block_in_place;
 use super::absent::Presence;
 use super::batch::{self, Batch, rejection};
 use super::change::Facts;
+use super::dropped::dropped_columns;
 use super::off_market::{is_mark_of, outranks_its_record};
 use super::other_keys::{NewRecord, OtherKeys};
 use super::read::{Chunk, Row};
@@ -412,11 +413,13 @@ impl Guard {
         let is_repeated = earlier.is_some();
         let accepted = Accepted { id, is_repeated, precedence, versions: &one.versions };
         self.tally.add(&accepted, || facts(&one.body));
-        if let Some(columns) = narrow.filter(|_| lacks_columns(record, &current)) {
-            self.narrowed += 1;
+        if let Some(columns) = narrow.filter(|_| lacks_columns(record, &current))
+            && let Some((_, body)) = stored
+        {
+            let dropped = dropped_columns(id.as_str(), &one.body, body, columns);
+            self.narrowed += u64::from(!dropped.is_empty());
             if self.dropped.len() <= FIELDS_SHOWN {
-                let lacking = self.rules.lacking(row, one).into_iter();
-                self.dropped.extend(lacking.filter(|name| !columns.contains(name)));
+                self.dropped.extend(dropped);
             }
         }
         Ok(false)

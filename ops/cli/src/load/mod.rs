@@ -12,13 +12,15 @@
 //! the absent offers are finally taken [`off_market`].
 //!
 //! [`survey`] records how the listing model interprets the first records. [`census`] counts what
-//! all of them are, and [`coverage`] which fields they have.
+//! all of them are, and [`coverage`] which fields they have. [`dropped`] names the columns that
+//! stored listings lose.
 
 mod absent;
 mod batch;
 mod census;
 mod change;
 mod coverage;
+mod dropped;
 mod dry_run;
 mod guard;
 mod off_market;

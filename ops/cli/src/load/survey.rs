@@ -1,6 +1,6 @@
 //! Collects how the listing model interprets the records of a load.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use platbook_listing::internal::{Verdict, display_flags};
 use platbook_listing::{Field, Kind, Listing, Visibility, json, names, value};
@@ -175,6 +175,19 @@ impl Survey {
             .concat()
     }
 
+    /// Returns the quoted name of the columns from which a mapping has computed `column`, or else
+    /// its own.
+    fn name_in_input(&self, column: &str) -> String {
+        // The name of an enclosing object would say less than that of the field.
+        let is_nested = |text: &String| text.starts_with(['{', '[']);
+        let sources = self.columns.iter().filter(|one| {
+            one.mapped_to.contains(&column) && one.example.as_ref().is_some_and(|it| !is_nested(it))
+        });
+        let names: BTreeSet<_> =
+            sources.map(|one| format!("{:?}", one.column.trim_start_matches("Source."))).collect();
+        if names.is_empty() { format!("{column:?}") } else { Vec::from_iter(names).join(" or ") }
+    }
+
     /// Returns warnings about the columns.
     fn advice(&self) -> Vec<String> {
         let mut advice = Vec::new();
@@ -197,8 +210,8 @@ impl Survey {
             let is_date = |field: &&str| field.ends_with("Date") || field.ends_with("Timestamp");
             if let (1.., Some(example), false) = (unreadable, example, fields.iter().any(is_date)) {
                 advice.push(format!(
-                    "cannot interpret {column:?} in {unreadable} of {checked}, such as \
-                     {example:?}"
+                    "cannot interpret {} in {unreadable} of {checked}, such as {example:?}",
+                    self.name_in_input(column)
                 ));
             }
         }
@@ -360,6 +373,16 @@ mod tests {
         let record = br#"{"ListingKey":"a","PostalCode":"98103","Price":5,"Sold on":"1/2/2024"}"#;
         survey.sample(&Parser::default(), record);
         assert!(survey.advice()[0].contains("set CloseDate = "), "{:?}", survey.advice());
+    }
+
+    #[test]
+    fn an_unreadable_value_is_reported_under_the_name_of_its_column() {
+        let mut survey = Survey::default();
+        let record = br#"{"Ask":"4400 00","ListingKey":"a","CurrentPrice":"4400 00"}"#;
+        survey.sample(&Parser::default(), record);
+        survey.note_mapping("Ask", "CurrentPrice");
+        let advice = survey.advice().concat();
+        assert!(advice.contains(r#"cannot interpret "Ask" in 1 of"#), "{advice}");
     }
 
     #[test]

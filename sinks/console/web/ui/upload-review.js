@@ -47,7 +47,12 @@ const reworded = (message) => withCommands(withoutFlags(message));
 
 /** @param {Upload} upload */
 export function messagesView({ messages, error, check }) {
-  const items = [...messages, ...ignoredCosts(check?.columns ?? [])]
+  const columns = check?.columns ?? [];
+  const aboutStatuses = columns
+    .filter((one) => one.mapped_to?.includes("StandardStatus"))
+    .map((one) => `warning: cannot interpret ${JSON.stringify(one.column)} `);
+  const items = [...messages, ...ignoredCosts(columns)]
+    .filter((text) => !aboutStatuses.some((start) => text.startsWith(start)))
     .filter((text) => !REDUNDANT.test(text) && !CHANGE_MESSAGES.test(text))
     .map((text) => text.replace(/^warning: (.*)/, (_, rest) => sentence(rest)))
     .map((text) => html`<li>${reworded(text)}</li>`);
