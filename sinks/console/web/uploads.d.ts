@@ -24,6 +24,7 @@ interface LoadChanges {
   cheaper: number;
   sold: number;
   reopened: number;
+  price_rises: number;
   erased_sales: number;
   is_older: boolean;
   absent: number | null;

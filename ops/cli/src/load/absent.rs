@@ -77,6 +77,10 @@ impl Uncovered {
         self.ids.extend((self.ids.len() < EXAMPLES).then_some(id));
     }
 
+    pub(super) fn has_other_zips(&self) -> bool {
+        self.facets.contains(&Facet::Zip)
+    }
+
     /// Describes them as a clause, if there are any.
     pub(super) fn describe(&self) -> Option<String> {
         (self.count > 0).then(|| {

@@ -29,6 +29,7 @@ pub(super) struct Facts {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
     Cheaper,
+    PriceRise,
     Sold,
     /// It had been sold, under contract or off the market, and is no longer.
     Reopened,
@@ -45,6 +46,17 @@ pub(super) enum Age {
     Earlier,
     /// It is earlier, and would erase a sale.
     BeforeSale,
+}
+
+/// A change that an older export would make. Each also happens in life, for a reason of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum StepBack {
+    /// A sale, a contract or a withdrawal is undone.
+    Status,
+    /// An absent offer returns.
+    Return,
+    /// The asking price rises.
+    Price,
 }
 
 impl Facts {
@@ -72,6 +84,11 @@ impl Facts {
 
     fn is_offer(&self) -> bool {
         self.status.is_some_and(Status::is_on_market)
+    }
+
+    /// Returns an absent listing as the offer that it was in the last export that had it.
+    fn last_seen(&self) -> Facts {
+        Facts { status: Some(Status::Active), is_absent: false, ..*self }
     }
 
     /// Returns how far the listing has come on its way to a closing, unless it has left that way.
@@ -108,13 +125,30 @@ pub(super) fn change(record: &Facts, stored: &Facts) -> Change {
         if is_sold { Change::Sold } else { Change::Other }
     } else if has_ended && record.is_offer() || stored.is_closed() && record.stage().is_some() {
         Change::Reopened
-    } else if record.is_offer()
-        && record.market == stored.market
-        && order(record.list_price, stored.list_price) == Some(Ordering::Less)
-    {
-        Change::Cheaper
+    } else if record.is_offer() && record.market == stored.market {
+        match order(record.list_price, stored.list_price) {
+            Some(Ordering::Less) => Change::Cheaper,
+            Some(Ordering::Greater) => Change::PriceRise,
+            Some(Ordering::Equal) | None => Change::Other,
+        }
     } else {
         Change::Other
+    }
+}
+
+/// Returns the step back that a record takes, unless its content shows it to be the later version.
+pub(super) fn step_back(record: &Facts, stored: &Facts, today: Date) -> Option<StepBack> {
+    if stored.is_absent {
+        // Whatever else has changed, the return of homes that were marked by mistake is one step.
+        let is_later = age(record, &stored.last_seen(), today) == Age::Later;
+        return (record.is_offer() && !is_later).then_some(StepBack::Return);
+    }
+    match (change(record, stored), age(record, stored, today)) {
+        (_, Age::Later) => None,
+        (Change::Reopened, _) => Some(StepBack::Status),
+        (Change::PriceRise, _) => Some(StepBack::Price),
+        (_, Age::PerhapsEarlier) if record.status != stored.status => Some(StepBack::Status),
+        _ => None,
     }
 }
 
@@ -123,8 +157,7 @@ pub(super) fn age(record: &Facts, stored: &Facts, today: Date) -> Age {
     if stored.is_absent {
         // Its body is from before the export that lacked it. A record that follows that body may
         // still precede the export, so it can only prove to be earlier.
-        let last_seen = Facts { status: Some(Status::Active), is_absent: false, ..*stored };
-        return if age(record, &last_seen, today) == Age::Earlier {
+        return if age(record, &stored.last_seen(), today) == Age::Earlier {
             Age::Earlier
         } else {
             Age::Unknown
@@ -221,8 +254,8 @@ mod tests {
         let cut = "Active ListPrice=480000 OriginalListPrice=500000";
         for (stored, record, expected) in [
             ("Active", "Active ListPrice=480000", (Cheaper, Later)),
-            ("Active", "Active ListPrice=520000", (Other, Unknown)),
-            (cut, "Active", (Other, PerhapsEarlier)),
+            ("Active", "Active ListPrice=520000", (PriceRise, Unknown)),
+            (cut, "Active", (PriceRise, PerhapsEarlier)),
             ("Active DOM=14", "Active DOM=7", (Other, Earlier)),
             ("Active DOM=14", "Active DOM=7 ListPrice=480000", (Cheaper, Earlier)),
             ("Active DOM=14", "Pending DOM=0", (Other, Later)),
@@ -264,6 +297,26 @@ mod tests {
                 expected,
                 "{stored}: {record}"
             );
+        }
+    }
+
+    #[test]
+    fn a_listing_takes_at_most_one_step_back_and_none_if_it_is_later() {
+        use StepBack::*;
+        let absent = "Active DOM=7 @platbook.absent_since=2026-11-24";
+        for (stored, record, expected) in [
+            ("Active", "Active ListPrice=520000", Some(Price)),
+            ("Active DOM=7", "Active DOM=14 ListPrice=520000", None),
+            ("Closed", "Active ListPrice=520000", Some(Status)),
+            ("Withdrawn", "Active", Some(Status)),
+            ("ActiveUnderContract", "Active", Some(Status)),
+            ("Pending DOM=7", "Active DOM=8", None),
+            (absent, "Active ListPrice=520000", Some(Return)),
+            (absent, "Active DOM=21", None),
+            (absent, "Closed", None),
+        ] {
+            let step = step_back(&facts(record), &facts(stored), TODAY);
+            assert_eq!(step, expected, "{stored}: {record}");
         }
     }
 }

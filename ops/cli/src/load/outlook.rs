@@ -12,6 +12,9 @@ use super::off_market::AbsentArgs;
 use super::tally::Counts;
 use crate::screen::counted;
 
+const COMPLETE: &str = "; if it is all that its source has, pass --complete to take every offer \
+                        that it lacks off the market, in any ZIP";
+
 /// The fields of a report that describe the comparison with the stored listings.
 #[derive(Default, Serialize)]
 pub(super) struct Outlook {
@@ -43,6 +46,9 @@ struct Changes {
     /// The further offers of the source about which the input says nothing, as a clause.
     #[serde(skip_serializing_if = "Option::is_none")]
     not_covered: Option<String>,
+    /// Whether some of them are in other ZIPs than the input.
+    #[serde(skip)]
+    has_other_zips: bool,
     /// How many absent offers the load has taken off the market, if it was asked to.
     #[serde(skip_serializing_if = "Option::is_none")]
     marked_absent: Option<u64>,
@@ -72,6 +78,7 @@ impl Changes {
                 }
                 self.absent = Some(offers.count);
                 self.not_covered = offers.uncovered.describe();
+                self.has_other_zips = offers.uncovered.has_other_zips();
                 if offers.count > 0 {
                     // An older export lacks the homes that have been listed since.
                     let older =
@@ -95,7 +102,7 @@ impl Outlook {
         args: &AbsentArgs,
         stop: &CancellationToken,
     ) -> Outlook {
-        let counts = guard.counts();
+        let counts = if files.is_some() { guard.counts() } else { guard.counts().for_part() };
         let is_older = counts.is_older();
         let changes = Some(Changes { counts, is_older, ..Changes::default() });
         let mut outlook = Outlook { changes, not_compared: None };
@@ -179,7 +186,7 @@ impl Outlook {
         format!("changes: {}{absent}{}", changes.counts.line(), marked.unwrap_or_default())
     }
 
-    /// Returns the warnings about erased sales and absent offers.
+    /// Returns the warnings about the age of the input and about absent offers.
     pub(super) fn advice(&self, args: &AbsentArgs) -> Vec<String> {
         let Some(changes) = &self.changes else { return Vec::new() };
         let absent = changes.absent.filter(|count| *count > 0 && !args.mark_absent).map(|count| {
@@ -192,8 +199,9 @@ impl Outlook {
         });
         // Without the flag, nothing says that the input is meant to be a full copy.
         let kept = changes.not_covered.as_ref().filter(|_| args.mark_absent);
-        let kept =
-            kept.map(|it| format!("{it}; if it is all that its source has, pass --complete"));
+        // One MLS is often exported city by city, and the flag would empty the other cities.
+        let remedy = if changes.has_other_zips { "" } else { COMPLETE };
+        let kept = kept.map(|it| format!("{it}{remedy}"));
         changes.counts.advice().into_iter().chain(absent).chain(kept).collect()
     }
 }

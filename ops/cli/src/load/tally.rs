@@ -2,7 +2,8 @@
 //! store.
 //!
 //! One listing proves nothing, because a sale can be entered by mistake. An input is older if many
-//! of its listings go back in time, and fewer go forward.
+//! of its listings go back in time, and fewer go forward. Without dates, no listing may prove that,
+//! so an input is also older if it takes several kinds of step back, and next to none forward.
 
 use std::collections::HashMap;
 
@@ -10,7 +11,7 @@ use platbook_client::ListingId;
 use platbook_listing::Date;
 use serde::Serialize;
 
-use super::change::{Age, Change, Facts, age, change};
+use super::change::{Age, Change, Facts, StepBack, age, change, step_back};
 use super::repeats::{Key, key};
 use crate::screen::counted;
 
@@ -25,6 +26,10 @@ const MANY: u64 = 10;
 const SMALL_MARKET_PARTS: u64 = 10;
 /// Erased sales count despite later versions if they are one in this many of the stored listings.
 const ERASED_SALES_PARTS: u64 = 100;
+/// The steps back that stop an input in which nothing goes forward, and how many of them must be
+/// outside the most frequent kind. Each step forward calls for as many again.
+const STEPS_BACK_MIN: u64 = 5;
+const OTHER_STEPS_BACK_MIN: u64 = 2;
 /// The number of new or changed listings that are counted once even if their keys repeat. They take
 /// up to about 140 MB.
 const KEYS_MAX: usize = 900_000;
@@ -45,6 +50,45 @@ pub(super) enum Precedence {
 struct Effect {
     change: Change,
     age: Age,
+    step_back: Option<StepBack>,
+}
+
+/// The number of listings that take each kind of [`StepBack`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct StepsBack {
+    statuses: u64,
+    returns: u64,
+    prices: u64,
+}
+
+impl StepsBack {
+    /// Returns whether they are too many and too varied for an input with so few steps forward.
+    fn outweigh(self, forward: u64) -> bool {
+        let StepsBack { statuses, returns, prices } = self;
+        let all = statuses + returns + prices;
+        // One cause explains any number of one kind: a builder raises its prices, or a file undoes
+        // a mistaken `--mark-absent`.
+        let others = all - statuses.max(returns).max(prices);
+        all >= STEPS_BACK_MIN * (forward + 1) && others >= OTHER_STEPS_BACK_MIN * (forward + 1)
+    }
+
+    /// Lists them as the actions of a load.
+    fn actions(self) -> String {
+        let kinds = [
+            ("undo", self.statuses, "change of status", "changes of status"),
+            ("bring back", self.returns, "absent home", "absent homes"),
+            ("raise", self.prices, "price", "prices"),
+        ];
+        let taken = kinds.into_iter().filter(|(_, count, ..)| *count > 0);
+        let actions =
+            taken.map(|(verb, count, one, many)| format!("{verb} {}", counted(count, one, many)));
+        match &Vec::from_iter(actions)[..] {
+            [others @ .., last] if !others.is_empty() => {
+                format!("{} and {last}", others.join(", "))
+            }
+            actions => actions.concat(),
+        }
+    }
 }
 
 /// The number of listings with each effect.
@@ -54,6 +98,7 @@ pub(super) struct Counts {
     cheaper: u64,
     sold: u64,
     reopened: u64,
+    price_rises: u64,
     /// Sold homes that are reopened, without a sign that they have been listed again.
     erased_sales: u64,
     /// The listings that are replaced with earlier versions, including the erased sales.
@@ -62,6 +107,8 @@ pub(super) struct Counts {
     perhaps_earlier: u64,
     #[serde(skip)]
     later: u64,
+    #[serde(skip)]
+    steps_back: StepsBack,
     /// The stored listings that the input has, whether or not they change.
     #[serde(skip)]
     stored: u64,
@@ -69,11 +116,15 @@ pub(super) struct Counts {
 
 impl Counts {
     /// Adds `step`, which is 1 or -1, to the counts of an effect.
-    fn add(&mut self, Effect { change, age }: Effect, step: i64) {
+    fn add(&mut self, Effect { change, age, step_back }: Effect, step: i64) {
         for (count, applies) in [
             (&mut self.cheaper, change == Change::Cheaper),
             (&mut self.sold, change == Change::Sold),
             (&mut self.reopened, change == Change::Reopened),
+            (&mut self.price_rises, change == Change::PriceRise),
+            (&mut self.steps_back.statuses, step_back == Some(StepBack::Status)),
+            (&mut self.steps_back.returns, step_back == Some(StepBack::Return)),
+            (&mut self.steps_back.prices, step_back == Some(StepBack::Price)),
             (&mut self.erased_sales, age == Age::BeforeSale),
             (&mut self.earlier, matches!(age, Age::Earlier | Age::BeforeSale)),
             (&mut self.perhaps_earlier, age == Age::PerhapsEarlier),
@@ -83,8 +134,24 @@ impl Counts {
         }
     }
 
+    /// Returns these as the counts of a part of the input, whose steps forward may be elsewhere.
+    pub(super) fn for_part(self) -> Counts {
+        Counts { steps_back: StepsBack::default(), ..self }
+    }
+
+    /// Returns the number of listings that are new or move forward.
+    fn forward(&self) -> u64 {
+        // A cut or a sale that wins by its time is not among the later versions.
+        self.new + self.later.max(self.cheaper + self.sold)
+    }
+
     /// Returns whether the records are older than the listings that they replace.
     pub(super) fn is_older(&self) -> bool {
+        self.has_earlier_versions() || self.steps_back.outweigh(self.forward())
+    }
+
+    /// Returns whether enough records show by their own content that they are earlier.
+    fn has_earlier_versions(&self) -> bool {
         let Counts { new, sold, erased_sales, earlier, perhaps_earlier, later, stored, .. } = *self;
         let is_most = earlier >= EARLIER_MIN_IF_MOST && earlier * 2 > stored;
         let goes_back = (earlier >= EARLIER_MIN || is_most) && earlier > later;
@@ -106,6 +173,17 @@ impl Counts {
 
     /// Describes the evidence that the input is older, as a clause.
     pub(super) fn evidence(&self) -> String {
+        if !self.has_earlier_versions() {
+            let forward = match self.forward() {
+                0 => "no listing is new or moves forward".to_string(),
+                1 => "only 1 listing is new or moves forward".to_string(),
+                count => format!("only {count} listings are new or move forward"),
+            };
+            let actions = self.steps_back.actions();
+            return format!(
+                "the input looks older than the store: it would {actions}, while {forward}"
+            );
+        }
         let listings = counted(self.earlier + self.perhaps_earlier, "listing", "listings");
         let sales = match self.erased_sales {
             0 => String::new(),
@@ -117,20 +195,29 @@ impl Counts {
         )
     }
 
-    /// Returns the warning about sales that are erased, although they are too few to stop a load.
+    /// Returns the warning about signs of an older input that are too weak to stop a load.
     pub(super) fn advice(&self) -> Option<String> {
-        (self.erased_sales > 0 && !self.is_older()).then(|| {
-            format!(
-                "the input reopens {}; check that it is not older than the stored listings",
-                counted(self.erased_sales, "sold home", "sold homes")
-            )
-        })
+        let rises = self.steps_back.prices;
+        let sign = if self.is_older() {
+            return None;
+        } else if self.erased_sales > 0 {
+            format!("reopens {}", counted(self.erased_sales, "sold home", "sold homes"))
+        } else if rises >= STEPS_BACK_MIN && self.forward() == 0 {
+            format!("raises {rises} prices, and no listing is new or moves forward")
+        } else {
+            return None;
+        };
+        Some(format!("the input {sign}; check that it is not older than the stored listings"))
     }
 
     /// Returns the counts as a list.
     pub(super) fn line(&self) -> String {
         let Counts { new, cheaper, sold, reopened, .. } = self;
-        format!("{new} new, {cheaper} cheaper, {sold} sold, {reopened} reopened")
+        let rises = match self.price_rises {
+            0 => String::new(),
+            count => format!(", {}", counted(count, "price rise", "price rises")),
+        };
+        format!("{new} new, {cheaper} cheaper, {sold} sold, {reopened} reopened{rises}")
     }
 }
 
@@ -208,13 +295,17 @@ impl Tally {
     fn effect(&self, record: &Facts, stored: &Facts, precedence: Precedence) -> Effect {
         let change = change(record, stored);
         match (precedence, age(record, stored, self.today)) {
-            (Precedence::Arrival, age) => Effect { change, age },
+            (Precedence::Arrival, age) => {
+                Effect { change, age, step_back: step_back(record, stored, self.today) }
+            }
             // The store will most likely find the same by the times, and ignore the record.
             (Precedence::Hidden, Age::Earlier | Age::BeforeSale) => {
-                Effect { change: Change::Other, age: Age::Unknown }
+                Effect { change: Change::Other, age: Age::Unknown, step_back: None }
             }
             // Such a record is no evidence about the others, which may be of another source.
-            (Precedence::Stated | Precedence::Hidden, _) => Effect { change, age: Age::Unknown },
+            (Precedence::Stated | Precedence::Hidden, _) => {
+                Effect { change, age: Age::Unknown, step_back: None }
+            }
         }
     }
 
@@ -227,7 +318,7 @@ impl Tally {
     /// Starts the next batch.
     pub(super) fn end_batch(&mut self) -> Option<Counts> {
         // A sorted input can have all its homes that return to the market in one batch.
-        let batch = Counts { perhaps_earlier: 0, ..std::mem::take(&mut self.batch) };
+        let batch = Counts { perhaps_earlier: 0, ..std::mem::take(&mut self.batch).for_part() };
         [self.total, batch].into_iter().find(Counts::is_older)
     }
 }
@@ -262,6 +353,33 @@ mod tests {
         }
     }
 
+    #[test]
+    fn several_kinds_of_step_back_are_older_only_if_next_to_nothing_goes_forward() {
+        let back = |statuses, returns, prices| Counts {
+            steps_back: StepsBack { statuses, returns, prices },
+            stored: 30,
+            ..Counts::default()
+        };
+        for (counts, expected, case) in [
+            (back(4, 3, 3), true, "last week's export"),
+            (back(4, 0, 3), true, "absent homes were left on the market"),
+            (back(0, 5, 6), true, "last week's export of offers"),
+            (Counts { later: 1, ..back(0, 5, 6) }, true, "a price has risen since"),
+            (Counts { later: 90, ..back(0, 800, 900) }, true, "the same in a large market"),
+            (back(1, 2, 1), false, "a few corrections"),
+            (back(0, 0, 30), false, "a builder raises its prices"),
+            (back(0, 25, 1), false, "homes were marked by mistake"),
+            (Counts { later: 2, ..back(1, 25, 3) }, false, "they return with the next export"),
+            (Counts { new: 1, ..back(1, 3, 3) }, false, "a quiet week"),
+            (Counts { cheaper: 1, sold: 1, ..back(2, 5, 3) }, false, "dated rows go forward"),
+            (back(4, 3, 3).for_part(), false, "the rest of a resumed load"),
+        ] {
+            assert_eq!(counts.is_older(), expected, "{case}");
+        }
+        assert!(back(0, 0, 6).advice().unwrap().contains("raises 6 prices"));
+        assert_eq!(back(0, 25, 0).advice(), None);
+    }
+
     fn facts(status: &str) -> Facts {
         let record = format!(r#"{{"StandardStatus":"{status}","ListPrice":500000}}"#);
         Facts::of(&platbook_listing::read(record.as_bytes()))
@@ -291,5 +409,6 @@ mod tests {
     fn a_record_that_is_ordered_by_its_time_is_never_earlier() {
         let counts = [Precedence::Stated, Precedence::Hidden].map(|by| after(&["Active"], by));
         assert_eq!(counts.map(|counts| (counts.reopened, counts.earlier)), [(1, 0), (0, 0)]);
+        assert_eq!(counts.map(|counts| counts.steps_back), [StepsBack::default(); 2]);
     }
 }

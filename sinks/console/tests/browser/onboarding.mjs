@@ -150,7 +150,8 @@ describe("an empty installation", () => {
     await audit(page, "upload-older");
     await page.getByLabel("Load this older file anyway").check();
     await load(12);
-    assert.equal(await figures(), "0 0 0 5 0");
+    // The price rise is shown before the absent homes.
+    assert.equal(await figures(), "0 0 0 5 1 0");
     assert.equal((await stored("w0")).Status, "Active");
     await press(page, "Done");
   });

@@ -51,11 +51,16 @@ export const changesView = (report, isLoaded) => {
     return html`<p class="notice">The file was not compared with the stored listings, as ${aboutFile(report.not_compared)}.</p>`;
   const changes = report?.changes;
   if (!changes) return nothing;
+  /** @type {[string, string, string][]} */
+  const rises = changes.price_rises
+    ? [["Price rises", number(changes.price_rises), "A higher asking price"]]
+    : [];
   const figures = statistics([
     ["New", number(changes.new), "Not stored before"],
     ["Cheaper", number(changes.cheaper), "A lower asking price"],
     ["Sold", number(changes.sold), "Newly closed"],
     ["Reopened", number(changes.reopened), "Had left the market"],
+    ...rises,
     [
       "Absent",
       changes.absent === null ? MISSING : number(changes.absent),

@@ -133,6 +133,42 @@ async fn an_older_export_changes_nothing_until_it_is_confirmed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_undated_export_that_only_steps_back_stops_but_a_next_week_loads() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dir = dir.path();
+    let cluster = beside::store(dir, 1).await.expect("a store");
+    let mark = &["--mark-absent"];
+    let offers = |numbers| rows(numbers, "Active", 500_000);
+    let first = export(dir, "first.csv", &[offers(0..30)]);
+    // K25 to K29 leave, and K30 to K34 are new.
+    let second = [rows(0..6, "Active", 485_000), offers(6..25), offers(30..35)];
+    let second = export(dir, "second.csv", &second);
+    // These are of another city, which has an export of its own.
+    let other = export(dir, "other.csv", &[offers(90..95).replace("97085", "97086")]);
+    changes(&load(&cluster, &first, &[]));
+    changes(&load(&cluster, &other, &[]));
+    let output = load(&cluster, &second, mark);
+    assert_eq!(changes(&output), json!([5, 6, 0, 0, 5]));
+    let text = stderr(&output);
+    assert!(text.contains("ZIP of 5 stored offers") && !text.contains("--complete"), "{text}");
+
+    let before = listings(&cluster);
+    for output in [load(&cluster, &first, mark), pipe(&cluster, &first, &[])] {
+        assert_eq!(output.status.code(), Some(1));
+        let evidence = "bring back 5 absent homes and raise 6 prices, while no listing is new";
+        assert!(stderr(&output).contains(evidence), "{}", stderr(&output));
+    }
+    assert_eq!(listings(&cluster), before);
+
+    // Three prices rise and three homes return, but K35 is new.
+    let third = [offers(0..3), rows(3..6, "Active", 485_000), offers(6..28), offers(30..36)];
+    let output = load(&cluster, &export(dir, "third.csv", &third), mark);
+    assert_eq!(changes(&output), json!([1, 0, 0, 3, 0]));
+    assert_eq!(report(&output)["changes"]["price_rises"], 3);
+    assert!(stderr(&output).contains("3 reopened, 3 price rises, 0 absent"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn rows_with_later_modification_times_reopen_sales_without_a_confirmation() {
     let dir = tempfile::tempdir().expect("a directory");
     let cluster = beside::store(dir.path(), 1).await.expect("a store");
@@ -195,7 +231,9 @@ async fn absent_offers_leave_the_market_only_on_complete_evidence_and_within_the
     let again = mark(&[offers(2)], &[]);
     assert_eq!(marked(&again), 0, "they are no longer offers");
     let kept = r#"does not cover the status of 1 stored offer ("K50")"#;
-    assert!(stderr(&again).contains(kept), "{}", stderr(&again));
+    for text in [kept, "--complete to take every offer that it lacks off the market"] {
+        assert!(stderr(&again).contains(text), "{}", stderr(&again));
+    }
     assert_eq!(marked(&mark(&[offers(12)], &["--max-absent=10"])), 10);
     assert_eq!(marked(&mark(&[offers(12)], &["--complete"])), 1, "the only one of its status");
     let counts = ["Active", "Off the market", "Closed"].map(|name| with_status(&cluster, name));
