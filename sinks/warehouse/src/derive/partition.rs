@@ -65,7 +65,8 @@ impl Partitions {
         let ranges: Vec<ZipRange> = slices.iter().map(|slice| slice.zips.clone()).collect();
         let hull = hull(&ranges);
         let indexed = changes::columns().filter(|column| {
-            ["shard", "seq", "digest", changes::EFFECTIVE_AT].contains(&column.name)
+            ["shard", "seq", "digest", changes::EFFECTIVE_AT, changes::ORIGIN]
+                .contains(&column.name)
         });
         let columns: Vec<Column> = history::columns_of_changes().chain(indexed).collect();
         let mut partitions = Partitions::default();

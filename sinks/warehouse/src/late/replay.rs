@@ -177,11 +177,14 @@ fn segments(facts: &[Fact<'_>], rows: &[usize], record: &Record) -> Vec<Segment>
             previous = Some(fact);
         }
     }
-    let is_numbered = known.iter().chain(record.messages.keys()).any(|it| it.sequence().is_some());
+    let numbers: HashSet<u64> =
+        known.iter().chain(record.messages.keys()).filter_map(Received::sequence).collect();
     for (message, delivery) in record.messages.iter().filter(|(one, _)| !known.contains(*one)) {
         let at = effective_at(message.sent, delivery.at);
-        // A restored store reports its own message with the sequence number as the send time.
-        if is_numbered && message.sequence().is_none() && at != message.sent {
+        // A restored store reports its own message with the sequence number as the send time. That
+        // is a plausible time if the provider takes its numbers from a clock.
+        let is_number = at != message.sent || numbers.contains(&message.sent.0);
+        if !numbers.is_empty() && message.sequence().is_none() && is_number {
             continue;
         }
         let entry = Entry { at, rule: delivery.rule, content: delivery.content };
