@@ -8,6 +8,8 @@
 //! The listings of an archive are already [linked](Linked), so their deletions are joined only with
 //! the rows that the store has added since.
 
+use std::collections::HashSet;
+
 use arrow_array::cast::AsArray;
 use arrow_array::types::TimestampMicrosecondType;
 use futures_util::TryStreamExt;
@@ -20,7 +22,7 @@ use crate::changes::{self, EFFECTIVE_AT};
 use crate::column::Column;
 use crate::error::WarehouseError::{self, Temporary};
 use crate::import::Linked;
-use crate::late::Records;
+use crate::late::{Record, Records};
 use crate::month::Month;
 use crate::stored::{StoredRow, visit_file};
 use crate::table::Table;
@@ -28,16 +30,20 @@ use crate::{cutover, ranges, scan};
 
 /// The length of the longest ZIP, `unknown`. Shorter ones are padded with spaces.
 const ZIP_BYTES: usize = 7;
+/// The length of a value of the join: a ZIP, and whether the listing is absent from it.
+const VALUE_BYTES: usize = ZIP_BYTES + 1;
 const COLUMNS: [&str; 3] = ["zip", "id", EFFECTIVE_AT];
 
 /// Both sides of the join, by ID.
 pub(super) struct Search {
-    wanted: Spill<ZIP_BYTES>,
-    zips: Spill<ZIP_BYTES>,
+    wanted: Spill<VALUE_BYTES>,
+    zips: Spill<VALUE_BYTES>,
 }
 
-fn padded(zip: &str) -> [u8; ZIP_BYTES] {
-    std::array::from_fn(|at| zip.as_bytes().get(at).copied().unwrap_or(b' '))
+fn value(zip: &str, is_gone: bool) -> [u8; VALUE_BYTES] {
+    let mut value = std::array::from_fn(|at| zip.as_bytes().get(at).copied().unwrap_or(b' '));
+    value[ZIP_BYTES] = is_gone.into();
+    value
 }
 
 impl Search {
@@ -62,7 +68,7 @@ impl Search {
         let mut result = Ok(());
         let mut add = |row: StoredRow<'_>| {
             if result.is_ok() && !(linked.is_some() && row.is_imported()) {
-                result = zips.push(row.id, padded(row.zip));
+                result = zips.push(row.id, value(row.zip, !row.is_live));
             }
         };
         match linked {
@@ -76,20 +82,24 @@ impl Search {
         Ok(Some(Search { wanted, zips: result.and_then(|()| zips.finish()).map_err(Temporary)? }))
     }
 
-    /// Returns the listings that have several ZIPs, in one partition of the join.
+    /// Returns the listings that have several ZIPs and have left one, in one partition of the join.
+    /// If that deletion is still to come, its own round finds the listing.
     pub(super) fn moved(&self, partition: usize) -> anyhow::Result<Records> {
-        let text =
-            |zip: [u8; ZIP_BYTES]| String::from_utf8_lossy(zip.trim_ascii_end()).into_owned();
         let mut records = Records::new();
-        self.wanted.read(partition, |id, zip| {
-            records.entry(id).or_default().zips.insert(text(zip));
+        let mut gone = HashSet::new();
+        let mut add = |record: &mut Record, id: String, [zip @ .., is_gone]: [u8; VALUE_BYTES]| {
+            record.zips.insert(String::from_utf8_lossy(zip.trim_ascii_end()).into_owned());
+            gone.extend((is_gone != 0).then_some(id));
+        };
+        self.wanted.read(partition, |id, value| {
+            add(records.entry(id.clone()).or_default(), id, value);
         })?;
-        self.zips.read(partition, |id, zip| {
+        self.zips.read(partition, |id, value| {
             if let Some(record) = records.get_mut(&id) {
-                record.zips.insert(text(zip));
+                add(record, id, value);
             }
         })?;
-        records.retain(|_, record| record.zips.len() > 1);
+        records.retain(|id, record| record.zips.len() > 1 && gone.contains(id));
         Ok(records)
     }
 }
@@ -120,7 +130,7 @@ async fn candidates(
     until: Option<TimeMs>,
     linked: Option<Linked>,
     with_returns: bool,
-) -> Result<(Spill<ZIP_BYTES>, Option<Linked>), WarehouseError> {
+) -> Result<(Spill<VALUE_BYTES>, Option<Linked>), WarehouseError> {
     let names = [&COLUMNS[..], &returns::COLUMNS, &Linked::COLUMNS].concat();
     let columns: Vec<Column> = changes::columns().filter(|it| names.contains(&it.name)).collect();
     let until_ms = until.map_or(i64::MIN, |until| until.0.cast_signed());
@@ -144,7 +154,10 @@ async fn candidates(
                 };
                 if is_wanted && ranges::has_zip(range, zips.value(row)) {
                     has_others |= !is_linked;
-                    wanted.push(ids.value(row), padded(zips.value(row))).map_err(Temporary)?;
+                    let is_gone = ops.value(row) != "upsert";
+                    wanted
+                        .push(ids.value(row), value(zips.value(row), is_gone))
+                        .map_err(Temporary)?;
                 }
             }
         }

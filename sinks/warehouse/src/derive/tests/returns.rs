@@ -77,3 +77,17 @@ async fn a_sale_stays_if_another_home_gets_its_id() {
     script.deliver(2, sale(2, other, "7 Oak Ave", 300)).await;
     assert_sales(&script, &[0, other], "another home").await;
 }
+
+#[tokio::test]
+async fn an_id_that_has_left_none_of_its_zips_gets_no_record() {
+    let mut warehouse = Warehouse::new("2024-01-25").await;
+    warehouse.put(0..3, 500_000).await;
+    // An inferred deletion makes the round join its new listings with the whole index.
+    let deletion = Row { op: Op::Delete, ..row("b", warehouse.now.0, Reason::Resync, None) };
+    warehouse.append(&[deletion]).await;
+    warehouse.derive().await;
+    let mut copies = 0;
+    let ledger = Ledger::open(&warehouse.changes).await.unwrap();
+    ledger.visit(ranges::ALL, None, |_, _, _| copies += 1).await.unwrap();
+    assert_eq!(copies, 0);
+}
