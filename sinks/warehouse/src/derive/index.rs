@@ -195,12 +195,29 @@ pub(super) fn update(
 mod tests {
     use super::*;
 
+    fn encoded(entry: &Entry) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        platbook_protocol::codec::encode_into(entry, &mut bytes);
+        bytes
+    }
+
     #[test]
     fn the_mark_of_a_revived_listing_follows_the_lead() {
         let bytes = [0, 0, 0, 0, 0, 0, 1];
         let entry = Entry { is_revived: true, ..Entry::default() };
-        assert_eq!(platbook_protocol::codec::encode(&entry), bytes);
+        assert_eq!(encoded(&entry), bytes);
         assert!(Entry::decode(&bytes).unwrap().is_revived);
         assert!(!Entry::decode(&bytes[..6]).unwrap().is_revived);
+    }
+
+    #[test]
+    fn a_lead_has_a_time_and_can_have_a_sequence_number() {
+        for (lead, bytes) in [
+            (Lead::Dated(TimeMs(5)), &[0, 0, 0, 0, 0, 1, 5][..]),
+            (Lead::Numbered(TimeMs(5), 7), &[0, 0, 0, 0, 0, 2, 5, 7]),
+        ] {
+            assert_eq!(encoded(&Entry { lead, ..Entry::default() }), bytes);
+            assert_eq!(Entry::decode(bytes).unwrap().lead, lead);
+        }
     }
 }

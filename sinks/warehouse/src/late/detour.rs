@@ -296,12 +296,7 @@ impl<'a> Route<'a> {
             }
             let Some(&next) = next else { break };
             let row = next.row.checked_sub(first_copy).map_or(next.row, |at| self.originals[at]);
-            if next.action == Action::Delete && steps.current().is_none() {
-                // The detour has already ended the version, but without an event.
-                steps.0.push(Step { row, ..next });
-            } else {
-                steps.push(Step { row, ..next });
-            }
+            steps.push(Step { row, ..next });
         }
         let present = &self.facts[self.present.row];
         match steps.current().filter(|current| self.facts[current.row].has_body_of(present)) {

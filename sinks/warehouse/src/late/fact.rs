@@ -35,6 +35,8 @@ pub(crate) struct Fact<'a> {
     pub(crate) at: TimeMs,
     pub(crate) has_send_time: bool,
     pub(crate) origin: Option<Origin>,
+    /// The provider's sequence number. An archived row can have one, although it has no origin.
+    pub(crate) sequence: Option<u64>,
     /// Whether the first snapshot of a replacing cluster has contradicted the tables with this row.
     pub(crate) is_restored: bool,
     /// The hash of the body, from the column `digest`.
@@ -152,6 +154,7 @@ pub(crate) fn facts(
     let last = TimeMs(month.next().start().0.saturating_sub(1)).max(start);
     (0..batch.num_rows()).map(move |row| {
         let sent = effective_at(row);
+        let message = origin(row).and_then(origin::decode);
         Fact {
             place: (index, row),
             zip: zip(row).unwrap_or_default(),
@@ -167,7 +170,11 @@ pub(crate) fn facts(
             // A snapshot row can predate its partition.
             at: sent.unwrap_or_else(|| changed_at(row).unwrap_or(start).clamp(start, last)),
             has_send_time: sent.is_some(),
-            origin: origin(row).and_then(origin::decode),
+            origin: message,
+            sequence: match message {
+                Some(message) => message.received.sequence(),
+                None => origin(row).and_then(origin::decode_sequence),
+            },
             is_restored: origin(row) == Some(origin::RESTORED),
             content: digests.value(row),
             modified: modified(row),

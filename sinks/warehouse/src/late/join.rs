@@ -5,9 +5,11 @@
 //!
 //! - A version that both have counts once. It keeps its live time, unless the archive shows that it
 //!   began before the live history did.
-//! - Any other version lies between its neighbours by modification time, or else by its own time.
+//! - Any other version lies between its neighbours by sequence number, by modification time, or
+//!   else by its own time.
 //! - Nothing follows the store's last step, so the present is always that of the store.
 //! - A step that only follows a [restored store](super::detour) is no copy, and has no rank.
+//! - A step that only gives a version a new revision does not show that the version still held.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -16,6 +18,7 @@ use bincode::{Decode, Encode};
 use platbook_protocol::TimeMs;
 
 use super::fact::{Action, Fact, facts_by_id};
+use super::numbers::Numbers;
 use super::record::Record;
 use super::replay::{History, Step, replay};
 use crate::changes::Reason;
@@ -36,9 +39,24 @@ impl Fact<'_> {
 /// How new a listing's archived versions are, until the store has caught up with them. Changing its
 /// encoding requires a new format level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
-pub(crate) struct Lead(Option<TimeMs>);
+pub(crate) enum Lead {
+    #[default]
+    None,
+    /// The highest age.
+    Dated(TimeMs),
+    /// The highest age, and the highest sequence number.
+    Numbered(TimeMs, u64),
+}
 
 impl Lead {
+    fn parts(self) -> (Option<TimeMs>, Option<u64>) {
+        match self {
+            Lead::None => (None, None),
+            Lead::Dated(age) => (Some(age), None),
+            Lead::Numbered(age, sequence) => (Some(age), Some(sequence)),
+        }
+    }
+
     /// Notes the next row, and returns whether it can be appended without a [`join`]. No earlier
     /// row takes effect after `last`, and `is_stored` tells whether any came from the store.
     pub(crate) fn advance(
@@ -47,17 +65,23 @@ impl Lead {
         last: Option<TimeMs>,
         is_stored: bool,
     ) -> bool {
+        let (age, sequence) = self.parts();
         if row.is_archived() {
-            // A version from before the store's last one does not put the archive ahead.
-            if !is_stored || last <= Some(row.at) {
-                self.0 = self.0.max(Some(if row.is_live() { row.age() } else { TimeMs(0) }));
+            // Only its number can put a version from before the store's last one ahead of that.
+            if !is_stored || last <= Some(row.at) || row.sequence.is_some() {
+                let age = age.max(row.is_live().then(|| row.age())).unwrap_or(TimeMs(0));
+                let sequence = sequence.max(row.sequence);
+                *self = sequence.map_or(Lead::Dated(age), |it| Lead::Numbered(age, it));
             }
             return !is_stored;
         }
-        let Some(lead) = self.0.filter(|_| !row.is_imported()) else { return true };
-        let follows = last < Some(row.at) && (!row.is_live() || row.age() >= lead);
-        if follows && row.is_live() {
-            self.0 = None;
+        let Some(age) = age.filter(|_| !row.is_imported()) else { return true };
+        let follows = last < Some(row.at)
+            && (!row.is_live() || row.age() >= age)
+            && row.sequence.is_none_or(|own| Some(own) >= sequence);
+        // The snapshot of a restored store repeats a version that can be behind the archive.
+        if follows && row.is_live() && (row.has_send_time || !is_stored) {
+            *self = Lead::None;
         }
         follows && !is_stored
     }
@@ -104,14 +128,17 @@ pub(crate) fn join<'a>(facts: &mut Vec<Fact<'a>>, record: &Record) -> History<'a
     let follows = live.first().is_none_or(|first| {
         let own = Some(&facts[first.row]).filter(|fact| fact.is_live()).map(Fact::age);
         let is_earlier = |fact: &Fact<'_>| {
-            fact.at < first.at && (!fact.is_live() || own.is_none_or(|own| fact.age() <= own))
+            fact.at < first.at
+                && (!fact.is_live() || own.is_none_or(|own| fact.age() <= own))
+                && facts[first.row].sequence.is_none_or(|own| fact.sequence <= Some(own))
         };
         rows.iter().all(|row| is_earlier(&facts[*row]))
     });
     let places = if follows {
         rows.iter().map(|row| Place { row: *row, before: 0, at: facts[*row].at }).collect()
     } else {
-        interleave(facts, &rows, &mut live)
+        let numbers = Numbers::of(facts, record, &live);
+        interleave(facts, &rows, &numbers, &mut live)
     };
     let assumed = facts[stored..].iter().filter(|fact| !fact.is_imported()).map(|fact| fact.at);
     // The archive can show that the listing has outlived the deletion that was assumed for it.
@@ -135,7 +162,12 @@ struct Place {
 }
 
 /// Places the archived `rows` that the `live` steps lack, and redates the copies of the others.
-fn interleave(facts: &[Fact<'_>], rows: &[usize], live: &mut [Step<'_>]) -> Vec<Place> {
+fn interleave(
+    facts: &[Fact<'_>],
+    rows: &[usize],
+    numbers: &Numbers,
+    live: &mut [Step<'_>],
+) -> Vec<Place> {
     // A dated body is one version. An undated one can return, so its time is part of its identity.
     let identity =
         |fact: &Fact<'_>, at: TimeMs| (fact.content, fact.modified.is_none().then_some(at));
@@ -151,10 +183,13 @@ fn interleave(facts: &[Fact<'_>], rows: &[usize], live: &mut [Step<'_>]) -> Vec<
         let newest = dated.last().map(|(time, _)| *time).max(fact.modified);
         dated.extend(newest.filter(|_| fact.modified.is_some()).map(|time| (time, index)));
     }
-    let copy = |fact: &Fact<'_>| copies.get(&identity(fact, fact.at)).filter(|_| fact.is_live());
+    let copy = |fact: &Fact<'_>| {
+        let by_body = || copies.get(&identity(fact, fact.at)).filter(|_| fact.is_live()).copied();
+        numbers.copy(fact).or_else(by_body)
+    };
     let mut archived = vec![TimeMs(u64::MAX); live.len()];
-    for fact in rows.iter().map(|row| &facts[*row]) {
-        if let Some(&index) = copy(fact) {
+    for fact in rows.iter().map(|row| &facts[*row]).filter(|fact| fact.is_live()) {
+        if let Some(index) = copy(fact) {
             archived[index] = archived[index].min(fact.at);
         }
     }
@@ -172,15 +207,41 @@ fn interleave(facts: &[Fact<'_>], rows: &[usize], live: &mut [Step<'_>]) -> Vec<
                 place = Place { row, before: index, at: modified };
             }
         }
-        let own = copy(fact).copied();
+        if let Some(room) = fact.sequence.map(|sequence| numbers.room(sequence)) {
+            if place.before > *room.end() {
+                place.at = fact.modified.unwrap_or(fact.at);
+            }
+            place.before = place.before.clamp(*room.start(), *room.end());
+        }
+        let own = copy(fact);
         // Whatever the archive has before this version also precedes it in the history.
         let bound = own.unwrap_or(place.before);
         places.iter_mut().rev().take_while(|it| it.before > bound).for_each(|it| it.before = bound);
         floor = own.map_or(place.before, |index| index + 1);
         places.extend(own.is_none().then_some(place));
     }
+    // The successors of a version follow its renumberings too, unless they return to it.
+    for run in places.chunk_by_mut(|a, b| a.before == b.before) {
+        let Place { row, before, .. } = run[run.len() - 1];
+        let count = (before..live.len()).take_while(|at| renumbers(facts, live, *at)).count();
+        if count > 0 && !facts[row].has_body_of(&facts[live[before].row]) {
+            run.iter_mut().for_each(|place| place.before += count);
+        }
+    }
     places.retain(|place| place.before < live.len());
+    // Nothing comes between the halves of a move.
+    for Place { before, .. } in &mut places {
+        let arrival = Action::MovedTo(live[*before].zip);
+        *before -= usize::from(live[..*before].last().is_some_and(|step| step.action == arrival));
+    }
     places
+}
+
+/// Returns whether a live step only gives the market's previous version a new revision.
+fn renumbers(facts: &[Fact<'_>], live: &[Step<'_>], index: usize) -> bool {
+    let [.., previous, step] = live[..=index] else { return false };
+    [previous, step].iter().all(|it| it.action == Action::Upsert && !it.is_astray)
+        && facts[step.row].has_body_of(&facts[previous.row])
 }
 
 /// Gives each live step the time of its `archived` copy, if the archive knows better.
@@ -251,6 +312,10 @@ fn play<'a>(
             steps.push(Step { action: Action::Delete, at, ..current });
         }
         let Some(&next) = next else { break };
+        // The archive shows that the version had ended before it was renumbered.
+        if renumbers(facts, live, index) && places.peek().is_some_and(|place| place.at < next.at) {
+            continue;
+        }
         // The old ZIP of a move can be erased after the new one was written.
         let is_elsewhere = steps.current().is_some_and(|current| current.zip != next.zip);
         let follows_archive = steps.current().is_some_and(|it| facts[it.row].is_imported());
@@ -277,6 +342,11 @@ impl<'a> Steps<'a> {
             ending => ending,
         };
         let is_astray = step.is_astray;
+        let has_strayed = self.0.last().is_some_and(|last| last.is_astray);
+        if ending == Action::Delete && !is_astray && has_strayed && self.current().is_none() {
+            // A detour has already ended the version, but without an event.
+            return self.0.push(Step { at, ..step });
+        }
         let left = self.current().filter(|current| ending != Action::MovedTo(current.zip));
         self.0.extend(left.map(|current| Step { action: ending, at, is_astray, ..current }));
         self.0.extend((step.action == Action::Upsert).then_some(Step { at, ..step }));

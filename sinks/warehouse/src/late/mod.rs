@@ -20,6 +20,7 @@ mod detour;
 mod fact;
 mod join;
 mod ledger;
+mod numbers;
 mod place;
 mod record;
 mod replay;

@@ -134,6 +134,7 @@ fn candidate<'a>(report: &'a Report, interpreter: &Interpreter) -> Option<(Fact<
         at: report.at,
         has_send_time: true,
         origin: Some(Origin { received: *received, rule: report.rule }),
+        sequence: received.sequence(),
         is_restored: false,
         content: digest(body),
         modified: interpreter.modified_at(body),

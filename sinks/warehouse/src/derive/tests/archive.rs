@@ -1,5 +1,6 @@
 //! An archive joins the live history, whatever has happened to the store.
 
+use arrow_array::StringArray;
 use platbook_protocol::{Revision, Slot};
 
 use super::late::{DAY_MS, Script, offer, start};
@@ -7,11 +8,14 @@ use super::restore::delete;
 use super::returns::{assert_sales, divided, sale};
 use super::store::Sent;
 use super::*;
-use crate::cutover;
+use crate::changes::{CHANGED_AT, ORIGIN};
+use crate::column::{arrow_schema, with_column};
+use crate::file::{Effort, FileWriter};
 use crate::import::Linked;
+use crate::{cutover, origin};
 
 impl Script {
-    /// Writes what a merge would make of messages in one ZIP, if it had begun on day 0.
+    /// Writes what a merge would make of messages in one ZIP and month, if it had begun on day 0.
     async fn archive(&mut self, messages: &[Sent]) {
         let zip = &messages[0].zip;
         let rows = messages.iter().map(|sent| Row {
@@ -21,9 +25,61 @@ impl Script {
             effective_at: Some(TimeMs(sent.at)),
             ..row(&sent.id, sent.at, Reason::Import, None)
         });
-        self.warehouse.append(&Vec::from_iter(rows)).await;
-        let actions = [Linked::action(TimeMs(start()), 0), cutover::import_marker()];
-        self.warehouse.changes.commit("WRITE", &actions, |_| true).await.unwrap();
+        let table = &mut self.warehouse.changes;
+        let (schema, rows) = (arrow_schema(changes::columns()), Vec::from_iter(rows));
+        let batch = changes::batch(&schema, &rows, &Interpreter::of(table).unwrap()).unwrap();
+        let numbers = messages.iter().map(|it| self.store.is_sequenced.then(|| it.sequence()));
+        let origins = StringArray::from_iter(numbers.map(|it| it.map(origin::encode_sequence)));
+        let mut writer = FileWriter::new(schema, CHANGED_AT, CHANGED_AT, Effort::Fast).unwrap();
+        writer.write(&with_column(&batch, ORIGIN, Arc::new(origins)).unwrap()).unwrap();
+        let file = table.write(Month::of(rows[0].changed_at), writer.finish().unwrap()).await;
+        let linked = Linked::action(TimeMs(start()), 0);
+        let actions = [Action::Add(file.unwrap()), linked, cutover::import_marker()];
+        table.commit("WRITE", &actions, |_| true).await.unwrap();
+    }
+
+    async fn sequenced() -> Script {
+        let mut script = Script::new().await;
+        script.warehouse.limits = LIMITS;
+        script.store.is_sequenced = true;
+        script
+    }
+
+    /// Returns the events without their days, which depend on the send times.
+    async fn undated_events(&self) -> Vec<String> {
+        self.warehouse.select(market::EVENTS_TABLE, "ordinal event price").await
+    }
+}
+
+/// Returns a message with the same sequence number and another send time.
+fn sent_on(day: u64, sent: Sent) -> Sent {
+    Sent { at: start() + day * DAY_MS, ..sent }
+}
+
+/// Returns an offer whose body has no modification time.
+fn undated(day: u64, price: u32) -> Sent {
+    let body = json!({"StandardStatus": "Active", "ListPrice": price * 1_000});
+    Sent { body: Some(body.to_string()), ..offer(day, price) }
+}
+
+#[tokio::test]
+async fn an_archive_joins_the_live_history_by_sequence_number_whenever_it_was_sent() {
+    let all = [undated(0, 500), delete(1), undated(2, 490), undated(3, 480), undated(6, 470)];
+    let expected = Script::of(&all, 6).await.undated_events().await;
+    let late = |day, at: usize| sent_on(day, all[at].clone());
+    for (name, archive, live) in [
+        ("late delete", vec![all[0].clone(), late(4, 1)], all[2..].to_vec()),
+        // The archive has the message that the feed begins with, and is ahead of it.
+        ("late version", all[..4].to_vec(), vec![late(4, 2), all[4].clone()]),
+        ("early delete", all[..3].to_vec(), vec![late(4, 0), late(5, 3), all[4].clone()]),
+    ] {
+        let mut script = Script::sequenced().await;
+        script.archive(&archive).await;
+        for sent in live {
+            script.deliver((sent.at - start()) / DAY_MS, sent).await;
+        }
+        assert_eq!(script.undated_events().await, expected, "{name}");
+        script.warehouse.assert_equals_rebuild(name).await;
     }
 }
 
@@ -49,6 +105,20 @@ async fn a_restore_adds_no_event_to_a_history_that_begins_in_an_archive() {
 }
 
 #[tokio::test]
+async fn a_restore_does_not_bring_back_a_version_that_the_archive_has_ended() {
+    for (name, version) in [("dated", offer as fn(u64, u32) -> Sent), ("undated", undated)] {
+        let all = [version(0, 500), delete(1), version(2, 490), version(6, 480)];
+        let mut script = Script::of(&all[..1], 2).await;
+        script.archive(&all[..3]).await;
+        script.restore(3, &all[..1]).await;
+        script.restore(4, &all[..1]).await;
+        script.deliver(6, all[3].clone()).await;
+        assert_eq!(script.events().await, Script::of(&all, 6).await.events().await, "{name}");
+        assert_eq!(script.prices().await, [(0, 500), (2, 490), (6, 480)], "{name}");
+    }
+}
+
+#[tokio::test]
 async fn an_archive_that_is_ahead_of_the_store_refutes_the_assumed_deletion() {
     let all = [offer(0, 500), offer(3, 490)];
     let mut script = Script::new().await;
@@ -60,7 +130,6 @@ async fn an_archive_that_is_ahead_of_the_store_refutes_the_assumed_deletion() {
 
 #[tokio::test]
 async fn a_redriven_version_begins_before_the_export_that_repeats_its_archived_predecessor() {
-    let sent_on = |day, sent| Sent { at: start() + day * DAY_MS, ..sent };
     let live = [sent_on(4, offer(0, 500)), offer(5, 480), sent_on(6, offer(2, 490))];
     let mut script = Script::of(&live, 7).await;
     script.archive(&[offer(0, 500), live[2].clone()]).await;

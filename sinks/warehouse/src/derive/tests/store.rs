@@ -27,9 +27,13 @@ pub(super) struct Sent {
 }
 
 impl Sent {
-    /// If `is_sequenced`, the sequence number is derived from `modified`, or else from `at`.
+    /// Returns the sequence number, which is derived from `modified`, or else from `at`.
+    pub(super) fn sequence(&self) -> u64 {
+        self.modified.unwrap_or(self.at) - 1
+    }
+
     fn received(&self, is_sequenced: bool) -> Received {
-        let number = is_sequenced.then(|| self.modified.unwrap_or(self.at) - 1);
+        let number = is_sequenced.then(|| self.sequence());
         let sent = TimeMs(number.unwrap_or(self.at));
         let message = self.body.as_ref().map_or(Message::Delete { sent }, |body| {
             let digest = Digest(xxh3_128(format!("{}{body}", self.zip).as_bytes()).to_le_bytes());

@@ -28,6 +28,8 @@ pub(super) struct NewRow {
     pub(super) zip: String,
     pub(super) revision: u64,
     pub(super) op: NewOp,
+    /// The provider's sequence number, by which the row is joined with the live history.
+    pub(super) sequence: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -242,7 +244,12 @@ fn missing_rows(versions: &[Candidate], imported: &[&Stored]) -> (Vec<NewRow>, H
         let mut add = |zip: &str, op: NewOp| {
             written.insert(revision);
             if !stored.contains(&(revision, zip)) {
-                rows.push(NewRow { zip: zip.to_string(), revision, op });
+                rows.push(NewRow {
+                    zip: zip.to_string(),
+                    revision,
+                    op,
+                    sequence: message.sequence,
+                });
             }
         };
         let next = message.content.as_ref().map(|content| &*content.zip);
@@ -313,7 +320,7 @@ mod tests {
             let items = [known.clone(), read(archive)].concat();
             let Placement { rows: new, kept, .. } = place(&items);
             known.extend(kept);
-            for NewRow { zip, revision, op } in new {
+            for NewRow { zip, revision, op, .. } in new {
                 let at = Revision(revision).time();
                 let day = at.0 / DAY_MS;
                 let (op, text) = match op {

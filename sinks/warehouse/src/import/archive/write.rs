@@ -1,6 +1,9 @@
 //! Sorts the new rows of a merge by month, slot range, ZIP, ID and revision, and writes their files.
 
+use std::sync::Arc;
+
 use anyhow::{Context, ensure};
+use arrow_array::StringArray;
 use bincode::{BorrowDecode, Encode};
 use platbook_delta::action::Add;
 use platbook_protocol::{Revision, Slot, SlotRange, codec};
@@ -10,11 +13,12 @@ use super::Pace;
 use super::place::{NewOp, NewRow};
 use super::sort::Sorter;
 use super::staged::{Objects, Packed};
-use crate::changes::{self, CHANGED_AT, Op, Reason, Row, digest};
-use crate::column::arrow_schema;
+use crate::changes::{self, CHANGED_AT, ORIGIN, Op, Reason, Row, digest};
+use crate::column::{arrow_schema, with_column};
 use crate::file::{Effort, FileWriter};
 use crate::listing::Interpreter;
 use crate::month::Month;
+use crate::origin::encode_sequence;
 use crate::ranges::Layout;
 use crate::table::Table;
 
@@ -38,6 +42,7 @@ struct Sortable<'a> {
     /// `None` for a deletion or a move.
     digest: Option<i64>,
     moved_to: Option<&'a str>,
+    sequence: Option<u64>,
     body: Body<'a>,
 }
 
@@ -46,6 +51,7 @@ struct Unpacked {
     id: String,
     revision: u64,
     moved_to: Option<String>,
+    sequence: Option<u64>,
     body: Option<Vec<u8>>,
 }
 
@@ -88,7 +94,7 @@ impl Output {
     }
 
     pub(super) fn push(&mut self, id: &str, row: &NewRow, body: Body<'_>) -> anyhow::Result<()> {
-        let NewRow { zip, revision, op } = row;
+        let NewRow { zip, revision, op, sequence } = row;
         let (month, range) = partition(&self.layout, zip, *revision);
         let key: [&[u8]; 7] = [
             &month.start().0.to_be_bytes(),
@@ -104,7 +110,8 @@ impl Output {
             NewOp::Delete => (None, None),
             NewOp::MovedTo(zip) => (None, Some(zip.as_str())),
         };
-        let value = Sortable { zip, id, revision: *revision, digest, moved_to, body };
+        let value =
+            Sortable { zip, id, revision: *revision, digest, moved_to, sequence: *sequence, body };
         self.sorter.push(&key, |bytes| codec::encode_into(&value, bytes))
     }
 
@@ -135,6 +142,7 @@ impl Output {
                 id: row.id.to_string(),
                 revision: row.revision,
                 moved_to: row.moved_to.map(str::to_string),
+                sequence: row.sequence,
                 body: row.digest.map(unpack).transpose()?,
             };
             let partition = partition(&self.layout, row.zip, row.revision);
@@ -182,6 +190,8 @@ impl Files<'_> {
         let schema = arrow_schema(changes::columns());
         let rows: Vec<Row<'_>> = self.batch.iter().map(Unpacked::row).collect();
         let batch = changes::batch(&schema, &rows, &self.interpreter)?;
+        let origins = self.batch.iter().map(|row| row.sequence.map(encode_sequence));
+        let batch = with_column(&batch, ORIGIN, Arc::new(StringArray::from_iter(origins)))?;
         let writer = match &mut self.open {
             Some(writer) => writer,
             // Compaction recompresses the month when it sorts the files of all passes together.

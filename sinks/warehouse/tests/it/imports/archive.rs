@@ -123,6 +123,18 @@ fn archives_and_snapshots_complete_each_other() {
 }
 
 #[test]
+fn a_row_keeps_its_sequence_number() {
+    let site = Site::new();
+    let mut messages = [site.upsert(1, "98101", 500_000), site.delete(2)];
+    (1..).zip(&mut messages).for_each(|(number, message)| message["sequence"] = number.into());
+    site.write("archive", &messages);
+    site.report("import-versions archive");
+    // The bytes 1 and 129 precede each number.
+    let origins = site.tables.query("SELECT origin FROM listing_changes ORDER BY revision");
+    assert_eq!(origins, json!([["AYEB"], ["AYEC"]]));
+}
+
+#[test]
 fn a_sale_that_returns_in_another_zip_counts_once() {
     let site = Site::new();
     let sale = |day, zip| {
