@@ -1,5 +1,5 @@
-//! The homes that a search has recently reported, so that neither another listing of one nor a price
-//! that goes back and forth is news.
+//! The homes that a search has recently reported, so that neither another listing of one nor a
+//! price that goes back and forth is news.
 //!
 //! The list is most of an aged search's state, so it is packed: a version byte, and for each home
 //!
@@ -121,9 +121,10 @@ impl Mention {
         self.is_repriced && self.is_same_listing(earlier) && self.status == earlier.status
     }
 
-    /// Returns whether the listing has merely returned to a price that the reader knows.
+    /// Returns whether the listing has merely returned to a change of price that the reader knows.
+    /// Other mentions do not count, because earlier releases stored them before the email was sent.
     fn is_back_at(&self, earlier: &Mention) -> bool {
-        self.reprices(earlier) && self.price == earlier.price
+        earlier.is_repriced && self.reprices(earlier) && self.price == earlier.price
     }
 
     /// Returns whether `other` is a different listing of this home, in the same status.
