@@ -5,13 +5,10 @@ use platbook_protocol::internal::FUTURE_MS;
 use crate::database::notifications::Match;
 use crate::model::history::News;
 use crate::model::index::Cursor;
-use crate::model::transition::Transition;
+use crate::model::transition::{Transition, WAIT_SECONDS_MAX};
 
 /// The maximum number of transitions evaluated in one transaction.
 pub(crate) const DUE_MAX: usize = 5_000;
-
-/// The longest period within which changes are combined.
-pub(crate) const WAIT_SECONDS_MAX: u64 = 3_600;
 
 /// The metadata key of a batch whose evaluation is incomplete.
 pub(crate) const BATCH: &str = "evaluation";

@@ -6,8 +6,7 @@
 
 use platbook_listing::internal::{SLIP_WAIT_MS, is_slip};
 
-use crate::database::transitions::WAIT_SECONDS_MAX;
-use crate::model::transition::Transition;
+use crate::model::transition::{Transition, WAIT_SECONDS_MAX};
 
 /// Removes a slip that is still in doubt from a transition. Returns it with its next due time.
 pub(crate) fn hold(transition: &mut Transition, now: u64) -> Option<(u64, Transition)> {

@@ -11,6 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::profile::Profile;
 
+/// The longest period within which changes are combined.
+pub(crate) const WAIT_SECONDS_MAX: u64 = 3_600;
+
 /// The ZIP and summary of a listing at one revision.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
 pub(crate) struct ListingState {
