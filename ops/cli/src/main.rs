@@ -31,6 +31,7 @@ mod plan;
 mod program;
 mod reconcile;
 mod recover;
+mod removal;
 mod repair_clock;
 mod republish;
 mod sales;

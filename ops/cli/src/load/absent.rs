@@ -22,7 +22,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::off_market::AbsentArgs;
 use crate::export::Listings;
-use crate::reconcile::Removal;
+use crate::removal::Removal;
 use crate::scope::{Facet, STAGES, Scope};
 use crate::screen::counted;
 

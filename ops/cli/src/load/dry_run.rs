@@ -14,11 +14,12 @@ use serde::Serialize;
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 
+use super::args::LoadArgs;
 use super::batch::rejection;
 use super::guard::Checked;
 use super::outlook::Outlook;
 use super::progress::Progress;
-use super::run::{LoadArgs, all_superseded, now};
+use super::run::{all_superseded, now};
 use super::survey::{Survey, rejections};
 use super::{off_market, older};
 use crate::output::{self, Format};

@@ -16,6 +16,7 @@
 //! stored listings lose.
 
 mod absent;
+mod args;
 mod batch;
 mod census;
 mod change;
@@ -37,7 +38,8 @@ mod stored;
 mod survey;
 mod tally;
 
+pub(crate) use args::{LoadArgs, time};
 pub(crate) use batch::{Batch, winning};
-pub(crate) use run::{LoadArgs, now, run, time};
+pub(crate) use run::{now, run};
 pub(crate) use send::{Loaded, Sending, load_batch};
 pub(crate) use stored::Stored;

@@ -14,9 +14,10 @@ use platbook_source::internal::{OnContradiction, collect_findings};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
+use super::args::LoadArgs;
 use super::guard::Guard;
 use super::read::{Plan, ReadResult};
-use super::run::{LoadArgs, now};
+use super::run::now;
 use super::stored::Stored;
 use crate::output;
 use crate::screen::Screen;

@@ -9,9 +9,9 @@ use platbook_source::internal::{Completeness, ValueFindings, unused_columns};
 use serde::Serialize;
 use serde_json::Value;
 
+use super::args::LoadArgs;
 use super::census::Census;
 use super::coverage::Coverage;
-use super::run::LoadArgs;
 use crate::own_files::DoubtfulDeletes;
 use crate::table;
 

@@ -19,5 +19,4 @@ mod spill;
 mod tests;
 mod undo;
 
-pub(crate) use limit::Removal;
 pub(crate) use run::{ReconcileArgs, run};
