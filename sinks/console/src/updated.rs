@@ -1,8 +1,8 @@
 //! When the listings were last updated, which every page shows.
 //!
 //! A console that has seen every change can still serve last month's export. It learns the time
-//! from the change stream, and from its uploads, which also count if they change nothing. The stream
-//! says nothing about the time before the console started, so the warehouse is asked about that.
+//! from the change stream, and from its uploads, which also count if they change nothing. The
+//! stream says nothing about the time before the console started, so the warehouse is asked.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -366,7 +366,8 @@ impl Log {
         if actions.len() < expected {
             let found = actions.len();
             let reason = format!(
-                "the commit is truncated: it has {found} of its {expected} actions; restore the file"
+                "the commit is truncated: it has {found} of its {expected} actions; \
+                 restore the file"
             );
             return Err(malformed(path, reason));
         }
