@@ -40,6 +40,7 @@ pub mod import;
 pub mod internal;
 mod keys;
 mod late;
+mod linked;
 mod listing;
 pub mod lookup;
 mod maintenance;

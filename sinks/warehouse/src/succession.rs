@@ -69,8 +69,8 @@ impl Succession {
         Succession { client, accepted, metrics, refusal: None }
     }
 
-    /// If `cluster` may succeed the cluster `previous`, returns its state and whether it was restored
-    /// or recovered. A refusal is a transient error, because a restore or a load ends it.
+    /// If `cluster` may succeed the cluster `previous`, returns its state and whether it was
+    /// restored or recovered. A refusal is a transient error, because a restore or a load ends it.
     pub(crate) async fn admit(
         &mut self,
         table: &Table,

@@ -127,8 +127,8 @@ impl Plan {
         groups
     }
 
-    /// Moves the files of each finished month and range to [`Step::Sort`], unless one merge can take
-    /// them all. The files of earlier releases stay, because their row groups can be huge.
+    /// Moves the files of each finished month and range to [`Step::Sort`], unless one merge can
+    /// take them all. The files of earlier releases stay, because their row groups can be huge.
     fn gather_finished(&self, sets: &mut Sets<'_>, now: TimeMs) {
         let finished = sets.keys().filter(|(month, ..)| is_finished(*month, now));
         let finished: BTreeSet<_> = finished.map(|&(month, _, a, b)| (month, a, b)).collect();

@@ -8,10 +8,7 @@ use arrow_array::cast::AsArray;
 use arrow_array::types::{Date32Type, Float64Type, Int64Type, TimestampMicrosecondType};
 use arrow_array::{Array, ArrayRef, RecordBatch};
 use arrow_schema::DataType;
-use bincode::Encode;
-use bincode::enc::Encoder;
-use bincode::error::EncodeError;
-use platbook_protocol::TimeMs;
+use platbook_protocol::{TimeMs, codec};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::partition::Rows;
@@ -54,17 +51,6 @@ pub(crate) struct Entry {
     pub(super) is_revived: bool,
 }
 
-impl Encode for Entry {
-    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
-        let Entry { latest, marks, terms, has_moved, dated, lead, is_revived } = self;
-        (latest, marks, terms, has_moved, dated).encode(encoder)?;
-        if *is_revived {
-            return (lead, is_revived).encode(encoder);
-        }
-        if *lead == Lead::default() { Ok(()) } else { lead.encode(encoder) }
-    }
-}
-
 struct Change<'a> {
     row: StoredRow<'a>,
     month: u64,
@@ -74,6 +60,18 @@ struct Change<'a> {
 }
 
 impl Entry {
+    fn encode(&self) -> Vec<u8> {
+        let Entry { latest, marks, terms, has_moved, dated, lead, is_revived } = self;
+        let mut bytes = Vec::new();
+        codec::encode_into(&(latest, marks, terms, has_moved, dated), &mut bytes);
+        if *is_revived {
+            codec::encode_into(&(lead, is_revived), &mut bytes);
+        } else if *lead != Lead::default() {
+            codec::encode_into(lead, &mut bytes);
+        }
+        bytes
+    }
+
     pub(crate) fn decode(bytes: &[u8]) -> Result<Entry, WarehouseError> {
         let level_4 = decode(bytes).or_else(|_| decode(bytes).map(|level_3| (level_3, None)));
         let with_lead =
@@ -145,8 +143,8 @@ fn changes(month: Month, batch: &RecordBatch) -> impl Iterator<Item = Change<'_>
 }
 
 /// Applies `rows` to the `stored` index of a ZIP range. Returns the new index, a record for each
-/// listing that has left its ZIP for the first time, and one for each that has been deleted. `since`
-/// is the time of the previous round.
+/// listing that has left its ZIP for the first time, and one for each that has been deleted.
+/// `since` is the time of the previous round.
 pub(super) fn update(
     stored: &[RecordBatch],
     rows: &Rows,
@@ -182,7 +180,7 @@ pub(super) fn update(
         earlier.iter().for_each(|change| entry.apply(change));
         entry.terms = terms;
         later.iter().for_each(|change| entry.apply(change));
-        index.push(key.0, key.1, &entry);
+        index.push_encoded(key.0, key.1, &entry.encode());
         if entry.has_moved && !had_moved {
             departures.push_encoded(key.0, key.1, &[]);
         }
@@ -195,17 +193,11 @@ pub(super) fn update(
 mod tests {
     use super::*;
 
-    fn encoded(entry: &Entry) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        platbook_protocol::codec::encode_into(entry, &mut bytes);
-        bytes
-    }
-
     #[test]
     fn the_mark_of_a_revived_listing_follows_the_lead() {
         let bytes = [0, 0, 0, 0, 0, 0, 1];
         let entry = Entry { is_revived: true, ..Entry::default() };
-        assert_eq!(encoded(&entry), bytes);
+        assert_eq!(entry.encode(), bytes);
         assert!(Entry::decode(&bytes).unwrap().is_revived);
         assert!(!Entry::decode(&bytes[..6]).unwrap().is_revived);
     }
@@ -216,7 +208,7 @@ mod tests {
             (Lead::Dated(TimeMs(5)), &[0, 0, 0, 0, 0, 1, 5][..]),
             (Lead::Numbered(TimeMs(5), 7), &[0, 0, 0, 0, 0, 2, 5, 7]),
         ] {
-            assert_eq!(encoded(&Entry { lead, ..Entry::default() }), bytes);
+            assert_eq!(Entry { lead, ..Entry::default() }.encode(), bytes);
             assert_eq!(Entry::decode(bytes).unwrap().lead, lead);
         }
     }

@@ -19,7 +19,7 @@ const ZIPS_MAX: usize = 256;
 
 /// What an imported snapshot says about the listings for which it has stored no row.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Extent {
+pub(crate) struct Extent {
     /// Its time, in milliseconds since 1970.
     pub(super) at: u64,
     pub(super) id_prefix: String,
@@ -29,7 +29,7 @@ pub(super) struct Extent {
 }
 
 impl Extent {
-    pub(super) fn new(at: TimeMs, id_prefix: &str, is_partial: bool) -> Extent {
+    pub(crate) fn new(at: TimeMs, id_prefix: &str, is_partial: bool) -> Extent {
         let unchanged = is_partial.then(BTreeSet::new);
         Extent { at: at.0, id_prefix: id_prefix.to_string(), is_partial, unchanged }
     }
@@ -39,7 +39,7 @@ impl Extent {
         self.unchanged.take_if(|zips| zips.len() > ZIPS_MAX);
     }
 
-    pub(super) fn action(&self) -> Action {
+    pub(crate) fn action(&self) -> Action {
         let configuration = serde_json::to_string(self).expect("strings and numbers serialize");
         let domain = format!("{KEY}{}-{:016x}", self.at, xxh3_64(configuration.as_bytes()));
         Action::DomainMetadata(Domain { domain, configuration, removed: false })
@@ -71,7 +71,7 @@ pub(super) fn recorded(changes: &Snapshot) -> Vec<Extent> {
 }
 
 /// Returns a number that grows with the imported snapshots.
-pub(super) fn count(changes: &Snapshot) -> usize {
+pub(crate) fn count(changes: &Snapshot) -> usize {
     domains(changes).count()
 }
 

@@ -8,8 +8,7 @@
 pub(crate) mod archive;
 mod compare;
 mod input;
-mod later;
-mod linked;
+pub(crate) mod later;
 
 use std::path::PathBuf;
 
@@ -36,7 +35,6 @@ use tokio::task::JoinHandle;
 use self::compare::{Comparison, Ordinals};
 use self::input::Input;
 use self::later::Extent;
-pub(crate) use self::linked::Linked;
 use crate::archive_state::MergeState;
 use crate::calendar::{Calendar, ZoneArgs};
 use crate::changes::{self, Op, Reason, Row, columns, encode};

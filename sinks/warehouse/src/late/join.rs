@@ -262,8 +262,8 @@ fn redate(facts: &[Fact<'_>], live: &mut [Step<'_>], archived: &[TimeMs]) {
     }
 }
 
-/// Moves the `delayed` versions towards their modification times, if the archive has shown that their
-/// predecessors began earlier.
+/// Moves the `delayed` versions towards their modification times, if the archive has shown that
+/// their predecessors began earlier.
 fn advance_delayed(facts: &[Fact<'_>], steps: &mut [Step<'_>], delayed: &HashSet<(usize, TimeMs)>) {
     for index in 1..steps.len() {
         let Step { action, row, at, .. } = steps[index];

@@ -4,8 +4,8 @@
 //! reports A and C as changes, and B as a late message.
 //!
 //! 1. The writer saves that [`Report`] in the inbox of the private [`Ledger`] table.
-//! 2. A round [resolves](resolve()) it. It [replays](replay::replay) the listing's messages and finds
-//!    that B needs a row in `listing_changes`. The message moves to the listing's [`Record`].
+//! 2. A round [resolves](resolve()) it. It [replays](replay::replay) the listing's messages and
+//!    finds that B needs a row in `listing_changes`. The message moves to the listing's [`Record`].
 //! 3. The round of each ZIP in the record runs the same replay, and replaces the derived rows that
 //!    differ.
 //!

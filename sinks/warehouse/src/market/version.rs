@@ -161,6 +161,15 @@ fn sale_facts(rows: &RecordBatch) -> impl Fn(usize) -> SaleFacts {
     }
 }
 
+fn presence(op: Option<&str>, visibility: Option<&str>) -> Presence {
+    match op {
+        Some("upsert") if visibility.is_none_or(|v| v == HIDDEN) => Presence::Hidden,
+        Some("upsert") => Presence::Public,
+        Some("moved") => Presence::Moved,
+        _ => Presence::Deleted,
+    }
+}
+
 pub(super) fn read<'a>(
     month: Month,
     rows: &'a RecordBatch,
@@ -202,12 +211,7 @@ pub(super) fn read<'a>(
             // An archive has the messages of a feed, and dates them as such.
             is_from_feed: (is_imported && sent.is_some_and(|times| times.is_valid(row)))
                 || matches!(reason(row).map(Reason::parse), Some(Reason::Feed | Reason::Late)),
-            presence: match op(row) {
-                Some("upsert") if visibility(row).is_none_or(|v| v == HIDDEN) => Presence::Hidden,
-                Some("upsert") => Presence::Public,
-                Some("moved") => Presence::Moved,
-                _ => Presence::Deleted,
-            },
+            presence: presence(op(row), visibility(row)),
             status: status(row).and_then(Status::parse),
             is_absent: status(row) == Some(OFF_THE_MARKET),
             market,

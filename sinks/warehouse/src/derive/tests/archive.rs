@@ -11,7 +11,7 @@ use super::*;
 use crate::changes::{CHANGED_AT, ORIGIN};
 use crate::column::{arrow_schema, with_column};
 use crate::file::{Effort, FileWriter};
-use crate::import::Linked;
+use crate::linked::Linked;
 use crate::{cutover, origin};
 
 impl Script {

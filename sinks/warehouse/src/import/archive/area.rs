@@ -2,7 +2,7 @@
 //!
 //! | Path | Content |
 //! |---|---|
-//! | `staged/ARCHIVE/PART/` | The versions that a part has read, and those of interrupted attempts |
+//! | `staged/ARCHIVE/PART/` | The versions that a part has read, also in interrupted attempts |
 //! | `parts/ARCHIVE/PART-HASH.json` | The [`Objects`] of a finished part, written last |
 //! | `parts/ARCHIVE/PART-HASH.done` | An empty file that replaces it after the merge |
 //! | `merges/NUMBER/` | The [`Plan`] of a merge, and the keys of the table's rows |

@@ -87,7 +87,7 @@ impl ArchiveFile {
     }
 }
 
-/// Returns the files that the arguments name or contain, in an order that does not depend on theirs.
+/// Returns the files that the arguments name or contain, in an order of its own.
 pub(super) async fn list(arguments: &[PathBuf]) -> anyhow::Result<Vec<ArchiveFile>> {
     let mut files = Vec::new();
     for argument in arguments {

@@ -1,4 +1,4 @@
-//! `platbook warehouse import-versions`: adds an archive of dated upserts and deletes to the history.
+//! `platbook warehouse import-versions`: adds an archive of dated versions to the history.
 //!
 //! # Design
 //!

@@ -236,7 +236,7 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Tells the ZIPs of each listing about each other, so that their ranges can be derived in any order.
+    /// Links the ZIPs of each listing, so that their ranges can be derived in any order.
     async fn link_moves(&mut self) -> anyhow::Result<()> {
         let moved = std::mem::take(&mut self.moved);
         if !moved.is_empty() {

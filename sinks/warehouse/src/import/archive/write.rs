@@ -1,4 +1,4 @@
-//! Sorts the new rows of a merge by month, slot range, ZIP, ID and revision, and writes their files.
+//! Sorts the new rows of a merge by month, slot range, ZIP, ID and revision, and writes them.
 
 use std::sync::Arc;
 

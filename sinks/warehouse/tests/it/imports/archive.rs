@@ -214,7 +214,8 @@ fn a_mapping_keeps_the_times_of_deletes_and_of_envelopes() {
     );
     site.report("import-versions a.csv b.ndjson --mapping m.toml");
     let query = format!(
-        "SELECT id, op, (epoch_ms(effective_at) - {}) // {DAY_MS} FROM listing_changes ORDER BY revision",
+        "SELECT id, op, (epoch_ms(effective_at) - {}) // {DAY_MS} \
+         FROM listing_changes ORDER BY revision",
         site.start
     );
     let expected = json!([["x-A", "upsert", 1], ["x-A", "upsert", 3], ["x-A", "delete", 5]]);
@@ -303,7 +304,7 @@ fn the_staged_parts_of_level_1_are_merged() {
     site.write_text(&format!("{folder}/0-0#1"), "a body");
     assert_eq!(site.report("import-versions a.ndjson b.ndjson --part 2/2")["is_complete"], true);
     assert_eq!(std::fs::read_dir(site.dir.path().join(folder)).unwrap().count(), 0);
-    // The delete is kept from an earlier archive, the first upsert is staged, and the second is new.
+    // The delete is kept from an earlier archive, the first upsert is staged, and the next is new.
     let rows = json!([
         ["98103", "upsert", 500_000],
         ["98103", "upsert", 480_000],

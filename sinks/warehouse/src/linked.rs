@@ -12,8 +12,8 @@ use platbook_delta::snapshot::Snapshot;
 use platbook_protocol::{Revision, TimeMs};
 use serde::{Deserialize, Serialize};
 
-use super::later;
 use crate::changes::{EFFECTIVE_AT, REASON, Reason};
+use crate::import::later;
 
 /// Domain key for [`Linked`].
 const KEY: &str = "platbook.archive-linked";
