@@ -66,12 +66,12 @@ impl fmt::Display for Price {
 /// How long a price must stand before a [slip](is_slip) is believed, in milliseconds.
 pub const SLIP_WAIT_MS: u64 = 24 * 60 * 60 * 1_000;
 
-/// Returns whether two prices differ about tenfold, a hundredfold or a thousandfold, as they do if
-/// one has lost or gained digits.
+/// Returns whether two prices differ about tenfold or more, as they do if one has lost or gained
+/// digits, or is a placeholder such as $1.
 pub fn is_slip(one: u64, other: u64) -> bool {
-    let (low, high) = (u128::from(one.min(other)), u128::from(one.max(other)));
-    // The range allows for a real change at the same time.
-    low > 0 && [1, 10, 100].iter().any(|scale| (7 * scale * low..=14 * scale * low).contains(&high))
+    let (low, high) = (one.min(other), one.max(other));
+    // A factor below ten allows for a real change at the same time.
+    low > 0 && high / low >= 7
 }
 
 /// Returns whether a listing has closed or left the market.
