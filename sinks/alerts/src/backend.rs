@@ -136,6 +136,8 @@ operations! {
     due_searches(now: u64, max: usize) -> Vec<DueSearch>;
     /// Returns the price at which each search last reported each listing as an opportunity.
     reported(pairs: Vec<(u64, String)>) -> Vec<Option<u64>>;
+    /// Returns each listing's profile before its queued changes, which may include a held price.
+    settled_profiles(ids: Vec<String>) -> Vec<Option<Profile>>;
     /// Replaces notifications with their drafts, except for searches that have a queued email.
     complete(rendered: Vec<Rendered>, now: u64) -> ();
     /// Queues an email for immediate delivery.

@@ -15,7 +15,6 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use platbook_client::Client;
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::Instant;
 
@@ -81,10 +80,11 @@ impl Batch {
     }
 
     /// Returns the listings that other emails have just read.
-    fn listings(&self, client: &Client) -> Arc<Listings> {
+    fn listings(&self, app: &Arc<App>) -> Arc<Listings> {
         let mut recent = self.listings.lock().unwrap_or_else(PoisonError::into_inner);
         recent.take_if(|(started, _)| started.elapsed() > VALID_FOR);
-        recent.get_or_insert_with(|| (Instant::now(), Arc::new(Listings::new(client)))).1.clone()
+        let new = || Arc::new(Listings::new(&app.client, Some(app.clone())));
+        recent.get_or_insert_with(|| (Instant::now(), new())).1.clone()
     }
 }
 
@@ -238,7 +238,7 @@ impl Checker {
             overflow: overflow(queued),
             reported: &self.reported(*search, queued).await.map_err(failed)?,
         };
-        let listings = batch.listings(&self.app.client);
+        let listings = batch.listings(&self.app);
         let selection =
             select(&listings, self.app.comps.as_ref(), &draft, &filter, recipient).await;
         selection.map_err(|error| {

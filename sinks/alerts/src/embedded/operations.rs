@@ -218,6 +218,10 @@ impl Embedded {
         self.state.read(move |read| notifications::reported(read, &pairs)).await
     }
 
+    pub(crate) async fn settled_profiles(&self, ids: Vec<String>) -> Result<Vec<Option<Profile>>> {
+        self.state.read(move |read| transitions::settled_profiles(read, &ids)).await
+    }
+
     pub(crate) async fn due_searches(&self, now: u64, max: usize) -> Result<Vec<DueSearch>> {
         self.state.read(move |read| notifications::due(read, now, max)).await
     }

@@ -4,9 +4,10 @@ use redb::{ReadTransaction, ReadableTable, WriteTransaction};
 use serde::{Deserialize, Serialize};
 
 use super::profiles::Profiles;
-use super::{METADATA, TRANSITIONS, TRANSITIONS_DUE, get, put};
+use super::{METADATA, PROFILES, TRANSITIONS, TRANSITIONS_DUE, get, put};
 use crate::database::transitions::{DUE_MAX, Due, Limits, Update};
 use crate::database::{POSITION, Position, Result};
+use crate::model::profile::Profile;
 use crate::model::slip;
 use crate::model::transition::Transition;
 
@@ -94,6 +95,22 @@ pub(crate) fn due(
     Ok(found)
 }
 
+/// Returns each listing's profile before its queued changes.
+pub(crate) fn settled_profiles(
+    read: &ReadTransaction,
+    ids: &[String],
+) -> Result<Vec<Option<Profile>>> {
+    let entries = read.open_table(TRANSITIONS)?;
+    let profiles = read.open_table(PROFILES)?;
+    let settled = |id: &String| {
+        Ok(match get::<Entry>(&entries, id)? {
+            Some(entry) => entry.transition.previous_profile(),
+            None => profiles.get(&id[..])?.map(|row| Profile(row.value().1.into())),
+        })
+    };
+    ids.iter().map(settled).collect()
+}
+
 /// Removes and returns those of the transitions that are still complete. A change may have been
 /// merged into one since [`due`] returned it. A [`slip`] stays in the queue.
 pub(crate) fn take(
@@ -125,7 +142,6 @@ pub(crate) fn take(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::profile::Profile;
 
     #[test]
     fn a_transition_with_a_future_time_does_not_wait_for_it() {

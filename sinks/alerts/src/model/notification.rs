@@ -432,6 +432,21 @@ mod tests {
     }
 
     #[test]
+    fn a_mistyped_price_makes_no_search_match_when_the_status_changes() {
+        for (criteria, after, expected) in [
+            ("min_price=300", "Status=Pending Price=1", "status"),
+            ("max_price=300", "Status=Pending Price=1", ""),
+            ("min_price=300", "Status=Sold Price= ClosePrice=40", "status"),
+            ("status=Sold max_price=300", "Status=Sold Price= ClosePrice=40", ""),
+        ] {
+            let mut due = transition("", after);
+            let (_, held) = crate::model::slip::hold(&mut due, NOW).unwrap();
+            assert_eq!(kinds(criteria, &due), expected, "{criteria}: {after}");
+            assert!(held.at > due.at);
+        }
+    }
+
+    #[test]
     fn a_move_is_not_new_even_if_its_removal_is_delayed() {
         let transition = Transition { before: (2, None), ..transition("", "Zip=98115") };
         assert_eq!(kinds("zip=98103 zip=98115", &transition), "");

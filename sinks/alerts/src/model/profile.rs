@@ -136,6 +136,16 @@ impl Profile {
         self.with(Field::ListPrice, other.get(Field::ListPrice))
     }
 
+    /// Replaces the closing price. Without one, the listing still counts as sold.
+    pub(crate) fn with_close_price(&self, price: Option<u64>) -> Profile {
+        let json = price.map_or("\"unreadable\"".into(), |price| price.to_string());
+        self.with(Field::ClosePrice, &json)
+    }
+
+    pub(crate) fn close_price(&self) -> Option<u64> {
+        self.get(Field::ClosePrice).parse().ok()
+    }
+
     pub(crate) fn list_price(&self) -> Option<u64> {
         self.get(Field::ListPrice).parse().ok()
     }

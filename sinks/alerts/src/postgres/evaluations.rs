@@ -10,6 +10,7 @@ use super::{Postgres, Session, decode, histories, notifications, signed};
 use crate::database::replicas::CLAIM_SECONDS;
 use crate::database::transitions::{BATCH, CURSOR, DUE_MAX, Evaluation, Limits, Step};
 use crate::database::{Result, StateError};
+use crate::model::profile::Profile;
 use crate::model::slip;
 use crate::model::transition::Transition;
 
@@ -70,6 +71,20 @@ impl Postgres {
             .execute(sql, &[&id, &self.owner, &seconds, &serde_json::to_string(&batch)?])
             .await?;
         session.commit().await.map(|()| Some(Evaluation { id, batch, at: None }))
+    }
+
+    pub(crate) async fn settled_profiles(&self, ids: Vec<String>) -> Result<Vec<Option<Profile>>> {
+        let sql = "SELECT id, json, more, (SELECT profile FROM profiles WHERE listing = id)
+            FROM unnest($1::text[]) WITH ORDINALITY wanted (id, n)
+            LEFT JOIN transitions ON listing = id ORDER BY n";
+        let rows = self.session().await?.query(sql, &[&ids]).await?;
+        let settled = |row: &Row| {
+            Ok(match row.get::<_, Option<&str>>(1) {
+                Some(_) => transition(row)?.1.previous_profile(),
+                None => row.get::<_, Option<String>>(3).map(Profile),
+            })
+        };
+        rows.iter().map(settled).collect()
     }
 
     pub(crate) async fn notify(&self, evaluation: &Evaluation, step: Step) -> Result<()> {

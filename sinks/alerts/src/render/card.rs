@@ -48,9 +48,6 @@ impl Card {
         body: &[u8],
         valuation: Option<&Valuation>,
     ) -> Card {
-        let asking = listing.price().filter(|price| price.kind == PriceKind::Asking);
-        let price_before = asking.zip(event.comparable_price(listing));
-        let price_before = price_before.filter(|(price, before)| price.amount != *before);
         Card {
             id: id.to_string(),
             headline: match valuation.and_then(|valuation| valuation.after_repair.as_ref()) {
@@ -58,7 +55,7 @@ impl Card {
                 _ => headline(event, listing),
             },
             price: price(listing),
-            price_before: price_before.map(|(price, amount)| Price { amount, ..price }.to_string()),
+            price_before: price_before(event, listing),
             facts: facts(listing),
             address: identify(id, listing),
             attribution: attribution::describe(listing, body),
@@ -72,6 +69,22 @@ impl Card {
     pub(crate) fn with(self, figures: Option<String>) -> Card {
         Card { figures, ..self }
     }
+
+    /// Removes a price that looks mistyped. `believed` is the listing with the price before it.
+    pub(crate) fn doubting(self, event: &Notification, believed: &Listing<'_>) -> Card {
+        // Either price may be the mistyped one, unless a still earlier price supports the first.
+        let Some(before) = price_before(event, believed) else {
+            return Card { price: "Price to be confirmed".into(), price_before: None, ..self };
+        };
+        let facts = [&self.facts, "A later price is still to be confirmed"].join(" · ");
+        Card { price: price(believed), price_before: Some(before), facts, ..self }
+    }
+}
+
+fn price_before(event: &Notification, listing: &Listing<'_>) -> Option<String> {
+    let price = listing.price().filter(|price| price.kind == PriceKind::Asking)?;
+    let amount = event.comparable_price(listing).filter(|before| *before != price.amount)?;
+    Some(Price { amount, ..price }.to_string())
 }
 
 fn headline(event: &Notification, listing: &Listing<'_>) -> String {

@@ -4,14 +4,16 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use axum::body::Bytes;
+use platbook_client::Client;
 use platbook_client::changes::ListingSummary;
-use platbook_client::{Client, Error};
 use platbook_listing::{Listing, Status};
 use platbook_protocol::Zip;
 use tokio::sync::OnceCell;
 
+use crate::app::App;
 use crate::comps::{Comps, Unavailable, Valuation};
 use crate::homes::lookup;
+use crate::model::profile::Profile;
 
 /// The number of listings in one read from the store.
 pub(crate) const READ_MAX: usize = 100;
@@ -21,13 +23,27 @@ const CACHE_BYTES_MAX: usize = 16 << 20;
 const ANSWERS_MAX: usize = 1_000;
 
 /// The result of a read that several emails may share.
-pub(crate) type Read<T> = Result<T, Arc<Error>>;
+pub(crate) type Read<T> = Result<T, Arc<anyhow::Error>>;
 type Answers<T> = HashMap<String, Arc<OnceCell<T>>>;
 type Estimated = Result<Option<Valuation>, Unavailable>;
+
+pub(crate) fn shared(error: impl Into<anyhow::Error>) -> Arc<anyhow::Error> {
+    Arc::new(error.into())
+}
+
+/// A listing as the store has it.
+#[derive(Clone)]
+pub(crate) struct Stored {
+    pub(crate) body: Bytes,
+    /// The last version that the service has evaluated, without a price that it holds back.
+    pub(crate) settled: Option<Profile>,
+}
 
 /// It must be created after its emails were claimed, so that no listing is older than its event.
 pub(crate) struct Listings {
     client: Client,
+    /// The service whose database has the settled profiles.
+    app: Option<Arc<App>>,
     cache: Mutex<Cache>,
 }
 
@@ -43,7 +59,7 @@ struct Cache {
 /// One read from the store, which the first email that needs it makes.
 struct Request {
     ids: Vec<String>,
-    bodies: OnceCell<Read<Vec<Option<Bytes>>>>,
+    bodies: OnceCell<Read<Vec<Option<Stored>>>>,
 }
 
 fn cell<T>(answers: &mut Answers<T>, id: &str) -> Arc<OnceCell<T>> {
@@ -71,16 +87,16 @@ impl Cache {
 }
 
 impl Listings {
-    pub(crate) fn new(client: &Client) -> Listings {
-        Listings { client: client.clone(), cache: Mutex::default() }
+    pub(crate) fn new(client: &Client, app: Option<Arc<App>>) -> Listings {
+        Listings { client: client.clone(), app, cache: Mutex::default() }
     }
 
     pub(crate) fn client(&self) -> &Client {
         &self.client
     }
 
-    /// Returns the bodies of up to [`READ_MAX`] listings, or `None` for those that do not exist.
-    pub(crate) async fn bodies(&self, ids: Vec<&str>) -> Read<Vec<Option<Bytes>>> {
+    /// Returns up to [`READ_MAX`] listings, or `None` for those that do not exist.
+    pub(crate) async fn bodies(&self, ids: Vec<&str>) -> Read<Vec<Option<Stored>>> {
         let plan = self.cache().plan(&ids);
         let mut bodies = Vec::new();
         for (request, at) in plan {
@@ -90,11 +106,18 @@ impl Listings {
         Ok(bodies)
     }
 
-    async fn fetch(&self, ids: &[String]) -> Read<Vec<Option<Bytes>>> {
-        let found = self.client.compare(ids.to_vec()).await?;
-        let bodies: Vec<_> = found.into_iter().map(|it| Some(it?.into_body())).collect();
-        self.cache().bytes += bodies.iter().flatten().map(Bytes::len).sum::<usize>();
-        Ok(bodies)
+    async fn fetch(&self, ids: &[String]) -> Read<Vec<Option<Stored>>> {
+        // The profiles are read first, so that a price which arrives meanwhile is still compared.
+        let settled = match &self.app {
+            Some(app) => app.database.settled_profiles(ids.to_vec()).await.map_err(shared)?,
+            None => vec![None; ids.len()],
+        };
+        let found = self.client.compare(ids.to_vec()).await.map_err(shared)?;
+        let found = found.into_iter().zip(settled);
+        let found: Vec<_> =
+            found.map(|(it, settled)| Some(Stored { body: it?.into_body(), settled })).collect();
+        self.cache().bytes += found.iter().flatten().map(|it| it.body.len()).sum::<usize>();
+        Ok(found)
     }
 
     /// Returns the bodies of the other listings of a listing's home that may be on the market.
@@ -108,7 +131,9 @@ impl Listings {
             summary.status.as_deref().and_then(Status::parse).is_none_or(Status::is_on_market)
         }
         let find = || async {
-            let found = lookup::others(&self.client, id, zip, listing, may_be_offer).await?;
+            let found = lookup::others(&self.client, id, zip, listing, may_be_offer)
+                .await
+                .map_err(shared)?;
             Ok(found.into_iter().map(|(_, body)| body).collect())
         };
         let cell = cell(&mut self.cache().offers, id);

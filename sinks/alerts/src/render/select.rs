@@ -19,8 +19,10 @@ use crate::database::outbox::{SHOWN_MAX, Shown};
 use crate::database::recent_homes::Mention;
 use crate::database::recipients::Recipient;
 use crate::model::notification::{Notification, is_off_market, is_wanted};
+use crate::model::profile::{Expanded, Profile};
+use crate::model::slip;
 use crate::render::card::Card;
-use crate::render::listings::{Listings, READ_MAX, Read};
+use crate::render::listings::{Listings, READ_MAX, Read, Stored, shared};
 use crate::strategy::{Verdict, judge};
 use crate::users::keywords::Text;
 use crate::users::saved::{EventKind, SavedSearch, includes_zip};
@@ -107,17 +109,19 @@ pub(crate) async fn select(
         let (batch, rest) = unread.split_at(count.min(unread.len()));
         unread = rest;
         let ids: Vec<&str> = batch.iter().map(|(id, _)| id.as_str()).collect();
-        for ((id, event), body) in batch.iter().zip(listings.bodies(ids).await?) {
-            let Some(body) = body else { continue };
+        for ((id, event), stored) in batch.iter().zip(listings.bodies(ids).await?) {
+            let Some(Stored { body, settled }) = stored else { continue };
             let listing = read(&body);
+            let settled = settled.as_ref();
             if includes_zip(filter, listing.zip()) {
-                selector.consider(id, listing.zip(), event, listing, &body).await?;
-            } else if let Some(current) = listings.client().get(id.as_str()).await? {
+                selector.consider(id, listing.zip(), event, listing, &body, settled).await?;
+            } else if let Some(current) =
+                listings.client().get(id.as_str()).await.map_err(shared)?
+            {
                 // The listing has moved, or its ZIP came from the envelope. Unlike a batch read, a
                 // single read reports the ZIP under which it is stored.
-                selector
-                    .consider(id, current.zip, event, read(current.body()), current.body())
-                    .await?;
+                let body = current.body();
+                selector.consider(id, current.zip, event, read(body), body, settled).await?;
             }
         }
     }
@@ -155,15 +159,28 @@ impl Selector<'_> {
         event: &Notification,
         listing: Listing<'_>,
         body: &[u8],
+        settled: Option<&Profile>,
     ) -> Read<()> {
         let keywords = &self.draft.saved.refinements.keywords;
         let home = (zip, listing.home());
-        if let Some(listing) = listing.into_public()
-            && self.filter.matches_ignoring_status(zip, &listing)
+        let Some(listing) = listing.into_public() else { return Ok(()) };
+        let undone = settled.and_then(|settled| slip::undo(settled, &Profile::new(zip, &listing)));
+        let undone = undone.map(|profile| profile.expand());
+        let believed = undone.as_ref().map(Expanded::listing);
+        let matches = |listing: &Listing<'_>| self.filter.matches_ignoring_status(zip, listing);
+        // A first price may itself be the mistyped one, so its successor must match too.
+        let is_first = event.kind == EventKind::New
+            && event.price_before.is_none()
+            && event.status_before.is_none();
+        let is_match = match &believed {
+            Some(believed) => matches(believed) && (!is_first || matches(&listing)),
+            None => matches(&listing),
+        };
+        if is_match
             && (keywords.is_empty() || Text::of(&listing).has_all(keywords))
             && !self.is_relisted(id, zip, &listing).await?
         {
-            self.add(id, home, event.clone(), &listing, body).await;
+            self.add(id, home, event.clone(), &listing, body, believed.as_ref()).await;
         }
         Ok(())
     }
@@ -202,14 +219,22 @@ impl Selector<'_> {
         self.applies(event.kind, &event, listing).then_some(event)
     }
 
+    /// `believed` replaces the stored listing in every decision while its price is in doubt.
     async fn add(
         &mut self,
         id: &str,
         home: (Zip, HomeIdentity),
         mut event: Notification,
-        listing: &Listing<'_>,
+        stored: &Listing<'_>,
         body: &[u8],
+        believed: Option<&Listing<'_>>,
     ) {
+        // The comps service would judge the doubtful price.
+        if believed.is_some() && self.draft.saved.refinements.strategy.is_some() {
+            self.found.unchecked += 1;
+            return;
+        }
+        let listing = believed.unwrap_or(stored);
         let figures = match self.verdict(id, listing, body).await {
             Verdict::Meets(figures) => figures,
             Verdict::Fails => return,
@@ -236,7 +261,13 @@ impl Selector<'_> {
         if self.recipient.knows_home(&mention) {
             return;
         }
-        let card = || Card::new(id, &event, listing, body, valuation.as_ref()).with(figures);
+        let card = || {
+            let card = Card::new(id, &event, stored, body, valuation.as_ref()).with(figures);
+            match believed {
+                Some(believed) => card.doubting(&event, believed),
+                None => card,
+            }
+        };
         if let Some(at) = self.found.mentions.iter().position(|shown| mention.is_twin(shown)) {
             // An email shows a home once, under its best listing.
             if !mention.repeats(&self.found.mentions[at]) {
@@ -388,7 +419,7 @@ mod tests {
         let choose = async |pending: &[(String, Notification)]| {
             let pending = pending.iter().collect();
             let draft = Draft { saved: &saved, pending, overflow: 0, reported: &HashMap::new() };
-            let listings = Listings::new(&client);
+            let listings = Listings::new(&client, None);
             let filter = saved.filter().unwrap();
             select(&listings, None, &draft, &filter, &Recipient::default()).await.unwrap()
         };

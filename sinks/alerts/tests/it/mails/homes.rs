@@ -110,3 +110,34 @@ async fn an_outage_leaves_one_email_per_search_which_says_only_what_is_then_news
     let text = alerts.expect_events("ada", "a1:price b1:status").await;
     assert!(text.contains("Price cut: $4,300 (before: $5,000)"), "{text}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_email_neither_shows_a_mistyped_price_nor_loses_the_cut_before_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = store(dir.path(), 1).await.unwrap();
+    let store = client(&cluster);
+    for (id, status) in [("a1", "Active"), ("b1", "Pending"), ("c1", "Active")] {
+        put(&store, id, status, 450_000).await;
+    }
+    let alerts = Alerts::start_on(BACKEND, &cluster, dir.path(), &[]).await;
+    let hour = now_ms() / 3_600_000;
+    let quiet = format!("{}-{}", (hour + 23) % 24, (hour + 3) % 24);
+    let mut search = json!({"zip": "98103", "min_price": 400_000, "quiet": quiet});
+    save(&alerts, "ada/searches/home", search.clone()).await;
+    evaluated(&alerts, put(&store, "a1", "Active", 440_000)).await;
+    evaluated(&alerts, put(&store, "b1", "Active", 45)).await;
+    let sold = json!({"PostalCode": "98103", "Status": "Sold", "Price": 45_000}).to_string();
+    evaluated(&alerts, async { _ = store.put("c1", sold).await.unwrap() }).await;
+    put(&store, "a1", "Active", 44_000).await;
+
+    search.as_object_mut().unwrap().remove("quiet");
+    save(&alerts, "ada/searches/home", search).await;
+    let text = alerts.expect_events("ada", "a1:price b1:status c1:status").await;
+    for line in [
+        "Price cut: $440,000 (before: $450,000)",
+        "Back on the market: Price to be confirmed",
+        "Now Closed: Price to be confirmed",
+    ] {
+        assert!(text.contains(line), "{text}");
+    }
+}
