@@ -8,10 +8,10 @@ use platbook_listing::statistics::upper_median;
 use platbook_listing::{Field, Frequency, value};
 
 use super::draft::{line, location};
-use super::fields::{Choices, candidates, guess};
+use super::fields::{Choices, candidates, choose, guess};
 use super::profile::{Column, Profile};
 use super::words::{Words, is_in};
-use crate::object::quoted;
+use crate::object::{Pointer, quoted};
 use crate::period::{self, FEES, UNCLEAR};
 
 /// Besides `hoa`, the words that make a `fee` that of an association.
@@ -132,12 +132,46 @@ fn fee_name(column: &Column) -> Option<Option<&'static str>> {
     }
 }
 
-/// Returns the columns that no field reads, and whose names state a fee and its period.
-pub(super) fn unread_fees(profile: &Profile) -> impl Iterator<Item = &Column> {
-    let columns = candidates(profile).into_iter().map(|one| one.0);
-    columns
-        .filter(|column| matches!(fee_name(column), Some(Some(_))))
-        .filter(|column| typical_amount(column).is_some())
+/// Returns the kind of association that a name states, unless that is the usual one of homeowners.
+fn association(words: &Words) -> Option<usize> {
+    [
+        "condo condominium",
+        "maintenance maint",
+        "poa",
+        "coa",
+        "strata",
+        "community",
+        "coop",
+        "common",
+    ]
+    .iter()
+    .position(|names| words.has_any(names))
+}
+
+/// Returns whether a fee is owed besides the chosen ones, as `Condo Fee` is besides `HOA Fee`.
+/// Another column about the same association, or with the same amounts, only restates a fee.
+fn is_further_fee(column: &Column, choices: &Choices<'_>) -> bool {
+    let amounts =
+        |column: &Column| Vec::from_iter(column.examples.iter().map(|text| period::amount(text)));
+    let fields = FEES.iter().map(|one| one.0).chain([Field::AssociationFeeMonthly]);
+    let own = words(column);
+    !own.has_any("total")
+        && fields.filter_map(|field| choices.get(&field)).all(|chosen| {
+            let other = words(chosen.column);
+            association(&own) != association(&other)
+                && !other.has_any("total")
+                && amounts(column) != amounts(chosen.column)
+        })
+}
+
+/// Returns the fees and the tax that only a mapping would read, with their columns.
+pub(super) fn guessed(profile: &Profile) -> Vec<(Field, Pointer)> {
+    let mut choices = choose(profile);
+    complete(profile, &mut choices);
+    let fields = FEES.iter().map(|one| one.0).chain([Field::TaxAnnualAmount]);
+    let found = fields.filter_map(|field| Some((field, choices.get(&field)?)));
+    let found = found.filter(|(_, one)| one.is_guess && typical_amount(one.column).is_some());
+    found.map(|(field, one)| (field, one.column.pointer.clone())).collect()
 }
 
 /// Finds a rent whose name states its period, and returns that unless it is a month.
@@ -198,12 +232,21 @@ fn period_column<'a>(
 
 /// Adds the columns that state the periods of the chosen fees.
 pub(super) fn add_fee_periods<'a>(profile: &'a Profile, choices: &mut Choices<'a>) {
-    for (at, (fee, period)) in FEES.into_iter().enumerate() {
+    for (fee, period) in FEES {
         let Some(amount) = choices.get(&fee).filter(|_| !choices.contains_key(&period)) else {
             continue;
         };
+        let own = words(amount.column);
+        let others = FEES.iter().filter(|one| one.0 != fee).filter_map(|one| choices.get(&one.0));
+        let others: Vec<_> = others.map(|other| association(&words(other.column))).collect();
         let is_about = |words: &Words| {
-            words.has_any("hoa fee") && !words.has_any("rent lease land") && ordinal(words) == at
+            let kind = association(words);
+            let is_own = kind == association(&own);
+            // `Condo Fee Frequency` belongs to `Condo Fee`, whichever of the fees that is.
+            (words.has_any("hoa fee") || is_own && kind.is_some())
+                && !words.has_any("rent lease land")
+                && ordinal(words) == ordinal(&own)
+                && (is_own || ordinal(words) > 0 || !others.contains(&kind))
         };
         if let Some(column) = period_column(profile, amount.column, is_about) {
             // Next to a fee, `Payment Period` is not that of a rent.
@@ -225,7 +268,11 @@ pub(super) fn complete<'a>(profile: &'a Profile, choices: &mut Choices<'a>) -> P
         {
             continue;
         }
-        let found = free.iter().filter(|column| ordinal(&words(column)) == at).find_map(|column| {
+        let numbered = free.iter().filter(|column| ordinal(&words(column)) == at);
+        let further = free.iter().filter(|column| {
+            at > 0 && ordinal(&words(column)) == 0 && is_further_fee(column, choices)
+        });
+        let found = numbered.chain(further).find_map(|column| {
             Some((*column, fee_name(column).filter(|_| typical_amount(column).is_some())?))
         });
         let Some((column, period)) = found else { continue };

@@ -43,11 +43,13 @@ fn has(listing: &Listing<'_>, field: Field) -> Option<bool> {
 pub fn unused_columns(sample: &[String], mapped: &[&str]) -> Vec<String> {
     let mut profile = Profile::default();
     sample.iter().for_each(|body| profile.add(body));
+    profile.columns.retain(|column| !column.pointer.0[0].starts_with("Source."));
+    let costs = costs::guessed(&profile);
     // The columns that are read already would otherwise win every field.
     profile.columns.retain(|Column { pointer, .. }| {
         let is_read =
             || pointer.builtin().is_some() || mapped.iter().any(|one| same(one, pointer.name()));
-        !(pointer.0[0].starts_with("Source.") || pointer.0.len() == 1 && is_read())
+        pointer.0.len() > 1 || !is_read()
     });
     let read = sample
         .iter()
@@ -72,13 +74,21 @@ pub fn unused_columns(sample: &[String], mapped: &[&str]) -> Vec<String> {
             )
         })
     });
-    let has_fees = read.iter().any(|(_, listing)| listing.has_association());
-    let fees = costs::unread_fees(&profile).filter(|_| !has_fees).map(|column| {
+    let is_supplied = |field| read.iter().any(|(_, listing)| listing.raw(field).is_some());
+    let costs = costs.into_iter().filter(|(field, pointer)| {
+        let is_restated =
+            *field == Field::AssociationFee && is_supplied(Field::AssociationFeeMonthly);
+        !is_supplied(*field)
+            && !is_restated
+            && profile.columns.iter().any(|column| column.pointer == *pointer)
+    });
+    let costs = costs.map(|(field, pointer)| {
         format!(
-            "column {} is not read, so no listing has a fee; --suggest-mapping finds it with its \
+            "column {} is not read, so no listing has this {}; --suggest-mapping finds it with its \
              period",
-            quoted(&column.pointer.to_string())
+            quoted(&pointer.to_string()),
+            if field == Field::TaxAnnualAmount { "tax" } else { "fee" }
         )
     });
-    warnings.chain(fees).collect()
+    warnings.chain(costs).collect()
 }

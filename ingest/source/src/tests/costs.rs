@@ -32,6 +32,13 @@ fn a_period_is_read_from_a_name_a_value_or_another_column() {
         ("Annual Dues,Tax,Tax Frequency", "1200,300,Monthly"),
         ("Common Charges,Taxes", "100,3600"),
         ("Quarterly HOA Assessment,Taxes", "300,3600"),
+        ("HOA Fee,Condo Fee,Taxes", "30,70,3600"),
+        ("Monthly HOA,Annual Condo Fee,Taxes", "50,600,3600"),
+        ("HOA Fee,Condo Fee,Condo Fee Freq,Taxes", "50,600,A,3600"),
+        ("HOA Fee,HOA Freq,Condo Fee,Maintenance Fee,Taxes", "600,A,30,20,3600"),
+        // A second column may only restate the fee.
+        ("HOA Fee,Annual HOA Fee,Taxes", "100,1200,3600"),
+        ("HOA Fee,Condo Fee,Taxes", "100,100,3600"),
         ("HOA Fee,HOA Fee 2,HOA Fee 2 Freq,Taxes", "50,600,A,3600"),
     ] {
         assert_eq!(costs(columns, values, true), (Some(100.0), Some(3_600)), "{columns}: {values}");
@@ -56,14 +63,25 @@ fn a_tax_with_a_grouping_point_is_found() {
 }
 
 #[test]
-fn a_fee_that_only_a_mapping_can_read_is_named() {
-    let table = "MLS #,Zip,Status,List Price,Annual HOA Fee\n7,97091,Active,450000,1200\n";
-    let warnings = |mapping: Option<&str>| {
-        let bodies: Vec<_> = load(table, mapping).records.into_iter().flatten().collect();
-        crate::suggest::unused_columns(&bodies, &[]).concat()
-    };
-    assert!(warnings(None).contains("\"/Annual HOA Fee\" is not read"), "{}", warnings(None));
-    assert_eq!(warnings(Some(&suggest(table).unwrap())), "");
+fn a_cost_that_only_a_mapping_can_read_is_named() {
+    for (columns, values, unread) in [
+        ("Annual HOA Fee,Monthly Taxes", "1200,300", &["Annual HOA Fee", "Monthly Taxes"][..]),
+        ("HOA/Year,Taxes", "1200,4000", &["HOA~1Year", "Taxes"]),
+        ("HOA Fee,Condo Fee", "50,400", &["Condo Fee"]),
+        ("Condo Fee", "400", &["Condo Fee"]),
+        ("HOA Fee,Annual HOA Fee", "100,1200", &[]),
+    ] {
+        let table =
+            format!("MLS #,Zip,Status,List Price,{columns}\n7,97091,Active,450000,{values}\n");
+        let warnings = |mapping: Option<&str>| {
+            let bodies: Vec<_> = load(&table, mapping).records.into_iter().flatten().collect();
+            crate::suggest::unused_columns(&bodies, &[])
+        };
+        let found = warnings(None);
+        let named = found.iter().map(|warning| &warning.split('"').nth(1).unwrap()[1..]);
+        assert_eq!(Vec::from_iter(named), unread, "{found:?}");
+        assert_eq!(warnings(Some(&suggest(&table).unwrap())), [""; 0], "{columns}");
+    }
 }
 
 #[test]
