@@ -7,6 +7,7 @@
 //!   began before the live history did.
 //! - Any other version lies between its neighbours by sequence number, by modification time, or
 //!   else by its own time.
+//! - A version that was published late gives way to the archived versions before it.
 //! - Nothing follows the store's last step, so the present is always that of the store.
 //! - A step that only follows a [restored store](super::detour) is no copy, and has no rank.
 //! - A step that only gives a version a new revision does not show that the version still held.
@@ -138,7 +139,7 @@ pub(crate) fn join<'a>(facts: &mut Vec<Fact<'a>>, record: &Record) -> History<'a
         rows.iter().map(|row| Place { row: *row, before: 0, at: facts[*row].at }).collect()
     } else {
         let numbers = Numbers::of(facts, record, &live);
-        interleave(facts, &rows, &numbers, &mut live)
+        interleave(facts, &rows, &numbers, &history.placement.placed, &mut live)
     };
     let assumed = facts[stored..].iter().filter(|fact| !fact.is_imported()).map(|fact| fact.at);
     // The archive can show that the listing has outlived the deletion that was assumed for it.
@@ -166,6 +167,7 @@ fn interleave(
     facts: &[Fact<'_>],
     rows: &[usize],
     numbers: &Numbers,
+    losers: &HashSet<(usize, TimeMs)>,
     live: &mut [Step<'_>],
 ) -> Vec<Place> {
     // A dated body is one version. An undated one can return, so its time is part of its identity.
@@ -194,22 +196,27 @@ fn interleave(
         }
     }
     redate(facts, live, &archived);
+    let limits = limits(live, losers);
     let mut places: Vec<Place> = Vec::new();
     let mut floor = 0;
     for (&row, fact) in rows.iter().map(|row| (row, &facts[*row])) {
         let mut place = Place { row, before: 0, at: fact.at };
+        // A row keeps its time, unless a successor was sent before it.
+        let start = |successor: usize| {
+            fact.modified.filter(|_| limits[successor] <= fact.at).unwrap_or(fact.at)
+        };
         place.before = live.partition_point(|step| step.at <= fact.at).max(floor);
         if let Some(modified) = fact.modified.filter(|_| fact.is_live()) {
             let older = dated.partition_point(|(time, _)| *time < modified);
             let newer = dated.get(dated.partition_point(|(time, _)| *time <= modified));
             place.before = place.before.max(older.checked_sub(1).map_or(0, |at| dated[at].1 + 1));
             if let Some(&(_, index)) = newer.filter(|(_, index)| *index < place.before) {
-                place = Place { row, before: index, at: modified };
+                place = Place { row, before: index, at: start(index) };
             }
         }
         if let Some(room) = fact.sequence.map(|sequence| numbers.room(sequence)) {
             if place.before > *room.end() {
-                place.at = fact.modified.unwrap_or(fact.at);
+                place.at = start(*room.end());
             }
             place.before = place.before.clamp(*room.start(), *room.end());
         }
@@ -220,6 +227,13 @@ fn interleave(
         floor = own.map_or(place.before, |index| index + 1);
         places.extend(own.is_none().then_some(place));
     }
+    avoid_splits(facts, &mut places, live);
+    make_room(facts, &mut places, live, &limits);
+    places
+}
+
+/// Moves the places that would separate steps which belong together, and drops those at the end.
+fn avoid_splits(facts: &[Fact<'_>], places: &mut Vec<Place>, live: &[Step<'_>]) {
     // The successors of a version follow its renumberings too, unless they return to it.
     for run in places.chunk_by_mut(|a, b| a.before == b.before) {
         let Place { row, before, .. } = run[run.len() - 1];
@@ -230,11 +244,45 @@ fn interleave(
     }
     places.retain(|place| place.before < live.len());
     // Nothing comes between the halves of a move.
-    for Place { before, .. } in &mut places {
+    for Place { before, .. } in places {
         let arrival = Action::MovedTo(live[*before].zip);
         *before -= usize::from(live[..*before].last().is_some_and(|step| step.action == arrival));
     }
-    places
+}
+
+/// Returns the latest time at which each live step can begin. That is its own, except for the
+/// `losers` and their moves, which can be anywhere before the next step that was sent in order.
+fn limits(live: &[Step<'_>], losers: &HashSet<(usize, TimeMs)>) -> Vec<TimeMs> {
+    let mut limits: Vec<TimeMs> = live.iter().map(|step| step.at).collect();
+    for (index, pair) in live.windows(2).enumerate().rev() {
+        let is_loser =
+            pair[0].action == Action::Upsert && losers.contains(&(pair[0].row, pair[0].at));
+        let is_move = pair[0].action == Action::MovedTo(pair[1].zip) && pair[0].at == pair[1].at;
+        if is_loser || is_move {
+            limits[index] = limits[index + 1];
+        }
+    }
+    limits
+}
+
+/// Delays each version that was published late until a millisecond after its archived predecessor.
+fn make_room(facts: &[Fact<'_>], places: &mut [Place], live: &mut [Step<'_>], limits: &[TimeMs]) {
+    let mut places = places.iter_mut().peekable();
+    let mut earliest = TimeMs(0);
+    for (index, (step, &limit)) in live.iter_mut().zip(limits).enumerate() {
+        while let Some(place) = places.next_if(|place| place.before == index) {
+            if place.at != facts[place.row].at {
+                place.at = place.at.max(earliest);
+            }
+            if place.at < limit {
+                earliest = earliest.max(TimeMs(place.at.0 + 1));
+            }
+        }
+        if step.at < earliest {
+            step.at = earliest.min(limit);
+            earliest = TimeMs(step.at.0 + u64::from(step.action == Action::Upsert)).min(limit);
+        }
+    }
 }
 
 /// Returns whether a live step only gives the market's previous version a new revision.

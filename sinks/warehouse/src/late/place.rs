@@ -60,6 +60,8 @@ pub(super) struct Point<'a> {
 pub(crate) struct Placement {
     /// No loser begins before this time, whichever neighbours it has had in earlier replays.
     pub(crate) earliest: Option<TimeMs>,
+    /// The row and the start of each loser that has become a version.
+    pub(super) placed: HashSet<(usize, TimeMs)>,
     /// The row and the start of each loser that would begin earlier but for its predecessor.
     pub(super) delayed: HashSet<(usize, TimeMs)>,
     /// The copies of versions that the history has.
@@ -301,6 +303,7 @@ impl<'a> Placer<'a, '_> {
             let Some(&first) = times.first() else { continue };
             self.reach(first);
             for (loser, &at) in run.iter().zip(&times) {
+                self.placement.placed.extend(loser.row.map(|row| (row, at)));
                 let is_delayed = previous.is_some_and(|point| point.is_step)
                     && loser.modified(facts).is_some_and(|modified| modified < at);
                 self.placement.delayed.extend(loser.row.filter(|_| is_delayed).map(|it| (it, at)));

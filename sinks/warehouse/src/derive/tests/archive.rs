@@ -178,3 +178,21 @@ async fn the_first_round_of_an_archive_reads_no_past_month_of_another_range() {
     ranges_in(&changes, &mut open_state(&changes).await.unwrap(), &[ranges::ALL]).await.unwrap();
     assert_eq!(derive_range(&changes, range, Mode::Incremental).await.unwrap().rows, 3);
 }
+
+#[tokio::test]
+async fn a_version_that_was_published_late_leaves_its_archived_predecessors_their_times() {
+    let archive = [offer(0, 500), sent_on(4, offer(1, 490)), sent_on(7, offer(2, 480))];
+    let live = [offer(6, 460), sent_on(8, offer(3, 470))];
+    for is_sequenced in [false, true] {
+        let mut script = Script::sequenced().await;
+        script.store.is_sequenced = is_sequenced;
+        script.archive(&archive).await;
+        live.iter().for_each(|sent| script.receive(8, sent));
+        script.settle(8).await;
+        let mut starts = script.warehouse.select(history::TABLE, "version_from list_price").await;
+        starts.dedup();
+        let expected = [(0, 0, 500), (4, 0, 490), (4, 1, 480), (4, 2, 470), (6, 0, 460)]
+            .map(|(day, ms, price)| format!("{}000,{price}000", start() + day * DAY_MS + ms));
+        assert_eq!(starts, expected, "{is_sequenced}");
+    }
+}
