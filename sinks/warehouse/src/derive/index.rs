@@ -46,8 +46,9 @@ pub(crate) struct Entry {
     pub(super) dated: Option<TimeMs>,
     /// Level 5 has added it. It is omitted if it has the default value.
     pub(super) lead: Lead,
-    /// Whether a version that [may precede](Fact::may_precede) a deletion has followed it. Level 5
-    /// has added it. It is omitted if it is false.
+    /// Whether a version that [may precede](Fact::may_precede) a deletion has followed it, or
+    /// could do so unnoticed because that deletion is a late row. Level 5 has added it. It is
+    /// omitted if it is false.
     pub(super) is_revived: bool,
 }
 
@@ -96,6 +97,8 @@ impl Entry {
             self.is_revived |= self.is_gone() && fact.may_precede(self.dated);
             self.lead.advance(fact, self.dated, self.latest.is_some());
             self.dated = self.dated.max(Some(fact.at));
+        } else if !row.is_live {
+            self.is_revived |= self.latest.is_none() || self.is_gone();
         }
         if row.is_from_store() {
             let digest = if row.is_live { row.digest } else { 0 };

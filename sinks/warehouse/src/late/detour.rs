@@ -18,7 +18,7 @@
 
 use std::collections::HashSet;
 
-use platbook_protocol::internal::{Received, Replay};
+use platbook_protocol::internal::{Origin, Received, Replay};
 use platbook_protocol::{Revision, TimeMs};
 
 use super::fact::{Action, Fact};
@@ -74,6 +74,33 @@ impl<'a> Market<'a> {
         {
             self.ending.get_or_insert(*fact);
         }
+    }
+
+    /// Advances to a version that arrived after its own deletion, if the store would have rejected
+    /// `fact` had it kept that tombstone. Only `late` rows and the record have the two messages.
+    fn recall(&mut self, late: &[&Fact<'a>], record: &Record, fact: &Fact<'a>) -> Option<()> {
+        if !fact.is_live() || self.last().is_some_and(Fact::is_live) {
+            return None;
+        }
+        let [.., version, ending] = late[..late.partition_point(|it| it.revision < fact.revision)]
+        else {
+            return None;
+        };
+        let is_new = self.last().is_none_or(|known| known.at <= version.at);
+        if !is_new || !version.is_live() || ending.action != Action::Delete {
+            return None;
+        }
+        let deletes = record.messages.iter().filter(|(message, delivery)| {
+            message.upsert().is_none() && delivery.at < Revision(fact.revision).time()
+        });
+        let deletes = deletes.map(|(&received, it)| Origin { received, rule: it.rule });
+        let delete = deletes.max_by_key(|origin| origin.received.message.sent())?;
+        let ending = Some(Fact { origin: Some(delete), ..*ending });
+        let lost = Market { version: Some(*version), ending, ..Market::default() };
+        lost.outranks(fact).then(|| {
+            self.advance(version);
+            self.ending = ending;
+        })
     }
 
     fn last(&self) -> Option<&Fact<'a>> {
@@ -185,8 +212,13 @@ impl<'a> Route<'a> {
         let mut market = Market::default();
         let mut route: Option<Route<'a>> = None;
         let mut detour: Vec<Step<'a>> = Vec::new();
+        let mut late: Vec<&Fact<'a>> = facts.iter().filter(|fact| fact.is_late()).collect();
+        late.sort_by_key(|fact| fact.revision);
         for (place, &row) in rows.iter().enumerate() {
             let fact = &facts[row];
+            if detour.is_empty() {
+                market.recall(&late, record, fact);
+            }
             let is_move = matches!(fact.action, Action::MovedTo(_));
             let mut direction = Direction::Onward;
             if !detour.is_empty() || (!fact.is_imported() && market.reveals_loss(fact)) {

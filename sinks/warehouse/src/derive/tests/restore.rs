@@ -301,3 +301,22 @@ async fn a_version_that_loses_to_a_tombstone_of_the_backup_gives_its_events_and_
     script.deliver(7, offer(1, 500)).await;
     assert_eq!((script.events().await.len(), script.warehouse.unplaced().await), (2, vec![(1, 7)]));
 }
+
+#[tokio::test]
+async fn a_version_that_lost_to_an_earlier_delete_stays_deleted_if_a_restore_loses_both() {
+    let version = offer(3, 490);
+    let only_late = [delete(4), version.clone()];
+    let returned = [offer(1, 500), delete(2), delete(4), version.clone()];
+    let again = [resent(7, &version), Sent { modified: Some(delete(4).at), ..delete(8) }];
+    let cases: [(&[Sent], usize, &[Sent]); 4] = [
+        (&only_late, 0, &again),
+        (&only_late, 0, &[version.clone(), delete(4)]),
+        (&only_late, 0, &[again[0].clone(), offer(8, 480)]),
+        (&returned, 2, &again),
+    ];
+    for is_sequenced in [false, true] {
+        let [script, expected] = restored(&cases, is_sequenced).await;
+        assert_eq!(script.events().await, expected.events().await, "{is_sequenced}");
+        script.warehouse.assert_equals_rebuild("late deletion").await;
+    }
+}
