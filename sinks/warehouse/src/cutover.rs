@@ -3,7 +3,8 @@
 //! Once the table has a complete snapshot of the store, an imported listing that the store never
 //! delivered is assumed to have been deleted then. The store does not report the delete of an ID
 //! that it has never seen, so the true time can be earlier. If a backlog has a version from before
-//! the snapshot, in any ZIP, the [replay](crate::late) ignores the assumed deletion.
+//! the snapshot, in any ZIP, or if the store later gets the imported version itself, the
+//! [replay](crate::late) ignores the assumed deletion.
 
 use std::collections::HashMap;
 

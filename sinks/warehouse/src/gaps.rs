@@ -2,7 +2,8 @@
 //!
 //! [`Progress`] has the sequence numbers that a shard's writer has missed. The commit that records
 //! them also stores their times, in a domain of its own, which earlier releases ignore. A
-//! version whose [place is unknown](crate::late) leaves a gap too, without sequence numbers.
+//! version whose [place is unknown](crate::late) leaves a gap too, without sequence numbers, and
+//! so can the [end of an archive](crate::seam).
 
 use std::collections::BTreeMap;
 
@@ -36,7 +37,7 @@ pub struct Missed {
 /// A period in which the history may lack versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gap {
-    /// The cause, or `None` if it is a version that has no known place.
+    /// The cause, or `None` for a version without a known place, and for the end of an archive.
     pub missed: Option<Missed>,
     /// The time up to which the history was complete, if that is known.
     pub from: Option<TimeMs>,
@@ -115,7 +116,7 @@ pub fn gaps(changes: &Table) -> Vec<Gap> {
             }
         }
     }
-    let unplaced = unplaced_periods(table).into_iter();
+    let unplaced = unplaced_periods(table).into_iter().chain(crate::seam::gap(table));
     gaps.extend(unplaced.map(|span| gap(None, Some(span.from), Some(span.until), None)));
     gaps
 }

@@ -93,6 +93,7 @@ async fn maintain(
     let is_first = slots.first == ranges::ALL.first;
     if is_first {
         cutover::finish(changes).await?;
+        crate::seam::review(changes).await?;
     }
     let plan = Plan { slots: vec![slots], ..Plan::whole(selection) };
     let mut table = changes.sibling(changes::TABLE, plan.scope()).await?;

@@ -62,6 +62,7 @@ mod resync;
 mod retention;
 mod rewrite;
 mod scan;
+mod seam;
 mod source;
 pub mod status;
 mod stored;

@@ -318,6 +318,7 @@ impl Maintenance {
         if range.first == ranges::ALL.first {
             cutover::mark_complete(changes).await?;
             cutover::finish(changes).await?;
+            crate::seam::review(changes).await?;
         }
         let table = changes.clone();
         let job = async move { derive::derive_range(&table, range, Mode::Incremental).await };

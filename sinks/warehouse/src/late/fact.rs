@@ -8,6 +8,7 @@ use arrow_array::{Array, RecordBatch};
 use platbook_protocol::TimeMs;
 use platbook_protocol::internal::Origin;
 
+use super::record::Record;
 use crate::changes::{CHANGED_AT, EFFECTIVE_AT, ORIGIN, REASON, Reason, digest};
 use crate::listing::{HIDDEN, street_address, visibility};
 use crate::month::Month;
@@ -114,11 +115,27 @@ impl Fact<'_> {
     /// If this is a deletion that the [cutover](crate::cutover) has assumed, returns the time of
     /// the imported version that it ends. `facts` are the rows of the listing.
     pub(super) fn assumed_since(&self, facts: &[Fact<'_>]) -> Option<TimeMs> {
+        self.assumed_for(facts).map(|fact| fact.at)
+    }
+
+    fn assumed_for<'f, 'a>(&self, facts: &'f [Fact<'a>]) -> Option<&'f Fact<'a>> {
         if self.reason != Reason::Resync {
             return None;
         }
         let mut imports = facts.iter().filter(|fact| fact.is_imported() && fact.zip == self.zip);
-        imports.find(|fact| fact.revision + 1 == self.revision).map(|fact| fact.at)
+        imports.find(|fact| fact.revision + 1 == self.revision)
+    }
+
+    /// Returns whether this is an assumed deletion, and the feed tells what happened before it, or
+    /// begins with the imported version itself.
+    pub(super) fn is_refuted(&self, facts: &[Fact<'_>], record: &Record) -> bool {
+        let Some(ended) = self.assumed_for(facts) else { return false };
+        let mut stored =
+            facts.iter().filter(|it| it.is_live() && !it.is_imported() && !it.is_late());
+        let first = stored.clone().min_by_key(|it| it.revision);
+        first.is_some_and(|it| it.has_body_of(ended) && it.may_precede(Some(self.at)))
+            || stored.any(|it| it.at < self.at)
+            || record.times().any(|at| ended.at < at && at < self.at)
     }
 
     pub(super) fn has_body_of(&self, other: &Fact<'_>) -> bool {

@@ -146,6 +146,10 @@ pub(crate) fn join<'a>(facts: &mut Vec<Fact<'a>>, record: &Record) -> History<'a
     let outlived = rows.iter().map(|row| facts[*row].at).max();
     let assumed = assumed.min().map(|at| at.max(outlived.unwrap_or(at)));
     let assumed = assumed.filter(|at| live.first().is_none_or(|first| *at < first.at));
+    // The listing was not deleted if the store later gets the very version that was to end.
+    let is_continued =
+        |(last, first): (&usize, &Step<'_>)| facts[*last].has_body_of(&facts[first.row]);
+    let assumed = assumed.filter(|_| !rows.last().zip(live.first()).is_some_and(is_continued));
     history.steps = play(facts, &places, assumed, &live);
     if !follows {
         advance_delayed(facts, &mut history.steps, &history.placement.delayed);

@@ -33,7 +33,9 @@ pub(crate) use self::ledger::{Ledger, Records, TABLE};
 pub(crate) use self::record::{Record, Report};
 pub(crate) use self::replay::{Step, modified};
 pub(crate) use self::resolve::{Resolution, resolve};
-pub(crate) use self::unplaced::{Span, record_unplaced, unplaced_periods};
+pub(crate) use self::unplaced::{
+    Span, joined, record_unordered, record_unplaced, unplaced_periods,
+};
 
 /// The columns of `listing_changes` from which a [`Fact`] is read.
 pub(crate) const FACT_COLUMNS: [&str; 15] = [

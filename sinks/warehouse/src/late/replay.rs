@@ -66,7 +66,7 @@ fn replay_rows<'a>(
     ending: Ending,
 ) -> History<'a> {
     let (refuted, rows): (Vec<usize>, Vec<usize>) =
-        rows.into_iter().partition(|row| is_refuted(&facts[*row], facts, record));
+        rows.into_iter().partition(|row| facts[*row].is_refuted(facts, record));
     let is_replayed = |row: &usize| {
         let fact = &facts[*row];
         // Only the store's own revisions can be compared with that of a report.
@@ -104,14 +104,6 @@ fn era(fact: &Fact<'_>, facts: &[Fact<'_>]) -> Era {
         None if fact.is_imported() => Era::Import,
         None => Era::Store,
     }
-}
-
-/// Returns whether a row is an assumed deletion, and the feed tells what happened before it.
-fn is_refuted(fact: &Fact<'_>, facts: &[Fact<'_>], record: &Record) -> bool {
-    let Some(imported_at) = fact.assumed_since(facts) else { return false };
-    let mut stored = facts.iter().filter(|other| !other.is_imported() && !other.is_late());
-    stored.any(|other| other.is_live() && other.at < fact.at)
-        || record.times().any(|at| imported_at < at && at < fact.at)
 }
 
 /// Merges the store's rows of all ZIPs. A move precedes the upsert with the same revision.

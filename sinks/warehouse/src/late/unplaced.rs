@@ -37,7 +37,8 @@ fn encode(spans: &[Span]) -> String {
     serde_json::to_string(&Vec::from_iter(pairs)).expect("the values are numbers")
 }
 
-fn joined(mut spans: Vec<Span>) -> Vec<Span> {
+/// Sorts periods and joins them, until they fit in a domain.
+pub(crate) fn joined(mut spans: Vec<Span>) -> Vec<Span> {
     spans.sort_unstable();
     let join = |spans: &mut Vec<Span>, distance: u64| {
         spans.dedup_by(|next, last| {
@@ -68,7 +69,16 @@ pub(crate) fn record_unplaced(
     range: SlotRange,
     new: &[Span],
 ) -> Option<Action> {
-    let domain = ranges::domain(DOMAIN, range);
+    record(changes, ranges::domain(DOMAIN, range), new)
+}
+
+/// Like [`record_unplaced`], for the merge of an archive. It has a domain of its own, because it
+/// does not change the fences.
+pub(crate) fn record_unordered(changes: &Snapshot, new: &[Span]) -> Option<Action> {
+    record(changes, format!("{DOMAIN}-archive"), new)
+}
+
+fn record(changes: &Snapshot, domain: String, new: &[Span]) -> Option<Action> {
     let old = changes.domains.get(&domain).map_or(Vec::new(), |text| decode(text));
     let all = joined([&old, new].concat());
     let domain = Domain { domain, configuration: encode(&all), removed: false };

@@ -228,14 +228,14 @@ def import_parts(program: str, directory: Path, random: Random) -> None:
         victim.kill()
     saved.replace(second)
     for part in parts[:-1] + parts[:1]:
-        assert not run(*command(part))["is_complete"]
+        assert not run(*command(part))["is_merged"]
     status = run(program, "status", "-o", "json", *tables)
     assert status["rows"] == 0 and f"part {parts[-1]} has not finished" in status["unfinished_imports"][0], status
     with subprocess.Popen(command(parts[-1])) as victim:
         while victim.poll() is None and not any(directory.glob("tables/listing_changes/month=*/*.parquet")):
             time.sleep(0.005)
         victim.kill()
-    assert run(*command(parts[-1]))["is_complete"]
+    assert run(*command(parts[-1]))["is_merged"]
     assert run(*command(parts[0]))["rows"] == 0
     assert not [path for path in directory.glob("tables/_archive/1/[sm]*/**/*") if path.is_file()]
     for part in random.sample(range(2), 2):

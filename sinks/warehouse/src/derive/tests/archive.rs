@@ -11,6 +11,8 @@ use super::*;
 use crate::changes::{CHANGED_AT, ORIGIN};
 use crate::column::{arrow_schema, with_column};
 use crate::file::{Effort, FileWriter};
+use crate::gaps::gaps;
+use crate::late::Span;
 use crate::linked::Linked;
 use crate::{cutover, origin};
 
@@ -126,6 +128,45 @@ async fn an_archive_that_is_ahead_of_the_store_refutes_the_assumed_deletion() {
     script.cut_over(2).await;
     script.deliver(4, all[1].clone()).await;
     assert_eq!(script.events().await, Script::of(&all, 4).await.events().await);
+}
+
+#[tokio::test]
+async fn the_store_refutes_an_assumed_deletion_when_it_gets_the_imported_version() {
+    let expected = Script::of(&[offer(3, 500)], 8).await.events().await;
+    // The archived version is from after the cutover if a restore has lost it.
+    for (is_archive, cutover) in [(true, 1), (true, 5), (false, 5)] {
+        let mut script = Script::new().await;
+        if is_archive {
+            script.cut_over(cutover).await;
+            script.archive(&[offer(3, 500)]).await;
+        } else {
+            script.import(offer(3, 500)).await;
+        }
+        script.cut_over(6).await;
+        script.deliver(8, Sent { at: start() + 8 * DAY_MS, ..offer(3, 500) }).await;
+        let context = &format!("archive: {is_archive}, cutover: {cutover}");
+        let events = script.warehouse.select(market::EVENTS_TABLE, "event").await;
+        assert_eq!(events.len(), expected.len(), "{context}: {events:?}");
+        script.warehouse.assert_equals_rebuild(context).await;
+    }
+}
+
+#[tokio::test]
+async fn an_archive_leaves_a_gap_until_the_cutover_unless_the_store_is_loaded() {
+    let day = |day| TimeMs(start() + day * DAY_MS);
+    for (first, expected) in [(offer(4, 490), 1), (Sent { at: day(2).0, ..offer(1, 500) }, 0)] {
+        let mut script = Script::new().await;
+        script.archive(&[offer(1, 500)]).await;
+        let changes = &mut script.warehouse.changes;
+        let end = crate::seam::extend(changes.snapshot(), Span { from: day(1), until: day(1) });
+        changes.commit("WRITE", end.as_slice(), |_| true).await.unwrap();
+        script.cut_over(5).await;
+        let found = gaps(&script.warehouse.open(changes::TABLE).await);
+        assert_eq!([found[0].from, found[0].until], [Some(day(1)), Some(day(5))]);
+        script.receive(6, &first);
+        script.cut_over(7).await;
+        assert_eq!(gaps(&script.warehouse.open(changes::TABLE).await).len(), expected);
+    }
 }
 
 #[tokio::test]

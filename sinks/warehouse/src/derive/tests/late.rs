@@ -255,6 +255,7 @@ impl Script {
         let mut changes = self.warehouse.open(changes::TABLE).await;
         cutover::mark_complete(&mut changes).await.unwrap();
         cutover::finish(&changes).await.unwrap();
+        crate::seam::review(&changes).await.unwrap();
         self.warehouse.derive().await;
     }
 

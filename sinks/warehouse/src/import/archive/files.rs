@@ -157,7 +157,11 @@ pub(super) fn archive_name(files: &[ArchiveFile], id_prefix: &str, part: Part) -
     format!("{:016x}-{}", xxh3_64(names.join("\0").as_bytes()), part.count)
 }
 
-/// Returns a part's files. Neighbours often have similar sizes, so they go to different parts.
-pub(super) fn share(files: &[ArchiveFile], part: Part) -> impl Iterator<Item = &ArchiveFile> {
-    files.iter().skip(usize::from(part.number) - 1).step_by(part.count.into())
+/// Returns a part's files with their indexes. Neighbours often have similar sizes, so they go to
+/// different parts.
+pub(super) fn share(
+    files: &[ArchiveFile],
+    part: Part,
+) -> impl Iterator<Item = (u32, &ArchiveFile)> {
+    (0..).zip(files).skip(usize::from(part.number) - 1).step_by(part.count.into())
 }

@@ -32,7 +32,7 @@ use crate::linked::Linked;
 use crate::listing::HIDDEN;
 use crate::month::Month;
 use crate::table::{Committed, Table};
-use crate::{cutover, ranges, scan};
+use crate::{cutover, ranges, scan, seam};
 
 /// The staged bytes that are sorted and committed together, unless one bucket has more.
 const PASS_BYTES: u64 = 16 << 30;
@@ -42,6 +42,8 @@ const PASS_BYTES: u64 = 16 << 30;
 pub(super) struct MergeCounts {
     pub(super) rows: usize,
     written_bytes: i64,
+    #[serde(flatten)]
+    pub(super) doubts: pass::Doubts,
 }
 
 /// Merges the buckets in `share` of every archive whose parts have all finished. `changes` is a
@@ -166,7 +168,7 @@ async fn merge_buckets(
     let own = MergeState::of(changes.snapshot())?.plan;
     let mut forgotten = Forgotten::default();
     let erasures = forgotten.load(&*area.storage).await?;
-    let files = pass::run(changes, area, plan, buckets, &forgotten).await?;
+    let (files, findings) = pass::run(changes, area, plan, buckets, &forgotten).await?;
     loop {
         changes.refresh().await?;
         let state = MergeState::of(changes.snapshot())?;
@@ -176,12 +178,17 @@ async fn merge_buckets(
         let Some(next) = state.without(buckets).filter(|_| is_allowed) else {
             return area.delete(files.iter().map(|file| changes.path_of(file))).await;
         };
-        let actions: Vec<_> =
+        let mut actions: Vec<_> =
             files.iter().cloned().map(Action::Add).chain([next.action()]).collect();
+        // Every commit of a merge changes its state, so no other can have changed these domains.
+        actions.extend(late::record_unordered(changes.snapshot(), &findings.unordered));
+        actions.extend(findings.sent.and_then(|sent| seam::extend(changes.snapshot(), sent)));
         let is_same =
             |now: &Snapshot| state.is_that_of(now) && inbox::fences(now, &[ranges::ALL]) == fences;
         if changes.commit("WRITE", &actions, is_same).await? == Committed::Done {
             counts.rows += files.iter().filter_map(rows_of).sum::<usize>();
+            counts.doubts.unordered_ties += findings.doubts.unordered_ties;
+            counts.doubts.ahead_of_store += findings.doubts.ahead_of_store;
             counts.written_bytes += files.iter().map(|file| file.size).sum::<i64>();
             return Ok(());
         }
@@ -210,6 +217,7 @@ async fn end(changes: &mut Table, area: &Area, state: &MergeState) -> anyhow::Re
         }
         if cutover::complete_since(changes.snapshot()).is_some() {
             cutover::finish(changes).await?;
+            seam::review(changes).await?;
         }
     }
     Ok(())

@@ -27,6 +27,7 @@ mod place;
 mod read;
 mod sort;
 mod staged;
+mod ties;
 mod write;
 
 use std::path::PathBuf;
@@ -150,8 +151,8 @@ struct Report {
     merged: MergeCounts,
     /// The parts that have yet to read their files.
     missing_parts: Vec<u16>,
-    /// Whether the tables have the whole archive.
-    is_complete: bool,
+    /// Whether the tables have the accepted records of every part.
+    is_merged: bool,
 }
 
 /// Runs one part of an import and prints a report.
@@ -190,9 +191,10 @@ pub(crate) async fn run(mut args: VersionsArgs) -> anyhow::Result<()> {
     } else if step != Some(Step::Read) {
         let share = if step.is_some() { part.buckets() } else { 0..BUCKETS };
         report.merged = merge::merge(&mut table, &area, &share).await?;
+        report.merged.doubts.warn();
     }
     let archives = area.archives().await?;
-    report.is_complete = report.missing_parts.is_empty()
+    report.is_merged = report.missing_parts.is_empty()
         && archives.get(&name).is_some_and(|archive| archive.waiting.is_empty());
     log_warnings();
     output::line(&serde_json::to_string(&report)?)?;
@@ -215,8 +217,8 @@ async fn read(
     part: Part,
 ) -> anyhow::Result<(ReadCounts, u64)> {
     let mut reader = Reader::new(changes, source, area.part_writer(archive, part.number)).await?;
-    for file in files::share(files, part) {
-        reader.read(file).await?;
+    for (index, file) in files::share(files, part) {
+        reader.read(index, file).await?;
     }
     let (objects, hash, counts) = reader.finish().await?;
     if !area.add_part(archive, part.number, hash, &objects).await? {

@@ -15,19 +15,21 @@ use platbook_delta::action::Add;
 use platbook_delta::scope::Scope;
 use platbook_protocol::{Revision, TimeMs, codec};
 use platbook_storage::internal::Forgotten;
+use serde::Serialize;
 
 use super::Pace;
 use super::area::{Area, Plan, may_have};
 use super::place::{NewOp, NewRow, Placement, place};
 use super::read::is_forgotten;
 use super::sort::{Sorted, Sorter};
-use super::staged::{self, Entry, Item, Packed, StoredOp, Writer};
+use super::staged::{self, Entry, Item, Message, Packed, StoredOp, Writer};
+use super::ties::Directions;
 use super::write::{Body, Output};
 use crate::archive_state::Buckets;
 use crate::changes::{self, BODY};
 use crate::column::arrow_schema;
 use crate::keys::Keys;
-use crate::late::{Ledger, Records};
+use crate::late::{self, Ledger, Records, Span};
 use crate::month::Month;
 use crate::ranges::Layout;
 use crate::scan;
@@ -40,6 +42,44 @@ const BODY_OF_ITEM: u8 = 1;
 const MOVED_MAX: usize = 100_000;
 /// The number of rows at which their bodies are read from the table.
 const REPEATS_MAX: usize = 10_000;
+/// The number of unordered periods at which they are joined.
+const SPANS_MAX: usize = 10_000;
+
+/// The counts of what the history does not show as the archive has it.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub(super) struct Doubts {
+    pub(super) unordered_ties: usize,
+    pub(super) ahead_of_store: usize,
+}
+
+impl Doubts {
+    pub(super) fn warn(self) {
+        if self.unordered_ties > 0 {
+            tracing::warn!(
+                count = self.unordered_ties,
+                "guessed the order of versions that have the same time, because they are in \
+                 different files or in an unsorted one; see warehouse_gaps"
+            );
+        }
+        if self.ahead_of_store > 0 {
+            tracing::warn!(
+                count = self.ahead_of_store,
+                "versions are newer than the store's latest; the history omits them until the \
+                 store has them or a later one"
+            );
+        }
+    }
+}
+
+/// What a pass has found, to be committed with its files.
+#[derive(Default)]
+pub(super) struct Findings {
+    pub(super) doubts: Doubts,
+    /// The periods in which the order of versions is a guess.
+    pub(super) unordered: Vec<Span>,
+    /// The first and the last send time of the new records.
+    pub(super) sent: Option<Span>,
+}
 
 pub(super) async fn run(
     changes: &Table,
@@ -47,7 +87,7 @@ pub(super) async fn run(
     plan: &Plan,
     buckets: &Buckets,
     forgotten: &Forgotten,
-) -> anyhow::Result<Vec<Add>> {
+) -> anyhow::Result<(Vec<Add>, Findings)> {
     let mut entries = sort_by_id(area, plan, buckets, forgotten).await?;
     let mut pass = Pass {
         changes,
@@ -56,6 +96,9 @@ pub(super) async fn run(
         moved: Records::new(),
         repeats: Vec::new(),
         fragments: 0,
+        directions: plan.staged.iter().flat_map(|it| it.directions.iter().copied()).collect(),
+        now: changes.clock().wall(),
+        findings: Findings::default(),
     };
     let mut listing = Listing::default();
     let mut pace = Pace::new();
@@ -86,7 +129,7 @@ pub(super) async fn run(
     if pass.fragments > 0 {
         tracing::warn!(count = pass.fragments, "left out fragments that would end an opt-out");
     }
-    pass.output.write(changes, &plan.staged).await
+    Ok((pass.output.write(changes, &plan.staged).await?, pass.findings))
 }
 
 async fn sort_by_id(
@@ -101,14 +144,14 @@ async fn sort_by_id(
     let mut sorter = Sorter::default();
     let add = |source: u32, Entry { id, item, body }: Entry<'_>| {
         let is_erased = match &item {
-            Item::Read(message) | Item::Kept(message, _) => is_forgotten(forgotten, id, message),
+            Item::Read(message, _) | Item::Kept(message, _) => is_forgotten(forgotten, id, message),
             Item::Row(row) => forgotten.covers(id, row.at.0),
         };
         if is_erased {
             return Ok(());
         }
         sorter.push(&[id.as_bytes(), &[ITEM]], |bytes| codec::encode_into(&item, bytes))?;
-        if let Item::Read(message) = &item
+        if let Item::Read(message, _) = &item
             && let Some(content) = &message.content
         {
             let value = (content.digest, Body { source, packed: body });
@@ -147,19 +190,36 @@ struct Pass<'a> {
     moved: Records,
     repeats: Vec<Repeat>,
     fragments: usize,
+    directions: Directions,
+    now: TimeMs,
+    findings: Findings,
 }
 
 impl Pass<'_> {
     /// Decides the rows of a listing, once all its items are known.
     async fn place(&mut self, listing: &mut Listing) -> anyhow::Result<()> {
         if std::mem::replace(&mut listing.is_placed, true)
-            || !listing.items.iter().any(|item| matches!(item, Item::Read(_)))
+            || !listing.items.iter().any(|item| matches!(item, Item::Read(..)))
         {
             return Ok(());
         }
         let id = &listing.id;
-        let Placement { rows, kept, fragments } = place(&listing.items);
+        let Placement { rows, kept, fragments, unordered, ahead } =
+            place(&listing.items, &self.directions, self.now);
         self.fragments += fragments;
+        let findings = &mut self.findings;
+        findings.doubts.unordered_ties += unordered.len();
+        findings.doubts.ahead_of_store += ahead;
+        findings.unordered.extend(unordered);
+        if findings.unordered.len() >= SPANS_MAX {
+            findings.unordered = late::joined(std::mem::take(&mut findings.unordered));
+        }
+        for item in &listing.items {
+            if let Item::Read(Message { sent, .. }, _) = *item {
+                let span = findings.sent.get_or_insert(Span { from: sent, until: sent });
+                *span = Span { from: span.from.min(sent), until: span.until.max(sent) };
+            }
+        }
         for item in kept {
             self.kept.push(&Entry { id, item, body: Packed::default() }).await?;
         }
@@ -249,5 +309,5 @@ impl Pass<'_> {
 }
 
 fn stored(items: &[Item]) -> impl Iterator<Item = &staged::Stored> {
-    items.iter().filter_map(|item| if let Item::Row(row) = item { Some(row) } else { None })
+    items.iter().filter_map(Item::row)
 }

@@ -16,7 +16,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Pace;
 use super::files::ArchiveFile;
-use super::staged::{Content, Entry, Item, Message, Objects, Packed, Packer, Writer};
+use super::staged::{Content, Entry, Item, Message, Objects, Packed, Packer, Position, Writer};
+use super::ties::{Direction, FileTrend};
 use crate::calendar::Calendar;
 use crate::changes::digest;
 use crate::import::{BARE_KEY, POINTER, REASONS_MAX};
@@ -47,6 +48,9 @@ pub(super) struct Reader<'a> {
     /// A hash of the records, by which a repeated part is recognized.
     hash: u64,
     counts: ReadCounts,
+    position: Position,
+    trend: FileTrend,
+    directions: Vec<(u64, Direction)>,
     /// The files of one archive have the same notes, which are shown once.
     last_notes: Vec<String>,
     pace: Pace,
@@ -78,12 +82,17 @@ impl<'a> Reader<'a> {
             packer: Packer::default(),
             hash: 0,
             counts: ReadCounts::default(),
+            position: Position::default(),
+            trend: FileTrend::default(),
+            directions: Vec::new(),
             last_notes: Vec::new(),
             pace: Pace::new(),
         })
     }
 
-    pub(super) async fn read(&mut self, file: &ArchiveFile) -> anyhow::Result<()> {
+    pub(super) async fn read(&mut self, index: u32, file: &ArchiveFile) -> anyhow::Result<()> {
+        let unique = u64::from(index) << u32::BITS | u64::from(rand::random::<u32>());
+        self.position = Position { file: unique, row: 0 };
         let name = &file.shown;
         let failed = || format!("cannot read {name}");
         let local = file.fetch().await.with_context(failed)?;
@@ -115,6 +124,10 @@ impl<'a> Reader<'a> {
         if notes != self.last_notes {
             notes.iter().for_each(|note| tracing::warn!(file = name, "{note}"));
             self.last_notes = notes;
+        }
+        let direction = std::mem::take(&mut self.trend).direction();
+        if direction != Direction::OldestFirst {
+            self.directions.push((unique, direction));
         }
         self.counts.files += 1;
         Ok(())
@@ -194,16 +207,19 @@ impl<'a> Reader<'a> {
             return Ok(());
         }
         self.counts.versions += 1;
+        self.position.row += 1;
+        self.trend.note(id, message.sent);
         let mut key = Vec::new();
         platbook_protocol::codec::encode_into(&(id, &message), &mut key);
         self.hash = xxh3_64_with_seed(&key, self.hash);
         let body = body.map_or(Ok(Packed::default()), |body| self.packer.pack(body))?;
-        self.writer.push(&Entry { id, item: Item::Read(message), body }).await
+        self.writer.push(&Entry { id, item: Item::Read(message, self.position), body }).await
     }
 
     /// Returns the staged objects, the hash of their records, and the totals.
     pub(super) async fn finish(self) -> anyhow::Result<(Objects, u64, ReadCounts)> {
-        let objects = Objects { dictionary: self.packer.dictionary, ..self.writer.finish().await? };
+        let (dictionary, directions) = (self.packer.dictionary, self.directions);
+        let objects = Objects { dictionary, directions, ..self.writer.finish().await? };
         Ok((objects, self.hash, self.counts))
     }
 }

@@ -18,6 +18,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use zstd::bulk::Compressor;
 use zstd::zstd_safe::{DCtx, get_error_name};
 
+use super::ties::Direction;
 use crate::archive_state::Buckets;
 
 /// The number of buckets, which is the most processes that can share a merge.
@@ -58,6 +59,15 @@ pub(super) struct Message {
     pub(super) sketch: Option<[u8; 8]>,
 }
 
+/// Where a record was read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+pub(super) struct Position {
+    /// The file's index in its archive, above 32 random bits that tell archives apart.
+    pub(super) file: u64,
+    /// A number that rises with each record.
+    pub(super) row: u64,
+}
+
 /// A row that `listing_changes` had when the merge began.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub(super) struct Stored {
@@ -87,10 +97,16 @@ pub(super) enum StoredOp {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub(super) enum Item {
     /// A record of the archive.
-    Read(Message),
+    Read(Message, Position),
     /// A record of an earlier archive that the rows do not describe, and its row's revision.
     Kept(Message, Option<u64>),
     Row(Stored),
+}
+
+impl Item {
+    pub(super) fn row(&self) -> Option<&Stored> {
+        if let Item::Row(row) = self { Some(row) } else { None }
+    }
 }
 
 /// A body, which is compressed unless `bytes` has the full `length`.
@@ -160,6 +176,8 @@ pub(super) struct Objects {
     pub(super) bytes: u64,
     /// The text against which their bodies are compressed.
     pub(super) dictionary: String,
+    /// The files that do not list the oldest record first.
+    pub(super) directions: Vec<(u64, Direction)>,
 }
 
 impl Objects {
@@ -301,7 +319,7 @@ mod tests {
         for number in 0..600 {
             let body: Vec<u8> = text(number).collect();
             let body = packer.pack(&body).unwrap();
-            let item = Item::Read(message.clone());
+            let item = Item::Read(message.clone(), Position::default());
             writer.push(&Entry { id: &number.to_string(), item, body }).await.unwrap();
         }
         let objects = writer.finish().await.unwrap();

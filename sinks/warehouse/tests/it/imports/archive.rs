@@ -135,6 +135,32 @@ fn a_row_keeps_its_sequence_number() {
 }
 
 #[test]
+fn a_history_with_only_dates_keeps_the_order_of_its_rows() {
+    let site = Site::new();
+    let write = |name, rows: &[(&str, u32, u32)]| {
+        let line = |(id, price, day): &_| format!("{id},98103,Active,{price}000,2024-06-0{day}\n");
+        let header = "ListingKey,PostalCode,StandardStatus,ListPrice,ModificationTimestamp";
+        site.write_text(name, &format!("{header}\n{}", String::from_iter(rows.iter().map(line))));
+    };
+    write("a.csv", &[("A", 500, 1), ("A", 490, 2), ("A", 480, 2), ("A", 470, 2)]);
+    // Only the rows of B show that this file lists the newest first.
+    write("b.csv", &[("B", 490, 2), ("B", 500, 1), ("C", 480, 3), ("C", 490, 3), ("C", 500, 3)]);
+    for rows in [9, 0] {
+        let report = site.report("import-versions a.csv b.csv");
+        assert_eq!([&report["rows"], &report["unordered_ties"]], [rows, 0]);
+    }
+    assert_eq!(site.report("status -o json")["gaps"], json!([]));
+    write("c.csv", &[("B", 485, 2), ("B", 480, 4)]);
+    assert_eq!(site.report("import-versions c.csv")["unordered_ties"], 1);
+    let (from, until) = (1_717_286_400_000_u64, 1_717_286_400_000 + 2 * DAY_MS);
+    let gap = json!([{"missing_from": from, "missing_until": until}]);
+    assert_eq!(site.report("status -o json")["gaps"], gap, "from June 2 until June 4");
+    site.report("compact -o json");
+    let query = "SELECT event, count(*) FROM listing_events WHERE event LIKE 'price%' GROUP BY 1";
+    assert_eq!(site.tables.query(query), json!([["price_cut", 8]]));
+}
+
+#[test]
 fn a_sale_that_returns_in_another_zip_counts_once() {
     let site = Site::new();
     let sale = |day, zip| {
@@ -302,7 +328,7 @@ fn the_staged_parts_of_level_1_are_merged() {
     // An attempt that is killed while it writes leaves such a file.
     let folder = "warehouse/_archive/1/staged/79590665d30a2efa-2/1";
     site.write_text(&format!("{folder}/0-0#1"), "a body");
-    assert_eq!(site.report("import-versions a.ndjson b.ndjson --part 2/2")["is_complete"], true);
+    assert_eq!(site.report("import-versions a.ndjson b.ndjson --part 2/2")["is_merged"], true);
     assert_eq!(std::fs::read_dir(site.dir.path().join(folder)).unwrap().count(), 0);
     // The delete is kept from an earlier archive, the first upsert is staged, and the next is new.
     let rows = json!([

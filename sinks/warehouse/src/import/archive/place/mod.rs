@@ -12,7 +12,9 @@ use platbook_protocol::internal::Sketch;
 use platbook_protocol::register::Version;
 use platbook_protocol::{Digest, Revision, TimeMs, Zip};
 
-use super::staged::{Item, Message, Stored, StoredOp};
+use super::staged::{Content, Item, Message, Position, Stored, StoredOp};
+use super::ties::{self, Directions};
+use crate::late::Span;
 
 /// The store's default for the difference between the provider's clock and the queue's.
 const SKEW_MS: u64 = 5 * 60 * 1_000;
@@ -47,36 +49,58 @@ pub(super) struct Placement {
     pub(super) kept: Vec<Item>,
     /// The number of fragments that are left out because they would end an opt-out.
     pub(super) fragments: usize,
+    /// For each tie whose order is a guess, its time and that of the next version, or else now.
+    pub(super) unordered: Vec<Span>,
+    /// The number of new versions that the history omits until the store has a later one.
+    pub(super) ahead: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Source {
+pub(super) enum Source {
     Table,
     Kept,
-    Read,
+    Read(Position),
 }
 
-#[derive(Debug)]
-struct Candidate {
-    message: Message,
-    source: Source,
+#[derive(Clone, Debug)]
+pub(super) struct Candidate {
+    pub(super) message: Message,
+    pub(super) source: Source,
     /// The revision of its row. A repeat has none.
-    revision: Option<u64>,
+    pub(super) revision: Option<u64>,
 }
 
-pub(super) fn place(items: &[Item]) -> Placement {
+impl Candidate {
+    /// Returns what the copies of a message have in common.
+    pub(super) fn identity(&self) -> (TimeMs, Option<u64>, Option<&Content>) {
+        (self.message.sent, self.message.sequence, self.message.content.as_ref())
+    }
+
+    pub(super) fn position(&self) -> Option<Position> {
+        if let Source::Read(position) = self.source { Some(position) } else { None }
+    }
+}
+
+pub(super) fn place(items: &[Item], files: &Directions, now: TimeMs) -> Placement {
     let rows = items.iter().filter_map(|item| match item {
         Item::Row(row) if !row.is_inferred => Some(row),
-        Item::Row(_) | Item::Read(_) | Item::Kept(..) => None,
+        Item::Row(_) | Item::Read(..) | Item::Kept(..) => None,
     });
     let (imported, live): (Vec<&Stored>, Vec<&Stored>) = rows.partition(|row| row.is_imported);
-    let mut versions = in_provider_order(candidates(items, &imported));
+    let (versions, guessed) = ties::settle(candidates(items, &imported), files);
+    let until_next = |from| {
+        let next = versions.get(versions.partition_point(|one| one.message.sent <= from));
+        Span { from, until: next.map_or(now.max(from), |one| one.message.sent) }
+    };
+    let unordered = guessed.into_iter().map(until_next).collect();
+    let mut versions = in_provider_order(versions);
     let fragments = drop_fragments(&mut versions);
     assign_revisions(&mut versions);
     versions.sort_by_key(|version| version.revision);
     let (mut rows, written) = missing_rows(&versions, &imported);
     drop_live(&mut rows, &live);
-    let kept = versions.into_iter().filter(|version| version.source == Source::Read);
+    let ahead = count_ahead(&versions, &rows, items);
+    let kept = versions.into_iter().filter(|version| version.position().is_some());
     let kept = kept.filter_map(|Candidate { message, revision, .. }| {
         let revision = revision.filter(|revision| written.contains(revision));
         let is_needed = match revision.map(Revision) {
@@ -91,17 +115,15 @@ pub(super) fn place(items: &[Item]) -> Placement {
         };
         is_needed.then_some(Item::Kept(message, revision))
     });
-    Placement { rows, kept: kept.collect(), fragments }
+    Placement { rows, kept: kept.collect(), fragments, unordered, ahead }
 }
 
-/// Returns every distinct message, including those that the imported rows stand for.
+/// Returns every message, including those that the imported rows stand for.
 fn candidates(items: &[Item], imported: &[&Stored]) -> Vec<Candidate> {
     let mut stored: BTreeMap<u64, Message> = BTreeMap::new();
     for row in imported {
         let content = match row.op {
-            StoredOp::Upsert(digest) => {
-                Some(super::staged::Content { digest, zip: row.zip.clone() })
-            }
+            StoredOp::Upsert(digest) => Some(Content { digest, zip: row.zip.clone() }),
             StoredOp::Delete => None,
             StoredOp::Moved => continue,
         };
@@ -124,7 +146,7 @@ fn candidates(items: &[Item], imported: &[&Stored]) -> Vec<Candidate> {
     for item in items {
         let (message, source) = match item {
             Item::Row(_) => continue,
-            Item::Read(message) => (message, Source::Read),
+            Item::Read(message, position) => (message, Source::Read(*position)),
             Item::Kept(message, revision) => {
                 let row = revision.and_then(|revision| stored.get_mut(&revision));
                 if let Some(row) = row.filter(|row| row.content == message.content) {
@@ -139,31 +161,35 @@ fn candidates(items: &[Item], imported: &[&Stored]) -> Vec<Candidate> {
     for (revision, message) in stored {
         all.push(Candidate { message, source: Source::Table, revision: Some(revision) });
     }
-    let identity = |a: &Candidate, b: &Candidate| {
-        let [a, b] = [a, b].map(|one| &one.message);
-        (a.sent, a.sequence, &a.content).cmp(&(b.sent, b.sequence, &b.content))
-    };
-    all.sort_by(|a, b| identity(a, b).then(a.source.cmp(&b.source)));
-    all.dedup_by(|next, first| next.source != Source::Table && identity(first, next).is_eq());
     all
 }
 
-/// Sorts the messages, which `all` has by send time, as the register ranks them.
-fn in_provider_order(mut all: Vec<Candidate>) -> Vec<Candidate> {
-    if all.iter().all(|one| one.message.sequence.is_some()) {
-        all.sort_by_key(|one| (one.message.sequence, one.message.content.is_none()));
+/// Sorts the messages, which `all` has by send time, as the register ranks them. Ties keep their
+/// order.
+fn in_provider_order(all: Vec<Candidate>) -> Vec<Candidate> {
+    let mut all = by_rank(all.into_iter().enumerate().collect());
+    // The register puts a delete after the upserts that it ties with.
+    for tie in all.chunk_by_mut(|a, b| ties::rank(&a.1.message) == ties::rank(&b.1.message)) {
+        tie.sort_by_key(|(index, _)| *index);
+    }
+    all.into_iter().map(|(_, one)| one).collect()
+}
+
+fn by_rank(mut all: Vec<(usize, Candidate)>) -> Vec<(usize, Candidate)> {
+    if all.iter().all(|(_, one)| one.message.sequence.is_some()) {
+        all.sort_by_key(|(_, one)| (one.message.sequence, one.message.content.is_none()));
         return all;
     }
     let (mut upserts, mut deletes): (Vec<_>, Vec<_>) =
-        all.into_iter().partition(|one| one.message.content.is_some());
-    upserts.sort_by_key(|Candidate { message, .. }| {
+        all.into_iter().partition(|(_, one)| one.message.content.is_some());
+    upserts.sort_by_key(|(_, Candidate { message, .. })| {
         message.modified.unwrap_or(message.sent).0.min(message.sent.0 + SKEW_MS)
     });
     // From the end, a delete precedes only the upserts that would all survive it.
     let mut ordered = Vec::with_capacity(upserts.len() + deletes.len());
     for upsert in upserts.into_iter().rev() {
-        let survives_before = survives_before(&upsert.message);
-        while let Some(delete) = deletes.pop_if(|one| one.message.sent >= survives_before) {
+        let survives_before = survives_before(&upsert.1.message);
+        while let Some(delete) = deletes.pop_if(|(_, one)| one.message.sent >= survives_before) {
             ordered.push(delete);
         }
         ordered.push(upsert);
@@ -282,112 +308,29 @@ fn drop_live(rows: &mut Vec<NewRow>, live: &[&Stored]) {
     });
 }
 
-#[cfg(test)]
-mod tests {
-    use super::super::staged::Content;
-    use super::*;
-
-    const HOUR_MS: u64 = 60 * 60 * 1_000;
-    const DAY_MS: u64 = 24 * HOUR_MS;
-
-    /// Parses words such as `a5@3/2#1`: in ZIP `a`, the body 5, sent on day 3, modified on day 2
-    /// and with the sequence number 1. `-@3` is a delete.
-    fn read(text: &str) -> Vec<Item> {
-        let one = |word: &str| {
-            let (word, sequence) = word.split_once('#').unwrap_or((word, ""));
-            let (word, modified) = word.split_once('/').unwrap_or((word, ""));
-            let (content, sent) = word.split_once('@').unwrap();
-            let time = |day: &str| Some(TimeMs(day.parse::<u64>().ok()? * DAY_MS + HOUR_MS));
-            let digest = content[1..].parse().ok();
-            Item::Read(Message {
-                sent: time(sent).unwrap(),
-                modified: time(modified),
-                is_zoneless: false,
-                is_overridden: false,
-                sequence: sequence.parse().ok(),
-                content: digest.map(|digest| Content { digest, zip: content[..1].to_string() }),
-                sketch: None,
-            })
-        };
-        text.split(' ').map(one).collect()
-    }
-
-    /// Imports one archive after the other, and describes the rows in the order of their revisions.
-    fn imported(archives: &[&str]) -> String {
-        let mut known = Vec::new();
-        let mut rows = Vec::new();
-        for archive in archives {
-            let items = [known.clone(), read(archive)].concat();
-            let Placement { rows: new, kept, .. } = place(&items);
-            known.extend(kept);
-            for NewRow { zip, revision, op, .. } in new {
-                let at = Revision(revision).time();
-                let day = at.0 / DAY_MS;
-                let (op, text) = match op {
-                    NewOp::Upsert(digest) => (StoredOp::Upsert(digest), format!("{digest}")),
-                    NewOp::Delete => (StoredOp::Delete, "-".to_string()),
-                    NewOp::MovedTo(next) => (StoredOp::Moved, format!(">{next}")),
-                };
-                let modified = items.iter().find_map(|item| match item {
-                    Item::Read(Message { content: Some(content), modified, .. })
-                        if StoredOp::Upsert(content.digest) == op =>
-                    {
-                        *modified
-                    }
-                    _ => None,
-                });
-                rows.push((revision, op != StoredOp::Moved, format!("{zip}{text}@{day}")));
-                let (is_imported, has_send_time) = (true, true);
-                let row = Stored {
-                    zip,
-                    revision,
-                    at,
-                    month: at,
-                    op,
-                    modified,
-                    is_imported,
-                    has_send_time,
-                    is_hidden: false,
-                    is_inferred: false,
-                };
-                known.push(Item::Row(row));
-            }
-        }
-        rows.sort();
-        Vec::from_iter(rows.into_iter().map(|(.., text)| text)).join(" ")
-    }
-
-    #[test]
-    fn versions_take_their_place_in_the_providers_order() {
-        for (archive, expected) in [
-            ("a2@5 a1@3 -@7 a1@3 a2@6 -@8", "a1@3 a2@5 a-@7"),
-            ("a1@1 b2@2 -@3 a3@4", "a1@1 a>b@2 b2@2 b-@3 a3@4"),
-            ("-@1 a1@2", "a1@2"),
-            ("a1@2 -@2", "a1@2 a-@2"),
-            // Published late: at its modification time, or as near as its neighbours allow.
-            ("a1@1/1 a3@5/5 a2@9/3", "a1@1 a2@3 a3@5"),
-            ("a1@4/1 a3@5/5 a2@9/3", "a1@4 a2@4 a3@5"),
-            // A stale copy neither returns nor undoes a delete.
-            ("a1@1/1 a2@2/2 a1@3/1 -@4 a2@6/2", "a1@1 a2@2 a-@4"),
-            ("a1@1/1 -@5 a2@9/3", "a1@1 a2@3 a-@5"),
-            ("a1@1#1 a3@2#3 a2@7#2 -@2#4", "a1@1 a2@2 a3@2 a-@2"),
-        ] {
-            assert_eq!(imported(&[archive]), expected, "{archive}");
-            assert_eq!(imported(&[archive, archive]), expected, "{archive} twice");
-        }
-    }
-
-    #[test]
-    fn a_further_archive_fills_in_what_the_earlier_ones_lacked() {
-        for (archives, expected) in [
-            (["-@9", "a1@2"], "a1@2 a-@9"),
-            (["a1@1 a1@5", "a2@3"], "a1@1 a2@3 a1@5"),
-            (["b2@5/5", "a1@1/1"], "a1@1 a>b@5 b2@5"),
-            (["a1@1#1 a3@2#3", "a2@7#2"], "a1@1 a2@2 a3@2"),
-            // The deletion in the first ZIP has become redundant.
-            (["a1@1 -@9", "b2@3"], "a1@1 a>b@3 b2@3 a-@9 b-@9"),
-        ] {
-            assert_eq!(imported(&archives), expected, "{archives:?}");
-        }
-    }
+/// Counts the versions with new `rows` that are newer than the store's latest, and differ from it.
+fn count_ahead(versions: &[Candidate], rows: &[NewRow], items: &[Item]) -> usize {
+    let stored = || items.iter().filter_map(Item::row);
+    let imported: HashSet<u64> =
+        stored().filter(|it| it.is_imported).map(|it| it.revision).collect();
+    let is_assumed =
+        |row: &Stored| row.is_inferred && imported.contains(&row.revision.wrapping_sub(1));
+    let live = stored().filter(|row| !row.is_imported && !is_assumed(row));
+    let is_alone = live.clone().count() == 1;
+    let Some(latest) = live.max_by_key(|row| (row.at, row.op != StoredOp::Moved)) else { return 0 };
+    let new: HashSet<u64> = rows.iter().map(|row| row.revision).collect();
+    let is_ahead = |Candidate { message, revision, .. }: &&Candidate| {
+        let op = message.content.as_ref().map(|content| StoredOp::Upsert(content.digest));
+        // A later snapshot can be that of a restored store, and follows the versions it has lost.
+        let dated =
+            message.modified.zip(latest.modified).filter(|_| latest.has_send_time || is_alone);
+        let (own, other) = dated.unwrap_or((message.sent, latest.at));
+        revision.is_some_and(|revision| new.contains(&revision))
+            && op.unwrap_or(StoredOp::Delete) != latest.op
+            && own > other
+    };
+    versions.iter().filter(is_ahead).count()
 }
+
+#[cfg(test)]
+mod tests;
