@@ -267,7 +267,7 @@ fn strangers(address: SocketAddr, cluster: &str, own: NodeId) -> Vec<Caller> {
         known().with("platbook-cluster", cluster).with("platbook-node", own),
         // A node of the first release does not support this cluster's format level.
         known().with("platbook-cluster", cluster).with("platbook-node", own.0 + 1),
-        known().with("platbook-levels", "8-9").with("platbook-cluster", cluster),
+        known().with("platbook-levels", "9-10").with("platbook-cluster", cluster),
     ]
 }
 

@@ -230,7 +230,7 @@ async fn every_response_has_an_id_and_every_error_a_code() {
     assert_eq!(client.get("/healthz").await.status, StatusCode::OK);
     assert_eq!(client.get("/readyz").await.status, StatusCode::OK);
     let version = client.get("/v1/version").await.json();
-    assert_eq!((&version["protocol"], &version["format"]), (&json!(1), &json!(7)));
+    assert_eq!((&version["protocol"], &version["format"]), (&json!(1), &json!(8)));
     let metrics = client.get("/metrics").await;
     assert!(metrics.text().contains("platbook_router_responses_total{route=\"other\""));
 }
