@@ -42,7 +42,7 @@ export function operationsTests() {
     await see(page.locator(".statistics"), /\d s ago/);
     await audit(page, "operations");
     const visitor = await visit(`${urls.web}/listing/bargain`);
-    await see(visitor.locator("#header"), /^Live$/);
+    await see(visitor.locator("#header"), /^Updated /);
     processes.node3.kill("SIGSTOP");
     await see(verdict, "Node 3 is unreachable");
     await see(verdict, "Start the node or repair the network");
@@ -79,6 +79,6 @@ export function operationsTests() {
     );
     await audit(visitor, "stale");
     for (const name of ["node2", "node3"]) processes[name].kill("SIGCONT");
-    await see(visitor.locator("#header"), /^Live$/);
+    await see(visitor.locator("#header"), /^Updated /);
   });
 }
