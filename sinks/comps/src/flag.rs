@@ -2,7 +2,8 @@
 
 use bincode::{Decode, Encode};
 use platbook_valuation::{Caveat, Caveats, Confidence, Home, Interval, Level};
-use serde::{Deserialize, Serialize};
+
+pub(crate) use crate::valuation::Kind;
 
 /// A ruin can cost far less than half of its value after repair, so only this much is suspect.
 const REPAIR_DISCOUNT_MAX: f64 = 0.8;
@@ -25,15 +26,6 @@ impl Flag {
             score: interval.score(price),
         })
     }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize, Decode, Encode)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Kind {
-    /// Cheap for its condition, and not known to need repair.
-    Bargain,
-    /// In need of repair.
-    Renovation,
 }
 
 /// The estimates with which an asking price is compared.

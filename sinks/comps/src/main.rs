@@ -25,11 +25,11 @@ mod relisting;
 mod row;
 mod serve;
 mod sink;
-mod valuation;
 mod value;
 mod verify;
 
 use clap::{Parser, Subcommand};
+use platbook_comps_api::internal as valuation;
 use platbook_program::internal::allocator::share_heaps;
 use platbook_program::logging::{self, LoggingArgs};
 use platbook_program::run::{self, EXIT_FAILURE};

@@ -21,9 +21,9 @@ use platbook_protocol::problem::Code;
 use platbook_server::{Caller, Grant};
 use serde_json::{Map, Value, json};
 
-use crate::api::{ApiResult, configured, not_found, take_array};
 use crate::app::App;
 use crate::auth::{self, Session};
+use crate::reply::{ApiResult, configured, not_found};
 use crate::search::named_zips;
 use crate::shares::KEY_HOLDER;
 
@@ -226,4 +226,9 @@ fn check_zips(reader: &Reader, body: &[u8]) -> ApiResult<()> {
     fields.retain(|name, _| name == "zip");
     let pairs = params::object(Value::Object(fields).to_string().as_bytes(), &["zip"])?;
     reader.check(&named_zips(&pairs)?)
+}
+
+/// Moves an array out of a service's response.
+fn take_array(page: &mut Value, field: &str) -> Vec<Value> {
+    page.get_mut(field).and_then(Value::as_array_mut).map(std::mem::take).unwrap_or_default()
 }

@@ -1,7 +1,6 @@
 //! The console's routes and the permission that each one requires.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::State;
@@ -11,27 +10,20 @@ use axum::routing::{any, delete, get, post, put};
 use axum::{Json, Router};
 use http::{HeaderMap, HeaderValue, Method, header};
 use platbook_api::{ApiError, Reader};
-use platbook_client::Error;
 use platbook_protocol::problem::Code;
 use platbook_server::{DrainedBody, Permission, RequiredAccess};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::app::App;
 use crate::auth::{self, handlers};
 use crate::members::{self, guard};
 use crate::operations::upload::handlers as upload;
 use crate::operations::{self, reports};
+use crate::reply::{ApiResult, not_found};
 use crate::{
     accounts, basemap, entries, events, files, gateway, history, listings, market, photos, places,
     report, search, shares, valuations,
 };
-
-/// A change stream reconnects indefinitely, so reading a ZIP needs a deadline of its own.
-const READ_TIMEOUT: Duration = Duration::from_secs(30);
-const FAILING_TIMEOUT: Duration = Duration::from_secs(4);
-const STORE_UNAVAILABLE: &str = "listings are unavailable right now: try again in a few minutes";
-
-pub(crate) type ApiResult<T = Json<Value>> = Result<T, ApiError>;
 
 fn operations_routes(app: Arc<App>) -> Router<Arc<App>> {
     Router::new()
@@ -153,51 +145,11 @@ pub(crate) fn needs_with_sign_in(method: &Method, path: &str) -> RequiredAccess 
     }
 }
 
-pub(crate) fn not_found() -> ApiError {
-    ApiError::new(Code::NotFound, "no such path")
-}
-
-/// Moves an array out of a service's response.
-pub(crate) fn take_array(page: &mut Value, field: &str) -> Vec<Value> {
-    page.get_mut(field).and_then(Value::as_array_mut).map(std::mem::take).unwrap_or_default()
-}
-
 /// Responses depend on the caller, so a cache must not serve them to another one.
 async fn forbid_caching(mut response: Response) -> Response {
     let headers = response.headers_mut();
     headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
     response
-}
-
-pub(crate) fn store_error(error: Error) -> ApiError {
-    let code = error.problem().and_then(|problem| problem.known_code());
-    if let Some((code, problem)) = code.zip(error.problem()).filter(|(_, it)| it.status < 500) {
-        return ApiError::new(code, problem.detail.clone());
-    }
-    // The cause names shards or internal addresses, which mean nothing to a visitor.
-    tracing::warn!(%error, "store request failed");
-    ApiError::new(code.unwrap_or(Code::ShardUnavailable), STORE_UNAVAILABLE)
-}
-
-/// Runs a read of the store, but gives up early if the store is known to be failing.
-pub(crate) async fn read_store<T>(
-    app: &App,
-    read: impl Future<Output = Result<T, Error>>,
-) -> ApiResult<T> {
-    // Other shards may still work, so the read is tried even then.
-    let timeout = if app.freshness.stale_for().is_some() { FAILING_TIMEOUT } else { READ_TIMEOUT };
-    let result = tokio::time::timeout(timeout, read).await;
-    result
-        .map_err(|_| ApiError::new(Code::ShardUnavailable, STORE_UNAVAILABLE))?
-        .map_err(store_error)
-}
-
-/// Returns an optional service, or an error that names the flag that configures it.
-pub(crate) fn configured<'a, S>(service: Option<&'a S>, name: &str) -> ApiResult<&'a S> {
-    service.ok_or_else(|| {
-        let detail = format!("this console has no {name} service: start it with --{name}");
-        ApiError::new(Code::NotReady, detail)
-    })
 }
 
 async fn about(State(app): State<Arc<App>>, reader: Reader, headers: HeaderMap) -> ApiResult {

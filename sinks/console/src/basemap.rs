@@ -18,9 +18,9 @@ use platbook_protocol::problem::Code;
 use platbook_server::blocking::blocking;
 use serde_json::{Value, json};
 
-use crate::api::{ApiResult, not_found};
 use crate::app::App;
 use crate::files::File;
+use crate::reply::{ApiResult, not_found};
 
 /// Every browser downloads the whole outlines file.
 const OUTLINES_BYTES_MAX: u64 = 16 << 20;

@@ -3,6 +3,7 @@
 use platbook_criteria::Measure;
 use platbook_listing::{Date, Listing, Price};
 use platbook_protocol::TimeMs;
+use serde::Serialize;
 use serde_json::{Value, json};
 
 /// Returns the card of a listing, or `None` if it is hidden. `shows` selects its pictures.
@@ -49,10 +50,20 @@ pub(crate) fn abridge(mut card: Value) -> Value {
     card
 }
 
-/// Serializes a price as the public projection does.
-pub(crate) fn price_json(price: Price) -> Value {
-    let text = price.to_string();
-    json!({"amount": price.amount, "label": price.label(), "unit": price.unit(), "text": text})
+/// A price in the form of the public projection.
+#[derive(Debug, Serialize)]
+pub(crate) struct ShownPrice {
+    amount: u64,
+    label: &'static str,
+    unit: &'static str,
+    pub(crate) text: String,
+}
+
+impl From<Price> for ShownPrice {
+    fn from(price: Price) -> ShownPrice {
+        let (label, unit, text) = (price.label(), price.unit(), price.to_string());
+        ShownPrice { amount: price.amount, label, unit, text }
+    }
 }
 
 /// Returns whether a listing's days on the market depend on when it was stored.

@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::accounts::{UserPath, limit_query};
-use crate::api::{ApiResult, configured};
 use crate::app::App;
+use crate::reply::{ApiResult, configured};
 use crate::service::Service;
 
 const KINDS: [&str; 4] = ["notes", "dismissals", "valuations", "visits"];

@@ -29,9 +29,9 @@ use serde_json::json;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 
-use crate::api::ApiResult;
 use crate::app::App;
 use crate::live::{Changed, Cursor, Update};
+use crate::reply::ApiResult;
 
 /// The maximum number of IDs and ZIPs that one stream may watch.
 const TOPICS_MAX: usize = 1_000;

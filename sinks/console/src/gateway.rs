@@ -18,9 +18,9 @@ use platbook_api::ApiError;
 use platbook_http::ErrorKind;
 use platbook_protocol::problem::Code;
 
-use crate::api::{ApiResult, configured, not_found};
 use crate::app::App;
 use crate::members::KeyHolder;
+use crate::reply::{ApiResult, configured, not_found};
 use crate::service::Service;
 
 /// The time for uploading a batch and applying it.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
-use http::{Method, Uri};
+use http::Uri;
 use platbook_api::{Reader, params};
 use platbook_criteria::internal::Terms;
 use platbook_criteria::{bad, value};
@@ -14,10 +14,10 @@ use platbook_protocol::Zip;
 use platbook_server::Caller;
 use serde_json::{Value, json};
 
-use crate::api::{ApiResult, configured};
 use crate::app::App;
 use crate::listings::card;
-use crate::valuations::present;
+use crate::reply::{ApiResult, configured};
+use crate::valuations::{Presented, present};
 
 const ADDRESS_BYTES_MAX: usize = 200;
 
@@ -80,7 +80,11 @@ fn position(text: &str) -> ApiResult<(f64, f64)> {
 }
 
 /// Handles `GET /api/home`.
-pub(crate) async fn estimate(State(app): State<Arc<App>>, reader: Reader, uri: Uri) -> ApiResult {
+pub(crate) async fn estimate(
+    State(app): State<Arc<App>>,
+    reader: Reader,
+    uri: Uri,
+) -> ApiResult<Json<Presented>> {
     let Subject { zip, listing, mut edits } = Subject::parse(&uri)?;
     reader.check(&[zip])?;
     // The comps service sees the console's identity, and would let edits probe other ZIPs.
@@ -89,7 +93,7 @@ pub(crate) async fn estimate(State(app): State<Arc<App>>, reader: Reader, uri: U
     }
     let path = format!("/v1/estimates?{}", edits.join("&"));
     let comps = configured(app.comps.as_ref(), "comps")?;
-    let valuation = comps.submit(Method::POST, &path, &listing).await?;
+    let valuation = comps.post(&path, &listing).await?;
     let card = card(&app, "", listing.to_string().as_bytes(), None);
     let card = card.ok_or_else(|| bad("the field mapping hides a home that has no listing"))?;
     Ok(Json(present(valuation, card, &reader)))

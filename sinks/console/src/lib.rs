@@ -3,9 +3,8 @@
 //! [`serve`] starts the process. `files` serves the pages in `web/`, and `api` routes their
 //! requests to the store, the search, alerts and comps services, and the warehouse. `auth` signs
 //! users in, `shares` issues revocable links, `market` computes ZIP statistics, and `operations`
-//! assesses the cluster's health. With `--members`, `members` keeps everyone else out.
-//!
-//! `public` is an optional second port for the internet, and `gateway` forwards programs' requests.
+//! assesses the cluster's health. With `--members`, `members` keeps everyone else out. `gateway`
+//! forwards programs' requests, and `platbook-public` adds an optional port for the internet.
 //!
 //! The console calls those back ends with its own credentials, which allow more than its callers'
 //! do. Every handler therefore applies the caller's ZIP limit and the listing's display flags.
@@ -40,7 +39,7 @@ mod photos;
 mod places;
 mod preload;
 mod program;
-mod public;
+mod reply;
 mod report;
 mod search;
 pub mod serve;
@@ -48,6 +47,7 @@ mod service;
 mod shares;
 mod sink;
 mod sql;
+mod store;
 mod timeline;
 mod updated;
 mod valuations;

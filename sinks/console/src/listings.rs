@@ -18,9 +18,10 @@ use platbook_protocol::problem::Code;
 use platbook_protocol::{TimeMs, Zip};
 use serde_json::{Value, json};
 
-use crate::api::{ApiResult, read_store};
 use crate::app::App;
 use crate::card::needs_storage_time;
+use crate::reply::ApiResult;
+use crate::store::read_store;
 
 /// The maximum number of cards per response.
 const ZIP_CARDS_MAX: usize = 500;

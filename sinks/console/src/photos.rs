@@ -17,8 +17,9 @@ use platbook_storage::Location;
 use platbook_storage::internal::{image_type, photo_directory};
 use tokio::sync::OnceCell;
 
-use crate::api::{ApiResult, not_found, read_store};
 use crate::app::App;
+use crate::reply::{ApiResult, not_found};
+use crate::store::read_store;
 
 /// The place of the copies. It is opened on first use, because `pull` may create it later.
 pub(crate) struct Photos {

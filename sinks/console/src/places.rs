@@ -14,9 +14,9 @@ use platbook_protocol::Zip;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
-use crate::api::{ApiResult, configured};
 use crate::app::App;
 use crate::facets::{Faceted, Facets};
+use crate::reply::{ApiResult, configured};
 
 const LABELS_PER_KIND: usize = 25;
 const CONCURRENT_QUERIES: usize = 4;

@@ -12,11 +12,12 @@ use platbook_listing::{HomeIdentity, Listing, Mapping};
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::api::{ApiResult, not_found};
 use crate::app::App;
 use crate::card::abridge;
 use crate::listings::read_cards;
-use crate::{search, valuations};
+use crate::reply::{ApiResult, not_found};
+use crate::search;
+use crate::valuations::{self, Presented};
 
 const COMPETITORS_MAX: usize = 6;
 /// A search returns a limited page in no order of distance, so the circle starts small.
@@ -28,7 +29,7 @@ const ON_MARKET: &str = "market=sale&status=Active&status=ActiveUnderContract&st
 #[derive(Serialize)]
 pub(crate) struct Report {
     home: Value,
-    valuation: Value,
+    valuation: Presented,
     /// The cards of the comparables, for their photos and listing offices.
     sales: Vec<Value>,
     /// Similar homes on the market, nearest first, or `None` if they cannot be searched for.
@@ -44,10 +45,8 @@ pub(crate) async fn get(
 ) -> ApiResult<Json<Report>> {
     let Json(valuation) =
         valuations::estimate(State(app.clone()), reader.clone(), Segment(id.clone()), uri).await?;
-    let comparables = valuation["comparables"].as_array().into_iter().flatten();
-    let stored = comparables.filter(|sale| sale["source"] == "store");
-    let mut ids: Vec<String> =
-        stored.filter_map(|sale| Some(sale["id"].as_str()?.into())).collect();
+    let stored = valuation.comparables().iter().filter(|sale| sale.source == "store");
+    let mut ids: Vec<String> = stored.map(|sale| sale.id.clone()).collect();
     ids.push(id);
     let mut cards = read_cards(&app, &reader, &ids).await?;
     let home = cards.pop().flatten().ok_or_else(not_found)?;

@@ -18,9 +18,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use crate::api::{ApiResult, configured};
 use crate::app::App;
 use crate::listings::{card, read_cards};
+use crate::reply::{ApiResult, configured};
 
 /// The maximum number of ZIPs added to a query. A caller with a wider limit has to name its ZIPs.
 const IMPLIED_ZIPS_MAX: usize = 1_000;

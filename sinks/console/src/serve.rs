@@ -6,6 +6,7 @@ use std::sync::Arc;
 use anyhow::{Context, ensure};
 use platbook_client::ClientFlags;
 use platbook_http::{Endpoint, SecretUrl};
+use platbook_public::internal::PublicArgs;
 use platbook_runtime::Monitor;
 use platbook_runtime::listen::{ListenArgs, ListenDefaults, ServiceStatus};
 use platbook_server::metrics::Page;
@@ -29,7 +30,6 @@ use crate::market::{Directory, Extracts, Mirrors, Regions};
 use crate::members::{self, Members, Rule};
 use crate::operations::{Sampler, ToolArgs};
 use crate::photos::Photos;
-use crate::public::PublicArgs;
 use crate::service::Service;
 use crate::warehouse::Warehouse;
 use crate::{api, files, market, sink};
@@ -174,7 +174,7 @@ pub(crate) async fn probe(args: ServeArgs) -> anyhow::Result<()> {
     let public = args.public.clone();
     let url = format!("http://{}", Defaults::ADDRESS);
     let app = open(args, &url, Streams::new(1, CancellationToken::new()))?;
-    public.open(app.sign_in.as_ref().map(SignIn::site), &app.certificates).await.map(drop)
+    public.probe(app.sign_in.as_ref().map(SignIn::site)).await
 }
 
 fn open(args: ServeArgs, url: &str, streams: Streams) -> anyhow::Result<App> {

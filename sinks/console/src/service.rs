@@ -12,7 +12,7 @@ use platbook_protocol::problem::{Code, Problem};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::api::ApiResult;
+use crate::reply::ApiResult;
 
 /// The size limit admits a page of 100 large listings.
 const LIMITS: Limits = Limits { timeout: Duration::from_secs(10), response_bytes: 128 << 20 };
@@ -73,8 +73,16 @@ impl Service {
 
     /// Like [`Service::json`], for a response with a type.
     pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> ApiResult<T> {
-        let request = self.endpoint.request(Method::GET, path);
-        let (status, body) = self.call(request, Bytes::new()).await?;
+        self.decode(self.call(self.endpoint.request(Method::GET, path), Bytes::new()).await?)
+    }
+
+    /// Like [`Service::get`], for a question that has a JSON body.
+    pub(crate) async fn post<T: DeserializeOwned>(&self, path: &str, body: &Value) -> ApiResult<T> {
+        let request = self.endpoint.request(Method::POST, path);
+        self.decode(self.call(request, body.to_string().into()).await?)
+    }
+
+    fn decode<T: DeserializeOwned>(&self, (status, body): (StatusCode, Bytes)) -> ApiResult<T> {
         let parsed = if status == StatusCode::OK {
             serde_json::from_slice(&body)
         } else {

@@ -18,10 +18,10 @@ use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundK
 use serde::{Deserialize, Serialize};
 
 use crate::accounts::UserPath;
-use crate::api::{ApiResult, configured};
 use crate::app::App;
 use crate::entries;
 use crate::listings::read_cards;
+use crate::reply::{ApiResult, configured};
 use crate::service::Service;
 
 /// The user whose entries are the keys. No caller may act for it through the console.

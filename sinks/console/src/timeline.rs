@@ -2,9 +2,9 @@
 
 use platbook_listing::internal::{OFF_THE_MARKET, is_absent};
 use platbook_listing::{Date, Field, Listing, Price, PriceKind, Status};
-use serde_json::{Value, json};
+use serde::Serialize;
 
-use crate::card::price_json;
+use crate::card::ShownPrice;
 
 /// The part of a public version that a price history needs.
 #[derive(Clone, Debug)]
@@ -54,12 +54,19 @@ impl Snapshot {
     }
 }
 
-fn event(day: Option<Date>, name: &str, price: Option<Price>) -> Value {
-    json!({"day": day.map(|day| day.to_string()), "event": name, "price": price.map(price_json)})
+#[derive(Serialize)]
+pub(crate) struct Event {
+    day: Option<String>,
+    event: &'static str,
+    price: Option<ShownPrice>,
+}
+
+fn event(day: Option<Date>, name: &'static str, price: Option<Price>) -> Event {
+    Event { day: day.map(|day| day.to_string()), event: name, price: price.map(Into::into) }
 }
 
 /// Returns the events of `versions`, oldest first. An event whose date is unknown has no `day`.
-pub(crate) fn events(versions: &[Snapshot]) -> Vec<Value> {
+pub(crate) fn events(versions: &[Snapshot]) -> Vec<Event> {
     let Some(oldest) = versions.first() else { return Vec::new() };
     let first = oldest.first();
     let mut events = Vec::new();
@@ -125,6 +132,8 @@ fn status_event(before: &Snapshot, after: &Snapshot) -> Option<(&'static str, Op
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
 
     /// Applies each patch to the previous version.
@@ -135,9 +144,12 @@ mod tests {
             let body = serde_json::to_vec(&body).unwrap();
             Snapshot::of(&platbook_listing::read(&body), Some(Date(20_000)))
         });
-        let line =
-            |row: &Value| format!("{} {} {}", row["day"], row["event"], row["price"]["text"]);
-        events(&versions.collect::<Vec<_>>()).iter().map(|row| line(row).replace('"', "")).collect()
+        events(&versions.collect::<Vec<_>>()).iter().map(line).collect()
+    }
+
+    fn line(Event { day, event, price }: &Event) -> String {
+        let price = price.as_ref().map_or("null", |price| &price.text);
+        format!("{} {event} {price}", day.as_deref().unwrap_or("null"))
     }
 
     #[test]
@@ -177,9 +189,11 @@ mod tests {
             let body = format!("{{{fields}{mark}}}");
             Snapshot::of(&platbook_listing::read(body.as_bytes()), Some(Date(day))).unwrap()
         });
-        let line = |row: &Value| format!("{} {}", row["day"], row["event"]).replace('"', "");
-        let expected =
-            ["2024-10-01 First seen", "2024-10-11 Off the market", "2024-10-18 Back on market"];
+        let expected = [
+            "2024-10-01 First seen $500,000",
+            "2024-10-11 Off the market null",
+            "2024-10-18 Back on market $500,000",
+        ];
         assert_eq!(Vec::from_iter(events(&versions).iter().map(line)), expected);
     }
 

@@ -9,23 +9,46 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use http::{HeaderMap, Uri, header};
 use platbook_api::params::{self, Segment};
 use platbook_api::{ApiError, Reader};
+use platbook_comps_api::internal::{
+    AfterRepair, Details, Grid, GridRow, OpportunityPage, Others, Rent, Valuation,
+};
 use platbook_criteria::bad;
 use platbook_http::encode;
 use platbook_protocol::Zip;
 use platbook_protocol::problem::Code;
 use platbook_server::Caller;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::Value;
 
-use crate::api::{ApiResult, configured, take_array};
 use crate::app::App;
 use crate::card::abridge;
 use crate::files::File;
 use crate::listings::{IDS_MAX, named_ids, read_cards};
+use crate::reply::{ApiResult, configured};
 use crate::search::{public_query, restricted_query};
 
 /// The number of opportunities that a page can sort and map.
 const LEADS_MAX: usize = 2_000;
 const CONCURRENT_ESTIMATES: usize = 8;
+
+/// A valuation that one caller may see. Only [`present`] makes one.
+#[derive(Serialize)]
+pub(crate) struct Presented {
+    #[serde(flatten)]
+    valuation: Valuation,
+    card: Value,
+}
+
+impl Presented {
+    pub(crate) fn comparables(&self) -> &[GridRow] {
+        self.valuation.details.as_ref().map_or(&[], |details| &details.grid.comparables)
+    }
+}
+
+#[derive(Serialize)]
+pub(crate) struct Estimates {
+    estimates: Vec<Presented>,
+}
 
 /// Handles `GET /api/leads`: all opportunities in brief. An unchanged list is not sent again.
 pub(crate) async fn leads(
@@ -56,7 +79,11 @@ pub(crate) async fn offers(State(app): State<Arc<App>>, reader: Reader, uri: Uri
 }
 
 /// Handles `GET /api/estimates?ids=a,b`. It omits the listings that the caller may not see.
-pub(crate) async fn estimates(State(app): State<Arc<App>>, reader: Reader, uri: Uri) -> ApiResult {
+pub(crate) async fn estimates(
+    State(app): State<Arc<App>>,
+    reader: Reader,
+    uri: Uri,
+) -> ApiResult<Json<Estimates>> {
     let ids = named_ids(&uri)?;
     if ids.len() > IDS_MAX {
         return Err(bad(format!("ids: the limit is {IDS_MAX}")));
@@ -66,7 +93,7 @@ pub(crate) async fn estimates(State(app): State<Arc<App>>, reader: Reader, uri: 
     let visible = ids.into_iter().zip(cards).filter_map(|(id, card)| Some((id, card?)));
     let reads = visible.map(|(id, card)| async move {
         // The home's previous sale may take one row, and a list shows the best other one.
-        match comps.json(&format!("/v1/estimates/{}?comparables=2", encode(&id))).await {
+        match comps.get(&format!("/v1/estimates/{}?comparables=2", encode(&id))).await {
             Err(error) if error.code() == Code::NotFound => Ok(None),
             found => found.map(|valuation| Some(present(valuation, card, reader))),
         }
@@ -75,7 +102,7 @@ pub(crate) async fn estimates(State(app): State<Arc<App>>, reader: Reader, uri: 
         .buffered(CONCURRENT_ESTIMATES)
         .try_collect()
         .await?;
-    Ok(Json(json!({"estimates": found.into_iter().flatten().collect::<Value>()})))
+    Ok(Json(Estimates { estimates: found.into_iter().flatten().collect() }))
 }
 
 /// Handles `GET /api/opportunities`.
@@ -83,18 +110,16 @@ pub(crate) async fn opportunities(
     State(app): State<Arc<App>>,
     reader: Reader,
     uri: Uri,
-) -> ApiResult {
+) -> ApiResult<Json<OpportunityPage<Presented>>> {
     let path = format!("/v1/opportunities?{}", restricted_query(&reader, &uri)?);
-    let mut page = configured(app.comps.as_ref(), "comps")?.json(&path).await?;
-    let mut found = take_array(&mut page, "opportunities");
-    found.retain(|valuation| valuation["id"].is_string());
-    let ids: Vec<String> =
-        found.iter().filter_map(|one| one["id"].as_str().map(Into::into)).collect();
-    let cards = read_cards(&app, &reader, &ids).await?;
-    let visible = found.into_iter().zip(cards);
-    page["opportunities"] =
+    let page: OpportunityPage = configured(app.comps.as_ref(), "comps")?.get(&path).await?;
+    let OpportunityPage { total, opportunities, at, cursor, notice } = page;
+    let (ids, found): (Vec<String>, Vec<Valuation>) =
+        opportunities.into_iter().filter_map(|one| Some((one.id.clone()?, one))).unzip();
+    let visible = found.into_iter().zip(read_cards(&app, &reader, &ids).await?);
+    let opportunities =
         visible.filter_map(|(one, card)| Some(present(one, card?, &reader))).collect();
-    Ok(Json(page))
+    Ok(Json(OpportunityPage { total, opportunities, at, cursor, notice }))
 }
 
 /// Handles `GET /api/estimates/{id}`.
@@ -103,7 +128,7 @@ pub(crate) async fn estimate(
     reader: Reader,
     Segment(id): Segment,
     uri: Uri,
-) -> ApiResult {
+) -> ApiResult<Json<Presented>> {
     params::listing_id(&id)?;
     let query = public_query(&uri)?;
     let mut path = format!("/v1/estimates/{}?{query}", encode(&id));
@@ -116,53 +141,103 @@ pub(crate) async fn estimate(
     let comps = configured(app.comps.as_ref(), "comps")?;
     let card = read_cards(&app, &reader, &[id]).await?.pop().flatten();
     let card = card.ok_or_else(|| ApiError::new(Code::ListingNotFound, "no such listing"))?;
-    Ok(Json(present(comps.json(&path).await?, card, &reader)))
+    Ok(Json(present(comps.get(&path).await?, card, &reader)))
 }
 
 /// Replaces the embedded listing with its current card, and applies the caller's ZIP limit.
-pub(crate) fn present(mut valuation: Value, card: Value, reader: &Reader) -> Value {
+pub(crate) fn present(mut valuation: Valuation, card: Value, reader: &Reader) -> Presented {
     if reader.is_limited() {
-        withhold_comparables(&mut valuation, |zip| reader.may_read(&zip));
+        for grid in grids(&mut valuation) {
+            withhold(grid, |zip| reader.may_read(&zip));
+        }
     }
-    if let Some(fields) = valuation.as_object_mut() {
-        fields.remove("listing");
-        fields.insert("card".to_string(), abridge(card));
+    valuation.listing = None;
+    Presented { valuation, card: abridge(card) }
+}
+
+/// Returns the parts of a valuation that describe other homes.
+///
+/// The patterns name every field, so that a new one does not compile until it is classified here.
+#[rustfmt::skip]
+fn grids(valuation: &mut Valuation) -> Vec<&mut Grid> {
+    let Valuation {
+        details, after_repair, rent,
+        id: _, revision: _, zip: _, asking_price: _, value: _, estimate: _, abstained: _,
+        distressed: _, price_cut: _, days_on_market: _, days_at_price: _, kind: _, flagged_at: _,
+        caveats: _, suspect_words: _, reasons: _, facts: _, likely_close: _, rent_abstained: _,
+        activity: _, inputs: _, offer: _, overrides: _, listing: _, model: _, notice: _,
+    } = valuation;
+    let mut grids = Vec::new();
+    if let Some(details) = details {
+        let Details {
+            grid,
+            p02: _, p10: _, p90: _, confidence: _, confidence_reason: _, basis: _, as_of: _,
+            discount: _, score: _, level: _,
+        } = details;
+        grids.push(grid);
     }
-    valuation
+    if let Some(after_repair) = after_repair {
+        let AfterRepair {
+            value: _, estimate: _, p10: _, p90: _, confidence: _, discount: _, score: _, level: _,
+        } = after_repair;
+    }
+    if let Some(rent) = rent {
+        let Rent {
+            grid,
+            estimate: _, p10: _, p90: _, confidence: _, as_of: _, gross_yield: _,
+        } = rent;
+        grids.push(grid);
+    }
+    grids
 }
 
 /// Counts forbidden comparables among the others. Their average price is dropped, because it could
 /// be the price of a single forbidden sale.
-fn withhold_comparables(valuation: &mut Value, may_read: impl Fn(Zip) -> bool) {
-    let (shown, withheld): (Vec<Value>, Vec<Value>) = take_array(valuation, "comparables")
-        .into_iter()
-        .partition(|sale| sale["zip"].as_str().and_then(Zip::try_parse).is_some_and(&may_read));
-    let others = &valuation["others"];
-    let count = others["count"].as_u64().unwrap_or(0) + withheld.len() as u64;
-    let weight: f64 =
-        withheld.iter().chain([others]).filter_map(|one| one["weight"].as_f64()).sum();
-    valuation["others"] = json!({"count": count, "weight": weight, "adjusted_price": null});
-    valuation["comparables"] = shown.into();
-    if let Some(rent) = valuation.get_mut("rent").filter(|rent| rent.is_object()) {
-        withhold_comparables(rent, may_read);
+fn withhold(grid: &mut Grid, may_read: impl Fn(Zip) -> bool) {
+    let Grid { comparables, others, recentring: _ } = grid;
+    let Others { mut count, mut weight, .. } = *others;
+    let is_shown =
+        |sale: &GridRow| sale.zip.as_deref().and_then(Zip::try_parse).is_some_and(&may_read);
+    for sale in comparables.extract_if(.., |sale| !is_shown(sale)) {
+        count += 1;
+        weight += sale.weight;
     }
+    *others = Others { count, weight, log_contribution: None, adjusted_price: None };
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+
+    fn sale(zip: Option<&str>) -> Value {
+        json!({
+            "id": "a", "source": "store", "address": "1 Main St", "zip": zip, "latitude": 47.6,
+            "longitude": -122.3, "distance_km": 0.5, "price": 5, "area": 900, "adjustments": {},
+            "net_adjustment": 0, "gross_adjustment": 0, "adjusted_price": 5, "weight": 0.25,
+        })
+    }
 
     #[test]
     fn comparables_outside_the_zip_limit_are_only_counted() {
-        let sale = |zip| json!({"zip": zip, "weight": 0.25});
-        let mut valuation = json!({
+        let estimate = json!({
+            "estimate": 5, "p02": 3, "p10": 4, "p90": 6, "confidence": "high", "basis": "sales",
             "comparables": [sale(Some("98103")), sale(Some("98004")), sale(None)],
-            "others": {"count": 1, "weight": 0.25, "adjusted_price": 5},
+            "others": {"count": 1, "weight": 0.25, "log_contribution": 0.4, "adjusted_price": 5},
+            "recentring": 1, "distressed": false, "reasons": [], "model": "", "notice": "",
         });
-        valuation["rent"] = valuation.clone();
-        withhold_comparables(&mut valuation, |zip| zip.as_str() == "98103");
-        assert_eq!(valuation.as_object_mut().unwrap().remove("rent").unwrap(), valuation);
-        let others = json!({"count": 3, "weight": 0.75, "adjusted_price": null});
-        assert_eq!(valuation, json!({"comparables": [sale(Some("98103"))], "others": others}));
+        let mut sent = estimate.clone();
+        sent["rent"] = estimate;
+        let mut valuation: Valuation = serde_json::from_value(sent).unwrap();
+        for grid in grids(&mut valuation) {
+            withhold(grid, |zip| zip.as_str() == "98103");
+        }
+        let shown = json!(valuation);
+        for grid in [&shown, &shown["rent"]] {
+            let zips = grid["comparables"].as_array().unwrap().iter().map(|sale| &sale["zip"]);
+            assert_eq!(Vec::from_iter(zips), ["98103"]);
+            assert_eq!(grid["others"], json!({"count": 3, "weight": 0.75, "adjusted_price": null}));
+        }
     }
 }

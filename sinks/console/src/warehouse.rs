@@ -19,10 +19,9 @@ use tokio::process::Command;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use crate::api::ApiResult;
 use crate::cache::Expiring;
-use crate::card::price_json;
 use crate::gaps::{self, Gap};
+use crate::reply::ApiResult;
 use crate::sql::Sql;
 use crate::timeline::Snapshot;
 
@@ -59,8 +58,10 @@ pub(crate) struct Version {
     pub(crate) zip: Zip,
     /// `None` if this version is hidden.
     pub(crate) snapshot: Option<Snapshot>,
-    /// The time at which it took effect, the asking price and the status.
-    columns: Value,
+    /// The time at which it took effect.
+    pub(crate) changed_at: Option<String>,
+    pub(crate) list_price: Option<u64>,
+    pub(crate) standard_status: Option<String>,
 }
 
 impl Version {
@@ -72,20 +73,10 @@ impl Version {
         Ok(Version {
             zip: row["zip"].as_str().and_then(Zip::try_parse).context("a row has no valid ZIP")?,
             snapshot: Snapshot::of(&listing, stored_on),
-            columns: json!({
-                "changed_at": row["changed_at"],
-                "list_price": listing.list_price(),
-                "standard_status": listing.status_name(),
-            }),
+            changed_at: row["changed_at"].as_str().map(Into::into),
+            list_price: listing.list_price(),
+            standard_status: listing.status_name().map(Into::into),
         })
-    }
-
-    pub(crate) fn into_json(mut self) -> Value {
-        if let Some(snapshot) = self.snapshot {
-            self.columns["day"] = snapshot.modified_on.map(|day| day.to_string()).into();
-            self.columns["price"] = snapshot.price.map(price_json).into();
-        }
-        self.columns
     }
 }
 

@@ -21,6 +21,7 @@ const MAY_USE: &[(&str, &str)] = &[
     ("server", "protocol tls http"),
     ("api", "protocol server"),
     ("health", "protocol"),
+    ("public", "protocol api server tls http"),
     ("placement", "protocol"),
     ("node", "protocol placement engine server tls"),
     ("client", "protocol tls"),
@@ -43,13 +44,14 @@ const MAY_USE: &[(&str, &str)] = &[
     (
         "console",
         "protocol health criteria client tls http api server program runtime listing storage \
-         valuation",
+         valuation comps-api public",
     ),
     ("valuation", "listing"),
+    ("comps-api", "criteria listing program valuation"),
     (
         "comps",
         "protocol criteria client tls http api server program runtime listing input source \
-         valuation",
+         valuation comps-api",
     ),
     ("demo-data", ""),
     ("chaos-tests", "protocol client input node router ingest demo-data"),
@@ -74,7 +76,7 @@ fn short(name: &str) -> &str {
 
 /// Libraries that each crate must not link. In particular, stateless processes exclude the storage
 /// engine and Raft.
-const NEVER_LINKS: [(&str, &[&str]); 7] = [
+const NEVER_LINKS: [(&str, &[&str]); 9] = [
     ("platbook-protocol", &["tokio", "librocksdb-sys", "openraft"]),
     ("platbook-placement", &["tokio", "librocksdb-sys", "openraft"]),
     ("platbook-input", &["tokio", "http", "socket2"]),
@@ -82,6 +84,8 @@ const NEVER_LINKS: [(&str, &[&str]); 7] = [
     ("platbook-server", &["librocksdb-sys", "openraft", "aws-config", "axum"]),
     ("platbook-router", &["librocksdb-sys", "openraft"]),
     ("platbook-ingest", &["librocksdb-sys", "openraft"]),
+    ("platbook-console", &["librocksdb-sys", "openraft", "redb", "tantivy", "datafusion"]),
+    ("platbook", &["instant-acme", "redb", "tantivy", "datafusion"]),
 ];
 
 /// Crate names and their normal dependencies (not those of tests and build scripts), resolved.

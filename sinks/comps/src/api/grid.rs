@@ -72,6 +72,7 @@ impl App {
             shown.into_iter().map(|(comparable, row)| grid_row(comparable, row, view)).collect();
         let [weight, log_contribution, recentring] =
             [weight, log_contribution, estimate.recentring].map(|exact| round(exact, DECIMALS));
+        let log_contribution = Some(log_contribution);
         let others = Others { count: rest.len(), weight, log_contribution, adjusted_price };
         Ok(Grid { comparables: rows, others, recentring })
     }

@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 
 use super::SignIn;
 use super::cookie::Cookie;
-use crate::api::{ApiResult, configured};
 use crate::app::App;
+use crate::reply::{ApiResult, configured};
 
 /// A sign-in through the provider that is waiting for its emailed link.
 #[derive(Deserialize, Serialize)]

@@ -21,8 +21,8 @@ use serde_json::{Value, json};
 use super::confirmation::{Confirmation, grants_access};
 use super::oidc::{Attempt, Provider};
 use super::{Session, SignIn};
-use crate::api::{ApiResult, configured, not_found};
 use crate::app::App;
+use crate::reply::{ApiResult, configured, not_found};
 
 /// The destination has to fit into a cookie.
 const NEXT_BYTES_MAX: usize = 2_000;

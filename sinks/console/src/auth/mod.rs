@@ -27,8 +27,8 @@ use serde_json::{Value, json};
 
 use self::cookie::{Cookie, Signer};
 pub(crate) use self::settings::{SignInArgs, origin};
-use crate::api::{ApiResult, configured};
 use crate::app::App;
+use crate::reply::{ApiResult, configured};
 
 /// How long [`viewer`] waits for the alerts service. The operations page has two seconds in all.
 const VIEWER_TIMEOUT: Duration = Duration::from_millis(300);

@@ -11,9 +11,10 @@ use super::marks::Marks;
 use super::mirror::{Mirror, Source};
 use super::statistics::Row;
 use super::version::{Head, Version};
-use crate::api::{ApiResult, read_store};
 use crate::app::App;
 use crate::cache::Cache;
+use crate::reply::ApiResult;
+use crate::store::read_store;
 
 const CACHE_BYTES: usize = 320 << 20;
 /// A file is rewritten once more than one in this many of its listings have changed. That bounds

@@ -35,7 +35,7 @@ use platbook_criteria::bad;
 use platbook_listing::{Date, Market};
 use platbook_protocol::Zip;
 use platbook_valuation::HomeType;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 pub(crate) use self::directory::Directory;
@@ -46,10 +46,11 @@ pub(crate) use self::recent::Extracts;
 pub(crate) use self::region::Regions;
 pub(crate) use self::related::related;
 use self::statistics::{Row, Stage};
-use crate::api::{ApiResult, configured};
 use crate::app::App;
 use crate::card::abridge;
+use crate::gaps::Gap;
 use crate::listings::{IDS_MAX, read_cards};
+use crate::reply::{ApiResult, configured};
 
 /// Files store positions in this list.
 const MARKETS: [Market; 3] = [Market::Sale, Market::Lease, Market::Land];
@@ -199,20 +200,27 @@ pub(crate) async fn get(
     Ok(Json(page))
 }
 
+#[derive(Serialize)]
+pub(crate) struct Trends {
+    /// The rows of `@trends`.
+    months: Vec<Value>,
+    gaps: Vec<Gap>,
+}
+
 /// Handles `GET /api/trends/{zip}`.
 pub(crate) async fn trends(
     State(app): State<Arc<App>>,
     reader: Reader,
     Segment(zip): Segment,
     uri: Uri,
-) -> ApiResult {
+) -> ApiResult<Json<Trends>> {
     let zip = params::zip(&zip)?;
     reader.check(&[zip])?;
     let market = Selection::parse(&uri)?.whole_market()?;
     let warehouse = configured(app.warehouse.as_ref(), "warehouse")?;
     let months = warehouse.report("@trends", zip, market).await?;
     let gaps = warehouse.gaps([zip].into(), None).await?;
-    Ok(Json(json!({"months": months, "gaps": gaps})))
+    Ok(Json(Trends { months, gaps }))
 }
 
 /// The period that `@reductions` covers.
@@ -227,6 +235,13 @@ struct Reduction {
     zip: String,
 }
 
+#[derive(Serialize)]
+pub(crate) struct Reductions {
+    /// The cards of the homes.
+    cuts: Vec<Value>,
+    gaps: Vec<Gap>,
+}
+
 /// Handles `GET /api/reductions/{zip}`: the price cuts that the warehouse observed, for feeds that
 /// state no original price. Each is confirmed against the current listing.
 pub(crate) async fn reductions(
@@ -234,7 +249,7 @@ pub(crate) async fn reductions(
     reader: Reader,
     Segment(zip): Segment,
     uri: Uri,
-) -> ApiResult {
+) -> ApiResult<Json<Reductions>> {
     let zip = params::zip(&zip)?;
     reader.check(&[zip])?;
     let market = Selection::parse(&uri)?.whole_market()?;
@@ -254,7 +269,7 @@ pub(crate) async fn reductions(
         (cut > 0.0).then_some(card)
     };
     let cards = read_cards(&app, &reader, &ids).await?.into_iter().zip(prices);
-    Ok(Json(json!({"cuts": cards.filter_map(confirm).collect::<Value>(), "gaps": gaps})))
+    Ok(Json(Reductions { cuts: cards.filter_map(confirm).collect(), gaps }))
 }
 
 #[cfg(test)]

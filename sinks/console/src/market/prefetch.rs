@@ -10,8 +10,8 @@ use tokio::time::{Instant, sleep};
 
 use super::recent;
 use super::region::{self, Region};
-use crate::api::ApiResult;
 use crate::app::App;
+use crate::reply::ApiResult;
 
 /// The pause before the first round. It doubles while the search service or the store fails.
 const FIRST_PAUSE: Duration = Duration::from_secs(2);

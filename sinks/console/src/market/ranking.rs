@@ -24,8 +24,8 @@ use super::recent::{self, Home, Recent, YEAR_DAYS};
 use super::region::{self, Region};
 use super::statistics::{self, Row, median, median_f64};
 use super::supply;
-use crate::api::ApiResult;
 use crate::app::App;
+use crate::reply::ApiResult;
 use crate::search::restricted_query;
 
 #[derive(Deserialize)]

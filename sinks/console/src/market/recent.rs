@@ -15,9 +15,9 @@ use tokio::time::Instant;
 use super::mirrors;
 use super::statistics::{self, Row, Stage};
 use super::version::Version;
-use crate::api::ApiResult;
 use crate::app::App;
 use crate::cache::Cache;
+use crate::reply::ApiResult;
 
 /// A ranking completes only if its rows fit. This allows 1.7 MB for each of its ZIPs.
 const CACHE_BYTES: usize = 256 << 20;

@@ -11,10 +11,10 @@ use tokio::time::Instant;
 
 use super::change;
 use super::zips::{ZIPS_MAX, complete, known};
-use crate::api::{ApiResult, configured};
 use crate::app::App;
 use crate::cache::Cache;
 use crate::facets::{FACET_VALUES_MAX, Faceted, Facets};
+use crate::reply::{ApiResult, configured};
 
 const CACHE_BYTES: usize = 1 << 20;
 /// How long a large region is reused.

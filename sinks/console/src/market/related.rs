@@ -11,10 +11,11 @@ use platbook_protocol::Zip;
 use serde_json::{Value, json};
 
 use super::mirrors;
-use crate::api::{ApiResult, read_store};
 use crate::app::App;
 use crate::card::abridge;
 use crate::listings::read_cards;
+use crate::reply::ApiResult;
+use crate::store::read_store;
 
 const RELATED_MAX: usize = 20;
 

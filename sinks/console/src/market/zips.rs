@@ -12,8 +12,8 @@ use platbook_criteria::bad;
 use platbook_http::encode;
 use platbook_protocol::Zip;
 
-use crate::api::ApiResult;
 use crate::facets::{FACET_VALUES_MAX, Facet, Faceted};
+use crate::reply::ApiResult;
 use crate::service::Service;
 
 pub(super) const ZIPS_MAX: usize = 150;

@@ -22,9 +22,9 @@ use tokio::time::timeout;
 use super::policy::{self, Need};
 use super::roster::Purpose;
 use super::{KeyHolder, Members, REFRESH_INTERVAL, viewer};
-use crate::api::ApiResult;
 use crate::app::App;
 use crate::auth::{self, Session, signed_out};
+use crate::reply::ApiResult;
 use crate::shares;
 
 pub(super) const KEY_PREFIX: &str = "pbk_";

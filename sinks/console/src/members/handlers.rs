@@ -23,10 +23,10 @@ use super::roster::{Erasure, Key, Purpose, Role, Roster};
 use super::rules::{Rule, is_address, normalize};
 use super::store::Accounts;
 use super::{Members, new_secret};
-use crate::api::ApiResult;
 use crate::app::App;
 use crate::auth::handlers::session_cookie;
 use crate::auth::{self, SignIn};
+use crate::reply::ApiResult;
 
 pub(crate) fn routes() -> Router<Arc<App>> {
     Router::new()

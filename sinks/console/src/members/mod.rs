@@ -26,9 +26,9 @@ use self::roster::{Key, Role, Roster, Settings};
 pub(crate) use self::rules::Rule;
 use self::rules::normalize;
 use self::store::{Account, Store};
-use crate::api::ApiResult;
 use crate::app::App;
 use crate::auth::{self, Session};
+use crate::reply::ApiResult;
 use crate::service::Service;
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);

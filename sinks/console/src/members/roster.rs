@@ -11,7 +11,7 @@ use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
 use super::rules::{Rule, is_address};
-use crate::api::ApiResult;
+use crate::reply::ApiResult;
 
 const INVITED_MAX: usize = 1_000;
 const KEYS_MAX: usize = 200;

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::roster::Roster;
-use crate::api::ApiResult;
+use crate::reply::ApiResult;
 use crate::service::Service;
 
 const ATTEMPTS_MAX: usize = 20;

@@ -11,9 +11,10 @@ use platbook_health::{CopyQuery, Explained, ScrapeError, ServiceCopy};
 use platbook_protocol::status::Explanation;
 use tokio::time::timeout;
 
-use crate::api::{ApiResult, store_error};
 use crate::app::App;
+use crate::reply::ApiResult;
 use crate::service::Service;
+use crate::store::store_error;
 
 const SERVICE_TIMEOUT: Duration = Duration::from_secs(3);
 

@@ -33,10 +33,11 @@ use tokio::time::timeout;
 
 pub(crate) use self::sampler::Sampler;
 pub(crate) use self::tools::{ToolArgs, Tools};
-use crate::api::{ApiResult, configured, store_error};
 use crate::app::App;
 use crate::auth;
+use crate::reply::{ApiResult, configured};
 use crate::service::Service;
+use crate::store::store_error;
 
 /// The number of quarantined messages and suspects to list.
 const PAGE_SIZE: u32 = 50;

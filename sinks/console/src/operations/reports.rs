@@ -14,8 +14,8 @@ use platbook_protocol::problem::Code;
 use platbook_server::blocking::blocking;
 use serde_json::{Value, json};
 
-use crate::api::ApiResult;
 use crate::app::App;
+use crate::reply::ApiResult;
 
 /// The number of reports to list.
 const LISTED: usize = 20;

@@ -9,8 +9,8 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::{PAGE_SIZE, first_page, in_time};
-use crate::api::ApiResult;
 use crate::app::App;
+use crate::reply::ApiResult;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]

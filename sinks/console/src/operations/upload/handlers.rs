@@ -18,8 +18,8 @@ use tokio::io::AsyncReadExt;
 use super::Uploads;
 use super::job::Files;
 use super::state::{AbsentChoice, Options, State};
-use crate::api::{ApiResult, configured};
 use crate::app::App;
+use crate::reply::{ApiResult, configured};
 
 const DOWNLOAD_PIECE_BYTES: usize = 64 << 10;
 

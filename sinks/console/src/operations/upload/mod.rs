@@ -29,7 +29,7 @@ use self::job::{DIRECTORY_PREFIX, Files};
 use self::state::{Outcome, Stage, State, Upload, outdated};
 use super::command::Launcher;
 use super::state_file;
-use crate::api::ApiResult;
+use crate::reply::ApiResult;
 
 const STATE_FILE: &str = "uploads.json";
 /// A copy of the history, which has the mappings. Unlike the state, it does not depend on other

@@ -8,7 +8,7 @@ use platbook_protocol::problem::Code;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::api::ApiResult;
+use crate::reply::ApiResult;
 
 const HISTORY_MAX: usize = 20;
 /// The number of older loads that are kept, because each is the last one with its columns.

@@ -40,14 +40,14 @@ async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Message> {
     timeout(STEP_TIMEOUT, read).await?
 }
 
-pub(super) struct Relay {
-    pub(super) server: Option<SocketAddr>,
-    pub(super) from: SocketAddr,
+pub(crate) struct Relay {
+    pub(crate) server: Option<SocketAddr>,
+    pub(crate) from: SocketAddr,
 }
 
 impl Relay {
     /// Serves a client that starts in plaintext, and may ask for encryption.
-    pub(super) async fn negotiate(
+    pub(crate) async fn negotiate(
         self,
         mut tcp: TcpStream,
         tls: Option<&TlsAcceptor>,
@@ -73,7 +73,7 @@ impl Relay {
         refuse(tcp, &format!("this port requires encryption; {remedy}")).await
     }
 
-    pub(super) async fn encrypted(
+    pub(crate) async fn encrypted(
         self,
         mut client: impl AsyncRead + AsyncWrite + Unpin,
     ) -> Result<()> {

@@ -9,12 +9,14 @@ use anyhow::{Context, Result, anyhow, ensure};
 use http::Uri;
 use tokio::net::TcpListener;
 
-use super::acme::{Acme, Authority};
-use super::files::Files;
-use super::{Certificates, PublicPort, Source};
+use crate::acme::{Acme, Authority};
+use crate::certificates::Certificates;
+use crate::files::Files;
+use crate::port::{PublicPort, Source};
 
+/// The flags of the public port.
 #[derive(Clone, Debug, clap::Args)]
-pub(crate) struct PublicArgs {
+pub struct PublicArgs {
     /// Also listen on this address, for browsers, programs and SQL clients on the internet
     #[arg(long, value_name = "ADDR", env = "PLATBOOK_CONSOLE_PUBLIC_LISTEN")]
     public_listen: Option<SocketAddr>,
@@ -35,7 +37,7 @@ pub(crate) struct PublicArgs {
 }
 
 /// A public port whose settings are valid.
-pub(crate) struct Checked {
+struct Checked {
     address: SocketAddr,
     origin: String,
     source: Option<Source>,
@@ -44,7 +46,7 @@ pub(crate) struct Checked {
 impl PublicArgs {
     /// Binds the port, if there is one. `site` has the origin of a console with sign-in, and
     /// whether it is behind a proxy.
-    pub(crate) async fn bind(
+    pub async fn bind(
         self,
         site: Option<(&str, bool)>,
         certificates: Arc<Certificates>,
@@ -60,7 +62,11 @@ impl PublicArgs {
     }
 
     /// Checks the settings and reads the certificate, without binding the port.
-    pub(crate) async fn open(
+    pub async fn probe(self, site: Option<(&str, bool)>) -> Result<()> {
+        self.open(site, &Certificates::default()).await.map(drop)
+    }
+
+    async fn open(
         self,
         site: Option<(&str, bool)>,
         certificates: &Certificates,

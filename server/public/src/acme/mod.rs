@@ -33,7 +33,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use self::schedule::{Failure, Renewal, Retries};
 use self::transport::Transport;
-use super::certificates::Certificates;
+use crate::certificates::Certificates;
 
 const ORDER_TIMEOUT: Duration = Duration::from_secs(300);
 const POLLING: RetryPolicy = RetryPolicy::new().backoff(1.5).timeout(Duration::from_secs(120));
@@ -42,7 +42,7 @@ const SLEEP_MAX: Duration = Duration::from_secs(600);
 const UNKNOWN_ACCOUNT: &str = "urn:ietf:params:acme:error:accountDoesNotExist";
 
 #[derive(Clone, Debug, clap::Args)]
-pub(super) struct Authority {
+pub(crate) struct Authority {
     /// ACME directory of the certificate authority [default: that of Let's Encrypt]
     #[arg(long, value_name = "URL", env = "PLATBOOK_CONSOLE_ACME_DIRECTORY")]
     acme_directory: Option<String>,
@@ -54,7 +54,7 @@ pub(super) struct Authority {
     acme_email: Option<String>,
 }
 
-pub(super) struct Acme {
+pub(crate) struct Acme {
     directory: String,
     contact: Option<String>,
     http: Client,
@@ -90,7 +90,7 @@ fn now() -> u64 {
 
 impl Acme {
     /// Installs the saved certificate, if there is one, without contacting the authority.
-    pub(super) fn open(
+    pub(crate) fn open(
         authority: Authority,
         data: &Path,
         host: String,
@@ -125,7 +125,7 @@ impl Acme {
     }
 
     /// Renews the certificate whenever it is due. A failure leaves the last one in use.
-    pub(super) async fn run(mut self, certificates: &Certificates) {
+    pub(crate) async fn run(mut self, certificates: &Certificates) {
         let mut retries = Retries::default();
         loop {
             let transport = Transport::new(&self.http);

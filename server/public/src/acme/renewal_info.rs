@@ -13,7 +13,7 @@ use x509_cert::der::Decode;
 use x509_cert::ext::pkix::AuthorityKeyIdentifier;
 
 use super::transport::Transport;
-use crate::public::certificates::Validity;
+use crate::certificates::Validity;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]

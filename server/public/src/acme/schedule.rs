@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::public::certificates::Validity;
+use crate::certificates::Validity;
 
 const MINUTE: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3_600);

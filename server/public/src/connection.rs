@@ -20,8 +20,8 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::io::{InspectReader, InspectWriter};
 use tokio_util::sync::CancellationToken;
 
-use super::certificates::{ACME, POSTGRESQL};
-use super::postgres;
+use crate::certificates::{ACME, POSTGRESQL};
+use crate::postgres;
 
 /// The first byte of a TLS handshake.
 const TLS_RECORD: u8 = 0x16;
@@ -35,17 +35,17 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_retries(6);
 
 /// What all connections share.
-pub(super) struct Port {
-    pub(super) origin: String,
-    pub(super) tls: Option<TlsAcceptor>,
-    pub(super) routes: Router,
-    pub(super) sql_server: Option<SocketAddr>,
-    pub(super) limits: Limits,
-    pub(super) stop: CancellationToken,
+pub(crate) struct Port {
+    pub(crate) origin: String,
+    pub(crate) tls: Option<TlsAcceptor>,
+    pub(crate) routes: Router,
+    pub(crate) sql_server: Option<SocketAddr>,
+    pub(crate) limits: Limits,
+    pub(crate) stop: CancellationToken,
 }
 
 impl Port {
-    pub(super) async fn serve(self: Arc<Port>, tcp: TcpStream, from: SocketAddr) {
+    pub(crate) async fn serve(self: Arc<Port>, tcp: TcpStream, from: SocketAddr) {
         // An IPv6 socket reports its IPv4 clients with mapped addresses.
         let from = SocketAddr::new(from.ip().to_canonical(), from.port());
         if let Err(error) = self.dispatch(tcp, from).await {

@@ -15,18 +15,18 @@ use rustls::sign::CertifiedKey;
 use tokio_rustls::TlsAcceptor;
 
 /// The protocol in which an authority validates the domain (RFC 8737).
-pub(super) const ACME: &[u8] = b"acme-tls/1";
-pub(super) const POSTGRESQL: &[u8] = b"postgresql";
+pub(crate) const ACME: &[u8] = b"acme-tls/1";
+pub(crate) const POSTGRESQL: &[u8] = b"postgresql";
 
 /// The period in which a certificate is valid, in Unix seconds.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Validity {
-    pub(super) begins: u64,
-    pub(super) ends: u64,
+pub(crate) struct Validity {
+    pub(crate) begins: u64,
+    pub(crate) ends: u64,
 }
 
 impl Validity {
-    pub(super) fn seconds(self) -> u64 {
+    pub(crate) fn seconds(self) -> u64 {
         self.ends.saturating_sub(self.begins)
     }
 }
@@ -37,16 +37,17 @@ struct Keys {
     challenge: Option<Arc<CertifiedKey>>,
 }
 
+/// The current certificate, and any that answers an authority's challenge.
 #[derive(Debug, Default)]
-pub(crate) struct Certificates {
+pub struct Certificates {
     keys: Mutex<Keys>,
     /// Why the certificate is missing or has not been renewed.
-    pub(super) error: LastError,
+    pub(crate) error: LastError,
 }
 
 impl Certificates {
     /// Presents a PEM chain from now on. If it does not fit `key` and `host`, the last one stays.
-    pub(super) fn install(&self, chain: &[u8], key: &[u8], host: &str) -> Result<Validity> {
+    pub(crate) fn install(&self, chain: &[u8], key: &[u8], host: &str) -> Result<Validity> {
         let chain = Certificate::read_all(chain).map_err(|error| anyhow!(error))?;
         let leaf = chain.first().context("found no PEM certificate")?;
         let parsed = ParsedCertificate::try_from(&leaf.der)?;
@@ -65,11 +66,11 @@ impl Certificates {
         Ok(validity)
     }
 
-    pub(super) fn set_challenge(&self, challenge: Option<CertifiedKey>) {
+    pub(crate) fn set_challenge(&self, challenge: Option<CertifiedKey>) {
         self.keys().challenge = challenge.map(Arc::new);
     }
 
-    pub(super) fn acceptor(self: Arc<Self>) -> TlsAcceptor {
+    pub(crate) fn acceptor(self: Arc<Self>) -> TlsAcceptor {
         let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
             .with_safe_default_protocol_versions()
             .expect("ring supports the default protocol versions")
@@ -80,7 +81,8 @@ impl Certificates {
         Arc::new(config).into()
     }
 
-    pub(crate) fn write_metrics(&self, page: &mut Page) {
+    /// Reports whether the certificate is failing.
+    pub fn write_metrics(&self, page: &mut Page) {
         self.error.write(page, "platbook_console_certificate_failing");
     }
 

@@ -1,18 +1,4 @@
-//! The one port that a server exposes to the internet.
-//!
-//! `connection` tells browsers, programs, SQL clients and the certificate authority apart by their
-//! first bytes. HTTP goes to the console's routes, and `postgres` relays SQL sessions. The port's
-//! `certificates` come from `acme` or from `files`, unless a proxy encrypts the connections.
-//!
-//! Unlike `--listen`, this port never trusts a client for being local, because that may be a proxy.
-//! It accepts none of the cluster's credentials either, so routes that require them are closed.
-
-mod acme;
-mod certificates;
-mod connection;
-mod files;
-mod postgres;
-mod settings;
+//! Accepts the connections of the public port, and keeps its certificate current.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -29,32 +15,32 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::certificates::Certificates;
-use self::connection::Port;
-pub(crate) use self::settings::PublicArgs;
+use crate::certificates::Certificates;
+use crate::connection::Port;
+use crate::{acme, files};
 
 /// The delay after a failed accept, which usually means that no file descriptor is free.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Where certificates come from.
-enum Source {
+pub(crate) enum Source {
     Acme(Box<acme::Acme>),
     Files(files::Files),
 }
 
 /// A public port that is bound, but not serving yet.
-pub(crate) struct PublicPort {
-    listener: TcpListener,
-    origin: String,
+pub struct PublicPort {
+    pub(crate) listener: TcpListener,
+    pub(crate) origin: String,
     /// `None` if the port is unencrypted.
-    source: Option<Source>,
-    certificates: Arc<Certificates>,
-    sql_server: Option<SocketAddr>,
+    pub(crate) source: Option<Source>,
+    pub(crate) certificates: Arc<Certificates>,
+    pub(crate) sql_server: Option<SocketAddr>,
 }
 
 impl PublicPort {
     /// Serves those of the `routes` that check their callers themselves, until `stop`.
-    pub(crate) async fn serve(
+    pub async fn serve(
         self,
         routes: Router,
         needs: fn(&Method, &str) -> RequiredAccess,

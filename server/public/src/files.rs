@@ -6,26 +6,26 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use platbook_server::Clock;
 
-use super::certificates::{Certificates, Validity};
+use crate::certificates::{Certificates, Validity};
 
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 const WARNING_SECONDS: u64 = 10 * 24 * 3_600;
 
-pub(super) struct Files {
-    pub(super) chain: PathBuf,
-    pub(super) key: PathBuf,
-    pub(super) host: String,
+pub(crate) struct Files {
+    pub(crate) chain: PathBuf,
+    pub(crate) key: PathBuf,
+    pub(crate) host: String,
 }
 
 impl Files {
-    pub(super) async fn load(&self, certificates: &Certificates) -> Result<Validity> {
+    pub(crate) async fn load(&self, certificates: &Certificates) -> Result<Validity> {
         certificates
             .install(&read(&self.chain).await?, &read(&self.key).await?, &self.host)
             .with_context(|| format!("cannot use the certificate {}", self.chain.display()))
     }
 
     /// Keeps presenting the latest usable files.
-    pub(super) async fn run(self, certificates: &Certificates) {
+    pub(crate) async fn run(self, certificates: &Certificates) {
         loop {
             let now = Clock::system().wall().0 / 1_000;
             match self.load(certificates).await.and_then(|validity| check(validity, now)) {
