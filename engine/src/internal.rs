@@ -17,4 +17,5 @@ pub use crate::store::reply::Reply;
 pub use crate::store::silent_loss::{
     count_rows_for_test, lose_zip_for_test, store_command_sum_for_test,
 };
+pub use crate::store::times::times_of;
 pub use crate::store::usage::{SlotUsage, compact_all, compact_slots, slot_usage};

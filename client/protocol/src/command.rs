@@ -207,6 +207,9 @@ pub struct Submission<'a> {
     pub dating: Option<Dating>,
     /// How an upsert is compared with the stored listing. Requires [`Level::SKETCHES`].
     pub vetting: Option<Vetting>,
+    /// How far the router lets a send time be ahead, if that is further than usual. A sequence
+    /// number has no limit. Requires [`Level::FUTURE_TIMES`].
+    pub leeway_ms: Option<u64>,
     /// The body of an upsert, if the shard may need it.
     pub body: Option<Body<'a>>,
     /// Whether the register holds the body until the write is settled.
@@ -274,7 +277,8 @@ pub enum Repair {
     /// Resets horizons that a wrong clock has moved; see [`crate::time::Horizons::reset`].
     ResetHorizons,
     /// Lowers the times in a register that a wrong clock has put in the future, and reports the
-    /// listing as a suspect. Requires format level 6.
+    /// listing as a suspect. Requires format level 6. From level 8 on, it notes those times that
+    /// the retention clock keeps it from lowering.
     #[doc(hidden)]
     LowerTimes {
         /// The listing ID.
@@ -290,6 +294,16 @@ pub enum Repair {
         /// The highest revision that must no longer be written.
         revision: Revision,
     },
+    /// Precedes a scan of all registers for future times. Requires format level 8.
+    #[doc(hidden)]
+    BeginTimeCheck,
+    /// Follows that scan, and ends the shard's report of the times that it has lowered. It has no
+    /// effect if a clock was wrong in between. Requires format level 8.
+    #[doc(hidden)]
+    EndTimeCheck {
+        /// The greatest future time that the scan has left.
+        remaining: Option<TimeMs>,
+    },
 }
 
 impl Repair {
@@ -303,6 +317,7 @@ impl Repair {
             | Repair::ResetHorizons => Level::REPAIRS,
             Repair::LowerTimes { .. } => Level::LOWERED_TIMES,
             Repair::FenceListing { .. } => Level::LISTING_FENCES,
+            Repair::BeginTimeCheck | Repair::EndTimeCheck { .. } => Level::FUTURE_TIMES,
         }
     }
 }
@@ -393,6 +408,12 @@ pub enum Outcome {
         revision: Revision,
         /// Whether this ends a `Deliver` that had its body.
         is_delivery: bool,
+    },
+    /// A message had no effect, because it would lose to a send time in the future. Its listing is
+    /// now a suspect. Only an entry of [`Level::FUTURE_TIMES`] has this outcome.
+    LostToFuture {
+        /// The register's revision.
+        revision: Revision,
     },
     /// The operation had no effect, and must be repeated with the body that its report needs.
     BodyNeeded,

@@ -43,8 +43,8 @@ pub fn without_times(mut admission: Admission) -> Admission {
 
 /// Replaces future times in a register, as if their messages had been sent just now.
 ///
-/// The true times are unknown. An earlier replacement could let a redelivered message overwrite the
-/// acknowledged write that had superseded it.
+/// An earlier replacement than the true time could let a redelivered message overwrite the
+/// acknowledged write that had superseded it. From level 8 on, `future` has a closer bound.
 #[derive(Clone, Copy, Debug)]
 pub struct Lowering {
     /// The time that replaces them.

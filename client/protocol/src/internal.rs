@@ -7,6 +7,8 @@ pub use crate::correction::{
 };
 pub use crate::fences::*;
 pub use crate::forward::*;
+pub use crate::future::shard_times::ShardTimes;
+pub use crate::future::{LEEWAY_MS, Misdated, Screening, StoredRegister, future_time};
 pub use crate::group::state::{Group, GroupResult, Ownership};
 pub use crate::history::calls::*;
 pub use crate::history::marks::{Marks, marks_of, with_marks};

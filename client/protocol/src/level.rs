@@ -89,6 +89,9 @@ impl Level {
     /// Late reports of versions that were published out of order.
     #[doc(hidden)]
     pub const PROVIDER_ORDER: Level = Level(8);
+    /// Shards that refuse a message instead of letting it lose to a send time in the future.
+    #[doc(hidden)]
+    pub const FUTURE_TIMES: Level = Level(8);
     /// Sketches that say whether their offer has ended.
     #[doc(hidden)]
     pub const ENDINGS: Level = Level(8);

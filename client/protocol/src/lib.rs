@@ -36,6 +36,7 @@ mod fences;
 pub mod follow;
 mod forward;
 pub mod frame;
+mod future;
 pub mod group;
 mod history;
 pub mod id;

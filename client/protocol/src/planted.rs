@@ -124,6 +124,9 @@ pub enum OrderingBug {
     /// A late message is acknowledged without a report.
     #[doc(hidden)]
     DropLateVersions,
+    /// A message that loses to a send time in the future is acknowledged as stale.
+    #[doc(hidden)]
+    FutureWins,
 }
 
 impl OrderingBug {
@@ -139,6 +142,7 @@ impl OrderingBug {
         OrderingBug::FutureKept,
         OrderingBug::ResolvedNeverFalls,
         OrderingBug::DropLateVersions,
+        OrderingBug::FutureWins,
     ];
 
     /// Returns the value of `PLATBOOK_BUG` that selects this bug.
@@ -154,6 +158,7 @@ impl OrderingBug {
             OrderingBug::FutureKept => "future-kept",
             OrderingBug::ResolvedNeverFalls => "resolved-never-falls",
             OrderingBug::DropLateVersions => "drop-late-versions",
+            OrderingBug::FutureWins => "future-wins",
         }
     }
 

@@ -56,6 +56,7 @@ mod split;
 mod stream;
 #[cfg(test)]
 mod tests;
+pub(crate) mod times;
 pub(crate) mod usage;
 mod value;
 mod working_set;

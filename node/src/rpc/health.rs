@@ -49,6 +49,7 @@ pub(super) fn problems(node: &Node, body: Bytes) -> Result<Vec<String>, RpcError
         .map(|shard| format!("the replicas of shard {shard} differ, and none is provably damaged"))
         .collect();
     problems.extend(contents::problems(node));
+    problems.extend(super::repair::future_times(node));
     if node.health().starvation().is_starved() {
         let config = node.config();
         problems.push(format!(

@@ -1,8 +1,9 @@
-//! RPCs that tell routers the cluster time and repair shards.
+//! RPCs that tell routers the cluster time, report wrong times and repair shards.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
+use platbook_engine::internal::times_of;
 use platbook_protocol::internal::command::Response;
 use platbook_protocol::level::Level;
 use platbook_protocol::repair::{ProposeRepairs, REPAIRS_MAX, Repair};
@@ -27,6 +28,23 @@ pub(super) fn time(node: &Node, caller: Caller, body: Bytes) -> Result<TimeAnswe
         led.filter_map(|shard| Some((shard.id(), shard.store().horizons().error_ms(now?)?)));
     let wrong_horizons = wrong_horizons.collect();
     Ok(TimeAnswer { now, wrong_routers: node.clocks().on_report(router), wrong_horizons })
+}
+
+/// Names the shards that this node leads and whose send times are in the future.
+pub(super) fn future_times(node: &Node) -> Vec<String> {
+    let now = node.clocks().cluster().now();
+    let shards = node.shards().all();
+    let led = shards.iter().filter(|shard| shard.group().is_leader());
+    led.filter_map(|shard| {
+        let seconds = times_of(shard.store())?.ahead_ms(now?)?.div_ceil(1_000);
+        Some(format!(
+            "shard {} has send times up to {seconds} s in the future, and refuses the messages \
+             that would lose to them; once every clock is right, run \
+             `platbook cluster repair-clock`",
+            shard.id()
+        ))
+    })
+    .collect()
 }
 
 pub(super) async fn repair(node: &Arc<Node>, body: Bytes) -> Result<Response, RpcError> {

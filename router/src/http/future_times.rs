@@ -4,8 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use platbook_protocol::backup::{OrderingCursor, OrderingRecord};
-use platbook_protocol::internal::Lowering;
+use platbook_protocol::backup::{OrderingCursor, OrderingRecord, SavedRegister};
+use platbook_protocol::internal::{Lowering, future_time};
+use platbook_protocol::level::Level;
 use platbook_protocol::repair::{REPAIRS_MAX, Repair};
 use platbook_protocol::{ShardId, Slot, TimeMs};
 use serde::Serialize;
@@ -36,7 +37,7 @@ pub(super) struct Found {
     pub(super) listings: Vec<FutureListing>,
     /// The position of the registers that remain.
     #[serde(skip_serializing_if = "Option::is_none")]
-    next: Option<OrderingCursor>,
+    pub(super) next: Option<OrderingCursor>,
 }
 
 /// Reads the registers from `cursor` on, for up to half of the time until `deadline`.
@@ -44,6 +45,7 @@ pub(super) async fn find(
     app: &App,
     cursor: Option<OrderingCursor>,
     now: TimeMs,
+    level: Level,
     deadline: Instant,
 ) -> Result<Found, Failure> {
     let mut found = Found::default();
@@ -51,7 +53,11 @@ pub(super) async fn find(
     if is_sequenced(app).await {
         return Ok(found);
     }
-    let rule = Lowering::of_shard(now, None);
+    let future = |SavedRegister { upsert, delete, revision, .. }| match level >= Level::FUTURE_TIMES
+    {
+        true => future_time((upsert, delete), revision.time(), now),
+        false => Lowering::of_shard(now, None).future(upsert, delete),
+    };
     let pause_at = Instant::now() + deadline.saturating_duration_since(Instant::now()) / 2;
     let from_slot = |first| OrderingCursor::start(first, u16::MAX);
     found.next = Some(cursor.unwrap_or_else(|| from_slot(0)));
@@ -59,7 +65,7 @@ pub(super) async fn find(
         let page = read_page(app, &cursor, deadline).await?;
         for record in page.records {
             if let OrderingRecord::Register { id, state: Some(state), .. } = record
-                && let Some(sent) = rule.future(state.upsert, state.delete)
+                && let Some(sent) = future(state)
             {
                 found.listings.push(FutureListing { id, sent, deleted: !state.alive });
             }

@@ -83,19 +83,34 @@ pub(crate) async fn repair_clock(
     };
     let wrong = reports.into_iter().flat_map(|report| report.wrong_horizons);
     let repaired = wrong.map(|(shard, _)| shard).filter(|_| cursor.is_none()).collect();
+    let is_reported = map.level >= Level::FUTURE_TIMES;
     if cursor.is_none() && !dry_run {
         // Every shard decides for itself, because its leader may be missing from the reports.
-        let shards = map.shards.iter().filter(|shard| shard.id != ShardId::SYSTEM);
-        let reset =
-            |shard| repair::propose(app.shards.leaders(), shard, Repair::ResetHorizons, deadline);
-        try_join_all(shards.map(|shard| reset(shard.id))).await?;
+        let begin = is_reported.then_some(Repair::BeginTimeCheck);
+        let repairs: Vec<Repair> = [Repair::ResetHorizons].into_iter().chain(begin).collect();
+        in_every_shard(&app, &map, &repairs, deadline).await?;
     }
-    let found = future_times::find(&app, cursor, now, deadline).await?;
+    let found = future_times::find(&app, cursor, now, map.level, deadline).await?;
     if !dry_run && !found.listings.is_empty() {
         upgraded_map(&app, Level::LOWERED_TIMES, deadline).await?;
         future_times::lower(&app, &found.listings, deadline).await?;
     }
+    if !dry_run && is_reported && found.next.is_none() {
+        let map = app.shard_map(deadline).await?;
+        in_every_shard(&app, &map, &[Repair::EndTimeCheck { remaining: None }], deadline).await?;
+    }
     Ok(axum::Json(ClockRepairs { repaired, found }).into_response())
+}
+
+async fn in_every_shard(
+    app: &App,
+    map: &ShardMap,
+    repairs: &[Repair],
+    deadline: Instant,
+) -> Result<(), Failure> {
+    let shards = map.shards.iter().filter(|shard| shard.id != ShardId::SYSTEM);
+    let propose = |shard| repair::propose_all(app.shards.leaders(), shard, repairs, deadline);
+    try_join_all(shards.map(|shard| propose(shard.id))).await.map(drop)
 }
 
 /// Body of `POST /v1/cluster/republish`.
@@ -156,7 +171,9 @@ async fn republish_one(
         // If the listing has changed meanwhile, that change has its own event.
         Some(WriteResult::Verdict(Verdict::Acknowledge { .. })) => Ok(Republished::Done),
         Some(WriteResult::Verdict(Verdict::TooOld)) => Ok(Republished::Absent),
-        Some(WriteResult::Verdict(_) | WriteResult::LiftsOptOut { .. }) => Ok(Republished::Busy),
+        Some(
+            WriteResult::Verdict(_) | WriteResult::LiftsOptOut { .. } | WriteResult::LostToFuture,
+        ) => Ok(Republished::Busy),
         Some(WriteResult::Failed(failure)) => Err(failure.into()),
         None => Err(lost("the message was lost".to_string())),
     }

@@ -181,7 +181,9 @@ async fn write(
         WriteResult::Verdict(Verdict::PreconditionFailed { .. }) => Ok(false),
         WriteResult::Verdict(Verdict::Busy) => Err(incomplete(&"a newer write is in progress")),
         WriteResult::Verdict(Verdict::TooOld) => Err(incomplete(&"the router's clock is behind")),
-        WriteResult::LiftsOptOut { .. } => Err(incomplete(&"a register refused its listing")),
+        WriteResult::LiftsOptOut { .. } | WriteResult::LostToFuture => {
+            Err(incomplete(&"a register refused its listing"))
+        }
         WriteResult::Failed(failure) => Err(incomplete(&failure)),
     };
     results.into_iter().map(is_own).collect()

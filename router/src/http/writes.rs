@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, header};
 use platbook_protocol::conditional::{Ruling, WriteKey};
 use platbook_protocol::coordination::Verdict;
-use platbook_protocol::internal::Policy;
+use platbook_protocol::internal::{LEEWAY_MS, Policy};
 use platbook_protocol::level::Level;
 use platbook_protocol::listing::{Prepared, Warning};
 use platbook_protocol::planted::OrderingBug;
@@ -29,7 +29,7 @@ use crate::params::{self, Segment};
 use crate::problem::ApiError;
 use crate::write::arbitration::arbitrate;
 use crate::write::prepare::{PreparedMessage, Times};
-use crate::write::tally::{lifts_opt_out, too_old};
+use crate::write::tally::{lifts_opt_out, lost_to_future, too_old};
 use crate::write::{Delivery, Mode, WriteResult};
 
 /// The header that carries the MLS provider's sequence number under sequenced ordering.
@@ -119,7 +119,12 @@ pub(crate) async fn write_in_own_task(
         {
             return deliveries.iter().map(|_| WriteResult::Failed(failure.clone())).collect();
         }
-        let deliveries = deliveries.into_iter().map(|delivery| delivery.at_level(level)).collect();
+        let leeway_ms = match owned.preparer.is_sequenced() {
+            true => Some(u64::MAX),
+            false => Some(owned.limits.sent_ahead_ms_max).filter(|ms| *ms > LEEWAY_MS),
+        };
+        let adapt = |delivery| Delivery { leeway_ms, ..delivery }.at_level(level);
+        let deliveries = deliveries.into_iter().map(adapt).collect();
         let endings = write_vetted(&owned, deliveries, deadline).await;
         drop(held);
         endings
@@ -201,6 +206,7 @@ async fn verdict(
         Some(WriteResult::Verdict(verdict)) => Ok(verdict),
         Some(WriteResult::Failed(failure)) => Err(failure.into()),
         Some(WriteResult::LiftsOptOut { .. }) => Err(lifts_opt_out()),
+        Some(WriteResult::LostToFuture) => Err(lost_to_future()),
         None => Err(ApiError::new(Code::OutcomeUnknown, "the message was lost")),
     }
 }

@@ -27,6 +27,9 @@ pub(crate) struct Delivery {
     pub(crate) is_dated: bool,
     /// How an upsert is compared with the stored listing, which requires format level 7.
     pub(crate) vetting: Option<Vetting>,
+    /// How far this router lets a send time be ahead, if that is further than shards assume. This
+    /// requires format level 8.
+    pub(crate) leeway_ms: Option<u64>,
 }
 
 /// How a message is admitted.
@@ -56,6 +59,7 @@ impl Delivery {
             mode: Mode::Plain,
             is_dated: true,
             vetting: None,
+            leeway_ms: None,
         }
     }
 
@@ -75,6 +79,7 @@ impl Delivery {
     pub(crate) fn at_level(mut self, level: Level) -> Delivery {
         self.is_dated &= level >= Level::LATE_REPORTS;
         self.vetting = self.vetting.filter(|_| level >= Level::SKETCHES);
+        self.leeway_ms = self.leeway_ms.filter(|_| level >= Level::FUTURE_TIMES);
         if let Some(vetting) = &mut self.vetting {
             vetting.sketch.has_ended &= level >= Level::ENDINGS;
         }

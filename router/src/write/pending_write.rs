@@ -32,6 +32,8 @@ pub(crate) enum WriteResult {
     /// The message had no effect, because it would lift an opt-out that it does not mention, or
     /// because the register at this revision has no sketch by which to rule that out.
     LiftsOptOut { revision: Revision },
+    /// The message had no effect, because it would lose to a send time in the future.
+    LostToFuture,
 }
 
 /// The next call of a message.
@@ -65,6 +67,7 @@ pub(crate) struct PendingWrite {
     uncompressed: Option<Bytes>,
     coordination: DatedWrite,
     vetting: Option<Vetting>,
+    leeway_ms: Option<u64>,
     /// The admission of a [`Mode::Immediate`] message that has not been reordered yet.
     reorderable: Option<Admission>,
     /// The verdict from before a reordering, which stands unless the reordering has an effect.
@@ -79,6 +82,8 @@ pub(crate) struct PendingWrite {
     is_digest: bool,
     /// Whether the register has answered with [`Outcome::Protected`].
     is_protected: bool,
+    /// The register's revision, if it has answered with [`Outcome::LostToFuture`].
+    lost_to_future: Option<Revision>,
     busy_tries: u8,
     /// Whether the last verdict was "busy".
     is_busy: bool,
@@ -92,8 +97,7 @@ pub(crate) struct PendingWrite {
 impl PendingWrite {
     /// A message before its first call.
     pub(crate) fn new(delivery: Delivery) -> PendingWrite {
-        let Delivery { prepared, uncompressed, if_match, keep_body, mode, is_dated, vetting } =
-            delivery;
+        let Delivery { prepared, uncompressed, if_match, keep_body, mode, is_dated, .. } = delivery;
         let Prepared { id, message, queued_at, body } = prepared;
         let admission = Admission { message, queued_at, floor: Revision(0), if_match, keep_body };
         let has_own_time =
@@ -121,7 +125,8 @@ impl PendingWrite {
             body,
             uncompressed,
             coordination: DatedWrite::new(Coordination::tagged(admission, tag), dating),
-            vetting,
+            vetting: delivery.vetting,
+            leeway_ms: delivery.leeway_ms,
             reorderable: is_reorderable.then_some(admission),
             first_verdict: None,
             maybe_applied: false,
@@ -129,6 +134,7 @@ impl PendingWrite {
             is_resent: !keep_body || matches!(mode, Mode::Republish(_)),
             is_digest: mode == Mode::Digest,
             is_protected: false,
+            lost_to_future: None,
             busy_tries: 0,
             is_busy: false,
             last_failure: None,
@@ -185,11 +191,19 @@ impl PendingWrite {
         let id = self.id.as_str();
         let body = self.body.as_ref().filter(|_| self.uncompressed.is_none());
         let body = body.map(PreparedBody::as_body);
-        self.coordination.operation(id, body, self.vetting, |message| match message {
-            Message::Upsert(upsert) => may_deliver(Slot::of_zip(&upsert.zip)),
-            // Only the register records which ZIPs hold the rows.
-            Message::Delete { .. } => may_deliver(Slot::of_id(id)),
-        })
+        let mut op =
+            self.coordination.operation(id, body, self.vetting, |message| match message {
+                Message::Upsert(upsert) => may_deliver(Slot::of_zip(&upsert.zip)),
+                // Only the register records which ZIPs hold the rows.
+                Message::Delete { .. } => may_deliver(Slot::of_id(id)),
+            })?;
+        // A shard recognises any other sequence number by itself, which saves the feed its bytes.
+        if let Operation::Admit(one) | Operation::Deliver(one) = &mut op
+            && one.queued_at == one.message.sent()
+        {
+            one.leeway_ms = self.leeway_ms;
+        }
+        Some(op)
     }
 
     /// Returns the JSON that [`NextCall::Compress`] refers to.
@@ -223,6 +237,15 @@ impl PendingWrite {
         match result {
             Ok(outcome) => {
                 self.is_protected = matches!(outcome, Outcome::Protected { .. });
+                if let Outcome::LostToFuture { revision } = outcome {
+                    // An earlier attempt may have taken effect. A reordering follows a first
+                    // verdict, which had none.
+                    if self.is_lost || (self.maybe_applied && self.first_verdict.is_none()) {
+                        let reason = "a write with a future send time overtook this one".into();
+                        return self.fail(Failure::Unknown { shard, reason });
+                    }
+                    self.lost_to_future = Some(revision);
+                }
                 let advanced = self.coordination.on_outcome(outcome);
                 self.on_response(shard, advanced)
             }
@@ -314,7 +337,8 @@ impl PendingWrite {
     }
 
     fn on_verdict(&mut self, shard: ShardId, verdict: Verdict) -> Progress {
-        if let Some((admission, revision)) = self.reorderable.zip(self.outranked_at(verdict)) {
+        let outranked_at = self.outranked_at(verdict).or(self.lost_to_future);
+        if let Some((admission, revision)) = self.reorderable.zip(outranked_at) {
             // If the first attempt was applied and then superseded, a reordering would apply the
             // write a second time.
             if self.is_lost {
@@ -364,6 +388,7 @@ impl PendingWrite {
                     Verdict::PreconditionFailed { revision } if self.is_protected => {
                         WriteResult::LiftsOptOut { revision }
                     }
+                    Verdict::TooOld if self.lost_to_future.is_some() => WriteResult::LostToFuture,
                     verdict => WriteResult::Verdict(verdict),
                 });
                 Progress::Done

@@ -27,9 +27,10 @@ impl ReloadDetector {
     pub(crate) fn observe(&self, results: &[WriteResult]) {
         let labels = results.iter().filter_map(|result| match result {
             WriteResult::Verdict(Verdict::Acknowledge { label, .. }) => Some(*label),
-            WriteResult::Verdict(_) | WriteResult::Failed(_) | WriteResult::LiftsOptOut { .. } => {
-                None
-            }
+            WriteResult::Verdict(_)
+            | WriteResult::Failed(_)
+            | WriteResult::LiftsOptOut { .. }
+            | WriteResult::LostToFuture => None,
         });
         let (mut all, mut unwritten) = (0, 0);
         for label in labels.take(WINDOW as usize) {

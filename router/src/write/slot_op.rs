@@ -98,6 +98,7 @@ fn conclude(result: Result<Outcome, Failure>) -> Result<(), ApiError> {
         Outcome::Admitted(_)
         | Outcome::Delivered { .. }
         | Outcome::Protected { .. }
+        | Outcome::LostToFuture { .. }
         | Outcome::BodyNeeded
         | Outcome::Reported
         | Outcome::Written(_)

@@ -44,6 +44,7 @@ impl Tally {
                 self.reject(line, ApiError::new(Code::PreconditionFailed, detail));
             }
             WriteResult::LiftsOptOut { .. } => self.reject(line, lifts_opt_out()),
+            WriteResult::LostToFuture => self.reject(line, lost_to_future()),
             WriteResult::Failed(failure) => {
                 if let Failure::Overloaded { retry_after_ms, .. } = failure {
                     self.retry_after_ms = self.retry_after_ms.max(retry_after_ms);
@@ -130,6 +131,14 @@ impl Tally {
 /// Returns the error for a message that has an unknown ID and predates the retention horizon.
 pub(crate) fn too_old() -> ApiError {
     let detail = "the listing is unknown and the message is older than the retention horizon";
+    ApiError::new(Code::TooOld, detail)
+}
+
+/// Returns the error for [`WriteResult::LostToFuture`]. Its code is one for which the clients of
+/// every release quarantine the message.
+pub(crate) fn lost_to_future() -> ApiError {
+    let detail = "the listing has a send time in the future, from a wrong clock; send the message \
+                  again once that time has been lowered or has passed";
     ApiError::new(Code::TooOld, detail)
 }
 

@@ -13,6 +13,7 @@
 //! [206][sketch][operation]                           checked
 //! [207][sketch][operation]                           replacing
 //! [208][sketch][revision u64 LE][sketch][operation]  checked against the second sketch
+//! [209][leeway u64 LE][admission]                    level 8; precedes any other prefix
 //!
 //! age = the revision's time - sent;  lag = 2 * (sent - modified), plus 1 without a time zone
 //! ```
@@ -44,6 +45,7 @@ const CHECKED_AND_DATED: u8 = 205;
 const CHECKED: u8 = 206;
 const REPLACING: u8 = 207;
 const CHECKED_AGAINST: u8 = 208;
+const LEEWAY: u8 = 209;
 
 /// An iterator that decodes a list of operations without copying their bodies.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,6 +85,7 @@ pub fn level_of_operations(mut list: &[u8]) -> Option<Level> {
         TAGGED => Some(Level::KEY_FIELDS),
         DATED_ADMISSION..=DATED => Some(Level::LATE_REPORTS),
         CHECKED_AND_DATED..=CHECKED_AGAINST => Some(Level::SKETCHES),
+        LEEWAY => Some(Level::FUTURE_TIMES),
         _ => None,
     };
     std::iter::from_fn(|| next_encoded(&mut list)?.ok()).filter_map(level_of).max()
@@ -124,6 +127,7 @@ struct Parts<'a> {
     tag: Option<Tag>,
     dating: Option<Dating>,
     vetting: Option<Vetting>,
+    leeway_ms: Option<u64>,
 }
 
 #[derive(Encode, Decode)]
@@ -134,7 +138,7 @@ enum StoredTag {
 
 impl<'a> Parts<'a> {
     fn plain(op: Op<'a>) -> Parts<'a> {
-        Parts { op, tag: None, dating: None, vetting: None }
+        Parts { op, tag: None, dating: None, vetting: None, leeway_ms: None }
     }
 
     fn dated(op: Op<'a>, received: Option<Received>, purpose: Purpose) -> Parts<'a> {
@@ -153,7 +157,8 @@ impl<'a> Parts<'a> {
             Operation::Admit(one) | Operation::Deliver(one) => {
                 let is_delivery = matches!(operation, Operation::Deliver(_));
                 let op = admit(one.id, one.admission(), one.body, is_delivery);
-                return Parts { op, tag: one.tag, dating: one.dating, vetting: one.vetting };
+                let Submission { tag, dating, vetting, leeway_ms, .. } = one;
+                return Parts { op, tag, dating, vetting, leeway_ms };
             }
             Operation::Report { id, received, body, carrier } => {
                 let op = admit(id, carrier.admission, body, carrier.is_delivery);
@@ -183,7 +188,7 @@ impl<'a> Parts<'a> {
     }
 
     fn into_operation(self, level: Level) -> Operation<'a> {
-        let Parts { op, tag, dating, vetting } = self;
+        let Parts { op, tag, dating, vetting, leeway_ms } = self;
         let cause = dating.map(|dating| dating.received);
         match op {
             Op::Admit { id, admission, body } | Op::Deliver { id, admission, body } => {
@@ -192,8 +197,8 @@ impl<'a> Parts<'a> {
                     let carrier = Carrier { admission, vetting, is_delivery };
                     return Operation::Report { id, received, body, carrier };
                 }
-                let one =
-                    Submission { tag, dating, vetting, ..Submission::new(id, admission, body) };
+                let plain = Submission::new(id, admission, body);
+                let one = Submission { tag, dating, vetting, leeway_ms, ..plain };
                 if is_delivery { Operation::Deliver(one) } else { Operation::Admit(one) }
             }
             Op::Write { id, zip, revision, digest, body } => {
@@ -217,7 +222,12 @@ impl<'a> Parts<'a> {
     }
 
     fn push(self, list: &mut OpList) {
-        let Parts { mut op, tag, dating, vetting } = self;
+        let Parts { mut op, tag, dating, vetting, leeway_ms } = self;
+        if let Some(ms) = leeway_ms {
+            let prefix = [&[LEEWAY][..], &ms.to_le_bytes()].concat();
+            return list
+                .push_prefixed(&prefix, |list| Parts { leeway_ms: None, ..self }.push(list));
+        }
         assert!(tag.is_none() || dating.is_none(), "no encoding has both a tag and a dating");
         let Some(vetting) = vetting else { return self.push_unsketched(list) };
         let sketch = vetting.sketch.to_bytes();
@@ -253,6 +263,18 @@ impl<'a> Parts<'a> {
     }
 
     fn decode(bytes: &'a [u8]) -> Result<Parts<'a>, CodecError> {
+        let Some((&LEEWAY, mut rest)) = bytes.split_first() else {
+            return Parts::decode_sketched(bytes);
+        };
+        let ms = take(&mut rest).ok_or(CodecError::Truncated { bytes: bytes.len() })?;
+        let mut parts = Parts::decode_sketched(rest)?;
+        if admission_of(&mut parts.op).is_none() {
+            return Err(CodecError::Malformed { reason: "only an admission has a leeway".into() });
+        }
+        Ok(Parts { leeway_ms: Some(u64::from_le_bytes(ms)), ..parts })
+    }
+
+    fn decode_sketched(bytes: &'a [u8]) -> Result<Parts<'a>, CodecError> {
         let Some((&marker @ CHECKED_AND_DATED..=CHECKED_AGAINST, mut rest)) = bytes.split_first()
         else {
             return Parts::decode_unsketched(bytes);

@@ -2,6 +2,7 @@
 
 use bincode::{Decode, Encode};
 
+use crate::Revision;
 use crate::command::{Operation, Outcome};
 use crate::coordination::Verdict;
 use crate::group::OffsetOutcome;
@@ -27,6 +28,7 @@ enum Sent {
     QuarantineFull,
     Offset(OffsetOutcome),
     Delivered { label: Label, verdict: Verdict },
+    LostToFuture { revision: Revision },
 }
 
 impl Response {
@@ -56,6 +58,7 @@ impl Sent {
                 let verdict = Verdict::PreconditionFailed { revision };
                 Sent::Delivered { label: Label::Stale, verdict }
             }
+            Outcome::LostToFuture { revision } => Sent::LostToFuture { revision },
             Outcome::BodyNeeded => Sent::Settled(Settled::NotCurrent),
             Outcome::Reported => Sent::Settled(Settled::Done),
             Outcome::Written(written) => Sent::Written(written),
@@ -102,6 +105,7 @@ impl Sent {
                 Outcome::Migrated { more }
             }
             Sent::Swept { collected, more } => Outcome::Swept { collected, more },
+            Sent::LostToFuture { revision } => Outcome::LostToFuture { revision },
             Sent::Written(written) => Outcome::Written(written),
             Sent::Erased => Outcome::Erased,
             Sent::Offset(offset) => Outcome::Offset(offset),

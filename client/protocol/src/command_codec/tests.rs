@@ -83,6 +83,7 @@ fn admissions() -> Vec<(&'static str, u32, Operation<'static>)> {
         ("checked", 7, Admit(vetted(plain, Policy::Check))),
         ("dated-replacing", 7, Admit(vetted(dated, Policy::Replace))),
         ("checked-against", 7, Admit(vetted(dated, against))),
+        ("leeway", 8, Admit(Submission { leeway_ms: Some(60_000), ..dated })),
         ("report", 7, report(None, false)),
         ("report-in-delivery", 7, report(Some(Vetting { sketch, policy: Policy::Check }), true)),
     ]
@@ -215,7 +216,12 @@ fn every_other_command_keeps_its_bytes() {
         ("change-checkpoint", System::ChangeCheckpoint(checkpoint)),
     ];
     let system = system.map(|(name, operation)| (name, Command::System(operation)));
-    let others = [("repairs", Command::Repairs(STAMP, repairs)), ("split", Command::Split(split))];
+    let check = vec![Repair::BeginTimeCheck, Repair::EndTimeCheck { remaining: Some(TimeMs(9)) }];
+    let others = [
+        ("repairs", Command::Repairs(STAMP, repairs)),
+        ("time-check", Command::Repairs(STAMP, check)),
+        ("split", Command::Split(split)),
+    ];
     for (name, command) in system.into_iter().chain(others) {
         let bytes = golden(name);
         assert_eq!(Command::decode(&bytes).as_ref(), Ok(&command), "{name}");
@@ -223,6 +229,14 @@ fn every_other_command_keeps_its_bytes() {
         assert_eq!(Command::decode_batch(&bytes), Ok(None), "{name}");
         assert_eq!(Command::is_split(&bytes), name == "split");
     }
+}
+
+#[test]
+fn a_loss_to_a_future_time_has_bytes_of_its_own() {
+    let outcomes = vec![Outcome::LostToFuture { revision: Revision(5) }];
+    assert_eq!(codec::encode(&Response::new(outcomes.clone())), golden("lost-to-future"));
+    let response: Response = codec::decode(&golden("lost-to-future")).unwrap();
+    assert_eq!(response.into_outcomes([]), outcomes);
 }
 
 #[test]

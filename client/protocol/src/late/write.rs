@@ -130,6 +130,7 @@ impl DatedWrite {
             Outcome::Delivered { label, verdict } => Answer::Delivered { label, verdict },
             // The released `Verdict` has no other way to end without an effect.
             Outcome::Protected { revision, .. } => Answer::Admitted(Admitted::refused(revision)),
+            Outcome::LostToFuture { .. } => Answer::Admitted(Admitted::too_old()),
             Outcome::Written(written) => Answer::Written(written),
             Outcome::Erased => Answer::Erased,
             Outcome::Settled(settled) => Answer::Settled(settled),

@@ -49,7 +49,7 @@ impl RegisterState {
     pub fn admit(&mut self, admission: Admission, tag: Option<Tag>, context: &Context) -> Admitted {
         // A tagged message does not come from the queue, so it has no age.
         if self.is_unknown() && tag.is_none() && admission.queued_at < context.register_horizon {
-            return Admitted::plain(Decision::TooOld, Label::Stale);
+            return Admitted::too_old();
         }
         let (mut message, clamped) = clamp(admission.message, context.skew_ms);
         let mut is_repeat = false;
@@ -334,6 +334,11 @@ impl Admitted {
     /// Returns the result of a failed precondition in a register at `revision`.
     pub(crate) fn refused(revision: Revision) -> Admitted {
         Admitted::plain(Decision::PreconditionFailed { revision }, Label::Stale)
+    }
+
+    /// Returns the result of a message that its sender must quarantine.
+    pub(crate) fn too_old() -> Admitted {
+        Admitted::plain(Decision::TooOld, Label::Stale)
     }
 
     fn plain(decision: Decision, label: Label) -> Admitted {

@@ -44,6 +44,7 @@ impl<'a> Submission<'a> {
             tag: None,
             dating: None,
             vetting: None,
+            leeway_ms: None,
             body,
             keep_body,
         }
@@ -70,6 +71,7 @@ impl Outcome {
                 let verdict = Verdict::PreconditionFailed { revision };
                 OpOutcome::Delivered { label: Label::Stale, verdict }
             }
+            Outcome::LostToFuture { .. } => OpOutcome::Admitted(Admitted::too_old()),
             Outcome::BodyNeeded => OpOutcome::Settled(Settled::NotCurrent),
             Outcome::Reported => OpOutcome::Settled(Settled::Done),
             Outcome::Written(written) => OpOutcome::Written(written),

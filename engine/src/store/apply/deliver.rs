@@ -7,6 +7,7 @@ use platbook_protocol::internal::DatedWrite;
 use platbook_protocol::internal::command::{Outcome, Submission};
 use platbook_protocol::register::Message;
 
+use super::future::Screened;
 use super::{ApplyBatch, Scope};
 use crate::error::StoreError;
 
@@ -24,8 +25,11 @@ impl<'a> ApplyBatch<'a> {
         }
         // The row is written in the same batch, so the register need not hold the body.
         let at_once = Submission { keep_body: false, ..submission };
-        let before = self.register(id)?.unwrap_or_default();
+        let Screened { record: before, is_refused } = self.screen(scope, &at_once)?;
         let revision = before.register.revision;
+        if is_refused {
+            return Ok(Outcome::LostToFuture { revision });
+        }
         let Some(decided) = self.decide(scope, before, &at_once) else {
             return Ok(Outcome::Protected { revision, is_delivery: true });
         };

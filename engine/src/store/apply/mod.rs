@@ -8,6 +8,7 @@ mod checkpoint;
 mod consumer_group;
 mod count;
 mod deliver;
+mod future;
 mod history;
 mod journal;
 mod list;
@@ -173,6 +174,7 @@ impl<'a> ApplyBatch<'a> {
         operations: Operations<'a>,
     ) -> Result<Vec<Outcome>, StoreError> {
         let Header { level, mut stamp, marker_retention_ms, era } = header;
+        self.note_stamp(level, stamp.clock);
         if level >= Level::FENCED_ROWS {
             self.state.retention_clock.get_or_insert(stamp.clock);
         }
@@ -212,6 +214,7 @@ impl<'a> ApplyBatch<'a> {
     ) -> Result<Vec<Outcome>, StoreError> {
         // The stamp keeps the true time, because the retention clock may be what a repair corrects.
         self.state.retention_clock.get_or_insert(stamp.clock);
+        self.note_stamp(Level::REPAIRS, stamp.clock);
         let outcomes = repairs.into_iter().map(|repair| self.repair(&stamp, repair));
         let outcomes = outcomes.collect::<Result<_, _>>()?;
         self.write_journal(index, stamp.clock, true)?;

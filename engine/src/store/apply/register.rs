@@ -4,8 +4,8 @@
 use platbook_protocol::backup::SavedRegister;
 use platbook_protocol::internal::command::{Outcome, Submission};
 use platbook_protocol::internal::{
-    Dating, Finding, Losers, Lowering, Purpose, Received, RegisterState, Rule, SuspectReason,
-    Trail, Vetted, vet,
+    Dating, Finding, Losers, Purpose, Received, RegisterState, Rule, SuspectReason, Trail, Vetted,
+    vet,
 };
 use platbook_protocol::level::Level;
 use platbook_protocol::op::{Body, Stamp};
@@ -13,6 +13,7 @@ use platbook_protocol::planted::OrderingBug;
 use platbook_protocol::register::{Admitted, Context, Decision, Label, Message, Settled};
 use platbook_protocol::{Revision, Seq, TimeMs};
 
+use super::future::Screened;
 use super::{ApplyBatch, Scope};
 use crate::error::StoreError;
 use crate::store::key::Key;
@@ -52,8 +53,11 @@ impl<'a> ApplyBatch<'a> {
     ) -> Result<Outcome, StoreError> {
         let Submission { id, body, .. } = submission;
         submission.keep_body &= body.is_some();
-        let before = self.register(id)?.unwrap_or_default();
+        let Screened { record: before, is_refused } = self.screen(scope, &submission)?;
         let revision = before.register.revision;
+        if is_refused {
+            return Ok(Outcome::LostToFuture { revision });
+        }
         let Some(decided) = self.decide(scope, before, &submission) else {
             return Ok(Outcome::Protected { revision, is_delivery: false });
         };
@@ -102,13 +106,7 @@ impl<'a> ApplyBatch<'a> {
     ) -> Option<Decided> {
         let stamp = &scope.stamp;
         let mut register = before.register.clone();
-        let context = Context {
-            clock: stamp.clock,
-            skew_ms: stamp.skew_ms,
-            recreate: stamp.recreate,
-            shard_floor: self.state.floor,
-            register_horizon: self.state.register_horizon,
-        };
+        let context = self.context(stamp);
         let admitted = register.admit(submission.admission(), submission.tag, &context);
         let Submission { message, vetting, .. } = *submission;
         let vetted = vet(&message, vetting, before.sketch, (&before.register, &register))?;
@@ -119,6 +117,16 @@ impl<'a> ApplyBatch<'a> {
         let observe = |dating| trail.observe(dating, &before.register, &register, rule, losers);
         let finding = submission.dating.filter(|_| !is_refused).and_then(observe);
         Some(Decided { before, register, admitted, message, trail, finding, vetted })
+    }
+
+    pub(super) fn context(&self, stamp: &Stamp) -> Context {
+        Context {
+            clock: stamp.clock,
+            skew_ms: stamp.skew_ms,
+            recreate: stamp.recreate,
+            shard_floor: self.state.floor,
+            register_horizon: self.state.register_horizon,
+        }
     }
 
     /// Stores a decision.
@@ -143,8 +151,8 @@ impl<'a> ApplyBatch<'a> {
             self.clear_half_written(id)?;
         }
         let is_half_written = before.is_half_written && !is_new;
-        let (touched, sketch) = (before.touched, vetted.sketch);
-        let after = RegisterRecord { register, touched, is_half_written, trail, sketch };
+        let (touched, sketch, misdated) = (before.touched, vetted.sketch, before.misdated);
+        let after = RegisterRecord { register, touched, is_half_written, trail, sketch, misdated };
         self.put_record(id, &before, after, scope.stamp.clock);
         self.note_suspect(id, &admitted, scope.stamp.clock)?;
         if let Some(reason) = vetted.suspect {
@@ -178,24 +186,6 @@ impl<'a> ApplyBatch<'a> {
             // The register keeps its age, or it would leave the backlog until it is due again.
             self.put_register(id, &before, (before.register.clone(), true), before.touched);
             self.put_suspect(id, SuspectReason::HalfWritten, clock)?;
-        }
-        Ok(())
-    }
-
-    /// Lowers the future times in a register. The listing becomes a suspect, because those times
-    /// may have outranked later messages.
-    pub(super) fn lower_times(&mut self, id: &str, stamp: &Stamp) -> Result<(), StoreError> {
-        let Some(before) = self.register(id)? else { return Ok(()) };
-        let mut register = before.register.clone();
-        let rule = Lowering::of_shard(stamp.clock, self.state.retention_clock);
-        if rule.apply(&mut register.upsert, &mut register.delete, stamp.skew_ms) {
-            // `touched` stays in the future with the revision. Collecting the register any earlier
-            // would pass that revision on to all new listings, through the shard's floor.
-            self.put_register(id, &before, (register, before.is_half_written), stamp.clock);
-            // The report of a half-written listing is more urgent, and is not repeated.
-            if !before.is_half_written {
-                self.put_suspect(id, SuspectReason::ModifiedAhead, stamp.clock)?;
-            }
         }
         Ok(())
     }
@@ -257,7 +247,7 @@ impl<'a> ApplyBatch<'a> {
         self.put_record(id, before, after, clock);
     }
 
-    fn put_record(
+    pub(super) fn put_record(
         &mut self,
         id: &str,
         before: &RegisterRecord,
@@ -285,8 +275,9 @@ impl<'a> ApplyBatch<'a> {
         let is_update =
             !before.register.is_unknown() && after.register.revision != before.register.revision;
         if SavedRegister::of(&after.register) != SavedRegister::of(&before.register) {
-            // Backups include neither the trail nor the sketch.
-            let saved = RegisterRecord { trail: Trail::default(), sketch: None, ..after };
+            // Backups include only the register itself.
+            let saved =
+                RegisterRecord { trail: Trail::default(), sketch: None, misdated: None, ..after };
             self.journal(&Key::Register(id), &saved.encode());
         }
         let cause = if is_update { Cause::Update } else { Cause::Other };

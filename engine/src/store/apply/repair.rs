@@ -1,7 +1,7 @@
 //! Applies repair commands, and records the decisions whose rows the leader must check.
 
 use platbook_protocol::internal::command::Outcome;
-use platbook_protocol::internal::{Fences, Lowering};
+use platbook_protocol::internal::{Fences, Lowering, ShardTimes};
 use platbook_protocol::op::Stamp;
 use platbook_protocol::repair::Repair;
 use platbook_protocol::{Revision, Slot, TimeMs};
@@ -31,6 +31,10 @@ impl ApplyBatch<'_> {
             }
             Repair::LowerTimes { id } if self.owns(Slot::of_id(&id)) => {
                 self.lower_times(&id, stamp)?;
+            }
+            Repair::BeginTimeCheck => self.state.times.iter_mut().for_each(ShardTimes::begin_check),
+            Repair::EndTimeCheck { remaining } => {
+                self.state.times.iter_mut().for_each(|times| times.end_check(remaining));
             }
             Repair::Confirmed { through } => {
                 let range = key::unconfirmed_range(self.shard, through);

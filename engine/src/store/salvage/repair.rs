@@ -237,6 +237,7 @@ impl Repair<'_> {
             touched,
             is_half_written: false,
             trail: before.trail.clone(),
+            misdated: before.misdated,
         };
         let mut batch = Batch::default();
         batch.delete(&Key::Held(id).encode());

@@ -6,6 +6,7 @@ mod capture;
 mod checkpoints;
 mod contents;
 mod feed;
+mod future;
 mod groups;
 mod headcount;
 mod history;

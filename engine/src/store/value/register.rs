@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use platbook_protocol::internal::{Matched, RegisterState, Sketch, Trail};
+use platbook_protocol::internal::{Matched, Misdated, RegisterState, Sketch, Trail};
 use platbook_protocol::op::Body;
 use platbook_protocol::register::{Upsert, Version};
 use platbook_protocol::{Digest, Revision, TimeMs, codec};
@@ -11,6 +11,8 @@ use crate::store::key::Due;
 use crate::store::layout::{LayoutError, Reader, Writer};
 
 const VERSION: u8 = 1;
+/// The version of a register that has a note of wrong times. No flag is left for it.
+const VERSION_MISDATED: u8 = 2;
 
 const HAS_UPSERT: u8 = 1;
 const HAS_DELETE: u8 = 2;
@@ -34,17 +36,21 @@ pub(in crate::store) struct RegisterRecord {
     pub(in crate::store) trail: Trail,
     /// The outline of the greatest upsert, if it is known.
     pub(in crate::store) sketch: Option<Sketch>,
+    /// The note that its times came from a wrong clock, until they are lowered.
+    pub(in crate::store) misdated: Option<Misdated>,
 }
 
 impl RegisterRecord {
     /// `[version][flags][touched][revision][died][matched][home ZIP or none]
     /// [modified][sent][digest 16][ZIP] if it has an upsert, [delete] if it has one,
-    /// [count u32][ZIPs to erase], [length u32][trail] and [sketch 8] if it has them`.
+    /// [count u32][ZIPs to erase], [length u32][trail] and [sketch 8] if it has them`. Version 2
+    /// appends `[length u32][note]`.
     pub(in crate::store) fn encode(&self) -> Vec<u8> {
         let register = &self.register;
         let flag = |set: bool, bit: u8| if set { bit } else { 0 };
         let zoneless = register.upsert.is_some_and(|upsert| upsert.version.zoneless);
-        let mut writer = Writer::versioned(VERSION)
+        let version = if self.misdated.is_some() { VERSION_MISDATED } else { VERSION };
+        let mut writer = Writer::versioned(version)
             .u8(flag(register.upsert.is_some(), HAS_UPSERT)
                 | flag(register.delete.is_some(), HAS_DELETE)
                 | flag(register.alive, ALIVE)
@@ -78,11 +84,16 @@ impl RegisterRecord {
         if let Some(sketch) = self.sketch {
             writer = writer.bytes(&sketch.to_bytes());
         }
+        if let Some(note) = &self.misdated {
+            writer = writer.bytes32(&codec::encode(note));
+        }
         writer.done()
     }
 
     pub(in crate::store) fn decode(bytes: &[u8]) -> Result<RegisterRecord, LayoutError> {
-        let mut reader = Reader::versioned(bytes, VERSION)?;
+        let is_misdated = bytes.first() == Some(&VERSION_MISDATED);
+        let version = if is_misdated { VERSION_MISDATED } else { VERSION };
+        let mut reader = Reader::versioned(bytes, version)?;
         let flags = reader.u8()?;
         let touched = TimeMs(reader.u64()?);
         let mut register = RegisterState {
@@ -110,9 +121,10 @@ impl RegisterRecord {
         register.old = (0..count).map(|_| reader.zip()).collect::<Result<BTreeSet<_>, _>>()?;
         let trail = if flags & HAS_TRAIL != 0 { reader.encoded()? } else { Trail::default() };
         let sketch = (flags & HAS_SKETCH != 0).then(|| reader.array()).transpose()?;
+        let misdated = is_misdated.then(|| reader.encoded()).transpose()?;
         reader.end()?;
         let (is_half_written, sketch) = (flags & HALF_WRITTEN != 0, sketch.map(Sketch::from_bytes));
-        Ok(RegisterRecord { register, touched, is_half_written, trail, sketch })
+        Ok(RegisterRecord { register, touched, is_half_written, trail, sketch, misdated })
     }
 
     /// Returns the register's single time index entry, if it has one.
@@ -155,6 +167,7 @@ mod tests {
         let mut record = RegisterRecord {
             trail: Trail::default(),
             sketch: None,
+            misdated: None,
             register: RegisterState {
                 upsert: Some(Upsert { version, zip: Zip::Unknown }),
                 delete: Some(TimeMs(7)),
@@ -186,7 +199,11 @@ mod tests {
         record.sketch = Some(Sketch::from_bytes(*b"12345678"));
         let flagged = [&[1, 15 | 16 | 32 | 128], &golden[2..], b"12345678"].concat();
         assert_eq!(record.encode(), flagged);
-        assert_eq!(RegisterRecord::decode(&flagged), Ok(record));
+        assert_eq!(RegisterRecord::decode(&flagged).as_ref(), Ok(&record));
+        // The note has the limit 9, the replacement 8 and 1 false alarm.
+        let noted = [&[2], &flagged[1..], b"\x04\0\0\0\x01\x09\x08\x01"].concat();
+        record.misdated = Some(codec::decode(&[1, 9, 8, 1]).unwrap());
+        assert_eq!((record.encode(), RegisterRecord::decode(&noted)), (noted.clone(), Ok(record)));
         let empty = RegisterRecord::default();
         assert_eq!(RegisterRecord::decode(&empty.encode()), Ok(empty));
         for cut in 0..golden.len() {

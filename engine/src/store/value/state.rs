@@ -1,8 +1,9 @@
 //! Encodings of shard metadata: applied position, sequence number, horizons, totals and membership.
 
 use bytes::Bytes;
+use platbook_protocol::internal::ShardTimes;
 use platbook_protocol::time::Horizons;
-use platbook_protocol::{ReplicaId, Revision, Seq, Slot, SlotRange, TimeMs};
+use platbook_protocol::{ReplicaId, Revision, Seq, Slot, SlotRange, TimeMs, codec};
 
 use super::tally::Tally;
 use crate::store::Position;
@@ -27,7 +28,11 @@ const RESET_VERSIONS_OFFSET: u8 = 4;
 const STATE_VERSION_RESET_MAX: u8 = STATE_VERSION_COUNTED_MAX + RESET_VERSIONS_OFFSET;
 /// Versions 14 to 21 add the sum of the commands to versions 6 to 13.
 const SUMMED_VERSIONS_OFFSET: u8 = 8;
-const STATE_VERSION_MAX: u8 = STATE_VERSION_RESET_MAX + SUMMED_VERSIONS_OFFSET;
+const STATE_VERSION_SUMMED_MAX: u8 = STATE_VERSION_RESET_MAX + SUMMED_VERSIONS_OFFSET;
+/// Versions 23 to 42 add the shard's times to versions 2 to 21. There is no version 22.
+const TIMED_VERSIONS_OFFSET: u8 = STATE_VERSION_SUMMED_MAX;
+const STATE_VERSION_TIMED_MIN: u8 = STATE_VERSION + TIMED_VERSIONS_OFFSET;
+const STATE_VERSION_MAX: u8 = STATE_VERSION_SUMMED_MAX + TIMED_VERSIONS_OFFSET;
 
 /// A shard's replicated metadata, written with every batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -62,6 +67,8 @@ pub(in crate::store) struct State {
     /// The sum of the commands that were applied since the ledger began. It is set only if
     /// `contents` is.
     pub(in crate::store) command_sum: Option<CommandSum>,
+    /// What the stamps and the send times reveal about wrong clocks, from format level 8 on.
+    pub(in crate::store) times: Option<ShardTimes>,
 }
 
 /// The state of a shard that was the parent or child of a split.
@@ -101,6 +108,7 @@ impl State {
     /// [dictionary u32][markers behind]`, all other numbers u64 LE. After a split also `[first slot
     /// u16][last slot u16][born][parted]`. From format level 5, `[retention clock]` follows,
     /// and from level 7 `[count][hash]`, after a reset `[earlier horizon]`, and `[command sum]`.
+    /// Level 8 appends `[length u32][times]`.
     pub(in crate::store) fn encode(&self) -> Vec<u8> {
         let version = match (self.retention_clock, self.split) {
             (None, None) => STATE_VERSION,
@@ -111,6 +119,7 @@ impl State {
         let version = version + self.contents.map_or(0, |_| COUNTED_VERSIONS_OFFSET);
         let version = version + self.horizon_before_reset.map_or(0, |_| RESET_VERSIONS_OFFSET);
         let version = version + self.command_sum.map_or(0, |_| SUMMED_VERSIONS_OFFSET);
+        let version = version + self.times.map_or(0, |_| TIMED_VERSIONS_OFFSET);
         let mut writer = write_position(Writer::versioned(version), self.position)
             .u64(self.seq.0)
             .u64(self.horizon.0)
@@ -130,16 +139,20 @@ impl State {
         if let Some(horizon) = self.horizon_before_reset {
             writer = writer.u64(horizon.0);
         }
-        self.command_sum.iter().fold(writer, CommandSum::write).done()
+        writer = self.command_sum.iter().fold(writer, CommandSum::write);
+        self.times.iter().fold(writer, |writer, times| writer.bytes32(&codec::encode(times))).done()
     }
 
     pub(in crate::store) fn decode(bytes: &[u8]) -> Result<State, LayoutError> {
         let is_old = bytes.first() == Some(&STATE_VERSION_1);
         let known = match bytes.first() {
-            Some(&found @ STATE_VERSION_1..=STATE_VERSION_MAX) => found,
+            Some(&found @ STATE_VERSION_1..=STATE_VERSION_SUMMED_MAX) => found,
+            Some(&found @ STATE_VERSION_TIMED_MIN..=STATE_VERSION_MAX) => found,
             _ => STATE_VERSION_MAX,
         };
         let mut reader = Reader::versioned(bytes, known)?;
+        let is_timed = known >= STATE_VERSION_TIMED_MIN;
+        let known = if is_timed { known - TIMED_VERSIONS_OFFSET } else { known };
         let is_summed = known > STATE_VERSION_RESET_MAX;
         let known = if is_summed { known - SUMMED_VERSIONS_OFFSET } else { known };
         let is_reset = known > STATE_VERSION_COUNTED_MAX;
@@ -161,6 +174,7 @@ impl State {
             contents: None,
             horizon_before_reset: None,
             command_sum: None,
+            times: None,
         };
         // Version 1 does not record which tombstones were collected, so assume that all were.
         state.markers_behind = if is_old { state.seq } else { Seq(reader.u64()?) };
@@ -175,6 +189,7 @@ impl State {
         state.contents = is_counted.then(|| Tally::read(&mut reader)).transpose()?;
         state.horizon_before_reset = is_reset.then(|| reader.u64().map(Revision)).transpose()?;
         state.command_sum = is_summed.then(|| CommandSum::read(&mut reader)).transpose()?;
+        state.times = is_timed.then(|| reader.encoded()).transpose()?;
         reader.end()?;
         Ok(state)
     }
@@ -251,6 +266,7 @@ mod tests {
             contents: None,
             horizon_before_reset: None,
             command_sum: None,
+            times: None,
         };
         let mut golden = vec![2, 1];
         for number in 1..=8u64 {
@@ -293,8 +309,23 @@ mod tests {
         }
         golden.push(0);
         assert_eq!(State::decode(&golden), Err(LayoutError::Trailing { bytes: 1 }));
-        golden[0] = 22;
-        assert_eq!(State::decode(&golden), Err(LayoutError::Version { found: 22, known: 21 }));
+        for found in [22, 43] {
+            golden[0] = found;
+            assert_eq!(State::decode(&golden), Err(LayoutError::Version { found, known: 42 }));
+        }
+    }
+
+    #[test]
+    fn the_times_of_a_shard_match_the_stored_format() {
+        let mut times = ShardTimes::starting_at(TimeMs(20_007));
+        times.on_stamp(TimeMs(7));
+        times.begin_check();
+        // The stamp 7, no send times and no rise; a fall to 7 from 20,007, by 20,000; a check.
+        let bytes = [1, 7, 0, 0, 0, 1, 7, 251, 0x27, 0x4e, 251, 0x20, 0x4e, 0, 0, 1];
+        let plain = State::default();
+        let golden = [&[23], &plain.encode()[1..], &[16, 0, 0, 0], &bytes].concat();
+        let timed = State { times: Some(times), ..plain };
+        assert_eq!((State::decode(&golden), timed.encode()), (Ok(timed), golden));
     }
 
     #[test]

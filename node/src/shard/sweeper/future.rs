@@ -3,12 +3,14 @@
 //! Every replica watches for the time to fall. The leader then scans the shard's registers once,
 //! and lowers those times that are ahead of both the cluster time and the retention clock. A fall
 //! is also the beginning of a clock that is behind, in which case the scan finds nothing.
+//! The shard notes and keeps reporting the future times that the scan cannot lower.
 
 use std::time::Duration;
 
+use platbook_engine::internal::times_of;
 use platbook_protocol::backup::{OrderingCursor, OrderingRecord};
 use platbook_protocol::internal::command::Outcome;
-use platbook_protocol::internal::{Lowering, is_correction};
+use platbook_protocol::internal::{Lowering, future_time, is_correction};
 use platbook_protocol::level::Level;
 use platbook_protocol::repair::{REPAIRS_MAX, Repair};
 use platbook_protocol::rpc::{Consistency, RpcError};
@@ -45,7 +47,7 @@ pub(in crate::shard) async fn run(shard: Shard, client: ShardClient) {
                 warn!(
                     shard = %shard.id(),
                     listings,
-                    "the cluster time has fallen: repaired the listings with future times"
+                    "the cluster time has fallen: repaired or marked the listings with future times"
                 );
             }
             Err(error) => debug!(shard = %shard.id(), %error, "failed to lower future times"),
@@ -87,7 +89,13 @@ async fn lower_all(shard: &Shard, client: &ShardClient) -> Result<usize, RpcErro
     shard.barrier(Consistency::Linearizable, Instant::now() + STEP_TIMEOUT).await?;
     let (Slot(first), Slot(last)) = client.slots_of(shard.id()).ok_or_else(split)?;
     let mut cursor = OrderingCursor::start(first, last);
-    let mut count = 0;
+    let (mut count, mut remaining) = (0, None);
+    let is_reported = client.level() >= Level::FUTURE_TIMES;
+    if is_reported {
+        shard.repair(vec![Repair::BeginTimeCheck], Instant::now() + STEP_TIMEOUT).await?;
+    }
+    // After that entry, the shard has seen the fall.
+    let was_ahead = times_of(shard.store()).is_some_and(|times| times.was_ahead());
     loop {
         let store = shard.store().clone();
         let page = blocking(move || store.ordering_page(&cursor, PAGE_BYTES)).await;
@@ -96,7 +104,13 @@ async fn lower_all(shard: &Shard, client: &ShardClient) -> Result<usize, RpcErro
         let rule = Lowering::of_shard(shard.time().await?, shard.store().horizons().retention);
         let repair = |record| match record {
             OrderingRecord::Register { id, state: Some(state), .. } => {
-                rule.future(state.upsert, state.delete).map(|_| Repair::LowerTimes { id })
+                if rule.future(state.upsert, state.delete).is_some() {
+                    return Some(Repair::LowerTimes { id });
+                }
+                let times = (state.upsert, state.delete);
+                let left = future_time(times, state.revision.time(), rule.now);
+                remaining = remaining.max(left);
+                (left.is_some() && was_ahead).then_some(Repair::LowerTimes { id })
             }
             _ => None,
         };
@@ -106,10 +120,15 @@ async fn lower_all(shard: &Shard, client: &ShardClient) -> Result<usize, RpcErro
             count += outcomes.iter().filter(|outcome| **outcome == Outcome::Noted).count();
         }
         if page.next.scan.is_none() {
-            return Ok(count);
+            break;
         }
         cursor = page.next;
     }
+    if is_reported {
+        let end = Repair::EndTimeCheck { remaining };
+        shard.repair(vec![end], Instant::now() + STEP_TIMEOUT).await?;
+    }
+    Ok(count)
 }
 
 #[cfg(test)]

@@ -184,3 +184,52 @@ async fn future_times_are_lowered_and_sessions_end_once_most_clocks_are_right_ag
     assert_eq!(deleted.expect("a response").json()["applied"], 1);
     cluster.stop().await.expect("the cluster stops");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_meets_a_future_time_is_refused_until_the_repair() {
+    let dir = tempfile::tempdir().expect("a directory");
+    // The retention clock starts from the wrong time, so the shard lowers nothing by itself.
+    let (mut cluster, clocks) = cluster_with_clocks(dir.path(), (1, 1), &[], 600).await;
+    for id in ["CUT", "GONE", "REPLACED"] {
+        assert_eq!(create(&cluster, id, &[]).await.0, 200);
+    }
+    clocks.set(0, 0).expect("the clock is set");
+    cluster.roll_node(0).await.expect("the node restarts");
+    let text = problems(&cluster, |text| text.contains("shard 1 has send times")).await;
+    wait::until("the router follows the correction", TIMEOUT, async || {
+        let status = http::get(&cluster.router_address, "/v1/cluster", &[]).await;
+        let now = status.map_err(|error| error.to_string())?.json()["now"].as_u64();
+        now.filter(|now| *now < now_ms() + 2_000).ok_or("it is ahead".to_string())
+    })
+    .await
+    .expect("the true time returns");
+    let (sent, cut) = (now_ms(), json!({"ListingKey": "CUT", "PostalCode": "98101", "x": 1}));
+    let lines = [
+        json!({"op": "upsert", "sent": sent, "listing": cut}),
+        json!({"op": "delete", "sent": sent, "id": "GONE"}),
+        json!({"op": "delete", "sent": sent, "id": "REPLACED"}),
+    ];
+    let feed = async || {
+        let body = lines.iter().map(|line| format!("{line}\n")).collect::<String>();
+        let headers = [("content-type", "application/x-ndjson")];
+        http::post(&cluster.router_address, "/v1/listings", &headers, body)
+            .await
+            .expect("a response")
+    };
+    let refused = feed().await.json();
+    assert!((0..3).all(|line| refused["rejected"][line]["code"] == "too_old"), "{refused}");
+    let suspects = http::get(&cluster.router_address, "/v1/suspects", &[]).await;
+    assert_eq!(suspects.expect("a response").text().matches("modified_ahead").count(), 3);
+    // This write really is later than the delete, whatever the error of the router's time.
+    let later = (sent + 1_000).to_string();
+    let conditional = [("if-match", "*"), ("platbook-sent", later.as_str())];
+    assert_eq!(create(&cluster, "REPLACED", &conditional).await.0, 200);
+
+    let command = text.rsplit('`').nth(1).and_then(|command| command.strip_prefix("platbook "));
+    let repaired = run(&cluster, &command.expect("a command").split(' ').collect::<Vec<_>>());
+    assert_eq!(report(&repaired)["future"], 3);
+    problems(&cluster, |text| text == "[]").await;
+    let retried = feed().await.json();
+    assert_eq!((&retried["applied"], &retried["stale"]), (&json!(2), &json!(1)), "{retried}");
+    cluster.stop().await.expect("the cluster stops");
+}

@@ -62,7 +62,8 @@ fn suspicion(why: SuspectReason) -> &'static str {
              relisting or an old message"
         }
         SuspectReason::ModifiedAhead => {
-            "a message had a send or modification time in the future, which the store lowered"
+            "a message had a send or modification time in the future, so later ones may have been \
+             ignored or refused"
         }
         SuspectReason::HalfWritten => "a sender stopped during a write, and must send it again",
         SuspectReason::PartialRecord => {

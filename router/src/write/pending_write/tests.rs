@@ -211,3 +211,14 @@ fn a_write_that_may_have_been_applied_is_not_reordered() {
     assert_eq!(write.on_proposed(SHARD, retried), Progress::Done);
     assert!(matches!(write.into_result(), WriteResult::Failed(f) if f.is_unknown()));
 }
+
+#[test]
+fn a_loss_to_a_future_time_is_a_refusal_unless_an_attempt_may_have_had_an_effect() {
+    let outcome = Outcome::LostToFuture { revision: Revision(9) };
+    let mut refused = write();
+    refused.on_op(SHARD, Ok(outcome.clone()));
+    assert_eq!(refused.into_result(), WriteResult::LostToFuture);
+    let mut repeated = write();
+    repeated.on_proposed(SHARD, Ok(ProposalOutcome { outcome, is_lost: true }));
+    assert!(matches!(repeated.into_result(), WriteResult::Failed(f) if f.is_unknown()));
+}

@@ -5,8 +5,8 @@
 //! run production code ([`Coordination`], [`ReadById`], `Register`, `row`); the model only
 //! schedules them. The invariants are in `check.rs`. Each mutation disables one rule and must
 //! produce a violation. `conditions.rs` does the same for conditional writes, and
-//! `corrections.rs` adds the repair of future times. `history.rs` checks the reports of late
-//! messages.
+//! `corrections.rs` adds the repair of future times, and `refusals.rs` the messages that meet
+//! them. `history.rs` checks the reports of late messages.
 //!
 //! `make test-model` explores larger configurations as well (a quarter of an hour, gigabytes).
 //!
@@ -20,6 +20,7 @@ mod config;
 mod corrections;
 mod explorer;
 mod history;
+mod refusals;
 mod scenarios;
 mod steps;
 mod world;
