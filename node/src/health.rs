@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
-use tokio::sync::SetOnce;
+use tokio::sync::futures::Notified;
+use tokio::sync::{Notify, SetOnce};
 use tokio::time::Instant;
 use tracing::{error, warn};
 
@@ -16,12 +17,14 @@ use crate::contents::{self, Contents};
 use crate::error::NodeError;
 use crate::fenced_replicas::FencedReplicas;
 use crate::identity::DataDir;
+use crate::leadership::slow_disk;
+use crate::leadership::stalls::{self, Stalls};
+use crate::leadership::starvation::{self, Starvation};
 use crate::node::Node;
 use crate::reclaim::{self, Reclaim};
 use crate::retention::WriteRate;
 use crate::space::{self, Space};
-use crate::starvation::{self, Starvation};
-use crate::{clocks, memory, replicas, slow_disk};
+use crate::{clocks, memory, replicas};
 
 const DISK_INTERVAL: Duration = Duration::from_secs(1);
 const TRIM_INTERVAL: Duration = Duration::from_secs(2);
@@ -47,6 +50,8 @@ pub(crate) struct Health {
     leaderships_received: Arc<AtomicU64>,
     damage: Arc<SetOnce<String>>,
     disk_slow: Arc<AtomicBool>,
+    stalls: Arc<Stalls>,
+    hindered: Arc<Notify>,
     log_lost: Arc<SetOnce<String>>,
     log_bytes_per_second: Arc<AtomicU64>,
 }
@@ -111,6 +116,23 @@ impl Health {
 
     pub(crate) fn set_disk_slow(&self, is_slow: bool) {
         self.disk_slow.store(is_slow, Ordering::Relaxed);
+        if is_slow {
+            self.on_hindered();
+        }
+    }
+
+    pub(crate) fn stalls(&self) -> &Stalls {
+        &self.stalls
+    }
+
+    /// Announces that the log is slow or a replica has stalled. Repeated while that lasts.
+    pub(crate) fn on_hindered(&self) {
+        self.hindered.notify_waiters();
+    }
+
+    /// Completes at the next call of [`Health::on_hindered`].
+    pub(crate) fn hindered(&self) -> Notified<'_> {
+        self.hindered.notified()
     }
 
     /// Returns the recent write rate of the log.
@@ -190,6 +212,7 @@ impl Health {
             && !self.is_draining()
             && self.damage().is_none()
             && !self.is_disk_slow()
+            && !self.stalls.is_any()
             && !self.starvation.declines_leadership()
             && !self.is_clock_wrong()
     }
@@ -219,6 +242,7 @@ pub(crate) fn start(node: &Arc<Node>) {
     node.spawn(space::watch(node.clone()));
     node.spawn(census::watch(node.clone()));
     node.spawn(slow_disk::watch(node.clone()));
+    node.spawn(stalls::watch(node.clone()));
     node.spawn(starvation::watch(node.clone()));
     node.spawn(comparison::leader::run(node.clone()));
     contents::start(node);

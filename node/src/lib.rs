@@ -9,9 +9,9 @@
 //! 5. `shard`, `replicas`, `fenced_replicas`: serving one shard, and starting, stopping and
 //!    rebuilding local replicas.
 //! 6. `rpc`, `client`, `server`: RPC handlers, outgoing RPCs and the listener.
-//! 7. `health`, `clocks`, `memory`, `space`, `slow_disk`, `scrub`: monitoring of clocks, memory,
-//!    disk space, disk latency and corruption. `comparison`, `starvation`, `reclaim`: replicas
-//!    that differ, a process that gets too little CPU time, and the space of deleted listings.
+//! 7. `health`, `clocks`, `memory`, `space`, `scrub`: monitoring of clocks, memory, disk space and
+//!    corruption. `comparison`, `leadership`, `reclaim`: replicas that differ, leaders that cannot
+//!    serve, and the space of deleted listings.
 //! 8. `catch_up`, `stopping`: lag, readiness and room for snapshots, and coordinated shutdown.
 //! 9. `rejections`: rate-limited logging of rejected requests.
 //! 10. `environment`, `observer`, `tuning`: hooks for tests and simulation.
@@ -38,6 +38,7 @@ mod fencing;
 pub mod fuzz;
 mod health;
 mod identity;
+mod leadership;
 mod lost_history;
 mod memory;
 mod metrics;
@@ -55,9 +56,7 @@ mod run;
 mod scrub;
 mod server;
 mod shard;
-mod slow_disk;
 mod space;
-mod starvation;
 mod stopping;
 mod system;
 mod tuning;

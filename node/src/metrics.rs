@@ -129,6 +129,7 @@ fn put_disk_health(node: &Node, put: &mut impl FnMut(&str, &str, f64)) {
         "1 while the node declines leadership because its log disk is slow.",
         f64::from(u8::from(node.health().is_disk_slow())),
     );
+    node.health().stalls().put_metrics(put);
 }
 
 fn put_disk(disk: &Disk, put: &mut impl FnMut(&str, &str, f64)) {

@@ -519,10 +519,8 @@ impl Node {
         self.health.clock_offset_ms()
     }
     pub(crate) fn observer(&self, ids: (ShardId, ReplicaId)) -> ObservedReplica {
-        ObservedReplica::new(
-            ids,
-            self.simulated.as_ref().map(|simulated| simulated.observer.clone()),
-        )
+        let observer = self.simulated.as_ref().map(|simulated| simulated.observer.clone());
+        ObservedReplica::new(self.config.node(), ids, observer)
     }
     pub(crate) fn fsyncs(&self) -> u64 {
         self.disk.get().map_or(0, |disk| disk.log.counters().syncs)

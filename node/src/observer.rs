@@ -1,10 +1,13 @@
 //! Hooks that let a simulation check Raft's safety properties.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use platbook_engine::log::Record;
 use platbook_engine::store::{Entry, EntryBody, Store};
 use platbook_protocol::{NodeId, ReplicaId, ShardId, slot};
+
+const STALL_POLL: Duration = Duration::from_millis(20);
 
 /// Receives the Raft events of every replica on a node as they occur.
 pub trait RaftObserver: Send + Sync {
@@ -23,18 +26,36 @@ pub trait RaftObserver: Send + Sync {
     /// The node opened its store. A clone keeps the database open.
     #[doc(hidden)]
     fn opens(&self, _node: NodeId, _store: &Store) {}
+    /// Returns whether the node must wait before it applies entries, as if its tables hung.
+    #[doc(hidden)]
+    fn stalls(&self, _node: NodeId) -> bool {
+        false
+    }
 }
 
 /// Forwards one replica's events to the observer. Does nothing outside simulations.
 #[derive(Clone, Default)]
-pub(crate) struct ObservedReplica(Option<(ShardId, ReplicaId, Arc<dyn RaftObserver>)>);
+pub(crate) struct ObservedReplica(
+    Option<(ShardId, ReplicaId, Arc<dyn RaftObserver>)>,
+    Option<NodeId>,
+);
 
 impl ObservedReplica {
     pub(crate) fn new(
+        node: NodeId,
         (shard, replica): (ShardId, ReplicaId),
         observer: Option<Arc<dyn RaftObserver>>,
     ) -> ObservedReplica {
-        ObservedReplica(observer.map(|observer| (shard, replica, observer)))
+        ObservedReplica(observer.map(|observer| (shard, replica, observer)), Some(node))
+    }
+
+    /// Waits for the end of a simulated stall.
+    pub(crate) async fn await_tables(&self) {
+        while let ObservedReplica(Some((_, _, observer)), Some(node)) = self
+            && observer.stalls(*node)
+        {
+            tokio::time::sleep(STALL_POLL).await;
+        }
     }
 
     pub(crate) fn is_observed(&self) -> bool {

@@ -6,12 +6,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use platbook_engine::error::StoreError;
 use platbook_engine::follow::held_from;
 use platbook_engine::log::{GroupLog, HeldBack};
 use platbook_engine::store::ShardStore;
 use platbook_protocol::internal::DeclareRewind;
-use platbook_protocol::map::{Replica, Shard as MapShard, ShardMap, Transitions};
+use platbook_protocol::map::{Replica, Shard as MapShard, ShardMap};
 use platbook_protocol::rpc::{Clock, ClockAnswer};
 use platbook_protocol::{NodeId, ReplicaId, ShardId, SlotRange};
 use platbook_server::blocking::blocking;
@@ -26,8 +27,6 @@ use crate::raft::{Commits, Lease, Liveness, LocalReplica, RaftGroup, Role};
 use crate::shard::{Shard, ShardClient};
 use crate::{client, fenced_replicas, lost_history, space};
 
-/// Interval between attempts to rebalance leadership.
-const SPREAD_INTERVAL: Duration = Duration::from_secs(5);
 const HAND_OVER_POLL: Duration = Duration::from_millis(20);
 /// A leadership transfer is retried if it has not completed within this time.
 const HAND_OVER_AGAIN: Duration = Duration::from_millis(500);
@@ -41,7 +40,7 @@ const KEEP_PAUSE: Duration = Duration::from_secs(1);
 
 /// Follows the map until the node stops.
 pub(crate) async fn run(node: Arc<Node>) {
-    node.spawn(spread(node.clone()));
+    node.spawn(crate::leadership::spread::run(node.clone()));
     let mut maps = node.cluster_view().watch();
     let mut splits = None;
     loop {
@@ -409,61 +408,17 @@ fn purge_to(held: &HeldBack, flushed: u64, wanted_from: Option<u64>) -> u64 {
     held.purge_to.1.min(may_go.max(for_room)).min(flushed)
 }
 
-/// Balances leadership by transferring it to each shard's preferred replica: the first one that is
-/// neither leaving nor on a draining node.
-async fn spread(node: Arc<Node>) {
-    let mut ticks = tokio::time::interval(SPREAD_INTERVAL);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    while node.shutdown().run_until_cancelled(ticks.tick()).await.is_some() {
-        let Some(map) = node.cluster_view().map() else { continue };
-        if node.is_draining() {
-            return;
-        }
-        let mut willing = None;
-        for shard in node.shards().all() {
-            let own = shard.group().replica();
-            let leaders = leaders(&map, shard.id());
-            // An ineligible leader transfers to any eligible replica, not just the preferred one.
-            let heirs = match leaders.iter().any(|replica| replica.id == own) {
-                true => &leaders[..1],
-                false => &leaders[..],
-            };
-            let may_lead = |heir: &&Replica| heir.id == own || shard.group().can_lead(heir.id);
-            let Some(first) = heirs.iter().find(may_lead).filter(|heir| heir.id != own) else {
-                continue;
-            };
-            if willing.is_none() {
-                willing = Some(willing_nodes(&node, &map).await);
-            }
-            if willing.as_ref().is_some_and(|willing| willing.contains(&first.node)) {
-                // On failure, leadership stays here until the next round.
-                let _ = shard.group().hand_over(first.id).await;
-            }
-        }
-    }
-}
-
-/// The replicas of a shard that may lead it, the preferred one first.
-fn leaders(map: &ShardMap, id: ShardId) -> Vec<Replica> {
-    let Transitions { draining, leaving, .. } = &map.transitions;
-    let stays = |r: &&Replica| !leaving.contains(&r.id) && !draining.contains(&r.node);
-    map.shard(id).into_iter().flat_map(|shard| &shard.replicas).filter(stays).copied().collect()
-}
-
 /// Returns the other nodes that would accept leadership. They are queried first because a rejected
 /// transfer leaves the shard without a leader until the next election.
-async fn willing_nodes(node: &Node, map: &ShardMap) -> Vec<NodeId> {
-    let mut willing = Vec::new();
-    for other in map.nodes.iter().filter(|other| other.id != node.config().node()) {
-        let ask = Clock {};
-        let asked =
-            client::call(node.cluster_view(), &other.address, "/rpc/clock", &ask, WILLING_TIMEOUT);
-        let response: Result<ClockAnswer, _> = asked.await;
-        if response.is_ok_and(|response| response.may_lead) {
-            willing.push(other.id);
-        }
-    }
-    willing
+pub(crate) async fn willing_nodes(node: &Node, map: &ShardMap) -> Vec<NodeId> {
+    let others = map.nodes.iter().filter(|other| other.id != node.config().node());
+    let asked = others.map(|other| async move {
+        let (view, ask) = (node.cluster_view(), Clock {});
+        let asked = client::call(view, &other.address, "/rpc/clock", &ask, WILLING_TIMEOUT);
+        let response: ClockAnswer = asked.await.ok()?;
+        response.may_lead.then_some(other.id)
+    });
+    join_all(asked).await.into_iter().flatten().collect()
 }
 
 /// Transfers leadership of all shards to other nodes. Returns how many remain because the deadline

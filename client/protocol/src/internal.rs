@@ -28,6 +28,7 @@ pub use crate::listing::operation::{KNOWN_OPERATION, Marker, Operation};
 pub use crate::listing::unavailable::{UNCHANGED_VALUE, is_unavailable};
 use crate::listing::{Listing, Parser, message, model};
 pub use crate::planted::repair::RepairBug;
+pub use crate::planted::serving::ServingBug;
 pub use crate::register::state::{Matched, RegisterState};
 pub use crate::replication::*;
 pub use crate::vetting::sketch::{Sketch, is_stub};

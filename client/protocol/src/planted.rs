@@ -6,6 +6,7 @@
 //! time. In any other build, every check is the constant `false`.
 
 pub(crate) mod repair;
+pub(crate) mod serving;
 
 /// A bug that can be injected. Most have occurred in other systems.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -173,7 +174,8 @@ impl OrderingBug {
 fn names() -> impl Iterator<Item = &'static str> {
     let ordering = OrderingBug::ALL.iter().map(|bug| bug.name());
     let repair = repair::RepairBug::ALL.iter().map(|bug| bug.name());
-    Bug::ALL.into_iter().map(Bug::name).chain(ordering).chain(repair)
+    let serving = serving::ServingBug::ALL.iter().map(|bug| bug.name());
+    Bug::ALL.into_iter().map(Bug::name).chain(ordering).chain(repair).chain(serving)
 }
 
 #[cfg(not(all(feature = "planted-bugs", debug_assertions)))]

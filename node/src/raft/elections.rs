@@ -3,11 +3,12 @@
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{TransferLeaderRequest, VoteRequest};
+use platbook_protocol::{NodeId, ReplicaId};
 
 use super::group::RaftGroup;
 use super::lease::PROMISED;
 use super::types::Types;
-use super::wire;
+use super::{quorum, wire};
 
 impl RaftGroup {
     fn vote_request(&self, body: &[u8]) -> Result<VoteRequest<Types>, String> {
@@ -39,10 +40,23 @@ impl RaftGroup {
         Ok(wire::encode_vote_response(&response))
     }
 
+    fn reaches_quorum(&self) -> bool {
+        let members = self.raft.metrics().borrow_watched().membership_config.clone();
+        let members = members.membership();
+        let is_connected = |node: &NodeId| self.peers.link(*node).stands();
+        let is_reached =
+            |id: &ReplicaId| *id == self.replica || members.get_node(id).is_some_and(is_connected);
+        quorum::has_majorities(members.get_joint_config(), is_reached)
+    }
+
     pub(crate) async fn on_transfer(&self, body: &[u8]) -> Result<Bytes, String> {
         let (vote, to, last) = wire::decode_transfer(body).map_err(|e| e.to_string())?;
         if to == self.replica && !self.health.may_lead() {
             return Err("this node is currently ineligible for leadership".into());
+        }
+        // The campaign would fail, and its term would later depose whichever replica has won.
+        if to == self.replica && !self.reaches_quorum() {
+            return Err("this node cannot reach a majority of the shard's voters".into());
         }
         let request = TransferLeaderRequest::new(vote, to, last);
         match self.raft.handle_transfer_leader(request).await {

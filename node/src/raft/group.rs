@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
 use openraft::base::BoxStream;
-use openraft::errors::{ClientWriteError, Fatal, LinearizableReadError, RaftError};
+use openraft::errors::{ClientWriteError, Fatal, RaftError};
 use openraft::raft::ClientWriteResult;
-use openraft::{Raft, RaftMetrics, ReadPolicy, ServerState, SnapshotPolicy};
+use openraft::{Raft, RaftMetrics, ServerState, SnapshotPolicy};
 use platbook_engine::error::StoreError;
 use platbook_engine::internal::Reply;
 use platbook_engine::internal::doubt_of;
@@ -262,6 +262,9 @@ impl RaftGroup {
         if self.is_isolated(&self.raft.metrics().borrow_watched()) {
             return Err(self.unavailable(SILENT.into()));
         }
+        if self.is_sidelined() {
+            return Err(self.redirection());
+        }
         self.wake().await;
         let (responder, response) = openraft::impls::ProgressResponder::complete_only();
         let submitted = self.raft.client_write_ff(Command(command), Some(responder)).await;
@@ -286,19 +289,6 @@ impl RaftGroup {
         }
         // Fall back to ReadIndex, which also identifies the leader if this replica is a follower.
         self.read_index().await
-    }
-
-    /// Like a linearizable [`RaftGroup::barrier`], but never relies on a lease.
-    pub(crate) async fn read_index(&self) -> Result<(), RpcError> {
-        self.end_quiet();
-        match self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await {
-            Ok(_) => Ok(()),
-            Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => {
-                Err(self.not_leader(to.leader_node))
-            }
-            Err(RaftError::APIError(e)) => Err(self.unavailable(e.to_string())),
-            Err(RaftError::Fatal(e)) => Err(self.unavailable(e.to_string())),
-        }
     }
 
     /// Returns whether this replica is a leader that has lost contact with its quorum.
@@ -492,6 +482,7 @@ impl Pending {
     pub(crate) async fn outcome(self, span: Option<Span>) -> Result<Reply, RpcError> {
         let Pending { group, response: reply } = self;
         tokio::select! {
+            biased;
             reply = reply => match reply {
                 Ok(Ok(response)) => {
                     if let Some(span) = span {
@@ -503,6 +494,7 @@ impl Pending {
                 Err(_) => Err(group.unknown("the group stopped")),
             },
             () = group.quorum_timeout.over(&group.raft) => Err(group.unknown(SILENT)),
+            () = group.sidelined() => Err(group.unknown("the leader's disk is slow or hung")),
         }
     }
 }

@@ -37,7 +37,7 @@ impl RaftGroups {
         groups.get(&shard).filter(|group| group.replica() == replica).cloned()
     }
 
-    pub(super) fn for_each(&self, visit: impl FnMut(&RaftGroup)) {
+    pub(crate) fn for_each(&self, visit: impl FnMut(&RaftGroup)) {
         self.by_shard.read().expect("never poisoned").values().for_each(visit);
     }
 

@@ -18,6 +18,10 @@ use super::timing::Timing;
 /// it. A leader whose Raft task is stuck is therefore replaced even if nobody writes.
 const QUIET_MAX: Duration = Duration::from_secs(10);
 
+/// The election timeouts for which a replica with a slow or hung disk lets the others campaign. It
+/// cannot abstain for good, because it may be the only one that has every committed entry.
+const HINDERED_ELECTIONS: u32 = 3;
+
 /// A replica's [`Contacts`]. Clones share them.
 #[derive(Clone)]
 pub(crate) struct Liveness(Arc<Mutex<Contacts>>);
@@ -45,12 +49,21 @@ pub(super) struct Contacts {
     /// The send time of the last beat that each follower accepted in that term.
     accepted: BTreeMap<ReplicaId, Instant>,
     is_refused: bool,
+    leaderless_since: Option<Instant>,
 }
 
 impl Contacts {
     fn new(timing: Timing) -> Contacts {
-        let (appended_at, beat, requested_at, accepted) = Default::default();
-        Contacts { timing, appended_at, beat, requested_at, term: 0, accepted, is_refused: false }
+        Contacts {
+            timing,
+            appended_at: None,
+            beat: None,
+            requested_at: None,
+            term: 0,
+            accepted: BTreeMap::new(),
+            is_refused: false,
+            leaderless_since: None,
+        }
     }
 
     pub(super) fn on_append(&mut self, now: Instant) {
@@ -76,6 +89,18 @@ impl Contacts {
     pub(super) fn patient_until(&self) -> Option<Instant> {
         let after_append = self.appended_at.map(|at| at + self.timing.patience(0));
         after_append.max(self.beat.map(|(at, patience)| at + patience))
+    }
+
+    /// Records whether the replica lacks a leader, and returns whether it may campaign.
+    pub(super) fn may_campaign(
+        &mut self,
+        is_leaderless: bool,
+        is_hindered: impl FnOnce() -> bool,
+        now: Instant,
+    ) -> bool {
+        self.leaderless_since = is_leaderless.then(|| self.leaderless_since.unwrap_or(now));
+        let delay = self.timing.election() * HINDERED_ELECTIONS;
+        self.leaderless_since.is_some_and(|since| now >= since + delay || !is_hindered())
     }
 
     /// Returns whether a follower would refuse to vote had its last beat been a heartbeat.
@@ -157,6 +182,16 @@ mod tests {
         assert!(contacts.hears_beats(at(9_374)) && !contacts.hears_beats(at(9_375)));
         contacts.release();
         assert_eq!(contacts.patient_until(), None);
+    }
+
+    #[test]
+    fn a_replica_with_a_hung_disk_campaigns_last() {
+        let (mut contacts, at) = start();
+        assert!(contacts.may_campaign(true, || false, at(0)));
+        assert!(!contacts.may_campaign(true, || true, at(1_499)));
+        assert!(contacts.may_campaign(true, || true, at(1_500)));
+        assert!(!contacts.may_campaign(false, || false, at(1_600)));
+        assert!(!contacts.may_campaign(true, || true, at(1_700)), "each vacancy counts anew");
     }
 
     #[test]

@@ -175,6 +175,7 @@ impl RaftStateMachine<Types> for Machine {
             let batch = self.read_batch(&committed).await?;
             let last = batch.last().expect("a batch holds at least its first entry");
             self.await_durable(last.position.index).await?;
+            self.observer.await_tables().await;
             self.observer.applies(&batch);
             let responses = self.apply_batch(batch).await?;
             for ((_, responder), response) in committed.drain(..responses.len()).zip(responses) {

@@ -29,6 +29,7 @@
 //! - [`network`] and [`flow`] send requests; [`serve`], [`appends`] and [`elections`] handle them.
 //! - [`reads`] and [`lease`] make reads linearizable.
 //! - [`acked`] detects lost entries, and [`quorum`] detects an isolated leader.
+//! - [`sidelined`] releases the callers of a replica whose disk hangs.
 //! - [`contradiction`] detects applied entries that the leader does not have.
 //! - [`commits`] and [`progress`] measure lag, and [`holds`] keeps the log for followers.
 //! - [`timing`] derives the timeouts, and [`timer`] drives all groups.
@@ -54,6 +55,7 @@ mod progress;
 mod quorum;
 mod reads;
 pub(crate) mod serve;
+mod sidelined;
 mod syncs;
 #[cfg(test)]
 mod tests;

@@ -21,9 +21,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
-use openraft::{RaftMetrics, ServerState};
+use openraft::errors::{LinearizableReadError, RaftError};
+use openraft::{RaftMetrics, ReadPolicy, ServerState};
 use platbook_protocol::ReplicaId;
+use platbook_protocol::internal::ServingBug;
 use platbook_protocol::level::Level;
+use platbook_protocol::rpc::RpcError;
 use tokio::sync::mpsc;
 
 use super::group::RaftGroup;
@@ -73,6 +76,37 @@ impl RaftGroup {
         }
         let wait = self.raft.wait(Some(TIMEOUT));
         wait.applied_index_at_least(Some(needed), "a read").await.is_ok()
+    }
+
+    /// Like a linearizable [`RaftGroup::barrier`], but never relies on a lease.
+    pub(crate) async fn read_index(&self) -> Result<(), RpcError> {
+        self.end_quiet();
+        tokio::select! {
+            biased;
+            () = self.sidelined(), if !ServingBug::WaitingRead.is_planted_for_test() => {
+                Err(self.redirection())
+            }
+            applied = self.await_read_index() => applied,
+        }
+    }
+
+    async fn await_read_index(&self) -> Result<(), RpcError> {
+        // openraft's task may be stuck. The wait for the entries has no such limit, because each
+        // retry would wait for later ones, and a busy leader might then never answer.
+        let asked = self.raft.get_read_linearizer(ReadPolicy::ReadIndex);
+        let reason = match tokio::time::timeout(self.timing.election(), asked).await {
+            Ok(Ok(linearizer)) => match linearizer.await_ready(&self.raft).await {
+                Ok(_) => return Ok(()),
+                Err(fatal) => fatal.to_string(),
+            },
+            Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to)))) => {
+                return Err(self.not_leader(to.leader_node));
+            }
+            Ok(Err(RaftError::APIError(error))) => error.to_string(),
+            Ok(Err(RaftError::Fatal(fatal))) => fatal.to_string(),
+            Err(_) => "leadership was not confirmed within an election timeout".to_string(),
+        };
+        Err(self.unavailable(reason))
     }
 
     /// Returns the latest term in which this replica voted, or `None` if the vote is unreadable. A

@@ -74,9 +74,11 @@ impl RaftGroup {
         }
         let is_leader = metrics.state == ServerState::Leader;
         let is_following = !is_leader && metrics.current_leader.is_some();
-        let until = self.liveness.contacts().patient_until();
-        let until = until.filter(|until| is_following && now < *until);
-        let may_campaign = !is_leader && until.is_none();
+        let mut contacts = self.liveness.contacts();
+        let until = contacts.patient_until().filter(|until| is_following && now < *until);
+        let is_leaderless = !is_leader && until.is_none();
+        let may_campaign = contacts.may_campaign(is_leaderless, || self.is_hindered(), now);
+        drop(contacts);
         // Setting the switch wakes the group, even if its value stays the same.
         if self.raft.runtime_config().is_elect_enabled() != may_campaign {
             self.raft.runtime_config().elect(may_campaign);

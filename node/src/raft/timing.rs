@@ -28,6 +28,10 @@ impl Timing {
         Timing { heartbeat_ms, heartbeat_ms_min, election_ms, election_ms_min, election_ms_max }
     }
 
+    pub(super) fn election(self) -> Duration {
+        Duration::from_millis(self.election_ms)
+    }
+
     /// How long after a heartbeat openraft refuses votes, and its leader accepts writes.
     pub(super) fn raft_lease(self) -> Duration {
         Duration::from_millis(self.election_ms_max)

@@ -49,7 +49,7 @@ pub(super) async fn read<T: Send + 'static>(
     work: impl FnOnce(&Shard) -> Result<T, StoreError> + Send + 'static,
 ) -> Result<T, RpcError> {
     let own = shard.clone();
-    let done = blocking(move || work(&own)).await;
+    let done = shard.group().unless_hung(blocking(move || work(&own))).await?;
     let done = done.map_err(|error| failed(shard, error.to_string()))?;
     if_present(shard, done.map_err(|error| broken(shard, &error))?)
 }

@@ -249,7 +249,7 @@ async fn blocking<T: Send + 'static, E: std::fmt::Display + Send + 'static>(
     shard: &Shard,
     read: impl FnOnce() -> Result<T, E> + Send + 'static,
 ) -> Result<T, RpcError> {
-    let done = blocking::blocking(read).await;
+    let done = shard.group().unless_hung(blocking::blocking(read)).await?;
     let failed = |reason: String| {
         tracing::error!(shard = %shard.id(), %reason, "failed to read changes");
         RpcError::Unavailable { shard: shard.id(), reason }
@@ -460,7 +460,9 @@ impl Reader {
 
     /// Waits for a change, or sends a heartbeat if none arrives in time.
     async fn await_news(&mut self, out: &mut Vec<u8>) -> Result<(), RpcError> {
-        match tokio::time::timeout(self.shard.aligned(HEARTBEAT), self.newest.changed()).await {
+        let news = tokio::time::timeout(self.shard.aligned(HEARTBEAT), self.newest.changed());
+        // Ending the stream makes the router continue it on a replica that still applies entries.
+        match self.shard.group().unless_hung(news).await? {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) => Err(behind(&self.shard)),
             Err(_) => {

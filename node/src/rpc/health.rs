@@ -10,8 +10,8 @@ use super::service::bad_request;
 use crate::catch_up::report;
 use crate::comparison::replica::{self, Captured, Hashed};
 use crate::contents::{self, Soundness};
+use crate::leadership::starvation::{self, Lateness};
 use crate::node::Node;
-use crate::starvation::{self, Lateness};
 
 fn decode<T: Decode<()>>(body: &[u8]) -> Result<T, RpcError> {
     codec::decode(body).map_err(bad_request)
@@ -58,10 +58,25 @@ pub(super) fn problems(node: &Node, body: Bytes) -> Result<Vec<String>, RpcError
             config.advertised()
         ));
     }
+    problems.extend(hung_disk(node));
     let is_leaving = node.is_draining() || node.health().awaits_stop();
     if is_leaving && !node.shards().all().is_empty() {
         problems.push(format!("node {} is about to stop", node.config().id));
     }
     problems.extend(node.catch_up().blocked.problems());
     Ok(problems)
+}
+
+/// Names a disk that keeps the node from leading. A slow log also delays applies.
+fn hung_disk(node: &Node) -> Option<String> {
+    let stalled: Vec<String> =
+        node.health().stalls().reported().iter().map(ToString::to_string).collect();
+    let symptom = match stalled.as_slice() {
+        _ if node.health().is_disk_slow() => "its log takes too long to sync".to_string(),
+        [] => return None,
+        [shard] => format!("it cannot apply the entries of shard {shard}"),
+        shards => format!("it cannot apply the entries of shards {}", shards.join(", ")),
+    };
+    let config = node.config();
+    Some(format!("node {} ({}) has a slow or hung disk: {symptom}", config.id, config.advertised()))
 }

@@ -169,6 +169,7 @@ pub(crate) async fn report(node: &Arc<Node>) -> Result<NodeReport, RpcError> {
         is_sound: !health.is_read_only()
             && !health.is_draining()
             && !health.is_disk_slow()
+            && health.stalls().reported().is_empty()
             && !health.starvation().is_starved()
             && health.damage().is_none(),
         replicas,

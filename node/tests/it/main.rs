@@ -18,3 +18,4 @@ mod reclaim;
 mod scrub;
 mod slow_disk;
 mod split;
+mod stalls;

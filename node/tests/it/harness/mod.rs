@@ -17,7 +17,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use platbook_engine::store::Inspection;
-use platbook_node::{Environment, NodeConfig, Tuning};
+use platbook_node::{Environment, NodeConfig, Simulated, Tuning};
 use platbook_protocol::codec;
 use platbook_protocol::level::{LEVELS_HEADER, Levels};
 use platbook_protocol::map::ShardMap;
@@ -58,6 +58,7 @@ pub(crate) struct Cluster {
     /// Overrides of the default test settings.
     pub(crate) settings: serde_json::Value,
     pub(crate) tuning: Tuning,
+    pub(crate) simulated: Option<Simulated>,
     clocks: BTreeMap<NodeId, Clock>,
     running: BTreeMap<NodeId, Running>,
     map: Option<ShardMap>,
@@ -83,11 +84,11 @@ impl Cluster {
         let addresses = (1..=nodes).map(|id| (NodeId(id), ports::free_address())).collect();
         let dir = tempfile::tempdir().expect("a temporary directory");
         let (clocks, running) = (BTreeMap::new(), BTreeMap::new());
-        let (map, power) = (None, power::Power::default());
+        let (map, simulated, power) = (None, None, power::Power::default());
         let mut tuning = Tuning::default();
         tuning.planner_interval = PLANNER_INTERVAL;
         tuning.comparison_interval = COMPARISON_INTERVAL;
-        Cluster { dir, addresses, shards, settings, tuning, clocks, running, map, power }
+        Cluster { dir, addresses, shards, settings, tuning, simulated, clocks, running, map, power }
     }
 
     pub(crate) async fn start_all(&mut self) {
@@ -131,7 +132,8 @@ impl Cluster {
         let stop = CancellationToken::new();
         let stopped = stop.clone();
         let (clock, log_files) = (self.clock(id), self.power.files(id));
-        let environment = Environment { clock, log_files, ..Environment::default() };
+        let simulated = self.simulated.clone();
+        let environment = Environment { clock, log_files, simulated, ..Environment::default() };
         let node = platbook_node::run_tuned(environment, config, self.tuning, stopped);
         let run = async move { node.await.map_err(|e| e.to_string()) };
         let machine = self.power.machine();

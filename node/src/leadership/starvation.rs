@@ -18,6 +18,7 @@ use platbook_protocol::NodeId;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use super::hold::Hold;
 use crate::client;
 use crate::node::Node;
 
@@ -34,10 +35,6 @@ const DEFICIT_MAX: Duration = Duration::from_secs(4);
 const AVERAGE_OVER: Duration = Duration::from_secs(4);
 /// A peer is better off if the node loses more than this many times its share.
 const MARGIN: f64 = 3.0;
-/// How long a node still declines leadership after it has recovered. Giving up leadership may be
-/// what ended its throttling, so each relapse doubles the time.
-const HOLD_MIN: Duration = Duration::from_secs(10);
-const HOLD_MAX: Duration = Duration::from_secs(600);
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// Longer than a typical stall, which would otherwise end every call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -46,7 +43,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Clone, Copy, Debug, Encode, Decode)]
 pub(crate) struct Lateness {
     lost_share: f64,
-    may_lead: bool,
+    /// Unlike the answer to `/rpc/clock`, this is also false for a while after stalled applies.
+    pub(super) may_lead: bool,
 }
 
 /// Measures the time that the process loses.
@@ -76,9 +74,7 @@ impl Meter {
 struct State {
     meter: Meter,
     is_starved: bool,
-    /// When the node was last found starved.
-    starved_at: Option<Instant>,
-    hold: Duration,
+    hold: Hold,
     starvations: u64,
 }
 
@@ -97,18 +93,17 @@ impl State {
         let better = better + if self.is_starved { silent } else { 0 };
         let is_starved = self.is_suspect() && better > 0 && 2 * better >= peers.len();
         if is_starved && !self.is_starved {
-            let is_relapse = self.starved_at.is_some_and(|at| now - at < 2 * HOLD_MAX);
-            self.hold = if is_relapse { HOLD_MAX.min(2 * self.hold) } else { HOLD_MIN };
+            self.hold.begin(now);
             self.starvations += 1;
         }
         self.is_starved = is_starved;
         if is_starved {
-            self.starved_at = Some(now);
+            self.hold.extend(now);
         }
     }
 
     fn declines(&self, now: Instant) -> bool {
-        self.is_starved || self.starved_at.is_some_and(|at| now - at < self.hold)
+        self.is_starved || self.hold.lasts(now)
     }
 }
 
@@ -153,7 +148,7 @@ impl Starvation {
 /// Answers a peer that suspects that it is starved.
 pub(crate) fn lateness(node: &Node) -> Lateness {
     let lost_share = node.health().starvation().state().meter.lost_share;
-    Lateness { lost_share, may_lead: node.may_lead() }
+    Lateness { lost_share, may_lead: node.may_lead() && !node.health().stalls().is_held() }
 }
 
 /// Judges the node, and transfers its leaderships while it is starved, until the task is cancelled.
@@ -233,6 +228,7 @@ async fn ask_peers(node: &Node) -> Vec<(NodeId, Option<Lateness>)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::leadership::hold::{HOLD_MAX, HOLD_MIN};
 
     const WELL: Option<Lateness> = Some(Lateness { lost_share: 0.02, may_lead: true });
 
@@ -294,6 +290,7 @@ mod tests {
         }
         live(&mut state, 5, (1_200, 100));
         state.judge(&[WELL, WELL], now + HOLD_MAX);
-        assert_eq!(state.hold, HOLD_MIN);
+        let ends = now + HOLD_MAX + HOLD_MIN;
+        assert!(state.hold.lasts(ends - SLEEP) && !state.hold.lasts(ends));
     }
 }
