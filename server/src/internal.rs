@@ -2,6 +2,7 @@
 
 pub use crate::last_error::LastError;
 pub use crate::panics::{catch_panic, contained, is_contained};
+pub use crate::relay::{RELAY_PATH, RELAY_TO_HEADER, frames_of, write_body};
 
 /// Names this build. Packages set it to their commit.
 pub const BUILD: &str = match option_env!("PLATBOOK_BUILD") {

@@ -45,6 +45,7 @@ pub mod local_calls;
 pub mod metrics;
 pub mod net;
 mod panics;
+mod relay;
 mod renewal;
 mod security;
 mod server;

@@ -8,7 +8,8 @@
 //! and repair commands. [`lookup`] has the point reads for administrators, and [`history`] detects
 //! rewinds. [`health`] compares replicas and reports faults, and [`sessions`] ends group sessions
 //! that a wrong clock has extended. [`checkpoints`] keeps the progress of feeds, and [`snapshot`]
-//! receives a shard from its leader. [`bundle`] runs several calls in one request.
+//! receives a shard from its leader. [`bundle`] runs several calls in one request, and [`relay`]
+//! carries a router's connection to another node.
 
 mod backup;
 mod bundle;
@@ -23,6 +24,7 @@ mod listings;
 mod lookup;
 mod ordering;
 mod placement;
+mod relay;
 mod repair;
 mod rows;
 mod scan;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::lookup::look_up;
+use super::relay::relay;
 use super::snapshot::receive_snapshot;
 use super::{
     backup, bundle, checkpoints, consumer_groups, control, data, follow, health, history, listings,
@@ -31,6 +32,7 @@ use platbook_protocol::NodeId;
 use platbook_protocol::codec::{self, CodecError};
 use platbook_protocol::level::Levels;
 use platbook_protocol::rpc::RpcError;
+use platbook_server::internal::RELAY_PATH;
 use platbook_server::local_calls::AnswerCalls;
 use platbook_server::trace::{Span, Traces, within};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -76,6 +78,7 @@ impl Service {
             (&Method::POST, path) if path.starts_with("/rpc/") || path.starts_with("/raft/") => {
                 self.dispatch(from, request).await
             }
+            (&Method::PUT, RELAY_PATH) => self.dispatch(from, request).await,
             _ => text(StatusCode::NOT_FOUND, "this is a storage node: send requests to a router\n"),
         }
     }
@@ -114,6 +117,7 @@ impl Service {
                     serve::serve(caller, body, groups.clone(), rejections.clone(), held);
                 Response::new(link::body_of(responses))
             }
+            RELAY_PATH => relay(&self.node, from, request).await,
             snapshot::SNAPSHOT_PATH => receive_snapshot(&self.node, request).await,
             _ => self.call(caller, &path, request).await,
         }

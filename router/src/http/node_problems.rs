@@ -20,7 +20,20 @@ pub(super) async fn node_problems(app: &App, map: &ShardMap, until: Instant) -> 
         let request = Bytes::from(codec::encode(&()));
         call::<Vec<String>>(&link, "problems", Some(map.cluster), request, until).await.ok()
     });
-    join_all(asked).await.into_iter().flatten().flatten().collect()
+    let reported = join_all(asked).await.into_iter().flatten().flatten();
+    reported.chain(broken_links(app, map)).collect()
+}
+
+/// Names the nodes that this router reaches only through another. Other routers do not know of it.
+fn broken_links(app: &App, map: &ShardMap) -> Vec<String> {
+    let router = app.clock_watcher.address;
+    let describe = |(id, through)| {
+        let address = &map.node(id)?.address;
+        Some(format!(
+            "router {router} cannot reach node {id} ({address}): node {through} relays its calls"
+        ))
+    };
+    app.cluster_view.relayed().into_iter().filter_map(describe).collect()
 }
 
 /// Asks each node for the progress of its replicas.

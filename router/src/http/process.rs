@@ -37,6 +37,7 @@ pub(crate) async fn ready(State(app): State<Arc<App>>) -> Response {
 pub(crate) async fn metrics(State(app): State<Arc<App>>) -> FullResponse {
     let mut page = app.metrics.page();
     page.put("platbook_router_clock_offset_ms", app.clock.local_error_ms() as f64);
+    page.put("platbook_router_nodes_relayed", app.cluster_view.relayed().len() as f64);
     app.security.write_metrics(&mut page);
     page.put_build_info();
     page.into_response()

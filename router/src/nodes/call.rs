@@ -4,7 +4,8 @@ use std::sync::{Arc, LazyLock};
 
 use bincode::Decode;
 use bytes::Bytes;
-use http::{HeaderValue, Request, Response, StatusCode};
+use http::request::Builder;
+use http::{HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use platbook_protocol::codec::{self, MESSAGE_BYTES_MAX};
@@ -92,6 +93,19 @@ pub(super) fn decode<A: Decode<()>>(response: &[u8]) -> Result<A, CallError> {
     }
 }
 
+/// Starts a request with the headers that every node checks.
+pub(super) fn request_head(method: Method, uri: String, cluster: Option<ClusterId>) -> Builder {
+    let built = Request::builder()
+        .method(method)
+        .uri(uri)
+        .header(PROTOCOL_HEADER, FIRST_LEVEL.clone())
+        .header(LEVELS_HEADER, OWN_LEVELS.clone());
+    match cluster {
+        Some(cluster) => built.header(CLUSTER_HEADER, cluster.to_string()),
+        None => built,
+    }
+}
+
 /// Sends the encoded `request` and returns as soon as the response headers arrive.
 pub(crate) async fn open(
     link: &Link,
@@ -101,12 +115,8 @@ pub(crate) async fn open(
     request: Bytes,
     deadline: Instant,
 ) -> Result<Response<Incoming>, CallError> {
-    let mut built = Request::post(format!("http://{}/rpc/{name}", link.address()))
-        .header(PROTOCOL_HEADER, FIRST_LEVEL.clone())
-        .header(LEVELS_HEADER, OWN_LEVELS.clone());
-    if let Some(cluster) = cluster {
-        built = built.header(CLUSTER_HEADER, cluster.to_string());
-    }
+    let built =
+        request_head(Method::POST, format!("http://{}/rpc/{name}", link.address()), cluster);
     let traced = Traces::current().into_iter().flat_map(|traces| traces.headers());
     let built = traced.fold(built, |built, (name, value)| built.header(name, value));
     let built = built

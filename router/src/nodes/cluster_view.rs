@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use platbook_protocol::codec::ExpectedSlots;
 use platbook_protocol::level::Level;
-use platbook_protocol::map::{ClusterId, ShardMap};
+use platbook_protocol::map::{ClusterId, Node, ShardMap};
 use platbook_protocol::rpc::MapAnswer;
 use platbook_protocol::{NodeId, ShardId, Slot};
 use platbook_server::local_calls::LocalCalls;
@@ -16,6 +16,7 @@ use tokio::sync::{Notify, watch};
 use tracing::{error, info};
 
 use super::link::Link;
+use super::relay::Members;
 
 /// The router's view of the cluster. Reads are lock-free.
 pub(crate) struct ClusterView {
@@ -24,6 +25,8 @@ pub(crate) struct ClusterView {
     /// The presumed leader of each shard, corrected by the nodes' responses.
     leaders: ArcSwap<HashMap<ShardId, NodeId>>,
     links: ArcSwap<HashMap<Arc<str>, Link>>,
+    /// The nodes through which the links may connect.
+    members: Arc<ArcSwapOption<Members>>,
     dialer: Dialer,
     local_node: Option<LocalNode>,
     dictionary: AtomicU32,
@@ -46,8 +49,13 @@ pub struct LocalNode {
 }
 
 /// Creates a link to `address`, using direct calls if the node is in this process.
-fn link_to(address: &str, dialer: &Dialer, local_node: Option<&LocalNode>) -> Link {
-    let link = Link::start(address, dialer.clone());
+fn link_to(
+    address: &str,
+    dialer: &Dialer,
+    members: &Arc<ArcSwapOption<Members>>,
+    local_node: Option<&LocalNode>,
+) -> Link {
+    let link = Link::with_relays(address, dialer.clone(), Arc::downgrade(members));
     match local_node.filter(|local_node| local_node.address == address) {
         Some(local_node) => link.with_local(local_node.calls.clone()),
         None => link,
@@ -62,9 +70,12 @@ impl ClusterView {
         local_node: Option<LocalNode>,
     ) -> ClusterView {
         let seeds: Vec<Arc<str>> = seeds.iter().map(|seed| Arc::from(seed.as_str())).collect();
-        let link = |seed: &Arc<str>| (seed.clone(), link_to(seed, &dialer, local_node.as_ref()));
+        let members = Arc::default();
+        let link =
+            |seed: &Arc<str>| (seed.clone(), link_to(seed, &dialer, &members, local_node.as_ref()));
         let links = seeds.iter().map(link).collect();
         ClusterView {
+            members,
             dialer,
             local_node,
             seeds,
@@ -192,6 +203,13 @@ impl ClusterView {
         found
     }
 
+    /// Returns the nodes that are not reached directly, each with the node that relays its calls.
+    pub(crate) fn relayed(&self) -> Vec<(NodeId, NodeId)> {
+        let members = self.members.load();
+        let links = members.iter().flat_map(|members| &members.links);
+        links.filter_map(|(node, link)| Some((*node, link.relay()?))).collect()
+    }
+
     /// Makes `watch_map` refresh the map immediately, because a node has a newer one.
     pub(crate) fn mark_outdated(&self) {
         self.outdated.notify_one();
@@ -248,14 +266,18 @@ impl ClusterView {
         let links = self.links.load();
         let wanted = map.nodes.iter().map(|node| Arc::from(node.address.as_str()));
         // Keep the seeds, so that the cluster can be found again if every node changes address.
-        let relinked = wanted
+        let relinked: HashMap<Arc<str>, Link> = wanted
             .chain(self.seeds.iter().cloned())
             .map(|address: Arc<str>| {
-                let new = || link_to(&address, &self.dialer, self.local_node.as_ref());
+                let new =
+                    || link_to(&address, &self.dialer, &self.members, self.local_node.as_ref());
                 let link = links.get(&address).cloned().unwrap_or_else(new);
                 (address, link)
             })
             .collect();
+        let member = |node: &Node| Some((node.id, relinked.get(node.address.as_str())?.clone()));
+        let links = map.nodes.iter().filter_map(member).collect();
+        self.members.store(Some(Arc::new(Members { cluster: map.cluster, links })));
         self.links.store(Arc::new(relinked));
     }
 }

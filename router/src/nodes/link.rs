@@ -3,23 +3,28 @@
 //! Streams that clients consume at their own pace use separate connections. Unread data fills a
 //! connection's flow-control window and would block all other traffic on it.
 
+use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::Full;
-use hyper::body::Incoming;
+use hyper::body::{Body, Incoming};
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use platbook_protocol::NodeId;
 use platbook_protocol::backoff::Backoff;
 use platbook_server::local_calls::LocalCalls;
 use platbook_server::net::TcpStream;
 use platbook_tls::{Dialer, Stream};
-use tokio::sync::watch;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
+
+use super::relay::{self, Relayed, Relays};
 
 /// How long a TCP connect and an HTTP/2 handshake may take together.
 const CONNECT_MS_MAX: u64 = 1_000;
@@ -44,7 +49,7 @@ const SEND_BUFFER_BYTES: usize = 2 << 20;
 /// accepts on one connection.
 const WINDOW_BYTES_MAX: u32 = i32::MAX as u32;
 
-type Sender = http2::SendRequest<Full<Bytes>>;
+pub(super) type Sender = http2::SendRequest<Full<Bytes>>;
 
 /// The class of traffic that a connection carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,11 +78,13 @@ impl Traffic {
 
 /// The state of a connection.
 #[derive(Clone)]
-enum State {
+pub(super) enum State {
     /// The first connection attempt is in progress.
     Connecting,
     /// Requests may be sent.
     Up(Sender),
+    /// Requests may be sent through another node, while the connection is being re-established.
+    Relayed(Relayed),
     /// The connection failed and is being re-established.
     Down(Arc<str>),
 }
@@ -104,6 +111,7 @@ pub(crate) enum LinkError {
 pub(crate) struct Link {
     address: Arc<str>,
     dialer: Dialer,
+    relays: Relays,
     /// Set if the node runs in this process.
     local: Option<LocalCalls>,
     calls: watch::Receiver<State>,
@@ -114,11 +122,24 @@ pub(crate) struct Link {
 
 impl Link {
     /// Spawns a task that maintains the call connection to `address` (`host:port`).
-    pub(crate) fn start(address: &str, dialer: Dialer) -> Link {
+    pub(super) fn with_relays(address: &str, dialer: Dialer, relays: Relays) -> Link {
         let address: Arc<str> = address.into();
-        let calls = start(&address, &dialer, Traffic::Calls);
+        let calls = start(&address, (&dialer, &relays), Traffic::Calls, State::Connecting);
         let (scans, changes) = (Arc::default(), Arc::default());
-        Link { address, dialer, local: None, calls, scans, changes }
+        Link { address, dialer, relays, local: None, calls, scans, changes }
+    }
+
+    /// Returns whether calls have a direct connection.
+    pub(super) fn is_direct(&self) -> bool {
+        matches!(*self.calls.borrow(), State::Up(_))
+    }
+
+    /// Returns the node that relays the calls, if the direct path is known to be broken.
+    pub(crate) fn relay(&self) -> Option<NodeId> {
+        match &*self.calls.borrow() {
+            State::Relayed(relayed) => relayed.is_needed.then_some(relayed.through),
+            State::Connecting | State::Up(_) | State::Down(_) => None,
+        }
     }
 
     /// Enables direct calls to a node in this process.
@@ -164,7 +185,15 @@ impl Link {
             Traffic::Scans => &self.scans,
             Traffic::Changes => &self.changes,
         };
-        begun.get_or_init(|| start(&self.address, &self.dialer, traffic)).clone()
+        let start = || {
+            // A path that is known to be broken need not time out once more.
+            let first = match *self.calls.borrow() {
+                State::Relayed(_) => State::Down("the node is not reached directly".into()),
+                State::Connecting | State::Up(_) | State::Down(_) => State::Connecting,
+            };
+            start(&self.address, (&self.dialer, &self.relays), traffic, first)
+        };
+        begun.get_or_init(start).clone()
     }
 
     async fn sender(&self, traffic: Traffic, deadline: Instant) -> Result<Sender, LinkError> {
@@ -175,7 +204,7 @@ impl Link {
             Err(_) => Err(not_sent("not connected within the deadline".into())),
             Ok(Err(_)) => Err(not_sent("the router is stopping".into())),
             Ok(Ok(state)) => match &*state {
-                State::Up(sender) => Ok(sender.clone()),
+                State::Up(sender) | State::Relayed(Relayed { sender, .. }) => Ok(sender.clone()),
                 State::Down(reason) => Err(not_sent(reason.clone())),
                 State::Connecting => Err(not_sent("not connected".into())),
             },
@@ -183,31 +212,82 @@ impl Link {
     }
 }
 
-/// Spawns a task that maintains one connection.
-fn start(address: &Arc<str>, dialer: &Dialer, traffic: Traffic) -> watch::Receiver<State> {
-    let (publish, state) = watch::channel(State::Connecting);
-    tokio::spawn(keep_up(address.clone(), dialer.clone(), traffic, publish));
-    state
+/// One connection to a node, as the task that maintains it sees it.
+pub(super) struct Route {
+    pub(super) address: Arc<str>,
+    pub(super) dialer: Dialer,
+    pub(super) relays: Relays,
+    pub(super) traffic: Traffic,
+    pub(super) state: watch::Sender<State>,
+    /// Notified when the direct connection is lost.
+    pub(super) went_down: Notify,
 }
 
-async fn keep_up(
-    address: Arc<str>,
-    dialer: Dialer,
+impl Route {
+    /// Replaces the state if it satisfies `is_due`, and returns whether it did.
+    pub(super) fn replace_if(&self, is_due: impl Fn(&State) -> bool, new: State) -> bool {
+        self.state.send_if_modified(|state| is_due(state).then(|| *state = new).is_some())
+    }
+
+    /// Records that the direct connection, or an attempt at it, has failed.
+    fn on_failure(&self, reason: &str) {
+        let Route { address, traffic, .. } = self;
+        let is_news = self.state.send_if_modified(|state| {
+            if let State::Relayed(Relayed { through, is_needed, .. }) = state {
+                if !std::mem::replace(is_needed, true) && *traffic == Traffic::Calls {
+                    warn!(node = %address, %through, error = %reason, "reached only by a relay");
+                }
+                return false;
+            }
+            !matches!(std::mem::replace(state, State::Down(reason.into())), State::Down(_))
+        });
+        if !is_news {
+            return;
+        }
+        self.went_down.notify_waiters();
+        if reason.ends_with(TLS_ADVICE) {
+            warn!(node = %address, ?traffic, error = %reason, "cannot connect");
+        } else {
+            info!(node = %address, ?traffic, error = %reason, "disconnected");
+        }
+    }
+}
+
+/// Spawns a task that maintains one connection.
+fn start(
+    address: &Arc<str>,
+    (dialer, relays): (&Dialer, &Relays),
     traffic: Traffic,
-    publish: watch::Sender<State>,
-) {
+    first: State,
+) -> watch::Receiver<State> {
+    let (state, receiver) = watch::channel(first);
+    let (address, dialer, relays) = (address.clone(), dialer.clone(), relays.clone());
+    let route = Route { address, dialer, relays, traffic, state, went_down: Notify::new() };
+    tokio::spawn(async move {
+        tokio::select! {
+            biased;
+            () = keep_up(&route) => {}
+            () = relay::keep_relayed(&route) => {}
+        }
+    });
+    receiver
+}
+
+async fn keep_up(route: &Route) {
+    let Route { ref address, ref dialer, traffic, state: ref publish, .. } = *route;
     let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
-    let mut is_hung = false;
+    let mut is_hung = matches!(*publish.borrow(), State::Down(_));
     while !publish.is_closed() {
         let limit = Duration::from_millis(CONNECT_MS_MAX);
+        // The kernel accepts connections for a hung node, and without TLS the handshake waits for
+        // no reply. A call on such a connection would wait for another ping timeout. Nor should an
+        // unproven connection replace a relayed one.
+        let needs_proof = is_hung || matches!(*publish.borrow(), State::Relayed(_));
         let connecting = async {
-            // The kernel accepts connections for a hung node, and without TLS the handshake waits
-            // for no reply. A call on such a connection would wait for another ping timeout.
-            if is_hung {
-                return connect_and_probe(&address, &dialer, traffic).await;
+            match needs_proof {
+                true => connect_and_probe(address, dialer, traffic).await,
+                false => handshake(dial(address, dialer).await?, traffic).await,
             }
-            let (sender, connection) = connect(&address, &dialer, traffic).await?;
-            Ok((sender, tokio::spawn(connection)))
         };
         let reason = match tokio::time::timeout(limit, connecting).await {
             Err(_) => format!("connecting took more than {CONNECT_MS_MAX} ms"),
@@ -228,7 +308,7 @@ async fn keep_up(
                             Err(panicked) => panicked.to_string(),
                         },
                         () = publish.closed() => return,
-                        renewed = renew(&address, &dialer, traffic) => {
+                        renewed = renew(address, dialer, traffic) => {
                             // The old connection ends with the last request on it.
                             let (sender, connection) = renewed;
                             publish.send_replace(State::Up(sender));
@@ -243,18 +323,7 @@ async fn keep_up(
                 reason
             }
         };
-        let changed = publish.send_if_modified(|state| {
-            let was_down = matches!(state, State::Down(_));
-            *state = State::Down(reason.as_str().into());
-            !was_down
-        });
-        if changed {
-            if reason.ends_with(TLS_ADVICE) {
-                warn!(node = %address, ?traffic, error = %reason, "cannot connect");
-            } else {
-                info!(node = %address, ?traffic, error = %reason, "disconnected");
-            }
-        }
+        route.on_failure(&reason);
         tokio::select! {
             () = tokio::time::sleep(backoff.next_delay(rand::random())) => {}
             () = publish.closed() => return,
@@ -262,7 +331,7 @@ async fn keep_up(
     }
 }
 
-type Driver = JoinHandle<hyper::Result<()>>;
+pub(super) type Driver = JoinHandle<hyper::Result<()>>;
 
 /// Waits for renewed certificates and returns a working connection that uses them. It sends a probe
 /// request, because a node's rejection of a certificate is only visible after a request.
@@ -290,8 +359,16 @@ async fn connect_and_probe(
     dialer: &Dialer,
     traffic: Traffic,
 ) -> Result<(Sender, Driver), String> {
-    let (mut sender, connection) = connect(address, dialer, traffic).await?;
-    let driver = tokio::spawn(connection);
+    let (sender, driver) = handshake(dial(address, dialer).await?, traffic).await?;
+    probe(address, sender, driver).await
+}
+
+/// Returns the given connection once the node has answered a request on it.
+pub(super) async fn probe(
+    address: &str,
+    mut sender: Sender,
+    driver: Driver,
+) -> Result<(Sender, Driver), String> {
     let request = Request::get(format!("http://{address}/healthz")).body(Full::default());
     let request = request.map_err(|error| error.to_string())?;
     sender.send_request(request).await.map_err(|error| describe(&error))?;
@@ -300,25 +377,29 @@ async fn connect_and_probe(
 
 const TLS_ADVICE: &str = "check that the node also runs with --tls, and with the same CA";
 
-type Connection = http2::Connection<TokioIo<Stream<TcpStream>>, Full<Bytes>, TokioExecutor>;
-
-async fn connect(
-    address: &str,
-    dialer: &Dialer,
-    traffic: Traffic,
-) -> Result<(Sender, Connection), String> {
-    let (stream_window_bytes, connection_window_bytes) = traffic.windows();
+pub(super) async fn dial(address: &str, dialer: &Dialer) -> Result<Stream<TcpStream>, String> {
     let stream = dialer.dial(|| async {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         Ok(stream)
     });
-    let stream = stream.await.map_err(|error| match error.kind() {
+    stream.await.map_err(|error| match error.kind() {
         // A failed handshake is a mistake in the configuration, which no retry corrects.
         std::io::ErrorKind::InvalidData => format!("{error}; {TLS_ADVICE}"),
         _ => error.to_string(),
-    })?;
-    http2::Builder::new(TokioExecutor::new())
+    })
+}
+
+/// Starts HTTP/2 on a stream. The connection ends once its senders and its requests are gone.
+pub(super) async fn handshake<B>(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    traffic: Traffic,
+) -> Result<(http2::SendRequest<B>, Driver), String>
+where
+    B: Body<Data = Bytes, Error = Infallible> + Send + Unpin + 'static,
+{
+    let (stream_window_bytes, connection_window_bytes) = traffic.windows();
+    let (sender, connection) = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .initial_stream_window_size(stream_window_bytes)
         .initial_connection_window_size(connection_window_bytes)
@@ -329,7 +410,8 @@ async fn connect(
         .keep_alive_while_idle(true)
         .handshake(TokioIo::new(stream))
         .await
-        .map_err(|e| describe(&e))
+        .map_err(|e| describe(&e))?;
+    Ok((sender, tokio::spawn(connection)))
 }
 
 /// Formats an error with all its sources, which hyper's own message omits.
@@ -346,13 +428,18 @@ fn describe(error: &dyn std::error::Error) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
-
     use hyper::server::conn::http2::Builder;
     use hyper::service::service_fn;
     use tokio::net::TcpListener;
 
     use super::*;
+
+    impl Link {
+        /// Starts a link that only connects directly.
+        pub(crate) fn start(address: &str, dialer: Dialer) -> Link {
+            Link::with_relays(address, dialer, Relays::new())
+        }
+    }
 
     async fn call(link: &Link) -> Result<Response<Incoming>, LinkError> {
         let request = Request::post("http://node/rpc/map").body(Full::default()).unwrap();

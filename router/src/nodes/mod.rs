@@ -1,6 +1,7 @@
 //! Communication with the storage nodes.
 //!
 //! 1. [`link`] maintains HTTP/2 connections to a node, one each for calls, scans and changes.
+//!    [`relay`] leads them through another node while the direct path is broken.
 //! 2. [`call`] performs one RPC and reports whether a failed request may have taken effect.
 //! 3. [`cluster_view`] caches the shard map, leader hints and links.
 //! 4. [`map_watcher`] keeps that view current, and [`clock_watcher`] the cluster time.
@@ -17,6 +18,7 @@ pub(crate) mod leader;
 pub(crate) mod link;
 pub(crate) mod lookup;
 pub(crate) mod map_watcher;
+mod relay;
 pub(crate) mod repair;
 pub(crate) mod split;
 pub(crate) mod upgrade;

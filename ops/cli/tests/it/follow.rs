@@ -33,7 +33,7 @@ async fn stored(client: &Client, zip: &str) -> (BTreeMap<String, u64>, Token) {
     (listings.iter().map(entry).collect(), token)
 }
 
-async fn next(changes: &mut platbook_client::Changes) -> Event {
+pub(crate) async fn next(changes: &mut platbook_client::Changes) -> Event {
     let event = timeout(TIMEOUT, changes.try_next()).await.expect("an event arrives in time");
     event.expect("the read succeeds").expect("the stream stays open")
 }

@@ -68,6 +68,11 @@ pub(crate) fn run(cluster: &Cluster, args: &[&str]) -> Output {
 
 /// Starts a cluster with TLS.
 pub(crate) async fn encrypted_cluster(dir: &Path) -> Cluster {
+    encrypted_cluster_with(dir, None).await
+}
+
+/// Starts a cluster with TLS, whose connections pass through `links` if they are given.
+pub(crate) async fn encrypted_cluster_with(dir: &Path, links: Option<Links>) -> Cluster {
     let certs = |words: &[&str]| {
         let output = Command::new(BINARY).arg("certs").args(words).current_dir(dir).output();
         let output = output.expect("the command runs");
@@ -78,7 +83,7 @@ pub(crate) async fn encrypted_cluster(dir: &Path) -> Cluster {
     for (role, name) in nodes.into_iter().chain([("router", "router"), ("client", "ingest")]) {
         certs(&["issue", role, name, "--ca", "ca", "--out", &format!("tls/{name}")]);
     }
-    start(dir, &[], None, Some(dir.join("tls")), Path::new(BINARY)).await
+    start(dir, &[], links, Some(dir.join("tls")), Path::new(BINARY)).await
 }
 
 async fn start(

@@ -42,6 +42,7 @@ mod public_port;
 mod python;
 mod quick_start;
 mod reconcile;
+mod relay;
 mod released;
 mod renewal;
 mod repairs;
