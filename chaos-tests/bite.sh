@@ -49,7 +49,8 @@ END
 simulated="ack-before-sync volatile-vote stale-read endless-lease sync-error-dropped applied-apart
     apply-ahead-of-sync quorum-off-by-one seq-off-by-one silent-revision own-clock never-reordered
     early-refusal any-repeat never-confirmed unnoticed-rewind future-kept drop-late-versions
-    false-majority lag-ignored rebuild-stuck"
+    false-majority lag-ignored rebuild-stuck
+    stalled-leader waiting-read cut-off-leader never-relayed"
 seeds_max=${BITE_SEEDS_MAX:-40}
 
 # Test builds contain the bugs, so this compiles nothing after `make test`.
@@ -107,6 +108,9 @@ faults_for() {
     false-majority) echo "--incident damage-in-outage" ;;
     lag-ignored) echo "--incident outage" ;;
     rebuild-stuck) echo "--incident wipe-twice" ;;
+    stalled-leader | waiting-read) echo "--incident stalled-leader" ;;
+    cut-off-leader) echo "--incident cut-follower" ;;
+    never-relayed) echo "--incident cut-leader" ;;
     esac
 }
 # Prints the first violation, truncated. Prints nothing if the run produced no result.

@@ -163,7 +163,7 @@ impl Cluster {
     }
 
     /// Returns the id of the node at the given index.
-    fn node_id(&self, at: usize) -> u64 {
+    pub(crate) fn node_id(&self, at: usize) -> u64 {
         let args = &self.nodes[at].program().args;
         let id = args.iter().skip_while(|arg| *arg != "--id").nth(1);
         id.and_then(|id| id.to_str()?.parse().ok()).expect("a node is started with its number")

@@ -206,11 +206,11 @@ impl Run<'_> {
         let mut next = world::now_ms() + self.injector.pause_ms(self.plan.fault_pause_ms);
         while world::now_ms() < ends {
             self.step()?;
-            if self.plan.faults.is_empty() {
+            if self.plan.faults.is_empty() && !self.plan.has_moves {
                 continue;
             }
             self.machines.disturbed_ms.set(world::now_ms());
-            if world::now_ms() >= next {
+            if world::now_ms() >= next && !self.plan.faults.is_empty() {
                 self.injector.inject(&mut self.sim, &self.machines, &self.plan.faults);
                 next = world::now_ms() + self.injector.pause_ms(self.plan.fault_pause_ms);
             }

@@ -64,10 +64,14 @@ pub(crate) enum Fault {
     ClocksTogether,
     /// A node is asked to stop, and is started again.
     Stop,
+    /// A node cannot apply entries, while its log works.
+    StalledApply,
+    /// One router is partitioned from one node.
+    RouterCut,
 }
 
 impl Fault {
-    pub(crate) const ALL: [Fault; 20] = [
+    pub(crate) const ALL: [Fault; 22] = [
         Fault::Kill,
         Fault::Power,
         Fault::KillAll,
@@ -88,6 +92,8 @@ impl Fault {
         Fault::Clock,
         Fault::ClocksTogether,
         Fault::Stop,
+        Fault::StalledApply,
+        Fault::RouterCut,
     ];
 
     /// Returns whether the fault requires more than one node.
@@ -110,6 +116,7 @@ enum Undo {
     Resume(Stall),
     Latency(String, String),
     Disk(usize),
+    Apply(usize),
     Power(usize),
     Clock(usize),
     Clocks,
@@ -171,6 +178,8 @@ impl Injector {
             | Fault::WriteError
             | Fault::DiskStops
             | Fault::DiskFull => self.disk(machines, node, fault),
+            Fault::StalledApply => self.stall_applies(machines, node),
+            Fault::RouterCut => self.cut_router(sim, machines, node),
             Fault::Starve => self.starve(machines, node),
             Fault::Clock => self.clock(machines),
             Fault::Rewind => unreachable!("a rewind has a scenario of its own"),
@@ -283,6 +292,20 @@ impl Injector {
         }
     }
 
+    fn stall_applies(&mut self, machines: &Machines, node: usize) {
+        self.note("stalled-apply", &machines.nodes[node].borrow().name);
+        self.recorder.set_stalled(machines.nodes[node].borrow().id, true);
+        self.later(8_000, Undo::Apply(node));
+    }
+
+    fn cut_router(&mut self, sim: &mut Sim<'_>, machines: &Machines, node: usize) {
+        let router = &machines.routers[self.rng.below(machines.routers.len() as u64) as usize];
+        let node = machines.nodes[node].borrow().name.clone();
+        self.note("router-cut", &format!("{router} {node}"));
+        sim.partition(router.as_str(), node.as_str());
+        self.later(10_000, Undo::Repair(router.clone(), node));
+    }
+
     fn starve(&mut self, machines: &Machines, node: usize) {
         self.note("starve", &machines.nodes[node].borrow().name);
         let lasts_ms = 150 + self.rng.below(500);
@@ -383,6 +406,9 @@ impl Injector {
                 None => {}
             }
         }
+        for ((a, b), is_cut) in machines.cuts.take() {
+            if is_cut { sim.partition(a, b) } else { sim.repair(a, b) }
+        }
         if machines.must_restart_routers.take() {
             machines.routers.iter().for_each(|router| sim.bounce(router.as_str()));
         }
@@ -422,6 +448,7 @@ impl Injector {
             // It restarts like any other machine after a power loss.
             Undo::Power(at) => self.kill(sim, machines, &[at], true),
             Undo::Disk(at) => machines.nodes[at].borrow().files.set_faults(machines.no_faults()),
+            Undo::Apply(at) => self.recorder.set_stalled(machines.nodes[at].borrow().id, false),
             Undo::Clocks => {
                 (0..machines.nodes.len()).for_each(|at| machines.clock(at).1.set_ahead(0));
             }

@@ -79,7 +79,9 @@ pub(crate) struct Machines {
     router_clocks: Vec<Clock>,
     sync_delay: Duration,
     pub(crate) must_restart_routers: Cell<bool>,
-    /// The last time at which random faults were being injected or were in effect.
+    /// The links that a scenario wants to be cut, or to be repaired.
+    pub(crate) cuts: RefCell<Vec<((String, String), bool)>>,
+    /// The last time at which random faults or moves were being injected or were in effect.
     pub(crate) disturbed_ms: Cell<u64>,
     /// Whether a replica has been damaged on purpose.
     pub(crate) has_damage: Cell<bool>,
@@ -150,6 +152,7 @@ impl Machines {
             router_clocks,
             sync_delay,
             must_restart_routers: Cell::new(false),
+            cuts: RefCell::default(),
             disturbed_ms: Cell::new(0),
             has_damage: Cell::new(false),
         }
@@ -191,6 +194,11 @@ impl Machines {
     pub(crate) async fn restart_routers(&self) {
         self.must_restart_routers.set(true);
         until(|| !self.must_restart_routers.get()).await;
+    }
+
+    /// Cuts or repairs the link between two machines after this step.
+    pub(crate) fn set_cut(&self, link: &(String, String), is_cut: bool) {
+        self.cuts.borrow_mut().push((link.clone(), is_cut));
     }
 
     async fn order(&self, at: usize, order: Order) {

@@ -116,11 +116,15 @@ pub(crate) async fn check_failover(plan: &Plan, status: &ClusterStatus) -> Resul
     Ok(())
 }
 
-/// Deletes an unused ID, which commits a tombstone in exactly one shard.
-async fn write_to(slots: Slots) {
+/// Returns the path of an unused ID. Deleting it commits a tombstone in exactly one shard.
+pub(crate) fn unused_path(slots: Slots) -> String {
     let mut ids = (0..u32::MAX).map(|number| format!("probe-{}-{number}", world::now_ms()));
     let id = ids.find(|id| (slots.first..=slots.last).contains(&Slot::of_id(id).0));
-    let path = format!("/v1/listings/{}", id.expect("every slot has IDs"));
+    format!("/v1/listings/{}", id.expect("every slot has IDs"))
+}
+
+async fn write_to(slots: Slots) {
+    let path = unused_path(slots);
     let mut http = Http::to(router_address("router1"));
     loop {
         let response = http.call(Method::DELETE, &path, &[], "", REQUEST_TIMEOUT).await;

@@ -1,6 +1,6 @@
 //! Records each event in the trace and immediately checks it against all invariants.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::hash::Hash;
 use std::io::{BufWriter, Write};
@@ -37,6 +37,8 @@ struct Inner {
     violations: Vec<String>,
     /// Coverage counters for injected faults and observed conditions.
     reached: BTreeMap<String, u64>,
+    /// The nodes that cannot apply entries. They ask their observer.
+    stalled: BTreeSet<NodeId>,
 }
 
 impl Recorder {
@@ -50,6 +52,7 @@ impl Recorder {
             progress: Some(Progress::default()),
             violations: Vec::new(),
             reached: BTreeMap::new(),
+            stalled: BTreeSet::new(),
         };
         Recorder { inner: Arc::new(Mutex::new(inner)), copies: Arc::default() }
     }
@@ -117,6 +120,11 @@ impl Recorder {
         *self.inner().reached.entry(what.to_string()).or_default() += 1;
     }
 
+    pub(crate) fn set_stalled(&self, node: NodeId, is_stalled: bool) {
+        let stalled = &mut self.inner().stalled;
+        _ = if is_stalled { stalled.insert(node) } else { stalled.remove(&node) };
+    }
+
     pub(crate) fn violations(&self) -> Vec<String> {
         self.inner().violations.clone()
     }
@@ -138,6 +146,10 @@ impl Recorder {
 impl RaftObserver for Recorder {
     fn opens(&self, node: NodeId, store: &Store) {
         self.copies().on_open(node, store.clone());
+    }
+
+    fn stalls(&self, node: NodeId) -> bool {
+        self.inner().stalled.contains(&node)
     }
 
     fn leads(&self, shard: ShardId, replica: ReplicaId, term: u64, last: u64) {

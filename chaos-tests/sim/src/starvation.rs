@@ -48,9 +48,7 @@ impl Timers {
 /// the nodes noticed.
 pub(crate) async fn check_health(machines: &Machines, recorder: &Recorder) -> Result<(), String> {
     for node in machines.members().into_iter().map(|at| at + 1) {
-        let mut http = Http::to(node_address(&format!("node{node}")));
-        let page = http.call(Method::GET, "/metrics", &[], "", REQUEST_TIMEOUT).await?;
-        let scrape = Scrape::parse(&page.text());
+        let scrape = scrape(node).await?;
         let has = |name: &str| scrape.sum(&format!("platbook_node_{name}"), "") > 0.0;
         let is_alarmed = has("replicas_diverged_total") || has("contents_doubts_total");
         let is_false_alarm = is_alarmed && !machines.has_damage.get();
@@ -63,6 +61,16 @@ pub(crate) async fn check_health(machines: &Machines, recorder: &Recorder) -> Re
         if has("starvations_total") {
             recorder.reached("starvation noticed");
         }
+        if has("stall_handovers_total") {
+            recorder.reached("stalled leader replaced");
+        }
     }
     Ok(())
+}
+
+/// Returns the metrics of the node with this ID.
+pub(crate) async fn scrape(node: usize) -> Result<Scrape, String> {
+    let mut http = Http::to(node_address(&format!("node{node}")));
+    let page = http.call(Method::GET, "/metrics", &[], "", REQUEST_TIMEOUT).await?;
+    Ok(Scrape::parse(&page.text()))
 }

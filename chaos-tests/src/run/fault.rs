@@ -31,11 +31,12 @@ pub enum Fault {
     Flap,
     /// All traffic of a node is delayed by 100 ms.
     Late,
-    /// The router is partitioned from a node.
+    /// The router is partitioned from a node. Every second time, it must serve every shard too.
     RouterCut,
     /// 20% of the packets to and from a node's port are dropped.
     Loss,
-    /// A node's fdatasync takes 300 ms longer.
+    /// A node's fdatasync takes 300 ms longer. Every second time, its flushes hang instead until it
+    /// cannot apply entries, and all shards must serve meanwhile.
     SlowDisk,
     /// A node's fdatasync fails once: the node must stop, and is started again.
     SyncError,

@@ -8,6 +8,7 @@ use tokio::process::{Child, Command};
 
 use super::clocks_together;
 use super::fault::Fault;
+use super::half_failures::{cut_router, stall_applies};
 use super::injection::Injection;
 use super::starve::starve;
 use super::target::Target;
@@ -99,7 +100,7 @@ impl Injector {
         let lasts = LASTS_MS_MIN + self.rng.below(LASTS_MS_MAX - LASTS_MS_MIN);
         let lasts = Duration::from_millis(lasts);
         let (is_ahead, which) = (self.rng.below(2) == 0, self.rng.below(1 << 20));
-        match self.next_of(fault, nodes) {
+        match self.next_of(fault, target) {
             Injection::Named(fault) => {
                 self.named(target, fault, Draw { at, lasts, is_ahead, which }).await
             }
@@ -108,6 +109,8 @@ impl Injector {
                 Ok(format!("node {} (starved)", at + 1))
             }
             Injection::MostClocks => clocks_together::inject(target, which as usize).await,
+            Injection::Relay => cut_router(target, at).await,
+            Injection::StalledApplies => stall_applies(target, at, &self.watchdog).await,
         }
     }
 
@@ -172,8 +175,8 @@ impl Injector {
     }
 
     /// Returns the injection whose turn it is.
-    fn next_of(&mut self, fault: Fault, nodes: usize) -> Injection {
-        let selected = Injection::selected_by(fault, nodes);
+    fn next_of(&mut self, fault: Fault, target: &Target) -> Injection {
+        let selected = Injection::selected_by(fault, target.nodes(), target.own().is_ok());
         let count = self.injected.entry(fault).or_default();
         let next = selected[*count % selected.len()];
         *count += 1;
@@ -213,21 +216,29 @@ impl Injector {
     }
 
     /// Attaches `strace` to inject delays or errors into a process's `fdatasync` calls.
-    fn trace(&self, pid: u32, injection: &str) -> Result<(Child, Option<UndoGuard>), Error> {
-        let started = Command::new("strace")
-            .args(["-f", "-q", "-o", "/dev/null", "-e", "trace=fdatasync", "-e", injection])
-            .args(["-p", &pid.to_string()])
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .kill_on_drop(true)
-            .spawn();
-        let failed = |source| Error::Start { name: "strace".to_string(), source };
-        let tracer = started.map_err(failed)?;
-        let who = tracer.id().and_then(ProcessRef::is);
-        let undo = who.map(|who| self.watchdog.register(Undo::End(who))).transpose()?;
-        Ok((tracer, undo))
+    fn trace(&self, pid: u32, injection: &str) -> Result<Tracer, Error> {
+        let options = ["-f", "-e", "trace=fdatasync", "-e", injection, "-p", &pid.to_string()];
+        strace(&options.map(String::from), &self.watchdog)
     }
+}
+
+/// A running `strace`, and the guard that ends it.
+type Tracer = (Child, Option<UndoGuard>);
+
+pub(super) fn strace(options: &[String], watchdog: &Watchdog) -> Result<Tracer, Error> {
+    let started = Command::new("strace")
+        .args(["-q", "-o", "/dev/null"])
+        .args(options)
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .kill_on_drop(true)
+        .spawn();
+    let failed = |source| Error::Start { name: "strace".to_string(), source };
+    let tracer = started.map_err(failed)?;
+    let who = tracer.id().and_then(ProcessRef::is);
+    let undo = who.map(|who| watchdog.register(Undo::End(who))).transpose()?;
+    Ok((tracer, undo))
 }
 
 /// Adds a node, then drains and removes the one at `at`.
@@ -340,7 +351,7 @@ pub(crate) fn isolate(links: &Links, (at, nodes): (usize, usize), fault: Fault) 
 }
 
 /// Stops `strace`. The traced process continues normally.
-async fn stop_tracer((mut tracer, undo): (Child, Option<UndoGuard>)) -> Result<(), Error> {
+pub(super) async fn stop_tracer((mut tracer, undo): Tracer) -> Result<(), Error> {
     let failed = |source| Error::Signal { name: "strace".to_string(), source };
     // Dropping the guard signals the tracer; it may have ended together with its process.
     drop(undo);

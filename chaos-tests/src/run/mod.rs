@@ -11,6 +11,7 @@ pub mod disks;
 pub mod fault;
 pub mod feed;
 pub(crate) mod follower;
+mod half_failures;
 mod injection;
 pub mod injector;
 pub mod packets;

@@ -5,6 +5,7 @@
 //! healthy, and thereby relies on that promise. The other faults continue meanwhile.
 
 mod archive;
+mod half_failures;
 mod scripts;
 
 use std::rc::Rc;
@@ -50,6 +51,16 @@ pub(crate) enum Incident {
     Replace,
     /// All nodes are asked to stop at once, and must take turns.
     RollingRestart,
+    /// A leader cannot apply entries, while its log works.
+    StalledLeader,
+    /// No node can apply entries for a while.
+    StalledEverywhere,
+    /// A leader's log hangs.
+    HungLog,
+    /// A router is cut from a leader.
+    CutLeader,
+    /// The preferred leader of a shard is cut from one of its followers.
+    CutFollower,
 }
 
 impl Incident {

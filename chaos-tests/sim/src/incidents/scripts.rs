@@ -19,7 +19,7 @@ const PAUSE_MS_MAX: u64 = 2_000;
 /// A log record can fill at most a quarter of a segment, and may hold other writes too.
 const BULKY_PER_SEGMENT: u32 = 16;
 
-fn index_of(node: NodeId) -> usize {
+pub(super) fn index_of(node: NodeId) -> usize {
     node.0 as usize - 1
 }
 
@@ -43,6 +43,11 @@ impl Administrator {
             }
             Incident::Replace => self.replace(node).await?,
             Incident::RollingRestart => self.roll().await?,
+            Incident::StalledLeader
+            | Incident::StalledEverywhere
+            | Incident::HungLog
+            | Incident::CutLeader
+            | Incident::CutFollower => self.fail_by_half(incident).await?,
         }
         Ok(())
     }

@@ -29,8 +29,9 @@ pub(crate) struct RunArgs {
     /// Faults to inject: all, oneway (deaf and mute), or any of kill, kill-all, pause, power,
     /// power-all, turns, partition, deaf, mute, bridge, flap, late, router-cut, loss, slow-disk,
     /// fsync-error, disk-full, disks-full, clock, strobe, move, drain (add), split. Faults that
-    /// this machine does not support are reported. Every second pause starves a node instead. The
-    /// fault rewind restores earlier copies of the disks; it loses writes, so it runs alone
+    /// this machine does not support are reported. Every second pause starves a node instead, and
+    /// every second slow-disk stalls its applies. The fault rewind restores earlier copies of the
+    /// disks; it loses writes, so it runs alone
     #[arg(long, value_name = "F,F", default_value = "all")]
     faults: String,
     /// Write the HTML report to this file, with a JSON copy next to it; defaults to the data
