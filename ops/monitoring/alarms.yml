@@ -54,6 +54,16 @@ groups:
         for: 60s
         labels: {severity: warning}
         annotations: {summary: "Syncs take 250 ms or more: the node has given up its leaderships"}
+      - alert: PlatbookReplicaStalled
+        expr: platbook_node_replicas_stalled > 0 or increase(platbook_node_stall_handovers_total[30m]) > 2
+        for: 60s
+        labels: {severity: warning}
+        annotations: {summary: "The node cannot apply entries and declines leadership", runbook: a-disk-hangs}
+      - alert: PlatbookRouterRelayed
+        expr: platbook_router_nodes_relayed > 0
+        for: 60s
+        labels: {severity: warning}
+        annotations: {summary: "A router reaches a node only through another node", runbook: a-router-cannot-reach-a-node}
       - alert: PlatbookDiskLostData
         expr: platbook_node_damaged == 1
         labels: {severity: critical}

@@ -15,7 +15,8 @@ const RESTORE_REPLICAS: &str = "Start any stopped node, and let a rebuild finish
 const AWAIT_REPLICAS: &str = "Stop no other node until `platbook cluster status` says healthy. \
                               If the lag grows, check the node's disk, CPU and network.";
 const UNBLOCK_REPAIR: &str = "Add disk space or a node. The repair then continues by itself.";
-const REPAIR_LINK: &str = "Repair the network or the firewall between the two nodes.";
+const REPAIR_LINK: &str = "Repair the network or the firewall between the two processes.";
+const FREE_DISK: &str = "Move other work off the disk, or replace it.";
 const FEED_NODE: &str =
     "Raise its CPU or memory limit, or move other work off its machine. No restart is needed.";
 const AWAIT_REPAIR: &str = "Keep every node running: the repair is automatic. If no intact replica \
@@ -126,6 +127,8 @@ fn reported(sentence: &str) -> Finding {
         Problem.of(Check::Cluster, cause, REPAIR_LINK)
     } else if sentence.contains("clock ") {
         Problem.of(Check::Clocks, cause, CORRECT_CLOCK)
+    } else if sentence.contains(" hung disk: ") {
+        Problem.of(Check::Disks, cause, FREE_DISK)
     } else if sentence.contains(" is starved ") {
         Problem.of(Check::Processes, cause, FEED_NODE)
     } else if sentence.contains(" damaged contents") {
@@ -198,6 +201,8 @@ mod tests {
             ("shard 1 is behind on node 3: it lacks 585 entries", AWAIT_REPLICAS),
             ("the repair of shard 1 is blocked: node 4 is unreachable", UNBLOCK_REPAIR),
             ("node 2 cannot reach node 3", REPAIR_LINK),
+            ("router a:2 cannot reach node 3 (c:1): node 1 relays its calls", REPAIR_LINK),
+            ("node 2 (a:1) has a slow or hung disk: its log takes too long to sync", FREE_DISK),
         ] {
             let mut status = ClusterStatus::default();
             status.problems.push(problem.to_string());
