@@ -2,6 +2,8 @@
 
 pub use crate::strategy::activity::{Activity, ActivityFilter};
 pub use crate::strategy::inputs::{Cost, Inputs, Worth};
-pub use crate::strategy::outcome::{Figures, Goal, Outcome, Payment, Rental, Resale};
+pub use crate::strategy::outcome::{
+    CostDoubt, Figures, Goal, Outcome, Payment, RentSource, Rental, Resale,
+};
 pub use crate::strategy::terms::{Plan, Term, Terms};
 pub use crate::strategy::{Fit, Strategy};

@@ -61,25 +61,45 @@ impl Markets {
 
 /// Visits each distinct sale with its estimate, or with `None` if there were too few earlier sales.
 pub fn backtest(sales: &[Sale], visit: &mut dyn FnMut(&Sale, Option<Interval>)) {
+    backtest_by_period(sales, |_| None, &mut |sale, interval, _| visit(sale, interval));
+}
+
+/// Receives a sale, its estimate and the model of its period.
+pub type PeriodVisitor<'a> = &'a mut dyn FnMut(&Sale, Option<Interval>, Option<&Model>);
+
+/// Like [`backtest`], but also passes the model of the day on which the sale's period starts.
+pub fn backtest_by_period(
+    sales: &[Sale],
+    period_start: fn(i32) -> Option<i32>,
+    visit: PeriodVisitor<'_>,
+) {
     for (market, subjects) in Markets::new(sales).iter() {
         // A market also learns from the sales around its square, and values sales without
         // coordinates that it does not learn from.
         let evidence = market.latest(usize::MAX, i32::MAX);
         let mut unlearned = evidence.chunk_by(|a, b| a.day == b.day).peekable();
         let mut replay = Replay::new(&market);
+        let (mut period, mut period_model) = (None, None);
         for subjects in subjects.chunk_by(|a, b| a.day == b.day) {
             let day = subjects[0].day;
             let mut forecasts = BTreeMap::new();
-            while let Some(sales) = unlearned.next_if(|sales| sales[0].day < day) {
-                replay.learn(sales[0].day, sales, &forecasts);
+            let mut model_before = |day: i32| {
+                while let Some(sales) = unlearned.next_if(|sales| sales[0].day < day) {
+                    replay.learn(sales[0].day, sales, &BTreeMap::new());
+                }
+                replay.model(day)
+            };
+            if period != period_start(day) {
+                period = period_start(day);
+                period_model = period.and_then(&mut model_before);
             }
-            let model = replay.model(day);
+            let model = model_before(day);
             for sale in subjects {
                 let choice = Choice::for_known_price(sale);
                 let found = model.as_ref().and_then(|model| model.assess(&sale.home, &choice));
                 let (estimate, forecast) = found.unzip();
                 forecasts.extend(forecast.map(|found| (sale.home.identity.listing, found)));
-                visit(sale, estimate.map(|found| found.interval));
+                visit(sale, estimate.map(|found| found.interval), period_model.as_ref());
             }
             if let Some(sales) = unlearned.next_if(|sales| sales[0].day == day) {
                 replay.learn(day, sales, &forecasts);

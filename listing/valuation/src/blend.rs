@@ -5,16 +5,12 @@
 //! the home is likely to close, and adds only the share of the gap that resales have recovered.
 //! Gaps are logarithms, and are positive for a home that is cheaper than its estimate.
 
-use std::sync::Arc;
-
 use bincode::{Decode, Encode};
 use platbook_listing::statistics::upper_median;
 
-use crate::hedonic::Hedonic;
-use crate::kriging::Predictor;
-use crate::repair::WORK_DEVIATION;
+use crate::pricing::{Hindsight, past_estimates};
 use crate::repeats::Repeat;
-use crate::{Choice, Interval, Market};
+use crate::{Interval, Market};
 
 /// Each resale costs one estimate in every fit.
 const RESALES_MAX: usize = 1_000;
@@ -28,16 +24,13 @@ const SHARE_MAX: f64 = 0.65;
 const HALF_LIFE_DAYS: f64 = 90.0;
 const FRESH_DAYS: u32 = 30;
 /// A price below half of the estimate is suspect, and earns no further credit.
-const GAP_MAX: f64 = std::f64::consts::LN_2;
+pub(crate) const GAP_MAX: f64 = std::f64::consts::LN_2;
 /// Anyone can ask any price, so one beyond about 150% of the estimate adds nothing more.
 const GAP_MIN: f64 = -0.4;
 /// The part of a gap that adds to the uncertainty.
 const GAP_DEVIATION: f64 = 0.6;
-/// The part of the correction that concerns what no repair changes, such as the site.
-const LASTING_SHARE: f64 = 0.75;
 /// The 90% quantile of the standard normal distribution.
 pub(crate) const Z90: f64 = 1.281_6;
-const YEAR_DAYS: i32 = 365;
 
 /// A predicted resale price at today's level.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -60,16 +53,15 @@ impl Value {
         Value { price: estimate, p10, p90, asking_weight: 0.0, resales: 0 }
     }
 
-    /// Returns the value after repair, given the estimates before and after it.
-    pub fn repaired(self, as_is: &Interval, repaired: &Interval) -> Value {
-        let correction = (self.price / as_is.estimate).powf(LASTING_SHARE);
-        let price = (repaired.estimate * correction).max(self.price);
-        let [below, above] = [(self.p10, repaired.p10), (self.p90, repaired.p90)].map(|ends| {
-            let own = (ends.0 / self.price).ln().hypot(Z90 * WORK_DEVIATION);
-            own.max((ends.1 / repaired.estimate).ln().abs()).exp()
-        });
-        let asking_weight = LASTING_SHARE * self.asking_weight;
-        Value { price, p10: price / below, p90: price * above, asking_weight, ..self }
+    /// Raises the value to what buyers are expected to bid, but not beyond the estimate.
+    pub fn at_least(self, bid: f64, estimate: f64) -> Value {
+        let price = self.price.max(bid.min(estimate));
+        if price <= self.price {
+            return self;
+        }
+        let [p10, p90] = [self.p10, self.p90].map(|end| end * price / self.price);
+        let remaining = (estimate / price).ln() / (estimate / self.price).ln();
+        Value { price, p10, p90, asking_weight: self.asking_weight * remaining, ..self }
     }
 }
 
@@ -102,6 +94,10 @@ fn spread(gap: f64, deviation: f64) -> f64 {
 /// Estimates the latest of the [deflated](crate::repeats::deflated) repeat sales as of their first
 /// closing. Where the asking price is unknown, that closing price is the anchor.
 pub fn resales(market: &Market, repeats: &[Repeat]) -> Vec<Resale> {
+    resales_by(repeats, &|sales| past_estimates(market, sales))
+}
+
+pub(crate) fn resales_by(repeats: &[Repeat], hindsight: Hindsight<'_>) -> Vec<Resale> {
     let mut latest: Vec<&Repeat> = repeats.iter().rev().take(RESALES_MAX).collect();
     latest.sort_unstable_by_key(|one| one.first.order());
     let ratios = [false, true].map(|stale| {
@@ -110,29 +106,21 @@ pub fn resales(market: &Market, repeats: &[Repeat]) -> Vec<Resale> {
             alike.filter_map(|it| Some(f64::from(it.first.price) / it.asking_price? as f64));
         upper_median(&mut ratios.collect::<Vec<_>>()).unwrap_or(1.0)
     });
-    let mut resales = Vec::new();
-    // One regression serves a whole year, but the comparables always precede the sale.
-    for year in latest.chunk_by(|a, b| a.first.day / YEAR_DAYS == b.first.day / YEAR_DAYS) {
-        let window = market.window(year[year.len() - 1].first.day);
-        let Some(hedonic) = window.and_then(|it| Hedonic::fit(market, it)) else { continue };
-        let hedonic = Arc::new(hedonic);
-        resales.extend(year.iter().filter_map(|one| {
-            let window = market.window(one.first.day).filter(|window| window.is_full)?;
-            let predictor = Predictor { market: market.clone(), window, hedonic: hedonic.clone() };
-            let forecast = predictor.predict(&one.first.home, &Choice::default())?.forecast;
-            let ratio = ratios[usize::from(is_stale(one.days))];
-            let anchor = one.asking_price.map_or(one.first.price.into(), |it| it as f64 * ratio);
-            let gap = forecast.log_price - anchor.ln();
-            (GAP_MIN..GAP_MAX).contains(&gap).then(|| Resale {
-                listing: one.first.home.identity.listing,
-                gap,
-                deviation: forecast.deviation,
-                days: one.days,
-                gain: (one.resale_price / anchor).ln(),
-            })
-        }));
-    }
-    resales
+    let forecasts = hindsight(&Vec::from_iter(latest.iter().map(|one| one.first)));
+    let resales = latest.into_iter().zip(forecasts).filter_map(|(one, forecast)| {
+        let forecast = forecast?;
+        let ratio = ratios[usize::from(is_stale(one.days))];
+        let anchor = one.asking_price.map_or(one.first.price.into(), |it| it as f64 * ratio);
+        let gap = forecast.log_price - anchor.ln();
+        (GAP_MIN..GAP_MAX).contains(&gap).then(|| Resale {
+            listing: one.first.home.identity.listing,
+            gap,
+            deviation: forecast.deviation,
+            days: one.days,
+            gain: (one.resale_price / anchor).ln(),
+        })
+    });
+    resales.collect()
 }
 
 /// The parameters for the homes on one side of their estimates.

@@ -48,11 +48,12 @@ const CONTEMPORARY_DAYS: i32 = 182;
 const NOISE_MIN: f64 = 0.01;
 
 /// A price before calibration.
-#[derive(Clone, Copy)]
-pub(crate) struct Forecast {
-    pub(crate) log_price: f64,
+#[derive(Clone, Copy, Debug)]
+pub struct Forecast {
+    /// The natural logarithm of the price.
+    pub log_price: f64,
     /// The standard deviation of `log_price`.
-    pub(crate) deviation: f64,
+    pub deviation: f64,
 }
 
 /// A forecast and its evidence.

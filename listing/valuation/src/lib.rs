@@ -6,6 +6,7 @@
 //! 3. The market's recent out-of-time errors calibrate the interval and recentre the estimate.
 //!
 //! `blend` combines that estimate with an asking price, by weights that it fits to `repeats`.
+//! `pricing` likewise learns closing prices and values after repair.
 //! `index` measures a market's annual change with the same features. Between two fits, a service
 //! edits its blocks, and repeats only the estimates whose `reach` includes a changed sale.
 //!
@@ -38,6 +39,7 @@ mod market;
 mod model;
 mod nearest;
 mod normal;
+mod pricing;
 mod reach;
 mod read;
 mod remarks;
@@ -69,4 +71,4 @@ pub use remarks::Remarks;
 pub use zips::ZipIndex;
 
 /// Identifies the method and its constants. Change it whenever estimates change.
-pub const MODEL_VERSION: &str = "kriging-5";
+pub const MODEL_VERSION: &str = "kriging-6";

@@ -7,6 +7,8 @@ use crate::{Block, Sale};
 
 /// A quicker resale usually follows a renovation, which the records often omit.
 const HELD_DAYS: std::ops::Range<i32> = 546..3_653;
+/// An even quicker one leaves no time for work, and often passes a contract on.
+const QUICK_DAYS: std::ops::Range<i32> = 60..HELD_DAYS.start;
 const AREA_DIFFERENCE_MAX: f64 = 0.1;
 /// A greater change in the year of construction means another house.
 const BUILT_DIFFERENCE_MAX: u16 = 10;
@@ -21,7 +23,7 @@ const BEND_RIDGE: f64 = 5.0;
 const ERROR_TYPICAL: f64 = 0.1;
 const ROUNDS: usize = 5;
 
-/// Two consecutive sales of a home that has no recorded improvement between them.
+/// Two consecutive sales of a home.
 #[derive(Clone, Copy, Debug)]
 pub struct Repeat {
     /// The earlier sale.
@@ -36,18 +38,29 @@ pub struct Repeat {
     pub resale_price: f64,
 }
 
-fn is_unimproved(first: &Sale, second: &Sale) -> bool {
+fn is_same_house(first: &Sale, second: &Sale) -> bool {
     let [old, new] = [first.home, second.home];
-    let is_repaired = old.needs_repair() && !new.needs_repair();
-    HELD_DAYS.contains(&(second.day - first.day))
-        && f64::from(old.area.abs_diff(new.area)) <= AREA_DIFFERENCE_MAX * f64::from(old.area)
+    f64::from(old.area.abs_diff(new.area)) <= AREA_DIFFERENCE_MAX * f64::from(old.area)
         && old.built.zip(new.built).is_none_or(|(a, b)| a.abs_diff(b) <= BUILT_DIFFERENCE_MAX)
         && !first.predates_house()
-        && !is_repaired
 }
 
-/// Returns the latest repeat sales of a block.
+/// Returns the latest repeat sales of a block that have no recorded improvement between them.
 pub fn repeat_sales(block: &Block) -> Vec<Repeat> {
+    pairs(block, |first, second| {
+        let is_repaired = first.home.needs_repair() && !second.home.needs_repair();
+        HELD_DAYS.contains(&(second.day - first.day)) && !is_repaired
+    })
+}
+
+/// Returns the latest resales of a block that may have followed a renovation.
+pub fn quick_resales(block: &Block) -> Vec<Repeat> {
+    pairs(block, |first, second| {
+        QUICK_DAYS.contains(&(second.day - first.day)) && !second.home.needs_repair()
+    })
+}
+
+fn pairs(block: &Block, accepts: impl Fn(&Sale, &Sale) -> bool) -> Vec<Repeat> {
     #[derive(Clone, Copy, PartialEq, Eq, Hash)]
     enum Key {
         Parcel(u32),
@@ -65,7 +78,8 @@ pub fn repeat_sales(block: &Block) -> Vec<Repeat> {
         ];
         let earlier = keys.into_iter().filter_map(|key| latest.insert(key, sale));
         let first = earlier.filter(|one| home.is_same(&one.home)).max_by_key(|one| one.order());
-        repeats.extend(first.filter(|first| is_unimproved(first, sale)).map(|first| Repeat {
+        let first = first.filter(|first| is_same_house(first, sale) && accepts(first, sale));
+        repeats.extend(first.map(|first| Repeat {
             first: *first,
             asking_price: None,
             days: None,

@@ -1,6 +1,7 @@
 //! Properties of the estimator on a seeded market. The comps crate tests it on real sales.
 
 mod edits;
+mod pricing;
 mod value;
 
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 //! The comps service supplies a home's inputs, which are the same for all users, so one valuation
 //! serves every search.
 
-use platbook_criteria::internal::{Figures, Fit, Outcome, Term};
+use platbook_criteria::internal::{CostDoubt, Figures, Fit, Inputs, Outcome, RentSource, Term};
 use platbook_listing::{Price, PriceKind};
 
 use crate::comps::Valuation;
@@ -41,12 +41,25 @@ pub(crate) fn judge(saved: &SavedSearch, valuation: &Valuation) -> Verdict {
     {
         sentences.push("The value rests only on asking prices, for lack of sales".into());
     }
-    if let Some(fee) = strategy.terms.fee_above_holding(inputs) {
-        sentences
-            .push(format!("The HOA fee of {}/mo exceeds your holding costs", money(fee as i64)));
-    }
+    sentences.extend(outcome.doubts.iter().map(|doubt| warning(*doubt, inputs)));
     sentences.extend(valuation.warnings().map(String::from));
     Verdict::Meets(Some(sentences.join(". ")))
+}
+
+fn warning(doubt: CostDoubt, Inputs { fee, tax, .. }: &Inputs) -> String {
+    let [fee, tax, local] =
+        [fee.stated, tax.stated, tax.local].map(|amount| money(amount.unwrap_or(0) as i64));
+    match doubt {
+        CostDoubt::FeeExceedsHolding => {
+            format!("The HOA fee of {fee}/mo exceeds your holding costs")
+        }
+        CostDoubt::TaxExceedsHolding => {
+            format!("Your holding costs do not cover the tax of {tax} a year")
+        }
+        CostDoubt::ImplausibleTax => {
+            format!("The listed tax of {tax} a year may be wrong: {local} is usual at this price")
+        }
+    }
 }
 
 fn money(amount: i64) -> String {
@@ -82,8 +95,13 @@ fn describe(outcome: &Outcome) -> Vec<String> {
         ),
         Some(Figures::Rental(rental)) => {
             let gain = rental.cash_on_cash.map(|it| format!(" ({:.1}% cash-on-cash)", 100.0 * it));
+            let rent = match rental.rent_source {
+                RentSource::Stated => "the listing's rent",
+                RentSource::Own | RentSource::Table => "your rent",
+                RentSource::Size | RentSource::Estimate => "an estimated rent",
+            };
             format!(
-                "Your cash flow: {}{}/mo{} at an estimated rent of {} a year",
+                "Your cash flow: {}{}/mo{} at {rent} of {} a year",
                 bound("at most "),
                 money(rental.cash_flow),
                 gain.unwrap_or_default(),
@@ -163,7 +181,7 @@ mod tests {
 
     #[test]
     fn a_strategy_with_a_mistake_cannot_be_saved() {
-        for more in ["max_paymnet=1", "down=30", "min_profit=1", &"&".repeat(1_000)] {
+        for more in ["max_paymnet=1", "down=30", "min_profit=1", &"&".repeat(4_000)] {
             assert!(search(more).is_none(), "{more}");
         }
     }

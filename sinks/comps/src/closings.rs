@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use bincode::{Decode, Encode};
 use platbook_valuation::BlockId;
+use platbook_valuation::internal::Contest;
 
 use crate::row::Row;
 use crate::valuation::{LikelyClose, round};
@@ -51,6 +52,13 @@ pub(crate) struct Ratios {
 }
 
 impl Ratios {
+    /// Applies the premiums that a discount draws.
+    pub(crate) fn bid_up(self, [least, usual, most]: [f64; 3]) -> Ratios {
+        // The range of all sales already includes some that were bid up.
+        let high = self.high.max(self.median * most);
+        Ratios { low: self.low * least, median: self.median * usual, high, ..self }
+    }
+
     pub(crate) fn likely_close(self, asking: u64) -> LikelyClose {
         let Ratios { low, median, high, sales } = self;
         let [p10, price, p90] = [low, median, high].map(|by| (asking as f64 * by).round() as u64);
@@ -67,6 +75,13 @@ struct Closing {
     ratio: f32,
 }
 
+/// Returns a closed sale with its last offer, if that is known.
+pub(crate) fn contest(row: &Row) -> Option<Contest> {
+    let (asking_price, days) = row.last_offer();
+    let is_sale = row.sale.day > 0 && !row.sale.home.details().is_rental;
+    Some(Contest { sale: row.sale, asking_price: asking_price.filter(|_| is_sale)?, days })
+}
+
 fn keep_latest(closings: &mut Vec<Closing>, count: usize) {
     if closings.len() > count {
         closings.select_nth_unstable_by_key(count, |one| std::cmp::Reverse((one.day, one.listing)));
@@ -81,11 +96,8 @@ pub(crate) struct Closings(BTreeMap<(BlockId, Pace), Vec<Closing>>);
 impl Closings {
     /// Adds a closed sale. Other rows are ignored.
     pub(crate) fn add(&mut self, row: &Row) {
-        let sale = &row.sale;
-        let (asking_price, days) = row.last_offer();
-        let is_sale = sale.day > 0 && !sale.home.details().is_rental;
-        let Some(asking) = asking_price.filter(|_| is_sale) else { return };
-        let ratio = (f64::from(sale.price) / asking as f64) as f32;
+        let Some(Contest { sale, asking_price, days }) = contest(row) else { return };
+        let ratio = (f64::from(sale.price) / asking_price as f64) as f32;
         let closings = self.0.entry((BlockId::of(&sale.home), Pace::of(days))).or_default();
         closings.push(Closing { day: sale.day, listing: sale.home.identity.listing, ratio });
         if closings.len() >= 2 * CLOSINGS_MAX {

@@ -62,3 +62,21 @@ impl Flags {
             .then_some(Flags { kind, as_is, after_repair, caveats })
     }
 }
+
+/// The reasons not to take a resale's figures at face value.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct EstimateDoubts {
+    /// The price is probably an error.
+    pub(crate) is_suspect: bool,
+    /// An estimate has low confidence.
+    pub(crate) is_rough: bool,
+}
+
+pub(crate) fn estimate_doubts(home: &Home, intervals: &Intervals, price: u64) -> EstimateDoubts {
+    let flag = Flags::of(home, intervals, price).and_then(|it| it.after_repair.or(it.as_is));
+    let mut estimates = intervals.after_repair.iter().chain([&intervals.as_is]);
+    EstimateDoubts {
+        is_suspect: flag.is_some_and(|flag| flag.level == Level::Suspect),
+        is_rough: estimates.any(|interval| interval.confidence == Confidence::Low),
+    }
+}

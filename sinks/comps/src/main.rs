@@ -23,8 +23,10 @@ mod price_age;
 mod profile;
 mod relisting;
 mod row;
+mod row_format;
 mod serve;
 mod sink;
+mod stated_rent;
 mod value;
 mod verify;
 

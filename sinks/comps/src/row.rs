@@ -2,7 +2,6 @@
 
 use std::ops::RangeInclusive;
 
-use anyhow::Result;
 use bincode::{Decode, Encode};
 use platbook_client::Change;
 use platbook_client::changes::ChangeOp;
@@ -11,12 +10,11 @@ use platbook_listing::internal::{is_absent, is_slip};
 use platbook_listing::sales::PRICE_MIN;
 use platbook_listing::{Date, Field, HomeIdentity, Listing, Status, TimeOnMarket, Visibility};
 use platbook_protocol::internal::is_correction;
-use platbook_protocol::{Revision, TimeMs, Zip, codec};
+use platbook_protocol::{Revision, TimeMs, Zip};
 use platbook_runtime::verify::Version;
 use platbook_valuation::internal::Words;
 use platbook_valuation::{
-    Abstention, BlockId, Caveat, Caveats, Details, Facts, Home, Identity, MarketId, Sale,
-    can_be_bought,
+    Abstention, BlockId, Caveat, Caveats, Facts, Home, Identity, MarketId, Sale, can_be_bought,
 };
 use serde::{Deserialize, Serialize};
 
@@ -24,17 +22,9 @@ use crate::costs::Costs;
 use crate::history::History;
 use crate::price_age::PriceAge;
 use crate::profile::Profile;
+use crate::stated_rent;
 
 const ADDRESS_CHARS_MAX: usize = 200;
-/// The first byte of a row in format 3. Earlier rows start with an integer, which cannot.
-const FORMAT_3: u8 = 0xff;
-/// The same in format 6.
-const FORMAT_6: u8 = 0xfe;
-/// No further first byte is free, so this one follows [`FORMAT_6`]. That format continues with the
-/// caveats, which are below 128.
-const FORMAT_7: u8 = 0x87;
-/// The first byte of a home whose kinds of view are unknown.
-const NO_VIEWS: u8 = 0;
 /// The closing day of a listing that has ended without a sale.
 const NEVER: i32 = i32::MIN;
 /// The bits of the ID hash that follow the bucket in the key of such a listing.
@@ -255,6 +245,8 @@ pub(crate) struct Row {
     pub(crate) exposure: Exposure,
     pub(crate) costs: Costs,
     pub(crate) history: History,
+    /// The monthly rent of an offered home, since format 8.
+    pub(crate) stated_rent: Option<u32>,
 }
 
 /// The stored form of the time on the market.
@@ -301,9 +293,6 @@ impl Exposure {
 /// The last asking price of a sold home, and its days on the market.
 pub(crate) type LastOffer = (Option<u64>, Option<u32>);
 
-/// A row in formats 1 and 2, whose last flag marks a distressed offer.
-type EarlierRow = (Sale, String, Zip, String, bool, bool, bool, Option<Box<Profile>>);
-
 pub(crate) fn words(listing: &Listing<'_>, caveats: Caveats) -> Words {
     listing.text(Field::PublicRemarks).map(|text| Words::read(&text, caveats)).unwrap_or_default()
 }
@@ -324,6 +313,7 @@ impl Row {
             exposure: Exposure::read(listing, None),
             costs: Costs::read(listing, Some(&sale.home)),
             history: History::read(listing),
+            stated_rent: None,
             profile: if is_offered { Profile::of(listing).map(Box::new) } else { None },
         }
     }
@@ -390,49 +380,6 @@ impl Row {
     pub(crate) fn fitted_part(&self) -> Option<(Sale, LastOffer, Words, Costs)> {
         Some((self.evidence()?, self.last_offer(), self.words, self.public_costs()))
     }
-
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(256);
-        codec::encode_into(&(FORMAT_6, FORMAT_7, self), &mut bytes);
-        bytes
-    }
-
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Row> {
-        if let [FORMAT_6, FORMAT_7, row @ ..] = bytes {
-            return Ok(codec::decode_borrowed(row)?);
-        }
-        let mut completed = Vec::with_capacity(256);
-        if let [format @ (FORMAT_3 | FORMAT_6), row @ ..] = bytes {
-            completed.push(NO_VIEWS);
-            completed.extend_from_slice(row);
-            if *format == FORMAT_3 {
-                codec::encode_into(&Words::default(), &mut completed);
-            }
-            let unknown = (Exposure::Unknown, Costs::default(), History::default());
-            codec::encode_into(&unknown, &mut completed);
-            return Ok(codec::decode_borrowed(&completed)?);
-        }
-        codec::encode_into(&Details::default(), &mut completed);
-        completed.extend_from_slice(bytes);
-        let (mut sale, id, zip, address, is_locatable, allows_valuation, is_distressed, profile) =
-            codec::decode_borrowed::<EarlierRow>(&completed)?;
-        sale.home.set_caveats(is_distressed.then_some(Caveat::Distressed).into_iter().collect());
-        Ok(Row {
-            sale,
-            id,
-            zip,
-            address,
-            is_locatable,
-            allows_valuation,
-            profile,
-            price_age: None,
-            asking_price: None,
-            words: Words::default(),
-            exposure: Exposure::Unknown,
-            costs: Costs::default(),
-            history: History::default(),
-        })
-    }
 }
 
 /// A version of a listing.
@@ -458,7 +405,10 @@ impl Update {
         at: TimeMs,
     ) -> Update {
         let listing = body.map(platbook_listing::read);
-        let row = listing.as_ref().and_then(|one| Row::read(&id, zip, one, at));
+        let mut row = listing.as_ref().and_then(|one| Row::read(&id, zip, one, at));
+        if let Some((row, body)) = row.as_mut().filter(|row| row.profile.is_some()).zip(body) {
+            row.stated_rent = stated_rent::read(body, row.sale.price.into());
+        }
         let block = match (&row, &listing) {
             (Some(row), _) => BlockId::of(&row.sale.home),
             (None, Some(listing)) => block_near(zip, listing),

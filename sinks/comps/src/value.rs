@@ -1,7 +1,8 @@
 //! The market value of a home, which offers, profits and emails use instead of its estimate.
 
+use platbook_criteria::internal::Worth;
 use platbook_listing::sales::PRICE_MIN;
-use platbook_valuation::internal::{Blend, Value};
+use platbook_valuation::internal::{Pricing, Value};
 use platbook_valuation::{Caveat, Home};
 
 use crate::closings::Ratios;
@@ -25,11 +26,21 @@ pub(crate) struct Asking {
     pub(crate) stage: Stage,
 }
 
+impl Asking {
+    /// Returns the quantiles of the factor by which the discount raises the closing price.
+    pub(crate) fn premiums(self, pricing: &Pricing, estimate: f64) -> [f64; 3] {
+        // A valuation keeps only the rounded estimate, and must agree with a ranking.
+        pricing.bidding.premiums(estimate.round(), self.price as f64, self.days)
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Values {
     pub(crate) as_is: MarketValue,
     /// Present if the home needs repair.
     pub(crate) after_repair: Option<MarketValue>,
+    /// Present if it does not, but is flagged and may be improved.
+    pub(crate) renovated: Option<MarketValue>,
 }
 
 impl Values {
@@ -38,35 +49,52 @@ impl Values {
         home: &Home,
         Intervals { as_is, after_repair }: &Intervals,
         asking: Option<Asking>,
-        blend: &Blend,
+        pricing: &Pricing,
         ratios: Option<Ratios>,
     ) -> Values {
         let has = |caveat| home.details().caveats.contains(caveat);
         let asking = asking.filter(|it| it.price >= PRICE_MIN && !has(Caveat::Fractional));
-        let Some(Asking { price, days, stage }) = asking else {
-            let unpriced = |interval| rounded(Value::unpriced(interval), None);
+        let renovation = &pricing.renovation;
+        let Some(asking @ Asking { price, days, stage }) = asking else {
+            let repaired = |it| renovation.repaired(as_is, &it, as_is.estimate, as_is.estimate);
+            let unpriced = |value| rounded(Value { asking_weight: 0.0, ..value }, None);
             return Values {
-                as_is: unpriced(as_is),
-                after_repair: after_repair.as_ref().map(unpriced),
+                as_is: unpriced(Value::unpriced(as_is)),
+                after_repair: after_repair.map(repaired).map(unpriced),
+                renovated: None,
             };
         };
-        let ratio = ratios.filter(|_| !has(Caveat::Distressed)).map_or(1.0, |it| it.median);
-        let ratio = match stage {
-            Stage::Offered => ratio,
+        let ratios = ratios.filter(|_| !has(Caveat::Distressed));
+        let ratio = ratios.map_or(1.0, |it| it.median);
+        let (ratio, premium) = match stage {
+            Stage::Offered if ratios.is_some() => {
+                (ratio, asking.premiums(pricing, as_is.estimate)[1])
+            }
+            Stage::Offered | Stage::Sold => (1.0, 1.0),
             // Nobody paid this price, let alone a premium.
-            Stage::Unsold => ratio.min(1.0),
-            Stage::Sold => 1.0,
+            Stage::Unsold => (ratio.min(1.0), 1.0),
         };
-        let mut value = blend.value(as_is, price as f64 * ratio, days);
+        // The blend learns the bidding as part of the recovered discount, so it starts without it.
+        let anchor = price as f64 * ratio;
+        let paid = anchor * premium;
+        let mut value = pricing.blend.value(as_is, anchor, days).at_least(paid, as_is.estimate);
         if has(Caveat::Distressed) {
             // An opening bid may say nothing about the home.
             value.p90 = value.p90.max(as_is.estimate);
         }
+        let repaired = after_repair.map(|it| renovation.repaired(as_is, &it, paid, value.price));
+        let renovated = renovation.renovated(home, as_is, [price as f64, paid], value.price);
+        let priced = |value| rounded(value, Some(price));
         Values {
-            as_is: rounded(value, Some(price)),
-            after_repair: after_repair.map(|it| rounded(value.repaired(as_is, &it), Some(price))),
+            as_is: priced(value),
+            after_repair: repaired.map(priced),
+            renovated: renovated.map(priced),
         }
     }
+}
+
+pub(crate) fn worth(MarketValue { price, p10, .. }: MarketValue) -> Worth {
+    Worth { price, p10 }
 }
 
 /// Rounds to a step of at most a twentieth of the interval, and 2% of the value.
@@ -102,7 +130,7 @@ mod tests {
             let home = Home::read("a", &platbook_listing::read(body.as_bytes())).unwrap();
             let intervals = Intervals { as_is, after_repair: None };
             let asking = Some(Asking { price, days: Some(120), stage: Stage::Offered });
-            let found = Values::of(&home, &intervals, asking, &Blend::default(), None).as_is;
+            let found = Values::of(&home, &intervals, asking, &Pricing::default(), None).as_is;
             (found.price, found.p90, found.asking_weight, found.discount)
         };
         assert_eq!(value(350_000, ""), (370_000, 470_000, 0.85, Some(0.0541)));

@@ -165,6 +165,7 @@ fn grids(valuation: &mut Valuation) -> Vec<&mut Grid> {
         id: _, revision: _, zip: _, asking_price: _, value: _, estimate: _, abstained: _,
         distressed: _, price_cut: _, days_on_market: _, days_at_price: _, kind: _, flagged_at: _,
         caveats: _, suspect_words: _, reasons: _, facts: _, likely_close: _, rent_abstained: _,
+        renovated: _,
         activity: _, inputs: _, offer: _, overrides: _, listing: _, model: _, notice: _,
     } = valuation;
     let mut grids = Vec::new();
@@ -178,8 +179,10 @@ fn grids(valuation: &mut Valuation) -> Vec<&mut Grid> {
     }
     if let Some(after_repair) = after_repair {
         let AfterRepair {
+            grid,
             value: _, estimate: _, p10: _, p90: _, confidence: _, discount: _, score: _, level: _,
         } = after_repair;
+        grids.extend(grid);
     }
     if let Some(rent) = rent {
         let Rent {
@@ -228,13 +231,14 @@ mod tests {
             "recentring": 1, "distressed": false, "reasons": [], "model": "", "notice": "",
         });
         let mut sent = estimate.clone();
+        sent["after_repair"] = estimate.clone();
         sent["rent"] = estimate;
         let mut valuation: Valuation = serde_json::from_value(sent).unwrap();
         for grid in grids(&mut valuation) {
             withhold(grid, |zip| zip.as_str() == "98103");
         }
         let shown = json!(valuation);
-        for grid in [&shown, &shown["rent"]] {
+        for grid in [&shown, &shown["after_repair"], &shown["rent"]] {
             let zips = grid["comparables"].as_array().unwrap().iter().map(|sale| &sale["zip"]);
             assert_eq!(Vec::from_iter(zips), ["98103"]);
             assert_eq!(grid["others"], json!({"count": 3, "weight": 0.75, "adjusted_price": null}));

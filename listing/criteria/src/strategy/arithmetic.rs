@@ -1,12 +1,15 @@
-//! Computes the figures of each plan. The user's number always takes precedence over the home's.
+//! Computes the figures of each plan. The user's number for a home takes precedence over any other.
 
 use super::inputs::{Cost, Inputs};
-use super::outcome::{Figures, Outcome, Payment, Rental, Resale};
+use super::outcome::{CostDoubt, Figures, Outcome, Payment, RentSource, Rental, Resale};
+use super::rents::rentable_area;
 use super::terms::{Plan, Term, Terms};
 
 const LOAN_YEARS: f64 = 30.0;
 /// Lenders require mortgage insurance with a smaller down payment.
 const UNINSURED_DOWN_PERCENT: f64 = 20.0;
+/// A tax that is this many times more or less than the local one is doubted.
+const TAX_FACTOR_MAX: u64 = 3;
 /// Bounds each line, so that no sum overflows whatever a listing states.
 const LINE_MAX: f64 = 1e17;
 
@@ -27,6 +30,7 @@ impl Terms {
             missing: Vec::new(),
             unknown: Vec::new(),
             estimated: Vec::new(),
+            doubts: Vec::new(),
         };
         // Where homes sell above their asking prices, the value includes that premium. A resale
         // must pay it too, or it would count as profit.
@@ -37,10 +41,10 @@ impl Terms {
             Plan::Rental => Figures::Rental(sheet.rental(price)),
             Plan::Home => Figures::Home(sheet.payment(price)),
         };
-        let Sheet { mut missing, unknown, estimated, .. } = sheet;
+        let Sheet { mut missing, unknown, estimated, doubts, .. } = sheet;
         missing.extend(self.absent_assumptions());
         let figures = missing.is_empty().then_some(figures);
-        Outcome { plan: self.plan, missing, unknown, estimated, figures }
+        Outcome { plan: self.plan, missing, unknown, estimated, doubts, figures }
     }
 }
 
@@ -52,6 +56,7 @@ struct Sheet<'a> {
     missing: Vec<Term>,
     unknown: Vec<Term>,
     estimated: Vec<Term>,
+    doubts: Vec<CostDoubt>,
 }
 
 /// The cost of owning a home for some months.
@@ -80,8 +85,49 @@ impl Sheet<'_> {
         dollars(of * self.assumed(term) / 100.0)
     }
 
-    fn by_area(&self, rate: Term) -> Option<f64> {
-        Some(self.terms.get(rate)? * f64::from(self.home.area?))
+    fn by_area(&self, rate: Term, area: fn(u16) -> f64) -> Option<f64> {
+        Some(self.terms.get(rate)? * area(self.home.area?))
+    }
+
+    fn closing(&self, price: f64) -> i64 {
+        dollars(self.assumed(Term::Closing)) + self.percentage(Term::ClosingRate, price)
+    }
+
+    /// Returns the monthly rent from the best source that has one.
+    fn rent(&mut self) -> (f64, RentSource) {
+        let Inputs { stated_rent, rent, zip, beds, .. } = *self.home;
+        let sources = [
+            (self.terms.get(Term::Rent), RentSource::Own),
+            (stated_rent.map(|rent| rent as f64), RentSource::Stated),
+            (zip.zip(beds).and_then(|home| self.terms.rents.get(home)), RentSource::Table),
+            (self.by_area(Term::RentPerSqft, rentable_area), RentSource::Size),
+            (rent.map(|rent| rent as f64), RentSource::Estimate),
+        ];
+        let (rent, source) = sources.into_iter().find(|it| it.0.is_some()).unwrap_or_default();
+        (self.required(Term::Rent, rent), source)
+    }
+
+    /// Doubts monthly holding costs that cannot include what the listing states.
+    fn check_holding(&mut self, holding: f64) {
+        if !self.terms.states(Term::Holding) {
+            return;
+        }
+        let fee = self.home.fee.stated.unwrap_or(0) as f64;
+        let tax = self.home.tax.stated.unwrap_or(0) as f64 / 12.0;
+        if fee > holding {
+            self.doubts.push(CostDoubt::FeeExceedsHolding);
+        } else if fee + tax > holding {
+            self.doubts.push(CostDoubt::TaxExceedsHolding);
+        }
+    }
+
+    /// Doubts a stated tax that may be a month's, the bare land's or that of an exempt owner.
+    fn check_tax(&mut self) {
+        let Cost { stated: Some(stated), local: Some(local) } = self.home.tax else { return };
+        let is_used = !self.terms.states(Term::Tax) && !self.terms.states(Term::TaxRate);
+        if is_used && stated.max(local) > stated.min(local).saturating_mul(TAX_FACTOR_MAX) {
+            self.doubts.push(CostDoubt::ImplausibleTax);
+        }
     }
 
     fn required(&mut self, term: Term, fallback: Option<f64>) -> f64 {
@@ -106,8 +152,8 @@ impl Sheet<'_> {
     }
 
     fn repairs(&mut self) -> i64 {
-        let usual =
-            if self.home.needs_repair { self.by_area(Term::RepairsPerSqft) } else { Some(0.0) };
+        let by_area = self.by_area(Term::RepairsPerSqft, f64::from);
+        let usual = if self.home.needs_repair { by_area } else { Some(0.0) };
         dollars(self.required(Term::Repairs, usual))
     }
 
@@ -119,7 +165,12 @@ impl Sheet<'_> {
         let annual = |amount: f64| dollars(amount * months / 12.0);
         let monthly = |amount: f64| dollars(amount * months);
         let tax = self.cost(Term::Tax, tax).map(annual);
-        let insurance = self.cost(Term::Insurance, Cost::default()).map(annual);
+        self.check_tax();
+        let insurance = match self.terms.get(Term::InsuranceRate) {
+            Some(rate) => Some(self.assumed(Term::Insurance) + price * rate / 100.0),
+            None => self.cost(Term::Insurance, Cost::default()),
+        };
+        let insurance = insurance.map(annual);
         let fee = self.cost(Term::Fee, self.home.fee).map(monthly);
         let land_rent = self.cost_if(self.home.land_lease, Term::LandRent).map(monthly);
         let known = [tax, insurance, fee, land_rent].into_iter().flatten().sum();
@@ -146,19 +197,31 @@ impl Sheet<'_> {
         let worth = repaired.or(self.home.value);
         let value = dollars(self.required(Term::Resale, worth.map(|it| it.price as f64)));
         let price = dollars(price);
-        let closing = dollars(self.assumed(Term::Closing));
-        let holding = dollars(self.assumed(Term::Months) * self.assumed(Term::Holding));
-        let rate = self.assumed(Term::Interest) / 100.0 * self.assumed(Term::Months) / 12.0;
+        let closing = self.closing(price as f64);
+        let holding_rate = self.assumed(Term::HoldingRate) / 100.0 / 12.0;
+        let monthly = self.assumed(Term::Holding) + price as f64 * holding_rate;
+        self.check_holding(monthly);
+        let months = self.assumed(Term::Months);
+        let holding = dollars(months * monthly);
+        let rate = self.assumed(Term::Interest) / 100.0 * months / 12.0;
         let financing = dollars((price + repairs) as f64 * rate);
         let selling = |value: i64| self.percentage(Term::Selling, value as f64);
         let wanted = |value: i64| self.percentage(Term::Margin, value as f64);
         let proceeds = |value: i64| value - selling(value) - repairs - closing - holding;
         let profit = |value: i64| proceeds(value) - price - financing;
-        // Interest is due on the price too, so the price is on both sides of the equation.
+        // Interest and some costs grow with the price, so it is on both sides of the equation.
+        let cost_rate = self.assumed(Term::ClosingRate) / 100.0 + holding_rate * months;
         let limit = |value: i64| {
             let rest = (proceeds(value) - wanted(value)) as f64 - repairs as f64 * rate;
-            dollars(rest / (1.0 + rate)).max(0)
+            dollars((rest + price as f64 * cost_rate) / (1.0 + rate + cost_rate)).max(0)
         };
+        let own = self.terms.get(Term::Resale).filter(|_| repairs > 0 || self.home.needs_repair);
+        let renovated = self.home.after_repair.or(self.home.renovated).map(|it| it.price as f64);
+        let renovated_value = own.or(renovated).map(dollars);
+        // Each further dollar of work also costs its interest.
+        let break_even = |value| dollars(repairs as f64 + profit(value) as f64 / (1.0 + rate));
+        let asking_price = self.home.price.map(|price| dollars(price as f64));
+        let shortfall = |asking: i64| ratio((asking - limit(value)).max(0), asking);
         let cautious_value = worth.map(|it| dollars(it.p10 as f64)).filter(|low| *low < value);
         Resale {
             value,
@@ -175,13 +238,17 @@ impl Sheet<'_> {
             cautious_value,
             cautious_profit: cautious_value.map(profit),
             cautious_offer: cautious_value.map(limit),
+            return_on_cost: ratio(profit(value), price + repairs + closing + holding + financing),
+            needed_discount: asking_price.and_then(shortfall),
+            renovated_value,
+            break_even_repairs: renovated_value.map(break_even),
         }
     }
 
     fn rental(&mut self, price: f64) -> Rental {
-        let invested = dollars(price) + self.repairs() + dollars(self.assumed(Term::Closing));
-        let usual = self.by_area(Term::RentPerSqft).or(self.home.rent.map(|rent| rent as f64));
-        let rent = dollars(12.0 * self.required(Term::Rent, usual));
+        let invested = dollars(price) + self.repairs() + self.closing(price);
+        let (rent, rent_source) = self.rent();
+        let rent = dollars(12.0 * rent);
         let vacancy = self.percentage(Term::Vacancy, rent as f64);
         let upkeep = self.percentage(Term::Upkeep, rent as f64);
         let Ownership { tax, insurance, fee, land_rent, known } = self.ownership(price, 12.0);
@@ -191,6 +258,7 @@ impl Sheet<'_> {
         let cash = invested - loan.amount;
         Rental {
             rent,
+            rent_source,
             vacancy,
             upkeep,
             tax,

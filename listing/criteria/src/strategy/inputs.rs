@@ -31,8 +31,16 @@ pub struct Inputs {
     pub value: Option<Worth>,
     /// The value after repair.
     pub after_repair: Option<Worth>,
+    /// The value after a renovation, for a flagged home that states no need of work.
+    pub renovated: Option<Worth>,
     /// The estimated rent per month.
     pub rent: Option<u64>,
+    /// The rent per month that the listing says its tenants pay.
+    pub stated_rent: Option<u64>,
+    /// The ZIP, which selects the row of a rent table.
+    pub zip: Option<u32>,
+    /// The number of bedrooms of a single dwelling, which selects the column.
+    pub beds: Option<u8>,
     /// The living area in square feet.
     pub area: Option<u16>,
     /// The property tax per year.

@@ -10,6 +10,7 @@ pub(crate) mod activity;
 mod arithmetic;
 pub(crate) mod inputs;
 pub(crate) mod outcome;
+mod rents;
 pub(crate) mod terms;
 #[cfg(test)]
 mod tests;
@@ -93,7 +94,7 @@ impl Strategy {
             // Like every rate that a user enters, this target is a percentage. It is rounded as the
             // figure is, because 5.4 / 100 is slightly more than 0.054.
             let fraction = (target * 100.0).round() / 1e4;
-            targets.push((goal, if goal == Goal::CashOnCash { fraction } else { target }));
+            targets.push((goal, if goal.is_fraction() { fraction } else { target }));
         }
         Ok(Some(Strategy { terms, targets }))
     }

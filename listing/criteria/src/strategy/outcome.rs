@@ -18,8 +18,40 @@ pub struct Outcome {
     pub unknown: Vec<Term>,
     /// The costs for which the totals use a local estimate.
     pub estimated: Vec<Term>,
+    /// The reasons to think that a cost in the totals is wrong.
+    #[serde(default)]
+    pub doubts: Vec<CostDoubt>,
     /// Present unless a term is missing.
     pub figures: Option<Figures>,
+}
+
+/// A reason to think that a cost is wrong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CostDoubt {
+    /// The holding costs of a resale are less than the stated fee.
+    FeeExceedsHolding,
+    /// They cover the fee, but not the stated tax as well.
+    TaxExceedsHolding,
+    /// The stated tax is far from what the neighbours pay.
+    ImplausibleTax,
+}
+
+/// The origin of a rent, in order of preference.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RentSource {
+    /// The user's figure for this home.
+    Own,
+    /// The listing.
+    Stated,
+    /// The user's table.
+    Table,
+    /// The user's rate per square foot.
+    Size,
+    /// Comparable leases.
+    #[default]
+    Estimate,
 }
 
 /// The lines and totals of a plan.
@@ -65,6 +97,15 @@ pub struct Resale {
     pub cautious_profit: Option<i64>,
     /// The maximum offer for a resale at that price.
     pub cautious_offer: Option<i64>,
+    /// The profit as a fraction of the price and all costs before the resale.
+    pub return_on_cost: Option<f64>,
+    /// The fraction by which the maximum offer is below the asking price, or 0.
+    pub needed_discount: Option<f64>,
+    /// The resale price after repairs or a renovation, if the home has one.
+    pub renovated_value: Option<i64>,
+    /// The cost of the work at which that resale has no profit. It is negative if even free work
+    /// leaves a loss.
+    pub break_even_repairs: Option<i64>,
 }
 
 /// A year of renting out.
@@ -72,6 +113,9 @@ pub struct Resale {
 pub struct Rental {
     /// The rent of a full year.
     pub rent: i64,
+    /// Its origin.
+    #[serde(default)]
+    pub rent_source: RentSource,
     /// The rent that is lost.
     pub vacancy: i64,
     /// Upkeep and management.
@@ -134,6 +178,8 @@ pub struct Payment {
 pub enum Goal {
     /// [`Resale::profit`].
     Profit,
+    /// [`Resale::return_on_cost`].
+    ReturnOnCost,
     /// [`Rental::cash_flow`].
     CashFlow,
     /// [`Rental::cash_on_cash`].
@@ -143,13 +189,15 @@ pub enum Goal {
 }
 
 impl Goal {
-    /// All goals. The first one of each plan is its main one.
-    pub const ALL: [Goal; 4] = [Goal::Profit, Goal::CashFlow, Goal::CashOnCash, Goal::Payment];
+    /// All goals.
+    pub const ALL: [Goal; 5] =
+        [Goal::Profit, Goal::ReturnOnCost, Goal::CashFlow, Goal::CashOnCash, Goal::Payment];
 
     /// Returns the name of the figure.
     pub fn name(self) -> &'static str {
         match self {
             Goal::Profit => "profit",
+            Goal::ReturnOnCost => "return_on_cost",
             Goal::CashFlow => "cash_flow",
             Goal::CashOnCash => "cash_on_cash",
             Goal::Payment => "payment",
@@ -159,10 +207,14 @@ impl Goal {
     /// Returns the plan that has this figure.
     pub fn plan(self) -> Plan {
         match self {
-            Goal::Profit => Plan::Resale,
+            Goal::Profit | Goal::ReturnOnCost => Plan::Resale,
             Goal::CashFlow | Goal::CashOnCash => Plan::Rental,
             Goal::Payment => Plan::Home,
         }
+    }
+
+    pub(super) fn is_fraction(self) -> bool {
+        matches!(self, Goal::ReturnOnCost | Goal::CashOnCash)
     }
 
     /// Returns whether less is better.
@@ -177,10 +229,16 @@ impl Outcome {
         self.figures.is_some() && self.unknown.is_empty()
     }
 
+    /// Returns whether a resale leaves the wanted profit.
+    pub fn meets_margin(&self) -> bool {
+        matches!(self.figures, Some(Figures::Resale(it)) if it.profit >= it.wanted_profit)
+    }
+
     /// Returns a figure, even if it is incomplete.
     pub fn figure(&self, goal: Goal) -> Option<f64> {
         match (goal, self.figures.as_ref()?) {
             (Goal::Profit, Figures::Resale(resale)) => Some(resale.profit as f64),
+            (Goal::ReturnOnCost, Figures::Resale(resale)) => resale.return_on_cost,
             (Goal::CashFlow, Figures::Rental(rental)) => Some(rental.cash_flow as f64),
             (Goal::CashOnCash, Figures::Rental(rental)) => rental.cash_on_cash,
             (Goal::Payment, Figures::Home(home)) => Some(home.payment as f64),

@@ -5,7 +5,8 @@ use std::ops::RangeInclusive;
 use platbook_api::ApiError;
 use serde::{Deserialize, Serialize};
 
-use super::inputs::Inputs;
+use super::outcome::{Figures, Outcome};
+use super::rents::RentTable;
 use super::{take_flag, take_number, take_text};
 use crate::bad;
 
@@ -57,7 +58,7 @@ pub enum Term {
     LandRent,
     /// The cost of repairs per square foot, for a home that needs work.
     RepairsPerSqft,
-    /// The monthly rent per square foot, which replaces the estimate.
+    /// The monthly rent per square foot, for a home of ordinary size.
     RentPerSqft,
     /// The annual tax as a percentage of the price, which replaces the listing's.
     TaxRate,
@@ -87,6 +88,12 @@ pub enum Term {
     Years,
     /// The annual mortgage insurance as a percentage of the loan.
     MortgageInsurance,
+    /// Further closing costs as a percentage of the price.
+    ClosingRate,
+    /// Further holding costs per year as a percentage of the price.
+    HoldingRate,
+    /// Further home insurance per year as a percentage of the price.
+    InsuranceRate,
 }
 
 /// The name and valid range of each term, in declaration order.
@@ -114,8 +121,11 @@ pub(super) static PARAMETERS: [(&str, RangeInclusive<f64>); TERMS] = [
     ("mortgage", PERCENTAGES),
     ("years", 1.0..=100.0),
     ("mortgage_insurance", PERCENTAGES),
+    ("closing_rate", PERCENTAGES),
+    ("holding_rate", PERCENTAGES),
+    ("insurance_rate", PERCENTAGES),
 ];
-const TERMS: usize = Term::MortgageInsurance as usize + 1;
+const TERMS: usize = Term::InsuranceRate as usize + 1;
 
 impl Term {
     pub(super) const OF_ONE_HOME: [Term; 6] =
@@ -135,6 +145,7 @@ pub struct Terms {
     values: [Option<f64>; TERMS],
     /// Whether a typical tax or fee may stand in for an unknown one.
     pub(super) accepts_local_estimates: bool,
+    pub(super) rents: RentTable,
 }
 
 impl Terms {
@@ -153,13 +164,32 @@ impl Terms {
             *value = take_number(pairs, name, range.clone())?;
         }
         let accepts_local_estimates = take_flag(pairs, "local_estimates")?;
-        Ok(Some(Terms { plan, values, accepts_local_estimates }))
+        let rents = RentTable::parse(&take_text(pairs, "rent_table").unwrap_or_default())?;
+        Ok(Some(Terms { plan, values, accepts_local_estimates, rents }))
     }
 
-    /// Returns the stated monthly fee if the holding costs of a resale are too low to include it.
-    pub fn fee_above_holding(&self, inputs: &Inputs) -> Option<u64> {
-        let holding = self.get(Term::Holding).filter(|_| self.plan == Plan::Resale)?;
-        inputs.fee.stated.filter(|fee| *fee as f64 > holding)
+    /// Returns the figure by which the best homes are found. More is better.
+    ///
+    /// An investment is judged by a rate. Most homes lose money, so an amount would put the
+    /// smallest first.
+    pub fn merit(&self, outcome: &Outcome) -> Option<f64> {
+        match outcome.figures? {
+            Figures::Resale(resale) => resale.return_on_cost,
+            // Without a down payment, there may be no cash to measure a return against.
+            Figures::Rental(rental) if self.get(Term::Down) == Some(0.0) => Some(rental.net_yield),
+            Figures::Rental(rental) => rental.cash_on_cash,
+            Figures::Home(home) => Some(-home.payment as f64),
+        }
+    }
+
+    /// Returns whether the user has stated a term, as an amount or as a rate of the price.
+    pub(super) fn states(&self, term: Term) -> bool {
+        let rate = match term {
+            Term::Holding => self.get(Term::HoldingRate),
+            Term::Insurance => self.get(Term::InsuranceRate),
+            _ => None,
+        };
+        self.get(term).or(rate).is_some()
     }
 
     pub(super) fn get(&self, term: Term) -> Option<f64> {
@@ -183,6 +213,6 @@ impl Terms {
             (Plan::Home, None) => true,
         };
         let loan: &[Term] = if is_financed { &[Term::Down, Term::Mortgage] } else { &[] };
-        required.iter().chain(loan).copied().filter(|term| self.get(*term).is_none())
+        required.iter().chain(loan).copied().filter(|term| !self.states(*term))
     }
 }

@@ -14,7 +14,11 @@ const HOME: Inputs = Inputs {
     likely_price: Some(390_000),
     value: Some(Worth { price: 500_000, p10: 440_000 }),
     after_repair: None,
+    renovated: None,
     rent: Some(3_000),
+    stated_rent: None,
+    zip: Some(2_474),
+    beds: Some(2),
     area: Some(2_000),
     tax: Cost { stated: Some(6_000), local: None },
     fee: Cost { stated: Some(0), local: None },
@@ -68,6 +72,84 @@ fn a_home_reaches_its_value_after_repair_only_with_repair_costs() {
     assert_eq!(with("repairs=0", &ruin), json!([500_000, 0, 20_000]));
     assert_eq!(with("repairs_per_sqft=40", &ruin), json!([600_000, 80_000, 24_000]));
     assert_eq!(with("repairs_per_sqft=40", &HOME), json!([500_000, 0, 20_000]));
+}
+
+#[test]
+fn costs_that_grow_with_the_price_lower_the_maximum_offer_exactly() {
+    let terms =
+        "plan=resale&months=6&holding_rate=3&closing_rate=2&interest=10&selling=6&margin=15";
+    assert_eq!(figures(terms, &HOME, "closing holding"), json!([8_000, 6_000]));
+    // $395,000 remain for the price, and for 8.5% of it in costs. That is 9% less than it asks.
+    assert_eq!(figures(terms, &HOME, "maximum_offer needed_discount"), json!([364_055, 0.0899]));
+    assert_eq!(figures(&format!("{terms}&price=364055"), &HOME, "profit"), json!([75_000]));
+    let insured = "plan=rental&vacancy=5&upkeep=15&insurance_rate=0.5&closing_rate=2";
+    assert_eq!(figures(insured, &HOME, "insurance invested"), json!([2_000, 408_000]));
+}
+
+#[test]
+fn repairs_at_the_break_even_budget_leave_no_profit() {
+    let worth = Some(Worth { price: 600_000, p10: 500_000 });
+    let ruin = Inputs { needs_repair: true, after_repair: worth, ..HOME };
+    // $138,600 remain after the other costs, and the work pays 5% of interest.
+    for (home, repairs) in [(ruin, 0), (ruin, 50_000), (Inputs { renovated: worth, ..HOME }, 0)] {
+        let terms = format!("{RESALE}&repairs={repairs}");
+        let found = figures(&terms, &home, "renovated_value break_even_repairs");
+        assert_eq!(found, json!([600_000, 132_000]));
+    }
+    assert_eq!(figures(&format!("{RESALE}&repairs=132000"), &ruin, "profit"), json!([0]));
+    assert_eq!(figures(RESALE, &HOME, "break_even_repairs"), json!([null]));
+}
+
+#[test]
+fn a_small_loss_on_a_small_home_is_not_the_best_investment() {
+    let merit = |query, price: u64, rate: u64| {
+        let value = Some(Worth { price: price * rate / 100, p10: 0 });
+        let tax = Cost { stated: Some(price / 100), local: None };
+        let home = Inputs { price: Some(price), likely_price: None, value, tax, ..HOME };
+        let terms = Terms::take(&mut pairs(query)).unwrap().unwrap();
+        terms.merit(&terms.apply(&Inputs { rent: Some(price * rate / 20_000), ..home })).unwrap()
+    };
+    let [financed, unfunded] = [25, 0].map(|down| format!("{RENTAL}&down={down}&mortgage=9"));
+    for query in [RESALE, &financed, &unfunded] {
+        assert!(merit(query, 900_000, 105) > merit(query, 100_000, 100), "{query}");
+    }
+}
+
+#[test]
+fn a_rent_comes_from_the_most_specific_source() {
+    let occupied = Inputs { stated_rent: Some(2_800), ..HOME };
+    let table = "rent_table=98103-900_02474-1500--2400&rent_per_sqft=2";
+    for (more, home, rent, source) in [
+        ("rent=1000", occupied, 1_000, "own"),
+        (table, occupied, 2_800, "stated"),
+        (table, HOME, 2_400, "table"),
+        (table, Inputs { beds: Some(1), area: Some(1_000), ..HOME }, 2_000, "size"),
+        // Four times the ordinary area of 1,200 square feet earns twice the rent.
+        (table, Inputs { beds: Some(3), area: Some(4_800), ..HOME }, 4_800, "size"),
+        ("", HOME, 3_000, "estimate"),
+    ] {
+        let found = figures(&format!("{RENTAL}&{more}"), &home, "rent rent_source");
+        assert_eq!(found, json!([12 * rent, source]));
+    }
+    for table in ["98103", "9810-1", "98103-x", "98103-1_98103-2", "98103-1-2-3-4-5-6-7-8"] {
+        assert!(Terms::take(&mut pairs(&format!("{RENTAL}&rent_table={table}"))).is_err());
+    }
+}
+
+#[test]
+fn a_tax_is_doubted_if_it_is_unlike_the_neighbours_or_above_the_holding_costs() {
+    let replaced = format!("{RENTAL}&tax_rate=1");
+    for (query, stated, expected) in [
+        (RENTAL, 600, &[CostDoubt::ImplausibleTax][..]),
+        (LOAN, 24_000, &[CostDoubt::ImplausibleTax]),
+        (RENTAL, 3_000, &[]),
+        (&replaced, 600, &[]),
+        (RESALE, 10_801, &[CostDoubt::TaxExceedsHolding]),
+        (RESALE, 10_800, &[]),
+    ] {
+        let home = Inputs { tax: Cost { stated: Some(stated), local: Some(6_000) }, ..HOME };
+        assert_eq!(apply(query, &home).doubts, expected, "{query} {stated}");
+    }
 }
 
 #[test]

@@ -60,6 +60,8 @@ fn statements_are_quoted_unless_they_are_denied() {
         ("Do not disturb / conveyed in the current condition", "conveyed in the current condition"),
         ("A project for a handy man; the garage suits a contractor.", "project for a handy"),
         ("Posted as unfit for occupancy.", "unfit for occupancy"),
+        ("In the sought-after 55+ community.", "55+ community"),
+        ("On the market after 55+ happy years.", ""),
         ("Update it or build anew", "Update it or build"),
         ("Split level home with knock-down texture, bright, as is the den.", ""),
     ] {

@@ -26,9 +26,8 @@ fn a_discount_counts_in_part_and_less_as_the_market_passes_it_over() {
     assert!(typo.price < 45e3 && typo.p90 >= 500e3, "{typo:?}");
     let fantasy = value(5e6, None);
     assert!(fantasy.price < 670e3 && fantasy.p10 <= 500e3, "{fantasy:?}");
-    let good = Interval { p10: 500e3, estimate: 600e3, p90: 720e3, ..ESTIMATE };
-    let repaired = value(350e3, None).repaired(&ESTIMATE, &good);
-    assert!((470e3..520e3).contains(&repaired.price) && repaired.p10 < 400e3, "{repaired:?}");
+    let contested = [380e3, 450e3, 600e3].map(|bid| value(350e3, None).at_least(bid, 500e3).price);
+    assert_eq!(contested, [prices[0], 450e3, 500e3]);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use platbook_criteria::bad;
 use platbook_criteria::internal::{ActivityFilter, Strategy};
 use url::form_urlencoded;
 
-const BYTES_MAX: usize = 1_000;
+const BYTES_MAX: usize = 4_000;
 
 pub(crate) struct Conditions {
     pub(crate) activity: ActivityFilter,

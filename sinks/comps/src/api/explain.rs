@@ -9,6 +9,7 @@ use platbook_valuation::internal::with_unknown_work;
 use platbook_valuation::{Abstention, Estimate, Facts, Home, Interval, Model, Sale, can_be_bought};
 
 use super::anchor::anchor;
+use super::inputs::listed_estimate;
 use super::overrides::{Applied, Estimates, Overrides};
 use super::params::View;
 use super::selection::Selection;
@@ -87,9 +88,9 @@ impl App {
                     let is_ordinary = can_be_bought(&subject.listing)
                         && !valuation.distressed
                         && valuation.whole_price().is_some();
-                    valuation.likely_close = asking
-                        .filter(|_| is_ordinary)
-                        .and_then(|it| market.likely_close(&home, it));
+                    valuation.likely_close = asking.filter(|_| is_ordinary).and_then(|it| {
+                        market.likely_close(&home, it, listed_estimate(&valuation)?)
+                    });
                     suspicion = reasons::suspicion(&mut valuation, subject, view, &market);
                 }
                 self.add_rent(&mut valuation, subject, &home, view)?;
@@ -145,7 +146,7 @@ impl App {
         };
         let found = match placed {
             Some(Placed { estimate, .. }) if overrides.is_empty() && !home.needs_repair() => {
-                Some(Estimates { as_is: estimate, after_repair: None, applied: Applied::default() })
+                Some(Estimates { as_is: estimate, repaired: None, applied: Applied::default() })
             }
             Some(Placed { model, home, .. }) => overrides.estimate(
                 self,
@@ -173,11 +174,12 @@ impl App {
         subject: &Subject<'_>,
         home: &Home,
         view: &View,
-        Estimates { as_is, after_repair, .. }: &Estimates,
+        found: &Estimates,
     ) -> Result<Option<Flags>> {
+        let Estimates { as_is, repaired, .. } = found;
         let interval = as_is.interval;
         let price = valuation.whole_price();
-        let intervals = Intervals { as_is: interval, after_repair: *after_repair };
+        let intervals = found.intervals();
         let offer = price.filter(|_| can_be_bought(&subject.listing));
         let flags = offer.and_then(|price| Flags::of(home, &intervals, price));
         let discount = |of: &Interval| price.map(|price| round(of.discount(price as f64), 4));
@@ -197,7 +199,8 @@ impl App {
             level: flags.and_then(|flags| Some(flags.as_is?.level)),
             grid: self.grid(as_is, view, subject)?,
         });
-        valuation.after_repair = after_repair.map(|interval| AfterRepair {
+        let grid = repaired.as_ref().map(|it| self.grid(it, view, subject)).transpose()?;
+        valuation.after_repair = intervals.after_repair.map(|interval| AfterRepair {
             value: None,
             estimate: whole(interval.estimate),
             p10: whole(interval.p10),
@@ -206,6 +209,7 @@ impl App {
             discount: discount(&interval),
             score: score(&interval),
             level: flags.and_then(|flags| Some(flags.after_repair?.level)),
+            grid,
         });
         Ok(flags)
     }
@@ -233,9 +237,9 @@ impl App {
             valuation.value = market.values(home, &intervals, asking).after_repair;
             return Ok(());
         }
-        let intervals = Intervals { as_is, after_repair: found.after_repair };
-        let values = market.values(home, &intervals, asking);
+        let values = market.values(home, &found.intervals(), asking);
         valuation.value = Some(values.as_is);
+        valuation.renovated = values.renovated;
         if let Some(repaired) = &mut valuation.after_repair {
             repaired.value = values.after_repair;
         }

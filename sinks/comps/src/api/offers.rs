@@ -68,14 +68,21 @@ fn table(plan: Plan, offers: &[Offer]) -> String {
         }
         Plan::Home => "payment_per_month,down_payment,loan",
     };
+    // These come last, so that the earlier columns keep their places.
+    let more = match plan {
+        Plan::Resale => ",return_on_cost,needed_discount,renovated_value,break_even_repairs",
+        Plan::Rental => ",rent_source",
+        Plan::Home => "",
+    };
     let header = format!(
         "id,address,zip,asking_price,{figures},missing,unknown,estimated,doubts,days_on_market,\
-         cuts,back_on_market"
+         cuts,back_on_market{more}"
     );
     let line = |one: &Offer| {
-        let mut fields = present_fields(one);
+        // The offer's `doubts` include those of its outcome, and must replace them.
+        let mut fields = present_fields(&one.offer);
+        fields.extend(present_fields(one));
         fields.extend(present_fields(one.activity));
-        fields.extend(present_fields(&one.offer));
         fields.extend(present_fields(one.offer.figures));
         let cell = |name: &str| match fields.get(name.split_once("_per_").map_or(name, |it| it.0)) {
             Some(Value::String(text)) => csv::text(text),

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use platbook_criteria::bad;
-use platbook_valuation::internal::after_repair;
-use platbook_valuation::{Basis, Choice, Estimate, Facts, Home, Identity, Interval, Model, Sale};
+use platbook_valuation::internal::with_unknown_work;
+use platbook_valuation::{Basis, Choice, Estimate, Facts, Home, Identity, Model, Sale};
 
 use super::params::{Params, View};
 use super::{App, Result};
+use crate::flag::Intervals;
 use crate::valuation::{AppliedOverrides, Correction, Limits, present_fields};
 
 const EXCLUDED_MAX: usize = 100;
@@ -26,8 +27,16 @@ pub(super) struct Overrides {
 /// The estimates of a home, with any overrides applied.
 pub(super) struct Estimates {
     pub(super) as_is: Estimate,
-    pub(super) after_repair: Option<Interval>,
+    /// The estimate in good condition, if the home needs repair.
+    pub(super) repaired: Option<Estimate>,
     pub(super) applied: Applied,
+}
+
+impl Estimates {
+    pub(super) fn intervals(&self) -> Intervals {
+        let after_repair = self.repaired.as_ref().map(|it| with_unknown_work(it.interval));
+        Intervals { as_is: self.as_is.interval, after_repair }
+    }
 }
 
 /// The ID hashes of the additions and exclusions that had an effect.
@@ -208,10 +217,11 @@ impl Overrides {
             let sales = sales.filter(|sale| unwanted.contains(&sale.home.identity.listing));
             let more: Vec<Sale> = sales.filter(is_visible).collect();
             if more.is_empty() {
-                let after_repair = after_repair(model, home, &choice);
+                let repaired =
+                    home.repaired().and_then(|it| model.estimate_with(&it, &choice).ok());
                 let included = included.iter().map(|sale| sale.home.identity.listing).collect();
                 let applied = Applied { included, excluded };
-                return Ok(Some(Estimates { as_is, after_repair, applied }));
+                return Ok(Some(Estimates { as_is, repaired, applied }));
             }
             excluded.extend(more.iter().map(|sale| sale.home.identity.listing));
         }

@@ -1,7 +1,7 @@
 //! The sentences that explain a valuation.
 
-use platbook_listing::{Date, Field};
-use platbook_valuation::internal::{Doubt, doubt};
+use platbook_listing::{Date, Field, Listing};
+use platbook_valuation::internal::{Doubt, doubt, unknown_conditions};
 use platbook_valuation::{Basis, Caveats, Estimate, Home, Interval, Level, Remarks};
 
 use super::params::View;
@@ -13,6 +13,7 @@ use crate::valuation::{Reason, Valuation, money, present_fields};
 
 /// A valuation date that lies further back deserves a warning.
 const CURRENT_DAYS: i32 = 180;
+const QUOTE_CHARS_MAX: usize = 100;
 
 pub(super) fn of(
     valuation: &Valuation,
@@ -59,6 +60,7 @@ pub(super) fn of(
             old.map(|day| format!("At the prices of {}, for lack of newer sales", Date(day))),
         ),
         ("unpriced", unpriced(valuation, estimate)),
+        ("unknown_condition", unknown_condition(subject, view)),
         ("edited", valuation.overrides.as_ref().map(|_| "This estimate was edited".into())),
     ];
     let reason = |(kind, text): (&str, Option<String>)| {
@@ -67,6 +69,15 @@ pub(super) fn of(
     let (before, after) =
         (before.into_iter().filter_map(reason), after.into_iter().filter_map(reason));
     before.chain(caveats(valuation, subject, view)).chain(after).collect()
+}
+
+/// Names the values of `PropertyCondition` that the estimate ignores.
+fn unknown_condition(subject: &Subject<'_>, view: &View) -> Option<String> {
+    let values = unknown_conditions(&visible(subject, view)?).join("”, “");
+    let values: String =
+        values.chars().filter(|it| !it.is_control()).take(QUOTE_CHARS_MAX).collect();
+    (!values.is_empty())
+        .then(|| format!("Not priced, because this condition is unknown: “{values}”"))
 }
 
 /// Names the subject's amenities that have no price, because no sale in the market records them.
@@ -98,12 +109,14 @@ pub(super) fn confidence(home: &Home, estimate: &Estimate) -> String {
     }
 }
 
-/// Returns the remarks if the caller may see them.
-fn visible_remarks(subject: &Subject<'_>, view: &View) -> Option<String> {
-    // The public projection drops remarks that reveal a withheld address.
+/// Returns what the caller may see. The public projection drops text that reveals an address.
+fn visible<'a>(subject: &Subject<'a>, view: &View) -> Option<Listing<'a>> {
     let listing = subject.listing.clone();
-    let visible = if view.is_full { listing } else { listing.into_public()? };
-    visible.text(Field::PublicRemarks).map(|text| text.to_string())
+    if view.is_full { Some(listing) } else { listing.into_public() }
+}
+
+fn visible_remarks(subject: &Subject<'_>, view: &View) -> Option<String> {
+    visible(subject, view)?.text(Field::PublicRemarks).map(|text| text.to_string())
 }
 
 /// Records the words that make the market suspect the remarks, and returns their reason.

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 
 use platbook_api::Reader;
 use platbook_criteria::bad;
-use platbook_criteria::internal::{Activity, Fit, Goal, Outcome, Plan, Strategy};
+use platbook_criteria::internal::{
+    Activity, Figures, Fit, Goal, Outcome, Plan, RentSource, Strategy,
+};
 use platbook_listing::{HomeIdentity, HomeIndex};
 use platbook_protocol::Zip;
-use platbook_valuation::{Basis, Confidence, Level, MarketId};
+use platbook_valuation::{Basis, Confidence, MarketId};
 use serde::{Deserialize, Serialize};
 
 use super::forward::Task;
@@ -18,10 +20,11 @@ use super::selection::Selection;
 use super::subject::zip_text;
 use super::{App, Result, ranking, unreadable};
 use crate::engine::{Markets, Rank, Tenure};
-use crate::flag::Flags;
+use crate::flag::estimate_doubts;
 use crate::profile;
 use crate::relisting::Spell;
 use crate::row::Row;
+use crate::valuation::plain;
 use crate::value::{Asking, Stage};
 
 const LIMIT: usize = 20;
@@ -34,9 +37,8 @@ const FLAG_PARAMETERS: [&str; 5] = ["kind", "level", "confidence", "min_discount
 pub(super) struct Screening {
     selection: Selection,
     strategy: Strategy,
-    goal: Goal,
-    /// Whether homes with doubts follow the others.
-    minds_doubts: bool,
+    /// `None` for the order `best`, in which homes with doubts follow the others.
+    goal: Option<Goal>,
     after: Rank,
     limit: usize,
 }
@@ -62,6 +64,9 @@ pub(super) struct Counts {
     undecided: usize,
     /// The incomplete and undecided homes that have no value or rent for lack of a living area.
     without_area: usize,
+    /// The part of `total` whose resale leaves the wanted profit.
+    #[serde(default)]
+    meets_margin: usize,
 }
 
 /// The matches in some markets, with one more than a page of them.
@@ -92,12 +97,11 @@ impl Task for Screening {
         let strategy = Strategy::take(&mut params.0)?;
         let strategy = strategy.ok_or_else(|| bad("`plan` is required: resale, rental or home"))?;
         let goals = Goal::ALL.into_iter().filter(|goal| goal.plan() == strategy.terms.plan);
-        let best = goals.clone().take(1).map(|goal| ("best", (goal, true)));
-        let orders: Vec<_> = best.chain(goals.map(|goal| (goal.name(), (goal, false)))).collect();
-        let (goal, minds_doubts) = params.choice("sort", &orders)?;
+        let orders = [("best", None)].into_iter().chain(goals.map(|it| (it.name(), Some(it))));
+        let goal = params.choice("sort", &Vec::from_iter(orders))?;
         let limit = params.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT);
         let after = ranking::take_cursor(params)?;
-        Ok(Screening { selection, strategy, goal, minds_doubts, after, limit })
+        Ok(Screening { selection, strategy, goal, after, limit })
     }
 
     fn market(_: &App, market: &MarketId) -> Option<MarketId> {
@@ -170,33 +174,40 @@ impl Screening {
         let is_resale = self.plan() == Plan::Resale;
         let values =
             estimates.filter(|_| is_resale).map(|found| market.values(home, &found, Some(asking)));
+        let likely = values
+            .and(estimates)
+            .and_then(|it| market.likely_close(home, asking, it.as_is.estimate));
         let known = Known {
             asking_price: Some(asking.price),
-            likely_price: values.and_then(|_| market.likely_close(home, asking)).map(|it| it.price),
+            likely_price: likely.map(|it| it.price),
             caveats,
             costs: row.costs,
             home: Some((home, &market)),
             value: values.map(|it| it.as_is),
             after_repair: values.and_then(|it| it.after_repair),
             rent: rent.map(|it| it.as_is.estimate.round() as u64),
+            renovated: values.and_then(|it| it.renovated),
+            stated_rent: row.stated_rent,
         };
-        let inputs = known.inputs();
-        let outcome = self.strategy.terms.apply(&inputs);
+        let outcome = self.strategy.terms.apply(&known.inputs());
         let fit = self.strategy.fit(&outcome);
         if fit == Fit::Misses {
             return Ok(None);
         }
-        let flags = estimates.and_then(|found| Flags::of(home, &found, asking.price));
-        let flag = flags.and_then(|flags| flags.after_repair.or(flags.as_is));
-        let basis = if is_resale { estimates } else { rent };
+        let doubts =
+            estimates.map(|it| estimate_doubts(home, &it, asking.price)).unwrap_or_default();
+        let is_rough = match outcome.figures {
+            Some(Figures::Rental(it)) if it.rent_source != RentSource::Estimate => false,
+            _ if is_resale => doubts.is_rough,
+            _ => rent.is_some_and(|it| it.as_is.confidence == Confidence::Low),
+        };
         let suspicions = [
-            ("suspect", flag.is_some_and(|flag| flag.level == Level::Suspect)),
+            ("suspect", doubts.is_suspect),
             (
                 "suspect_words",
                 market.fit.words.as_ref().is_some_and(|it| it.suspects(row.words, caveats)),
             ),
-            ("low_confidence", basis.is_some_and(|it| it.as_is.confidence == Confidence::Low)),
-            ("fee_exceeds_holding", self.strategy.terms.fee_above_holding(&inputs).is_some()),
+            ("low_confidence", is_rough),
             ("no_area", home.area == 0 && outcome.figures.is_none()),
         ];
         let mut candidate = self.candidate(row, activity, outcome, fit, &suspicions);
@@ -217,20 +228,26 @@ impl Screening {
     ) -> Candidate {
         let home = &row.sale.home;
         let caveats = home.details().caveats;
-        let suspicions = suspicions.iter().filter(|(_, applies)| *applies).map(|(name, _)| *name);
+        let suspicions =
+            suspicions.iter().filter(|(_, applies)| *applies).map(|it| it.0.to_string());
+        let suspicions = suspicions.chain(outcome.doubts.iter().map(plain));
         // The other plans pay for repairs, so needed work is no reason to doubt their figures.
         let is_repaired = home.needs_repair() && self.plan() != Plan::Home;
         let unpriced = if is_repaired { caveats.after_repair() } else { caveats };
         let has_doubt = self.selection.minds_any(unpriced) || suspicions.clone().next().is_some();
+        let cost = match self.goal {
+            Some(goal) => outcome.figure(goal).map(|it| if goal.is_cost() { it } else { -it }),
+            None => self.strategy.terms.merit(&outcome).map(|merit| -merit),
+        };
         let standing = OfferStanding {
             is_incomplete: !outcome.is_complete(),
-            has_doubt: has_doubt && self.minds_doubts,
-            cost: outcome.figure(self.goal).map(|it| if self.goal.is_cost() { it } else { -it }),
+            has_doubt: has_doubt && self.goal.is_none(),
+            cost,
             id_hash: home.identity.listing,
         };
         let offer = Offer {
             activity,
-            doubts: caveats.iter().map(|it| it.name()).chain(suspicions).map(Into::into).collect(),
+            doubts: caveats.iter().map(|it| it.name().into()).chain(suspicions).collect(),
             id: row.id,
             address: (row.is_locatable || self.selection.view.is_full).then_some(row.address),
             zip: zip_text(row.zip),
@@ -261,6 +278,7 @@ impl Screening {
                 continue;
             }
             part.counts.total += 1;
+            part.counts.meets_margin += usize::from(offer.offer.meets_margin());
             part.counts.incomplete += usize::from(!offer.offer.is_complete());
             if rank > self.after && part.best.len() <= self.limit {
                 part.best.push((rank, offer));
@@ -277,6 +295,7 @@ impl Screening {
             counts.incomplete += part.counts.incomplete;
             counts.undecided += part.counts.undecided;
             counts.without_area += part.counts.without_area;
+            counts.meets_margin += part.counts.meets_margin;
             best.extend(part.best);
         }
         best.sort_by_key(|(rank, _)| *rank);

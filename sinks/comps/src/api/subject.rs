@@ -18,6 +18,7 @@ pub(super) struct Subject<'a> {
     pub(super) revision: Option<Revision>,
     pub(super) zip: Zip,
     pub(super) listing: Listing<'a>,
+    pub(super) body: &'a [u8],
 }
 
 pub(super) fn zip_text(zip: Zip) -> Option<String> {
@@ -50,6 +51,7 @@ impl OwnedSubject {
             revision: self.revision.map(Revision),
             zip: Zip::try_parse(&self.zip).unwrap_or(Zip::Unknown),
             listing: platbook_listing::read(self.body.as_bytes()),
+            body: self.body.as_bytes(),
         }
     }
 

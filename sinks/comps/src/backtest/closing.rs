@@ -7,8 +7,10 @@ use platbook_valuation::{BlockId, MarketId};
 use serde::Serialize;
 
 use super::Outcome;
+use super::months::{Pricings, id};
 use crate::closings::{Closings, Pace};
 use crate::valuation::percent;
+use crate::value::{Asking, Stage};
 
 /// The results on the sales that had a likely closing price, as fractions.
 #[derive(Debug, Serialize)]
@@ -43,7 +45,7 @@ pub(super) fn add_ratios(all: &mut [Outcome]) {
     }
 }
 
-pub(super) fn test(scored: &[Outcome]) -> Option<Results> {
+pub(super) fn test(scored: &[Outcome], pricings: &Pricings<'_>) -> Option<Results> {
     let mut errors = Vec::new();
     let mut stale_errors = Vec::new();
     let mut asking_errors = Vec::new();
@@ -51,7 +53,10 @@ pub(super) fn test(scored: &[Outcome]) -> Option<Results> {
     for one in scored {
         let (asking, days) = one.row.last_offer();
         let Some((ratios, asking)) = one.ratios.zip(asking) else { continue };
-        let likely = ratios.likely_close(asking);
+        let offer = Asking { price: asking, days, stage: Stage::Offered };
+        let known = pricings.get(&id(&one.row.sale)).zip(one.interval);
+        let premiums = known.map_or([1.0; 3], |(pricing, it)| offer.premiums(pricing, it.estimate));
+        let likely = ratios.bid_up(premiums).likely_close(asking);
         let error = likely.price as f64 / one.price() - 1.0;
         errors.push(error.abs());
         stale_errors.extend((Pace::of(days) > Pace::Month).then_some(error));

@@ -2,9 +2,13 @@
 
 mod closing;
 mod flagged;
+mod months;
 mod plot;
+mod ranking;
+mod renovations;
 mod report;
 mod resales;
+mod statistic;
 mod uniformity;
 
 use std::collections::HashMap;
@@ -15,13 +19,14 @@ use anyhow::{Context, Result, ensure};
 use platbook_listing::sales::Defect;
 use platbook_program::internal::csv;
 use platbook_program::output::{self, Format};
-use platbook_valuation::internal::test_served_models;
-use platbook_valuation::{Abstention, Interval, Sale, multi_parcel_sales, zip_baseline};
+use platbook_valuation::internal::{after_repair, backtest_by_period, test_served_models};
+use platbook_valuation::{Abstention, Choice, Interval, Sale, multi_parcel_sales, zip_baseline};
 
 use self::report::Report;
 use crate::closings::Ratios;
 use crate::engine::Tenure;
 use crate::files::{self, InputArgs};
+use crate::flag::Intervals;
 use crate::row::Row;
 
 const PROGRESS_SALES: usize = 2_000;
@@ -55,6 +60,8 @@ pub(crate) struct BacktestArgs {
 struct Outcome {
     row: Row,
     interval: Option<Interval>,
+    /// The estimates from the sales before its month.
+    monthly: Option<Intervals>,
     baseline: Option<f64>,
     ratios: Option<Ratios>,
 }
@@ -82,7 +89,7 @@ pub(crate) fn run(args: &BacktestArgs) -> Result<()> {
     }
     let sales: Vec<Sale> = rows.iter().map(|row| row.sale).collect();
     let parts = multi_parcel_sales(&sales);
-    let mut outcomes = replay(rows, &sales);
+    let mut outcomes = replay(rows, &sales, tenure);
     closing::add_ratios(&mut outcomes);
     let duplicates = read - outcomes.len() - parts;
     for (defect, count) in [(Defect::MultiParcel, parts), (Defect::Duplicate, duplicates)] {
@@ -102,7 +109,7 @@ pub(crate) fn run(args: &BacktestArgs) -> Result<()> {
     );
     let mut served = Vec::new();
     test_served_models(&sales, &mut |sale, interval| served.push((sale.price.into(), interval)));
-    let report = Report::new(&outcomes, scored, &served, skipped);
+    let report = Report::new(&outcomes, scored, &served, skipped)?;
     if let Some(path) = &args.estimates {
         write(path, &estimates_csv(&outcomes))?;
     }
@@ -131,7 +138,7 @@ fn write(path: &Path, text: &str) -> Result<()> {
 }
 
 /// Returns the distinct sales by date and ID.
-fn replay(mut rows: Vec<Row>, sales: &[Sale]) -> Vec<Outcome> {
+fn replay(mut rows: Vec<Row>, sales: &[Sale], tenure: Tenure) -> Vec<Outcome> {
     let progress = |text: &str| {
         if std::io::stderr().is_terminal() {
             // Progress is optional, so a failure to show it is ignored.
@@ -139,8 +146,13 @@ fn replay(mut rows: Vec<Row>, sales: &[Sale]) -> Vec<Outcome> {
         }
     };
     let mut intervals = HashMap::with_capacity(sales.len());
-    platbook_valuation::backtest(sales, &mut |sale, interval| {
-        intervals.insert(sale.home.identity.listing, interval);
+    let period_start = if tenure == Tenure::Sale { months::start } else { |_| None };
+    backtest_by_period(sales, period_start, &mut |Sale { home, .. }, interval, model| {
+        let monthly = model.and_then(|model| {
+            let as_is = model.estimate(home, &[]).ok()?.interval;
+            Some(Intervals { as_is, after_repair: after_repair(model, home, &Choice::default()) })
+        });
+        intervals.insert(home.identity.listing, (interval, monthly));
         if intervals.len().is_multiple_of(PROGRESS_SALES) {
             progress(&format!("Estimated {} of {} sales", intervals.len(), sales.len()));
         }
@@ -151,7 +163,8 @@ fn replay(mut rows: Vec<Row>, sales: &[Sale]) -> Vec<Outcome> {
     let by_zip: Vec<_> = rows.iter().map(|row| (row.zip.as_str(), &row.sale)).collect();
     let baselines = zip_baseline(&by_zip);
     let outcome = |(row, baseline): (Row, _)| Outcome {
-        interval: intervals[&row.sale.home.identity.listing],
+        interval: intervals[&row.sale.home.identity.listing].0,
+        monthly: intervals[&row.sale.home.identity.listing].1,
         row,
         baseline,
         ratios: None,

@@ -9,8 +9,9 @@ use platbook_program::{output, table};
 use platbook_valuation::{Accuracy, Confidence, FlagAccuracy, Interval, Level, MODEL_VERSION};
 use serde::Serialize;
 
+use super::months::{Sales, id};
 use super::uniformity::Uniformity;
-use super::{Outcome, closing, flagged, resales};
+use super::{Outcome, closing, flagged, ranking, renovations, resales};
 use crate::files::{self, Skipped};
 use crate::valuation::{money, percent, plain};
 
@@ -49,6 +50,8 @@ pub(super) struct Report {
     asking_prices: Vec<flagged::Results>,
     likely_close: Option<closing::Results>,
     resales: Vec<resales::Results>,
+    quick_resales: Vec<renovations::Results>,
+    ranking: Option<ranking::Results>,
     uniformity: Option<Uniformity>,
     rents: bool,
 }
@@ -140,14 +143,18 @@ impl Report {
         scored: &[Outcome],
         served: &[(f64, Interval)],
         skipped: Skipped,
-    ) -> Report {
+    ) -> Result<Report> {
         let all: Vec<&Outcome> = scored.iter().collect();
         let pairs = pairs(&all);
         let flag =
             |(level, confidence)| CUTS.map(|cut| FlagAccuracy::of(&pairs, level, confidence, cut));
         let rents = scored[0].row.sale.home.details().is_rental;
         let points = Vec::from_iter(pairs.iter().map(|(price, it)| (*price, it.estimate)));
-        Report {
+        let sales = Sales::new(outcomes);
+        let months = if rents { Vec::new() } else { sales.months() };
+        let pricings = months.iter().flatten().map(|one| (id(&one.row.sale), &*one.pricing));
+        let pricings = pricings.collect();
+        Ok(Report {
             model: MODEL_VERSION,
             sales: outcomes.len(),
             skipped,
@@ -161,11 +168,13 @@ impl Report {
             by_zip: group_by(scored, |one| Some(one.row.zip.to_string())),
             flags: FLAGS.map(flag).concat(),
             asking_prices: if rents { Vec::new() } else { flagged::summarize(scored) },
-            likely_close: closing::test(scored),
-            resales: resales::test(outcomes),
+            likely_close: closing::test(scored, &pricings),
+            resales: resales::test(&sales, &pricings),
+            quick_resales: renovations::test(&months),
+            ranking: ranking::test(&months)?,
             uniformity: Uniformity::of(&points),
             rents,
-        }
+        })
     }
 
     /// Prints the overall result last, where a terminal leaves it visible.
@@ -176,6 +185,8 @@ impl Report {
         if !self.rents {
             flagged::print(&self.asking_prices)?;
             resales::print(&self.resales)?;
+            renovations::print(&self.quick_resales)?;
+            ranking::print(self.ranking.as_ref())?;
         }
         if let Some(results) = &self.likely_close {
             output::line(&format!("{results}\n"))?;

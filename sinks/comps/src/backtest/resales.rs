@@ -2,17 +2,15 @@
 //!
 //! The homes are divided into folds, and each is valued with weights fitted to the other folds.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::Arc;
-
 use anyhow::Result;
 use platbook_listing::statistics::median;
 use platbook_program::{output, table};
-use platbook_valuation::internal::{Blend, Repeat, deflated, repeat_sales, resales};
-use platbook_valuation::{Block, BlockId, Level, Market, MarketId, Sale};
+use platbook_valuation::Level;
+use platbook_valuation::internal::{Blend, Pricing, Repeat, deflated, repeat_sales, resales};
 use serde::Serialize;
 
 use super::Outcome;
+use super::months::{Pricings, Sales, id};
 use crate::flag::Intervals;
 use crate::valuation::{percent, plain};
 use crate::value::{Asking, Stage, Values};
@@ -51,13 +49,13 @@ struct Trial {
 }
 
 impl Trial {
-    fn new(repeat: &Repeat, first: &Outcome, blend: &Blend) -> Option<Trial> {
+    fn new(repeat: &Repeat, first: &Outcome, pricing: Pricing) -> Option<Trial> {
         let as_is = first.interval?;
         let price = repeat.asking_price.unwrap_or(repeat.first.price.into());
-        let [value, default_value] = [blend, &Blend::default()].map(|blend| {
+        let [value, default_value] = [pricing, Pricing::default()].map(|pricing| {
             let intervals = Intervals { as_is, after_repair: None };
             let asking = Some(Asking { price, days: repeat.days, stage: Stage::Offered });
-            let found = Values::of(&repeat.first.home, &intervals, asking, blend, first.ratios);
+            let found = Values::of(&repeat.first.home, &intervals, asking, &pricing, first.ratios);
             [found.as_is.p10, found.as_is.price, found.as_is.p90].map(|amount| amount as f64)
         });
         Some(Trial {
@@ -71,30 +69,18 @@ impl Trial {
     }
 }
 
-fn trials(outcomes: &[Outcome]) -> Vec<Trial> {
-    let id = |sale: &Sale| sale.home.identity.listing;
-    let by_id: HashMap<_, _> = outcomes.iter().map(|one| (id(&one.row.sale), one)).collect();
-    let mut sales: BTreeMap<BlockId, Vec<Sale>> = BTreeMap::new();
-    for Outcome { row, .. } in outcomes {
-        sales.entry(BlockId::of(&row.sale.home)).or_default().push(row.sale);
-    }
-    let blocks: BTreeMap<_, _> =
-        sales.into_iter().map(|(id, sales)| (id, Arc::new(Block::new(sales)))).collect();
+fn trials(sales: &Sales<'_>, pricings: &Pricings<'_>) -> Vec<Trial> {
     let mut trials = Vec::new();
-    for market in BTreeSet::from_iter(blocks.keys().copied().map(MarketId::of)) {
-        let read = || market.blocks().filter_map(|block| blocks.get(&block).cloned());
-        let repeats = read().flat_map(|block| repeat_sales(&block)).map(|repeat| {
-            let (asking_price, days) = by_id[&id(&repeat.first)].row.last_offer();
-            Repeat { asking_price, days, ..repeat }
-        });
-        let repeats = deflated(repeats.collect()).unwrap_or_default();
-        let resales = resales(&Market::new(read()), &repeats);
+    for market in sales.markets() {
+        let repeats = deflated(sales.repeats(market, repeat_sales)).unwrap_or_default();
+        let resales = resales(&sales.market(market), &repeats);
         for fold in 0..FOLDS {
             let blend = Blend::fit(resales.iter().filter(|one| one.listing % FOLDS != fold));
             for repeat in repeats.iter().filter(|one| id(&one.first) % FOLDS == fold) {
-                let first = by_id[&id(&repeat.first)];
+                let first = sales.by_id[&id(&repeat.first)];
                 if first.row.market() == market {
-                    trials.extend(Trial::new(repeat, first, &blend));
+                    let month = pricings.get(&id(&repeat.first)).map(|it| **it).unwrap_or_default();
+                    trials.extend(Trial::new(repeat, first, Pricing { blend, ..month }));
                 }
             }
         }
@@ -123,8 +109,8 @@ fn results(name: &'static str, trials: &[&Trial]) -> Option<Results> {
 }
 
 /// Returns the groups that are not empty.
-pub(super) fn test(outcomes: &[Outcome]) -> Vec<Results> {
-    let trials = trials(outcomes);
+pub(super) fn test(sales: &Sales<'_>, pricings: &Pricings<'_>) -> Vec<Results> {
+    let trials = trials(sales, pricings);
     let flagged = Vec::from_iter(trials.iter().filter(|one| one.is_flagged));
     results("flagged", &flagged)
         .into_iter()

@@ -44,7 +44,7 @@ use crate::row::{Key, Row, Source, block_of, key};
 /// Format 6 adds the words of the remarks to each row and flag when it is next written.
 /// Format 7 likewise adds the kinds of view and the time on the market to each row, and rows for
 /// unsold listings and for offers without a living area.
-/// Format 8 adds the fits, and their schedules in the ledger.
+/// Format 8 adds the fits, and their schedules in the ledger, and the stated rent to each row.
 const FORMAT: u32 = 8;
 const PAGE_ROWS: usize = 2_000;
 const PAGE_VERSIONS: usize = 20_000;

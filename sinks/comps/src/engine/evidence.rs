@@ -4,12 +4,14 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use anyhow::Result;
-use platbook_valuation::internal::{WordCounts, repeat_sales};
+use platbook_valuation::internal::{
+    CONTESTS_MAX, Contest, WordCounts, quick_resales, repeat_sales,
+};
 use platbook_valuation::{Block, BlockId, MarketId};
 
 use super::fit::{Evidence, Fit, Stamp};
 use super::{Engine, Fitted, Tenure};
-use crate::closings::Closings;
+use crate::closings::{Closings, contest};
 use crate::costs::CostSamples;
 use crate::row::{Prices, Row, key};
 
@@ -36,16 +38,21 @@ impl Engine {
         Ok(Arc::new(Block::new(sales)))
     }
 
-    fn evidence(&self, prices: Prices, id: BlockId) -> Result<Evidence> {
+    fn evidence(&self, prices: Prices, id: BlockId, today: i32) -> Result<Evidence> {
         let loaded = self.loaded_block(prices, id);
         let mut sales = Vec::new();
         let mut closings = Closings::default();
+        let mut contests = Vec::new();
         let mut costs = CostSamples::default();
         let mut words = WordCounts::default();
         let mut offers = HashMap::new();
         self.visit_prices(prices, id, |row| {
             sales.extend(loaded.is_none().then_some(row.sale));
             closings.add(&row);
+            contests.extend(contest(&row).filter(|one| one.sale.day <= today));
+            if contests.len() >= 2 * CONTESTS_MAX {
+                Contest::keep_latest(&mut contests);
+            }
             costs.add(&row.sale, row.public_costs());
             offers.insert(key(&row.sale), row.last_offer());
             words.add(row.words, row.sale.home.details().caveats);
@@ -57,12 +64,15 @@ impl Engine {
             let offer = offers.get(&key(&repeat.first)).copied();
             (repeat.asking_price, repeat.days) = offer.unwrap_or_default();
         }
-        Ok(Evidence { id, block, closings, repeats, words, costs: costs.medians() })
+        Contest::keep_latest(&mut contests);
+        let (quick_resales, costs) = (quick_resales(&block), costs.medians());
+        Ok(Evidence { id, block, closings, repeats, quick_resales, contests, words, costs })
     }
 
     /// Fits a market to its rows. One with too few sales is fitted to its asking prices.
     pub(super) fn fit(&self, tenure: Tenure, id: MarketId, today: i32) -> Result<Fitted> {
-        let read = |prices| id.blocks().map(|it| self.evidence(prices, it)).collect::<Result<_>>();
+        let read =
+            |prices| id.blocks().map(|it| self.evidence(prices, it, today)).collect::<Result<_>>();
         let blocks = |all: Vec<Evidence>| all.into_iter().map(|it| (it.id, it.block)).collect();
         let evidence: Vec<Evidence> = read(tenure.prices())?;
         let (fit, models) = Fit::new(tenure, id, &evidence, today);

@@ -2,6 +2,7 @@
 //!
 //! A fit names no listing. The comparables are not part of it, so they can change while it stands.
 
+use std::cell::LazyCell;
 use std::hash::{DefaultHasher, Hasher};
 use std::sync::Arc;
 
@@ -9,7 +10,8 @@ use anyhow::{Result, ensure};
 use bincode::{Decode, Encode};
 use platbook_protocol::codec;
 use platbook_valuation::internal::{
-    Blend, Models, Parameters, Repeat, WordCounts, WordWeights, deflated, resales,
+    Contest, Models, Parameters, PriceLevels, Pricing, Record, Repeat, WordCounts, WordWeights,
+    deflated, past_estimates,
 };
 use platbook_valuation::{Block, BlockId, MODEL_VERSION, Market, MarketId, Model};
 use serde::{Deserialize, Serialize};
@@ -24,6 +26,8 @@ pub(super) struct Evidence {
     pub(super) block: Arc<Block>,
     pub(super) closings: Closings,
     pub(super) repeats: Vec<Repeat>,
+    pub(super) quick_resales: Vec<Repeat>,
+    pub(super) contests: Vec<Contest>,
     pub(super) words: WordCounts,
     pub(super) costs: LocalCosts,
 }
@@ -43,7 +47,7 @@ pub(crate) struct Fit {
     pub(super) newest: Option<i32>,
     pub(crate) words: Option<WordWeights>,
     pub(super) ratios: RatioTable,
-    pub(super) blend: Blend,
+    pub(super) pricing: Pricing,
     pub(crate) costs: LocalCosts,
 }
 
@@ -73,6 +77,20 @@ fn fit_words(blocks: &[Evidence]) -> Option<WordWeights> {
     WordWeights::fit(&counts)
 }
 
+fn fit_pricing(blocks: &[Evidence], sales: &Market, today: i32) -> Pricing {
+    let past = |of: fn(&Evidence) -> &[Repeat]| {
+        Vec::from_iter(blocks.iter().flat_map(of).filter(|it| it.resold_on <= today).copied())
+    };
+    let levels = LazyCell::new(|| PriceLevels::new(sales, today + 1));
+    let quick_resales = past(|one| &one.quick_resales).into_iter();
+    let record = Record {
+        repeats: deflated(past(|one| &one.repeats)).unwrap_or_default(),
+        quick_resales: quick_resales.filter_map(|one| levels.deflated(one)).collect(),
+        contests: blocks.iter().flat_map(|one| &one.contests).copied().collect(),
+    };
+    Pricing::fit(record, &|past| past_estimates(sales, past))
+}
+
 fn hash(bytes: &[u8]) -> u64 {
     let mut hasher = DefaultHasher::new();
     hasher.write(bytes);
@@ -95,9 +113,7 @@ impl Fit {
     ) -> (Fit, Models) {
         let sales = market(blocks);
         let newest = sales.latest(1, today + 1).first().map(|sale| sale.day);
-        let repeats = blocks.iter().flat_map(|one| &one.repeats).filter(|it| it.resold_on <= today);
-        let repeats = deflated(repeats.copied().collect()).unwrap_or_default();
-        let blend = Blend::fit(&resales(&sales, &repeats));
+        let pricing = fit_pricing(blocks, &sales, today);
         let models = Models::new(sales);
         let mut closings = Closings::default();
         blocks.iter().for_each(|one| closings.merge(&one.closings));
@@ -110,7 +126,7 @@ impl Fit {
             newest,
             words: fit_words(blocks),
             ratios: newest.map(|day| closings.ratios(day)).unwrap_or_default(),
-            blend,
+            pricing,
             costs: LocalCosts::merged(blocks.iter().map(|one| &one.costs)),
         };
         (fit, models)

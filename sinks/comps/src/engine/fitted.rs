@@ -95,8 +95,15 @@ impl Fitted {
         self.fit.ratios.get(BlockId::of(home), Pace::of(asking.days))
     }
 
-    pub(crate) fn likely_close(&self, home: &Home, asking: Asking) -> Option<LikelyClose> {
-        Some(self.ratios(home, asking)?.likely_close(asking.price))
+    /// `estimate` is that of the home as it is listed.
+    pub(crate) fn likely_close(
+        &self,
+        home: &Home,
+        asking: Asking,
+        estimate: f64,
+    ) -> Option<LikelyClose> {
+        let premiums = asking.premiums(&self.fit.pricing, estimate);
+        Some(self.ratios(home, asking)?.bid_up(premiums).likely_close(asking.price))
     }
 
     /// Combines the estimates of a home with its asking price, if it is on the market.
@@ -107,7 +114,7 @@ impl Fitted {
         asking: Option<Asking>,
     ) -> Values {
         let ratios = asking.and_then(|asking| self.ratios(home, asking));
-        Values::of(home, intervals, asking, &self.fit.blend, ratios)
+        Values::of(home, intervals, asking, &self.fit.pricing, ratios)
     }
 
     /// Returns whether a sale on `day` is a fair test of the model, unlike a load of past sales.

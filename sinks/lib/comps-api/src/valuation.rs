@@ -38,6 +38,8 @@ pub struct Valuation {
     pub reasons: Vec<Reason>,
     pub facts: Option<HomeFacts>,
     pub after_repair: Option<AfterRepair>,
+    /// The value after a renovation of a flagged home that states no need of work.
+    pub renovated: Option<MarketValue>,
     pub likely_close: Option<LikelyClose>,
     pub rent: Option<Rent>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -118,6 +120,9 @@ pub struct AfterRepair {
     pub discount: Option<f64>,
     pub score: Option<f64>,
     pub level: Option<Level>,
+    /// `None` only from a service of an earlier release.
+    #[serde(flatten)]
+    pub grid: Option<Grid>,
 }
 
 /// The likely price of a resale today, given the asking price. The amounts are rounded.

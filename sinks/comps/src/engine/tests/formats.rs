@@ -152,10 +152,11 @@ fn the_stored_row_format_is_stable() {
         read(viewed.as_bytes()).encode().iter().map(|byte| format!("{byte:02x}")).collect();
     assert_eq!(
         hex,
-        include_str!("../../../tests/row-format-7.hex").trim(),
+        include_str!("../../../tests/row-format-8.hex").trim(),
         "raise database::FORMAT"
     );
     assert_eq!(decode(&hex), read(viewed.as_bytes()));
+    assert_eq!(decode(include_str!("../../../tests/row-format-7.hex")), decode(&hex));
 
     let read =
         |body: &[u8]| Row { exposure: Default::default(), costs: Default::default(), ..read(body) };

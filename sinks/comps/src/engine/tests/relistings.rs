@@ -58,6 +58,8 @@ fn the_stored_row_and_key_of_an_unsold_listing_are_stable() {
     let row = listing("old", "Canceled", [20, 60, 400], "").row.unwrap();
     let hex: String = row.encode().iter().map(|byte| format!("{byte:02x}")).collect();
     let stored = std::fs::read_to_string("tests/row-format-7-unsold.hex").unwrap();
-    assert_eq!(format!("{:x} {hex}", crate::row::key(&row.sale)), stored.trim());
+    // Format 8 has another marker, and ends with the absent rent.
+    let stored = stored.trim().replace(" fe87", " fe88") + "00";
+    assert_eq!(format!("{:x} {hex}", crate::row::key(&row.sale)), stored);
     assert!(row.evidence().is_none() && row.profile.is_none());
 }

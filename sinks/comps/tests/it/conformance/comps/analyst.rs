@@ -93,8 +93,9 @@ async fn check_reasons(store: &Store, service: &Service, homes: &[Value; 9]) {
     assert!(found["confidence"] == "medium" && found["facts"]["condition"] == "poor", "{found}");
     let repaired = service.estimate(ruin, "set_condition=good").await;
     let listed = service.estimate(ruin, "").await;
-    let ascending =
-        ["/asking_price", "/value/price", "/after_repair/value/price", "/after_repair/estimate"];
+    let ascending = ["/asking_price", "/value/price", "/after_repair/value/price"];
+    assert_grid_reproduces(&listed["after_repair"]);
+    assert_eq!(listed["after_repair"]["comparables"], repaired["comparables"]);
     assert!(ascending.map(|at| listed.pointer(at).unwrap().as_u64()).is_sorted(), "{listed}");
     assert_eq!(repaired["value"], listed["after_repair"]["value"]);
     assert_eq!(found["after_repair"]["estimate"], repaired["estimate"]);
@@ -109,6 +110,7 @@ async fn check_reasons(store: &Store, service: &Service, homes: &[Value; 9]) {
     for (view, is_quoted) in [("view=public", false), ("view=full", true)] {
         let found = service.estimate(withheld, view).await;
         assert_eq!(found["caveats"], json!(["needs_work"]));
+        assert_eq!(found["after_repair"]["comparables"][0].is_object(), is_quoted);
         assert_eq!(found.to_string().contains("needs work"), is_quoted);
     }
     let found = service.estimate(nowhere, "").await;

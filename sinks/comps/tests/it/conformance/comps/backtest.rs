@@ -84,3 +84,36 @@ fn resales_at_unchanged_relative_prices_refute_the_estimates_of_flagged_homes() 
     assert!(bias("default_value") > bias("value"), "{flagged}");
     assert_eq!(flagged["without_asking_price"], flagged["resales"]);
 }
+
+#[test]
+fn a_ranking_is_replayed_from_earlier_sales_and_scored_against_later_ones() {
+    let dir = tempfile::tempdir().unwrap();
+    let first = [sales("98052"), sales("98053")].concat();
+    // Every fifth home of 2015 is a fixer at 60% of its worth, and is resold in January 2016.
+    let report = |resale_percent: u64| {
+        let mut all = first.clone();
+        let is_late = |sale: &&mut Value| sale["CloseDate"].as_str() > Some("2015");
+        let mut resales = Vec::new();
+        for sale in all.iter_mut().filter(is_late).step_by(5) {
+            let worth = sale["ClosePrice"].as_u64().unwrap();
+            let again = json!({"ListingKey": format!("again-{}", id(sale)),
+                "CloseDate": "2016-01-15", "ClosePrice": worth * resale_percent / 100});
+            resales.push(with(sale, again));
+            *sale = with(sale, json!({"PropertyCondition": "Fixer", "ClosePrice": worth * 6 / 10}));
+        }
+        // Too few resales for a month of their own, which would rank them too.
+        resales.truncate(19);
+        fs::write(dir.path().join("sales"), ndjson(&[all, resales].concat())).unwrap();
+        serde_json::from_str::<Value>(&run(dir.path(), "backtest sales -o json").unwrap()).unwrap()
+    };
+    let [good, bad] = [100, 70].map(report);
+    let number = |of: &Value, path: &str| of.pointer(path).and_then(Value::as_f64).expect(path);
+    let [stated, realised] = ["stated", "realised"].map(|figure| {
+        let path = format!("/ranking/rankings/0/quick_resales/{figure}/value");
+        [&good, &bad].map(|report| number(report, &path))
+    });
+    assert!(stated[0] == stated[1] && realised[0] > realised[1] + 0.2, "{stated:?} {realised:?}");
+    let fixers = &bad["quick_resales"][0];
+    assert_eq!(fixers["value"], fixers["default_value"], "no resale precedes a purchase");
+    assert!(fixers["name"] == "needs work" && number(fixers, "/value/bias/interval/0") > 0.1);
+}

@@ -48,7 +48,34 @@ pub(super) async fn check(store: &Store, service: &Service, fresh: &Value) {
         assert_eq!(response.unwrap().status, 400, "{query}");
     }
     check_relisting(store, service, fresh).await;
+    check_stated_figures(store, service, fresh).await;
     check_gaps(store, service, fresh).await;
+}
+
+/// The neighbours pay 1% of their prices in tax.
+async fn check_stated_figures(store: &Store, service: &Service, fresh: &Value) {
+    let fields = json!({"ListingKey": "let", "ParcelNumber": "8", "BedroomsTotal": 9,
+        "TotalActualRent": 4_100, "TaxAnnualAmount": 300, "PropertyCondition": "Grade 7"});
+    let home = with(fresh, fields);
+    store.write(std::slice::from_ref(&home)).await;
+    service.settle().await;
+    let ranked = &rank(service, &format!("{RENTAL}&min_beds=9")).await["offers"][0];
+    let valued = service.estimate(&home, RENTAL).await;
+    assert_eq!(
+        (&ranked["offer"], &ranked["doubts"]),
+        (&valued["offer"], &json!(["implausible_tax"]))
+    );
+    assert_eq!(ranked["offer"]["figures"]["rent"], 12 * 4_100);
+    assert!(valued["reasons"].to_string().contains("condition is unknown: “Grade 7”"), "{valued}");
+    let table = format!("{RENTAL}&set_beds=2&rent_table=98074---2500");
+    assert_eq!(service.estimate(fresh, &table).await["offer"]["figures"]["rent"], 12 * 2_500);
+
+    let page = rank(service, &format!("{RESALE}&without_caveat=any")).await;
+    let sound = page["offers"].as_array().unwrap().iter().filter(|it| it["doubts"] == json!([]));
+    let figures = Vec::from_iter(sound.map(|it| &it["offer"]["figures"]));
+    assert!(figures.iter().rev().map(|it| it["return_on_cost"].as_f64()).is_sorted(), "{page}");
+    assert!(figures[0]["break_even_repairs"].is_i64(), "{page}");
+    assert!(page["meets_margin"] == 0 && figures[0]["needed_discount"].as_f64() > Some(0.0));
 }
 
 /// A ranking reads rows and a valuation reads the listing, but their figures are the same.
