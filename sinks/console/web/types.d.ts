@@ -170,10 +170,11 @@ interface Estimate {
   kind: "bargain" | "renovation" | null;
   flagged_at: number | null;
   facts: Facts;
-  after_repair: Pick<
-    Estimate,
-    "estimate" | "p10" | "p90" | "value" | "discount" | "level" | "confidence"
-  > | null;
+  after_repair:
+    | (Pick<Estimate, "estimate" | "p10" | "p90" | "value" | "discount" | "level" | "confidence"> &
+        Partial<Pick<Estimate, "comparables" | "others" | "recentring">>)
+    | null;
+  renovated?: MarketValue | null;
   rent:
     | (Pick<Estimate, "estimate" | "p10" | "p90" | "confidence"> & { gross_yield: number | null })
     | null;
@@ -198,7 +199,7 @@ type Valuation =
       | "offer"
     >);
 
-type MarketValue = Record<"price" | "p10" | "p90" | "asking_weight", number> & {
+type MarketValue = Record<"price" | "p10" | "p90" | "asking_weight" | "resales", number> & {
   discount: number | null;
 };
 
@@ -224,6 +225,7 @@ interface Outcome {
   missing: string[];
   unknown: string[];
   estimated: string[];
+  doubts?: string[];
   figures: Figures | null;
 }
 

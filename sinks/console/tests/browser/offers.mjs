@@ -76,6 +76,9 @@ export async function checkRenovation(page) {
   await page.goto(`${urls.local}/valuation/ruin?repairs=100000`);
   await see(result(page), money(repaired.value.price - 100_000));
   await see(page.locator(".likely-close"), "$327K");
+  await see(page, "breaks even if the work costs");
+  await page.getByText("Comparables after repair").click();
+  await see(page.locator("details[open]"), "good condition");
   await page.unrouteAll({ behavior: "ignoreErrors" });
 }
 
@@ -89,6 +92,16 @@ export async function checkStrategy(page, email) {
     large("untaxed", 2, { ListPrice: 950_000, TaxAnnualAmount: null }),
   ]);
   await json(`${urls.comps}/v1/estimates/untaxed?min_at=${Date.now()}`);
+  await press(page, "Flip with a loan");
+  await see(page, "No home meets your margin");
+  await see(row("taxed"), "off the asking price");
+  await press(page, "Rent out");
+  await press(page, "Enter your numbers");
+  await page.getByRole("dialog").getByRole("button", { name: "Rental with cash" }).click();
+  await page.getByLabel("Rent table").fill("98103, 1,500");
+  await press(page, "Rank homes");
+  await see(page.getByRole("dialog"), "is not a ZIP and monthly rents");
+  await press(page, "Cancel");
   await press(page, "Live in");
   await press(page, "Enter your numbers");
   await enter(page, { "Down payment": 20, "Mortgage rate": 6, "Home insurance": 1200 });

@@ -2,15 +2,18 @@
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import {
+  breakEven,
   columnOf,
   headlines,
+  neededDiscount,
   offerWarnings,
   qualification,
   termsOf,
   withDefaults,
 } from "../../web/core/offer.js";
+import { rentLines, rentTerm } from "../../web/core/rent-table.js";
 import { reportQuery, sectionsOf } from "../../web/core/report.js";
-import { strategyOf } from "../../web/core/strategy.js";
+import { PRESETS, strategyOf } from "../../web/core/strategy.js";
 import { invalidTerms, TERMS } from "../../web/core/terms.js";
 
 const DEFAULTS = "months=6&holding=1000&interest=10&selling=6&margin=15";
@@ -49,6 +52,14 @@ describe("terms", () => {
     assert.equal(of("plan=home").isReady, false);
   });
 
+  it("of every preset suffice for a ranking", () => {
+    for (const [plan, presets] of Object.entries(PRESETS))
+      for (const text of Object.values(presets)) {
+        assert(strategyOf(params(`plan=${plan}`), params(text)).isReady, text);
+        assert.deepEqual(invalidTerms(params(text)), []);
+      }
+  });
+
   it("are in a report only if its author has chosen the offer", () => {
     const edits = params([["exclude", "a"], ...TERMS.map((name) => [name, "1"])]);
     assert.deepEqual(
@@ -66,6 +77,17 @@ describe("an outcome", () => {
     assert.deepEqual(headlines(outcome), [["Monthly payment", "at least $2,019"]]);
     assert.equal(headlines({ ...outcome, plan: "rental" })[0][1], "at most -$50/mo");
     assert.equal(qualification(outcome), "Not included: HOA fee. Local estimate: property tax.");
+  });
+
+  it("states the discount and the repair budget that a resale needs", () => {
+    const resale = { profit: 5, wanted_profit: 9, maximum_offer: 1, needed_discount: 0.071 };
+    const advice = (more) => neededDiscount({ figures: { ...resale, ...more } });
+    assert.match(advice({}), /Needs 8% off/);
+    assert.match(advice({ needed_discount: 0 }), /likely to sell for more/);
+    assert.equal(advice({ profit: 9 }), "Meets your margin.");
+    const budget = (amount) => breakEven({ figures: { break_even_repairs: amount } });
+    assert.match(budget(40_000), /breaks even if the work costs \$40,000/);
+    assert.match(budget(-1), /even if the work is free/);
   });
 
   it("warns of the status and the caveats that the figures ignore", () => {
@@ -90,10 +112,33 @@ describe("a recurring cost", () => {
     assert.equal(columnOf("home", "fee"), "fee_per_month");
   });
 
-  it("is a warning if the holding costs of a resale cannot include it", () => {
-    const warnings = (plan, stated) =>
-      offerWarnings({ inputs: { fee: { stated } } }, plan, new URLSearchParams("holding=900"));
-    assert.match(warnings("resale", 901)[0], /\$901 a month exceeds/);
-    assert.deepEqual([...warnings("resale", 900), ...warnings("rental", 901)], []);
+  it("is a warning if the server doubts it", () => {
+    const inputs = { fee: { stated: 901 }, tax: { stated: 600, local: 6000 } };
+    const warning = (doubt) => offerWarnings({ inputs, offer: { doubts: [doubt] } }).join();
+    assert.match(warning("fee_exceeds_holding"), /\$901 a month exceeds/);
+    assert.match(warning("implausible_tax"), /\$600 a year may be wrong.*\$6,000/);
+  });
+});
+
+describe("a rent table", () => {
+  it("is read from a spreadsheet or CSV, and from its own display", () => {
+    const term = "02474--1900-2400_98103-1500";
+    for (const text of [
+      "ZIP\tStudio\t1 bd\t2 bd\r\n2474\t\t$1,900\t2,400.00\r\n98103\t1500\t\t\r\n",
+      '02474,,"$1,900",2400\n98103,1500',
+      rentLines(term),
+    ])
+      assert.equal(rentTerm(text), term);
+    assert.equal(rentTerm(" \n"), "");
+  });
+
+  it("is refused if a rent could be misread", () => {
+    for (const text of [
+      "98103,1,500",
+      "ZIP,1 bd\n98103,900",
+      "98103,900\n98103,950",
+      "98103,2,900",
+    ])
+      assert.throws(() => rentTerm(text), /Rent table/, text);
   });
 });

@@ -82,6 +82,7 @@ const MEASURES = {
   lot: (feet) => `${lot(feet)} lot`,
   price_per_sqft: (price) => `${money(price)}/sq ft`,
   profit: (profit) => `${money(profit)} profit`,
+  return_on_cost: (rate) => `${number(rate)}% return on cost`,
   cash_flow: (flow) => `${money(flow)}/mo cash flow`,
   cash_on_cash: (rate) => `${number(rate)}% cash-on-cash`,
   payment: (payment) => `${money(payment)}/mo`,

@@ -3,7 +3,7 @@
 // Terms are the parameters of a URL or a saved valuation. Assumptions come from the user's defaults
 // unless they are stated.
 import { unavailableStatus } from "./doubts.js";
-import { money, share } from "./format.js";
+import { money, percent, share } from "./format.js";
 import { listed, PLANS, RESALE_COSTS, TERMS } from "./terms.js";
 
 /** The only terms in the links and saved valuations that have no `plan`. */
@@ -67,6 +67,34 @@ export const headlines = ({ plan, figures, unknown }) => {
   ];
 };
 
+/** @type {(outcome: Outcome) => string} What a resale needs of the asking price. */
+export const neededDiscount = ({ figures }) => {
+  const discount = figures?.needed_discount;
+  if (!figures || discount == null) return "";
+  if (Number(figures.profit) >= Number(figures.wanted_profit)) return "Meets your margin.";
+  if (!figures.maximum_offer) return "No price meets your margin.";
+  if (!discount) return "Meets your margin at the asking price, but is likely to sell for more.";
+  return `Needs ${percent(Math.ceil(discount * 100 - 1e-9) / 100)} off the asking price to meet your margin.`;
+};
+
+/** @type {(outcome: Outcome) => string} The repair budget at which a resale has no profit. */
+export const breakEven = ({ figures }) => {
+  const budget = figures?.break_even_repairs;
+  if (budget == null) return "";
+  const resale = `Renovated and resold for ${money(figures?.renovated_value)}, it`;
+  return budget > 0
+    ? `${resale} breaks even if the work costs ${money(budget)}.`
+    : `${resale} loses money even if the work is free.`;
+};
+
+/** @type {Record<string, string>} */
+export const RENT_SOURCES = {
+  stated: "as listed",
+  table: "from your table",
+  size: "by size",
+  estimate: "estimated",
+};
+
 /** @type {(outcome: Outcome) => string} What must be said wherever the figures appear. */
 export const qualification = ({ missing, unknown, estimated }) => {
   if (missing.length) return `No figures without the ${listed(missing)}.`;
@@ -92,19 +120,24 @@ const REPAIR_WARNINGS = {
   home: "It needs work. The payment excludes repairs, and a lender may require them first.",
 };
 
+/** @type {(doubt: string, inputs: Inputs) => string} */
+const costWarning = (doubt, { fee, tax }) =>
+  ({
+    fee_exceeds_holding: `Its HOA fee of ${money(fee.stated)} a month exceeds your holding costs, which must include it.`,
+    tax_exceeds_holding: `Your holding costs do not cover its tax of ${money(tax.stated)} a year.`,
+    implausible_tax: `Its listed tax of ${money(tax.stated)} a year may be wrong. At this price, ${money(tax.local)} is usual nearby.`,
+  })[doubt] ?? "One of its costs may be wrong.";
+
 /**
  * Returns the reasons why the figures of an offer may not apply to the home.
- * @type {(subject: Valuation, plan?: string, terms?: URLSearchParams) => string[]}
+ * @type {(subject: Valuation, plan?: string) => string[]}
  */
-export const offerWarnings = (subject, plan = "resale", terms = new URLSearchParams()) => {
+export const offerWarnings = (subject, plan = "resale") => {
+  const { inputs, offer } = subject;
   const status = unavailableStatus(subject.card);
   const caveats = (subject.caveats ?? []).flatMap((name) => WARNINGS[name] ?? []);
-  if (subject.inputs?.needs_repair) caveats.push(REPAIR_WARNINGS[plan]);
-  const fee = subject.inputs?.fee?.stated ?? 0;
-  if (plan === "resale" && terms.has("holding") && fee > Number(terms.get("holding")))
-    caveats.push(
-      `Its HOA fee of ${money(fee)} a month exceeds your holding costs, which must include it.`,
-    );
+  if (inputs?.needs_repair) caveats.push(REPAIR_WARNINGS[plan]);
+  if (inputs) caveats.push(...(offer?.doubts ?? []).map((doubt) => costWarning(doubt, inputs)));
   return status ? [`This home is not on offer: its status is ${status}.`, ...caveats] : caveats;
 };
 

@@ -28,23 +28,41 @@ export const FIELDS = {
   mortgage: ["Mortgage rate", "%/yr"],
   years: ["Loan term", "years"],
   mortgage_insurance: ["Mortgage insurance", "%/yr"],
+  closing_rate: ["Closing rate", "% of price"],
+  holding_rate: ["Holding rate", "% of price/yr"],
+  insurance_rate: ["Insurance rate", "% of price/yr"],
 };
 export const LOCAL_ESTIMATES = "local_estimates";
-export const TERMS = ["plan", LOCAL_ESTIMATES, ...Object.keys(FIELDS)];
+export const RENT_TABLE = "rent_table";
+/** Each is added to the amount for the same cost. */
+export const RATES = ["closing_rate", "holding_rate", "insurance_rate"];
+export const TERMS = ["plan", LOCAL_ESTIMATES, RENT_TABLE, ...Object.keys(FIELDS)];
 
-const OWNERSHIP = ["down", "mortgage", "years", "insurance", "mortgage_insurance", "tax_rate"];
+const OWNERSHIP = [
+  "down",
+  "mortgage",
+  "years",
+  "insurance",
+  "insurance_rate",
+  "mortgage_insurance",
+  "tax_rate",
+];
+const PURCHASE = ["closing", "closing_rate", "repairs_per_sqft"];
 export const RESALE_COSTS = ["months", "holding", "interest", "selling", "margin"];
 
 /** @type {Record<string, string[]>} The terms of each plan that rarely differ between homes. */
 export const ASSUMPTIONS = {
-  resale: [...RESALE_COSTS, "closing", "repairs_per_sqft"],
-  rental: ["vacancy", "upkeep", ...OWNERSHIP, "closing", "repairs_per_sqft", "rent_per_sqft"],
+  resale: [...RESALE_COSTS, "holding_rate", ...PURCHASE],
+  rental: ["vacancy", "upkeep", ...OWNERSHIP, ...PURCHASE, "rent_per_sqft"],
   home: OWNERSHIP,
 };
 
 /** @type {Record<string, string>} What an empty field means. */
 export const HINTS = {
   closing: "0",
+  closing_rate: "Added to costs",
+  holding_rate: "Added to costs",
+  insurance_rate: "Added to amount",
   years: "30",
   tax_rate: "As listed",
   rent_per_sqft: "Estimated",

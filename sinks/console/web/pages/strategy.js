@@ -8,7 +8,7 @@ import { number, plural } from "../core/format.js";
 import { html, nothing, repeat } from "../core/html.js";
 import { query, setQuery } from "../core/navigation.js";
 import { watchRelistings } from "../core/relistings.js";
-import { strategyOf, TARGET_NAMES } from "../core/strategy.js";
+import { PRESETS, strategyOf, TARGET_NAMES } from "../core/strategy.js";
 import { PLANS, TERMS } from "../core/terms.js";
 import { HomeMap } from "../map/map.js";
 import { pinOf } from "../ui/card.js";
@@ -28,7 +28,7 @@ const POLL_MS = 60_000;
 const ROWS_MAX = 10_000;
 /** @type {Record<string, Record<string, string>>} */
 const SORTS = {
-  resale: { profit: "Highest profit" },
+  resale: { profit: "Highest profit", return_on_cost: "Highest return on cost" },
   rental: { cash_flow: "Highest cash flow", cash_on_cash: "Highest cash-on-cash return" },
   home: { payment: "Lowest payment" },
 };
@@ -47,7 +47,7 @@ async function readOffers(count, signal) {
   const params = new URLSearchParams([...strategy().terms, ...filtersOf(query())]);
   params.set("sort", query().get("sort") ?? "best");
   params.set("limit", `${Math.min(count + entries.dismissals.size, ROWS_MAX)}`);
-  /** @type {{total: number, incomplete: number, undecided: number, without_area: number, offers: RankedOffer[]}} */
+  /** @type {{total: number, incomplete: number, undecided: number, without_area: number, meets_margin: number, offers: RankedOffer[]}} */
   const { offers, ...counts } = await request(`/api/offers?${params}`, { signal });
   const open = offers.filter(isOpen);
   const homes = await readCards(
@@ -79,6 +79,14 @@ function gaps({ incomplete, undecided, without_area: unmeasured, dismissed }) {
     dismissed && `Dismissed and hidden: ${number(dismissed)}.`,
   ].filter(Boolean);
   return text.length ? html`<p class="note">${text.join(" ")}</p>` : nothing;
+}
+
+/** @param {Awaited<ReturnType<typeof readOffers>>} found */
+function margin({ meets_margin: count, rows }) {
+  if (!rows.some(({ offer }) => offer.plan === "resale" && offer.figures)) return nothing;
+  return count
+    ? html`<p class="note">${plural(count, "home meets", "homes meet")} your margin.</p>`
+    : html`<p class="notice">No home meets your margin at the price that it is likely to fetch. Each shows the discount that it needs.</p>`;
 }
 
 /** @param {import("../core/page.js").Page} page */
@@ -124,25 +132,29 @@ export function show(page) {
 
   /** @param {typeof ranking.value} found */
   function results(found) {
+    const presets = Object.entries(PRESETS[strategy().plan]).map(([name, terms]) => {
+      const changes = { plan: strategy().plan, ...Object.fromEntries(new URLSearchParams(terms)) };
+      return html`<button class="primary" @click=${() => update(changes)}>${name}</button>`;
+    });
     if (!found)
       return empty(
         "Find homes by your own numbers",
-        "Enter your costs once, and every home for sale is ranked by its profit, cash flow or payment.",
-        html`<button class="primary" @click=${edit}>Enter your numbers</button>`,
+        "Every home for sale is ranked by its profit, cash flow or payment. Start from a preset, and change it under “Your numbers”.",
+        html`${presets}<button @click=${edit}>Enter your numbers</button>`,
       );
     const { terms } = strategy();
     const none = empty(
       "No home meets this strategy",
       "Change a target or a filter, or save it to hear when one does.",
     );
-    return html`${gaps(found)}${found.total ? nothing : none}
+    return html`${margin(found)}${gaps(found)}${found.total ? nothing : none}
       ${repeat(
         rows(),
         ({ id }) => id,
         (row, at) => offerCard(row, at, terms),
       )}
       ${showMore(found.total - found.dismissed, ranking)}
-      <p class="note">Values and rents are automated estimates, not appraisals. Under “Best first”, homes with a warning that your costs do not cover follow the others.</p>`;
+      <p class="note">Values and rents are automated estimates, not appraisals. “Best first” ranks an investment by its rate of return. Homes with a warning that your costs do not cover follow the others.</p>`;
   }
 
   enableShortcuts(page.signal);

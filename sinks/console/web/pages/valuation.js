@@ -25,6 +25,7 @@ import { chip, select } from "../ui/controls.js";
 import { badge, panel } from "../ui/layout.js";
 import { OfferForm } from "../ui/offer.js";
 import { offerResult, verdict } from "../ui/offer-result.js";
+import { renovationPanel } from "../ui/renovation.js";
 import { linksPanel } from "../ui/shares.js";
 import { fullPage, loaded, notEnabled, ownDataNotice, toast } from "../ui/states.js";
 import { whenSignedIn } from "../ui/triage.js";
@@ -130,7 +131,8 @@ export function show(page, id) {
     const decision = found.offer?.figures
       ? html`<div class="screen">${verdict(found.offer)}</div>`
       : nothing;
-    return html`${panel("Market value", summary(found, { decision }), correct)}${offer.view(found)}${description}
+    return html`${panel("Market value", summary(found, { decision }), correct)}${offer.view(found)}
+      ${renovationPanel(found)}${description}
       ${panel(
         "Comparables",
         comparables(found, (sale) => edit(excluding(id, sale))),

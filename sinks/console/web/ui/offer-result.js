@@ -2,7 +2,7 @@
 import { unavailableStatus } from "../core/doubts.js";
 import { money, number, plural, share, shortMoney } from "../core/format.js";
 import { html, nothing } from "../core/html.js";
-import { headlines, offerWarnings, qualification } from "../core/offer.js";
+import { headlines, offerWarnings, qualification, RENT_SOURCES } from "../core/offer.js";
 import { FIELDS, HINTS, listed } from "../core/terms.js";
 import { icon } from "./icons.js";
 
@@ -59,6 +59,7 @@ const resale = (outcome, terms, valuation) => {
   const isLikely = !terms.has("price") && figures.price !== valuation.inputs?.price;
   const basis = figures.after_repair ? "Value after repair" : "Market value";
   const months = plural(Number(terms.get("months")), "month");
+  const monthly = Number(figures.holding) / Number(terms.get("months"));
   const margin = `The maximum leaves your margin of ${money(figures.wanted_profit)}.`;
   const risk = `If the home resells for ${money(low)}, the bottom of its 80% range, the profit is
     ${money(figures.cautious_profit)} and the limit is ${money(figures.cautious_offer)}.`;
@@ -67,7 +68,7 @@ const resale = (outcome, terms, valuation) => {
     deduction("Purchase", figures.price, isLikely ? "likely closing price" : ""),
     deduction("Repairs", figures.repairs),
     deduction("Closing costs", figures.closing),
-    deduction("Holding", figures.holding, `${months} at ${money(Number(terms.get("holding")))}`),
+    deduction("Holding", figures.holding, `${months} at ${money(monthly)}`),
     deduction("Financing", figures.financing, `${months} at ${rate(terms, "interest")} a year`),
     deduction("Selling", figures.selling, `${rate(terms, "selling")} of the value`),
     ...headlines(outcome),
@@ -77,12 +78,12 @@ const resale = (outcome, terms, valuation) => {
 /** @type {View} */
 const rental = (outcome, terms, { inputs }) => {
   const { figures } = outcome;
-  const isOwn = terms.has("rent") || terms.has("rent_per_sqft");
-  const basis = inputs?.after_repair ? "estimated before repairs" : "estimated";
+  const source = `${figures.rent_source}`;
+  const state = source === "estimate" && inputs?.after_repair ? " before repairs" : "";
   const bound = outcome.unknown.length ? "at most " : "";
   const coverage = `The income covers the loan's cost ${bound}${number(figures.debt_coverage)} times.`;
   return html`${sum([
-    ["A year's rent", money(figures.rent), isOwn ? "" : basis],
+    ["A year's rent", money(figures.rent), (RENT_SOURCES[source] ?? "") + state],
     deduction("Vacancy", figures.vacancy, rate(terms, "vacancy")),
     deduction("Upkeep and management", figures.upkeep, rate(terms, "upkeep")),
     ...OWNERSHIP.map((name) => cost(outcome, name, "−")),
@@ -120,7 +121,7 @@ export const offerResult = (valuation, terms) => {
   if (!offer) return html`<p class="notice">The figures are unavailable right now.</p>`;
   const { plan, figures, missing, unknown } = offer;
   const { goal, view } = RESULTS[plan];
-  const warnings = offerWarnings(valuation, plan, terms).map(warning);
+  const warnings = offerWarnings(valuation, plan).map(warning);
   if (!figures)
     return html`${warnings}<p class="notice">To see ${goal}, enter the ${listed(missing)}. Enter 0 for a cost that you do not have.</p>`;
   return html`${warnings}${view({ ...offer, figures }, terms, valuation)}
@@ -141,6 +142,6 @@ export function verdict(outcome) {
 export function likelyClose({ likely_close: close }) {
   if (!close) return nothing;
   return html`<p class="likely-close">Likely closing price <b>${shortMoney(close.price)}</b>
-    <small>80% range ${shortMoney(close.p10)}–${shortMoney(close.p90)}. ${plural(close.sales, "recent sale")}
-      in this market closed at a typical ${share(close.ratio)} of the asking price.</small></p>`;
+    <small>80% range ${shortMoney(close.p10)}–${shortMoney(close.p90)}. That is ${share(close.ratio)}
+      of the asking price, from ${plural(close.sales, "recent sale")} and from how far homes with this discount were bid up.</small></p>`;
 }

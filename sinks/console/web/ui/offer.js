@@ -31,7 +31,7 @@ const placeholders = ({ inputs, offer }, terms) => ({
   price: offer?.figures?.price ?? inputs?.price,
   repairs: inputs?.needs_repair ? (terms.has("repairs_per_sqft") ? "By size" : null) : 0,
   resale: offer?.figures?.value ?? (inputs?.after_repair ?? inputs?.value)?.price,
-  rent: terms.has("rent_per_sqft") ? "By size" : inputs?.rent,
+  rent: offer?.figures?.rent ? Math.round(offer.figures.rent / 12) : inputs?.rent,
   tax: terms.has("tax_rate") ? "By rate" : (inputs?.tax.stated ?? "Unknown"),
   fee: inputs?.fee.stated ?? "Unknown",
   land_rent: "Unknown",

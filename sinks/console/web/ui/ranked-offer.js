@@ -1,12 +1,14 @@
 // An offer under a strategy, as a card and as a line of CSV.
 import { downloadCsv } from "../core/csv.js";
+import { offerDefaults } from "../core/defaults.js";
 import { entries } from "../core/entries.js";
 import { savedEdits, withEdits } from "../core/estimates.js";
 import { CAVEATS } from "../core/filters.js";
-import { capitalize, joined, money, plural } from "../core/format.js";
+import { capitalize, joined, money, plural, share } from "../core/format.js";
 import { html, nothing } from "../core/html.js";
 import { listingPath, valuationPath } from "../core/navigation.js";
-import { columnOf } from "../core/offer.js";
+import { breakEven, columnOf, neededDiscount, RENT_SOURCES } from "../core/offer.js";
+import { RATES, RENT_TABLE } from "../core/terms.js";
 import { actions, facts, locality, picture, price, title } from "./card.js";
 import { badge } from "./layout.js";
 import { verdict } from "./offer-result.js";
@@ -20,9 +22,11 @@ const DOUBTS = {
   fractional: "Only a share",
   suspect: "May be an error",
   suspect_words: "Check the remarks",
-  low_confidence: "Rough estimate",
+  low_confidence: "Low confidence",
   asking_prices_only: "Valued from asking prices only",
   fee_exceeds_holding: "HOA fee exceeds holding costs",
+  tax_exceeds_holding: "Tax exceeds holding costs",
+  implausible_tax: "Listed tax may be wrong",
   no_area: "No living area",
 };
 
@@ -35,9 +39,10 @@ function basis({ plan, figures }, asking) {
   if (!figures) return "";
   if (plan === "home") return `${money(figures.down_payment)} down`;
   if (plan === "rental")
-    return `rent ${money(figures.rent)} a year · ${money(figures.cash)} in cash`;
+    return `rent ${money(figures.rent)} a year, ${RENT_SOURCES[`${figures.rent_source}`] ?? "estimated"} · ${money(figures.cash)} in cash`;
+  const gain = figures.return_on_cost == null ? "" : ` · ${share(figures.return_on_cost)} on cost`;
   const repairs = figures.repairs ? ` after ${money(figures.repairs)} of repairs` : "";
-  return `${figures.price === asking ? "" : "likely to sell for more · "}resale ${money(figures.value)}${repairs}`;
+  return `${figures.price === asking ? "" : "likely to sell for more · "}resale ${money(figures.value)}${repairs}${gain}`;
 }
 
 /** @type {(row: Row, at: number, terms: URLSearchParams) => unknown} */
@@ -50,13 +55,19 @@ export const offerCard = (
   const edits = savedEdits(id);
   const isEdited = edits.size > 0;
   for (const [name, value] of terms) edits.set(name, value);
+  // The valuation would otherwise add the defaults that this ranking has not used.
+  for (const name of [...RATES, RENT_TABLE])
+    if (offerDefaults().has(name) && !terms.has(name))
+      edits.set(name, name === RENT_TABLE ? "" : "0");
+  const advice = `${neededDiscount(offer)} ${breakEven(offer)}`.trim();
   return html`<article class="card opportunity" data-home=${id}>
     <div class="card-top"><div class="numbered"><span class="rank">${rankOf(offer, at)}</span><div>
       <h2><a class="cover" href=${withEdits(valuationPath(id), edits)}>${title(home)}</a></h2>
       <p class="note"><span>${joined([locality(home), home.listing.ListOfficeName])}</span>
         <span>${facts(home)}</span></p></div></div>${actions(home, false)}</div>
     <div class="pictured"><div>${verdict(offer)}
-      <p class="note basis">Asking ${price(home)} ${offer.figures ? "·" : ""} ${basis(offer, asking)}</p></div>
+      <p class="note basis">Asking ${price(home)} ${offer.figures ? "·" : ""} ${basis(offer, asking)}</p>
+      ${advice ? html`<p class="note">${advice}</p>` : nothing}</div>
       ${picture(home.listing.Pictures[0])}</div>
     ${isEdited ? html`<p class="note">The ranking does not use your saved valuation of this home.</p>` : nothing}
     ${annotations(home)}

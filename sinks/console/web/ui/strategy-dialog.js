@@ -1,13 +1,37 @@
 // The dialog in which a user states the assumptions and targets of a strategy.
 import { changeDefaults } from "../core/defaults.js";
 import { hasEntries } from "../core/entries.js";
-import { html, nothing } from "../core/html.js";
+import { html, inputOf, nothing } from "../core/html.js";
 import { query } from "../core/navigation.js";
-import { REQUIRED, strategyFields, TARGETS } from "../core/strategy.js";
-import { FIELDS, HINTS, LOCAL_ESTIMATES, PLANS, rangeOf } from "../core/terms.js";
+import { rentLines, rentTerm } from "../core/rent-table.js";
+import { PRESETS, REQUIRED, strategyFields, TARGETS } from "../core/strategy.js";
+import { FIELDS, HINTS, LOCAL_ESTIMATES, PLANS, RENT_TABLE, rangeOf } from "../core/terms.js";
 import { checkbox } from "./controls.js";
 import { openDialog } from "./dialog.js";
 import { toast } from "./states.js";
+
+/** @param {string} plan Returns buttons that fill the form, and leave its targets and rents. */
+function presets(plan) {
+  /** @type {(text: string) => (event: Event) => void} */
+  const fill = (text) => (event) => {
+    const terms = new URLSearchParams(text);
+    for (const input of inputOf(event).form?.querySelectorAll("input") ?? []) {
+      if (input.name === LOCAL_ESTIMATES) input.checked = terms.has(input.name);
+      else if (Object.hasOwn(FIELDS, input.name) && input.name !== "rent_per_sqft")
+        input.value = terms.get(input.name) ?? "";
+    }
+  };
+  const buttons = Object.entries(PRESETS[plan]).map(
+    ([name, text]) => html`<button type="button" @click=${fill(text)}>${name}</button>`,
+  );
+  return html`<fieldset><legend>Start from a preset</legend><div class="row">${buttons}</div></fieldset>`;
+}
+
+/** @param {URLSearchParams} terms */
+const rentTable = (terms) => html`<label>Rent table ($/mo)<textarea name=${RENT_TABLE} rows="3"
+    placeholder="98103, 1500, 1900, 2400, 3100" .defaultValue=${rentLines(terms.get(RENT_TABLE))}></textarea></label>
+  <p class="note">Paste one line for each ZIP, with the rents of a studio, one bedroom and so on. A rent
+    that the listing states comes first, then this table, your rent by size and the estimate.</p>`;
 
 /** @type {(plan: string, terms: URLSearchParams, update: import("./controls.js").Update) => void} */
 export const editStrategy = (plan, terms, update) => {
@@ -30,15 +54,17 @@ export const editStrategy = (plan, terms, update) => {
   openDialog({
     title: `Your numbers: ${PLANS[plan].toLowerCase()}`,
     action: "Rank homes",
-    body: html`<div class="costs">${REQUIRED[plan].map(field)}</div>
+    body: html`${presets(plan)}<div class="costs">${REQUIRED[plan].map(field)}</div>
       <fieldset><legend>Optional</legend><div class="costs">${optional.map(field)}</div></fieldset>
-      ${flags.length ? local : nothing}
+      ${plan === "rental" ? rentTable(terms) : nothing}${flags.length ? local : nothing}
       <fieldset><legend>Target</legend><div class="costs">${targets}</div></fieldset>`,
     submit(fields) {
       /** @param {string[]} names */
       const values = (names) =>
         Object.fromEntries(names.map((name) => [name, `${fields.get(name) ?? ""}`]));
-      const assumed = { plan, ...values([...strategyFields(plan), ...flags]) };
+      const rents =
+        plan === "rental" ? { [RENT_TABLE]: rentTerm(`${fields.get(RENT_TABLE)}`) } : {};
+      const assumed = { plan, ...values([...strategyFields(plan), ...flags]), ...rents };
       // Until the stored defaults are known, a write would replace them all.
       if (hasEntries("visits")) changeDefaults(assumed).catch(toast);
       update({ ...assumed, ...values(Object.keys(TARGETS[plan])) });
