@@ -1,6 +1,10 @@
 //! Items that other Platbook crates need. They are not a stable API.
 
 pub use crate::follow::events::{Event, Events, FollowedReport, read_events};
+pub use crate::store::agreement::{
+    ComparisonPage, DueComparison, Expectation, comparison_page, due_comparison, expectation,
+    tenures, unsettled_register,
+};
 pub use crate::store::capture::{Capture, RangeHash};
 pub use crate::store::checkpoints::{checkpoint_names, checkpoint_of};
 pub use crate::store::command_sum::{AppliedCommands, CommandSum, applied_commands};
@@ -15,7 +19,7 @@ pub use crate::store::ordering_cache::{
 };
 pub use crate::store::reply::Reply;
 pub use crate::store::silent_loss::{
-    count_rows_for_test, lose_zip_for_test, store_command_sum_for_test,
+    count_rows_for_test, lose_registers_for_test, lose_zip_for_test, store_command_sum_for_test,
 };
 pub use crate::store::times::times_of;
 pub use crate::store::usage::{SlotUsage, compact_all, compact_slots, slot_usage};

@@ -15,6 +15,7 @@
 
 use bincode::{Decode, Encode};
 
+use crate::agreement::calls::{ComparisonCursor, Realignment};
 use crate::checkpoint::CheckpointChange;
 pub use crate::command_codec::entry::CommandDecodeError;
 pub use crate::command_codec::operation::{Operations, level_of_operations};
@@ -249,7 +250,7 @@ pub struct Carrier {
     pub is_delivery: bool,
 }
 
-/// A command that repairs or protects a shard without changing any listing. All are idempotent, and
+/// A command that repairs or protects a shard without writing any row. All are idempotent, and
 /// result in `Noted` or `WrongShard`.
 // This released type can grow, so it needs no adapter. The order of its variants is stored.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -304,6 +305,22 @@ pub enum Repair {
         /// The greatest future time that the scan has left.
         remaining: Option<TimeMs>,
     },
+    /// Changes a register so that it accounts for rows that contradict it. The sweeper then writes
+    /// and erases rows as usual. Requires format level 8.
+    #[doc(hidden)]
+    Realign(Box<Realignment>),
+    /// Orders the leader to compare all the shard's rows and registers with their counterparts, and
+    /// makes the writes of earlier decisions expire. Requires format level 8.
+    #[doc(hidden)]
+    BeginComparison,
+    /// Records the progress of that comparison. Requires format level 8.
+    #[doc(hidden)]
+    Compared {
+        /// The time of the entry that ordered it.
+        begun: TimeMs,
+        /// Where it continues, or `None` if it has ended.
+        next: Option<ComparisonCursor>,
+    },
 }
 
 impl Repair {
@@ -318,6 +335,9 @@ impl Repair {
             Repair::LowerTimes { .. } => Level::LOWERED_TIMES,
             Repair::FenceListing { .. } => Level::LISTING_FENCES,
             Repair::BeginTimeCheck | Repair::EndTimeCheck { .. } => Level::FUTURE_TIMES,
+            Repair::Realign(_) | Repair::BeginComparison | Repair::Compared { .. } => {
+                Level::AGREEMENT
+            }
         }
     }
 }

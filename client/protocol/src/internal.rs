@@ -35,6 +35,13 @@ pub use crate::vetting::sketch::{Sketch, is_stub};
 pub use crate::vetting::suspects::{ListPage, Standing, SuspectReason};
 pub use crate::vetting::{Policy, REPLACE_PREFERENCE, Vetted, Vetting, vet};
 
+/// The comparison of rows with their registers.
+pub mod agreement {
+    pub use crate::agreement::calls::*;
+    pub use crate::agreement::realign::{Evidence, Realigned};
+    pub use crate::agreement::{TENURES_MAX, Tenure, is_stray};
+}
+
 /// Everything that a shard can be asked to do, and what it answers.
 pub mod command {
     pub use crate::command::*;

@@ -95,6 +95,9 @@ impl Level {
     /// Sketches that say whether their offer has ended.
     #[doc(hidden)]
     pub const ENDINGS: Level = Level(8);
+    /// The comparison of rows with registers, its repairs, and the tenures that those rely on.
+    #[doc(hidden)]
+    pub const AGREEMENT: Level = Level(8);
     /// The newest level that this release reads and writes.
     pub const NEWEST: Level = Level(8);
 }

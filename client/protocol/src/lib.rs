@@ -10,6 +10,7 @@
 //!    [`time`], [`repair`]: the limits on wrong clocks, and the commands that repair a shard.
 //!    `correction`: the recovery from clocks that were wrong together.
 //!    `late`: the reports from which a consumer replays the history of a listing.
+//!    `agreement`: the comparison of rows with their registers.
 //! 5. [`map`], [`placement`], [`level`], [`lineage`]: the shard map, placement RPCs, format levels
 //!    and split history. `replication`: whether every replica votes and is current.
 //! 6. [`listing`], [`frame`]: JSON parsing and compression. `forward`: the ingester's batches.
@@ -22,6 +23,7 @@
 //! 11. [`oracle`], `planted`: a reference model and feature-gated bug injection for tests.
 //! 12. `released`: adapters between the store's types and those of earlier releases.
 
+mod agreement;
 pub mod backoff;
 pub mod backup;
 mod bundle;

@@ -1,5 +1,8 @@
 //! Fuzz target for snapshot streams, keys and values.
 
+use platbook_protocol::internal::agreement::Tenure;
+
+use super::agreement::{self, DueComparison};
 use super::key::Key;
 use super::layout::LayoutError;
 use super::stream::{self, Frame};
@@ -58,6 +61,9 @@ fn walk(bytes: &[u8], value: &[u8]) {
         Key::RowMetadata(..) => row::RowRecord::decode_metadata(value).map(|_| ()),
         Key::Eras(_) => same(value, super::eras::decode(value), super::eras::encode),
         Key::Fences(_) => same(value, fences::decode(value), fences::encode),
+        Key::Tenure(_) => agreement::decode::<Tenure>(value).map(|_| ()),
+        Key::EarlierTenures(_) => agreement::decode::<Vec<Tenure>>(value).map(|_| ()),
+        Key::Comparison(_) => agreement::decode::<DueComparison>(value).map(|_| ()),
         Key::Migration(_) => row::decode_migration(value).map(|_| ()),
         Key::Zip(_) => same(value, row::ZipTotals::decode(value), row::ZipTotals::encode),
         Key::Quarantine(_) => list::decode_quarantined(value).map(|_| ()),

@@ -15,8 +15,8 @@ use platbook_protocol::{ShardId, Slot, TimeMs, Zip};
 pub(super) use self::range::{
     END, KeyRange, SlotList, all_shards, bucket_of, checkpoints_range, counted_range, due_range,
     effects_range, everything, groups_range, ledger_range, offsets_range, ranges_of,
-    replicated_ranges, shard_of, shard_range, slot_of, slots_range, unconfirmed_range,
-    witnesses_range, zip_metadata_range, zip_range,
+    registers_range, replicated_ranges, shard_of, shard_range, slot_of, slots_range, split_slot,
+    unconfirmed_range, within_slot, witnesses_range, zip_metadata_range, zip_range,
 };
 use super::layout::{LayoutError, Reader, read_zip};
 use crate::error::StoreError;
@@ -50,6 +50,9 @@ const DICTIONARY: u8 = 17;
 const SETTING: u8 = 18;
 const GROUP: u8 = 19;
 const CHECKPOINT: u8 = 20;
+const TENURE: u8 = 24;
+const EARLIER_TENURES: u8 = 25;
+const COMPARISON: u8 = 26;
 
 const REGISTER: u8 = 1;
 const ROW: u8 = 2;
@@ -90,6 +93,12 @@ pub(super) enum Key<'a> {
     Eras(ShardId),
     /// The latest fences of the shard.
     Fences(ShardId),
+    /// The latest tenure. It changes often, so it is kept apart from the others.
+    Tenure(ShardId),
+    /// The tenures before it.
+    EarlierTenures(ShardId),
+    /// The cursor of a comparison of rows with registers, while one is due.
+    Comparison(ShardId),
     /// Proof that a ZIP has totals.
     Witness(ShardId, Zip),
     /// The key up to which the ledger extends.
@@ -178,6 +187,9 @@ impl Key<'_> {
             }
             Key::Eras(shard) => in_shard(out, shard, ERAS, &[]),
             Key::Fences(shard) => in_shard(out, shard, FENCES, &[]),
+            Key::Tenure(shard) => in_shard(out, shard, TENURE, &[]),
+            Key::EarlierTenures(shard) => in_shard(out, shard, EARLIER_TENURES, &[]),
+            Key::Comparison(shard) => in_shard(out, shard, COMPARISON, &[]),
             Key::Witness(shard, zip) => {
                 let slot = Slot::of_zip(&zip).0.to_be_bytes();
                 in_shard(out, shard, WITNESS, &[&slot, zip.as_bytes()]);
@@ -241,6 +253,8 @@ impl Key<'_> {
             Key::Unconfirmed(..) => "unconfirmed decisions",
             Key::Eras(_) => "eras",
             Key::Fences(_) => "fences",
+            Key::Tenure(_) | Key::EarlierTenures(_) => "tenures",
+            Key::Comparison(_) => "comparison cursor",
             Key::Witness(..) => "witness",
             Key::Counted(_) | Key::Tallies(..) => "ledger",
             Key::Offset(..) => "offset of a group",
@@ -277,6 +291,9 @@ impl Key<'_> {
             | Key::Unconfirmed(..)
             | Key::Eras(_)
             | Key::Fences(_)
+            | Key::Tenure(_)
+            | Key::EarlierTenures(_)
+            | Key::Comparison(_)
             | Key::Witness(..)
             | Key::Counted(_)
             | Key::Tallies(..)
@@ -380,6 +397,9 @@ fn decode_shard_scope(mut reader: Reader<'_>) -> Result<Key<'_>, LayoutError> {
         UNCONFIRMED => Key::Unconfirmed(shard, u64::from_be_bytes(reader.array()?)),
         ERAS => Key::Eras(shard),
         FENCES => Key::Fences(shard),
+        TENURE => Key::Tenure(shard),
+        EARLIER_TENURES => Key::EarlierTenures(shard),
+        COMPARISON => Key::Comparison(shard),
         WITNESS => {
             let found = u16::from_be_bytes(reader.array()?);
             let zip = read_zip(reader.rest())?;
@@ -484,6 +504,9 @@ mod tests {
             (Key::Counted(SHARD), b"\0\0\0\x01\x02\x0d"),
             (Key::Tallies(SHARD, 3), b"\0\0\0\x01\x02\x0e\x03"),
             (Key::Fences(SHARD), b"\0\0\0\x01\x02\x0f"),
+            (Key::Tenure(SHARD), b"\0\0\0\x01\x02\x18"),
+            (Key::EarlierTenures(SHARD), b"\0\0\0\x01\x02\x19"),
+            (Key::Comparison(SHARD), b"\0\0\0\x01\x02\x1a"),
             (Key::Zip(ZIP_A), b"\x01\xa7\x07\x0394110"),
             (Key::Quarantine("m-1"), b"\x01\x1d\xc7\x04m-1"),
             (Key::Suspect("A1"), b"\x01\xaf\x62\x05A1"),

@@ -17,7 +17,9 @@
 //! 8. `capture`, `usage`: hashes for comparing replicas, and the space of deleted listings.
 //!    `census`, `headcount`: the numbers of listings and suspects.
 //! 9. `contents/`: the count and hash by which a replica checks itself.
+//!    `agreement`: the reads that compare rows with registers.
 
+pub(crate) mod agreement;
 mod apply;
 pub(crate) mod capture;
 mod census;

@@ -28,6 +28,20 @@ pub fn lose_zip_for_test(store: &Store, zip: Zip, with_totals: bool) -> Result<(
     store.flush()
 }
 
+/// Durably deletes registers outside the log.
+///
+/// # Errors
+///
+/// Fails if the database cannot be written.
+pub fn lose_registers_for_test(store: &Store, ids: &[String]) -> Result<(), StoreError> {
+    let mut batch = Batch::default();
+    for id in ids {
+        batch.delete(&Key::Register(id).encode());
+    }
+    store.shared.db.write(batch)?;
+    store.flush()
+}
+
 /// Stores another command sum, which makes different contents look like the result of damage.
 /// The running `store` keeps its own.
 ///

@@ -82,7 +82,8 @@ impl Inner {
         if self.db().get(&Key::JournalStart(self.shard).encode(), |_| ())?.is_some() {
             batch.put(&Key::JournalStart(command.child).encode(), &journal::encode_start(0));
         }
-        for inherited in [Key::Migration, Key::Eras, Key::Fences] {
+        let agreement = [Key::Tenure, Key::EarlierTenures, Key::Comparison];
+        for inherited in [Key::Migration, Key::Eras, Key::Fences].into_iter().chain(agreement) {
             if let Some(value) = self.db().get(&inherited(self.shard).encode(), <[u8]>::to_vec)? {
                 batch.put(&inherited(command.child).encode(), &value);
             }

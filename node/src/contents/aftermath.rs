@@ -1,9 +1,11 @@
-//! The duties that outlast a condemned replica: telling consumers, and deleting its copy.
+//! The duties that outlast a condemned replica: telling consumers, having rows compared, and
+//! deleting its copy.
 //!
 //! Nobody knows when the damage occurred, and any replica may serve the change stream, so every
 //! consumer may have received its effects. The node therefore declares a rewind, to which all
-//! consumers and caches respond by starting again. Both duties survive a restart.
+//! consumers and caches respond by starting again. All duties survive a restart.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use platbook_engine::error::StoreError;
@@ -15,7 +17,7 @@ use tokio::time::Instant;
 use tracing::{error, info, warn};
 
 use super::check::ask_all;
-use super::{RETRY_PAUSE, Soundness, ask, state};
+use super::{RETRY_PAUSE, Soundness, ask, rows, state};
 use crate::node::Node;
 use crate::system::{map_changes, rewinds};
 
@@ -71,16 +73,20 @@ pub(super) async fn run(node: Arc<Node>) {
         Err(error) => return node.poison(error),
     }
     let mut declared = None;
+    // For each case, the shards that have been ordered to compare their rows.
+    let mut ordered = BTreeMap::new();
     loop {
         tokio::time::sleep(RETRY_PAUSE).await;
         let cases: Vec<Case> = state(&node).cases.values().cloned().collect();
         if cases.is_empty() && state(&node).unchecked.is_empty() {
             declared = None;
+            ordered.clear();
         }
         for case in cases {
             let Some(map) = node.cluster_view().map() else { break };
             let done = if case.is_undeclared {
-                tell_consumers(&node, &map, case, &mut declared).await
+                let ordered = ordered.entry((case.record.replica, case.since)).or_default();
+                tell_consumers(&node, &map, case, &mut declared, ordered).await
             } else {
                 release(&node, &map, case).await
             };
@@ -91,12 +97,14 @@ pub(super) async fn run(node: Arc<Node>) {
     }
 }
 
-/// Declares a rewind if it is due. `declared` is the start of this incident's last declaration.
+/// Declares a rewind if it is due, and orders the comparison of rows. `declared` is the start of
+/// this incident's last declaration.
 async fn tell_consumers(
     node: &Node,
     map: &ShardMap,
     Case { record, since, .. }: Case,
     declared: &mut Option<Instant>,
+    ordered: &mut BTreeSet<ShardId>,
 ) -> Result<(), String> {
     // The system shard holds no listings.
     if record.shard != ShardId::SYSTEM && declared.is_none_or(|at| at <= since) {
@@ -116,6 +124,9 @@ async fn tell_consumers(
             return Ok(());
         }
         *declared = Some(begun);
+    }
+    if record.shard != ShardId::SYSTEM && !rows::order(node, ordered).await {
+        return Ok(());
     }
     let replica = record.replica;
     on_disk(node, move || record.mark_declared()).await?;

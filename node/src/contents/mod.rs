@@ -3,7 +3,7 @@
 //! The store raises a *doubt* when a read contradicts a replica's ledger. The replica then neither
 //! serves nor leads, and is *condemned* if a [`check`] finds a contradiction again. [`replica`]
 //! orders its replacement when [`decision`] allows it. [`aftermath`] tells the consumers, and
-//! deletes the copy that was kept.
+//! deletes the copy that was kept. [`rows`] undoes what the replica has decided as a leader.
 //!
 //! # Invariants
 //!
@@ -17,6 +17,7 @@ mod aftermath;
 mod check;
 mod decision;
 pub(crate) mod replica;
+mod rows;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -63,6 +64,8 @@ struct State {
     /// The replicas that cannot be checked, because their tables are corrupt.
     unreadable: BTreeSet<ReplicaId>,
     cases: BTreeMap<ReplicaId, aftermath::Case>,
+    /// The shards that had a comparison of rows to finish when they were last read.
+    comparing: BTreeSet<ShardId>,
     doubts_total: u64,
     condemned_total: u64,
 }
@@ -90,10 +93,11 @@ fn state(node: &Node) -> MutexGuard<'_, State> {
     node.health().contents().state()
 }
 
-/// Starts the node's tasks. While all is well, they read nothing and call nobody.
+/// Starts the node's tasks. While all is well, they call nobody.
 pub(crate) fn start(node: &Arc<Node>) {
     node.spawn(check::run(node.clone()));
     node.spawn(aftermath::run(node.clone()));
+    node.spawn(rows::run(node.clone()));
     node.spawn(give_up_leading(node.clone()));
 }
 
@@ -149,6 +153,8 @@ async fn give_up_leading(node: Arc<Node>) {
 pub(crate) fn problems(node: &Node) -> Vec<String> {
     let own = node.config().node();
     let shards = node.shards().all();
+    // The router merges equal sentences, so that all nodes and shards report this once.
+    let is_comparing = shards.iter().any(|shard| rows::is_due(node, shard));
     let state = state(node);
     let mut problems = Vec::new();
     for shard in &shards {
@@ -168,6 +174,9 @@ pub(crate) fn problems(node: &Node) -> Vec<String> {
     }
     if problems.is_empty() && state.cases.values().any(|case| case.is_undeclared) {
         problems.push(format!("node {own} has yet to tell consumers of damaged contents"));
+    }
+    if is_comparing {
+        problems.push("rows are being compared with their registers after damage was found".into());
     }
     problems
 }

@@ -9,8 +9,9 @@
 //! rewinds. [`health`] compares replicas and reports faults, and [`sessions`] ends group sessions
 //! that a wrong clock has extended. [`checkpoints`] keeps the progress of feeds, and [`snapshot`]
 //! receives a shard from its leader. [`bundle`] runs several calls in one request, and [`relay`]
-//! carries a router's connection to another node.
+//! carries a router's connection to another node. [`agreement`] compares rows with registers.
 
+mod agreement;
 mod backup;
 mod bundle;
 mod checkpoints;

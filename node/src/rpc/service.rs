@@ -9,8 +9,8 @@ use super::lookup::look_up;
 use super::relay::relay;
 use super::snapshot::receive_snapshot;
 use super::{
-    backup, bundle, checkpoints, consumer_groups, control, data, follow, health, history, listings,
-    ordering, placement, repair, scan,
+    agreement, backup, bundle, checkpoints, consumer_groups, control, data, follow, health,
+    history, listings, ordering, placement, repair, scan,
 };
 use crate::cluster_view::{NODE_HEADER, levels_of};
 use crate::dictionaries::Dictionaries;
@@ -242,6 +242,17 @@ impl Service {
             "lateness" => self.encoded(caller, health::lateness(node, body)),
             "problems" => self.encoded(caller, health::problems(node, body)),
             "progress" => self.encoded(caller, health::progress(node, body)),
+            // The box keeps these large futures out of that of every other call.
+            _ => return Box::pin(self.maintain(caller, name, body)).await,
+        })
+    }
+
+    /// Like [`Service::response_to`], for the RPCs that place replicas and repair rows.
+    async fn maintain(&self, caller: Caller, name: &str, body: Bytes) -> Option<Bytes> {
+        let node = &self.node;
+        Some(match name {
+            "realign" => self.encoded(caller, agreement::realign(node, body).await),
+            "compare-rows" => self.encoded(caller, agreement::compare_rows(node, body).await),
             "measures" => self.encoded(caller, placement::measures(node, body).await),
             "order" => self.encoded(caller, placement::order(node, body).await),
             "prepare-split" => self.encoded(caller, placement::prepare_split(node, body).await),

@@ -8,13 +8,16 @@ use std::time::Duration;
 use bincode::{Decode, Encode};
 use platbook_protocol::group::ConsumerGroup;
 use platbook_protocol::group::calls::ReadGroups;
+use platbook_protocol::internal::agreement::{Difference, Doubted, RealignListings};
 use platbook_protocol::internal::command::{Outcome, Response};
 use platbook_protocol::level::Level;
 use platbook_protocol::op::OpList;
 use platbook_protocol::ordering::{CLOCKED, ResolveOrdering};
 use platbook_protocol::repair::{ProposeRepairs, Repair};
 use platbook_protocol::row::Row;
-use platbook_protocol::rpc::{Consistency, Propose, ReadRows, RowView, RpcError};
+use platbook_protocol::rpc::{
+    Consistency, Propose, ReadRegisters, ReadRows, RegisterView, RowView, RpcError,
+};
 use platbook_protocol::{NodeId, ShardId, Slot, Zip};
 
 use super::Turns;
@@ -91,6 +94,39 @@ impl ShardClient {
         };
         let response: Vec<Option<RowView>> = self.ask(shard, "/rpc/rows", &request).await?;
         Ok(response.into_iter().map(|view| view.map(|view| view.row)).collect())
+    }
+
+    /// Reads a row linearizably, with its body.
+    pub(super) async fn read_body(&self, zip: Zip, id: &str) -> Result<Option<RowView>, RpcError> {
+        let Some(shard) = self.shard_of(zip) else { return Ok(None) };
+        let (deadline_ms, consistency) = (TIMEOUT.as_millis() as u32, Consistency::Linearizable);
+        let rows = vec![(zip, id)];
+        let request = ReadRows { shard, deadline_ms, consistency, with_bodies: true, rows };
+        let mut response: Vec<Option<RowView>> = self.ask(shard, "/rpc/rows", &request).await?;
+        Ok(response.pop().flatten())
+    }
+
+    /// Reads registers linearizably.
+    pub(super) async fn read_registers(
+        &self,
+        shard: ShardId,
+        ids: Vec<&str>,
+    ) -> Result<Vec<Option<RegisterView>>, RpcError> {
+        let (deadline_ms, consistency) = (TIMEOUT.as_millis() as u32, Consistency::Linearizable);
+        let request = ReadRegisters { shard, deadline_ms, consistency, ids };
+        self.ask(shard, "/rpc/registers", &request).await
+    }
+
+    /// Has the leader of their registers examine listings, and returns those that differed.
+    pub(super) async fn realign(
+        &self,
+        shard: ShardId,
+        listings: &[Doubted],
+        is_dry_run: bool,
+    ) -> Result<Vec<Difference>, RpcError> {
+        let (deadline_ms, listings) = (TIMEOUT.as_millis() as u32, listings.to_vec());
+        let request = RealignListings { shard, deadline_ms, is_dry_run, listings };
+        self.ask(shard, "/rpc/realign", &request).await
     }
 
     /// Returns the current consumer groups.

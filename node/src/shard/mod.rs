@@ -3,7 +3,9 @@
 //! [`proposer`] batches operations into entries. [`resolved`] caches the resolved timestamp for all
 //! consumers. [`sweeper`] completes abandoned writes and collects expired tombstones. [`consumers`]
 //! monitors consumer groups, whose [`backlogs`] are cached while the shard is idle.
+//! [`agreement`] compares rows with registers.
 
+mod agreement;
 mod backlogs;
 mod client;
 mod consumers;
@@ -87,6 +89,7 @@ pub(crate) struct RunningShard {
     group: RaftGroup,
     rules: Rules,
     clock: ClusterClock,
+    client: ShardClient,
     proposals: mpsc::Sender<proposer::Proposal>,
     resolved: resolved::LastResolved,
     change_reads: ChangeReads,
@@ -116,6 +119,7 @@ impl Shard {
             group,
             rules,
             clock,
+            client: client.clone(),
             proposals,
             resolved,
             change_reads,

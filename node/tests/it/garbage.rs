@@ -24,12 +24,14 @@ use tracing_subscriber::util::SubscriberInitExt;
 const ZIP: Zip = Zip::Code(*b"98103");
 const SOON: Duration = Duration::from_secs(10);
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-const CALLS: [&str; 26] = [
+const CALLS: [&str; 28] = [
     "/rpc/propose",
     "/rpc/bundle",
     "/rpc/history-ends",
     "/rpc/registers",
     "/rpc/rows",
+    "/rpc/realign",
+    "/rpc/compare-rows",
     "/rpc/zip-state",
     "/rpc/list",
     "/rpc/explain",

@@ -16,7 +16,7 @@ use serde_json::json;
 use crate::output::{self, Format, OutputArgs};
 use crate::screen::Screen;
 use crate::table::{self, Column};
-use crate::{nodes, recover, repair_clock, republish};
+use crate::{compare_rows, nodes, recover, repair_clock, republish};
 
 /// Replicas are comparable only at the same applied index, which can take many polls under load.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -38,7 +38,7 @@ pub(crate) struct ClusterArgs {
 enum ClusterAction {
     /// Show health, nodes, shards, leaders and replication progress
     Status(StatusArgs),
-    /// Check that the replicas of each shard are identical
+    /// Check that the replicas of each shard are identical, and that rows and registers agree
     Verify(VerifyArgs),
     /// Transfer the leadership of a shard to another node
     TransferLeader(TransferArgs),
@@ -87,6 +87,9 @@ pub(crate) struct StatusArgs {
 /// Arguments of `cluster verify`.
 #[derive(Debug, clap::Args)]
 struct VerifyArgs {
+    /// Report rows that differ from their registers, but do not repair them
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     client: ClientFlags,
 }
@@ -132,8 +135,9 @@ pub(crate) async fn run(args: ClusterArgs) -> anyhow::Result<()> {
         ClusterAction::Verify(args) => {
             let admin = args.client.connect()?.admin();
             verify(&admin).await?;
-            warn_of_half_written(&admin).await;
-            Ok(())
+            let compared = compare_rows::run(&admin, args.dry_run).await;
+            warn_of_suspects(&admin).await;
+            compared
         }
         ClusterAction::TransferLeader(args) => {
             let admin = args.client.connect()?.admin();
@@ -390,21 +394,28 @@ async fn compare(admin: &Admin, only: Option<ShardId>) -> anyhow::Result<()> {
     }
 }
 
-/// Mentions half-written listings, which identical replicas do not rule out. They do not fail the
-/// check, because a queue normally completes them within seconds.
-async fn warn_of_half_written(admin: &Admin) {
-    let (mut count, mut cursor) = (0, None);
+/// Mentions half-written and diverged listings. They do not fail the check, because they have been
+/// reported, and a queue normally completes the former within seconds.
+async fn warn_of_suspects(admin: &Admin) {
+    let (mut count, mut diverged, mut cursor) = (0, 0, None);
     for _ in 0..SUSPECT_PAGES_MAX {
         // The caller may lack the permission to list suspects.
         let Ok(page) = admin.suspects(1_000, cursor.as_deref()).await else { break };
         count += page.items.iter().filter(|suspect| suspect["reason"] == "half_written").count();
+        diverged += page.items.iter().filter(|suspect| suspect["reason"] == "diverged").count();
         cursor = page.next;
         if cursor.is_none() {
             break;
         }
     }
+    let least = if cursor.is_some() { "at least " } else { "" };
+    if diverged > 0 {
+        Screen::new().say(&format!(
+            "warning: {least}{diverged} listings may have the wrong version after damage; \
+             `platbook suspects` lists them, and sending them again corrects them"
+        ));
+    }
     if count > 0 {
-        let least = if cursor.is_some() { "at least " } else { "" };
         Screen::new().say(&format!(
             "warning: {least}{count} listings are half-written; `platbook suspects` lists them, \
              and sending them again completes them"

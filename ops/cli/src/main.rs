@@ -10,6 +10,7 @@ mod changes;
 mod chaos;
 mod cluster;
 mod command;
+mod compare_rows;
 mod debug;
 mod demo;
 mod dev;

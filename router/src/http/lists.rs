@@ -366,6 +366,7 @@ pub(super) fn reason(why: SuspectReason) -> &'static str {
         SuspectReason::Outranked => "outranked",
         SuspectReason::PartialRecord => "partial_record",
         SuspectReason::KeyConflict => "key_conflict",
+        SuspectReason::Diverged => "diverged",
     }
 }
 

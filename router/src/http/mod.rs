@@ -9,11 +9,12 @@
 //! - Change streams: [`changes`] for standalone consumers and [`members`] for consumer groups.
 //!   [`group_restart`] repositions a group across split shards.
 //! - Administration: [`groups`], [`lists`] (quarantine and suspects), [`cluster`],
-//!   [`explain`], [`placement`] and [`repairs`].
+//!   [`explain`], [`placement`], [`repairs`] and [`agreement`].
 //! - Disaster recovery: [`backup`], [`restore`], [`restore_batch`] and [`rewind`].
 //! - Introspection: [`process`] (health, metrics and version) and [`openapi`].
 //! - Authorization: [`permissions`] per route, and ZIP restrictions in [`reader`].
 
+mod agreement;
 mod backup;
 pub(crate) mod body;
 pub(crate) mod bulk;
@@ -111,6 +112,7 @@ pub(crate) fn routes(app: Arc<App>) -> Router {
         .route("/v1/cluster/finish-upgrade", post(cluster::finish_upgrade))
         .route("/v1/cluster/repair-clock", post(repairs::repair_clock))
         .route("/v1/cluster/republish", post(repairs::republish))
+        .route("/v1/cluster/compare-rows", post(agreement::compare_rows))
         .route("/v1/cluster/declare-rewind", post(rewind::declare))
         .route("/v1/cluster/add-node", post(placement::add_node))
         .route("/v1/cluster/drain", post(placement::drain))

@@ -208,7 +208,7 @@ async fn repetition(
     }
 }
 
-async fn upgraded_map(
+pub(super) async fn upgraded_map(
     app: &App,
     level: Level,
     deadline: Instant,

@@ -10,6 +10,7 @@
 //! 7. [`upgrade`] raises the cluster's format level once all nodes run the new release, and
 //!    [`repair`] proposes repair commands.
 
+pub(crate) mod agreement;
 mod bundle;
 pub(crate) mod call;
 pub(crate) mod clock_watcher;

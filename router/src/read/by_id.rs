@@ -7,6 +7,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use platbook_protocol::internal::agreement::Doubted;
 use platbook_protocol::level::Level;
 use platbook_protocol::read_by_id::{ListingView, ReadById, ReadStep, Reading};
 use platbook_protocol::rpc::{Consistency, RegisterView, RowView};
@@ -15,10 +16,15 @@ use tokio::time::Instant;
 
 use crate::batch::{RequestNumber, Shards};
 use crate::error::Failure;
+use crate::nodes::agreement::realign;
 use crate::nodes::split::by_slot;
 
 /// Pause before reading the register again, after a row has shown that it is outdated.
 const PAUSE_MS: u64 = 2;
+/// A row that outdates an unchanged register this often in a row has not come from that register.
+const RESTARTS_TO_REPAIR: u32 = 3;
+/// A read gives up after this many restarts with an unchanged register.
+const RESTARTS_MAX: u32 = 16;
 
 /// A listing as it is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,6 +68,7 @@ impl Lookup<'_> {
             return Ok(Some(found));
         }
         let mut kept = Vec::new();
+        let (mut previous, mut restarts) = (None, 0);
         loop {
             if Instant::now() >= self.deadline {
                 return Err(unavailable("the deadline passed"));
@@ -69,7 +76,11 @@ impl Lookup<'_> {
             match reading.next() {
                 ReadStep::ReadRegister => {
                     tokio::time::sleep(Duration::from_millis(PAUSE_MS)).await;
-                    reading.on_register(self.register().await?);
+                    self.on_restart(restarts).await?;
+                    let view = self.register().await?;
+                    restarts = if view == previous { restarts + 1 } else { 1 };
+                    previous.clone_from(&view);
+                    reading.on_register(view);
                 }
                 ReadStep::ReadRow { zip } => {
                     let view = self.row(zip, self.consistency).await?;
@@ -83,6 +94,22 @@ impl Lookup<'_> {
                 }
             }
         }
+    }
+
+    /// Has the listing repaired, or fails, if the same register has been read `restarts` times.
+    async fn on_restart(&self, restarts: u32) -> Result<(), Failure> {
+        let leaders = self.shards.leaders();
+        let can_repair = leaders.cluster_view().has_level(Level::AGREEMENT);
+        if restarts == RESTARTS_TO_REPAIR && can_repair {
+            let doubted = Doubted { id: self.id.to_string(), zip: None, deleted_at: None };
+            Box::pin(realign(leaders, &[doubted], self.deadline)).await?;
+        } else if restarts >= RESTARTS_MAX {
+            let remedy = if can_repair { "write it again" } else { "finish the upgrade" };
+            let reason = format!("the listing's row and register differ; {remedy} to repair it");
+            let shard = self.shard_of(Slot::of_id(self.id.as_str()))?;
+            return Err(Failure::Unavailable { shard, reason: reason.into() });
+        }
+        Ok(())
     }
 
     /// Reads the register, and the row if that takes no second round trip.

@@ -13,6 +13,7 @@
 //! them and groups their operations by shard, while [`batch_step`] keeps those groups large.
 //! During a [`reload`], compression is deferred until a row must be written.
 //! A conditional write that the register refuses goes to [`arbitration`].
+//! [`recheck`] has the rows of a write examined if one of them may have defeated it.
 //! [`tally`] and [`warned`] collect a request's results and warnings. Quarantine and suspect
 //! operations need only one step ([`slot_op`]); [`lines`] splits quarantine requests.
 //!
@@ -33,6 +34,7 @@ pub(crate) mod lines;
 pub(crate) mod ordering;
 pub(crate) mod pending_write;
 pub(crate) mod prepare;
+mod recheck;
 pub(crate) mod rejections;
 pub(crate) mod reload;
 pub(crate) mod slot_op;

@@ -7,6 +7,7 @@
 
 use bytes::Bytes;
 use platbook_protocol::coordination::{Coordination, Step, UnexpectedAnswer, Verdict};
+use platbook_protocol::internal::agreement::Doubted;
 use platbook_protocol::internal::command::{Operation, Outcome, Tag};
 use platbook_protocol::internal::{DatedWrite, Dating, Purpose, Received, Vetting};
 use platbook_protocol::listing::{Prepared, PreparedBody};
@@ -21,6 +22,8 @@ use crate::error::Failure;
 
 /// Maximum number of retries behind a newer, unfinished write if the caller will resend anyway.
 const BUSY_TRIES_MAX: u8 = 8;
+/// A decision that precedes a message's send time by this much is not the message's own.
+const EARLIER_MS: u64 = 500;
 
 /// The result of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,6 +69,10 @@ pub(crate) struct PendingWrite {
     body: Option<PreparedBody>,
     uncompressed: Option<Bytes>,
     coordination: DatedWrite,
+    /// The first admission and its dating, unless the message is conditional or a repair.
+    first: Option<(Admission, Option<Dating>)>,
+    /// The highest revision of a row that was read.
+    seen: Revision,
     vetting: Option<Vetting>,
     leeway_ms: Option<u64>,
     /// The admission of a [`Mode::Immediate`] message that has not been reordered yet.
@@ -125,6 +132,8 @@ impl PendingWrite {
             body,
             uncompressed,
             coordination: DatedWrite::new(Coordination::tagged(admission, tag), dating),
+            first: purpose.map(|_| (admission, dating)),
+            seen: Revision(0),
             vetting: delivery.vetting,
             leeway_ms: delivery.leeway_ms,
             reorderable: is_reorderable.then_some(admission),
@@ -176,6 +185,35 @@ impl PendingWrite {
             ) => Some(upsert.zip),
             _ => None,
         }
+    }
+
+    /// Returns the listing if a row that its register does not know may have defeated this message.
+    /// `is_alone` says that the request has no other message.
+    pub(crate) fn doubt(&self, is_alone: bool) -> Option<Doubted> {
+        let Some(WriteResult::Verdict(Verdict::Acknowledge { label, revision, .. })) = self.result
+        else {
+            return None;
+        };
+        let (Admission { message, queued_at, keep_body, .. }, _) = self.first?;
+        let is_delete = matches!(message, Message::Delete { .. });
+        let has_erased = revision.time().0 + EARLIER_MS >= queued_at.0;
+        let is_doubtful = match label {
+            _ if !is_delete => self.seen > revision,
+            // Those who promise to resend are feeds, whose usual messages must cost no more.
+            Label::Applied => !has_erased || (is_alone && keep_body),
+            Label::Duplicate => keep_body,
+            Label::Unchanged | Label::Stale | Label::Suspect => false,
+        };
+        let deleted_at = is_delete.then_some(queued_at);
+        is_doubtful.then(|| Doubted { id: self.id.to_string(), zip: None, deleted_at })
+    }
+
+    /// Discards the result, so that the message is admitted again. Returns whether it can be.
+    pub(crate) fn start_again(&mut self) -> bool {
+        let Some((admission, dating)) = self.first.take() else { return false };
+        self.coordination = DatedWrite::new(Coordination::tagged(admission, None), dating);
+        (self.result, self.first_verdict, self.maybe_applied) = (None, None, true);
+        true
     }
 
     /// Takes the operation that releases the body, once, with its slot.
@@ -261,6 +299,8 @@ impl PendingWrite {
     ) -> Progress {
         match result {
             Ok(view) => {
+                let found = view.as_ref().map(|view| view.row.revision());
+                self.seen = self.seen.max(found.unwrap_or_default());
                 let advanced = self.coordination.on_row(view.map(|view| view.row));
                 self.on_response(shard, advanced)
             }

@@ -27,6 +27,7 @@ use super::Delivery;
 use super::batch_step::BatchStep;
 use super::pending_write::{NextCall, PendingWrite, Progress, WriteResult};
 use super::prepare::Preparer;
+use super::recheck::recheck;
 use crate::batch::{ProposalOutcome, RequestNumber, Shards};
 use crate::error::Failure;
 
@@ -50,18 +51,10 @@ pub(crate) async fn write_all(
     let backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
     let mut batch =
         WriteBatch { shards, preparer, request, deadline, writes, groups, step, backoff };
-    batch.dispatch((0..batch.writes.len()).collect());
-    loop {
-        let next = batch.groups.next();
-        let responded = match batch.step.until() {
-            Some(until) => tokio::time::timeout_at(until, next).await,
-            None => Ok(next.await),
-        };
-        match responded {
-            Ok(Some(responded)) => batch.on_responded(responded),
-            Ok(None) => break,
-            Err(_) => batch.begin_step(),
-        }
+    batch.run((0..batch.writes.len()).collect()).await;
+    let again = recheck(batch.shards.leaders(), &mut batch.writes, deadline).await;
+    if !again.is_empty() {
+        batch.run(again).await;
     }
     batch.writes.into_iter().map(PendingWrite::into_result).collect()
 }
@@ -87,6 +80,23 @@ struct WriteBatch {
 }
 
 impl WriteBatch {
+    /// Drives these messages until all have a result.
+    async fn run(&mut self, indices: Vec<usize>) {
+        self.dispatch(indices);
+        loop {
+            let next = self.groups.next();
+            let responded = match self.step.until() {
+                Some(until) => tokio::time::timeout_at(until, next).await,
+                None => Ok(next.await),
+            };
+            match responded {
+                Ok(Some(responded)) => self.on_responded(responded),
+                Ok(None) => break,
+                Err(_) => self.begin_step(),
+            }
+        }
+    }
+
     fn on_responded(&mut self, responded: Completed) {
         let mut go = Vec::new();
         let mut pause = Vec::new();

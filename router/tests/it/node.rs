@@ -14,6 +14,7 @@ use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use platbook_protocol::follow::Follow;
+use platbook_protocol::internal::agreement::Difference;
 use platbook_protocol::op::OpIter;
 use platbook_protocol::ordering::ResolveOrdering;
 use platbook_protocol::rpc::{
@@ -234,8 +235,7 @@ fn carry_out(
         }
         "dictionary" => {
             let asked: GetDictionary = codec::decode(body).expect("encoded");
-            let found = state.dictionaries.get(asked.id as usize - 1).cloned();
-            encoded(&Ok::<_, RpcError>(found))
+            encoded(&Ok::<_, RpcError>(state.dictionaries.get(asked.id as usize - 1).cloned()))
         }
         "put-dictionary" => encoded(&Ok::<_, RpcError>(put_dictionary(state, body))),
         "ordering" => {
@@ -270,6 +270,7 @@ fn carry_out(
             let chunk = Ok(Frame::data(Bytes::from(stream)));
             Response::new(StreamBody::new(futures_util::stream::iter([chunk])).boxed_unsync())
         }
+        "realign" => encoded(&Ok::<_, RpcError>(Vec::<Difference>::new())),
         "list" => encoded(&Ok::<_, RpcError>(list(state, body))),
         other => panic!("the router called {other}"),
     }

@@ -283,3 +283,26 @@ fn every_outcome_keeps_its_bytes_and_is_recognised_by_its_operation() {
     assert_eq!(response.clone().into_outcomes(lists.iter().map(|list| &list[..])), outcomes);
     assert_eq!(response.into_outcomes([&lists.concat()[..]]), outcomes);
 }
+
+#[test]
+fn the_repairs_that_compare_rows_keep_their_bytes() {
+    use crate::internal::agreement::{ComparisonCursor, Realignment};
+    let realignment = Realignment {
+        id: "a".into(),
+        seen: (Revision(5), true),
+        rows: vec![(ZIP, crate::row::Row::Marker { revision: Revision(6), laid: TimeMs(7) })],
+        body: Some((DIGEST, b"s".to_vec(), b"f".to_vec())),
+        is_intact: true,
+        deleted_at: Some(TimeMs(8)),
+    };
+    let next = Some(ComparisonCursor { slot: 3, key: vec![4] });
+    let repairs = vec![
+        Repair::Realign(Box::new(realignment)),
+        Repair::BeginComparison,
+        Repair::Compared { begun: TimeMs(2), next },
+    ];
+    assert!(repairs.iter().all(|repair| repair.level() == Level(8)));
+    let (command, bytes) = (Command::Repairs(STAMP, repairs), golden("comparison"));
+    assert_eq!(Command::decode(&bytes).as_ref(), Ok(&command));
+    assert_eq!(command.encode(), bytes);
+}

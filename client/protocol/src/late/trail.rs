@@ -126,6 +126,11 @@ impl Trail {
         *self == Trail::default()
     }
 
+    /// Returns the ZIPs of the listing's versions, if there are several.
+    pub fn zips(&self) -> &[Zip] {
+        &self.zips
+    }
+
     /// Adds the send time to the register's own upsert or delete.
     pub fn date(&self, message: Message) -> Received {
         let sent = match message {

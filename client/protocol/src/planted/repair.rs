@@ -11,12 +11,18 @@ pub enum RepairBug {
     LagIgnored,
     /// An incoming replica whose disk is lost can only be rebuilt on another node.
     RebuildStuck,
+    /// Rows are not compared with their registers after a condemnation.
+    RowsUncompared,
 }
 
 impl RepairBug {
     /// Every bug.
-    pub const ALL: &[RepairBug] =
-        &[RepairBug::FalseMajority, RepairBug::LagIgnored, RepairBug::RebuildStuck];
+    pub const ALL: &[RepairBug] = &[
+        RepairBug::FalseMajority,
+        RepairBug::LagIgnored,
+        RepairBug::RebuildStuck,
+        RepairBug::RowsUncompared,
+    ];
 
     /// Returns the value of `PLATBOOK_BUG` that selects this bug.
     pub fn name(self) -> &'static str {
@@ -24,6 +30,7 @@ impl RepairBug {
             RepairBug::FalseMajority => "false-majority",
             RepairBug::LagIgnored => "lag-ignored",
             RepairBug::RebuildStuck => "rebuild-stuck",
+            RepairBug::RowsUncompared => "rows-uncompared",
         }
     }
 

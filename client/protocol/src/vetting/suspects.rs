@@ -24,6 +24,8 @@ pub enum SuspectReason {
     PartialRecord,
     /// Two versions describe different homes.
     KeyConflict,
+    /// Its rows and its register differed, and its right state is lost or unknown.
+    Diverged,
 }
 
 impl From<Suspicion> for SuspectReason {
@@ -45,6 +47,8 @@ impl SuspectReason {
             SuspectReason::ModifiedAhead => Some(Suspicion::ModifiedAhead),
             SuspectReason::HalfWritten => Some(Suspicion::HalfWritten),
             SuspectReason::Outranked => Some(Suspicion::Outranked),
+            // As after a salvage, the released reason asks for the listing to be sent again.
+            SuspectReason::Diverged => Some(Suspicion::HalfWritten),
             SuspectReason::PartialRecord | SuspectReason::KeyConflict => None,
         }
     }

@@ -4,6 +4,7 @@
 //! Applying must be deterministic across replicas. It depends only on the entries, their stamps and
 //! the stored state, and not on how entries are grouped into batches.
 
+mod agreement;
 mod checkpoint;
 mod consumer_group;
 mod count;
@@ -65,6 +66,8 @@ pub(super) struct ApplyBatch<'a> {
     operations: u64,
     admissions: u64,
     suspicions: u64,
+    /// The messages that have given their registers a new revision.
+    decisions: u64,
 }
 
 /// A write batch and the state that it produces.
@@ -121,6 +124,7 @@ impl<'a> ApplyBatch<'a> {
             operations: 0,
             admissions: 0,
             suspicions: 0,
+            decisions: 0,
         }
     }
 
@@ -187,18 +191,23 @@ impl<'a> ApplyBatch<'a> {
         let mut scope =
             Scope { stamp, marker_retention_ms, level, ordinal: 0, effects: Vec::new() };
         let mut outcomes = Vec::new();
+        let (mut messages, decisions) = (0, self.decisions);
         for op in operations {
             let ordinal = scope.ordinal;
             let op = op
                 .map_err(|source| self.bad_entry(index, CommandError::Codec { ordinal, source }))?;
             command::check_op(ordinal, &op).map_err(|error| self.bad_entry(index, error))?;
             self.operations += 1;
+            messages += u64::from(matches!(op, Operation::Admit(_) | Operation::Deliver(_)));
             let is_own = op.slot().is_none_or(|slot| self.owns(slot));
             outcomes.push(if is_own { self.op(&mut scope, op)? } else { Outcome::WrongShard });
             scope.ordinal += 1;
         }
         if let Some(first) = scope.effects.first().filter(|_| level >= Level::ERAS) {
             self.enter_era(era, first.seq())?;
+        }
+        if level >= Level::AGREEMENT && messages > self.decisions - decisions {
+            self.extend_tenure(era, stamp.clock)?;
         }
         self.record(index, scope);
         self.record_unconfirmed(index);

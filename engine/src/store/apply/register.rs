@@ -142,6 +142,8 @@ impl<'a> ApplyBatch<'a> {
         self.publish(scope, finding);
         self.hold(id, &before.register, &register, &message, body);
         let is_new = register.revision != before.register.revision;
+        // The first message for an ID also sets the revision, without deciding anything.
+        self.decisions += u64::from(is_new && register.zip.is_some());
         // A superseded message also draws attention to the winner, which may predate level 5.
         let is_awaited = matches!(admitted.decision, Decision::CheckRow { .. });
         if is_new || (is_awaited && !before.is_half_written) {
@@ -323,7 +325,7 @@ impl<'a> ApplyBatch<'a> {
         Ok(())
     }
 
-    fn clear_half_written(&mut self, id: &str) -> Result<(), StoreError> {
+    pub(super) fn clear_half_written(&mut self, id: &str) -> Result<(), StoreError> {
         let known = self.overlay.get(&Key::Suspect(id), SuspectRecord::decode)?;
         if known.is_some_and(|known| known.suspicion == SuspectReason::HalfWritten) {
             self.overlay.delete(&Key::Suspect(id));

@@ -36,6 +36,11 @@ impl ApplyBatch<'_> {
             Repair::EndTimeCheck { remaining } => {
                 self.state.times.iter_mut().for_each(|times| times.end_check(remaining));
             }
+            Repair::Realign(found) if self.owns(Slot::of_id(&found.id)) => {
+                self.realign(stamp, &found)?;
+            }
+            Repair::BeginComparison => self.begin_comparison(stamp.clock),
+            Repair::Compared { begun, next } => self.note_compared(begun, next)?,
             Repair::Confirmed { through } => {
                 let range = key::unconfirmed_range(self.shard, through);
                 for bytes in self.overlay.keys(&range, CONFIRMED_MAX)? {

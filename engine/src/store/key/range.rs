@@ -207,6 +207,21 @@ impl SlotList {
     }
 }
 
+/// The registers of one slot.
+pub(in crate::store) fn registers_range(slot: Slot) -> KeyRange {
+    KeyRange { lower: slot_key(slot, REGISTER, &[]), upper: slot_key(slot, REGISTER + 1, &[]) }
+}
+
+/// Splits a slot-scoped key into its slot and the rest.
+pub(in crate::store) fn split_slot(key: &[u8]) -> Option<(Slot, &[u8])> {
+    Some((slot_of(key)?, key.get(3..)?))
+}
+
+/// Reverses [`split_slot`].
+pub(in crate::store) fn within_slot(slot: Slot, rest: &[u8]) -> Vec<u8> {
+    [&[SLOT_SCOPE][..], &slot.0.to_be_bytes(), rest].concat()
+}
+
 /// Returns the slot of a slot-scoped key.
 pub(in crate::store) fn slot_of(key: &[u8]) -> Option<Slot> {
     match key {

@@ -1,5 +1,6 @@
 //! Tests of the store as a whole. Encodings and rules are tested in their modules.
 
+mod agreement;
 mod apply;
 mod backup;
 mod capture;

@@ -13,6 +13,7 @@ const HALF_WRITTEN: u8 = 3;
 const OUTRANKED: u8 = 4;
 const PARTIAL_RECORD: u8 = 5;
 const KEY_CONFLICT: u8 = 6;
+const DIVERGED: u8 = 9;
 
 /// The value of every time index entry. All information is in the key.
 pub(in crate::store) const DUE: &[u8] = &[VERSION];
@@ -36,6 +37,7 @@ impl SuspectRecord {
             SuspectReason::Outranked => OUTRANKED,
             SuspectReason::PartialRecord => PARTIAL_RECORD,
             SuspectReason::KeyConflict => KEY_CONFLICT,
+            SuspectReason::Diverged => DIVERGED,
         };
         Writer::versioned(VERSION).u8(reason).u64(self.noticed.0).done()
     }
@@ -49,6 +51,7 @@ impl SuspectRecord {
             OUTRANKED => SuspectReason::Outranked,
             PARTIAL_RECORD => SuspectReason::PartialRecord,
             KEY_CONFLICT => SuspectReason::KeyConflict,
+            DIVERGED => SuspectReason::Diverged,
             found => return Err(LayoutError::Tag { found }),
         };
         let noticed = TimeMs(reader.u64()?);
@@ -117,6 +120,7 @@ mod tests {
             (SuspectReason::Outranked, 4),
             (SuspectReason::PartialRecord, 5),
             (SuspectReason::KeyConflict, 6),
+            (SuspectReason::Diverged, 9),
         ] {
             let record = SuspectRecord { suspicion, noticed: TimeMs(4) };
             assert_eq!(record.encode(), [1, byte, 4, 0, 0, 0, 0, 0, 0, 0]);

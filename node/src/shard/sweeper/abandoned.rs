@@ -99,6 +99,16 @@ pub(in crate::shard) async fn run(shard: Shard, client: ShardClient) {
     }
 }
 
+/// Drives registers as far as possible, without waiting until they count as abandoned.
+pub(in crate::shard) async fn finish(
+    shard: &Shard,
+    client: &ShardClient,
+    page: &[(Option<Received>, Unsettled)],
+) {
+    let (shard, client) = (shard.clone(), client.clone());
+    Sweep { shard, client, after: None, unavailable: BTreeSet::new() }.finish(page).await;
+}
+
 /// Allows a millisecond for each register that could not be completed, so that a large backlog
 /// cannot keep the cluster busy.
 fn revisit_interval(left: u64) -> Duration {

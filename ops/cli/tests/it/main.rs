@@ -1,5 +1,6 @@
 //! The integration tests of `platbook`.
 
+mod agreement;
 mod bench;
 mod certs;
 mod changes;

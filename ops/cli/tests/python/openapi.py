@@ -215,6 +215,7 @@ def cluster():
     ask("POST", "/v1/cluster/replace-replica", body=place)
     ask("POST", "/v1/cluster/finish-upgrade")
     ask("POST", "/v1/cluster/repair-clock")
+    ask("POST", "/v1/cluster/compare-rows")
     ask("POST", "/v1/cluster/republish", body={"ids": ["absent"]})
     ask("POST", "/v1/cluster/republish", 400, body={"ids": "absent"})
     ask("POST", "/v1/cluster/add-node", body={"node": 9, "address": "127.0.0.9:1", "zone": "z"})

@@ -73,6 +73,9 @@ fn suspicion(why: SuspectReason) -> &'static str {
         SuspectReason::KeyConflict => {
             "two updates described different homes, so two sources may be using the same keys"
         }
+        SuspectReason::Diverged => {
+            "damaged or restored disks left it in a state that may be wrong, so send it again"
+        }
         SuspectReason::Outranked => {
             "an update was sent after a delete, but lost to one that was modified later and sent \
              before the delete"

@@ -1,9 +1,11 @@
 //! The invariants checked in every state.
 
-use platbook_protocol::register::Upsert;
+use platbook_protocol::internal::agreement::is_stray;
+use platbook_protocol::register::{Register, Upsert};
 use platbook_protocol::row::Row;
+use platbook_protocol::rpc::RegisterView;
 
-use crate::model::config::{Config, FRESH};
+use crate::model::config::{Config, FRESH, ZIPS};
 use crate::model::steps::{body_of, index};
 use crate::model::world::{Action, DeliveryState, Violation, World};
 
@@ -44,6 +46,9 @@ impl World {
         if register.old.is_empty() && elsewhere {
             return Err(Violation::SettledIsNotErased);
         }
+        if config.mutation.is_none() && self.has_stray_row() {
+            return Err(Violation::FalseDifference);
+        }
         if self.published && self.readable().is_none() {
             return Err(Violation::InNoZip);
         }
@@ -55,6 +60,13 @@ impl World {
             self.drain(config)?;
         }
         Ok(())
+    }
+
+    fn has_stray_row(&self) -> bool {
+        let Register { alive, zip, revision, died, ref old, .. } = self.register;
+        let view = RegisterView { alive, zip, revision, died, old: old.iter().copied().collect() };
+        let view = Some(&view).filter(|_| !self.register.is_unknown());
+        ZIPS.iter().zip(self.rows).any(|(zip, row)| row.is_some_and(|it| is_stray(view, *zip, it)))
     }
 
     /// Checks that the rows match the oracle's result for the admitted messages.

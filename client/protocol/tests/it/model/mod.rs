@@ -7,12 +7,14 @@
 //! produce a violation. `conditions.rs` does the same for conditional writes, and
 //! `corrections.rs` adds the repair of future times, and `refusals.rs` the messages that meet
 //! them. `history.rs` checks the reports of late messages.
+//! `agreement.rs` checks the repair of rows that contradict their register.
 //!
 //! `make test-model` explores larger configurations as well (a quarter of an hour, gigabytes).
 //!
 //! [`Coordination`]: platbook_protocol::coordination::Coordination
 //! [`ReadById`]: platbook_protocol::read_by_id::ReadById
 
+mod agreement;
 mod at_once;
 mod check;
 mod conditions;

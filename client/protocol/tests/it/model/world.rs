@@ -29,6 +29,8 @@ pub(crate) enum Violation {
     SettledIsNotErased,
     /// A listing that was readable and has not been deleted has no live row.
     InNoZip,
+    /// The comparison of rows with registers would take a row for the result of damage.
+    FalseDifference,
     /// Two bodies under one revision.
     TwoBodies,
     /// A reported change is not visible to readers, or a visible one was not reported.
