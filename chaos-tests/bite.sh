@@ -42,6 +42,7 @@ drop-late-versions      --test=protocol model::history::any_delivery_gives_the_h
 false-majority          --lib           store::tests::contents::a_damaged_replica_cannot_send_a_snapshot
 lag-ignored             --lib           replication::tests::a_replica_is_current_only_if_both_it_and_its_leader_say_so
 rebuild-stuck           --lib           plan::tests::a_rebuild_starts_again_when_the_disk_is_lost_again
+rows-uncompared         --test=cli      chaos::what_a_damaged_leader_has_decided_is_undone_or_reported
 END
 )
 
@@ -49,7 +50,7 @@ END
 simulated="ack-before-sync volatile-vote stale-read endless-lease sync-error-dropped applied-apart
     apply-ahead-of-sync quorum-off-by-one seq-off-by-one silent-revision own-clock never-reordered
     early-refusal any-repeat never-confirmed unnoticed-rewind future-kept drop-late-versions
-    false-majority lag-ignored rebuild-stuck
+    false-majority lag-ignored rebuild-stuck rows-uncompared
     stalled-leader waiting-read cut-off-leader never-relayed"
 seeds_max=${BITE_SEEDS_MAX:-40}
 
@@ -111,6 +112,7 @@ faults_for() {
     stalled-leader | waiting-read) echo "--incident stalled-leader" ;;
     cut-off-leader) echo "--incident cut-follower" ;;
     never-relayed) echo "--incident cut-leader" ;;
+    rows-uncompared) echo "--incident redelivery" ;;
     esac
 }
 # Prints the first violation, truncated. Prints nothing if the run produced no result.

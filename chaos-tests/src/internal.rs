@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 pub use crate::ordering::corrections::{Stamped, is_present, resolved_time};
+pub use crate::redelivery::{Nodes, Redeliveries, compare_rows};
 pub use crate::rewind::processes::Processes;
 pub use crate::rewind::{Extent, Machines, Rewinds};
 

@@ -16,7 +16,7 @@
 //!   dies.
 //! - Scenarios: [`restart`], [`failover`], [`rolling`], [`upgrade`], [`grow`], [`changes`],
 //!   [`certs`], [`encrypt`], [`disaster`], and [`run`], which injects random faults. `rewind`
-//!   returns disks to an earlier state.
+//!   returns disks to an earlier state, and `redelivery` sends old messages to a damaged leader.
 
 pub mod authenticated;
 pub mod beside;
@@ -40,6 +40,7 @@ pub mod operator;
 pub mod ordering;
 pub mod process;
 pub mod quantiles;
+mod redelivery;
 pub mod registers;
 pub mod restart;
 mod rewind;

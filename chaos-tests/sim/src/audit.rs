@@ -1,4 +1,4 @@
-//! Final consistency checks: ZIP queries, reads by id, replica contents and the change stream.
+//! Final consistency checks: ZIP queries, registers, replica contents and the change stream.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use http::Method;
 use platbook_chaos_tests::changes::check::StreamCheck;
+use platbook_chaos_tests::internal::compare_rows;
 use platbook_chaos_tests::operator::oracle;
 use platbook_chaos_tests::ordering::{self, Workloads};
 use platbook_protocol::ShardId;
@@ -51,6 +52,9 @@ impl Audit {
             corrections.check(&self.journal, &self.routers).await?;
         }
         self.check_ordering().await?;
+        // This precedes the reads by ID, which would repair what they meet.
+        compare_rows(self.routers.clone()).await?;
+        self.recorder.reached("rows and registers agree");
         let mut http = Http::to(router_address("router1"));
         let expected = self.feed.expected();
         let mut found = Listings::new();

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use platbook_engine::internal::{count_rows_for_test, lose_zip_for_test};
+use platbook_engine::internal::{count_rows_for_test, lose_registers_for_test, lose_zip_for_test};
 use platbook_engine::store::Store;
 use platbook_protocol::{NodeId, Zip};
 
@@ -56,6 +56,12 @@ impl Copies {
         let store = self.open.get(&node).filter(|_| has_it);
         // A node that is stopping has closed its store.
         store.is_some_and(|store| lose_zip_for_test(store, ARCHIVE_ZIP, with_totals).is_ok())
+    }
+
+    /// Removes registers from a running node.
+    pub(crate) fn lose_registers(&self, node: NodeId, ids: &[String]) -> Result<(), String> {
+        let store = self.open.get(&node).ok_or("the node to damage is not running")?;
+        lose_registers_for_test(store, ids).map_err(|error| error.to_string())
     }
 
     /// Returns the nodes that have the whole archive.

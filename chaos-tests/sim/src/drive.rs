@@ -13,7 +13,7 @@ use turmoil::{Builder, Sim};
 use crate::audit::Audit;
 use crate::clients::Clients;
 use crate::faults::Injector;
-use crate::incidents::Administrator;
+use crate::incidents::{Administrator, Incident};
 use crate::machines::{Machines, router_address};
 use crate::plan::Plan;
 use crate::promise::Monitor;
@@ -26,7 +26,7 @@ use crate::work::follower::{self, Journal};
 use crate::work::ordering::SimulatedRouters;
 use crate::work::registers::{self, Registers};
 use crate::work::{mover, zip_reader};
-use crate::{rewind, story, world};
+use crate::{redelivery, rewind, story, world};
 
 /// Timeouts for the cluster to start serving, to finish the workload after faults end, and to pass
 /// the final checks.
@@ -161,7 +161,8 @@ impl Run<'_> {
         self.recorder.forget_invariants();
         let rewinds = rewind::run(self.plan.clone(), self.machines.clone(), self.recorder.clone());
         let is_done = self.start(rewinds);
-        self.until("the rewinds end", SCENARIO_WITHIN_MS, || is_done.get())
+        self.until("the rewinds end", SCENARIO_WITHIN_MS, || is_done.get())?;
+        self.redeliver()
     }
 
     fn all(&mut self, work: &Work) -> Option<()> {
@@ -182,7 +183,17 @@ impl Run<'_> {
         self.until("clients end", FINISHES_WITHIN_MS, have_ended)?;
         self.audit(work)?;
         phase.end();
-        Some(())
+        self.redeliver()
+    }
+
+    fn redeliver(&mut self) -> Option<()> {
+        if !self.plan.incidents.contains(&Incident::Redelivery) {
+            return Some(());
+        }
+        let routers =
+            SimulatedRouters { count: self.plan.routers, recorder: self.recorder.clone() };
+        let is_done = self.start(redelivery::run(self.plan.seed, self.machines.clone(), routers));
+        self.until("the redelivery is repaired", SCENARIO_WITHIN_MS, || is_done.get())
     }
 
     /// Runs until the first incident can begin. The returned flag is set after the last repair.

@@ -24,6 +24,7 @@ mod plan;
 mod progress;
 mod promise;
 mod recorder;
+mod redelivery;
 mod rewind;
 mod starvation;
 mod story;

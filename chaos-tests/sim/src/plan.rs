@@ -175,6 +175,10 @@ impl Plan {
             self.nodes = self.nodes.min(3);
             self.faults = vec![Fault::Rewind];
         }
+        if self.incidents.contains(&Incident::Redelivery) {
+            // Within one shard, each replica would write the rows by its own decision.
+            self.shards = self.shards.max(2);
+        }
         if self.takes_turns() {
             // Such a stop could still be waiting when the faults have ended.
             self.faults.retain(|fault| *fault != Fault::Stop);

@@ -86,7 +86,7 @@ pub(crate) async fn run(
     let mut rng = Chance::new(plan.seed, "rewinds");
     let nodes = plan.nodes as usize;
     let routers = SimulatedRouters { count: plan.routers, recorder: recorder.clone() };
-    let mut rewinds = Rewinds::new(routers, nodes, plan.seed);
+    let mut rewinds = Rewinds::new(routers.clone(), nodes, plan.seed);
     let mut site = Site {
         administrator: Administrator::new(&plan, machines.clone(), &recorder, Rc::default()),
         machines,
@@ -114,5 +114,5 @@ pub(crate) async fn run(
         let round = rewinds.round(&mut site, *extent).await;
         round.map_err(|violation| format!("rewind {extent:?}: {violation}"))?;
     }
-    Ok(())
+    internal::compare_rows(routers).await
 }

@@ -11,7 +11,7 @@
 //! - All replicas become identical without an administrator.
 
 pub(crate) mod processes;
-mod store;
+pub(crate) mod store;
 
 use std::collections::BTreeMap;
 use std::ops::Range;

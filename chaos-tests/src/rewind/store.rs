@@ -1,4 +1,5 @@
-//! The requests of the rewind scenario. Each is repeated until the cluster gives a final answer.
+//! The requests of the rewind and redelivery scenarios. Each is repeated until the cluster gives a
+//! final answer.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -38,7 +39,7 @@ struct Line {
 }
 
 /// A client that uses each router in turn.
-pub(super) struct Store<R> {
+pub(crate) struct Store<R> {
     routers: R,
     turn: Cell<u64>,
 }
@@ -47,22 +48,22 @@ fn zip_of(round: u64) -> String {
     (66_000 + round % 1_000).to_string()
 }
 
-fn request(method: Method, path: &str, body: String) -> Request {
+pub(crate) fn request(method: Method, path: &str, body: String) -> Request {
     let headers = vec![("x-deadline-ms", "4500".to_string())];
     Request { method, path: path.to_string(), headers, body }
 }
 
-fn get(path: &str) -> Request {
+pub(crate) fn get(path: &str) -> Request {
     request(Method::GET, path, String::new())
 }
 
 impl<R: Routers> Store<R> {
-    pub(super) fn new(routers: R) -> Store<R> {
+    pub(crate) fn new(routers: R) -> Store<R> {
         Store { routers, turn: Cell::new(0) }
     }
 
     /// Sends a request until `accept` returns a value for the response.
-    async fn until<T>(
+    pub(crate) async fn until<T>(
         &self,
         request: &Request,
         accept: impl Fn(&Answer) -> Option<T>,
@@ -82,8 +83,14 @@ impl<R: Routers> Store<R> {
         }
     }
 
+    /// Sends a request whose response does not matter, and pauses.
+    pub(crate) async fn probe(&self, request: &Request) {
+        self.routers.send(self.turn.get(), request).await;
+        tokio::time::sleep(PAUSE).await;
+    }
+
     /// Returns the first response that is not a transient failure. It must have one of `statuses`.
-    async fn send(&self, request: &Request, statuses: &[u16]) -> Result<Answer, String> {
+    pub(crate) async fn send(&self, request: &Request, statuses: &[u16]) -> Result<Answer, String> {
         let if_final = |Answer { status, headers, body }: &Answer| {
             let is_final = !matches!(status, 429 | 503 | 504);
             is_final.then(|| Answer {
@@ -178,7 +185,7 @@ impl<R: Routers> Store<R> {
     }
 
     /// Waits until the cluster is healthy and its replicas are identical. Returns its incarnation.
-    pub(super) async fn converged(&self) -> Result<u64, String> {
+    pub(crate) async fn converged(&self) -> Result<u64, String> {
         let converged = |answer: &Answer| {
             let status: ClusterStatus = serde_json::from_slice(&answer.body).ok()?;
             for shard in &status.shards {

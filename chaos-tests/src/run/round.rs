@@ -37,6 +37,8 @@ const TERMS_PER_FAULT_MAX: u64 = 12;
 /// overlap.
 const CLIENTS: u32 = 6;
 const LISTINGS: u32 = 12;
+/// What `cluster verify` has checked.
+const VERIFIED: &str = "all replicas are identical; rows and registers agree";
 
 /// The scenario's parameters.
 #[derive(Clone, Debug)]
@@ -297,7 +299,7 @@ impl Run {
         }
         self.check_terms(&target.router()).await?;
         let verified = target.verify().await;
-        self.report.on_check(verified.map(|()| "all replicas are identical".to_string()));
+        self.report.on_check(verified.map(|()| VERIFIED.to_string()));
         let slowest = self.report.faults.iter().map(|f| f.recovered_ms - f.to_ms).max();
         self.report.checked.push(format!(
             "{} faults: all nodes ready and calls answered after at most {} ms",

@@ -61,6 +61,8 @@ pub(crate) enum Incident {
     CutLeader,
     /// The preferred leader of a shard is cut from one of its followers.
     CutFollower,
+    /// After the final checks, a leader loses registers and receives old messages.
+    Redelivery,
 }
 
 impl Incident {

@@ -48,6 +48,8 @@ impl Administrator {
             | Incident::HungLog
             | Incident::CutLeader
             | Incident::CutFollower => self.fail_by_half(incident).await?,
+            // It has a scenario of its own, which follows the workloads.
+            Incident::Redelivery => {}
         }
         Ok(())
     }

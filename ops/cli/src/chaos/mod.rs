@@ -7,6 +7,7 @@ mod disaster;
 mod encrypt;
 mod failover;
 mod grow;
+mod redelivery;
 mod restart;
 mod rewind;
 mod rolling;

@@ -31,7 +31,8 @@ pub(crate) struct RunArgs {
     /// fsync-error, disk-full, disks-full, clock, strobe, move, drain (add), split. Faults that
     /// this machine does not support are reported. Every second pause starves a node instead, and
     /// every second slow-disk stalls its applies. The fault rewind restores earlier copies of the
-    /// disks; it loses writes, so it runs alone
+    /// disks; it loses writes, so it runs alone. So does redelivery, which sends old messages to a
+    /// leader that has lost its registers
     #[arg(long, value_name = "F,F", default_value = "all")]
     faults: String,
     /// Write the HTML report to this file, with a JSON copy next to it; defaults to the data
@@ -58,10 +59,14 @@ pub(crate) struct RunArgs {
 
 /// Runs the scenario and prints its results.
 pub(crate) async fn run(args: RunArgs) -> anyhow::Result<()> {
-    if args.faults.split(',').any(|fault| fault == "rewind") {
-        let is_alone = args.faults == "rewind" && args.router.is_none() && args.report.is_none();
-        ensure!(is_alone, "the fault `rewind` excludes other faults, --running and --report");
-        ensure!(!args.tiny_log, "the fault `rewind` writes too little for --tiny-log");
+    let runs_alone = |fault: &&str| matches!(*fault, "rewind" | "redelivery");
+    if let Some(fault) = args.faults.split(',').find(runs_alone) {
+        let is_alone = args.faults == fault && args.router.is_none() && args.report.is_none();
+        ensure!(is_alone, "the fault `{fault}` excludes other faults, --running and --report");
+        ensure!(!args.tiny_log, "the fault `{fault}` writes too little for --tiny-log");
+        if fault == "redelivery" {
+            return Box::pin(super::redelivery::run(&args.cluster, args.length)).await;
+        }
         return Box::pin(super::rewind::run(&args.cluster, args.length)).await;
     }
     let faults = Fault::parse_list(&args.faults).map_err(anyhow::Error::msg)?;

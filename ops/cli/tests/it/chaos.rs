@@ -62,6 +62,13 @@ fn rewound_disks_are_noticed_and_their_replicas_converge() {
 }
 
 #[test]
+fn what_a_damaged_leader_has_decided_is_undone_or_reported() {
+    let output = chaos(&["run", "--faults", "redelivery", "--for", "1s", "--shards", "2"]);
+    // Five upserts and one delete are redelivered.
+    says(&output, &["applied 6 old messages", "rows and registers agree"]);
+}
+
+#[test]
 fn the_disaster_rehearsals_run_every_command_of_the_runbook() {
     let rehearse = |extent| {
         chaos(&["disaster", "--destroy", extent, "--shards=2", "--listings=500", "--after=1s"])
