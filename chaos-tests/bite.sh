@@ -37,6 +37,7 @@ any-repeat              --test=router   conditions::only_a_retry_of_the_same_wri
 never-confirmed         --lib           store::tests::repairs::a_decision_without_a_held_body_is_tracked_until_its_row_is_confirmed
 unnoticed-rewind        --lib           history::tests::a_point_of_a_lost_history_is_refused_after_its_position_has_been_overtaken
 future-kept             --lib           store::tests::repairs::a_future_delete_outranks_the_feed_only_until_it_is_lowered
+future-wins             --test=protocol model::refusals::acknowledged_messages_take_effect_in_their_true_order
 resolved-never-falls    --lib           changes::reader_position::tests::the_resolved_timestamp_follows_a_corrected_clock
 drop-late-versions      --test=protocol model::history::any_delivery_gives_the_history_of_ordered_delivery
 false-majority          --lib           store::tests::contents::a_damaged_replica_cannot_send_a_snapshot
@@ -50,7 +51,7 @@ END
 simulated="ack-before-sync volatile-vote stale-read endless-lease sync-error-dropped applied-apart
     apply-ahead-of-sync quorum-off-by-one seq-off-by-one silent-revision own-clock never-reordered
     early-refusal any-repeat never-confirmed unnoticed-rewind future-kept drop-late-versions
-    false-majority lag-ignored rebuild-stuck rows-uncompared
+    future-wins false-majority lag-ignored rebuild-stuck rows-uncompared
     stalled-leader waiting-read cut-off-leader never-relayed"
 seeds_max=${BITE_SEEDS_MAX:-40}
 
@@ -105,7 +106,7 @@ faults_for() {
     endless-lease) echo "--fault cut-from-nodes" ;;
     unnoticed-rewind) echo "--fault rewind" ;;
     own-clock) echo "--fault clock" ;;
-    future-kept) echo "--fault clocks-together" ;;
+    future-kept | future-wins) echo "--fault clocks-together" ;;
     false-majority) echo "--incident damage-in-outage" ;;
     lag-ignored) echo "--incident outage" ;;
     rebuild-stuck) echo "--incident wipe-twice" ;;

@@ -140,7 +140,7 @@ impl Work {
         });
         let corrections = Corrections::of(plan);
         if let Some(corrections) = corrections.clone() {
-            clients.start(corrections.run(phase.clone(), routers.clone()));
+            clients.start(corrections.run(phase.clone(), journal.clone(), routers.clone()));
         }
         Work { corrections, phase, registers, feed, journal, ordering, routers, ordering_has_ended }
     }

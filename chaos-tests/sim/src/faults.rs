@@ -17,7 +17,8 @@ const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 const CLOCK_ERRORS_MS: [u64; 6] = [200, 3_000, 60_000, 2 * DAY_MS, 180 * DAY_MS, 7_000 * DAY_MS];
 const SMALL_CLOCK_ERRORS: usize = 2;
 /// The errors of a time source that most nodes share.
-const SHARED_CLOCK_ERRORS_MS: [u64; 4] = [DAY_MS / 24, DAY_MS, 90 * DAY_MS, 7_000 * DAY_MS];
+const SHARED_CLOCK_ERRORS_MS: [u64; 5] =
+    [120_000, DAY_MS / 24, DAY_MS, 90 * DAY_MS, 7_000 * DAY_MS];
 
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
@@ -60,7 +61,7 @@ pub(crate) enum Fault {
     Clock,
     /// Disks return to an earlier state. This replaces all other faults and workloads.
     Rewind,
-    /// The clocks of most nodes are ahead by the same hours or years, and are then corrected.
+    /// The clocks of most nodes are ahead by the same minutes or years, and are then corrected.
     ClocksTogether,
     /// A node is asked to stop, and is started again.
     Stop,

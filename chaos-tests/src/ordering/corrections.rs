@@ -31,17 +31,34 @@ pub fn resolved_time(data: &str) -> Option<u64> {
     resolved.shard.is_none().then_some(resolved.at)
 }
 
+/// Returns a send time that is certain to follow every write so far.
+fn feed_time() -> u64 {
+    // The margin covers the error of the time to which a repair lowers a register.
+    now_ms() + TIME_ERROR_MS_MAX / 2
+}
+
+fn feed_update(id: &str, price: u64, sent: u64) -> Request {
+    Request::listing(Method::PUT, id, listing(id, 1, price)).with("platbook-sent", sent)
+}
+
+async fn takes_effect(routers: &impl Routers, id: &str, write: Request) -> bool {
+    routers.send(0, &write).await;
+    read(routers, 0, id).await.flatten().is_some_and(|(_, stored)| stored == write.body)
+}
+
 /// The listings and the consumer group that may have received a wrong time.
 #[derive(Clone, Debug)]
 pub struct Stamped {
     name: String,
     ids: Vec<String>,
+    /// The listings whose update from the feed was not acknowledged, with its send time.
+    refused: Vec<(String, u64)>,
 }
 
 impl Stamped {
     /// Creates a workload whose listing IDs and group are named after `name`.
     pub fn new(name: &str) -> Stamped {
-        Stamped { name: name.to_string(), ids: Vec::new() }
+        Stamped { name: name.to_string(), ids: Vec::new(), refused: Vec::new() }
     }
 
     /// Deletes or writes a new listing without a send time, and has a member join that never
@@ -59,12 +76,34 @@ impl Stamped {
         self.join(routers, &format!("dead-{turn}")).await;
     }
 
+    /// Updates every listing as the feed would, once the clocks are right but before any repair.
+    ///
+    /// # Errors
+    ///
+    /// Describes an update that was acknowledged without taking effect.
+    pub async fn update(&mut self, routers: &impl Routers) -> Result<(), String> {
+        // The latest listings are the last that the shards repair by themselves.
+        for id in self.ids.iter().rev() {
+            let sent = feed_time();
+            match routers.send(0, &feed_update(id, 0, sent)).await.filter(|one| one.status == 200) {
+                Some(answer) if answer.json()["outcome"] == "stale" => {
+                    return Err(format!(
+                        "the feed's update of {id} lost silently to a future time"
+                    ));
+                }
+                Some(_) => {}
+                None => self.refused.push((id.clone(), sent)),
+            }
+        }
+        Ok(())
+    }
+
     /// Repairs the cluster as an administrator would, and checks that it has healed.
     ///
     /// # Errors
     ///
     /// Describes what still has a future time.
-    pub async fn check(&self, routers: &impl Routers) -> Result<(), String> {
+    pub async fn check(&mut self, routers: &impl Routers) -> Result<(), String> {
         let mut result = Ok(());
         for attempt in 1..=POLLS_MAX {
             result = self.check_once(routers, attempt).await;
@@ -77,20 +116,26 @@ impl Stamped {
         result.map_err(|what| format!("after the clocks were corrected, {what}"))
     }
 
-    async fn check_once(&self, routers: &impl Routers, price: u64) -> Result<(), String> {
+    async fn check_once(&mut self, routers: &impl Routers, price: u64) -> Result<(), String> {
         let group = self.join(routers, "live").await.ok_or("the group is unavailable")?;
         if group.contains("dead-") {
             return Err(format!("a dead member stays in its group: {group}"));
         }
         let repair = Request::new(Method::POST, "/v1/cluster/repair-clock".into(), String::new());
         routers.send(0, &repair).await;
+        let status = Request::new(Method::GET, "/v1/cluster".into(), String::new());
+        let status = routers.send(0, &status).await.ok_or("the status is unavailable")?.text();
+        if status.contains("in the future") {
+            return Err(format!("the repair does not end the report of future times: {status}"));
+        }
+        while let Some((id, sent)) = self.refused.last() {
+            if !takes_effect(routers, id, feed_update(id, 0, *sent)).await {
+                return Err(format!("the retry of the refused update of {id} has no effect"));
+            }
+            self.refused.pop();
+        }
         for id in &self.ids {
-            // The margin covers the error of the time to which the repair has lowered the register.
-            let sent = now_ms() + TIME_ERROR_MS_MAX / 2;
-            let body = listing(id, 1, price);
-            let write = Request::listing(Method::PUT, id, body.clone()).with("platbook-sent", sent);
-            routers.send(0, &write).await;
-            if read(routers, 0, id).await.flatten().is_none_or(|(_, stored)| stored != body) {
+            if !takes_effect(routers, id, feed_update(id, price, feed_time())).await {
                 return Err(format!("a future time outranks the feed's update of {id}"));
             }
         }

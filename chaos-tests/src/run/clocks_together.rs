@@ -42,6 +42,7 @@ pub(super) async fn inject(target: &Target, which: usize) -> Result<String, Erro
             if at > corrected && is_present(at) { Ok(()) } else { Err(format!("it is {at}")) }
         })
         .await?;
+        stamped.update(&routers).await.map_err(|what| Error::Violated { what })?;
         stamped.check(&routers).await.map_err(|what| Error::Violated { what })
     };
     tokio::select! {

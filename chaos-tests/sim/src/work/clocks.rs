@@ -16,6 +16,12 @@ use crate::plan::Plan;
 const PAUSE: Duration = Duration::from_millis(700);
 const POLLS_MAX: u32 = 40;
 
+/// Returns whether every shard has resolved a right time after `healed`.
+fn has_right_time(journal: &Journal, healed: u64) -> bool {
+    let resolved = journal.resolved.get();
+    resolved > healed && is_present(resolved)
+}
+
 /// The workload of a run whose clocks go wrong together.
 #[derive(Default)]
 pub(crate) struct Corrections {
@@ -29,12 +35,24 @@ impl Corrections {
         plan.faults.contains(&Fault::ClocksTogether).then(Rc::default)
     }
 
-    /// Writes until the faults end.
-    pub(crate) async fn run(self: Rc<Self>, phase: Phase, routers: SimulatedRouters) {
+    /// Writes until the faults end, and updates the listings once every shard's time is right.
+    pub(crate) async fn run(
+        self: Rc<Self>,
+        phase: Phase,
+        journal: Rc<Journal>,
+        routers: SimulatedRouters,
+    ) {
         let mut stamped = Stamped::new("future");
         while !phase.is_healed() {
             stamped.stamp(&routers).await;
             sleep(PAUSE).await;
+        }
+        let healed = platbook_chaos_tests::operator::now_ms();
+        while !has_right_time(&journal, healed) {
+            sleep(PAUSE).await;
+        }
+        if let Err(what) = stamped.update(&routers).await {
+            routers.recorder.violated(what);
         }
         self.stamped.replace(Some(stamped));
     }
@@ -47,10 +65,8 @@ impl Corrections {
     ) -> Result<(), String> {
         let healed = platbook_chaos_tests::operator::now_ms();
         for _ in 0..POLLS_MAX {
-            let resolved = journal.resolved.get();
-            if resolved > healed
-                && is_present(resolved)
-                && let Some(stamped) = self.stamped.take()
+            if has_right_time(journal, healed)
+                && let Some(mut stamped) = self.stamped.take()
             {
                 stamped.check(routers).await?;
                 routers.recorder.reached("healed after clocks were wrong together");
