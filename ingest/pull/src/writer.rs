@@ -15,6 +15,7 @@ use platbook_protocol::problem::{Code, ErrorClass};
 use platbook_source::SourceArgs;
 use platbook_source::internal::replacement::{Columns, Profile, is_conflict, is_older};
 use platbook_watch::internal::Effect;
+use serde_json::json;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::mapper::{Mapped, Mapper, Rejection, SOURCE_FIELD};
@@ -44,12 +45,14 @@ struct Outgoing {
 
 impl Outgoing {
     fn rejection(&self, code: &str, detail: &str) -> Rejection {
+        // A retry must delete the listing, whereas the provider's record would store it.
+        let delete = || json!({"op": "delete", "id": self.record.id.as_str()}).to_string().into();
         Rejection {
             key: self.record.key.clone(),
             code: code.to_string(),
             detail: detail.to_string(),
-            body: self.body.clone(),
-            is_mapped: !self.record.is_withdrawn,
+            body: if self.record.is_withdrawn { delete() } else { self.body.clone() },
+            is_mapped: true,
         }
     }
 }
@@ -266,9 +269,10 @@ impl Writer {
     async fn insist(&self, written: &[Outgoing], timing: Timing, purpose: Purpose) -> Result<()> {
         let behind_ms = timing.received.0.saturating_sub(timing.date.0);
         let mut lines = String::new();
-        let mut count = 0;
+        let mut posted = Vec::new();
         let ids: Vec<_> = written.iter().map(|outgoing| outgoing.record.id.clone()).collect();
-        for (Outgoing { record, body, .. }, stored) in written.iter().zip(self.read(&ids).await?) {
+        for (outgoing, stored) in written.iter().zip(self.read(&ids).await?) {
+            let Outgoing { record, body, .. } = outgoing;
             let modified = match stored {
                 Some(stored) if stored.body() == body => continue,
                 Some(stored) => {
@@ -288,17 +292,26 @@ impl Writer {
             let modified = modified.max(record.stamp.unwrap_or_default());
             let body = String::from_utf8_lossy(body).replace(['\n', '\r'], " ");
             writeln!(lines, r#"{{"op":"upsert","modified":{modified},"listing":{body}}}"#)?;
-            count += 1;
+            posted.push(outgoing);
             if lines.len() > 1 << 20 {
-                self.post(std::mem::take(&mut lines), std::mem::take(&mut count), timing).await?;
+                self.post(std::mem::take(&mut lines), &std::mem::take(&mut posted), timing).await?;
             }
         }
-        if count > 0 { self.post(lines, count, timing).await } else { Ok(()) }
+        if posted.is_empty() { Ok(()) } else { self.post(lines, &posted, timing).await }
     }
 
-    async fn post(&self, lines: String, count: u64, timing: Timing) -> Result<()> {
+    async fn post(&self, lines: String, posted: &[&Outgoing], timing: Timing) -> Result<()> {
         let answer = self.client.post(lines).at(timing.requested).await?;
-        ensure!(answer.done() == count, "the store has not completed all writes");
+        let too_old = answer.rejected.iter().filter(|one| one.code == Code::TooOld.as_str());
+        let rejections: Vec<Rejection> = too_old
+            .filter_map(|one| {
+                let outgoing = posted.get(usize::try_from(one.line).ok()?.checked_sub(1)?)?;
+                Some(outgoing.rejection(&one.code, &one.detail))
+            })
+            .collect();
+        let ended = answer.done() + rejections.len() as u64;
+        ensure!(ended == posted.len() as u64, "the store has not completed all writes");
+        self.quarantine(rejections, timing.requested).await;
         Ok(())
     }
 
@@ -313,7 +326,11 @@ impl Writer {
             return;
         }
         for Rejection { key, code, detail, body, is_mapped } in rejections {
-            let message_id = format!("{}-{:016x}", self.settings.group(), xxh3_64(key.as_bytes()));
+            // The quarantine keeps the first message with an ID. These records are valid, so a
+            // retry needs the last version.
+            let version = if code == Code::TooOld.as_str() { &body[..] } else { &[] };
+            let hash = xxh3_64(&[key.as_bytes(), version].concat());
+            let message_id = format!("{}-{hash:016x}", self.settings.group());
             // A retry must apply the source's mapping exactly once.
             let state = if is_mapped { MAPPED_ATTRIBUTE } else { UNMAPPED_ATTRIBUTE };
             let attribute = (state.to_string(), self.settings.id_prefix.clone());
