@@ -158,12 +158,21 @@ pub struct LateReport {
     pub late: Option<Received>,
     /// Deletes and repeated upserts that arrived earlier.
     pub withheld: Vec<Received>,
-    /// The ZIPs in which the listing is known to have had a version. There is at least one.
+    /// The ZIPs in which the listing is known to have had a version, or else the unknown one.
     pub zips: Vec<Zip>,
     /// The revision of the register's last decision.
     pub revision: Revision,
     /// Whether the store has dropped a message or a ZIP that could affect the replay.
     pub is_uncertain: bool,
+}
+
+impl LateReport {
+    /// Returns whether it only has a delete of a listing that the store has never had. The consumer
+    /// may know that listing from an import.
+    pub fn is_orphan(&self) -> bool {
+        (self.late, self.revision, &self.zips[..]) == (None, Revision(0), &[Zip::Unknown])
+            && self.withheld.iter().all(|one| one.upsert().is_none())
+    }
 }
 
 /// The state of a listing while its messages are applied in ascending order.

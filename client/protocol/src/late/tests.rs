@@ -64,6 +64,21 @@ fn a_version_that_was_published_late_is_reported_from_level_8() {
 }
 
 #[test]
+fn the_delete_of_an_unknown_listing_is_reported_from_level_8_and_again_with_its_zip() {
+    let mut listing = Listing::default();
+    let report = listing.receive(delete(10)).unwrap().report;
+    assert!(report.is_orphan() && report.withheld == [delete(10)]);
+    assert_eq!(listing.receive(delete(10)), None);
+    let report = listing.receive(upsert(20, 20, 1)).unwrap().report;
+    assert_eq!((report.late, report.withheld, report.zips), (None, vec![delete(10)], vec![ZIP]));
+
+    let mut listing = Listing::default();
+    for message in [delete(10), upsert(20, 20, 1)] {
+        assert_eq!(listing.receive_with(message, Losers::Dropped), None);
+    }
+}
+
+#[test]
 fn a_dropped_repeat_with_a_higher_sequence_number_makes_a_report_uncertain() {
     let numbered =
         |number, day, body| Received { sent: TimeMs(day * DAY), ..upsert(number, number, body) };
@@ -95,7 +110,8 @@ fn recent_repeats_are_reported_rather_than_dropped() {
 #[test]
 fn a_report_is_uncertain_after_too_many_deletes_or_zips() {
     let mut deleted = Listing::default();
-    assert!((0..=WITHHELD_MAX as u64).all(|at| deleted.receive(delete(10 + at)).is_none()));
+    let mut deletes = (0..=WITHHELD_MAX as u64).map(|at| delete(10 + at));
+    assert!(deletes.all(|one| deleted.receive(one).unwrap().report.is_orphan()));
     let mut moved = Listing::default();
     for at in 0..=ZIPS_MAX as u8 {
         let version = upsert(10, 10 + u64::from(at), at).upsert().unwrap().version;

@@ -10,7 +10,7 @@ use super::{Dating, LateReport, Origin, Purpose, Received, Rule};
 use crate::planted::OrderingBug;
 use crate::register::state::RegisterState;
 use crate::register::{Message, Upsert, is_alive};
-use crate::{TimeMs, Zip};
+use crate::{Revision, TimeMs, Zip};
 
 /// The most messages that a register withholds. Daily reloads stay within it.
 pub(super) const WITHHELD_MAX: usize = 20;
@@ -54,7 +54,8 @@ pub struct Finding {
     pub needs_body: bool,
 }
 
-/// What becomes of an upsert that loses to a message which was sent before it.
+/// What becomes of an upsert that loses to a message which was sent before it, and of a delete
+/// whose listing the store has never had.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Losers {
     /// It is not reported. Log entries below format level 8 have this rule.
@@ -112,6 +113,27 @@ impl Arrival<'_> {
         let both = self.received.upsert().zip(self.before.upsert);
         both.map(|(own, last)| (own.version, last.version)).is_some_and(|(own, last)| {
             (own.modified, own.digest) == (last.modified, last.digest) && last.sent < own.sent
+        })
+    }
+
+    /// Returns whether this is the first upsert, and finds deletes that no report has given a ZIP.
+    fn houses_deletes(&self) -> bool {
+        let RegisterState { upsert, delete, .. } = self.before;
+        self.losers == Losers::Reported && upsert.is_none() && delete.is_some()
+    }
+
+    /// Returns the report of a delete whose listing has never been in the store.
+    fn orphan(&self) -> Option<Finding> {
+        let is_orphan = self.after.upsert.is_none() && self.received.upsert().is_none();
+        (is_orphan && self.losers == Losers::Reported).then(|| {
+            let report = LateReport {
+                late: None,
+                withheld: vec![self.received],
+                zips: vec![Zip::Unknown],
+                revision: Revision(0),
+                is_uncertain: false,
+            };
+            Finding { report, needs_body: false }
         })
     }
 
@@ -178,14 +200,15 @@ impl Trail {
         let is_due = need == Need::Report
             || dating.purpose == Purpose::Report
             || erases_for_another
+            || arrival.houses_deletes()
             || withheld.len() > WITHHELD_MAX;
-        // Deletes wait for the first upsert, because a listing without a ZIP has no history.
+        // Deletes wait for the first upsert, which tells the ZIP of their history.
         let home = after.upsert.map(|upsert| upsert.zip);
         let Some(home) = home.filter(|_| is_due && !withheld.is_empty()) else {
             self.is_incomplete |= withheld.len() > WITHHELD_MAX;
             withheld.truncate(WITHHELD_MAX);
             self.withheld = pack(&withheld);
-            return None;
+            return arrival.orphan().filter(|_| need != Need::Nothing);
         };
         self.withheld.clear();
         let late = (need == Need::Report).then_some(received);

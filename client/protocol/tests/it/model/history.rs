@@ -168,7 +168,13 @@ impl World {
         self.is_quiet() && {
             let expected = history(self.received.keys());
             let mut bodies = expected.iter().filter_map(|(_, body)| *body);
-            history(&self.reported) != expected || bodies.any(|body| !self.bodies.contains(&body))
+            // The consumer may have imported a version from before all messages.
+            let imported = [upsert(1, 1, 9)];
+            let [known, all] = [Vec::from_iter(&self.reported), self.received.keys().collect()]
+                .map(|messages| history(imported.iter().chain(messages)));
+            history(&self.reported) != expected
+                || known != all
+                || bodies.any(|body| !self.bodies.contains(&body))
         }
     }
 }
