@@ -6,9 +6,11 @@ use arrow_array::RecordBatch;
 use arrow_array::builder::StringBuilder;
 use arrow_schema::SchemaRef;
 use platbook_client::changes::{Change, ChangeOp, ListingSummary};
+use platbook_delta::action::Add;
 use platbook_listing::Status;
 use platbook_protocol::TimeMs;
 use platbook_protocol::internal::Origin;
+use platbook_protocol::listing::parse_time;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::column::{BatchBuilder, Column, Kind, Value, arrow_schema};
@@ -223,6 +225,15 @@ pub(crate) fn encode(
         writer.write(&batch(&schema, rows, interpreter)?)?;
     }
     writer.finish()
+}
+
+/// Returns whether a file can have a row whose `changed_at` is between two times, inclusively.
+pub(crate) fn may_span(file: &Add, from: TimeMs, until: TimeMs) -> bool {
+    let stats = file.stats.as_deref().and_then(|stats| serde_json::from_str(stats).ok());
+    let stats: serde_json::Value = stats.unwrap_or_default();
+    let bound = |name: &str| parse_time(stats[name][CHANGED_AT].as_str()?);
+    bound("maxValues").is_none_or(|last| last >= from)
+        && bound("minValues").is_none_or(|first| first <= until)
 }
 
 /// Converts rows to a record batch, in their order.

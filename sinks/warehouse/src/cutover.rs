@@ -1,10 +1,9 @@
 //! Closes the history of listings that appear only in imports.
 //!
 //! Once the table has a complete snapshot of the store, an imported listing that the store never
-//! delivered is assumed to have been deleted then. The store does not report the delete of an ID
-//! that it has never seen, so the true time can be earlier. If a backlog has a version from before
-//! the snapshot, in any ZIP, or if the store later gets the imported version itself, the
-//! [replay](crate::late) ignores the assumed deletion.
+//! delivered is assumed to have been deleted then. The [replay](crate::late) ignores that deletion
+//! if a backlog has a message from before the snapshot, in any ZIP, or if the store later gets the
+//! imported version itself. After an archive, any version in the store refutes it.
 
 use std::collections::HashMap;
 
@@ -28,6 +27,8 @@ const COMPLETE: &str = "platbook.complete";
 const IMPORTED: &str = "platbook.imported";
 /// Domain key for the time of the assumed deletions, if there are any.
 const ASSUMED: &str = "platbook.assumed-deletions";
+/// Domain key for the marker of the last import that has led to assumed deletions.
+const ASSUMED_FOR: &str = "platbook.assumed-for";
 /// The number of buffered deletions at which a file is written.
 const FILE_ROWS: usize = 500_000;
 
@@ -36,7 +37,7 @@ pub(crate) fn import_marker() -> Action {
     domain(IMPORTED, Some(format!("{:032x}", rand::random::<u128>())))
 }
 
-fn domain(name: &str, text: Option<String>) -> Action {
+pub(crate) fn domain(name: &str, text: Option<String>) -> Action {
     let removed = text.is_none();
     let configuration = text.unwrap_or_default();
     Action::DomainMetadata(Domain { domain: name.to_string(), configuration, removed })
@@ -51,6 +52,16 @@ pub(crate) fn complete_since(table: &Snapshot) -> Option<TimeMs> {
 /// or `None` if there were none. `table` is a version of `listing_changes`.
 pub fn imports_assumed_until(table: &Snapshot) -> Option<TimeMs> {
     table.domains.get(ASSUMED)?.parse().ok().map(TimeMs)
+}
+
+/// Returns whether the table has assumed deletions, or an import that can lead to some.
+pub(crate) fn may_assume(table: &Snapshot) -> bool {
+    [ASSUMED, IMPORTED].iter().any(|key| table.domains.contains_key(*key))
+}
+
+/// Returns a value that changes whenever further deletions are assumed.
+pub(crate) fn assumptions(table: &Snapshot) -> &str {
+    table.domains.get(ASSUMED_FOR).map_or("", String::as_str)
 }
 
 /// Describes the assumed deletions for an operator.
@@ -103,6 +114,7 @@ pub(crate) async fn close_imported(table: &mut Table) -> Result<(), WarehouseErr
         }
         if actions.iter().any(|action| matches!(action, Action::Add(_))) {
             actions.push(domain(ASSUMED, Some(at.0.to_string())));
+            actions.push(domain(ASSUMED_FOR, table.snapshot().domains.get(IMPORTED).cloned()));
         }
         let scanned = table.snapshot().clone();
         let committed = table.commit("WRITE", &actions, |now| !conflicts(&scanned, now)).await?;

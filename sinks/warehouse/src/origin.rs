@@ -55,6 +55,8 @@ mod tests {
         assert_eq!(encode_sequence(7), text);
         assert_eq!((decode_sequence(&text), decode(&text)), (Some(7), None));
         assert_eq!(decode_sequence(RESTORED), None);
+        let stored = include_str!("../tests/stored/origin-129.txt");
+        assert_eq!(decode_sequence(stored.trim_end()), Some(1));
     }
 
     #[test]

@@ -1,66 +1,99 @@
-//! The gap between the end of an archive and the start of following, if the store was never loaded.
+//! The gap between the end of an archive and the start of the live history.
 //!
-//! The store does not report the delete of an ID that it has never seen. If it lacked the listings
-//! that an archive left open, the history therefore lacks their deletes from the end of the archive
-//! until the [cutover](crate::cutover). A load or a backlog that arrives after the cutover can
-//! change that finding, so it is reviewed for as long as the store accepts such messages.
+//! There is none if the feed continues the archive, or if the store begins with the versions that
+//! the archive ends with. A load or a backlog that arrives after the [cutover](crate::cutover) can
+//! show either, so the new rows are reviewed for as long as the store accepts such messages.
 
-use std::collections::HashMap;
-
-use arrow_array::RecordBatch;
 use arrow_array::cast::AsArray;
 use arrow_array::types::TimestampMicrosecondType;
+use arrow_array::{Array, RecordBatch};
 use futures_util::TryStreamExt;
-use platbook_delta::action::{Action, Domain};
+use platbook_delta::action::Action;
 use platbook_delta::scope::Scope;
 use platbook_delta::snapshot::Snapshot;
-use platbook_program::spill::{PARTITIONS, SpillWriter};
 use platbook_protocol::TimeMs;
 use serde::{Deserialize, Serialize};
 
-use crate::archive_state::MergeState;
 use crate::changes::{self, CHANGED_AT, EFFECTIVE_AT, REASON, Reason};
 use crate::column::Column;
-use crate::cutover::complete_since;
-use crate::error::WarehouseError::{self, Temporary};
-use crate::late::{self, Fact, Span};
+use crate::cutover::{complete_since, domain};
+use crate::error::WarehouseError;
+use crate::late::{Ledger, Span};
 use crate::month::Month;
 use crate::scan;
 use crate::table::Table;
 
 /// Domain key for the latest send time in the archives, in milliseconds since 1970.
 const END: &str = "platbook.archive-end";
-/// Domain key for the [`Finding`].
-const FINDING: &str = "platbook.archive-seam";
+/// Domain key for the [`Start`].
+const START: &str = "platbook.archive-seam";
+const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 /// The store's default for the age at which it refuses a message.
-const BACKLOG_MS: u64 = 60 * 24 * 60 * 60 * 1_000;
-const COLUMNS: [&str; 9] = [
-    "zip",
-    "id",
-    "revision",
-    "op",
-    "digest",
-    "modification_timestamp",
-    REASON,
-    CHANGED_AT,
-    EFFECTIVE_AT,
-];
+const BACKLOG_MS: u64 = 60 * DAY_MS;
+/// How long the first snapshot can take.
+const SNAPSHOT_MS: u64 = 31 * DAY_MS;
+/// The longest silence of a feed that has not been interrupted. A provider may publish once a day.
+const SILENCE_MS: u64 = 2 * DAY_MS;
+/// The store's default for the difference between the provider's clock and the queue's.
+const SKEW_MS: u64 = 5 * 60 * 1_000;
+const MODIFIED: &str = "modification_timestamp";
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Finding {
-    /// The number of merges that it reflects.
-    merges: u64,
-    /// The result of [`count_backlog`] at that time.
-    backlog: u64,
-    is_gap: bool,
+/// How the live history begins. Times are in milliseconds since 1970. A version is *made* at its
+/// modification time, or else when it was sent or stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Start {
+    /// The rows that arrived before this time have been reviewed.
+    reviewed_until: u64,
+    /// The earliest send time.
+    first_sent: Option<u64>,
+    /// When the oldest version was made.
+    oldest: Option<u64>,
+    /// When the newest version of the first snapshot was made.
+    newest_found: Option<u64>,
+    /// The same for the versions from before the cutover that were sent much later, as in a load.
+    newest_loaded: Option<u64>,
 }
 
-fn finding(changes: &Snapshot) -> Option<Finding> {
-    serde_json::from_str(changes.domains.get(FINDING)?).ok()
-}
+impl Start {
+    fn of(changes: &Snapshot) -> Option<Start> {
+        serde_json::from_str(changes.domains.get(START)?).ok()
+    }
 
-fn domain(key: &str, configuration: String) -> Action {
-    Action::DomainMetadata(Domain { domain: key.to_string(), configuration, removed: false })
+    fn note(&mut self, stored: u64, sent: Option<u64>, modified: Option<u64>, cutover: u64) {
+        let made = modified.unwrap_or(u64::MAX).min(sent.unwrap_or(stored));
+        self.first_sent = self.first_sent.into_iter().chain(sent).min();
+        self.oldest = self.oldest.into_iter().chain([made]).min();
+        match sent {
+            _ if made > cutover => {}
+            None => self.newest_found = self.newest_found.max(Some(made)),
+            Some(sent) if made + SILENCE_MS < sent => {
+                self.newest_loaded = self.newest_loaded.max(Some(made));
+            }
+            Some(_) => {}
+        }
+    }
+
+    /// Returns whether the market can have changed unobserved during `span`.
+    fn is_gap(&self, span: Span) -> bool {
+        let is_newer = |made: Option<u64>| made > Some(span.from.0 + SKEW_MS);
+        let is_late = |at: u64| at > span.from.0 + SILENCE_MS;
+        let is_interrupted = is_late(self.first_sent.unwrap_or(u64::MAX).min(span.until.0));
+        let resumes = self.oldest.is_some_and(|at| !is_late(at)) && !is_newer(self.newest_loaded);
+        is_newer(self.newest_found) || (is_interrupted && !resumes)
+    }
+
+    fn note_batch(&mut self, rows: &RecordBatch, cutover: TimeMs) {
+        let [stored, sent, modified] = [CHANGED_AT, EFFECTIVE_AT, MODIFIED].map(|name| {
+            let column = rows[name].as_primitive::<TimestampMicrosecondType>();
+            move |row| column.is_valid(row).then(|| (column.value(row) / 1_000).max(0) as u64)
+        });
+        for (row, reason) in rows[REASON].as_string::<i32>().iter().enumerate() {
+            // A late row has the time of its place, which is not when it was sent.
+            if matches!(reason.map(Reason::parse), Some(Reason::Feed | Reason::State)) {
+                self.note(stored(row).unwrap_or(0), sent(row), modified(row), cutover.0);
+            }
+        }
+    }
 }
 
 fn end(changes: &Snapshot) -> Option<TimeMs> {
@@ -71,7 +104,8 @@ fn end(changes: &Snapshot) -> Option<TimeMs> {
 pub(crate) fn extend(changes: &Snapshot, sent: Span) -> Option<Action> {
     // An archive of later messages, such as those that a restore has lost, closes no earlier gap.
     let is_past = complete_since(changes).is_none_or(|complete| sent.from < complete);
-    (is_past && end(changes) < Some(sent.until)).then(|| domain(END, sent.until.0.to_string()))
+    let is_later = end(changes) < Some(sent.until);
+    (is_past && is_later).then(|| domain(END, Some(sent.until.0.to_string())))
 }
 
 /// Returns the time from the end of the archives until the cutover, if there is any.
@@ -80,167 +114,45 @@ fn between(changes: &Snapshot) -> Option<Span> {
     (span.from < span.until).then_some(span)
 }
 
-/// Returns the period whose deletes may be missing.
+/// Returns the period whose changes may be missing.
 pub(crate) fn gap(changes: &Snapshot) -> Option<Span> {
-    between(changes).filter(|_| finding(changes).is_some_and(|finding| finding.is_gap))
+    between(changes).filter(|span| Start::of(changes).is_some_and(|start| start.is_gap(*span)))
 }
 
-/// Updates the finding after a merge, and after further messages from before the cutover. `header`
-/// needs no files.
+/// Reviews the rows that have arrived since the last review. `header` needs no files.
 pub(crate) async fn review(header: &Table) -> Result<(), WarehouseError> {
-    let state = MergeState::of(header.snapshot())?;
-    let Some(span) = between(header.snapshot()).filter(|_| state.plan.is_none()) else {
-        return Ok(());
-    };
-    let old = finding(header.snapshot());
-    let current = old.filter(|old| old.merges == state.number);
-    if current.is_some() && header.clock().wall().0 > span.until.0 + BACKLOG_MS {
+    let Some(span) = between(header.snapshot()) else { return Ok(()) };
+    let (old, last) = (Start::of(header.snapshot()), TimeMs(span.until.0 + BACKLOG_MS));
+    let mut start = old.unwrap_or_default();
+    if start.reviewed_until > last.0 {
         return Ok(());
     }
-    // A row that arrives between the two scans only causes another review.
-    let backlog = count_backlog(header, span.until).await?;
-    if current.is_some_and(|old| old.backlog == backlog) {
-        return Ok(());
-    }
-    let mut table = header.sibling(changes::TABLE, Scope::files(|_| true)).await?;
-    let is_gap = survey(&table, span).await?.is_gap(span);
-    let text = serde_json::to_string(&Finding { merges: state.number, backlog, is_gap });
-    let actions = [domain(FINDING, text.expect("numbers serialize"))];
-    // The next round repeats an outdated review.
-    table.commit("SET SEAM", &actions, |now| state.is_that_of(now) && finding(now) == old).await?;
-    Ok(())
-}
-
-async fn visit(
-    table: &Table,
-    names: &[&str],
-    mut visitor: impl FnMut(Month, &RecordBatch) -> anyhow::Result<()>,
-) -> Result<(), WarehouseError> {
-    let columns: Vec<Column> = changes::columns().filter(|it| names.contains(&it.name)).collect();
-    for (month, file) in table.files() {
-        let batches = scan::rows(table, file, &columns, None, scan::ROWS).await?;
+    // The table is opened afterwards, so that it has every row up to this time.
+    let caught_up_at = Ledger::open(header).await?.caught_up_at().unwrap_or(TimeMs(0));
+    let since = TimeMs(start.reviewed_until);
+    let first = since.max(span.from.min(TimeMs(span.until.0.saturating_sub(SNAPSHOT_MS))));
+    let [first, next] = [Month::of(first), Month::of(last).next()].map(|it| format!("month={it}"));
+    let scope = Scope::files(move |path| *first <= *path && *path < *next);
+    let mut table = header.sibling(changes::TABLE, scope).await?;
+    let is_needed = |name| [REASON, CHANGED_AT, EFFECTIVE_AT, MODIFIED].contains(&name);
+    let columns: Vec<Column> = changes::columns().filter(|it| is_needed(it.name)).collect();
+    let mut has_read = false;
+    for (_, file) in table.files().filter(|(_, file)| changes::may_span(file, since, last)) {
+        let batches = scan::rows(&table, file, &columns, None, scan::ROWS).await?;
         let mut batches = std::pin::pin!(batches);
         while let Some(batch) = batches.try_next().await? {
-            visitor(month.unwrap_or(Month::of(TimeMs(0))), &batch).map_err(Temporary)?;
+            start.note_batch(&batch, span.until);
         }
+        has_read = true;
+    }
+    start.reviewed_until = since.0.max(caught_up_at.0.saturating_sub(SKEW_MS));
+    let is_useful = has_read || old.is_none() || start.reviewed_until > last.0;
+    if is_useful && old != Some(start) {
+        let text = serde_json::to_string(&start).expect("numbers serialize");
+        // The next round repeats an outdated review.
+        table.commit("SET SEAM", &[domain(START, Some(text))], |now| Start::of(now) == old).await?;
     }
     Ok(())
-}
-
-/// Counts the rows that were sent before the cutover, in its month and later ones.
-async fn count_backlog(header: &Table, cutover: TimeMs) -> Result<u64, WarehouseError> {
-    let first = format!("month={}", Month::of(cutover));
-    let recent = header.sibling(changes::TABLE, Scope::files(move |path| *path >= *first)).await?;
-    let mut count = 0;
-    let add = |_, batch: &RecordBatch| {
-        let times = batch[EFFECTIVE_AT].as_primitive::<TimestampMicrosecondType>().iter();
-        count += times.flatten().filter(|us| us / 1_000 < cutover.0.cast_signed()).count() as u64;
-        Ok(())
-    };
-    visit(&recent, &[EFFECTIVE_AT], add).await?;
-    Ok(count)
-}
-
-/// A row, reduced to what the survey compares.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Version {
-    at: TimeMs,
-    revision: u64,
-    is_live: bool,
-    content: i64,
-    is_imported: bool,
-}
-
-impl Version {
-    const BYTES: usize = 26;
-
-    fn encode(fact: &Fact<'_>) -> [u8; Version::BYTES] {
-        // A snapshot's row is dated only by its arrival, but the store can have had it for long.
-        let is_snapshot = fact.reason != Reason::Import && !fact.has_send_time;
-        let at = fact.modified.filter(|_| is_snapshot).map_or(fact.at, |it| it.min(fact.at));
-        let numbers = [at.0, fact.revision, fact.content.cast_unsigned()];
-        let mut bytes = [0; Version::BYTES];
-        bytes[..2].copy_from_slice(&[fact.is_live(), fact.reason == Reason::Import].map(u8::from));
-        bytes[2..].copy_from_slice(numbers.map(u64::to_le_bytes).as_flattened());
-        bytes
-    }
-
-    fn decode([is_live, is_imported, numbers @ ..]: [u8; Version::BYTES]) -> Version {
-        let number = |at: usize| u64::from_le_bytes(numbers.as_chunks().0[at]);
-        Version {
-            at: TimeMs(number(0)),
-            revision: number(1),
-            is_live: is_live != 0,
-            content: number(2).cast_signed(),
-            is_imported: is_imported != 0,
-        }
-    }
-}
-
-/// What became of the listings that the imports left open.
-#[derive(Debug, Default)]
-struct Survey {
-    /// The time of the store's first row.
-    live_from: Option<TimeMs>,
-    /// The store had the last imported version, or an earlier one.
-    loaded: u64,
-    /// The store first saw a later version, from between the archive and the cutover.
-    resumed: u64,
-    /// The store had no version before the cutover.
-    absent: u64,
-    /// The store first saw a later version, from a time that the archive covers.
-    covered: u64,
-}
-
-impl Survey {
-    fn note(&mut self, imported: Option<Version>, stored: Option<Version>, span: Span) {
-        self.live_from = self.live_from.into_iter().chain(stored.map(|it| it.at)).min();
-        let Some(last) = imported.filter(|last| last.is_live && last.at <= span.from) else {
-            return;
-        };
-        match stored.filter(|first| first.at < span.until) {
-            Some(first) if first.content == last.content || first.at <= last.at => self.loaded += 1,
-            Some(first) if first.at <= span.from => self.covered += 1,
-            Some(_) => self.resumed += 1,
-            None => self.absent += 1,
-        }
-    }
-
-    fn is_gap(&self, span: Span) -> bool {
-        // Even a loaded store lacks the listings that an archive has never closed, and one that was
-        // not loaded is sent a few repeats. The majority tells them apart.
-        let is_loaded = self.loaded >= self.resumed + self.absent + self.covered;
-        let overlaps = self.live_from.is_some_and(|first| first <= span.from);
-        !is_loaded && (self.resumed > 0 || (self.absent > 0 && !overlaps))
-    }
-}
-
-async fn survey(table: &Table, span: Span) -> Result<Survey, WarehouseError> {
-    let mut rows = SpillWriter::create(&std::env::temp_dir()).map_err(Temporary)?;
-    let add = |month, batch: &RecordBatch| {
-        // The store has never had a late version or an inferred deletion.
-        late::facts(0, month, batch)
-            .filter(|fact| !matches!(fact.reason, Reason::Late | Reason::Resync))
-            .try_for_each(|fact| rows.push(fact.id, Version::encode(&fact)))
-    };
-    visit(table, &COLUMNS, add).await?;
-    let rows = rows.finish().map_err(Temporary)?;
-    let mut survey = Survey::default();
-    for partition in 0..PARTITIONS {
-        let mut listings: HashMap<String, [Option<Version>; 2]> = HashMap::new();
-        let add = |id, bytes| {
-            let [imported, stored] = listings.entry(id).or_default();
-            match Version::decode(bytes) {
-                row if row.is_imported => *imported = Some(row).max(*imported),
-                row => *stored = Some(stored.map_or(row, |first| first.min(row))),
-            }
-        };
-        rows.read(partition, add).map_err(Temporary)?;
-        listings.into_values().for_each(|[imported, stored]| survey.note(imported, stored, span));
-        // The consumer runs in the same task.
-        tokio::task::yield_now().await;
-    }
-    Ok(survey)
 }
 
 #[cfg(test)]
@@ -248,46 +160,43 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_store_that_was_not_loaded_leaves_a_gap() {
-        let span = Span { from: TimeMs(5), until: TimeMs(9) };
-        let version = |content, at| Version {
-            at: TimeMs(at),
-            revision: at,
-            is_live: true,
-            content,
-            is_imported: false,
-        };
-        // Each listing was archived with the body 1 at the time 2. The pairs are the body and the
-        // time of the store's first version.
-        for (case, stored, expected) in [
-            ("an empty store", &[None][..], true),
-            ("a later feed", &[Some((2, 7))], true),
-            ("a later feed with a repeat", &[Some((1, 7)), Some((2, 7)), None], true),
-            ("a feed that overlaps and continues", &[Some((2, 4)), Some((2, 7))], true),
-            ("a feed that the archive covers", &[Some((2, 4)), None], false),
-            ("a load", &[Some((1, 6)), Some((1, 6)), Some((2, 6)), None], false),
-            ("an earlier load", &[Some((0, 1))], false),
+    fn a_gap_needs_an_interruption_or_a_change_that_nothing_has_observed() {
+        // The archive ends on day 10, and the cutover is on day 30. The pairs are the days on which
+        // a version was sent, unless it is from the snapshot, and modified.
+        let span = Span { from: TimeMs(10 * DAY_MS), until: TimeMs(30 * DAY_MS) };
+        for (case, rows, expected) in [
+            ("an empty store", &[][..], true),
+            ("a feed that continues", &[(Some(11), Some(11)), (Some(25), Some(20))], false),
+            ("an undated feed that overlaps", &[(Some(8), None)], false),
+            ("a later feed", &[(Some(20), Some(20))], true),
+            ("a load of the archive's end", &[(Some(31), Some(9)), (Some(32), Some(32))], false),
+            ("a later export", &[(Some(31), Some(9)), (Some(31), Some(20))], true),
+            ("a snapshot of the archive's end", &[(None, Some(9))], false),
+            ("a snapshot with a change", &[(None, Some(9)), (None, Some(11))], true),
+            ("an undated snapshot", &[(None, None), (Some(11), None)], true),
         ] {
-            let mut survey = Survey::default();
-            for first in stored {
-                survey.note(Some(version(1, 2)), first.map(|(body, at)| version(body, at)), span);
+            let mut start = Start::default();
+            for (sent, modified) in rows {
+                let [sent, modified] = [sent, modified].map(|day| day.map(|day: u64| day * DAY_MS));
+                let stored = if sent.is_some() { 33 } else { 29 };
+                start.note(stored * DAY_MS, sent, modified, span.until.0);
             }
-            assert_eq!(survey.is_gap(span), expected, "{case}");
+            assert_eq!(start.is_gap(span), expected, "{case}");
         }
     }
 
     #[test]
-    fn the_domains_keep_their_bytes_and_a_later_archive_closes_no_gap() {
+    fn the_domains_match_their_stored_sample_and_a_later_archive_closes_no_gap() {
         let mut table = Snapshot::default();
+        for line in include_str!("../tests/stored/seam-1.ndjson").lines() {
+            table.apply(serde_json::from_str(line).unwrap());
+        }
         let span = |from, until| Span { from: TimeMs(from), until: TimeMs(until) };
-        table.apply(extend(&table, span(1, 5)).unwrap());
-        assert_eq!(table.domains["platbook.archive-end"], "5");
-        table.apply(domain("platbook.complete", "9".into()));
-        let stored = r#"{"merges":1,"backlog":0,"is_gap":true}"#;
-        table.apply(domain("platbook.archive-seam", stored.into()));
-        assert_eq!(gap(&table), Some(span(5, 9)));
-        assert!(extend(&table, span(10, 12)).is_none());
-        table.apply(extend(&table, span(4, 12)).unwrap());
-        assert_eq!(gap(&table), None);
+        let stored = gap(&table).unwrap();
+        assert_eq!(serde_json::to_string(&Start::of(&table)).unwrap(), table.domains[START]);
+        let cutover = stored.until.0;
+        assert!(extend(&table, span(cutover + 1, cutover + 3)).is_none());
+        table.apply(extend(&table, span(4, cutover + 3)).unwrap());
+        assert_eq!((gap(&table), &table.domains[END]), (None, &(cutover + 3).to_string()));
     }
 }

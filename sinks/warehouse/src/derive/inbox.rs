@@ -5,7 +5,7 @@
 //! | committing the rows | no record uses them yet, and the next attempt finds and reuses them |
 //! | committing the records | the same commit has removed the reports |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use platbook_delta::action::{Action, Add, Domain};
 use platbook_delta::snapshot::Snapshot;
@@ -13,7 +13,7 @@ use platbook_protocol::{Slot, SlotRange, TimeMs};
 use platbook_storage::internal::Forgotten;
 use tokio::task::spawn_blocking;
 
-use super::fetch;
+use super::{fetch, orphans};
 use crate::changes::{self, Row, encode};
 use crate::column::arrow_schema;
 use crate::error::WarehouseError;
@@ -68,6 +68,7 @@ pub(super) async fn resolve(header: &Table, slots: SlotRange) -> Result<(), Ware
         ledger.table.refresh().await?;
         inbox.retain(|file| ledger.table.snapshot().files.contains_key(&file.path));
     }
+    orphans::link(header, &mut ledger, slots).await?;
     ledger.compact(slots).await
 }
 
@@ -75,9 +76,10 @@ async fn attempt(
     header: &Table,
     ledger: &mut Ledger,
     files: &[Add],
-    all: Vec<Report>,
+    mut all: Vec<Report>,
 ) -> Result<Committed, WarehouseError> {
     let count = all.len();
+    all.retain(|report| !orphans::is_useless(header.snapshot(), report));
     let mut known = Records::new();
     for report in &all {
         known.entry(report.id.clone()).or_default().zips.extend(report.zips());
@@ -107,7 +109,7 @@ async fn attempt(
         forgotten,
         layout: layout.clone(),
     };
-    let outcome = spawn_blocking(move || batch.decide(&late::live_facts_by_id(&rows))).await??;
+    let outcome = spawn_blocking(move || batch.decide(late::facts_by_id(&rows))).await??;
     if outcome.waiting.len() == count {
         return Ok(Committed::Done);
     }
@@ -151,7 +153,14 @@ struct Outcome {
 }
 
 impl Batch {
-    fn decide(mut self, facts: &BTreeMap<&str, Vec<Fact<'_>>>) -> Result<Outcome, WarehouseError> {
+    fn decide(
+        mut self,
+        mut facts: BTreeMap<&str, Vec<Fact<'_>>>,
+    ) -> Result<Outcome, WarehouseError> {
+        let archived = facts
+            .iter_mut()
+            .filter_map(|(id, facts)| (!late::split_archive(facts).is_empty()).then_some(*id));
+        let archived: HashSet<&str> = archived.collect();
         let facts_of = |id: &str| facts.get(id).map_or(&[][..], Vec::as_slice);
         for (id, reports) in &mut self.reports {
             if self.forgotten.get(id).is_some() {
@@ -188,6 +197,8 @@ impl Batch {
                 );
             }
             outcome.unplaced.extend(unplaced);
+            // A message that changes nothing in the store can still end an archived version.
+            let changes_history = changes_history || archived.contains(id.as_str());
             let records =
                 if changes_history { &mut outcome.corrected } else { &mut outcome.unaffected };
             records.extend(record.map(|record| (id.clone(), record)));

@@ -33,6 +33,7 @@ pub(crate) mod inbox;
 pub(crate) mod index;
 pub(crate) mod latest;
 mod moves;
+mod orphans;
 mod partition;
 mod plan;
 mod recall;

@@ -14,7 +14,6 @@ use futures_util::TryStreamExt;
 use parquet::arrow::ProjectionMask;
 use platbook_delta::action::Add;
 use platbook_delta::scope::Scope;
-use platbook_protocol::listing::parse_time;
 use platbook_protocol::{SlotRange, TimeMs};
 
 use super::{Input, Role, STATE_TABLE, Watermark};
@@ -85,7 +84,7 @@ pub(super) async fn find(
     let own: HashSet<&str> = files.iter().map(|(_, file)| file.path.as_str()).collect();
     for (_, file) in recent.files() {
         let is_read = own.contains(file.path.as_str()) && ranges::of(&file.path) == range;
-        if !is_read && last_change(file).is_none_or(|last| last >= since) {
+        if !is_read && changes::may_span(file, since, TimeMs(u64::MAX)) {
             found.search(&recent, file).await?;
         }
     }
@@ -135,12 +134,6 @@ async fn candidates(
         }
     }
     Ok(Some(found))
-}
-
-/// Returns the latest `changed_at` in a file of `listing_changes`, if its statistics have it.
-fn last_change(file: &Add) -> Option<TimeMs> {
-    let stats: serde_json::Value = serde_json::from_str(file.stats.as_deref()?).ok()?;
-    parse_time(stats["maxValues"][CHANGED_AT].as_str()?)
 }
 
 impl Candidates {

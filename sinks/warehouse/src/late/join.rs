@@ -8,22 +8,21 @@
 //! - Any other version lies between its neighbours by sequence number, by modification time, or
 //!   else by its own time.
 //! - A version that was published late gives way to the archived versions before it.
+//! - A delete that found nothing in the store ends the archived version before it.
 //! - Nothing follows the store's last step, so the present is always that of the store.
 //! - A step that only follows a [restored store](super::detour) is no copy, and has no rank.
 //! - A step that only gives a version a new revision does not show that the version still held.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 
-use arrow_array::RecordBatch;
 use bincode::{Decode, Encode};
 use platbook_protocol::TimeMs;
 
-use super::fact::{Action, Fact, facts_by_id};
+use super::fact::{Action, Fact};
 use super::numbers::Numbers;
 use super::record::Record;
 use super::replay::{History, Step, replay};
 use crate::changes::Reason;
-use crate::month::Month;
 
 impl Fact<'_> {
     /// Returns whether the row comes from an archive of dated versions, not from a snapshot.
@@ -90,7 +89,7 @@ impl Lead {
 
 /// If a listing has archived rows, removes and returns its imported rows and the deletions that
 /// were assumed for them.
-fn split_archive<'a>(facts: &mut Vec<Fact<'a>>) -> Vec<Fact<'a>> {
+pub(crate) fn split_archive<'a>(facts: &mut Vec<Fact<'a>>) -> Vec<Fact<'a>> {
     if !facts.iter().any(Fact::is_archived) {
         return Vec::new();
     }
@@ -100,13 +99,6 @@ fn split_archive<'a>(facts: &mut Vec<Fact<'a>>) -> Vec<Fact<'a>> {
         fact.reason == Reason::Resync && assumed.contains(&(fact.zip, fact.revision))
     };
     facts.extract_if(.., |fact| fact.is_imported() || is_assumed(fact)).collect()
-}
-
-/// Like [`facts_by_id`], but only with the rows that [`replay`] receives.
-pub(crate) fn live_facts_by_id(batches: &[(Month, RecordBatch)]) -> BTreeMap<&str, Vec<Fact<'_>>> {
-    let mut listings = facts_by_id(batches);
-    listings.values_mut().for_each(|facts| drop(split_archive(facts)));
-    listings
 }
 
 /// Returns the history of a listing from all its rows, which it may reorder.
@@ -141,21 +133,36 @@ pub(crate) fn join<'a>(facts: &mut Vec<Fact<'a>>, record: &Record) -> History<'a
         let numbers = Numbers::of(facts, record, &live);
         interleave(facts, &rows, &numbers, &history.placement.placed, &mut live)
     };
+    let last = places.iter().rfind(|place| place.before == 0);
+    let reported = last.and_then(|last| first_delete(facts, record, last, live.first()));
     let assumed = facts[stored..].iter().filter(|fact| !fact.is_imported()).map(|fact| fact.at);
-    // The archive can show that the listing has outlived the deletion that was assumed for it.
-    let outlived = rows.iter().map(|row| facts[*row].at).max();
-    let assumed = assumed.min().map(|at| at.max(outlived.unwrap_or(at)));
-    let assumed = assumed.filter(|at| live.first().is_none_or(|first| *at < first.at));
-    // The listing was not deleted if the store later gets the very version that was to end.
-    let is_continued =
-        |(last, first): (&usize, &Step<'_>)| facts[*last].has_body_of(&facts[first.row]);
-    let assumed = assumed.filter(|_| !rows.last().zip(live.first()).is_some_and(is_continued));
-    history.steps = play(facts, &places, assumed, &live);
+    // The store lacked the listing at the cutover. If it has it later, nothing says that it ended.
+    let ending = reported.or(assumed.min().filter(|_| live.is_empty()));
+    history.steps = play(facts, &places, ending, &live);
     if !follows {
         advance_delayed(facts, &mut history.steps, &history.placement.delayed);
     }
     history.is_corrected |= !follows || !matches_rows(&history.steps, facts);
     history
+}
+
+/// Returns when a delete that found nothing in the store ends the `last` archived version before
+/// the `first` live step.
+fn first_delete(
+    facts: &[Fact<'_>],
+    record: &Record,
+    last: &Place,
+    first: Option<&Step<'_>>,
+) -> Option<TimeMs> {
+    let compare = |(at, sequence): (TimeMs, Option<u64>), row: usize, start: TimeMs| {
+        sequence.zip(facts[row].sequence).map_or(at.cmp(&start), |(own, other)| own.cmp(&other))
+    };
+    let between = record.deletes().filter(|delete| {
+        compare(*delete, last.row, last.at).is_gt()
+            && first.is_none_or(|first| compare(*delete, first.row, first.at).is_lt())
+    });
+    let (at, _) = between.min_by_key(|(at, sequence)| (*sequence, *at))?;
+    Some(first.map_or(at, |first| at.min(first.at)))
 }
 
 /// The position of an archived row among the live steps.
@@ -329,11 +336,12 @@ fn advance_delayed(facts: &[Fact<'_>], steps: &mut [Step<'_>], delayed: &HashSet
     }
 }
 
-/// Merges the archived rows and the live steps, and ends each version in its own ZIP.
+/// Merges the archived rows and the live steps, and ends each version in its own ZIP. `ending` is
+/// the time of a deletion before the first live step.
 fn play<'a>(
     facts: &[Fact<'a>],
     places: &[Place],
-    assumed: Option<TimeMs>,
+    ending: Option<TimeMs>,
     live: &[Step<'a>],
 ) -> Vec<Step<'a>> {
     let mut steps = Steps(Vec::new());
@@ -360,7 +368,7 @@ fn play<'a>(
                 steps.push(Step { zip: fact.zip, action: fact.action, at, row, is_astray: false });
             }
         }
-        if let Some((at, current)) = assumed.filter(|_| index == 0).zip(steps.current()) {
+        if let Some((at, current)) = ending.filter(|_| index == 0).zip(steps.current()) {
             steps.push(Step { action: Action::Delete, at, ..current });
         }
         let Some(&next) = next else { break };

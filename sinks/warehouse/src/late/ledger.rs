@@ -253,7 +253,7 @@ impl Ledger {
         self.commit(old, new.into_iter().map(Action::Add).collect()).await
     }
 
-    async fn commit(
+    pub(crate) async fn commit(
         &mut self,
         old: &[Add],
         mut actions: Vec<Action>,

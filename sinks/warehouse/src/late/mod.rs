@@ -28,7 +28,7 @@ mod resolve;
 mod unplaced;
 
 pub(crate) use self::fact::{Action, Fact, facts, facts_by_id};
-pub(crate) use self::join::{Lead, join, live_facts_by_id};
+pub(crate) use self::join::{Lead, join, split_archive};
 pub(crate) use self::ledger::{Ledger, Records, TABLE};
 pub(crate) use self::record::{Record, Report};
 pub(crate) use self::replay::{Step, modified};

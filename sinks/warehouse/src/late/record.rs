@@ -121,6 +121,12 @@ impl Record {
         *known = Delivery { content: known.content.or(delivery.content), ..first };
     }
 
+    /// Returns the time at which each delete would take effect, and its sequence number.
+    pub(crate) fn deletes(&self) -> impl Iterator<Item = (TimeMs, Option<u64>)> {
+        let deletes = self.messages.iter().filter(|(message, _)| message.upsert().is_none());
+        deletes.map(|(one, delivery)| (effective_at(one.sent, delivery.at), one.sequence()))
+    }
+
     /// Returns the time at which each message would take effect.
     pub(crate) fn times(&self) -> impl Iterator<Item = TimeMs> {
         self.messages.iter().map(|(message, delivery)| effective_at(message.sent, delivery.at))

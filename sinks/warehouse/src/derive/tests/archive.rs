@@ -152,9 +152,53 @@ async fn the_store_refutes_an_assumed_deletion_when_it_gets_the_imported_version
 }
 
 #[tokio::test]
-async fn an_archive_leaves_a_gap_until_the_cutover_unless_the_store_is_loaded() {
+async fn a_delete_ends_an_import_that_the_store_has_never_had_in_any_order() {
+    let all = [offer(0, 500), delete(2), offer(3, 490)];
+    let orders = ["ICD", "IDC", "DIC", "DCI", "CID", "CDI"];
+    for (order, count) in orders.into_iter().flat_map(|order| [(order, 2), (order, 3)]) {
+        let expected = Script::of(&all[..count], 9).await.events().await;
+        for (is_archive, is_sequenced) in [(true, false), (true, true), (false, false)] {
+            let mut script = Script::sequenced().await;
+            script.store.is_sequenced = is_sequenced;
+            for (day, step) in (5..).zip(order.chars()) {
+                script.warehouse.now.0 = start() + day * DAY_MS;
+                match step {
+                    'I' if is_archive => script.archive(&all[..1]).await,
+                    'I' => script.import(all[0].clone()).await,
+                    'D' => all[1..count].iter().for_each(|sent| script.receive(day, sent)),
+                    _ => {}
+                }
+                match order[..=day as usize - 5].contains('C') {
+                    true => script.cut_over(day).await,
+                    false => script.settle(day).await,
+                }
+            }
+            script.settle(9).await;
+            let context = &format!("{order}, {count} messages, {is_archive}, {is_sequenced}");
+            // An export does not show that its listings are new.
+            assert_eq!(script.events().await[1..], expected[1..], "{context}");
+            script.warehouse.assert_equals_rebuild(context).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_later_version_in_the_store_refutes_the_deletion_that_was_assumed_for_an_archive() {
+    let all = [offer(3, 500), offer(7, 490)];
+    let mut script = Script::new().await;
+    script.cut_over(1).await;
+    script.archive(&all[..1]).await;
+    script.cut_over(5).await;
+    script.deliver(7, all[1].clone()).await;
+    assert_eq!(script.events().await, Script::of(&all, 7).await.events().await);
+}
+
+#[tokio::test]
+async fn an_archive_leaves_a_gap_until_the_cutover_unless_the_feed_continues_it() {
     let day = |day| TimeMs(start() + day * DAY_MS);
-    for (first, expected) in [(offer(4, 490), 1), (Sent { at: day(2).0, ..offer(1, 500) }, 0)] {
+    for (first, expected) in
+        [(offer(4, 490), 1), (offer(2, 490), 0), (sent_on(4, offer(1, 500)), 0)]
+    {
         let mut script = Script::new().await;
         script.archive(&[offer(1, 500)]).await;
         let changes = &mut script.warehouse.changes;

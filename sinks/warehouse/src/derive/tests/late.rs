@@ -341,7 +341,10 @@ async fn an_import_whose_delete_is_never_reported_ends_at_the_assumed_time() {
     let mut script = Script::new().await;
     script.import(offer(1, 500)).await;
     script.cut_over(4).await;
-    script.deliver(5, Sent { body: None, ..offer(2, 0) }).await;
+    // A store below format level 8 makes no report.
+    script.receive(5, &Sent { body: None, ..offer(2, 0) });
+    script.store.reports.clear();
+    script.settle(5).await;
     let end = start() + 4 * DAY_MS;
     let changes = script.warehouse.open(changes::TABLE).await;
     assert_eq!(changes.snapshot().domains["platbook.assumed-deletions"], end.to_string());
