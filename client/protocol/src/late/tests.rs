@@ -79,6 +79,17 @@ fn the_delete_of_an_unknown_listing_is_reported_from_level_8_and_again_with_its_
 }
 
 #[test]
+fn a_repeated_delete_is_reported_at_once_only_if_a_restore_has_written_the_tombstone() {
+    let mut listing = Listing::default();
+    for message in [upsert(5, 5, 1), delete(10), delete(20)] {
+        assert_eq!(listing.receive(message), None);
+    }
+    (listing.replay.0.revision, listing.trail) = (Revision(0), Trail::default());
+    let report = listing.receive(delete(30)).unwrap().report;
+    assert_eq!((report.withheld, report.zips), (vec![delete(30)], vec![ZIP]));
+}
+
+#[test]
 fn a_dropped_repeat_with_a_higher_sequence_number_makes_a_report_uncertain() {
     let numbered =
         |number, day, body| Received { sent: TimeMs(day * DAY), ..upsert(number, number, body) };

@@ -122,6 +122,13 @@ impl Arrival<'_> {
         self.losers == Losers::Reported && upsert.is_none() && delete.is_some()
     }
 
+    /// Returns whether a delete finds a restored tombstone, which has no revision. A consumer can
+    /// have a later version, which the restore has lost.
+    fn deletes_lost_version(&self) -> bool {
+        let is_restored = self.before.revision == Revision(0) && !self.before.alive;
+        self.losers == Losers::Reported && is_restored && self.received.upsert().is_none()
+    }
+
     /// Returns the report of a delete whose listing has never been in the store.
     fn orphan(&self) -> Option<Finding> {
         let is_orphan = self.after.upsert.is_none() && self.received.upsert().is_none();
@@ -201,6 +208,7 @@ impl Trail {
             || dating.purpose == Purpose::Report
             || erases_for_another
             || arrival.houses_deletes()
+            || arrival.deletes_lost_version()
             || withheld.len() > WITHHELD_MAX;
         // Deletes wait for the first upsert, which tells the ZIP of their history.
         let home = after.upsert.map(|upsert| upsert.zip);

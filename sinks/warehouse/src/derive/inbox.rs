@@ -79,7 +79,7 @@ async fn attempt(
     mut all: Vec<Report>,
 ) -> Result<Committed, WarehouseError> {
     let count = all.len();
-    all.retain(|report| !orphans::is_useless(header.snapshot(), report));
+    orphans::locate(header, ledger, &mut all).await?;
     let mut known = Records::new();
     for report in &all {
         known.entry(report.id.clone()).or_default().zips.extend(report.zips());

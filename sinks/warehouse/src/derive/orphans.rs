@@ -1,20 +1,22 @@
-//! Gives imported listings the deletes that found nothing in the store.
+//! Finds the listings of the deletes that found nothing in the store, which knows no ZIP for them.
 //!
-//! The store knows no ZIP for such a delete, so its record is kept under the unknown one. If the
-//! [cutover](crate::cutover) has assumed a deletion for the same ID, the record is linked with that
-//! ZIP, and the replay takes the true time. The delete and the import can arrive in either order.
+//! The history can have such a listing from an import, or from before a restore. It then has an
+//! inferred deletion, which the replay replaces with the true one.
+//!
+//! A delete from before the [cutover](crate::cutover) is kept under the unknown ZIP, because the
+//! import can come later. Any other is looked up once, and dropped if nothing has its ID.
 
 use platbook_delta::action::Action;
 use platbook_delta::scope::Scope;
-use platbook_delta::snapshot::Snapshot;
 use platbook_protocol::{SlotRange, TimeMs, Zip};
 
-use super::fetch;
+use super::{fetch, returns};
 use crate::changes::{self, Reason};
 use crate::cutover::{self, complete_since, imports_assumed_until};
 use crate::error::WarehouseError;
 use crate::late::{Ledger, Record, Records, Report};
 use crate::month::Month;
+use crate::progress::cluster_number;
 use crate::ranges::{self, Layout, has_zip};
 use crate::scan::ZipRange;
 use crate::stored;
@@ -24,11 +26,37 @@ use crate::table::Table;
 /// [assumptions](cutover::assumptions).
 const SEARCHED: &str = "platbook.orphans-searched";
 
-/// Returns whether a report only has a delete from after the cutover, when every listing that the
-/// store lacks has ended. Only a backlog can therefore add records.
-pub(super) fn is_useless(changes: &Snapshot, report: &Report) -> bool {
-    let is_later = |cutover| report.messages.withheld.iter().all(|one| one.sent >= cutover);
-    report.messages.is_orphan() && complete_since(changes).is_some_and(is_later)
+/// Gives the deletes from after the cutover their ZIPs, and removes those that have none.
+pub(super) async fn locate(
+    header: &Table,
+    ledger: &Ledger,
+    reports: &mut Vec<Report>,
+) -> Result<(), WarehouseError> {
+    let changes = header.snapshot();
+    let Some(cutover) = complete_since(changes) else { return Ok(()) };
+    let is_wanted = |Report { messages, .. }: &Report| {
+        messages.is_orphan() && messages.withheld.iter().all(|one| one.sent >= cutover)
+    };
+    let ids =
+        reports.iter().filter(|it| is_wanted(it)).map(|it| (it.id.clone(), Record::default()));
+    let wanted: Records = ids.collect();
+    let has_inferred = cutover::may_assume(changes) || cluster_number(changes) > 1;
+    let found = match has_inferred && !wanted.is_empty() {
+        true => returns::deleted(header, wanted).await?,
+        false => Records::new(),
+    };
+    reports.retain_mut(|report| {
+        if !is_wanted(report) {
+            return true;
+        }
+        // The inferred deletion may still be on its way.
+        let Some(record) = found.get(&report.id) else {
+            return Some(report.read_at) > ledger.caught_up_at();
+        };
+        report.messages.zips = record.zips.iter().filter_map(|zip| Zip::try_parse(zip)).collect();
+        true
+    });
+    Ok(())
 }
 
 /// Links the records without a ZIP, if they belong to `slots` and anything has changed.

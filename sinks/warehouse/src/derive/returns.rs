@@ -64,12 +64,36 @@ pub(super) async fn find(
     if found.records.is_empty() {
         return Ok(Some(found.records));
     }
+    let own: HashSet<&str> = files.iter().map(|(_, file)| file.path.as_str()).collect();
+    let is_read = |file: &Add| own.contains(file.path.as_str()) && ranges::of(&file.path) == range;
+    if !complete(changes, &mut found, is_read).await? {
+        return Ok(None);
+    }
+    found.records.retain(|id, record| record.zips.len() > 1 && found.deleted.contains(id));
+    Ok(Some(found.records))
+}
+
+/// Returns those of the listings that have been deleted, with their ZIPs. A damaged state hides
+/// some.
+pub(super) async fn deleted(changes: &Table, records: Records) -> Result<Records, WarehouseError> {
+    let mut found = Candidates { records, ..Candidates::default() };
+    complete(changes, &mut found, |_| false).await?;
+    found.records.retain(|id, _| found.deleted.contains(id));
+    Ok(found.records)
+}
+
+/// Searches the deleted listings and the recent rows. Returns whether the state could be read.
+async fn complete(
+    changes: &Table,
+    found: &mut Candidates,
+    is_read: impl Fn(&Add) -> bool,
+) -> Result<bool, WarehouseError> {
     let state = changes.sibling(STATE_TABLE, super::index_scope()).await?;
     for (_, file) in state.files().filter(|(_, file)| Role::of(file) == Some(Role::Deletions)) {
         // A rebuild must not depend on the state that it replaces.
         if let Err(error) = found.search(&state, file).await {
             tracing::warn!(%error, "cannot read the deleted listings; searching the index instead");
-            return Ok(None);
+            return Ok(false);
         }
     }
     // The state lacks the deletions that their ranges have yet to derive.
@@ -81,15 +105,12 @@ pub(super) async fn find(
     let since = TimeMs(since.saturating_sub(SKEW_MS));
     let first = format!("month={}", Month::of(since));
     let recent = changes.sibling(changes::TABLE, Scope::files(move |path| *path >= *first)).await?;
-    let own: HashSet<&str> = files.iter().map(|(_, file)| file.path.as_str()).collect();
     for (_, file) in recent.files() {
-        let is_read = own.contains(file.path.as_str()) && ranges::of(&file.path) == range;
-        if !is_read && changes::may_span(file, since, TimeMs(u64::MAX)) {
+        if !is_read(file) && changes::may_span(file, since, TimeMs(u64::MAX)) {
             found.search(&recent, file).await?;
         }
     }
-    found.records.retain(|id, record| record.zips.len() > 1 && found.deleted.contains(id));
-    Ok(Some(found.records))
+    Ok(true)
 }
 
 async fn candidates(

@@ -320,3 +320,21 @@ async fn a_version_that_lost_to_an_earlier_delete_stays_deleted_if_a_restore_los
         script.warehouse.assert_equals_rebuild("late deletion").await;
     }
 }
+
+#[tokio::test]
+async fn a_delete_that_finds_nothing_in_a_restored_store_is_still_an_event() {
+    let all = [offer(0, 500), delete(1), offer(2, 490), delete(5), offer(6, 480)];
+    // The backup lacks the listing, or has an earlier tombstone. The listing may then return.
+    for (saved, count) in [(0, 4), (0, 5), (2, 4), (2, 5)] {
+        let mut script = Script::of(&all[..3], 3).await;
+        script.cut_over(3).await;
+        script.restore(4, &all[..saved]).await;
+        for sent in &all[3..count] {
+            script.deliver((sent.at - start()) / DAY_MS, sent.clone()).await;
+        }
+        let context = &format!("{saved} in the backup, {count} in all");
+        let expected = Script::of(&all[..count], 6).await.events().await;
+        assert_eq!(script.events().await, expected, "{context}");
+        script.warehouse.assert_equals_rebuild(context).await;
+    }
+}
