@@ -28,6 +28,11 @@ impl TimeOnMarket {
     }
 }
 
+/// Returns whether a listing's days on the market depend on when it was stored.
+pub fn needs_storage_time(listing: &Listing<'_>) -> bool {
+    listing.modified_at().is_none() && listing.counted_back_from(Date(0)).is_some()
+}
+
 impl Listing<'_> {
     /// Returns the time on the market, which keeps growing while a listing is active.
     ///

@@ -5,8 +5,11 @@ pub use platbook_protocol::internal::{
     is_absent,
 };
 
+pub use crate::events::needs_storage_time;
+pub use crate::history::{History, is_tracked, with_history, without_history};
 pub use crate::home::{address_stem, with_partial_address};
 pub use crate::media::COPIED_PHOTOS;
 pub use crate::price::{SLIP_WAIT_MS, has_ended, is_slip};
+pub use crate::provenance::{origin_key, read_with_sources, sources};
 pub use crate::sketch::sketch;
 pub use crate::visibility::{deciding_flag, permits};

@@ -20,12 +20,14 @@ mod config;
 mod events;
 mod feature;
 mod fees;
+mod history;
 mod home;
 #[doc(hidden)]
 pub mod internal;
 mod listing;
 mod media;
 mod price;
+mod provenance;
 mod public;
 pub mod sales;
 mod sketch;

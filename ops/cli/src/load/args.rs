@@ -56,6 +56,10 @@ pub(crate) struct LoadArgs {
     /// reopens many sales
     #[arg(long)]
     pub(super) allow_older: bool,
+    /// Keep the price cuts and returns to the market that this load reveals, in the field
+    /// `@platbook.history` of each listing that does not state them; no effect with --overwrite
+    #[arg(long)]
+    track_history: bool,
     #[command(flatten)]
     pub(super) absent: AbsentArgs,
     /// Do not read the stored listings first: replace them even with partial records, or with
@@ -145,6 +149,7 @@ impl LoadArgs {
             id_prefix: records.id_prefix().map(String::from),
             copy_wins: self.copy_wins,
             overwrites: self.overwrite,
+            tracks_history: self.track_history,
             other_keys: (!records.accepts_other_keys()).then(Default::default),
         };
         let (chunks, ended) = read::start(records.rejecting_blank(), plan)?;

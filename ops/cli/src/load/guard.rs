@@ -30,6 +30,7 @@ use super::absent::Presence;
 use super::batch::{self, Batch, rejection};
 use super::change::Facts;
 use super::dropped::dropped_columns;
+use super::history;
 use super::off_market::{is_mark_of, outranks_its_record};
 use super::other_keys::{NewRecord, OtherKeys};
 use super::read::{Chunk, Row};
@@ -60,6 +61,7 @@ pub(super) struct Rules {
     pub(super) copy_wins: bool,
     /// Whether the operator accepts partial records and other homes.
     pub(super) overwrites: bool,
+    pub(super) tracks_history: bool,
     /// `None` if the operator accepts that homes are stored a second time.
     pub(super) other_keys: Option<OtherKeys>,
 }
@@ -81,6 +83,8 @@ struct Replacement {
     id: ListingId,
     zip: Zip,
     body: Bytes,
+    /// The body with its observed history, if it has one.
+    tracked: Option<Bytes>,
     record: Profile,
     /// Whether its message has a time or a number by which the store orders it.
     is_ordered: bool,
@@ -156,7 +160,11 @@ impl Rules {
             for (one, listing) in replacements.into_iter().zip(listings) {
                 let Some(body) = listing.map(|listing| listing.body().clone()) else { continue };
                 let stored = Profile::of_stored(one.id.as_str(), &body, &columns, self.is_mapped());
-                one.versions = if one.body == body {
+                if one.body != body {
+                    one.tracked =
+                        history::tracked(&one.body, &body, self.tracks_history, self.sent);
+                }
+                one.versions = if *one.tracked.as_ref().unwrap_or(&one.body) == body {
                     Versions::Equal
                 } else {
                     Versions::Different {
@@ -242,6 +250,7 @@ impl Rules {
             Action::Replace(Box::new(Replacement {
                 zip: listing.zip,
                 body: Bytes::copy_from_slice(&listing.body),
+                tracked: None,
                 record,
                 is_ordered: is_backdated || listing.order != Order::default(),
                 versions: Versions::New,
@@ -349,6 +358,7 @@ impl Guard {
                     let verdict = self.admit(&row, &one, is_narrow.then_some(&columns));
                     if matches!(verdict, Ok(false)) {
                         self.rules.bring_back(&mut row, &one);
+                        history::add(&self.rules.parser, &mut row, one.tracked.as_deref());
                     }
                     verdict
                 }

@@ -9,7 +9,7 @@
 //! The guard also keeps a [`tally`] of each listing's [`change`]. It stops an input that is
 //! [`older`] than the store, and is reported with the [`absent`] offers as the [`outlook`]. It
 //! also stops an input whose homes are stored under [`other_keys`]. If the operator asks for it,
-//! the absent offers are finally taken [`off_market`].
+//! each listing keeps its [`history`], and the absent offers are finally taken [`off_market`].
 //!
 //! [`survey`] records how the listing model interprets the first records. [`census`] counts what
 //! all of them are, and [`coverage`] which fields they have. [`dropped`] names the columns that
@@ -24,6 +24,7 @@ mod coverage;
 mod dropped;
 mod dry_run;
 mod guard;
+mod history;
 mod off_market;
 mod older;
 mod other_keys;

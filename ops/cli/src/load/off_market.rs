@@ -6,7 +6,7 @@
 
 use anyhow::{bail, ensure};
 use platbook_client::{Client, ListingId};
-use platbook_listing::internal::{ABSENT_SINCE, is_absent};
+use platbook_listing::internal::{ABSENT_SINCE, is_absent, without_history};
 use platbook_listing::{json, read};
 use platbook_program::max_deletes::MaxDeletes;
 use platbook_protocol::TimeMs;
@@ -71,6 +71,8 @@ pub(super) fn outranks_its_record(body: &[u8]) -> bool {
 
 /// Returns whether `stored` is the listing `body` with a mark.
 pub(super) fn is_mark_of(stored: &[u8], body: &[u8]) -> bool {
+    let plain = without_history(stored);
+    let stored = plain.as_deref().unwrap_or(stored);
     let mark = || stored.strip_prefix(body.strip_suffix(b"}")?)?.strip_prefix(b",\"");
     mark().is_some_and(|mark| mark.starts_with(ABSENT_SINCE.as_bytes()))
 }

@@ -76,7 +76,7 @@ impl Repair<'_> {
         if self.parser.key_only(line).is_some() {
             return None;
         }
-        let digest = sides::listing(self.parser, line)?.digest();
+        let digest = sides::digest(&sides::listing(self.parser, line)?);
         let is_missing = *self.write.get(&hash(digest))?;
         // A record that is no valid message has been recognized as a listing, or no repair runs.
         let line =

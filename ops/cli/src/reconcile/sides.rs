@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use platbook_listing::internal::without_history;
 use platbook_protocol::listing::{Listing, ListingError, Order, Parsed, Parser, WarningKind};
 use platbook_protocol::problem::Code;
 use platbook_protocol::{Digest, ListingId, TimeMs};
@@ -58,6 +59,15 @@ pub(super) fn listing<'a>(parser: &Parser, line: &'a [u8]) -> Option<Listing<'a>
         Ok(Parsed::Delete { .. } | Parsed::Pointer { .. }) => None,
         Err(_) => as_listing(parser, line),
     }
+}
+
+/// Returns the digest of a listing as its provider sent it, so that an observed history is no
+/// difference.
+pub(super) fn digest(listing: &Listing<'_>) -> Digest {
+    let Some(body) = without_history(&listing.body) else { return listing.digest() };
+    let mut plain = listing.clone();
+    plain.body = body.into();
+    plain.digest()
 }
 
 /// Combines a profile with the modification time by which the store orders the listing.
@@ -174,7 +184,7 @@ impl CopyReader<'_> {
             }
         }
         let profile = Profile::of_record(listing.id.as_str(), &listing.body, &mut self.columns);
-        self.put(&listing.id, side(listing, Some(listing.digest()), profile))
+        self.put(&listing.id, side(listing, Some(digest(listing)), profile))
     }
 
     fn put(&mut self, id: &ListingId, side: Side) -> anyhow::Result<()> {
@@ -258,6 +268,6 @@ impl StoreReader {
         }
         let is_mapped = copy.id_prefix.is_some();
         let profile = Profile::of_stored(id, &listing.body, &copy.columns, is_mapped);
-        self.spill.put(id, side(&listing, Some(listing.digest()), profile))
+        self.spill.put(id, side(&listing, Some(digest(&listing)), profile))
     }
 }

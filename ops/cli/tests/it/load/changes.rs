@@ -287,3 +287,25 @@ async fn an_absent_offer_returns_with_its_modification_time_but_not_with_an_earl
         assert_eq!(with_status(&cluster, "Off the market"), absent, "day {day}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_observed_cut_outlasts_later_loads_and_is_no_difference_from_the_export() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dir = dir.path();
+    let cluster = beside::store(dir, 1).await.expect("a store");
+    let week = |price| export(dir, "week.csv", &[rows(0..1, "Active", price)]);
+    changes(&load(&cluster, &week(520_000), &[]));
+    changes(&load(&cluster, &week(500_000), &[]));
+    assert!(!listings(&cluster).contains("@platbook"));
+
+    assert_eq!(changes(&load(&cluster, &week(470_000), &["--track-history"]))[1], 1);
+    let tracked = listings(&cluster);
+    assert!(tracked.contains(r#""first_price":500000,"cuts":1,"#), "{tracked}");
+    assert_eq!(report(&load(&cluster, &week(470_000), &[]))["applied"], 0);
+    assert_eq!(listings(&cluster), tracked);
+    let compared = command(&cluster, "reconcile").arg(week(470_000)).output().expect("it runs");
+    assert_eq!(report(&compared)["equal"], 1, "{}", report(&compared));
+
+    changes(&load(&cluster, &week(450_000), &[]));
+    assert!(listings(&cluster).contains(r#""first_price":500000,"cuts":2,"#));
+}

@@ -1,0 +1,40 @@
+//! Adds the price cuts and returns that a load observes to the records that it sends.
+
+use bytes::Bytes;
+use platbook_listing::internal::{is_tracked, with_history};
+use platbook_listing::read;
+use platbook_protocol::TimeMs;
+use platbook_protocol::listing::{Parsed, Parser};
+
+use super::batch;
+use super::read::Row;
+
+/// Returns the body to store in place of `record`, if it needs a history. A listing that has one
+/// keeps it even if the load does not ask for that, because it could not be observed again.
+pub(super) fn tracked(record: &[u8], stored: &[u8], is_wanted: bool, at: TimeMs) -> Option<Bytes> {
+    let stored = read(stored);
+    if !is_wanted && !is_tracked(&stored) {
+        return None;
+    }
+    with_history(&stored, &read(record), at).map(Bytes::from)
+}
+
+/// Gives the upsert of a row the body that [`tracked`] has returned.
+pub(super) fn add(parser: &Parser, row: &mut Row, body: Option<&[u8]>) {
+    if let Some(message) = body.and_then(|body| rewritten(parser, &row.record, body)) {
+        row.record = message;
+    }
+}
+
+/// Returns an upsert with another body. Returns `None` if the store would treat that differently,
+/// as when only the envelope has the ZIP, or the listing is at the size limit.
+fn rewritten(parser: &Parser, message: &[u8], body: &[u8]) -> Option<Bytes> {
+    let Ok(Parsed::Upsert(mut listing)) = parser.message(message) else { return None };
+    listing.body = body.to_vec().into();
+    let message = batch::upsert(&listing, None, None);
+    let is_same = match parser.message(&message) {
+        Ok(Parsed::Upsert(new)) => new.id == listing.id && new.zip == listing.zip,
+        Ok(Parsed::Delete { .. } | Parsed::Pointer { .. }) | Err(_) => false,
+    };
+    is_same.then_some(message)
+}
