@@ -26,7 +26,9 @@ COORDINATES = ("bounds", "near", "polygon")
 MAY_BE_EMPTY = ("include", "exclude")
 INSTANTS = ("min_at", "flagged_since")
 # The servers compare these as whole numbers, but a mean or a quantile rarely is one.
-WHOLE_RANGES = "price beds area lot year listed price_per_sqft price_cut garage hoa".split()
+WHOLE_RANGES = (
+    "price beds area lot year listed price_per_sqft price_cut garage hoa days_on_market cuts"
+).split()
 
 
 def is_frame(value: object) -> "TypeGuard[pandas.DataFrame]":

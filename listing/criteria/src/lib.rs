@@ -4,6 +4,8 @@
 //! and matches them against the listing model. It contains the [`Criteria`] that a change-stream
 //! summary can be tested against: names, ranges of a [`NumericField`] and areas from [`place`].
 
+mod background;
+mod catalog;
 mod criteria;
 mod filter;
 pub mod fuzz;

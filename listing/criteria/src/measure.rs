@@ -2,6 +2,7 @@
 
 use bincode::{Decode, Encode};
 use platbook_api::ApiError;
+use platbook_listing::internal::History;
 use platbook_listing::{Field, Listing, Market};
 
 use crate::{Limits, NumericField, bad, value};
@@ -26,7 +27,7 @@ pub enum Measure {
     Lot,
     /// The displayed price per square foot of living area. Rentals and land have none.
     PricePerSqft,
-    /// The amount by which the asking price is below the original one, if it is.
+    /// The amount by which the asking price is below the first known one, if it is.
     PriceCut,
     /// Stories, in hundredths.
     Stories,
@@ -95,8 +96,8 @@ impl Measure {
                 Some(scaled(price.amount as f64 / f64::from(listing.living_area()?)))
             }
             Measure::PriceCut => {
-                let original = listing.money(Field::OriginalListPrice)?;
-                original.checked_sub(listing.list_price()?).filter(|cut| *cut > 0)
+                let first = History::of(listing).first_price?;
+                first.checked_sub(listing.list_price()?).filter(|cut| *cut > 0)
             }
             Measure::Stories => stories(listing).map(scaled),
             Measure::Garage => listing.number(Field::GarageSpaces).map(|spaces| spaces as u64),

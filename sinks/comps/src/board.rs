@@ -8,6 +8,7 @@ use platbook_protocol::Zip;
 
 use crate::flag::Flags;
 use crate::history::History;
+use crate::origin::Origin;
 use crate::price_age::PriceAge;
 use crate::profile::{Locality, Profile};
 use crate::relisting::Spell;
@@ -31,6 +32,7 @@ pub(crate) struct Opportunity {
     pub(crate) price_age: Option<PriceAge>,
     pub(crate) exposure: Exposure,
     pub(crate) history: History,
+    pub(crate) origin: Origin,
     pub(crate) profile: Profile,
 }
 
@@ -50,6 +52,7 @@ impl Opportunity {
             price_age: row.price_age,
             exposure: row.exposure,
             history: row.history,
+            origin: row.origin.clone(),
         })
     }
 

@@ -1,9 +1,9 @@
-//! Counts an offer's price cuts and notes its return to the market, from the provider's fields and
+//! Counts an offer's price cuts and notes its return to the market, from the listing itself and
 //! from the changes that the service has seen. Both are lower bounds.
 
 use bincode::{Decode, Encode};
 use platbook_criteria::internal::Activity;
-use platbook_listing::{Field, Listing, Status};
+use platbook_listing::{Listing, Status};
 
 /// The encoding is stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Decode, Encode)]
@@ -14,13 +14,8 @@ pub(crate) struct History {
 
 impl History {
     pub(crate) fn read(listing: &Listing<'_>) -> History {
-        let earlier =
-            [Field::OriginalListPrice, Field::PreviousListPrice].map(|it| listing.money(it));
-        let prices: Vec<u64> = earlier.into_iter().flatten().chain(listing.list_price()).collect();
-        History {
-            cuts: prices.windows(2).filter(|pair| pair[1] < pair[0]).count() as u8,
-            has_returned: listing.date(Field::BackOnMarketDate) > listing.listed_on(),
-        }
+        let known = platbook_listing::internal::History::of(listing);
+        History { cuts: known.cuts, has_returned: known.has_returned }
     }
 
     /// Adds the history of the offer that this one replaces.

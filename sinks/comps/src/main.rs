@@ -19,6 +19,7 @@ mod flag;
 mod group;
 mod history;
 mod loader;
+mod origin;
 mod price_age;
 mod profile;
 mod relisting;

@@ -1,6 +1,7 @@
 //! Dates an asking price, from the provider's dates and from the changes that the service has seen.
 
 use bincode::{Decode, Encode};
+use platbook_listing::internal::History;
 use platbook_listing::{Date, Field, Listing};
 use platbook_protocol::TimeMs;
 
@@ -23,7 +24,10 @@ impl PriceAge {
         PriceAge {
             written_at: written_at.0,
             listed_on: listing.listed_on_or_counted(written_at).map(|date| date.0),
-            changed_on: listing.price_changed_at().map(|at| Date::of(at).0),
+            changed_on: listing
+                .price_changed_at()
+                .max(History::of(listing).repriced_at)
+                .map(|at| Date::of(at).0),
             is_undated_change: false,
         }
     }

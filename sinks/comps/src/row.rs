@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::costs::Costs;
 use crate::history::History;
+use crate::origin::Origin;
 use crate::price_age::PriceAge;
 use crate::profile::Profile;
 use crate::stated_rent;
@@ -247,6 +248,8 @@ pub(crate) struct Row {
     pub(crate) history: History,
     /// The monthly rent of an offered home, since format 8.
     pub(crate) stated_rent: Option<u32>,
+    /// Empty unless the home is on the market and the row has format 8.
+    pub(crate) origin: Origin,
 }
 
 /// The stored form of the time on the market.
@@ -314,6 +317,7 @@ impl Row {
             costs: Costs::read(listing, Some(&sale.home)),
             history: History::read(listing),
             stated_rent: None,
+            origin: if is_offered { Origin::of(id, listing) } else { Origin::default() },
             profile: if is_offered { Profile::of(listing).map(Box::new) } else { None },
         }
     }

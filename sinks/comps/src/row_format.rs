@@ -7,6 +7,7 @@ use platbook_valuation::{Caveat, Details, Sale};
 
 use crate::costs::Costs;
 use crate::history::History;
+use crate::origin::Origin;
 use crate::profile::Profile;
 use crate::row::{Exposure, Row};
 
@@ -18,8 +19,8 @@ const FORMAT_6: u8 = 0xfe;
 /// caveats, which are below 128.
 const FORMAT_7: u8 = 0x87;
 const FORMAT_8: u8 = 0x88;
-/// The last byte of a row without a stated rent.
-const NO_RENT: u8 = 0;
+/// The end of a row without a stated rent, sources or an office.
+const NO_RENT_OR_ORIGIN: [u8; 3] = [0; 3];
 /// The first byte of a home whose kinds of view are unknown.
 const NO_VIEWS: u8 = 0;
 
@@ -38,7 +39,7 @@ impl Row {
             return Ok(codec::decode_borrowed(row)?);
         }
         if let [FORMAT_6, FORMAT_7, row @ ..] = bytes {
-            return Ok(codec::decode_borrowed(&[row, &[NO_RENT]].concat())?);
+            return Ok(codec::decode_borrowed(&[row, &NO_RENT_OR_ORIGIN[..]].concat())?);
         }
         let mut completed = Vec::with_capacity(256);
         if let [format @ (FORMAT_3 | FORMAT_6), row @ ..] = bytes {
@@ -47,8 +48,9 @@ impl Row {
             if *format == FORMAT_3 {
                 codec::encode_into(&Words::default(), &mut completed);
             }
-            let unknown = (Exposure::Unknown, Costs::default(), History::default(), NO_RENT);
+            let unknown = (Exposure::Unknown, Costs::default(), History::default());
             codec::encode_into(&unknown, &mut completed);
+            completed.extend_from_slice(&NO_RENT_OR_ORIGIN);
             return Ok(codec::decode_borrowed(&completed)?);
         }
         codec::encode_into(&Details::default(), &mut completed);
@@ -71,6 +73,7 @@ impl Row {
             costs: Costs::default(),
             history: History::default(),
             stated_rent: None,
+            origin: Origin::default(),
         })
     }
 }

@@ -14,6 +14,7 @@ use platbook_api::job::{Job, Run};
 use platbook_api::params::{self, Document, Segment};
 use platbook_api::{ApiError, Reader};
 use platbook_client::Client;
+use platbook_criteria::internal::{Values, lists, with_filters};
 use platbook_criteria::place::Area;
 use platbook_criteria::{bad, value};
 use platbook_protocol::problem::Code;
@@ -34,7 +35,7 @@ use crate::fetch;
 use crate::fresh::wait_until_current;
 use crate::page::Page;
 use crate::planner::Planner;
-use crate::request::{SearchRequest, repeatable};
+use crate::request::SearchRequest;
 use crate::serving::{Role, Serving};
 use crate::suggestion::Suggestion;
 use crate::verify;
@@ -188,7 +189,7 @@ fn needs_new_index() -> ApiError {
 }
 
 async fn openapi() -> Json<Value> {
-    let mut document: Value = include_str!("openapi.json").parse().expect("the file is valid JSON");
+    let mut document = with_filters(include_str!("openapi.json"), Values::Requested);
     document["info"]["version"] = env!("CARGO_PKG_VERSION").into();
     Json(document)
 }
@@ -198,7 +199,7 @@ async fn search(
     reader: Reader,
     uri: Uri,
 ) -> Result<Response, ApiError> {
-    respond(&app, &reader, SearchRequest::parse(params::query(&uri, &repeatable())?)?).await
+    respond(&app, &reader, SearchRequest::parse(params::query(&uri, &lists())?)?).await
 }
 
 async fn search_by_body(
@@ -206,13 +207,13 @@ async fn search_by_body(
     reader: Reader,
     Document(body): Document,
 ) -> Result<Response, ApiError> {
-    respond(&app, &reader, SearchRequest::parse(params::object(&body, &repeatable())?)?).await
+    respond(&app, &reader, SearchRequest::parse(params::object(&body, &lists())?)?).await
 }
 
 async fn respond(app: &App, reader: &Reader, request: SearchRequest) -> Result<Response, ApiError> {
     reader.check(&request.filter.criteria.zips)?;
-    // An outdated index may lack sources, offices and closing days, and would then match nothing.
-    let needs_current = !request.provenance.is_empty() || request.sold_within_days.is_some();
+    // An outdated index may lack the tags of these filters, and would then match nothing.
+    let needs_current = !request.background.is_empty();
     if needs_current || app.index()?.progress().is_format_1() && !request.works_on_format_1() {
         app.await_replacement().await?;
     }
@@ -297,7 +298,7 @@ async fn clusters(
     reader: Reader,
     uri: Uri,
 ) -> Result<Json<Clusters>, ApiError> {
-    let mut pairs = params::query(&uri, &repeatable())?;
+    let mut pairs = params::query(&uri, &lists())?;
     let zoom = pairs.iter().position(|(name, _)| name == "zoom").map(|at| pairs.remove(at).1);
     let zoom = zoom.ok_or_else(|| bad("`zoom` is missing: the zoom level of the map"))?;
     let zoom = value::<u8>("zoom", &zoom)?;

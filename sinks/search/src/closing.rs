@@ -8,7 +8,7 @@ use platbook_listing::Date;
 use crate::condition::{Condition, Tag};
 
 /// Limits the number of years in a condition.
-pub(crate) const DAYS_MAX: u64 = 36_500;
+pub(crate) const DAYS_MAX: u64 = platbook_criteria::internal::DAYS_MAX as u64;
 
 /// Returns the year, the month and the day of a date.
 pub(crate) fn periods(date: Date) -> [String; 3] {
@@ -23,7 +23,7 @@ pub(crate) fn within(days: u64, now_ms: u64) -> Condition {
 }
 
 /// Returns periods that together contain exactly the days from `first` to `last`.
-fn cover(first: Date, last: Date) -> Vec<String> {
+pub(crate) fn cover(first: Date, last: Date) -> Vec<String> {
     /// The shortest lengths of a year, a month and a day.
     const DAYS: [i32; 3] = [365, 28, 1];
     let outside = [periods(Date(first.0 - 1)), periods(Date(last.0 + 1))].concat();

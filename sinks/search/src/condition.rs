@@ -52,6 +52,12 @@ pub(crate) enum Tag {
     Source,
     /// The name of the listing office.
     Office,
+    /// The year, month or day from which the days on the market are still being counted.
+    OfferedSince,
+    /// The same for a count that has stopped, taken as days since 1970.
+    OfferedFor,
+    /// Each number of price cuts that the listing has reached, and its return to the market.
+    History,
 }
 
 impl Tag {
@@ -69,6 +75,9 @@ impl Tag {
             Tag::ClosedIn => "closed:",
             Tag::Source => "source:",
             Tag::Office => "office:",
+            Tag::OfferedSince => "since:",
+            Tag::OfferedFor => "days:",
+            Tag::History => "history:",
         });
         let is_plain = value.bytes().all(|byte| byte.is_ascii_alphanumeric());
         if is_plain && value.len() <= Tag::VALUE_CHARS_MAX {

@@ -8,9 +8,9 @@ use platbook_criteria::place::Place;
 use platbook_listing::names::contains_any;
 use platbook_listing::{Access, Address, Feature, Field, Kind, Listing};
 
+use crate::background::{self, Arrival};
 use crate::condition::{Tag, TermField};
 use crate::text::{names, words};
-use crate::{closing, provenance};
 
 /// The value of [`Tag::Lacks`] for a listing that is not offered.
 pub(crate) const OFFER: &str = "offer";
@@ -69,7 +69,7 @@ fn has_reduced_status(listing: &Listing<'_>) -> bool {
 
 impl Content {
     /// Returns `None` if the listing is hidden.
-    pub(crate) fn new(listing: Listing<'_>, sources: &[String]) -> Option<Content> {
+    pub(crate) fn new(listing: Listing<'_>, arrival: &Arrival) -> Option<Content> {
         let is_from_grid =
             listing.permissions().iter().any(|(field, _)| *field == Field::MlgCanView);
         let listing = listing.into_public()?;
@@ -91,7 +91,7 @@ impl Content {
             content.add_name(number.get(GRID_PREFIX_BYTES..).unwrap_or_default());
         }
         content.add_address(listing.address(), listing.text(Field::UnparsedAddress).as_deref());
-        content.add_tags(&listing, sources);
+        content.add_tags(&listing, arrival);
         // Without an amount to compare, `hoa` and `no hoa` look for this word.
         if content.numbers[Measure::Hoa as usize].is_none() && listing.has_association() {
             content.add_text(Field::PublicRemarks, "hoa");
@@ -161,7 +161,7 @@ impl Content {
         self.names.push('\n');
     }
 
-    fn add_tags(&mut self, listing: &Listing<'_>, sources: &[String]) {
+    fn add_tags(&mut self, listing: &Listing<'_>, arrival: &Arrival) {
         let mut add = |tag: Tag, value: &str| {
             tag.push(value, &mut self.tags);
             self.tags.push(' ');
@@ -170,15 +170,9 @@ impl Content {
         add(Tag::State, self.state.as_deref().unwrap_or_default());
         add(Tag::Subtype, self.subtype.as_deref().unwrap_or_default());
         add(Tag::Market, self.market);
-        sources.iter().for_each(|name| add(Tag::Source, &provenance::key(name)));
-        if let Some(name) = listing.text(Field::ListOfficeName) {
-            add(Tag::Office, &provenance::key(&name));
-        }
+        background::tags(listing, arrival, &mut add);
         if !listing.is_offer() {
             add(Tag::Lacks, OFFER);
-        }
-        for period in listing.closed_on().into_iter().flat_map(closing::periods) {
-            add(Tag::ClosedIn, &period);
         }
         for feature in Feature::ALL {
             match listing.has(*feature) {
@@ -201,7 +195,7 @@ mod tests {
     use super::*;
 
     fn content(listing: &str) -> Option<Content> {
-        Content::new(platbook_listing::read(listing.as_bytes()), &[])
+        Content::new(platbook_listing::read(listing.as_bytes()), &Arrival::default())
     }
 
     #[test]

@@ -1,10 +1,11 @@
 //! Converts changes to versioned operations on an index.
 
 use platbook_client::changes::{Change, ChangeOp, FilterTransition};
+use platbook_listing::internal::read_with_sources;
 use platbook_protocol::Revision;
 
+use crate::background::Arrival;
 use crate::content::Content;
-use crate::provenance;
 
 /// An operation on the index.
 #[derive(Clone, Debug, PartialEq)]
@@ -43,7 +44,8 @@ impl Entry {
         let Change { id, zip, revision, passage: transition, .. } = change;
         match &change.what {
             ChangeOp::Upsert(Some(listing)) if *transition != Some(FilterTransition::Leave) => {
-                let (listing, sources) = provenance::read(id.as_str(), listing.body());
+                let (listing, sources) = read_with_sources(id.as_str(), listing.body());
+                let arrival = Arrival { sources, stored_at: Some(revision.time()) };
                 if counts_warnings {
                     listing.count_warnings();
                 }
@@ -51,7 +53,7 @@ impl Entry {
                     id: id.to_string(),
                     version: version(*revision, true),
                     zip: zip.to_string(),
-                    content: Content::new(listing, &sources),
+                    content: Content::new(listing, &arrival),
                 };
                 Some(Entry::Put(Box::new(document)))
             }

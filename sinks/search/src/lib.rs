@@ -13,6 +13,7 @@
 //! remote index is shared by many processes, so it has a write path of its own.
 
 mod api;
+mod background;
 mod catalog;
 mod closing;
 mod clusters;
@@ -37,7 +38,6 @@ mod page;
 mod planner;
 mod program;
 mod progress;
-mod provenance;
 mod query;
 pub mod rebuild;
 mod remote;

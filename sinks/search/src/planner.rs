@@ -4,7 +4,7 @@ use platbook_criteria::{Criteria, Filter, Measure};
 use platbook_server::blocking::CpuPool;
 use serde::Serialize;
 
-use crate::closing;
+use crate::background;
 use crate::condition::Condition;
 use crate::engine::Index;
 use crate::error::EngineError;
@@ -55,11 +55,9 @@ impl<'a> Planner<'a> {
         let SearchRequest { ref filter, sort, after, limit, with_facets, .. } = *self.request;
         let interpretation = self.interpret(text).await?;
         let filter = Condition::of_filter(filter, self.index.progress().is_format_1());
-        let provenance = self.request.provenance.conditions().map(|(_, condition)| condition);
         let now_ms = self.index.progress().position().at;
-        let sold = self.request.sold_within_days.map(|days| closing::within(days, now_ms));
-        let condition =
-            provenance.chain(sold).fold(interpretation.condition().and(filter), Condition::and);
+        let background = background::conditions(&self.request.background, now_ms);
+        let condition = background.fold(interpretation.condition().and(filter), Condition::and);
         if condition.leaves(true).len() > CLAUSES_MAX {
             return Err(EngineError::TooComplex);
         }
@@ -124,7 +122,7 @@ impl<'a> Planner<'a> {
         let given = all.iter().filter(|(_, filter)| *filter != Filter::default());
         let given = given.map(|(name, filter)| (*name, Condition::from(filter)));
         let (names, lookups): (Vec<_>, Vec<_>) =
-            given.chain(self.request.provenance.conditions()).unzip();
+            given.chain(background::origins(&self.request.background)).unzip();
         if lookups.is_empty() {
             return Ok(Vec::new());
         }

@@ -1,11 +1,10 @@
 //! Parses and validates the parameters of a search.
 
 use platbook_api::ApiError;
-use platbook_criteria::{Filter, MAY_REPEAT, Measure, NumericField, bad, value};
+use platbook_criteria::internal::Background;
+use platbook_criteria::{Filter, Measure, NumericField, bad, value};
 use platbook_protocol::problem::Code;
 
-use crate::closing;
-use crate::provenance::ProvenanceFilter;
 use crate::text::words;
 
 /// The default and maximum page size.
@@ -13,11 +12,6 @@ const LIMIT: usize = 20;
 pub(crate) const LIMIT_MAX: usize = 100;
 const TEXT_BYTES_MAX: usize = 1_000;
 const WORDS_MAX: usize = 40;
-
-/// Returns the parameters that may repeat.
-pub(crate) fn repeatable() -> Vec<&'static str> {
-    [&MAY_REPEAT[..], &ProvenanceFilter::PARAMETERS].concat()
-}
 
 /// A validated search request.
 #[derive(Clone, Debug, PartialEq)]
@@ -29,8 +23,7 @@ pub(crate) struct SearchRequest {
     /// Whether the last word may be incomplete.
     pub(crate) is_prefix: bool,
     pub(crate) filter: Filter,
-    pub(crate) provenance: ProvenanceFilter,
-    pub(crate) sold_within_days: Option<u64>,
+    pub(crate) background: Background,
     pub(crate) sort: Option<Sort>,
     /// The sort key of the last listing on the previous page.
     pub(crate) after: Option<SortKey>,
@@ -68,8 +61,7 @@ impl Default for SearchRequest {
             is_interpreted: true,
             is_prefix: false,
             filter: Filter::default(),
-            provenance: ProvenanceFilter::default(),
-            sold_within_days: None,
+            background: Background::default(),
             sort: None,
             after: None,
             limit: LIMIT,
@@ -86,7 +78,8 @@ impl SearchRequest {
     pub(crate) fn parse(mut pairs: Vec<(String, String)>) -> Result<SearchRequest, ApiError> {
         let filter = Filter::take(&mut pairs)?;
         filter.criteria.check_cities()?;
-        let mut request = SearchRequest { filter, ..SearchRequest::default() };
+        let background = Background::take(&mut pairs)?;
+        let mut request = SearchRequest { filter, background, ..SearchRequest::default() };
         for (name, value) in pairs {
             request.set(&name, &value)?;
         }
@@ -105,13 +98,6 @@ impl SearchRequest {
     fn set(&mut self, name: &str, text: &str) -> Result<(), ApiError> {
         match name {
             "q" => self.set_text(text)?,
-            "source" | "office" => self.provenance.add(name, text)?,
-            "sold_within_days" => {
-                self.sold_within_days = Some(value(name, text)?);
-                if self.sold_within_days > Some(closing::DAYS_MAX) {
-                    return Err(bad(format!("{name}: the limit is {}", closing::DAYS_MAX)));
-                }
-            }
             "sort" => self.sort = Some(Sort::parse(text)?),
             "cursor" => self.after = Some(SortKey::decode(text)?),
             "limit" => {
@@ -203,7 +189,8 @@ mod tests {
 
     fn parse(query: &str) -> Result<SearchRequest, Code> {
         let uri = format!("/v1/search?{query}").parse().expect("a URI");
-        let pairs = params::query(&uri, &repeatable()).map_err(|error| error.code())?;
+        let pairs = params::query(&uri, &platbook_criteria::internal::lists())
+            .map_err(|error| error.code())?;
         SearchRequest::parse(pairs).map_err(|error| error.code())
     }
 

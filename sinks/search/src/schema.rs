@@ -22,8 +22,8 @@ use crate::text::tokenizer;
 /// The version of the index schema. An index with a different version is rebuilt.
 pub(crate) const FORMAT: u32 = 2;
 /// The version of the terms within the fields of [`FORMAT`]. Level 1 adds sources and offices,
-/// and level 2 the month and day of a closing.
-const TERM_LEVEL: u64 = 2;
+/// level 2 the month and day of a closing, and level 3 the days on the market and the history.
+const TERM_LEVEL: u64 = 3;
 
 /// Identifies the rules by which documents are derived. An index with another value is rebuilt.
 ///
@@ -265,16 +265,19 @@ pub(crate) fn json(document: &Document) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::background::Arrival;
 
     /// Existing indexes are opened without a schema check, so a new field needs a new [`FORMAT`],
     /// and a new term a new [`TERM_LEVEL`].
     #[test]
     fn the_fields_and_terms_match_the_stored_sample() {
         let listing = include_str!("../tests/typed/listings.ndjson").lines().next().unwrap();
-        let provenance = r#"{"OriginatingSystemName":"Metro MLS","ListOfficeName":"Elm & Co.","#;
+        let provenance = r#"{"OriginatingSystemName":"Metro MLS","ListOfficeName":"Elm & Co.",
+            "DaysOnMarket":3,"@platbook.history":{"cuts":2,"returns":1},"#;
         let body = listing.replacen('{', provenance, 1);
-        let (listing, sources) = crate::provenance::read("a", body.as_bytes());
-        let content = Content::new(listing, &sources);
+        let (listing, sources) =
+            platbook_listing::internal::read_with_sources("a", body.as_bytes());
+        let content = Content::new(listing, &Arrival { sources, stored_at: None });
         let document = Document { id: "a".into(), version: 3, zip: "98103".into(), content };
         let (schema, _) = Fields::schema();
         let fields: Vec<_> = schema.fields().map(|(_, field)| field.name()).collect();

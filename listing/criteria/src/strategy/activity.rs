@@ -1,5 +1,7 @@
 //! How an offer has fared on the market, and the filters on that.
 
+use std::ops::RangeInclusive;
+
 use platbook_api::ApiError;
 use serde::{Deserialize, Serialize};
 
@@ -22,8 +24,10 @@ pub struct Activity {
 pub struct ActivityFilter {
     days_min: Option<u32>,
     days_max: Option<u32>,
-    cuts_min: u32,
-    must_be_back: bool,
+    /// The minimum number of cuts.
+    pub cuts_min: u32,
+    /// Whether the listing must have returned to the market.
+    pub must_be_back: bool,
 }
 
 fn take_count(pairs: &mut Pairs, name: &str) -> Result<Option<u32>, ApiError> {
@@ -47,11 +51,16 @@ impl ActivityFilter {
         Ok(ActivityFilter { days_min, days_max, cuts_min, must_be_back })
     }
 
+    /// Returns the accepted days on the market, if they are limited.
+    pub fn days(&self) -> Option<RangeInclusive<u32>> {
+        let range = self.days_min.unwrap_or(0)..=self.days_max.unwrap_or(u32::MAX);
+        self.days_min.or(self.days_max).map(|_| range)
+    }
+
     /// Returns whether an offer is known to meet every condition.
     pub fn accepts(&self, activity: Activity) -> bool {
         let days = activity.days_on_market;
-        self.days_min.is_none_or(|min| days.is_some_and(|days| days >= min))
-            && self.days_max.is_none_or(|max| days.is_some_and(|days| days <= max))
+        self.days().is_none_or(|range| days.is_some_and(|days| range.contains(&days)))
             && u32::from(activity.cuts) >= self.cuts_min
             && (activity.back_on_market || !self.must_be_back)
     }

@@ -61,6 +61,9 @@ struct OpportunityChange {
     id: String,
     revision: String,
     at: u64,
+    /// Whether the writes left the price, the status and the main facts as they were.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    unchanged: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     opportunity: Option<Valuation>,
 }
@@ -185,8 +188,11 @@ async fn evaluate(
         let Some(op) = classify(selection, change, verdict) else { continue };
         let id = change.id.to_string();
         let op = events.get(&id).map_or(op, |first| first.op);
-        let revision = change.revision.to_string();
-        let event = OpportunityChange { op, id, revision, at: change.at.0, opportunity: None };
+        let unchanged = op == Op::Update
+            && change.changed.is_empty()
+            && events.get(&id).is_none_or(|earlier| earlier.unchanged);
+        let (revision, at) = (change.revision.to_string(), change.at.0);
+        let event = OpportunityChange { op, id, revision, at, unchanged, opportunity: None };
         events.insert(event.id.clone(), event);
     }
     for valuation in queries.explanation.read(app, events.keys().cloned().collect()).await? {

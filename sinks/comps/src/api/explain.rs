@@ -49,14 +49,15 @@ impl App {
         subject: &Subject<'_>,
         selection: &Selection,
     ) -> Result<Option<Valuation>> {
-        if !selection.accepts_listing(subject.zip, &subject.listing)
+        if !selection.accepts_listing(subject)
             || Sale::offered(subject.id.as_deref().unwrap_or_default(), &subject.listing).is_err()
         {
             return Ok(None);
         }
         let (valuation, flags) = self.value(subject, &selection.view, &Overrides::default())?;
-        let flags =
-            flags.filter(|_| selection.activity.accepts(valuation.activity.unwrap_or_default()));
+        let flags = flags.filter(|_| {
+            selection.background.activity.accepts(valuation.activity.unwrap_or_default())
+        });
         Ok(flags.and_then(|flags| selection.select(&flags)).map(|_| valuation))
     }
 

@@ -33,10 +33,11 @@ use axum::body::Body;
 use axum::middleware::map_request;
 use axum::routing::{get, post};
 use futures_util::{StreamExt, TryStreamExt, stream};
-use http::{Method, header};
+use http::Method;
 use platbook_api::ApiError;
 use platbook_api::job::Job;
 use platbook_client::{Client, Error, Event, Token, Versioned};
+use platbook_criteria::internal::{Values, with_filters};
 use platbook_listing::Date;
 use platbook_protocol::problem::Code;
 use platbook_runtime::Monitor;
@@ -96,7 +97,8 @@ fn peer_routes() -> Router<Arc<App>> {
 }
 
 pub(crate) fn routes(app: Arc<App>) -> Router {
-    let document = ([(header::CONTENT_TYPE, "application/json")], include_str!("openapi.json"));
+    let document =
+        async || axum::Json(with_filters(include_str!("openapi.json"), Values::Requested));
     Router::new()
         .merge(peer_routes())
         .route("/v1/estimates", post(estimates::posted))

@@ -8,7 +8,8 @@ use axum::extract::{FromRequest, Request};
 use http::Method;
 use platbook_api::params::{self, Document};
 use platbook_api::{ApiError, Reader};
-use platbook_criteria::{MAY_REPEAT, bad};
+use platbook_criteria::bad;
+use platbook_criteria::internal::lists;
 use platbook_protocol::Zip;
 use serde::de::DeserializeOwned;
 
@@ -24,7 +25,7 @@ impl<S: Send + Sync> FromRequest<S> for Params {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, state: &S) -> Result<Params> {
-        let lists = [&MAY_REPEAT[..], &["caveat", "without_caveat"]].concat();
+        let lists = [&lists()[..], &["caveat", "without_caveat"]].concat();
         if request.method() != Method::POST {
             return params::query(request.uri(), &lists).map(Params);
         }

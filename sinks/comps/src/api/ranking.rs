@@ -17,6 +17,7 @@ use super::params::Params;
 use super::selection::Selection;
 use super::{App, Result, not_ready, unreadable};
 use crate::engine::{Board, Rank, Ranked};
+use crate::origin;
 use crate::price_age::is_stale;
 use crate::profile::{self, Locality};
 use crate::relisting::Unsold;
@@ -103,7 +104,7 @@ impl Task for Ranking {
         let today = app.today();
         let is_broad = self.places.is_empty() && self.selection.filter.criteria.areas.is_empty();
         let name = format!("{today} {}", self.name);
-        let needs_activity = self.selection.activity != ActivityFilter::default();
+        let needs_activity = self.selection.background.activity != ActivityFilter::default();
         let mut total = 0;
         let mut best: Vec<Ranked> = Vec::new();
         for id in markets {
@@ -192,11 +193,14 @@ impl Ranking {
     fn sort(&self, board: &Board, unsold: &Unsold, today: i32) -> Arc<[Ranked]> {
         let selection = &self.selection;
         let matches = profile::matcher(&selection.filter);
+        let has_origin = origin::matcher(&selection.background);
         let selected = board.within(&self.places).filter_map(|(key, one)| {
             let is_allowed = one.allows_valuation || selection.view.is_full;
             let flag = selection.select(&one.flags);
-            let flag = flag
-                .filter(|_| selection.activity.accepts(unsold.activity(&one.spell(*key, today))));
+            let activity = || unsold.activity(&one.spell(*key, today));
+            let flag = flag.filter(|_| {
+                has_origin(&one.origin) && selection.background.activity.accepts(activity())
+            });
             let flag = flag.filter(|_| is_allowed && matches(one.zip, &one.profile))?;
             let flagged_at = *board.flagged_at.get(key).filter(|at| **at >= self.flagged_since)?;
             let standing = Standing {

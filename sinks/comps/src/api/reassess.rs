@@ -122,7 +122,7 @@ impl Reassessment {
     fn verdict(&self, app: &App, upsert: &Upsert) -> Result<Verdict> {
         let subject = upsert.after.read();
         let listing = &subject.listing;
-        let is_offered = can_be_bought(listing) && self.0.accepts_listing(subject.zip, listing);
+        let is_offered = can_be_bought(listing) && self.0.accepts_listing(&subject);
         let price = listing.list_price().filter(|_| is_offered);
         let home = price.or(upsert.price_before).and_then(|_| located(&subject));
         let Some(home) = home else { return Ok(Verdict::default()) };

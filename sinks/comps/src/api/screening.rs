@@ -21,11 +21,11 @@ use super::subject::zip_text;
 use super::{App, Result, ranking, unreadable};
 use crate::engine::{Markets, Rank, Tenure};
 use crate::flag::estimate_doubts;
-use crate::profile;
 use crate::relisting::Spell;
 use crate::row::Row;
 use crate::valuation::plain;
 use crate::value::{Asking, Stage};
+use crate::{origin, profile};
 
 const LIMIT: usize = 20;
 const LIMIT_MAX: usize = 10_000;
@@ -117,16 +117,18 @@ impl Task for Screening {
         let mut models =
             [Tenure::Sale, Tenure::Lease].map(|it| Markets::new(&app.engine, it, today));
         let matches = profile::matcher(&self.selection.filter);
+        let has_origin = origin::matcher(&self.selection.background);
         let mut candidates = Vec::new();
         let mut read = 0;
         for id in markets {
             let unsold = app.engine.unsold(id).map_err(unreadable)?;
             let mut visit = |row: Row| {
                 if row.profile.as_ref().is_some_and(|profile| matches(row.zip, profile))
+                    && has_origin(&row.origin)
                     && self.selection.accepts_caveats(row.sale.home.details().caveats)
                 {
                     let activity = unsold.activity(&Spell::of(&row, today));
-                    if self.selection.activity.accepts(activity) {
+                    if self.selection.background.activity.accepts(activity) {
                         candidates.extend(self.assess(row, activity, &mut models)?);
                     }
                 }

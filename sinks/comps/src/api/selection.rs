@@ -2,13 +2,13 @@
 
 use platbook_api::Reader;
 use platbook_criteria::Filter;
-use platbook_criteria::internal::ActivityFilter;
-use platbook_listing::Listing;
+use platbook_criteria::internal::Background;
 use platbook_protocol::Zip;
 use platbook_valuation::{Caveat, Caveats, Confidence, Level};
 
 use super::Result;
 use super::params::{Params, View, variant};
+use super::subject::Subject;
 use crate::flag::{Flag, Flags, Kind};
 
 const CAVEATS_MAX: usize = 20;
@@ -27,7 +27,7 @@ enum Kinds {
 pub(super) struct Selection {
     pub(super) filter: Filter,
     pub(super) view: View,
-    pub(super) activity: ActivityFilter,
+    pub(super) background: Background,
     kinds: Kinds,
     levels: &'static [Level],
     confidence: Confidence,
@@ -72,7 +72,7 @@ impl Selection {
         Ok(Selection {
             filter,
             view: View::take(params, reader, 3)?,
-            activity: ActivityFilter::take(&mut params.0)?,
+            background: Background::take(&mut params.0)?,
             kinds,
             levels: params.choice("level", &levels)?,
             // No value after repair has high confidence, so that filter would select nothing.
@@ -115,8 +115,12 @@ impl Selection {
         caveats.iter().any(|caveat| !self.wanted.contains(caveat))
     }
 
-    pub(super) fn accepts_listing(&self, zip: Zip, listing: &Listing<'_>) -> bool {
-        self.filter.matches(zip, listing) && (listing.allows_valuation() || self.view.is_full)
+    /// Tests an offer against all conditions except those on its valuation and its activity.
+    pub(super) fn accepts_listing(&self, Subject { id, zip, listing, .. }: &Subject<'_>) -> bool {
+        self.filter.matches(*zip, listing)
+            && (listing.allows_valuation() || self.view.is_full)
+            && self.background.sold_within_days.is_none()
+            && self.background.accepts_origin(id.as_deref().unwrap_or_default(), listing)
     }
 
     pub(super) fn accepts_zip(&self, zip: Zip) -> bool {

@@ -1,7 +1,8 @@
 //! The listing that a request values.
 
 use platbook_client::Versioned;
-use platbook_listing::{Date, Field, Listing, Visibility};
+use platbook_criteria::Measure;
+use platbook_listing::{Date, Listing, Visibility};
 use platbook_protocol::{Revision, Zip};
 use platbook_valuation::{Abstention, Caveat, Caveats, Facts, Home, MODEL_VERSION, MarketId};
 use serde::{Deserialize, Serialize};
@@ -72,7 +73,6 @@ impl Subject<'_> {
     /// Returns the fields that do not depend on an estimate.
     pub(super) fn describe(&self, today: i32) -> Valuation {
         let listing = &self.listing;
-        let original = listing.money(Field::OriginalListPrice).zip(listing.list_price());
         let time_on_market = listing.time_on_market(self.revision.map(Revision::time));
         let caveats = Caveats::of(listing);
         Valuation {
@@ -82,7 +82,7 @@ impl Subject<'_> {
             asking_price: listing.list_price(),
             distressed: caveats.contains(Caveat::Distressed),
             caveats: caveats.iter().collect(),
-            price_cut: original.filter(|(first, now)| first > now).map(|(first, now)| first - now),
+            price_cut: Measure::PriceCut.of(listing),
             days_on_market: time_on_market.and_then(|time| time.days(Date(today))),
             listing: listing.public_json(),
             model: MODEL_VERSION.to_string(),

@@ -44,7 +44,7 @@ use crate::row::{Key, Row, Source, block_of, key};
 /// Format 6 adds the words of the remarks to each row and flag when it is next written.
 /// Format 7 likewise adds the kinds of view and the time on the market to each row, and rows for
 /// unsold listings and for offers without a living area.
-/// Format 8 adds the fits, and their schedules in the ledger, and the stated rent to each row.
+/// Format 8 adds the fits, their schedules in the ledger, and the rent and origin of each offer.
 const FORMAT: u32 = 8;
 const PAGE_ROWS: usize = 2_000;
 const PAGE_VERSIONS: usize = 20_000;
@@ -68,6 +68,8 @@ pub(crate) struct Position {
     has_leftovers: bool,
     /// Whether some listings are from an earlier format, which did not record their blocks.
     pub(crate) has_unplaced: bool,
+    /// Whether the snapshot of this epoch was read in a format that has the origins of offers.
+    pub(crate) has_origins: bool,
 }
 
 impl Position {
@@ -76,6 +78,7 @@ impl Position {
         self.epoch += 1;
         self.is_complete = false;
         self.has_unplaced = false;
+        self.has_origins = true;
         self.mapping = platbook_listing::mapping().fingerprint();
     }
 }

@@ -56,10 +56,11 @@ fn a_relisted_home_keeps_its_days_and_cuts_in_any_order_of_arrival() {
 #[test]
 fn the_stored_row_and_key_of_an_unsold_listing_are_stable() {
     let row = listing("old", "Canceled", [20, 60, 400], "").row.unwrap();
-    let hex: String = row.encode().iter().map(|byte| format!("{byte:02x}")).collect();
     let stored = std::fs::read_to_string("tests/row-format-7-unsold.hex").unwrap();
-    // Format 8 has another marker, and ends with the absent rent.
-    let stored = stored.trim().replace(" fe87", " fe88") + "00";
-    assert_eq!(format!("{:x} {hex}", crate::row::key(&row.sale)), stored);
+    let (key, hex) = stored.trim().split_once(' ').unwrap();
+    let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
+    let bytes: Vec<_> = (0..hex.len()).step_by(2).map(byte).collect();
+    assert_eq!(format!("{:x}", crate::row::key(&row.sale)), key);
+    assert_eq!(crate::row::Row::decode(&bytes).unwrap(), row);
     assert!(row.evidence().is_none() && row.profile.is_none());
 }

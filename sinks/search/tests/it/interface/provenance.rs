@@ -1,4 +1,4 @@
-//! The filters by source and by listing office.
+//! The filters by source, by listing office and by history.
 
 use std::path::Path;
 use std::process::Command;
@@ -17,7 +17,8 @@ async fn filled_store(dir: &Path) -> Cluster {
     assert_eq!(loaded.expect("a response").json()["applied"], 5);
     let pulled = json!({
         "ListingKey": "pulled", "ListingId": "ACT1354500", "MlgCanView": true, "ListPrice": 1,
-        "@platbook.source": "north-2",
+        "@platbook.source": "north-2", "Status": "Active", "DaysOnMarket": 14,
+        "@platbook.history": {"first_price": 2, "cuts": 1, "returns": 1},
     });
     let loaded = http::post(&cluster.router_address, "/v1/listings", &[], pulled.to_string()).await;
     assert_eq!(loaded.expect("a response").json()["applied"], 1);
@@ -30,6 +31,11 @@ async fn filters_select_listings(service: &Service) {
         ("source=Trestle", "1"),
         ("source=metro", ""),
         ("source=north-2", "pulled"),
+        ("q=price+cut", "pulled"),
+        ("min_cuts=1&back_on_market=true", "pulled"),
+        ("min_cuts=2", ""),
+        ("min_days_on_market=14&max_days_on_market=15", "pulled"),
+        ("min_days_on_market=16", ""),
         ("q=ACT1354500", "pulled"),
         ("q=1354500", "pulled"),
         ("q=MLS%23+1354500", "pulled"),

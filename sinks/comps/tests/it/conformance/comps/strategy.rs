@@ -19,7 +19,9 @@ pub(super) async fn check(store: &Store, service: &Service, fresh: &Value) {
         with(&with(fresh, json!({"ListingKey": name, "ParcelNumber": format!("{name}1")})), fields)
     };
     let taxed = |status: &str, price: u64| {
-        home("taxed", json!({"StandardStatus": status, "ListPrice": price, "TaxAnnualAmount": 9e3}))
+        let origin = json!({"OriginatingSystemName": "Metro MLS", "ListOfficeName": "Oak & Co."});
+        let fields = json!({"StandardStatus": status, "ListPrice": price, "TaxAnnualAmount": 9e3});
+        home("taxed", with(&origin, fields))
     };
     let hidden = home("hidden", json!({"InternetEntireListingDisplayYN": false}));
     let opted_out = home("opted-out", json!({"InternetAutomatedValuationDisplayYN": false}));
@@ -35,11 +37,15 @@ pub(super) async fn check(store: &Store, service: &Service, fresh: &Value) {
     for (query, expected) in [
         ("min_cuts=2&back_on_market=true", &["taxed"][..]),
         ("min_cuts=3", &[]),
+        ("source=coast&source=metro-mls&office=oak+co", &["taxed"]),
+        ("source=coast&office=oak+co", &[]),
+        ("sold_within_days=30", &[]),
         ("min_days_on_market=60&sort=payment", &["stale", "new"]),
     ] {
         assert_eq!(ids(&rank(service, &format!("{LOAN}&{query}")).await), expected, "{query}");
     }
     assert_eq!(Vec::from_iter(service.opportunities("min_cuts=2").await.iter().map(id)), ["stale"]);
+    assert!(service.opportunities("office=nobody").await.is_empty());
     let repaired = service.get(&format!("/v1/estimates/ruin?{RESALE}&set_condition=good")).await;
     assert_eq!(repaired["offer"]["missing"], json!(["repairs"]));
     for query in ["sort=profit", "level=strong", "min_profit=1", "tax=1", "limit=10001"] {
