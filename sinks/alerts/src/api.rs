@@ -7,6 +7,7 @@
 mod accounts;
 mod backup;
 mod entries;
+mod hold;
 mod homes;
 mod links;
 mod notices;
@@ -25,9 +26,10 @@ use axum::extract::{FromRequestParts, Path};
 use axum::middleware::{map_request, map_response};
 use axum::response::Response;
 use axum::routing::{delete, get, post, put};
+use http::Method;
 use http::request::Parts;
-use http::{Method, header};
 use platbook_api::{ApiError, Reader};
+use platbook_criteria::internal::{Values, with_filters};
 use platbook_protocol::problem::Code;
 use platbook_server::{Administrative, DrainedBody, Permission, RequiredAccess};
 use serde::de::DeserializeOwned;
@@ -64,6 +66,7 @@ pub(crate) fn routes(app: Arc<App>) -> Router {
         .route("/v1/openapi.json", get(openapi))
         .route("/v1/searches/preview", post(preview::preview))
         .route("/v1/notices", post(notices::send))
+        .route("/v1/hold", put(hold::renew).delete(hold::release))
         .route("/v1/bounces", post(suppressions::report_bounce))
         .route("/b/{secret}", post(suppressions::report_bounce_with_secret))
         .route("/v1/suppressions", get(suppressions::list).delete(suppressions::lift_by_reason))
@@ -91,7 +94,7 @@ pub(crate) fn needs(method: &Method, path: &str) -> RequiredAccess {
         ["v1", "users", _, ..] | ["v1", "openapi.json"] => RequiredAccess::Identity,
         ["v1", "searches", "preview"] => RequiredAccess::Permission(Permission::Read),
         // Either of two permissions suffices, which `BackEnd` checks.
-        ["v1", "accounts" | "roster"] => RequiredAccess::Identity,
+        ["v1", "accounts" | "roster" | "hold"] => RequiredAccess::Identity,
         _ if is_for_back_ends(path) => RequiredAccess::Identity,
         _ => RequiredAccess::Permission(Permission::Operate),
     }
@@ -112,8 +115,8 @@ async fn audit(method: Method, uri: http::Uri, mut response: Response) -> Respon
     response
 }
 
-async fn openapi() -> impl axum::response::IntoResponse {
-    ([(header::CONTENT_TYPE, "application/json")], include_str!("api/openapi.json"))
+async fn openapi() -> axum::Json<serde_json::Value> {
+    axum::Json(with_filters(include_str!("api/openapi.json"), Values::Stored))
 }
 
 /// Parses a JSON request body. An empty body is an empty object.

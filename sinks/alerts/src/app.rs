@@ -54,6 +54,7 @@ pub(crate) struct App {
     pub(crate) wait_ms: u64,
     /// The same for changes that start with a deletion.
     pub(crate) deletion_wait_ms: u64,
+    pub(crate) hold: crate::hold::Progress,
     /// Whether recipients must confirm their address.
     pub(crate) must_confirm: bool,
     pub(crate) monitor: Monitor,

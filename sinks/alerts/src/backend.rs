@@ -103,6 +103,8 @@ operations! {
 
     /// Returns the JSON value of a metadata key.
     metadata_json(key: &'static str) -> Option<String>;
+    /// Records the time at which the [hold](crate::hold) of alerts ends.
+    record_hold(until: u64) -> ();
     /// Returns the committed position. The following changes to the stream's state are rejected if
     /// that state has changed in any other way since this call.
     checkpoint() -> Position;

@@ -49,6 +49,11 @@ pub(crate) struct Valuation {
     pub(crate) comparables: Vec<Comparable>,
     pub(crate) notice: String,
     #[serde(skip_serializing)]
+    pub(crate) flagged_at: Option<u64>,
+    /// Repeats `flagged_at` for a write that left the home and its price as they were.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) known_since: Option<u64>,
+    #[serde(skip_serializing)]
     pub(crate) inputs: Option<Inputs>,
     #[serde(skip_serializing)]
     pub(crate) activity: Option<Activity>,
@@ -74,6 +79,7 @@ pub(crate) struct MarketValue {
     pub(crate) price: u64,
     pub(crate) p10: u64,
     pub(crate) p90: u64,
+    discount: Option<f64>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -104,6 +110,19 @@ impl Valuation {
                 Some(OpportunityKind::Renovation) => is_renovation,
                 Some(OpportunityKind::All) => is_underpriced || is_renovation,
             }
+    }
+
+    /// Returns `false` if the home was the same opportunity before the search was saved. A full
+    /// export writes such homes again, if only for their days on the market.
+    pub(crate) fn is_news_for(&self, saved: &SavedSearch) -> bool {
+        self.known_since.is_none_or(|at| at >= saved.created)
+    }
+
+    /// Returns by how many whole percent the asking price is below the market value.
+    pub(crate) fn gap(&self) -> Option<i64> {
+        let value = self.as_is.value.filter(|value| value.price > 0)?;
+        let share = || Some(1.0 - self.asking_price? as f64 / value.price as f64);
+        Some((100.0 * value.discount.or_else(share)?).round() as i64)
     }
 
     pub(crate) fn has_caveats_for(&self, saved: &SavedSearch) -> bool {
@@ -145,6 +164,9 @@ pub(crate) struct Page {
 pub(crate) struct Change {
     pub(crate) id: String,
     pub(crate) at: u64,
+    /// Whether the write left the price and the main facts as they were.
+    #[serde(default)]
+    pub(crate) unchanged: bool,
     /// `None` if the listing is no longer an opportunity.
     pub(crate) opportunity: Option<Valuation>,
 }
@@ -194,10 +216,15 @@ impl Comps {
         }
     }
 
-    /// Waits for the changes after `cursor`. Without one, returns the current position.
-    pub(crate) async fn changes(&self, cursor: Option<&str>) -> anyhow::Result<Page> {
+    /// Returns the changes after `cursor`. Without one, returns the current position.
+    pub(crate) async fn changes(
+        &self,
+        cursor: Option<&str>,
+        may_wait: bool,
+    ) -> anyhow::Result<Page> {
+        let wait = if may_wait { POLL_SECONDS } else { 0 };
         let body = match cursor {
-            Some(cursor) => json!({"cursor": cursor, "wait": POLL_SECONDS, "comparables": 0}),
+            Some(cursor) => json!({"cursor": cursor, "wait": wait, "comparables": 0}),
             None => json!({}),
         };
         let send = async |body: String| {

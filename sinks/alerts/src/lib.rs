@@ -4,7 +4,7 @@
 //!
 //! 1. `stream` consumes the change stream and coalesces each listing's changes into a transition.
 //! 2. `matching` creates a notification for every saved search that a transition affects.
-//! 3. `render` waits until a search is due, and queues its matches as a draft.
+//! 3. `render` waits until a search is due and under no `hold`, and queues its matches as a draft.
 //! 4. [`deliver`] decides when each email goes and what it shows, and hands it to the relay.
 //!
 //! A slow relay therefore never holds back the change stream. Delivery is at least once: if the
@@ -24,6 +24,7 @@ mod comps;
 mod database;
 pub mod deliver;
 mod embedded;
+mod hold;
 mod homes;
 mod leader;
 mod matching;

@@ -291,6 +291,7 @@ async fn open(args: ServeArgs, listen_url: &str) -> anyhow::Result<App> {
         transport: Transport::open(&relay, Duration::from_secs(args.smtp_timeout)).await?,
         wait_ms: args.wait.unwrap_or(WAIT_SECONDS) * 1_000,
         deletion_wait_ms: args.wait.unwrap_or(DELETION_WAIT_SECONDS) * 1_000,
+        hold: Default::default(),
         must_confirm: args.confirm,
         delivery: DeliveryMetrics::default(),
         has_position: watch::Sender::new(false),

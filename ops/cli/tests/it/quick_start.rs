@@ -120,17 +120,17 @@ async fn follow_and_then(page: &str, then: impl FnOnce(&str, &str)) {
     }
     let listed = http::get(console, "/api/opportunities?zip=98052", &[]).await.expect("a list");
     assert!(listed.text().contains("100 Example Way"), "{}", listed.text());
-    let subject =
-        page.split('`').find(|code| code.starts_with("Opportunity: ")).expect("a subject");
+    let headline =
+        page.split('`').find(|code| code.starts_with("Opportunity: ")).expect("a headline");
     let mailbox = printed(&mut demo, "\nemails ").await;
     let has_arrived = async || {
         let mut files = std::fs::read_dir(&mailbox).into_iter().flatten().flatten();
         let found = files.any(|file| {
-            std::fs::read_to_string(file.path()).is_ok_and(|mail| mail.contains(subject))
+            std::fs::read_to_string(file.path()).is_ok_and(|mail| mail.contains(headline))
         });
         found.then_some(()).ok_or(&mailbox)
     };
-    wait::until(subject, TIMEOUT, has_arrived).await.expect("the email is written");
+    wait::until(headline, TIMEOUT, has_arrived).await.expect("the email is written");
     then(dir.path().to_str().expect("a UTF-8 path"), &router);
     demo.interrupt().expect("the demo is running");
     assert_eq!(demo.ended_within(TIMEOUT).await.expect("the demo exits").code(), Some(0));

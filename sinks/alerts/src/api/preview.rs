@@ -1,12 +1,16 @@
 //! Previews a search against recent listings.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
 use platbook_api::params::Document;
 use platbook_api::{ApiError, Reader};
+use platbook_client::Event;
+use platbook_client::changes::{self, ChangeOp};
+use platbook_criteria::internal::Background;
 use platbook_criteria::{Filter, bad};
 use platbook_listing::Date;
 use platbook_protocol::TimeMs;
@@ -21,6 +25,7 @@ use crate::users::refinements::Refinements;
 use crate::users::saved::{SETTINGS, parse_fields};
 
 const ZIPS_MAX: usize = 10;
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 const DAYS: u64 = 7;
 const DAY_MS: u64 = 24 * 3_600_000;
 
@@ -39,6 +44,7 @@ pub(super) async fn preview(
         return Err(bad("favourites: a preview has no user"));
     }
     let filter = Filter::take(&mut pairs)?.with_implied_market();
+    let background = Background::take(&mut pairs)?;
     filter.criteria.check_cities()?;
     let criteria = &filter.criteria;
     if let Some((name, _)) = pairs.iter().find(|(name, _)| !SETTINGS.contains(&name.as_str())) {
@@ -52,12 +58,20 @@ pub(super) async fn preview(
     let since = TimeMs(now.0.saturating_sub(DAYS * DAY_MS));
     let mut found = Vec::new();
     for zip in criteria.zips.iter().collect::<BTreeSet<_>>() {
-        let unavailable = |error| {
+        let unavailable = |error: platbook_client::Error| {
             ApiError::new(Code::ShardUnavailable, format!("cannot read ZIP {zip}: {error}"))
         };
-        let mut listings = app.client.zip(*zip).stream().await.map_err(unavailable)?;
-        while let Some(listing) = listings.try_next().await.map_err(unavailable)? {
-            let Some(listing) = platbook_listing::read(listing.body()).into_public() else {
+        // Unlike a ZIP scan, the change stream reports each listing's ID and when it was stored.
+        let request = app.client.changes().filter(changes::Filter::new().zip(*zip)).until_now();
+        let stream = request.give_up_after(READ_TIMEOUT).follow();
+        let mut stream = stream.map_err(|error| unavailable(error.into()))?;
+        let mut matches = BTreeMap::new();
+        while let Some(event) = stream.try_next().await.map_err(unavailable)? {
+            let Event::Change(change) = event else { continue };
+            let id = change.id.to_string();
+            matches.remove(&id);
+            let ChangeOp::Upsert(Some(stored)) = &change.what else { continue };
+            let Some(listing) = platbook_listing::read(stored.body()).into_public() else {
                 continue;
             };
             let is_recent = match listing.listed_at() {
@@ -67,14 +81,14 @@ pub(super) async fn preview(
             if is_recent
                 && is_wanted(&filter, &listing)
                 && filter.matches(*zip, &listing)
+                && background.matches(&id, &listing, Some(change.revision.time()), Date::of(now))
                 && Text::of(&listing).has_all(&keywords)
             {
-                found.push(json!({
-                    "address": listing.address().to_string(),
-                    "price": listing.summary().price,
-                }));
+                let (address, price) = (listing.address().to_string(), listing.summary().price);
+                matches.insert(id, json!({"address": address, "price": price}));
             }
         }
+        found.extend(matches.into_values());
     }
     Ok(Json(json!({"days": DAYS, "total": found.len(), "listings": found})))
 }

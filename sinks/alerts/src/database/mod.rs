@@ -33,3 +33,6 @@ pub(crate) struct Position {
     /// The resume token, or `None` before the first commit.
     pub(crate) token: Option<String>,
 }
+
+/// The metadata key of the time at which the hold of alerts ends.
+pub(crate) const HOLD: &str = "hold";

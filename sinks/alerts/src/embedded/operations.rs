@@ -20,7 +20,7 @@ use crate::database::recipients::{MailQuery, UserMail};
 use crate::database::searches::{SaveOutcome, SaveRequest, UserSearch};
 use crate::database::suppressions::Suppression;
 use crate::database::transitions::{BATCH, CURSOR, Due, Evaluation, Step, Update};
-use crate::database::{OPPORTUNITY_CURSOR, POSITION, Position, Result};
+use crate::database::{HOLD, OPPORTUNITY_CURSOR, POSITION, Position, Result};
 use crate::model::history::{History, News};
 use crate::model::index::{Bucket, BucketQuery, IndexEntry};
 use crate::model::profile::Profile;
@@ -111,6 +111,10 @@ impl Embedded {
             Ok(json.map(|json| String::from_utf8_lossy(json.value()).into_owned()))
         };
         self.state.read(load).await
+    }
+
+    pub(crate) async fn record_hold(&self, until: u64) -> Result<()> {
+        self.state.write(move |write| set_metadata(write, HOLD, Some(&until.to_string()))).await
     }
 
     pub(crate) async fn checkpoint(&self) -> Result<Position> {

@@ -100,7 +100,7 @@ async fn collect(app: &App, due: &mut [DueSearch]) -> Result<()> {
                 found.extend(matches(listing, history, since, &readers));
                 tokio::task::coop::consume_budget().await;
             }
-            evaluate::drop_without_keywords(app, &mut found).await;
+            evaluate::drop_by_listing(app, &mut found).await;
             evaluate::drop_outside_strategies(app, &mut found).await;
             for Match { search, listing, notification, .. } in found {
                 let one = &mut due[due.partition_point(|one| one.search < search)];

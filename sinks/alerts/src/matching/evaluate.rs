@@ -5,11 +5,12 @@
 //! records how far the scan of the searches has come. Memory therefore does not depend on the
 //! number of matches, and a crash neither repeats nor skips one.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use platbook_listing::Date;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -71,6 +72,7 @@ async fn due(app: &App, resolved: u64, stop: &CancellationToken) -> Result<()> {
         }
         evaluate(app, evaluation, stop).await?;
     }
+    app.hold.evaluated.send_replace(now);
     Ok(())
 }
 
@@ -120,29 +122,43 @@ pub(crate) async fn next_step(app: &App, scan: &mut Scan<'_>) -> Result<Vec<Matc
         searches.extend(page.iter().map(|one| one.search));
         matches.extend(page);
     }
-    drop_without_keywords(app, &mut matches).await;
+    drop_by_listing(app, &mut matches).await;
     drop_outside_strategies(app, &mut matches).await;
     Ok(matches)
 }
 
-/// Keeps listings that lack a search's keywords from filling its queue. Profiles have no text, so
-/// this reads the store. If that fails, the matches stay, and are checked when they are rendered.
-pub(crate) async fn drop_without_keywords(app: &App, matches: &mut Vec<Match>) {
+/// Keeps listings that lack a search's keywords, origin or history from filling its queue. Profiles
+/// have none of those, so this reads the store. If that fails, the matches stay, and are checked
+/// when they are rendered.
+pub(crate) async fn drop_by_listing(app: &App, matches: &mut Vec<Match>) {
     const READ_MAX: usize = 100;
-    let with_keywords = matches.iter().filter(|one| !one.rule.keywords().is_empty());
-    let mut ids: Vec<String> = with_keywords.map(|one| one.listing.clone()).collect();
-    ids.sort_unstable();
-    ids.dedup();
-    for ids in ids.chunks(READ_MAX) {
-        let Ok(found) = app.client.compare(ids.iter().map(String::as_str)).await else { return };
-        let texts = ids.iter().zip(found).filter_map(|(id, stored)| {
-            Some((id, Text::of(&platbook_listing::read(stored?.body()))))
-        });
-        let texts: HashMap<_, _> = texts.collect();
-        matches.retain(|Match { listing, rule, .. }| {
-            texts.get(listing).is_none_or(|text| text.has_all(rule.keywords()))
-        });
+    let mut concerned: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
+    for (at, one) in matches.iter().enumerate().filter(|(_, one)| one.rule.needs_listing()) {
+        concerned.entry(&one.listing).or_default().push(at);
     }
+    let today = Date::of(app.clock.wall());
+    let mut is_kept = vec![true; matches.len()];
+    for batch in Vec::from_iter(concerned).chunks(READ_MAX) {
+        let ids: Vec<&str> = batch.iter().map(|(id, _)| *id).collect();
+        let Ok(found) = app.client.compare(ids).await else { break };
+        for ((id, places), stored) in batch.iter().zip(found) {
+            let Some(stored) = stored else { continue };
+            let listing = platbook_listing::read(stored.body());
+            let mut stored_at = None;
+            if places.iter().any(|at| matches[*at].rule.background.needs_storage_time(&listing)) {
+                let Ok(Some(found)) = app.client.get(*id).await else { continue };
+                stored_at = Some(found.revision.time());
+            }
+            let text = Text::of(&listing);
+            for at in places {
+                let rule = &matches[*at].rule;
+                is_kept[*at] = text.has_all(rule.keywords())
+                    && rule.background.matches(id, &listing, stored_at, today);
+            }
+        }
+    }
+    let mut is_kept = is_kept.into_iter();
+    matches.retain(|_| is_kept.next() == Some(true));
 }
 
 /// Does the same for strategies. It must not delay other searches, so the listings that comps has

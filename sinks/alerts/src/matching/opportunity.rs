@@ -41,13 +41,22 @@ pub(crate) async fn run(app: Arc<App>) -> Result<()> {
 
 async fn follow(app: &App, comps: &Comps) -> Result<()> {
     let mut backoff = Backoff::default();
+    let mut requests = app.hold.flags_wanted.subscribe();
     loop {
+        // A hold must learn that the feed has no more changes, which a long poll does not say.
+        let wanted = *requests.borrow_and_update();
+        let may_wait = wanted == *app.hold.flags_read.borrow();
         let cursor: Option<String> = app.database.metadata(OPPORTUNITY_CURSOR).await?;
         app.has_comps_cursor.send_replace(cursor.is_some());
-        let (page, flagged) = match poll(app, comps, cursor.as_deref()).await {
+        let polled = tokio::select! {
+            polled = poll(app, comps, cursor.as_deref(), may_wait) => polled,
+            _ = requests.changed() => continue,
+        };
+        let (page, flagged) = match polled {
             Ok(found) => found,
             Err(error) => {
                 comps.record_error(&error);
+                app.hold.flags_read.send_replace(wanted);
                 tokio::time::sleep(backoff.next_delay()).await;
                 continue;
             }
@@ -58,6 +67,7 @@ async fn follow(app: &App, comps: &Comps) -> Result<()> {
         }
         notify(app, flagged, &page.cursor).await?;
         if !page.more {
+            app.hold.flags_read.send_replace(wanted);
             tokio::time::sleep(POLL_PAUSE).await;
         }
     }
@@ -68,14 +78,16 @@ async fn poll(
     app: &App,
     comps: &Comps,
     cursor: Option<&str>,
+    may_wait: bool,
 ) -> anyhow::Result<(Page, Vec<Flagged>)> {
-    let mut page = comps.changes(cursor).await?;
+    let mut page = comps.changes(cursor, may_wait).await?;
     let mut flagged = Vec::new();
     page.changes.retain(|change| change.opportunity.is_some());
     let reads: Vec<_> = page.changes.iter().map(|one| app.client.get(one.id.clone())).collect();
     let listings: Vec<_> = stream::iter(reads).buffered(CONCURRENT_READS).try_collect().await?;
     for (change, stored) in page.changes.drain(..).zip(listings) {
-        let Some((valuation, stored)) = change.opportunity.zip(stored) else { continue };
+        let Some((mut valuation, stored)) = change.opportunity.zip(stored) else { continue };
+        valuation.known_since = valuation.flagged_at.filter(|_| change.unchanged);
         let current = Profile::new(stored.zip, &platbook_listing::read(stored.body()));
         let event = Event::Flagged { current, valuation: Box::new(valuation), at: change.at };
         flagged.push((change.id, event));

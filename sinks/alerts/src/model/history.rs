@@ -66,12 +66,13 @@ impl Event {
 
     /// Returns the notification for a search, given the parsed [`Event::versions`].
     pub(crate) fn notify(&self, parsed: &Comparison<'_>, rule: &Rule) -> Option<Notification> {
-        let Rule { filter, events, saved } = rule;
+        let Rule { filter, events, saved, .. } = rule;
         let Event::Flagged { valuation, at, .. } = self else {
             return parsed.events(filter).into_iter().find(|one| events.contains(&one.kind));
         };
         let is_wanted = events.contains(&EventKind::Opportunity)
             && valuation.qualifies_for(saved.as_ref()?)
+            && valuation.is_news_for(saved.as_ref()?)
             && filter.matches_ignoring_status(parsed.after.0, &parsed.after.1);
         is_wanted.then_some(Notification::opportunity(valuation.asking_price?, *at))
     }

@@ -7,6 +7,7 @@
 use std::sync::LazyLock;
 
 use platbook_criteria::Measure;
+use platbook_listing::internal::History;
 use platbook_listing::{Date, Feature, Field, Listing, Mapping, Visibility};
 use platbook_protocol::Zip;
 use serde::{Deserialize, Serialize};
@@ -183,6 +184,7 @@ fn value(listing: &Listing<'_>, field: Field) -> Option<Value> {
         Field::PropertyType => listing.type_names().last()?.into(),
         Field::PropertySubType => listing.text(field).or_else(|| listing.sub_type())?.into(),
         Field::ListPrice => listing.list_price()?.into(),
+        Field::OriginalListPrice => History::of(listing).first_price?.into(),
         // Without the sign of a sale, the asking price would make the profile an offer.
         Field::ClosePrice if listing.status_name().is_none() && listing.list_price().is_some() => {
             "unreadable".into()
@@ -247,6 +249,7 @@ mod tests {
                 r#"{"AssociationFee":1200,"AssociationFeeFrequency":"Annually","Baths":2.25}"#,
                 r#"{"AssociationFee":"ask","GarageSpaces":2,"GarageYN":"N","View":["Lake"]}"#,
                 r#"{"Address":"1 Elm St, Kent, WA 98030","ListPrice":9,"OriginalPrice":"$1K"}"#,
+                r#"{"ListPrice":8,"@platbook.history":{"first_price":9,"cuts":1}}"#,
                 r#"{"Rent":900,"RentFrequency":"varies","ListDate":"2024-05-06T23:00:00-07:00"}"#,
                 r#"{"SoldPrice":5,"SoldDate":"5/6/2024","Beds":"Studio","City":"A\nB"}"#,
             ]

@@ -5,6 +5,7 @@
 //! The others only reject listings early.
 
 use platbook_criteria::Filter;
+use platbook_criteria::internal::Background;
 use url::form_urlencoded;
 
 use crate::users::saved::{EventKind, SavedSearch};
@@ -19,8 +20,11 @@ const EVENTS: &str = "e";
 const LETTERS: [(char, EventKind); 3] =
     [('n', EventKind::New), ('s', EventKind::Status), ('p', EventKind::Price)];
 
+#[derive(Default)]
 pub(crate) struct Rule {
     pub(crate) filter: Filter,
+    /// It needs the listing itself, so a rule from the index has none.
+    pub(crate) background: Background,
     pub(crate) events: Vec<EventKind>,
     /// Absent if the rule comes from the index. It then has no keywords and no opportunities.
     pub(crate) saved: Option<SavedSearch>,
@@ -30,24 +34,34 @@ impl Rule {
     /// Returns `None` if the search sends no email.
     pub(crate) fn of(saved: SavedSearch) -> Option<Rule> {
         let filter = saved.filter().ok().filter(|_| saved.is_active())?;
-        Some(Rule { filter, events: saved.events.clone(), saved: Some(saved) })
+        Some(Rule {
+            filter,
+            background: saved.background().ok()?,
+            events: saved.events.clone(),
+            saved: Some(saved),
+        })
     }
 
     /// Parses the result of [`conditions`]. The rule has no events unless they are complete.
     pub(crate) fn parse(conditions: &str) -> Rule {
         let mut pairs = form_urlencoded::parse(conditions.as_bytes()).into_owned().collect();
         let Ok(filter) = Filter::take(&mut pairs) else {
-            return Rule { filter: Filter::default(), events: Vec::new(), saved: None };
+            return Rule::default();
         };
         let letters = pairs.iter().find(|(name, _)| name == EVENTS).map_or("", |(_, text)| text);
         let events = LETTERS.iter().filter(|(letter, _)| letters.contains(*letter));
         let events = events.map(|(_, kind)| *kind).collect();
-        Rule { filter: filter.with_implied_market(), events, saved: None }
+        Rule { filter: filter.with_implied_market(), events, ..Rule::default() }
     }
 
     /// Returns whether parsed conditions decide the match of a listing that has kept its ZIP.
     pub(crate) fn is_complete(&self) -> bool {
         !self.events.is_empty()
+    }
+
+    /// Returns whether a profile cannot decide a match.
+    pub(crate) fn needs_listing(&self) -> bool {
+        !self.keywords().is_empty() || !self.background.is_empty()
     }
 
     pub(crate) fn keywords(&self) -> &[String] {
@@ -66,6 +80,7 @@ pub(crate) fn conditions(saved: &SavedSearch) -> Option<String> {
     let needs_search = saved.refinements.favourites
         || saved.refinements.strategy.is_some()
         || !saved.refinements.keywords.is_empty()
+        || !saved.background().is_ok_and(|it| it.is_empty())
         || saved.events.contains(&EventKind::Opportunity);
     if needs_search {
         return without(&PLACES, None);
@@ -108,6 +123,13 @@ mod tests {
             let conditions = conditions(&saved(fields)).unwrap();
             assert_eq!(conditions, "max_price=500000");
             assert!(!Rule::parse(&conditions).is_complete(), "{fields}");
+        }
+    }
+
+    #[test]
+    fn conditions_on_the_origin_or_the_history_need_the_search() {
+        for fields in [r#""office":"Elm""#, r#""min_cuts":2"#] {
+            assert!(!Rule::parse(&conditions(&saved(fields)).unwrap()).is_complete(), "{fields}");
         }
     }
 

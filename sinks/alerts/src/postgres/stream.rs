@@ -19,12 +19,16 @@ use super::{
 use crate::database::notifications::Match;
 use crate::database::profiles::{self, Baseline, Retention, Stored};
 use crate::database::transitions::{Due, Update};
-use crate::database::{OPPORTUNITY_CURSOR, POSITION, Position, Result, StateError};
+use crate::database::{HOLD, OPPORTUNITY_CURSOR, POSITION, Position, Result, StateError};
 use crate::model::history::News;
 use crate::model::profile::Profile;
 use crate::model::transition::Transition;
 
 impl Postgres {
+    pub(crate) async fn record_hold(&self, until: u64) -> Result<()> {
+        self.session().await?.set_metadata(HOLD, Some(&until.to_string())).await
+    }
+
     pub(crate) async fn checkpoint(&self) -> Result<Position> {
         let mut session = self.begin_as_leader().await?;
         let version = rand::random::<i64>();

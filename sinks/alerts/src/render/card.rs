@@ -1,5 +1,6 @@
 //! The text that describes one listing in an email.
 
+use platbook_criteria::Measure;
 use platbook_listing::internal::{OFF_THE_MARKET, is_absent};
 use platbook_listing::{Field, Listing, Market, Price, PriceKind, Status};
 use platbook_protocol::TimeMs;
@@ -11,11 +12,18 @@ use crate::render::attribution;
 use crate::users::saved::EventKind;
 
 const KM_PER_MILE: f64 = 1.609_344;
+/// As on the site. The market value itself is rounded by up to 1%.
+const BARGAIN_PERCENT_MIN: i64 = 2;
 
 /// The template values for one listing.
 #[derive(Debug, Serialize)]
 pub(crate) struct Card {
     pub(crate) id: String,
+    /// The distance of an opportunity's price from its market value, in words and in percent below.
+    pub(crate) gap: Option<String>,
+    pub(crate) percent_below: Option<i64>,
+    /// Whether the price is below the market value. Nothing else is called an opportunity.
+    pub(crate) is_bargain: bool,
     pub(crate) headline: String,
     pub(crate) price: String,
     price_before: Option<String>,
@@ -28,15 +36,17 @@ pub(crate) struct Card {
     /// The result of the search's strategy.
     figures: Option<String>,
     valuation: Option<Explanation>,
+    /// The limits of the valuation, which an email states once.
+    pub(crate) notice: Option<String>,
 }
 
 /// The evidence for an opportunity.
 #[derive(Debug, Serialize)]
 struct Explanation {
-    summary: String,
+    worth: Vec<String>,
+    warnings: String,
     heading: &'static str,
     comparables: Vec<String>,
-    notice: String,
 }
 
 impl Card {
@@ -48,10 +58,16 @@ impl Card {
         body: &[u8],
         valuation: Option<&Valuation>,
     ) -> Card {
+        let percent_below = valuation.and_then(Valuation::gap);
+        let is_bargain = percent_below >= Some(BARGAIN_PERCENT_MIN);
         Card {
             id: id.to_string(),
+            gap: percent_below.map(gap),
+            percent_below,
+            is_bargain,
             headline: match valuation.and_then(|valuation| valuation.after_repair.as_ref()) {
                 Some(_) if event.kind == EventKind::Opportunity => "Renovation candidate".into(),
+                None if event.kind == EventKind::Opportunity && !is_bargain => "Asking".into(),
                 _ => headline(event, listing),
             },
             price: price(listing),
@@ -63,6 +79,7 @@ impl Card {
             page: None,
             figures: None,
             valuation: valuation.and_then(explain),
+            notice: valuation.map(|valuation| valuation.notice.clone()),
         }
     }
 
@@ -78,6 +95,14 @@ impl Card {
         };
         let facts = [&self.facts, "A later price is still to be confirmed"].join(" · ");
         Card { price: price(believed), price_before: Some(before), facts, ..self }
+    }
+}
+
+fn gap(percent_below: i64) -> String {
+    match percent_below {
+        0 => "At market value".to_string(),
+        1.. => format!("{percent_below}% below market value"),
+        _ => format!("{}% above market value", percent_below.unsigned_abs()),
     }
 }
 
@@ -139,6 +164,8 @@ fn facts(listing: &Listing<'_>) -> String {
     } else {
         parts.extend(listing.status_name().map(String::from));
         parts.extend(listing.listed_on().map(|date| format!("Listed on {date}")));
+        let cut = Measure::PriceCut.of(listing);
+        parts.extend(cut.map(|cut| format!("Cut by ${} in all", with_commas(cut))));
     }
     parts.join(" · ")
 }
@@ -171,7 +198,6 @@ fn worth(estimate: &Estimate, qualifier: &str) -> Option<String> {
 fn explain(valuation: &Valuation) -> Option<Explanation> {
     let as_of = valuation.as_of.as_ref().map(|day| format!(" as of {day}")).unwrap_or_default();
     let mut sentences = vec![worth(&valuation.as_is, &as_of)?];
-    sentences.extend(valuation.warnings().map(String::from));
     let repaired = valuation.after_repair.as_ref();
     sentences.extend(repaired.and_then(|it| worth(it, " after repair, before its cost")));
     let is_from_sales = valuation.basis.as_deref() == Some("sales");
@@ -189,10 +215,10 @@ fn explain(valuation: &Valuation) -> Option<Explanation> {
         format!("{name}: {}", parts.join(" · "))
     };
     Some(Explanation {
-        summary: sentences.join(". "),
+        worth: sentences,
+        warnings: valuation.warnings().collect::<Vec<_>>().join(". "),
         heading: if is_from_sales { "Comparable sales" } else { "Comparable asking prices" },
         comparables: valuation.comparables.iter().map(describe).collect(),
-        notice: valuation.notice.clone(),
     })
 }
 
@@ -242,11 +268,32 @@ mod tests {
             let estimate =
                 format!(r#""estimate":1590,"p10":1400,"p90":1800,"discount":0.3{value}"#);
             let json = format!(r#"{{{estimate},"distressed":false,"notice":""}}"#);
-            explain(&serde_json::from_str(&json).unwrap()).unwrap().summary
+            explain(&serde_json::from_str(&json).unwrap()).unwrap().worth.concat()
         };
         let value = r#","value":{"price":1150,"p10":990,"p90":1300}"#;
         assert_eq!(summary(value), "Market value $1,150 (80% range: $990 to $1,300)");
         assert_eq!(summary(""), "Estimate from comparables $1,590 (80% range: $1,400 to $1,800)");
+    }
+
+    #[test]
+    fn only_a_home_below_its_market_value_is_called_an_opportunity() {
+        let body = br#"{"ListPrice":1000}"#;
+        for (value, gap, headline) in [
+            (Some(1_100), Some("9% below market value"), "Opportunity"),
+            (Some(1_010), Some("1% below market value"), "Asking"),
+            (Some(1_004), Some("At market value"), "Asking"),
+            (Some(970), Some("3% above market value"), "Asking"),
+            (None, None, "Asking"),
+        ] {
+            let valuation = serde_json::json!({
+                "asking_price": 1_000, "discount": 0.26, "distressed": false, "notice": "",
+                "value": value.map(|price| serde_json::json!({"price": price, "p10": 1, "p90": 2})),
+            });
+            let valuation = serde_json::from_value(valuation).unwrap();
+            let event = Notification::opportunity(1_000, 0);
+            let card = Card::new("A1", &event, &read(body), body, Some(&valuation));
+            assert_eq!((card.gap.as_deref(), &*card.headline), (gap, headline));
+        }
     }
 
     #[test]

@@ -101,12 +101,17 @@ impl Composer {
             card.page = self.listing_page.as_ref().map(|page| page.replace("{id}", &id));
             card.picture = card.picture.take().and_then(|url| self.picture(url));
         }
+        // The sort is stable, so the homes without a valuation keep their order, after the others.
+        cards.sort_by_key(|card| std::cmp::Reverse(card.percent_below));
         let count = cards.len() + more;
-        let are_opportunities =
-            listed.iter().all(|(_, event)| event.kind == EventKind::Opportunity);
+        let are_opportunities = cards.iter().all(|card| card.is_bargain)
+            && listed.iter().all(|(_, event)| event.kind == EventKind::Opportunity);
         let noun = if are_opportunities { "opportunities" } else { "updates" };
         let subject = match &cards[..] {
-            [home] if count == 1 => format!("{}: {}, {}", home.headline, home.price, home.address),
+            [home] if count == 1 => {
+                let lead = home.gap.as_ref().unwrap_or(&home.headline);
+                format!("{lead}: {}, {}", home.price, home.address)
+            }
             _ => format!("{count} {noun} for your search: {}", saved.name),
         };
         let unsubscribe = self.link("u", saved);
@@ -116,6 +121,7 @@ impl Composer {
             homes => minijinja::value::Serde(&cards),
             more,
             unchecked,
+            notice => cards.iter().find_map(|card| card.notice.clone()),
             disclaimer => minijinja::value::Serde(&disclaimer),
             search => saved.name.clone(),
             others => minijinja::value::Serde(&also_matching),

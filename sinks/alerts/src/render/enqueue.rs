@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::app::App;
 use crate::database::Result;
 use crate::database::notifications::{DueSearch, Rendered};
+use crate::hold;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The maximum number of emails queued in one transaction.
@@ -24,7 +25,12 @@ pub(crate) async fn run(app: Arc<App>) -> Result<()> {
 
 /// Drafts one batch of due searches. Returns whether it made progress.
 async fn enqueue(app: &App) -> Result<bool> {
-    complete(app, app.database.due_searches(app.clock.wall().0, BATCH_MAX).await?).await
+    let due = app.database.due_searches(app.clock.wall().0, BATCH_MAX).await?;
+    // Searches that have waited have gained matches, so they are read again.
+    if !due.is_empty() && hold::wait(app).await? {
+        return Ok(true);
+    }
+    complete(app, due).await
 }
 
 /// Queues the emails of due searches. Returns whether there were any.

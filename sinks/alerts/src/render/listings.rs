@@ -6,8 +6,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use axum::body::Bytes;
 use platbook_client::Client;
 use platbook_client::changes::ListingSummary;
-use platbook_listing::{Listing, Status};
+use platbook_criteria::internal::Background;
+use platbook_listing::{Date, Listing, Status};
 use platbook_protocol::Zip;
+use platbook_server::Clock;
 use tokio::sync::OnceCell;
 
 use crate::app::App;
@@ -138,6 +140,22 @@ impl Listings {
         };
         let cell = cell(&mut self.cache().offers, id);
         cell.get_or_init(find).await.clone()
+    }
+
+    /// Returns whether a listing meets the filters on its origin and its history.
+    pub(crate) async fn has_background(
+        &self,
+        filter: &Background,
+        id: &str,
+        listing: &Listing<'_>,
+    ) -> Read<bool> {
+        let mut stored_at = None;
+        if filter.needs_storage_time(listing) {
+            // A batch read does not report when a listing was stored.
+            stored_at = self.client.get(id).await.map_err(shared)?.map(|it| it.revision.time());
+        }
+        let now = self.app.as_ref().map_or_else(|| Clock::system().wall(), |app| app.clock.wall());
+        Ok(filter.matches(id, listing, stored_at, Date::of(now)))
     }
 
     /// Values a listing. Returns `None` if it was deleted or hidden.

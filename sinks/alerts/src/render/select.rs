@@ -10,6 +10,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 use platbook_criteria::Filter;
+use platbook_criteria::internal::Background;
 use platbook_listing::{HomeIdentity, Listing, read};
 use platbook_protocol::Zip;
 use tokio::time::Instant;
@@ -95,6 +96,10 @@ pub(crate) async fn select(
         comps,
         draft,
         filter,
+        background: draft
+            .saved
+            .background()
+            .map_err(|it| shared(anyhow::anyhow!("{}", it.detail())))?,
         recipient,
         deadline: None,
         flagging: Vec::new(),
@@ -142,6 +147,7 @@ struct Selector<'a> {
     comps: Option<&'a Comps>,
     draft: &'a Draft<'a>,
     filter: &'a Filter,
+    background: Background,
     recipient: &'a Recipient<'a>,
     /// The end of [`OTHER_VALUATIONS_TIMEOUT`], once it has started.
     deadline: Option<Instant>,
@@ -178,6 +184,7 @@ impl Selector<'_> {
         };
         if is_match
             && (keywords.is_empty() || Text::of(&listing).has_all(keywords))
+            && self.listings.has_background(&self.background, id, &listing).await?
             && !self.is_relisted(id, zip, &listing).await?
         {
             self.add(id, home, event.clone(), &listing, body, believed.as_ref()).await;
@@ -358,6 +365,7 @@ impl Selector<'_> {
                 && flag.holds(EventKind::Opportunity, &rule.filter, listing)
                 && (!saved.refinements.favourites || saved.listings.iter().any(|it| it == id))
                 && (rule.keywords().is_empty() || Text::of(listing).has_all(rule.keywords()))
+                && self.listings.has_background(&rule.background, id, listing).await.ok()?
             {
                 searches.push((saved, &rule.filter));
             }

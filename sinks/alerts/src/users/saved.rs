@@ -2,7 +2,8 @@
 
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use platbook_api::{ApiError, params};
-use platbook_criteria::{Filter, MAY_REPEAT, bad, value};
+use platbook_criteria::internal::{Background, lists};
+use platbook_criteria::{Filter, bad, value};
 use platbook_protocol::Zip;
 use platbook_protocol::problem::Code;
 use serde::{Deserialize, Serialize};
@@ -119,6 +120,7 @@ impl SavedSearch {
         let mut others = all.clone();
         let criteria = Filter::take(&mut others)?.criteria;
         criteria.check_cities()?;
+        Background::take(&mut others)?;
         let mut saved = SavedSearch {
             user: user.to_string(),
             name: name.to_string(),
@@ -212,6 +214,11 @@ impl SavedSearch {
         Filter::take(&mut self.criteria.clone()).map(Filter::with_implied_market)
     }
 
+    /// Parses those of them that concern a listing's origin and history.
+    pub(crate) fn background(&self) -> Result<Background, ApiError> {
+        Background::take(&mut self.criteria.clone())
+    }
+
     /// Returns whether the search sends email.
     pub(crate) fn is_active(&self) -> bool {
         self.is_confirmed && !self.is_ended && !self.refinements.paused
@@ -281,8 +288,9 @@ impl SavedSearch {
                 fields[name] = value.as_str().into();
             }
         }
+        let lists = lists();
         for (name, value) in &self.criteria {
-            if !MAY_REPEAT.contains(&name.as_str()) {
+            if !lists.contains(&name.as_str()) {
                 fields[name] = value.as_str().into();
             } else if let Some(values) = fields[name].as_array_mut() {
                 values.push(value.as_str().into());
@@ -314,7 +322,7 @@ pub(crate) fn check_name(field: &str, text: &str) -> Result<(), ApiError> {
 
 /// Converts a request body to parameters, and limits the length of its lists.
 pub(crate) fn parse_fields(body: &[u8]) -> Result<Vec<(String, String)>, ApiError> {
-    let lists = [&MAY_REPEAT[..], &["events"], &refinements::LISTS].concat();
+    let lists = [&lists()[..], &["events"], &refinements::LISTS].concat();
     let pairs = params::object(body, &lists)?;
     for list in lists {
         let count = pairs.iter().filter(|(name, _)| name == list).count();
@@ -357,7 +365,7 @@ mod tests {
             "email": "ada@example.com", "zip": ["98103", "98115"], "max_price": 500_000,
             "when": "daily", "hour": 7, "time_zone": "America/Los_Angeles", "quiet": "22-7",
             "events": ["price", "opportunity"], "level": "possible", "feature": ["pool", "view"],
-            "kind": "renovation",
+            "kind": "renovation", "office": ["Elm", "Oak"], "min_cuts": 2,
         });
         let saved = SavedSearch::parse("ada", "home", given.to_string().as_bytes()).expect("valid");
         assert_eq!(saved.filter().unwrap().criteria.zips.len(), 2);
@@ -402,6 +410,7 @@ mod tests {
             ("two addresses", json!({"zip": "98103", "email": "a@b.c, d@e.f"})),
             ("a header", json!({"zip": "98103", "email": "a@b.c\r\nBcc: d@e.f"})),
             ("a typo", json!({"zip": "98103", "email": "a@b.c", "maxprice": 5})),
+            ("no office", json!({"zip": "98103", "email": "a@b.c", "office": "-"})),
             ("unknown zone", json!({"zip": "98103", "email": "a@b.c", "time_zone": "Mars/Base"})),
             ("invalid hour", json!({"zip": "98103", "email": "a@b.c", "quiet": "22-24"})),
         ] {

@@ -63,6 +63,8 @@ call("remove_entry", "ada", "notes", "a", status=204)
 
 notice = models.Notice(email="ada@example.com", subject="Disk", text="Nearly full", key="1")
 call("send_notice", body=notice, status=204)
+call("hold_alerts", status=204)
+call("release_alerts", status=204)
 
 report = b"Content-Type: message/delivery-status\n\nReporting-MTA: dns; x\n\n"
 report += b"Final-Recipient: rfc822; a@b.c\nAction: failed\nStatus: 5.1.1\n"

@@ -4,15 +4,14 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 use platbook_chaos_tests::beside::store;
+use platbook_criteria::internal::{Values, with_filters};
 use platbook_criteria::{MAY_REPEAT, Measure};
-use serde_json::Value;
 
 use crate::service::{Alerts, client, home, python, script};
 
 #[test]
 fn the_document_lists_every_route_and_criterion() {
-    let document: Value =
-        serde_json::from_str(include_str!("../../../src/api/openapi.json")).unwrap();
+    let document = with_filters(include_str!("../../../src/api/openapi.json"), Values::Stored);
     let routes = include_str!("../../../src/api.rs").split(".route(").skip(1);
     let routes = routes.map(|route| route.split('"').nth(1).unwrap());
     let routes: BTreeSet<_> = routes.chain(["/healthz", "/readyz", "/metrics"]).collect();

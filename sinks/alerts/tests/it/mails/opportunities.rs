@@ -122,7 +122,8 @@ async fn an_opportunity_is_emailed_once_with_three_comparables() {
     lead["LandLeaseYN"] = true.into();
     store.put("lead", lead.to_string()).await.unwrap();
     let text = alerts.expect_events("analyst", "lead:opportunity").await;
-    assert!(text.starts_with("Opportunity: $360,000, 1 Main St"), "{text}");
+    assert!(text.contains("% below market value: $360,000, 1 Main St"), "{text}");
+    assert!(text.contains("% below market value\nOpportunity: $360,000\n"), "{text}");
     assert!(text.contains("Market value $") && text.contains("appraisal"), "{text}");
     assert!(text.contains(" as of 20") && text.contains("Leased land"), "{text}");
     assert_eq!(text.matches(": sold for $").count(), 3, "{text}");
@@ -158,11 +159,53 @@ async fn an_opportunity_is_emailed_once_with_three_comparables() {
     store.put("ruin", ruin.to_string()).await.unwrap();
     put(&store, "lead", 342_000).await;
     let text = alerts.expect_events("builder", "ruin:opportunity").await;
-    assert!(text.starts_with("Renovation candidate: $380,000") && text.contains("after repair"));
+    assert!(text.contains("Renovation candidate: $380,000") && text.contains("after repair"));
     assert!(text.contains("Needs work: “Fire damage”. Sold as is: “Sold as-is”"), "{text}");
     let events = "lead:opportunity fair:opportunity lead:opportunity";
-    assert!(alerts.expect_events("analyst", events).await.starts_with("Opportunity: $342,000"));
+    assert!(alerts.expect_events("analyst", events).await.contains("Opportunity: $342,000"));
     alerts.expect_events("family", "").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_load_under_a_hold_gives_a_search_one_email_with_only_its_news() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = store(dir.path(), 1).await.unwrap();
+    let store = client(&cluster);
+    load_sales(&cluster).await;
+    put(&store, "known", 350_000).await;
+    put(&store, "cut", 500_000).await;
+    let address = free_address();
+    let _comps = start_comps(&cluster, dir.path(), &address);
+    wait_for_model(&address).await;
+    let alerts = Alerts::start(&cluster, dir.path(), &[&format!("--comps=http://{address}")]).await;
+    let events = ["new", "price", "opportunity"];
+    let search = json!({"email": "ada@example.com", "zip": "98103", "events": events});
+    assert_eq!(alerts.save("ada/searches/all", &search).await.0, 200);
+    let search = json!({
+        "email": "bo@example.com", "zip": "98103", "office": "elm", "min_cuts": 1,
+        "min_days_on_market": 7,
+    });
+    assert_eq!(alerts.save("bo/searches/cuts", &search).await.0, 200);
+    let write = async |id: &str, price: u64, office: &str, cuts: u8| {
+        let mut home = house(price);
+        home["UnitNumber"] = id.into();
+        home["DaysOnMarket"] = 7.into();
+        home["ListOfficeName"] = office.into();
+        home["@platbook.history"] = json!({"cuts": cuts});
+        store.put(id, home.to_string()).await.unwrap();
+    };
+
+    assert_eq!(alerts.status("PUT /v1/hold").await, 204);
+    write("cut", 490_000, "Elm", 1).await;
+    alerts.wait_for_metric("evaluated_total", |count| count >= 1.0).await;
+    write("known", 350_000, "Elm", 0).await;
+    write("other", 510_000, "Oak", 1).await;
+    alerts.wait_for_metric("evaluated_total", |count| count >= 2.0).await;
+    write("lead", 360_000, "Elm", 0).await;
+    assert_eq!(alerts.status("DELETE /v1/hold").await, 204);
+    alerts.expect_events("ada", "cut:price other:new lead:opportunity").await;
+    alerts.expect_events("bo", "cut:price").await;
+    assert_eq!(alerts.relay.count(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
